@@ -1,4 +1,4 @@
-"""Which devices may hold secrets: approved ones, and newcomers a person knows."""
+"""Which devices may hold secrets, and when the user is asked to approve them."""
 
 import msgspec
 import pytest
@@ -17,15 +17,14 @@ N1, N2, N3 = (a.Device(name) for name in ("n1", "n2", "n3"))
 SEVEN = a.signing_key("seven")
 
 
-class Machine(Fleet):
-    """The operator's machine, with a clock that stands still."""
+class FixedClockFleet(Fleet):
+    """A fleet context with a fixed clock."""
 
     def now(self):
         return a.NOW
 
 
 def row(device):
-    """Return what the hub says of a device."""
     facts = Facts(architecture="amd64", memory=2**32, cpus=4, disk=2**40)
     return NodeRow(
         name=device.name, id=device.id, site="home", labels={}, state="ready", facts=facts
@@ -50,7 +49,7 @@ def running(device, workload="web"):
 
 @pytest.fixture
 def fleet(tmp_path):
-    """Return a function: what is known after documents, and who is asked."""
+    """Return a function that builds the eligibility, and records the prompts."""
 
     def known(*more, says_yes=True, replicas=()):
         anchor = a.empty_ledger().anchor
@@ -61,7 +60,7 @@ def fleet(tmp_path):
         trusted = a.signed(a.trusted(operators=both))
         for each in (trusted, a.signed(a.voucher()), *members, *more):
             trust_store.require_valid(seen.verify_and_record(each, a.NOW), "it")
-        opened = Machine(
+        opened = FixedClockFleet(
             name="shop",
             context=Context(fleet=a.FLEET, anchor=anchor),
             folder=tmp_path,
@@ -87,101 +86,97 @@ def everywhere(**changes):
 
 
 def names(found, deployment):
-    """Return who gets the token."""
+    """Return the names of the token's recipients."""
     return [device.name for device in found.recipients_of(deployment, "token")]
 
 
-def test_a_person_is_asked_once_about_all_newcomers(fleet):
-    """Whoever is approved already is not shown."""
-    found, asked = fleet(a.signed(a.node(N1)))
-    found.prompt_for_recipients(everywhere(), ["token"])
-    found.prompt_for_recipients(everywhere(), ["token"])
+def test_asks_once_about_all_new_devices(fleet):
+    holders, asked = fleet(a.signed(a.node(N1)))
+    holders.prompt_for_recipients(everywhere(), ["token"])
+    holders.prompt_for_recipients(everywhere(), ["token"])
     assert asked == [["n2", "n3"]]
-    assert names(found, everywhere()) == ["n1", "n2", "n3"]
+    assert names(holders, everywhere()) == ["n1", "n2", "n3"]
 
 
-def test_a_large_fleet_is_looked_at_once(fleet, monkeypatch):
-    """However many secrets there are: a look takes long, and shows the same."""
-    found, _ = fleet(a.signed(a.node(N1)))
+def test_device_views_are_computed_once(fleet, monkeypatch):
+    """They are slow to compute for a large fleet."""
+    holders, _ = fleet(a.signed(a.node(N1)))
     monkeypatch.setattr(eligibility, "device_rows", None)
-    assert names(found, everywhere()) == ["n1", "n2", "n3"]
-    assert names(found, everywhere(sites=("away",))) == []
+    assert names(holders, everywhere()) == ["n1", "n2", "n3"]
+    assert names(holders, everywhere(sites=("away",))) == []
 
 
-def test_after_a_no_newcomers_get_nothing(fleet):
-    """And are named with the reason; the approved ones still get it."""
-    found, _ = fleet(a.signed(a.node(N1)), says_yes=False)
-    found.prompt_for_recipients(everywhere(), ["token"])
-    holding = found.recipients_of(everywhere(), "token")
+def test_declined_devices_get_no_secret(fleet):
+    holders, _ = fleet(a.signed(a.node(N1)), says_yes=False)
+    holders.prompt_for_recipients(everywhere(), ["token"])
+    holding = holders.recipients_of(everywhere(), "token")
     assert [device.name for device in holding] == ["n1"]
-    assert found.denied_devices(everywhere(), "token", holding) == {
+    assert holders.denied_devices(everywhere(), "token", holding) == {
         "n2": "it is not approved",
         "n3": "it is not approved",
     }
 
 
-def one_copy(**changes):
+def one_replica(**changes):
     """Return a deployment of one replica that reads ``token``."""
     workload = a.workload("web", replicas=1, secrets={"token": "/t"}, **changes)
     return a.deployment(workloads=(workload,))
 
 
-def test_who_was_to_run_the_first_copy_is_named_after_a_no(fleet):
-    """Nothing runs yet, and nothing ever will before somebody is approved."""
-    found, _ = fleet(says_yes=False)
-    found.prompt_for_recipients(one_copy(takers=0), ["token"])
-    left = found.denied_devices(one_copy(takers=0), "token", ())
+def test_names_the_declined_device_that_would_run_the_first_replica(fleet):
+    holders, _ = fleet(says_yes=False)
+    holders.prompt_for_recipients(one_replica(takers=0), ["token"])
+    left = holders.denied_devices(one_replica(takers=0), "token", ())
     assert left == {"n1": eligibility.REASON_UNAPPROVED}
 
 
-def test_a_no_is_no_loss_where_others_hold_the_secret(fleet):
-    """A stranger that another device stands in for needs nothing."""
-    found, _ = fleet(a.signed(a.node(N2)), a.signed(a.node(N3)), says_yes=False)
-    one = one_copy(takers=1)
-    found.prompt_for_recipients(one, ["token"])
-    assert names(found, one) == ["n2", "n3"]
-    assert found.denied_devices(one, "token", found.recipients_of(one, "token")) == {}
+def test_declined_device_is_not_reported_if_others_substitute(fleet):
+    holders, _ = fleet(a.signed(a.node(N2)), a.signed(a.node(N3)), says_yes=False)
+    one = one_replica(takers=1)
+    holders.prompt_for_recipients(one, ["token"])
+    assert names(holders, one) == ["n2", "n3"]
+    assert holders.denied_devices(one, "token", holders.recipients_of(one, "token")) == {}
 
 
-def test_who_runs_a_reader_gets_the_next_value(fleet):
-    """Also one that placement would not choose today."""
+def test_current_consumer_gets_the_next_value(fleet):
+    """Even if placement would not choose that device now."""
     workload = a.workload("web", replicas=1, secrets={"token": "/t"}, takers=0)
     one = a.deployment(workloads=(workload,))
     approved = [a.signed(a.node(each)) for each in (N1, N2, N3)]
-    found, _ = fleet(*approved, replicas=[running(N1), running(N3)])
-    assert {"n1", "n3"} <= set(names(found, one))
-    assert found.denied_devices(one, "token", found.recipients_of(one, "token")) == {}
+    holders, _ = fleet(*approved, replicas=[running(N1), running(N3)])
+    assert {"n1", "n3"} <= set(names(holders, one))
+    assert holders.denied_devices(one, "token", holders.recipients_of(one, "token")) == {}
 
 
-def test_who_runs_a_reader_and_is_unknown_is_named(fleet):
-    """Its token was signed by somebody who left: it keeps the old value."""
+def test_names_a_consumer_that_is_no_longer_a_member(fleet):
+    """Its token was signed by a removed operator, so it keeps the old value."""
     lost = a.Device("n4")
-    found, _ = fleet(a.signed(a.node(N1)), replicas=[running(N1), running(lost)])
-    left = found.denied_devices(everywhere(), "token", found.recipients_of(everywhere(), "token"))
+    holders, _ = fleet(a.signed(a.node(N1)), replicas=[running(N1), running(lost)])
+    left = holders.denied_devices(
+        everywhere(), "token", holders.recipients_of(everywhere(), "token")
+    )
     assert left == {"n4": eligibility.REASON_NOT_MEMBER}
-    assert found.denied_devices(a.deployment(workloads=()), "token", ()) == {}
+    assert holders.denied_devices(a.deployment(workloads=()), "token", ()) == {}
 
 
-def test_an_approval_by_another_scope_is_none(fleet):
-    """It is asked for anew, on behalf of whoever seals."""
-    found, asked = fleet(a.signed(a.node(N1, scope="seven"), SEVEN))
-    found.prompt_for_recipients(everywhere(), ["token"])
+def test_approval_by_another_scope_does_not_count(fleet):
+    holders, asked = fleet(a.signed(a.node(N1, scope="seven"), SEVEN))
+    holders.prompt_for_recipients(everywhere(), ["token"])
     assert asked == [["n1", "n2", "n3"]]
     sevens = msgspec.structs.replace(everywhere(), scope="seven")
-    assert not found.needs_approval(found.members["n1"], sevens.scope)
+    assert not holders.needs_approval(holders.members["n1"], sevens.scope)
 
 
-def test_nobody_is_asked_about_a_leak(fleet):
-    """One device too many: no yes by the way, each has to be named."""
-    found, asked = fleet(a.signed(a.voucher("v2", uses=1)))
-    found.members["n1"] = msgspec.structs.replace(
-        found.members["n1"],
+def test_device_from_a_leaked_token_is_not_offered_for_approval(fleet):
+    holders, asked = fleet(a.signed(a.voucher("v2", uses=1)))
+    holders.members["n1"] = msgspec.structs.replace(
+        holders.members["n1"],
         enrolled=msgspec.structs.replace(
-            found.members["n1"].enrolled, member=a.member(N1, voucher="v2")
+            holders.members["n1"].enrolled, member=a.member(N1, voucher="v2")
         ),
     )
-    found.opened.ledger.uses["v2"] = {N1.id, N2.id}
-    found.prompt_for_recipients(everywhere(), ["token"])
+    holders.opened.ledger.uses["v2"] = {N1.id, N2.id}
+    holders.prompt_for_recipients(everywhere(), ["token"])
     assert asked == [["n2", "n3"]]
-    assert "may have leaked" in found.ineligible_devices()["n1"]
-    assert "run `edgectl node approve n1`" in found.ineligible_devices()["n1"]
+    assert "may have leaked" in holders.ineligible_devices()["n1"]
+    assert "run `edgectl node approve n1`" in holders.ineligible_devices()["n1"]

@@ -1,4 +1,4 @@
-"""Two layers: signed inside, sealed, signed outside; one version for all."""
+"""Sealed secrets: signed, encrypted and signed again, with one version for all copies."""
 
 import msgspec
 import pytest
@@ -23,23 +23,20 @@ def copies(value=VALUE, *devices):
 
 
 def test_each_recipient_opens_its_own_copy():
-    """Devices and operators alike."""
     ledger = a.ledger_of([a.signed(a.trusted())])
-    found = {each.recipient: each for each in copies(VALUE, N1, N2)}
-    assert trust.open_secret(found[N1.id], N1.seal, ledger) == b"hunter2"
-    assert trust.open_secret(found[ME], a.OPERATOR_SEAL, ledger) == b"hunter2"
+    result = {each.recipient: each for each in copies(VALUE, N1, N2)}
+    assert trust.open_secret(result[N1.id], N1.seal, ledger) == b"hunter2"
+    assert trust.open_secret(result[ME], a.OPERATOR_SEAL, ledger) == b"hunter2"
 
 
-def test_nobody_opens_anothers_copy():
-    """n1's thief cannot read n2's."""
+def test_device_cannot_open_the_copy_of_another():
     ledger = a.ledger_of([a.signed(a.trusted())])
     theirs = next(each for each in copies(VALUE, N2) if each.recipient == N2.id)
     with pytest.raises(TrustError):
         trust.open_secret(theirs, N1.seal, ledger)
 
 
-def test_a_copy_given_another_recipient_does_not_open():
-    """The inside says whom it is for."""
+def test_copy_with_a_changed_recipient_does_not_open():
     ledger = a.ledger_of([a.signed(a.trusted())])
     mine = next(each for each in copies(VALUE, N1) if each.recipient == N1.id)
     bent = msgspec.structs.replace(mine, recipient=N2.id)
@@ -47,32 +44,29 @@ def test_a_copy_given_another_recipient_does_not_open():
         trust.open_secret(bent, N1.seal, ledger)
 
 
-def test_all_copies_carry_one_version_and_are_accepted():
-    """The hub and every device take them."""
-    found = copies(VALUE, N1, N2)
-    assert {each.version for each in found} == {3}
-    ledger = a.ledger_of([a.signed(a.trusted()), *(a.signed(each) for each in found)])
+def test_all_copies_share_one_version_and_are_accepted():
+    result = copies(VALUE, N1, N2)
+    assert {each.version for each in result} == {3}
+    ledger = a.ledger_of([a.signed(a.trusted()), *(a.signed(each) for each in result)])
     assert ledger.secrets["web/token"] == {N1.id: 3, N2.id: 3, ME: 3}
 
 
-def test_the_largest_value_fits_a_document():
-    """64 KiB, in base64 three times."""
+def test_largest_value_fits_a_document():
+    """The 64 KiB are base64-encoded three times."""
     large = PlainSecret(
         fleet=a.FLEET, name="web/token", version=1, content=b"x" * sealed.MAX_VALUE_BYTES
     )
     assert all(a.signed(each) for each in copies(large))
 
 
-def test_the_plain_value_is_in_no_document():
-    """Nor does a traceback print it."""
+def test_plain_value_is_in_no_document_or_repr():
     outside = b"".join(a.signed(each) for each in copies(VALUE, N1))
     assert b"hunter2" not in outside
     assert sealing.to_text(b"hunter2").encode() not in outside
     assert "hunter2" not in repr(VALUE)
 
 
-def test_who_lacks_the_newest_is_known():
-    """A newcomer, and one that holds an older value."""
+def test_lists_recipients_without_the_newest_version():
     heads = {ME: 3, N1.id: 3, N2.id: 2}
     assert sealed.newest_version(heads) == 3
     assert sealed.recipients_without(heads, 3, [N1.id, N2.id, "d-new"]) == tuple(
@@ -80,33 +74,30 @@ def test_who_lacks_the_newest_is_known():
     )
 
 
-def test_a_secret_that_was_never_set_has_no_version():
-    """What devices hold alone does not count: nobody could open it here."""
+def test_version_counts_only_operator_copies():
     assert sealed.newest_version({}) == 0
     assert sealed.newest_version({N1.id: 4}) == 0
 
 
 @pytest.mark.parametrize("name", ["token", "web/", "/token", "web/a/b", "Web/token"])
-def test_what_is_no_name_is_refused(name):
-    """With an example of one."""
+def test_rejects_an_invalid_name(name):
     with pytest.raises(ConfigError, match="such as sensor/token"):
         sealed.split_secret_name(name)
 
 
-def test_a_name_has_two_parts():
-    """Deployment and short name."""
+def test_splits_a_name_into_deployment_and_short_name():
     assert sealed.split_secret_name("sensor/token") == ("sensor", "token")
 
 
 @pytest.mark.parametrize("content", [b"", b"x" * (sealed.MAX_VALUE_BYTES + 1)])
-def test_an_empty_or_large_value_is_refused(content):
-    """An empty file is a slip of the shell, not a secret."""
+def test_rejects_an_empty_or_large_value(content):
+    """An empty file is usually a shell mistake."""
     with pytest.raises(ConfigError):
         sealed.check_value(content)
 
 
-def test_a_scopes_operator_gets_its_own_secrets_alone():
-    """Its stolen key must not open the fleet's; an expired one opens nothing new."""
+def test_scoped_operator_gets_only_the_secrets_of_its_scope():
+    """Its stolen key must not open the fleet's secrets. Expired operators get none."""
     limits = a.documents.Scope(name="seven", sites=("store-7",))
     trusted = a.trusted(
         operators=(
@@ -122,8 +113,8 @@ def test_a_scopes_operator_gets_its_own_secrets_alone():
     assert set(sealed.operator_keys(trusted, "eight", a.NOW)) == {fleets}
 
 
-def test_a_copy_belongs_to_the_scope_it_was_set_in():
-    """Whoever takes a deployment's name later gets nothing that waited for it."""
+def test_copy_belongs_to_the_scope_it_was_set_in():
+    """An operator who later takes the deployment's name must not get it."""
     seven = a.operator("seven", scope=Scope(name="seven"))
     ledger = a.ledger_of([a.signed(a.trusted(operators=(a.operator(), seven)))])
     for each in copies():
