@@ -1,4 +1,4 @@
-"""Whether a layer holds a disk."""
+"""Detecting a virtual machine disk in an image layer."""
 
 import io
 import tarfile
@@ -10,29 +10,27 @@ from edge.ctl.registry import lookup
 
 def layer(name: str) -> io.BytesIO:
     """Return a layer with one file of a megabyte."""
-    made, entry = io.BytesIO(), tarfile.TarInfo(name)
+    result, entry = io.BytesIO(), tarfile.TarInfo(name)
     entry.size = 1_000_000
-    with tarfile.open(fileobj=made, mode="w") as archive:
+    with tarfile.open(fileobj=result, mode="w") as archive:
         archive.addfile(entry, io.BytesIO(bytes(entry.size)))
-    made.seek(0)
-    return made
+    result.seek(0)
+    return result
 
 
 @pytest.mark.parametrize("name", ["disk/a.img", "./disk/a.qcow2", "/disk/downloaded"])
-def test_a_disk_is_found_without_being_read(name):
-    """It may have gigabytes."""
-    found = layer(name)
-    assert lookup.may_contain_disk(found.read)
-    assert found.tell() < 100_000
+def test_finds_a_disk_without_reading_it(name):
+    """It may be gigabytes in size."""
+    result = layer(name)
+    assert lookup.may_contain_disk(result.read)
+    assert result.tell() < 100_000
 
 
 @pytest.mark.parametrize("name", ["disk", "bin/sh", "disk/.wh.a.img", "disk/a/b.img"])
-def test_other_files_are_none(name):
-    """The device would not boot them."""
+def test_other_files_are_not_disks(name):
     assert not lookup.may_contain_disk(layer(name).read)
 
 
-def test_what_cannot_be_told_is_left_to_the_device():
-    """Too long, or packed in another way."""
+def test_inconclusive_layer_may_contain_a_disk():
     assert lookup.may_contain_disk(layer("bin/sh").read, at_most=1000)
     assert lookup.may_contain_disk(io.BytesIO(b"\x28\xb5\x2f\xfd" * 500).read)

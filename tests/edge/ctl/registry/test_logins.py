@@ -1,4 +1,4 @@
-"""Files and helpers of this machine."""
+"""Local registry logins from auth files and credential helpers."""
 
 import json
 
@@ -27,32 +27,30 @@ def home(tmp_path):
 def logins(home, **content):
     """The logins of a home with this Docker file."""
     (home / "config.json").write_text(json.dumps(content))
-    said = {"HOME": str(home), "DOCKER_CONFIG": str(home), "PATH": f"{home}:/usr/bin:/bin"}
-    return LocalLogins({**said, "XDG_RUNTIME_DIR": str(home)})
+    environment = {"HOME": str(home), "DOCKER_CONFIG": str(home), "PATH": f"{home}:/usr/bin:/bin"}
+    return LocalLogins({**environment, "XDG_RUNTIME_DIR": str(home)})
 
 
-def test_a_helper_is_asked_once(home):
-    """It may ask a person to unlock something."""
+def test_queries_a_helper_once(home):
+    """It may prompt the user to unlock a keyring."""
     known = logins(home, credsStore="vault")
     for repository in ("a", "b"):
         assert known.find("quay.io", repository) == RegistryAccess(username="me", password="hidden")
     assert (home / "asked").read_text() == "quay.io\n"
 
 
-def test_a_helper_may_know_nothing(home):
-    """Then the image is asked for as anybody does."""
+def test_anonymous_if_the_helper_has_no_login(home):
     assert logins(home, credsStore="vault").find("ghcr.io", "a") == ANONYMOUS
 
 
-def test_a_helper_that_is_missing_is_named(home, capsys):
-    """A public image needs none, and many a file names one that is gone."""
-    found = logins(home, credHelpers={"quay.io": "nope"}).find("quay.io", "a")
-    assert found == ANONYMOUS
+def test_warns_of_a_missing_helper(home, capsys):
+    """Public images need none, and many files name an uninstalled helper."""
+    result = logins(home, credHelpers={"quay.io": "nope"}).find("quay.io", "a")
+    assert result == ANONYMOUS
     assert "docker-credential-nope" in capsys.readouterr().err
 
 
-def test_a_damaged_file_is_named_and_the_next_one_counts(home, capsys):
-    """It is somebody else's file."""
+def test_warns_of_a_damaged_file_and_uses_the_next(home, capsys):
     (home / "containers").mkdir()
     (home / "containers/auth.json").write_text("{")
     known = logins(home, auths={"quay.io": {"username": "me", "password": "x"}})
@@ -60,17 +58,15 @@ def test_a_damaged_file_is_named_and_the_next_one_counts(home, capsys):
     assert "containers/auth.json" in capsys.readouterr().err
 
 
-def test_a_machine_without_logins(tmp_path):
-    """Most have none."""
-    said = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    assert LocalLogins(said).find("quay.io", "a") == ANONYMOUS
+def test_anonymous_without_auth_files(tmp_path):
+    environment = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
+    assert LocalLogins(environment).find("quay.io", "a") == ANONYMOUS
 
 
-def test_a_registrys_own_authority_is_where_podman_has_it(tmp_path):
-    """In a folder that is called as the registry."""
+def test_reads_the_ca_from_certs_d(tmp_path):
     folder = tmp_path / ".config/containers/certs.d/quay.io:5000"
     folder.mkdir(parents=True)
     (folder / "ca.crt").write_text("PEM")
-    said = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    assert LocalLogins(said).find("quay.io:5000", "a") == RegistryAccess(ca="PEM")
-    assert LocalLogins(said).find("quay.io", "a") == ANONYMOUS
+    environment = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
+    assert LocalLogins(environment).find("quay.io:5000", "a") == RegistryAccess(ca="PEM")
+    assert LocalLogins(environment).find("quay.io", "a") == ANONYMOUS

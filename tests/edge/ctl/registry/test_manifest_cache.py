@@ -1,11 +1,10 @@
-"""Manifests kept on this machine."""
+"""The on-disk cache of image manifests."""
 
 from edge.ctl.registry import indexes, manifest_cache
 from edge.ctl.registry.manifest_cache import ManifestCache
 
 
-def test_what_was_kept_is_there_for_the_next_command(tmp_path):
-    """And what lost its digest is not."""
+def test_persists_content_and_ignores_corrupt_files(tmp_path):
     body = b"manifest"
     digest = indexes.content_digest(body)
     assert ManifestCache(tmp_path / "a").get(digest) is None
@@ -16,8 +15,7 @@ def test_what_was_kept_is_there_for_the_next_command(tmp_path):
     assert ManifestCache(tmp_path / "a").get(digest) is None
 
 
-def test_it_does_not_grow_for_ever(tmp_path, monkeypatch):
-    """What is kept last stays."""
+def test_evicts_old_entries(tmp_path, monkeypatch):
     monkeypatch.setattr(manifest_cache, "MAX_CACHED_FILES", 4)
     for number in range(20):
         ManifestCache(tmp_path).put(indexes.content_digest(b"%d" % number), b"%d" % number)
@@ -25,8 +23,7 @@ def test_it_does_not_grow_for_ever(tmp_path, monkeypatch):
     assert ManifestCache(tmp_path).get(indexes.content_digest(b"19")) == b"19"
 
 
-def test_a_folder_that_cannot_be_written_is_no_trouble(tmp_path):
-    """It costs a question more."""
+def test_ignores_an_unwritable_folder(tmp_path):
     (tmp_path / "file").write_text("")
     ManifestCache(tmp_path / "file").put("sha256:1", b"")
     assert ManifestCache(tmp_path / "file").get("sha256:1") is None

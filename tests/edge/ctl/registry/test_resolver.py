@@ -1,4 +1,4 @@
-"""Registries asked beside the command."""
+"""Registry queries in background threads, and local access settings."""
 
 import base64
 import json
@@ -11,8 +11,7 @@ from edge.errors import ManifestError, TemporaryError
 from edge.registry.access import ANONYMOUS, RegistryAccess
 
 
-def test_no_registry_holds_a_command_up_for_ever():
-    """One that drips would do it for hours."""
+def test_slow_task_times_out():
     end = threading.Event()
     task = BackgroundTask(end.wait)
     with pytest.raises(TemporaryError, match="no answer in"):
@@ -21,8 +20,7 @@ def test_no_registry_holds_a_command_up_for_ever():
     assert task.result()
 
 
-def test_an_error_is_raised_where_the_answer_is_wanted():
-    """A command that ends before never hears of it."""
+def test_error_is_raised_by_result():
 
     def fail():
         raise ManifestError("no such image")
@@ -33,27 +31,25 @@ def test_an_error_is_raised_where_the_answer_is_wanted():
         task.result()
 
 
-def test_who_is_asked_without_tls(tmp_path):
-    """This machine, and what the context names."""
-    said = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    desk = ImageResolver(tmp_path, ["plain.example:5000"], said)
+def test_plain_http_only_for_loopback_and_listed_registries(tmp_path):
+    environment = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
+    resolver = ImageResolver(tmp_path, ["plain.example:5000"], environment)
     plain = ("localhost:5000", "127.0.0.1:5000", "[::1]:5000", "plain.example:5000")
-    assert all(desk.local_access(each, "web").is_plain for each in plain)
+    assert all(resolver.local_access(each, "web").is_plain for each in plain)
     for each in ("plain.example", "127.0.0.2:5000", "10.0.0.1:5000"):
-        assert desk.local_access(each, "web") == ANONYMOUS
+        assert resolver.local_access(each, "web") == ANONYMOUS
 
 
-def test_a_mirror_is_entered_with_its_own_login(tmp_path):
-    """That of this machine; what the fleet knows of its TLS counts, too."""
+def test_mirror_uses_its_own_local_login(tmp_path):
     login = base64.b64encode(b"till:secret").decode()
     config = {"auths": {"cache.lan:5000": {"auth": login}}}
     (tmp_path / "config.json").write_text(json.dumps(config))
-    said = {"HOME": str(tmp_path), "DOCKER_CONFIG": str(tmp_path)}
-    said["XDG_RUNTIME_DIR"] = str(tmp_path)
+    environment = {"HOME": str(tmp_path), "DOCKER_CONFIG": str(tmp_path)}
+    environment["XDG_RUNTIME_DIR"] = str(tmp_path)
     known = RegistryAccess(registry="cache.lan:5000/hub", is_plain=True)
-    desk = ImageResolver(tmp_path, (), said, mirrored={"docker.io": known})
-    found = desk.local_access("docker.io", "nginx")
-    assert not found.has_login
-    assert found.mirror.registry == "cache.lan:5000/hub"
-    assert (found.mirror.username, found.mirror.is_plain) == ("till", True)
-    assert desk.local_access("quay.io", "till") == ANONYMOUS
+    resolver = ImageResolver(tmp_path, (), environment, mirrored={"docker.io": known})
+    result = resolver.local_access("docker.io", "nginx")
+    assert not result.has_login
+    assert result.mirror.registry == "cache.lan:5000/hub"
+    assert (result.mirror.username, result.mirror.is_plain) == ("till", True)
+    assert resolver.local_access("quay.io", "till") == ANONYMOUS
