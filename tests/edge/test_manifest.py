@@ -1,4 +1,4 @@
-"""Whole manifests, as people write them: read, resolved, signed, read back."""
+"""Complete manifests: parsed, resolved, signed and decoded again."""
 
 import contextlib
 import re
@@ -57,7 +57,7 @@ failover = "strict"
 health = { tcp = ":80", every = "2s", fail_after = 3 }
 """
 NEXT_WEB = """\
-# The next version, one device first, then the rest; back by itself when health fails.
+# The next version, one device first, then the rest; rolls back when health fails.
 name = "web"
 
 [workload.web]
@@ -78,7 +78,7 @@ PINNED = builders.image(reference="10.90.0.1:5000/web", tag="1")
 
 
 def signed_and_read(text: str, image: Image = PINNED) -> documents.Document:
-    """Return the deployment of a manifest after signing, travel and reading."""
+    """Return the manifest's deployment after signing, encoding and decoding."""
     parsed = manifest.parse(text)
     workloads = manifest.resolve(parsed, dict.fromkeys(manifest.images(parsed), image))
     sent = builders.deployment(parsed.name, workloads=workloads)
@@ -88,30 +88,26 @@ def signed_and_read(text: str, image: Image = PINNED) -> documents.Document:
     return read
 
 
-def test_a_web_server_is_read() -> None:
-    """Ports, limits and a probe in an inline table of several lines."""
+def test_parses_a_web_server() -> None:
     web = manifest.parse(WEB).workloads[0].template
     assert web.ports == (Port(host=8080, container=80),)
     assert web.resources == Resources(memory=2**25, cpus=0.25)
     assert web.health == Health(http="http://:80/healthz", every=1.0, fail_after=3)
 
 
-def test_a_sensor_is_read() -> None:
-    """One on each device with the label, with a secret."""
+def test_parses_a_per_device_sensor() -> None:
     reader = manifest.parse(SENSOR).workloads[0].template
     assert (reader.every, reader.replicas) == ("role=sensor", 0)
     assert reader.secrets == {"token": "/run/secrets/token"}
 
 
-def test_a_singleton_is_read() -> None:
-    """At most one, on a lease of 8 s."""
+def test_parses_a_strict_singleton() -> None:
     recorder = manifest.parse(RECORDER).workloads[0].template
     assert (recorder.replicas, recorder.failover) == (1, "strict")
     assert (recorder.lease, recorder.rejoin) == (8.0, "keep_longest")
 
 
-def test_a_canary_is_read() -> None:
-    """One device first, then everybody."""
+def test_parses_a_canary_rollout() -> None:
     rollout = manifest.parse(NEXT_WEB).rollout
     assert rollout is not None
     assert rollout.waves == (WaveDraft(count=1), WaveDraft(share=10_000))
@@ -119,8 +115,7 @@ def test_a_canary_is_read() -> None:
 
 
 @pytest.mark.parametrize("text", [WEB, SENSOR, RECORDER])
-def test_what_was_read_can_be_signed(text: str) -> None:
-    """And comes out as it went in."""
+def test_parsed_manifest_can_be_signed(text: str) -> None:
     assert isinstance(signed_and_read(text), Deployment)
 
 
@@ -226,13 +221,12 @@ def text_of(tables: Mapping[str, Mapping[str, Any]]) -> str:
     return text
 
 
-HOSTS = NAMES.map("w{}".format)  # what is a number names no host
+HOSTS = NAMES.map("w{}".format)  # a number is not a valid host name
 """Names of workloads that may serve."""
 
 
 @given(st.dictionaries(HOSTS, subset(FIELDS), min_size=1, max_size=2))
-def test_whatever_is_read_can_be_signed_and_read_back(tables: dict[str, dict[str, Any]]) -> None:
-    """What the manifest accepts, every device accepts."""
+def test_any_valid_manifest_survives_signing(tables: dict[str, dict[str, Any]]) -> None:
     assert isinstance(signed_and_read(text_of(tables)), Deployment)
 
 
@@ -244,8 +238,7 @@ ANY = st.recursive(
 
 
 @given(st.dictionaries(st.sampled_from([*FIELDS, "every", "network"]), ANY, max_size=4))
-def test_any_value_in_any_field_is_read_or_refused(table: dict[str, Any]) -> None:
-    """No other exception, and nothing accepted that can not be signed."""
+def test_any_value_in_any_field_is_accepted_or_raises_manifest_error(table: dict[str, Any]) -> None:
     with contextlib.suppress(ManifestError):
         assert isinstance(signed_and_read(text_of({"app": table})), Deployment)
 
@@ -258,16 +251,14 @@ EXAMPLES += [path.read_text() for path in sorted(DOCS.glob("examples/*.toml"))]
 
 
 @pytest.mark.parametrize("text", EXAMPLES)
-def test_an_example_of_the_pages_can_be_deployed(text: str) -> None:
-    """Whoever copies it gets what it says."""
+def test_documented_example_can_be_signed(text: str) -> None:
     assert isinstance(signed_and_read(text), Deployment)
 
 
 @pytest.mark.parametrize("shape", [Workload, Resources, Health, Security, Rollout, Window])
-def test_the_reference_names_every_field(shape: type[msgspec.Struct]) -> None:
-    """In a row of its own."""
+def test_reference_documents_every_field(shape: type[msgspec.Struct]) -> None:
     keys = {field.name for field in msgspec.structs.fields(shape)}
     tables = {"resources", "health", "security", "window"}
-    keys -= {"values", "scale"}  # they stand in texts, and in `replicas`
+    keys -= {"values", "scale"}  # written as placeholders, and under `replicas`
     rows = set(re.findall(r"^\| `([a-z_]+)` \|", REFERENCE, re.MULTILINE))
     assert keys - tables - rows == set()

@@ -1,4 +1,4 @@
-"""What is mounted where: no two things in one place, nothing hidden by surprise."""
+"""Validation of volumes, tmpfs mounts and secret files."""
 
 import pytest
 
@@ -32,40 +32,36 @@ def refusal(fields: str) -> ManifestError:
         ('tmpfs = ["/a", "/a:exec"]', "two things at /a"),
     ],
 )
-def test_a_folder_in_memory_has_a_place_of_its_own(fields: str, advice: str) -> None:
-    """Nor is one of the kernel's covered."""
+def test_rejects_a_tmpfs_at_a_used_or_reserved_path(fields: str, advice: str) -> None:
     assert advice in refusal(fields).problem
 
 
-def test_secrets_share_a_folder() -> None:
-    """Several secrets in one folder are the usual case."""
+def test_secrets_may_share_a_folder() -> None:
     files = {"a": "/run/secrets/a", "b": "/run/secrets/b"}
     text = 'secrets = { a = "/run/secrets/a", b = "/run/secrets/b" }'
     assert workload(text).secrets == files
 
 
 @pytest.mark.parametrize("file", ["/token", "/etc/token", "/run/token", "/proc/1/x"])
-def test_a_guests_secret_in_a_system_folder_is_refused(file: str) -> None:
-    """Its folder is replaced: the guest would lose /etc."""
+def test_rejects_a_guest_secret_in_a_system_folder(file: str) -> None:
+    """The whole folder is replaced, so the guest would lose /etc."""
     error = refusal(f'secrets = {{ token = "{file}" }}\n{GUEST}')
     assert "that would hide it" in error.problem
     assert (error.path, error.line) == ("workload.app.secrets.token", 4)
 
 
 @pytest.mark.parametrize("file", ["token", "/run/secrets/", "/run/../x/y", ""])
-def test_a_secret_needs_a_whole_path(file: str) -> None:
-    """Relative to what, nobody could say."""
+def test_secret_needs_an_absolute_path(file: str) -> None:
     assert "whole path" in refusal(f'secrets = {{ token = "{file}" }}').problem
 
 
-def test_two_secrets_in_one_file_are_refused() -> None:
-    """One of them would be lost."""
+def test_rejects_two_secrets_in_one_file() -> None:
     error = refusal('secrets = { a = "/run/s/x", b = "/run/s/x" }')
     assert "two secrets" in error.problem
 
 
 @pytest.mark.parametrize(("a", "b"), [("/s/x", "/s/in/y"), ("/s/in/y", "/s/x")])
-def test_folders_of_a_guests_secrets_are_not_nested(a: str, b: str) -> None:
+def test_rejects_nested_secret_folders_for_a_guest(a: str, b: str) -> None:
     """The inner one could not be mounted into a read-only outer one."""
     error = refusal(f'secrets = {{ a = "{a}", b = "{b}" }}\n{GUEST}')
     assert "use one folder for both" in error.problem
@@ -79,7 +75,7 @@ secrets = { other = "/s/x", token = "%s" }
 
 
 @pytest.mark.parametrize("file", ["/.env", "/etc/token", "/tls/key.pem", "/data/token", "/s/in/y"])
-def test_a_containers_secret_may_share_its_folder(file: str) -> None:
+def test_container_secret_may_share_its_folder(file: str) -> None:
     """The device mounts the file alone."""
     assert workload(NEIGHBOURS % file).secrets["token"] == file
 
@@ -87,30 +83,25 @@ def test_a_containers_secret_may_share_its_folder(file: str) -> None:
 @pytest.mark.parametrize(
     "file", ["/etc", "/etc/hosts", "/proc/1/x", "/data", "/tls/cert.pem", "/s/x/y", "/s"]
 )
-def test_a_secret_does_not_take_a_path_that_is_in_use(file: str) -> None:
-    """One of the two would be lost, or the container could not start."""
+def test_rejects_a_secret_at_a_used_path(file: str) -> None:
     assert file in refusal(NEIGHBOURS % file).problem
 
 
-def test_two_volumes_at_one_place_are_refused() -> None:
-    """With the line of the second."""
+def test_rejects_two_volumes_at_one_path() -> None:
     error = refusal('volumes = [\n  "a:/data",\n  "b:/data",\n]')
     assert (error.path, error.line) == ("workload.app.volumes[1]", 6)
 
 
 @pytest.mark.parametrize("target", ["/proc", "/sys/fs", "/dev"])
-def test_nothing_is_mounted_over_the_kernels_files(target: str) -> None:
-    """The container could not start, on every device."""
+def test_rejects_a_mount_over_kernel_folders(target: str) -> None:
     assert "the kernel's own files" in refusal(f'volumes = ["v:{target}"]').problem
 
 
-def test_a_secrets_name_is_a_name() -> None:
-    """It is part of a document's name."""
+def test_rejects_an_invalid_secret_name() -> None:
     assert "a name is" in refusal('secrets = { Token = "/run/s/t" }').problem
 
 
-def test_a_secret_may_be_a_variable() -> None:
-    """For programs that read no file; a folder of files is no matter then."""
+def test_secret_may_be_a_variable() -> None:
     text = 'secrets = { pw = "$PW", key = "/run/s/key" }\nfiles = { "/x" = "x" }'
     assert workload(text).secrets == {"pw": "$PW", "key": "/run/s/key"}
 
@@ -125,6 +116,5 @@ def test_a_secret_may_be_a_variable() -> None:
         ('secrets = { a = "$EDGE_NODE" }', "it has another value"),
     ],
 )
-def test_a_variable_has_one_value(fields: str, problem: str) -> None:
-    """And a name that a shell can set."""
+def test_rejects_an_invalid_or_conflicting_secret_variable(fields: str, problem: str) -> None:
     assert problem in refusal(fields).problem

@@ -1,4 +1,4 @@
-"""Image names say their registry, and are taken apart in one way."""
+"""Parsing of image references."""
 
 import pytest
 
@@ -18,8 +18,7 @@ DIGEST = f"sha256:{'a' * 64}"
         ("[::1]:5000/web:x.y-z", ("[::1]:5000", "web", "x.y-z", "")),
     ],
 )
-def test_a_reference_is_taken_apart(text: str, parts: tuple[str, ...]) -> None:
-    """Registry, repository, tag, digest; no tag and no digest is ``latest``."""
+def test_parses_a_reference(text: str, parts: tuple[str, ...]) -> None:
     registry, repository, tag, digest = parts
     assert references.reference(text) == Reference(
         registry=registry, repository=repository, tag=tag, digest=digest
@@ -27,8 +26,8 @@ def test_a_reference_is_taken_apart(text: str, parts: tuple[str, ...]) -> None:
 
 
 @pytest.mark.parametrize("text", ["web:1", "library/web", f"web@{DIGEST}", ""])
-def test_a_reference_without_registry_is_refused(text: str) -> None:
-    """Whoever owned the default registry would choose what runs."""
+def test_rejects_a_reference_without_registry(text: str) -> None:
+    """The owner of a default registry would choose what runs."""
     with pytest.raises(ValueError, match="does not say which registry"):
         references.reference(text)
 
@@ -38,8 +37,7 @@ def test_a_reference_without_registry_is_refused(text: str) -> None:
     ["h:5000/Web:1", "h:5000/web:", "h:5000/", "h:5000/web@sha256:12", "h:5000/a//b",
      "https://h:5000/web", "h:5000/web:1\n"],
 )  # fmt: skip
-def test_a_malformed_reference_is_refused(text: str) -> None:
-    """The answer shows the form."""
+def test_rejects_a_malformed_reference(text: str) -> None:
     with pytest.raises(ValueError, match="registry/name:tag"):
         references.reference(text)
 
@@ -52,12 +50,10 @@ def test_a_malformed_reference_is_refused(text: str) -> None:
         ("koenkk/zigbee2mqtt", "docker.io/koenkk/zigbee2mqtt"),
     ],
 )
-def test_what_is_of_docker_hub_elsewhere_can_be_copied(text: str, whole: str) -> None:
-    """Most pages name images in the short way."""
+def test_short_name_gets_a_docker_hub_hint(text: str, whole: str) -> None:
     with pytest.raises(ValueError, match=f'write "{whole}"'):
         references.reference(text)
 
 
-def test_the_name_has_neither_tag_nor_digest() -> None:
-    """It is what `edge.model.Image.reference` holds."""
+def test_name_has_neither_tag_nor_digest() -> None:
     assert references.reference("h:5000/a/web:1").name == "h:5000/a/web"

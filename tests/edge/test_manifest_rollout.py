@@ -15,15 +15,15 @@ ALL = WaveDraft(share=WHOLE)
 HEAD = 'name = "web"\n[workload.web]\nimage = "h:1/web:1"\n'
 NIGHT = 'window = { opens = "0 2 * * *", lasts = "2h" }'
 LINE = 5
-"""Where the first field stands."""
+"""The line number of the first field."""
 
 
 def rollout(*fields: str, workload: str = "") -> RolloutDraft:
     """Return the rollout with these lines."""
     lines = "\n".join(fields)
-    found = manifest.parse(f"{HEAD}{workload}[rollout]\n{lines}\n", file="web.toml")
-    assert found.rollout is not None
-    return found.rollout
+    result = manifest.parse(f"{HEAD}{workload}[rollout]\n{lines}\n", file="web.toml")
+    assert result.rollout is not None
+    return result.rollout
 
 
 def refusal(*fields: str, workload: str = "") -> ManifestError:
@@ -33,29 +33,25 @@ def refusal(*fields: str, workload: str = "") -> ManifestError:
     return caught.value
 
 
-def test_an_empty_table_is_a_rolling_change() -> None:
-    """Everybody is one wave, one replica at a time."""
-    found = rollout()
-    assert found.waves == (ALL,)
-    assert found.template.strategy == "rolling"
-    assert found.template.max_unavailable == Limit(count=1)
+def test_empty_table_is_a_rolling_update() -> None:
+    result = rollout()
+    assert result.waves == (ALL,)
+    assert result.template.strategy == "rolling"
+    assert result.template.max_unavailable == Limit(count=1)
 
 
-def test_a_canary_goes_first_by_default() -> None:
-    """One device, then the rest."""
+def test_canary_defaults_to_one_device_first() -> None:
     assert rollout('strategy = "canary"').waves == (WaveDraft(count=1), ALL)
 
 
 def test_all_at_once_has_no_limit() -> None:
-    """It is watched, and there is a way back: that is all."""
-    found = rollout('strategy = "all-at-once"', 'waves = ["100%"]')
-    assert found.waves == (ALL,)
-    assert found.template.max_unavailable == Limit(share=WHOLE)
+    result = rollout('strategy = "all-at-once"', 'waves = ["100%"]')
+    assert result.waves == (ALL,)
+    assert result.template.max_unavailable == Limit(share=WHOLE)
 
 
-def test_every_field_is_read() -> None:
-    """In seconds, names and shares."""
-    found = rollout(
+def test_parses_every_field() -> None:
+    result = rollout(
         'strategy = "canary"',
         'waves = [1, "site=lab", "3", "role=test", "2.5%", "50%", "100%"]',
         'max_unavailable = "25%"',
@@ -67,7 +63,7 @@ def test_every_field_is_read() -> None:
         'window = { opens = " 0  2 * * 1-5", lasts = "2h", zone = "Europe/Berlin",'
         ' spread = "20m" }',
     )
-    assert found.waves == (
+    assert result.waves == (
         WaveDraft(count=1),
         WaveDraft(label=("site", "lab")),
         WaveDraft(count=3),
@@ -76,7 +72,7 @@ def test_every_field_is_read() -> None:
         WaveDraft(share=5000),
         ALL,
     )
-    template = found.template
+    template = result.template
     assert (template.max_unavailable, template.group_by) == (Limit(share=2500), "site")
     assert (template.healthy_for, template.progress_deadline) == (30.0, 300.0)
     assert (template.on_failure, template.order) == ("pause", "stop-first")
@@ -105,8 +101,7 @@ def test_every_field_is_read() -> None:
         (str([*range(1, 33), "100%"]), "waves", "at most 32"),
     ],
 )
-def test_waves_that_make_no_sense_are_refused(waves: str, path: str, problem: str) -> None:
-    """They grow, and end with everybody."""
+def test_rejects_invalid_waves(waves: str, path: str, problem: str) -> None:
     error = refusal(f"waves = {waves}")
     assert (error.path, error.line) == (f"rollout.{path}", LINE)
     assert problem in error.problem
@@ -128,8 +123,7 @@ def test_waves_that_make_no_sense_are_refused(waves: str, path: str, problem: st
         ("wave = []", "wave", "did you mean waves?"),
     ],
 )
-def test_a_bad_field_has_its_line(field: str, key: str, problem: str) -> None:
-    """Like every other of the file."""
+def test_invalid_field_has_its_line(field: str, key: str, problem: str) -> None:
     error = refusal(field)
     assert str(error).startswith(f"web.toml:{LINE}: rollout.{key}: cannot ")
     assert problem in error.problem
@@ -143,20 +137,18 @@ def test_a_bad_field_has_its_line(field: str, key: str, problem: str) -> None:
         ('group_by = "site"', "group_by", 'write strategy = "rolling"'),
     ],
 )
-def test_all_at_once_takes_no_limits(field: str, key: str, problem: str) -> None:
-    """Both cannot be meant."""
+def test_all_at_once_rejects_limits(field: str, key: str, problem: str) -> None:
     error = refusal('strategy = "all-at-once"', field)
     assert (error.path, error.line) == (f"rollout.{key}", LINE + 1)
     assert problem in error.problem
 
 
-def test_blue_green_brings_up_a_whole_set_and_keeps_the_old_one() -> None:
-    """On ports of its own; which ones are free is seen when it is signed."""
+def test_blue_green_defaults_and_keep_for() -> None:
     port = 'ports = ["8080:80"]\n'
-    found = rollout('strategy = "blue-green"', workload=port)
-    assert found.waves == (ALL,)
-    assert found.template.max_unavailable == Limit(share=WHOLE)
-    assert found.template.keep_for == 600.0
+    result = rollout('strategy = "blue-green"', workload=port)
+    assert result.waves == (ALL,)
+    assert result.template.max_unavailable == Limit(share=WHOLE)
+    assert result.template.keep_for == 600.0
     kept = rollout('strategy = "blue-green"', 'keep_for = "2h"', 'waves = ["100%"]')
     assert kept.template.keep_for == 7200.0
 
@@ -171,8 +163,7 @@ def test_blue_green_brings_up_a_whole_set_and_keeps_the_old_one() -> None:
         ('order = "stop-first"', "order", "the manifest says so"),
     ],
 )
-def test_two_sets_take_no_limits(field: str, key: str, problem: str) -> None:
-    """Nobody is away while both run."""
+def test_blue_green_rejects_limits(field: str, key: str, problem: str) -> None:
     error = refusal('strategy = "blue-green"', field)
     assert str(error).startswith(f"web.toml:{LINE + 1}: rollout.{key}: cannot ")
     assert problem in error.problem
@@ -187,8 +178,7 @@ def test_two_sets_take_no_limits(field: str, key: str, problem: str) -> None:
         ('devices = ["/dev/video0"]\n', "both would use /dev/video0"),
     ],
 )
-def test_what_can_never_be_in_two_sets_is_refused(workload: str, problem: str) -> None:
-    """Before anybody knows what runs."""
+def test_blue_green_rejects_exclusive_resources(workload: str, problem: str) -> None:
     error = refusal('strategy = "blue-green"', workload=workload)
     assert (error.path, error.line) == ("rollout.strategy", LINE + 1)
     assert f"cannot run two sets of web: {problem}; write strategy" in error.problem
@@ -199,8 +189,7 @@ def test_what_can_never_be_in_two_sets_is_refused(workload: str, problem: str) -
         assert rollout(*vouched, workload=workload).template.order == "start-first"
 
 
-def test_a_canary_needs_a_wave_of_its_own() -> None:
-    """Or it is no canary."""
+def test_canary_needs_its_own_wave() -> None:
     error = refusal('strategy = "canary"', 'waves = ["100%"]')
     assert error.problem == (
         "cannot try it on a canary: there is no wave before the whole fleet; write"
@@ -208,8 +197,7 @@ def test_a_canary_needs_a_wave_of_its_own() -> None:
     )
 
 
-def test_a_limit_under_which_nothing_changes_is_refused() -> None:
-    """None may stop, and each must."""
+def test_rejects_stop_first_with_zero_max_unavailable() -> None:
     error = refusal('order = "stop-first"', "max_unavailable = 0")
     assert (error.path, error.line) == ("rollout.max_unavailable", LINE + 1)
     assert "cannot stop the old copy first" in error.problem
@@ -223,16 +211,14 @@ def test_a_limit_under_which_nothing_changes_is_refused() -> None:
         ('failover = "strict"\n', "strict work never runs twice"),
     ],
 )
-def test_two_copies_that_exclude_each_other_are_refused(workload: str, problem: str) -> None:
-    """Only where it was asked for: by itself Tutti stops such a one first."""
+def test_rejects_explicit_start_first_with_exclusive_resources(workload: str, problem: str) -> None:
     error = refusal('order = "start-first"', workload=workload)
     assert (error.path, error.line) == ("rollout.order", LINE + 1)
     assert problem in error.problem
     assert rollout(workload=workload).template.order == "auto"
 
 
-def test_a_copy_that_must_stop_while_none_may_is_refused() -> None:
-    """It would never be replaced."""
+def test_rejects_zero_max_unavailable_if_a_replica_must_stop_first() -> None:
     port = 'ports = ["8080:80"]\n'
     error = refusal("max_unavailable = 0", workload=port)
     assert (error.path, error.line) == ("rollout.max_unavailable", LINE + 1)
@@ -240,8 +226,7 @@ def test_a_copy_that_must_stop_while_none_may_is_refused() -> None:
     assert "host port 8080 is held by the one that runs" in error.problem
 
 
-def test_a_window_needs_no_more_than_two_fields() -> None:
-    """In UTC, everybody at once."""
+def test_window_needs_only_opens_and_lasts() -> None:
     assert rollout(NIGHT).template.window == Window(opens="0 2 * * *", lasts=7200.0)
 
 
@@ -265,8 +250,7 @@ def test_a_window_needs_no_more_than_two_fields() -> None:
         ('cron = "0 2 * * *"', ".cron", "write opens"),
     ],
 )
-def test_a_window_that_never_opens_is_refused(fields: str, key: str, problem: str) -> None:
-    """Nor one that opens for nobody."""
+def test_rejects_an_invalid_window(fields: str, key: str, problem: str) -> None:
     error = refusal(f"window = {{ {fields} }}")
     assert (error.path, error.line) == (f"rollout.window{key}", LINE)
     assert problem in error.problem
@@ -280,8 +264,7 @@ WAVES = st.one_of(
 
 
 @given(st.lists(WAVES, max_size=6))
-def test_waves_are_refused_or_grow(written: list[str]) -> None:
-    """Whatever the order in which they were written."""
+def test_accepted_waves_always_grow(written: list[str]) -> None:
     texts = ", ".join(f'"{each}"' for each in written)
     waves: tuple[WaveDraft, ...] = (ALL,)
     with contextlib.suppress(ManifestError):

@@ -1,4 +1,4 @@
-"""Values of a manifest: nothing is guessed, every refusal says what to write."""
+"""Converters for scalar values: no coercion, and advice in every error."""
 
 import datetime as dt
 from collections.abc import Callable
@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from edge.manifest import scalars
 
 MEMORY = scalars.size_parser(0)
-PAUSE = scalars.duration_parser(0, 86400)
+DURATION = scalars.duration_parser(0, 86400)
 
 
 def refusal(convert: Callable[[object], object], value: object) -> str:
-    """Return the sentence a converter refuses a value with."""
+    """Return the error message of a converter."""
     with pytest.raises(ValueError, match=r"^cannot ") as caught:
         convert(value)
     return str(caught.value)
@@ -32,21 +32,19 @@ def refusal(convert: Callable[[object], object], value: object) -> str:
         (4096, 4096),
     ],
 )
-def test_a_size_has_a_unit_or_is_bytes(text: object, count: int) -> None:
-    """Binary units are powers of 1024, decimal ones of 1000."""
+def test_parses_a_size(text: object, count: int) -> None:
     assert MEMORY(text) == count
 
 
 @pytest.mark.parametrize(
     "value", ["500k", "32mib", "32", "MiB", "-1MiB", "1e3MiB", 1.5, True, [], "٣MiB"]
 )
-def test_a_size_with_another_unit_is_refused(value: object) -> None:
-    """Half the world means 1000 by "k": it is not guessed."""
+def test_rejects_an_unknown_size_unit(value: object) -> None:
+    """A plain k may mean 1000 or 1024."""
     assert '"32MiB"' in refusal(MEMORY, value)
 
 
-def test_a_size_below_the_least_asks_for_a_unit() -> None:
-    """``memory = 32`` is 32 bytes, which nobody means."""
+def test_tiny_size_asks_for_a_unit() -> None:
     assert "is a unit missing?" in refusal(scalars.size_parser(1024), 32)
 
 
@@ -54,58 +52,50 @@ def test_a_size_below_the_least_asks_for_a_unit() -> None:
     ("text", "seconds"),
     [("2s", 2.0), ("500ms", 0.5), ("1m", 60.0), ("1h", 3600.0), ("1.5s", 1.5), (3, 3.0)],
 )
-def test_a_duration_has_a_unit_or_is_seconds(text: object, seconds: float) -> None:
-    """Milliseconds to hours."""
-    assert PAUSE(text) == seconds
+def test_parses_a_duration(text: object, seconds: float) -> None:
+    assert DURATION(text) == seconds
 
 
 @pytest.mark.parametrize(
     "value", ["2", "2 days", "1h30m", "s", True, float("nan"), float("inf"), 10**400]
 )
-def test_another_duration_is_refused(value: object) -> None:
-    """NaN compares false with every limit: it is caught before them."""
-    assert '"2s"' in refusal(PAUSE, value)
+def test_rejects_an_invalid_duration(value: object) -> None:
+    """NaN compares false with every limit, so it needs its own check."""
+    assert '"2s"' in refusal(DURATION, value)
 
 
-def test_a_duration_out_of_range_names_the_range() -> None:
-    """The reader learns both ends."""
+def test_duration_out_of_range_names_the_range() -> None:
     assert "from 0.1 to 5 seconds" in refusal(scalars.duration_parser(0.1, 5), "6s")
 
 
 @pytest.mark.parametrize("value", [0, "0", 1.0, None, "true"])
-def test_a_switch_is_true_or_false(value: object) -> None:
-    """Nothing else is a yes."""
+def test_boolean_must_be_true_or_false(value: object) -> None:
     assert "true or false" in refusal(scalars.parse_bool, value)
 
 
-def test_true_is_no_number() -> None:
-    """Python counts True as 1; a manifest does not."""
+def test_true_is_not_an_integer() -> None:
     assert "whole number" in refusal(scalars.int_parser(0, 9), value=True)
 
 
 @pytest.mark.parametrize("value", [-1, 10])
-def test_a_number_out_of_range_is_refused(value: int) -> None:
-    """Both ends hold."""
+def test_rejects_a_number_out_of_range(value: int) -> None:
     assert "from 0 to 9" in refusal(scalars.int_parser(0, 9), value)
 
 
-def test_text_has_no_nul() -> None:
-    """A program's arguments end at the first NUL: the rest would be lost."""
+def test_rejects_a_nul_character() -> None:
+    """It would truncate a program's argument."""
     assert "NUL" in refusal(scalars.parse_text, "a\0b")
 
 
-def test_text_has_a_longest() -> None:
-    """What is longer than a document may carry is refused here."""
+def test_rejects_long_text() -> None:
     assert "the limit is 3" in refusal(lambda value: scalars.parse_text(value, 3), "abcd")
 
 
-def test_a_near_word_is_offered() -> None:
-    """A typing error names the word that was meant."""
+def test_misspelt_choice_gets_a_suggestion() -> None:
     assert 'did you mean "bridge"?' in refusal(scalars.choice_parser(["bridge"]), "brigde")
 
 
-def test_a_far_word_gets_the_whole_list() -> None:
-    """Nothing near: all options."""
+def test_unknown_choice_lists_all_options() -> None:
     assert '"a", "b"' in refusal(scalars.choice_parser(["a", "b"]), "zzz")
 
 
@@ -122,19 +112,16 @@ def test_a_far_word_gets_the_whole_list() -> None:
         (dt.date(2027, 1, 1), "a date or time"),
     ],
 )
-def test_a_value_is_shown_as_toml(value: object, text: str) -> None:
-    """Short, in the file's own spelling, and harmless to a terminal."""
+def test_quotes_a_value_as_toml(value: object, text: str) -> None:
     assert scalars.quote_value(value) == text
 
 
-def test_a_long_value_is_cut() -> None:
-    """An error stays one line."""
+def test_shortens_a_long_value() -> None:
     assert len(scalars.quote_value("x" * 1000)) == scalars.MAX_QUOTED_CHARS + 1
 
 
 @given(st.integers(0, 2**40), st.sampled_from(["KiB", "MiB", "KB", "MB"]))
-def test_a_whole_size_is_exact(count: int, unit: str) -> None:
-    """No size goes through a float."""
+def test_integer_size_is_exact(count: int, unit: str) -> None:
     one = MEMORY(f"1{unit}")
     if count * one <= scalars.MAX_SAFE_INT:
         assert MEMORY(f"{count}{unit}") == count * one

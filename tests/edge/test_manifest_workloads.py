@@ -34,57 +34,48 @@ def refusal(fields: str) -> ManifestError:
         ('every = "all"', 'write "*" for all devices'),
     ],
 )
-def test_the_words_of_other_tools_are_answered(words: str, advice: str) -> None:
-    """Most manifests begin as a Compose file."""
+def test_syntax_of_other_tools_gets_a_hint(words: str, advice: str) -> None:
     assert advice in refusal(words).problem
 
 
-def test_the_defaults_are_the_models() -> None:
-    """Only replicas and failover are chosen here."""
+def test_defaults_match_the_model_except_replicas_and_failover() -> None:
     default = Workload(name="app", image=workload("").image)
     changed = msgspec.structs.replace(default, replicas=1, failover="available")
     assert workload("") == changed
 
 
-def test_every_means_no_replicas_and_no_failover() -> None:
-    """One on each device can not move to another."""
-    found = workload('every = "role=sensor"')
-    assert (found.replicas, found.failover) == (0, "none")
+def test_every_implies_no_replicas_and_no_failover() -> None:
+    result = workload('every = "role=sensor"')
+    assert (result.replicas, result.failover) == (0, "none")
 
 
 @pytest.mark.parametrize("failover", ["available", "strict"])
-def test_every_with_a_failover_is_refused(failover: str) -> None:
-    """A contradiction, with the line of the second half."""
+def test_rejects_every_with_failover(failover: str) -> None:
     error = refusal(f'every = "*"\nfailover = "{failover}"')
     assert (error.path, error.line) == ("workload.app.failover", 5)
 
 
-def test_every_with_failover_none_says_the_same_twice() -> None:
-    """Which is allowed."""
+def test_accepts_every_with_failover_none() -> None:
     assert workload('every = "*"\nfailover = "none"').failover == "none"
 
 
-def test_one_in_each_site_has_a_failover() -> None:
-    """Its neighbours there can take it over, as they do with replicas."""
-    found = workload('every = "site"')
-    assert (found.every, found.replicas, found.failover) == ("site", 0, "available")
+def test_per_site_workload_can_fail_over() -> None:
+    result = workload('every = "site"')
+    assert (result.every, result.replicas, result.failover) == ("site", 0, "available")
     strict = workload('every = "site"\nfailover = "strict"\nlease = "4s"')
     assert (strict.failover, strict.lease) == ("strict", 4.0)
 
 
-def test_a_label_may_be_called_site() -> None:
-    """With a value it is one, and says nothing against `every`."""
+def test_label_may_be_called_site() -> None:
     assert workload('every = "site=till"').failover == "none"
     assert workload('every = "site"\nrequire = ["site=x"]').require == {"site": "x"}
 
 
-def test_every_with_replicas_is_refused() -> None:
-    """So many in all, or one on each: not both."""
+def test_rejects_every_with_replicas() -> None:
     assert "both `every` and `replicas`" in refusal('every = "*"\nreplicas = 3').problem
 
 
-def test_which_copy_stays_is_declared() -> None:
-    """One policy a workload; without one, the copy that ran longest."""
+def test_parses_the_rejoin_policy() -> None:
     assert workload("").rejoin == "keep_longest"
     assert workload('rejoin = "keep_original"').rejoin == "keep_original"
     strict = workload('failover = "strict"\nrejoin = "keep_taker"')
@@ -92,40 +83,34 @@ def test_which_copy_stays_is_declared() -> None:
 
 
 @pytest.mark.parametrize("failover", ['failover = "none"', 'every = "*"'])
-def test_what_never_moves_has_no_policy(failover: str) -> None:
-    """Two copies of one slot can never meet."""
+def test_rejects_rejoin_without_failover(failover: str) -> None:
     error = refusal(f'{failover}\nrejoin = "keep_taker"')
     assert (error.path, error.line) == ("workload.app.rejoin", 5)
     assert "never moves" in error.problem
 
 
-def test_a_wrong_policy_names_the_right_ones() -> None:
-    """All three, or the one that was nearly written."""
+def test_invalid_rejoin_policy_lists_the_choices() -> None:
     assert "keep_original" in refusal('rejoin = "newest"').problem
 
 
 @pytest.mark.parametrize(("text", "seconds"), [('"3s"', 3.0), ("12.5", 12.5), ('"1h"', 3600.0)])
-def test_a_lease_is_a_duration(text: str, seconds: float) -> None:
-    """From 3 s to an hour."""
+def test_parses_a_lease_duration(text: str, seconds: float) -> None:
     assert workload(f'failover = "strict"\nlease = {text}').lease == seconds
 
 
 @pytest.mark.parametrize("text", ['"2999ms"', '"61m"', "0", '"8"', "true"])
-def test_a_lease_out_of_range_is_refused(text: str) -> None:
-    """A shorter one would be lost at the first late packet."""
+def test_rejects_a_lease_out_of_range(text: str) -> None:
     assert refusal(f'failover = "strict"\nlease = {text}').line == 5
 
 
 @pytest.mark.parametrize("mode", ["", 'failover = "available"', 'every = "*"'])
-def test_only_strict_has_a_lease(mode: str) -> None:
-    """Elsewhere nobody would ever ask for it."""
+def test_lease_needs_strict_failover(mode: str) -> None:
     error = refusal(f'lease = "8s"\n{mode}')
     assert (error.path, error.line) == ("workload.app.lease", 4)
     assert 'failover = "strict"' in error.problem
 
 
-def test_an_image_is_needed() -> None:
-    """The error stands at the table."""
+def test_requires_an_image() -> None:
     with pytest.raises(ManifestError, match="without an image") as caught:
         manifest.parse('name = "app"\n[workload.app]\nreplicas = 1\n')
     assert (caught.value.path, caught.value.line) == ("workload.app", 2)
@@ -135,14 +120,12 @@ def test_an_image_is_needed() -> None:
     "text", ['{ role = "sensor", "fact.arch" = "arm64" }', '["role=sensor", "fact.arch=arm64"]']
 )
 def test_labels_are_a_table_or_a_list(text: str) -> None:
-    """Both mean the same."""
     labels = {"role": "sensor", "fact.arch": "arm64"}
     assert workload(f"require = {text}").require == labels
     assert workload(f"prefer = {text}").prefer == labels
 
 
-def test_two_values_of_one_label_are_refused() -> None:
-    """No device has both."""
+def test_rejects_two_values_of_one_label() -> None:
     assert "two values" in refusal('require = ["a=1", "a=2"]').problem
 
 
@@ -154,8 +137,7 @@ def test_two_values_of_one_label_are_refused() -> None:
         ('[\n"b=1",\n"a=2",\n]', "workload.app.require[1]", 7),
     ],
 )
-def test_every_and_require_ask_for_one_value(require, path, line) -> None:
-    """No device could meet both; the error stands where the second one does."""
+def test_rejects_require_that_contradicts_every(require, path, line) -> None:
     error = refusal(f'every = "a=1"\nrequire = {require}')
     assert (error.path, error.line) == (path, line)
     assert 'cannot ask for a=2 where every = "a=1"' in error.problem
@@ -163,86 +145,73 @@ def test_every_and_require_ask_for_one_value(require, path, line) -> None:
 
 @pytest.mark.parametrize("every", ["a=1", "*"])
 def test_every_and_require_may_agree(every) -> None:
-    """The same label in both is no contradiction."""
-    found = workload(f'every = "{every}"\nrequire = ["a=1", "b=2"]')
-    assert found.require == {"a": "1", "b": "2"}
+    result = workload(f'every = "{every}"\nrequire = ["a=1", "b=2"]')
+    assert result.require == {"a": "1", "b": "2"}
 
 
-def test_an_unquoted_dot_in_a_label_gets_advice() -> None:
-    """TOML reads it as a table in a table."""
+def test_unquoted_dot_in_a_label_gets_advice() -> None:
+    """TOML reads it as a nested table."""
     assert "quote it" in refusal('require = { fact.arch = "arm64" }').problem
 
 
 @pytest.mark.parametrize("text", ["{ role = 1 }", '{ "Role" = "x" }', '{ "a=b" = "c" }'])
-def test_a_bad_label_is_refused(text: str) -> None:
-    """With its own place."""
+def test_rejects_an_invalid_label(text: str) -> None:
     assert refusal(f"require = {text}").path.startswith("workload.app.require.")
 
 
 @pytest.mark.parametrize("key", ["command", "entrypoint"])
-def test_a_command_as_text_gets_advice(key: str) -> None:
-    """No shell is between, so nobody splits it."""
+def test_command_as_a_string_gets_advice(key: str) -> None:
     assert '["sh", "-c", "…"]' in refusal(f'{key} = "sleep 1"').problem
     assert getattr(workload(f'{key} = ["sleep", "1"]'), key) == ("sleep", "1")
 
 
-def test_a_command_may_repeat_a_word() -> None:
-    """Unlike other lists."""
+def test_command_may_repeat_an_argument() -> None:
     assert workload('command = ["a", "a"]').command == ("a", "a")
 
 
-def test_a_number_in_a_command_has_its_place() -> None:
-    """The item's own."""
+def test_number_in_a_command_has_its_position() -> None:
     assert refusal('command = ["sleep", 1]').path == "workload.app.command[1]"
 
 
-def test_a_number_in_the_environment_gets_advice() -> None:
-    """The environment holds text."""
+def test_number_in_the_environment_gets_advice() -> None:
     error = refusal("env = { PORT = 80 }")
     assert (error.path, 'write "80"' in error.problem) == ("workload.app.env.PORT", True)
 
 
 @pytest.mark.parametrize("name", sorted(workloads.RESERVED_ENV))
-def test_what_its_device_sets_is_not_the_users(name: str) -> None:
-    """Two values would be one too many, and the other one silently lost."""
+def test_rejects_a_reserved_variable(name: str) -> None:
     error = refusal(f'env = {{ {name} = "1" }}')
     assert (error.path, error.line) == (f"workload.app.env.{name}", 4)
 
 
-def test_limits_of_processes_are_numbers_or_pairs() -> None:
-    """As in a Compose file."""
-    found = workload("ulimits = { nofile = 9, core = { soft = 0, hard = -1 } }")
-    assert found.ulimits == {"nofile": Ulimit(soft=9, hard=9), "core": Ulimit(soft=0, hard=-1)}
+def test_ulimits_are_numbers_or_pairs() -> None:
+    result = workload("ulimits = { nofile = 9, core = { soft = 0, hard = -1 } }")
+    assert result.ulimits == {"nofile": Ulimit(soft=9, hard=9), "core": Ulimit(soft=0, hard=-1)}
 
 
 @pytest.mark.parametrize(
     "limit", ["{ soft = 2, hard = 1 }", "{ soft = -1, hard = 1 }", "-2", '"many"']
 )
-def test_a_limit_that_no_kernel_takes_is_refused(limit: str) -> None:
-    """The container would never start."""
+def test_rejects_an_invalid_ulimit(limit: str) -> None:
     assert refusal(f"ulimits = {{ nofile = {limit} }}").line == 4
 
 
-def test_more_ports_than_fit_are_refused() -> None:
-    """With the way that has no limit."""
+def test_rejects_too_many_ports() -> None:
     assert 'network = "host"' in refusal('ports = ["1-100", "201-300"]').problem
 
 
 @pytest.mark.parametrize("network", ["host", "none"])
-def test_ports_need_a_network_of_their_own(network: str) -> None:
-    """With the device's network, its ports are the device's."""
+def test_ports_need_the_bridge_network(network: str) -> None:
     error = refusal(f'network = "{network}"\nports = [80]')
     assert "leave `ports` out" in error.problem
 
 
 @pytest.mark.parametrize("second", ["8080:81", "10.0.0.1:8080:80"])
-def test_a_port_of_the_device_twice_is_refused(second: str) -> None:
-    """Also when one of the two is every address."""
+def test_rejects_a_duplicate_host_port(second: str) -> None:
     assert "8080/tcp" in refusal(f'ports = ["8080:80", "{second}"]').problem
 
 
-def test_one_number_may_be_udp_and_tcp() -> None:
-    """They are different ports."""
+def test_port_may_be_both_udp_and_tcp() -> None:
     ports = (Port(host=53, container=53), Port(host=53, container=53, protocol="udp"))
     assert workload('ports = ["53", "53/udp"]').ports == ports
 
@@ -250,21 +219,21 @@ def test_one_number_may_be_udp_and_tcp() -> None:
 @pytest.mark.parametrize(
     "choice", ['every = "fact.arch=arm64"', 'require = { "fact.arch" = "arm64" }']
 )
-def test_what_a_device_says_of_itself_selects_no_secret(choice: str) -> None:
-    """A thief's device would say it too."""
+def test_rejects_selecting_secret_holders_by_a_fact(choice: str) -> None:
+    """A stolen device could claim the same fact."""
     error = refusal(f'{choice}\nsecrets = {{ token = "/run/secrets/token" }}')
     assert "use a label you gave it" in error.problem
 
 
-def test_a_preferred_fact_is_no_selection() -> None:
+def test_preferred_fact_is_allowed_with_secrets() -> None:
     """It chooses among devices that may hold the secret anyway."""
     fields = 'prefer = ["fact.arch=arm64"]\nsecrets = { token = "/run/secrets/token" }'
     assert workload(fields).prefer == {"fact.arch": "arm64"}
 
 
 @pytest.mark.parametrize("key", [key for key, word in workloads.WORKLOAD_KEYS.items() if not word])
-def test_every_known_key_is_read(key: str) -> None:
-    """A field of the model that nobody reads would be ignored in silence."""
+def test_every_known_key_is_validated(key: str) -> None:
+    """Otherwise a field of the model could be silently ignored."""
     text = f'name = "app"\n[workload.app]\n{key} = 2027-01-01\n'
     text += "" if key == "image" else 'image = "h:1/app:1"\n'
     with pytest.raises(ManifestError) as caught:
@@ -272,30 +241,26 @@ def test_every_known_key_is_read(key: str) -> None:
     assert (caught.value.path, caught.value.line) == (f"workload.app.{key}", 3)
 
 
-def test_the_known_keys_are_the_models_fields() -> None:
-    """Except the name, which is in the header, and the labels, which are in texts."""
+def test_known_keys_match_the_model_fields() -> None:
     known = {key for key, advice in workloads.WORKLOAD_KEYS.items() if not advice}
     fields = {field.name for field in msgspec.structs.fields(Workload)}
     assert known == fields - {"name", "values", "scale"} | {"qemu"}
 
 
 @pytest.mark.parametrize("key", [key for key, word in workloads.WORKLOAD_KEYS.items() if word])
-def test_a_word_of_another_tool_is_answered(key: str) -> None:
-    """With ours."""
+def test_key_of_another_tool_gets_its_hint(key: str) -> None:
     assert workloads.WORKLOAD_KEYS[key] in refusal(f"{key} = 1").problem
 
 
-def test_what_only_a_document_refuses_has_a_place() -> None:
-    """The last net: limits of the shape itself."""
+def test_schema_limit_error_has_a_position() -> None:
     ports = ", ".join(str(number) for number in range(1, 130))
     error = refusal(f"ports = [{ports}]")
     assert (error.path, error.line) == ("workload.app.ports", 4)
 
 
 def test_replicas_may_be_a_range() -> None:
-    """Its least is what runs in any case."""
-    found = workload('replicas = { min = 2, max = 4, cpu = "60 %" }\nresources.cpus = 1')
-    assert (found.replicas, found.scale) == (2, Scale(max=4, cpu=60))
+    result = workload('replicas = { min = 2, max = 4, cpu = "60 %" }\nresources.cpus = 1')
+    assert (result.replicas, result.scale) == (2, Scale(max=4, cpu=60))
 
 
 @pytest.mark.parametrize(
@@ -310,30 +275,29 @@ def test_replicas_may_be_a_range() -> None:
         ('{ max = 4, memory = "70%" }', "only `cpu`"),
     ],
 )
-def test_a_range_that_cannot_work_says_what_to_write(words: str, advice: str) -> None:
-    """At its own line."""
-    found = refusal(f"replicas = {words}")
-    assert advice in found.problem
-    assert found.line == 4
+def test_rejects_an_invalid_replica_range_with_advice(words: str, advice: str) -> None:
+    result = refusal(f"replicas = {words}")
+    assert advice in result.problem
+    assert result.line == 4
 
 
-def test_a_function_is_given_to_no_device_that_would_open_its_port() -> None:
-    """Nor can a manifest ask for that."""
+def test_http_function_needs_a_newer_schema() -> None:
+    """Older devices would open its port to the LAN."""
     assert schemas.required_schema(workload("run = { http = 8095 }"))[0] == 10
     assert schemas.required_schema(workload("run = { called = true }"))[0] == 8
     assert "`ports`" in str(refusal("run = { http = 8095, http_private = false }"))
 
 
-def test_a_function_is_called_and_published_as_a_service_is() -> None:
+def test_function_supports_service_fields() -> None:
     """Its device listens for it, so it needs no network of its own."""
     lines = 'run = { http = 80 }\nnetwork = "none"\naccepts = ["a/b"]\naliases = ["x"]'
-    found = workload(f'{lines}\nreach = "fleet"\nports = ["8080:80"]')
-    assert (found.run.http, found.ports[0].host) == (80, 8080)
+    result = workload(f'{lines}\nreach = "fleet"\nports = ["8080:80"]')
+    assert (result.run.http, result.ports[0].host) == (80, 8080)
     assert refusal(f'{lines}\nports = ["8080:81"]').path == "workload.app.ports"
 
 
-def test_a_function_gets_no_port_that_its_device_cannot_open() -> None:
-    """edge-node has no capability for those below 1024."""
+def test_rejects_a_privileged_port_for_a_function() -> None:
+    """edge-node lacks the capability for ports below 1024."""
     error = refusal('run = { http = 8095 }\nports = [8095, "443:8095"]')
     assert (error.path, error.line) == ("workload.app.ports[1]", 5)
     assert '"8080:8095"' in str(error)

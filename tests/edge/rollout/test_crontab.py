@@ -1,4 +1,4 @@
-"""Five fields: what they allow, and what cannot be read."""
+"""Parsing of five-field cron expressions."""
 
 from datetime import date, timedelta
 
@@ -25,30 +25,26 @@ def days(text: str) -> list[str]:
         ("59 23 * * *", [1439]),
     ],
 )
-def test_minutes_and_hours_make_the_times_of_a_day(text: str, expected: list[int]) -> None:
-    """In minutes since midnight."""
+def test_minutes_and_hours_give_the_times_of_day(text: str, expected: list[int]) -> None:
     assert list(read(text).times) == expected
 
 
-def test_months_and_days_choose_the_days() -> None:
-    """The longest February included."""
+def test_months_and_days_select_the_dates() -> None:
     assert days("0 0 29-31 2-3 *") == ["2-29", "3-29", "3-30", "3-31"]
 
 
-def test_sunday_has_two_numbers() -> None:
-    """As in crontab(5)."""
+def test_sunday_is_zero_and_seven() -> None:
     assert days("0 0 * 1 0") == days("0 0 * 1 7") == ["1-2", "1-9", "1-16", "1-23", "1-30"]
     assert days("0 0 * 1 1") == ["1-3", "1-10", "1-17", "1-24", "1-31"]
 
 
-def test_one_of_two_day_fields_is_enough() -> None:
-    """As cron has it, unless one begins with a star."""
+def test_either_day_field_may_match() -> None:
+    """As in cron, unless one of them starts with a star."""
     assert days("0 0 13 10 5") == ["10-6", "10-13", "10-20", "10-27"]
     assert days("0 0 */2 10 5") == ["10-13", "10-27"]
 
 
-def test_a_day_that_no_year_has_is_known() -> None:
-    """A weekday beside it makes it possible."""
+def test_detects_an_impossible_date() -> None:
     assert read("0 0 30 2 *").is_never
     assert read("0 0 31 2,4,6,9,11 *").is_never
     assert not read("0 0 29 2 *").is_never
@@ -74,7 +70,6 @@ def test_a_day_that_no_year_has_is_known() -> None:
         ("٣ 0 * * *", "cannot read the minute"),
     ],
 )
-def test_what_is_no_crontab_is_refused(text: str, problem: str) -> None:
-    """With the field it is about."""
+def test_rejects_an_invalid_expression(text: str, problem: str) -> None:
     with pytest.raises(ValueError, match=problem.replace("*", r"\*")):
         read(text)

@@ -7,13 +7,12 @@ from edge.rollout.order import clash, stops_first
 from tests.support import builders as a
 
 PORTS = (a.port(8080),)
-WRITTEN = (Volume(source="files", target="/data"),)
-READ = (Volume(source="/etc/motd", target="/motd", read_only=True),)
+WRITABLE = (Volume(source="files", target="/data"),)
+READ_ONLY = (Volume(source="/etc/motd", target="/motd", read_only=True),)
 
 
-def test_a_workload_that_shares_nothing_starts_first():
-    """Nobody who asks it is refused meanwhile."""
-    assert stops_first(a.workload(volumes=READ)) == ""
+def test_workload_without_exclusive_resources_starts_first():
+    assert stops_first(a.workload(volumes=READ_ONLY)) == ""
 
 
 @pytest.mark.parametrize(
@@ -22,48 +21,41 @@ def test_a_workload_that_shares_nothing_starts_first():
         (a.workload(failover="strict"), "strict work never runs twice"),
         (a.workload(ports=PORTS), "host port 8080 is held by the one that runs"),
         (a.workload(network="host"), "both would listen on the host's network"),
-        (a.workload(volumes=WRITTEN), "both would write to volume files"),
+        (a.workload(volumes=WRITABLE), "both would write to volume files"),
         (a.workload(devices=("/dev/video0",)), "both would use /dev/video0"),
     ],
 )
-def test_what_only_one_can_have_stops_first(workload: Workload, why: str):
-    """The reason is a sentence for the plan."""
+def test_exclusive_resource_stops_first(workload: Workload, why: str):
     assert stops_first(workload) == why
 
 
-def test_a_port_without_a_bridge_is_only_a_word():
-    """With no network there is nothing to collide."""
+def test_ports_without_a_bridge_do_not_conflict():
     assert stops_first(a.workload(ports=PORTS, network="none")) == ""
 
 
-def test_the_operator_may_say_stop_first():
-    """Then it does not matter what could be."""
+def test_explicit_stop_first_wins():
     assert stops_first(a.workload(), "stop-first") == "the manifest says so"
 
 
-@pytest.mark.parametrize("workload", [a.workload(volumes=WRITTEN), a.workload(network="host")])
-def test_start_first_vouches_for_volumes_and_the_network(workload: Workload):
-    """The operator knows whether two may write there."""
+@pytest.mark.parametrize("workload", [a.workload(volumes=WRITABLE), a.workload(network="host")])
+def test_start_first_overrides_volumes_and_host_network(workload: Workload):
     assert stops_first(workload, "start-first") == ""
 
 
 @pytest.mark.parametrize("workload", [a.workload(failover="strict"), a.workload(ports=PORTS)])
-def test_start_first_does_not_make_the_impossible(workload: Workload):
-    """Neither two holders of one lease nor two of one port."""
+def test_start_first_does_not_override_strict_or_ports(workload: Workload):
     assert stops_first(workload, "start-first")
 
 
-def test_a_blue_green_version_has_ports_of_its_own():
-    """What else only one can have, two sets cannot have either."""
-    limits = a.rollout(strategy="blue-green")
-    assert clash(a.workload(ports=PORTS), limits) == ""
+def test_blue_green_ignores_ports_but_not_other_resources():
+    rollout = a.rollout(strategy="blue-green")
+    assert clash(a.workload(ports=PORTS), rollout) == ""
     assert clash(a.workload(ports=PORTS), a.rollout()).startswith("host port 8080")
-    written = a.workload(ports=PORTS, volumes=WRITTEN)
-    assert clash(written, limits) == "both would write to volume files"
-    assert clash(a.workload(failover="strict"), limits)
+    written = a.workload(ports=PORTS, volumes=WRITABLE)
+    assert clash(written, rollout) == "both would write to volume files"
+    assert clash(a.workload(failover="strict"), rollout)
 
 
-def test_start_first_vouches_for_two_sets_as_well():
-    """The operator knows what they share."""
-    limits = a.rollout(strategy="blue-green", order="start-first")
-    assert clash(a.workload(ports=PORTS, volumes=WRITTEN), limits) == ""
+def test_start_first_also_overrides_for_blue_green():
+    rollout = a.rollout(strategy="blue-green", order="start-first")
+    assert clash(a.workload(ports=PORTS, volumes=WRITABLE), rollout) == ""

@@ -1,4 +1,4 @@
-"""Which containers a new version leaves alone."""
+"""Which containers a new revision keeps."""
 
 import msgspec
 
@@ -8,8 +8,7 @@ from edge.rollout import replacement
 from tests.support.replicas import a_workload, image
 
 
-def test_two_workloads_may_ask_for_one_container():
-    """How many there are, and where, shapes none of them."""
+def test_replica_count_keeps_the_container_but_env_and_image_do_not():
     web = a_workload()
     assert replacement.keeps_container(web, a_workload(replicas=4, takers=0))
     assert not replacement.keeps_container(web, a_workload(env={"A": "2"}))
@@ -17,8 +16,8 @@ def test_two_workloads_may_ask_for_one_container():
     assert not replacement.keeps_container(web, a_workload(failover="strict"))
 
 
-def test_a_limit_that_the_device_counts_replaces_nothing():
-    """Its container is known by what the kernel holds, as before there was one."""
+def test_storage_quota_keeps_the_container():
+    """The encoded spec must equal that of releases without a quota."""
     web = a_workload()
     more, other = Resources(ephemeral_storage=2**30), Resources(pids=9)
     assert replacement.container_spec(a_workload(resources=more)) == replacement.container_spec(web)
@@ -30,17 +29,15 @@ def test_a_limit_that_the_device_counts_replaces_nothing():
     assert not replacement.keeps_container(web, a_workload(resources=other))
 
 
-def test_names_and_who_may_use_them_replace_nothing():
-    """They are changed under a container that runs; its digest is that of before."""
+def test_service_fields_keep_the_container():
     web, serves = a_workload(), (Serve(port=80),)
-    for said in ({"serves": serves}, {"calls": ("a/b",)}, {"accepts": ("a/b",)}):
-        assert replacement.keeps_container(web, a_workload(**said))
-        shape = msgspec.json.encode(replacement.container_spec(a_workload(**said)))
+    for text in ({"serves": serves}, {"calls": ("a/b",)}, {"accepts": ("a/b",)}):
+        assert replacement.keeps_container(web, a_workload(**text))
+        shape = msgspec.json.encode(replacement.container_spec(a_workload(**text)))
         assert shape == msgspec.json.encode(replacement.container_spec(web))
 
 
-def test_an_image_whose_id_was_not_signed_before_is_the_same():
-    """Its manifest is."""
+def test_image_with_an_unresolved_id_is_the_same_image():
     (read,) = a_workload().image.platforms
     later = platforms.unresolved_platform(read.architecture, read.manifest)
     one = msgspec.structs.replace(a_workload().image, platforms=(later,))
@@ -49,8 +46,7 @@ def test_an_image_whose_id_was_not_signed_before_is_the_same():
     assert not replacement.keeps_container(a_workload(image=one), a_workload(image=image(2)))
 
 
-def test_an_image_for_one_more_architecture_replaces_nothing():
-    """Each device looks at its own."""
+def test_additional_architecture_keeps_the_container():
     one, *_ = a_workload().image.platforms
     more = msgspec.structs.replace(one, architecture="riscv64")
     wider = msgspec.structs.replace(a_workload().image, platforms=(one, more))

@@ -1,15 +1,15 @@
-"""The one table of strategies."""
+"""The table of rollout strategies."""
 
 from typing import get_args
 
 from edge.rollout import strategies
 
 
-def test_every_strategy_that_can_be_signed_is_in_the_table():
-    """One that is missing would silently be taken for another."""
+def test_table_has_every_strategy_name():
+    """A missing one would silently get the defaults."""
     assert tuple(strategies.STRATEGIES) == get_args(strategies.StrategyName)
 
 
-def test_a_strategy_of_a_newer_hub_replaces_what_runs():
-    """An older `edgectl` still shows how far such a rollout is."""
+def test_unknown_strategy_counts_as_rolling():
+    """An older `edgectl` can then still show the progress of a newer hub's rollout."""
     assert strategies.get_strategy("rainbow") == strategies.get_strategy("rolling")

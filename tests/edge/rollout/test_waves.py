@@ -1,4 +1,4 @@
-"""Waves by name and by lot, limits, and rollouts that nobody could follow."""
+"""Wave membership by name and hash, limits, and invalid rollouts."""
 
 from typing import Any
 
@@ -13,27 +13,24 @@ from tests.support import builders as a
 ALL = Wave(share=WHOLE)
 
 
-def test_a_lot_is_known_for_good() -> None:
-    """Every version of every party draws the same number, or waves would differ."""
+def test_hash_bucket_is_stable() -> None:
+    """All releases of all programs must compute the same number."""
     assert [lot("web", name) for name in ("n1", "n2", "n3")] == [365, 2287, 7682]
 
 
-def test_lots_are_spread_over_the_whole_range() -> None:
-    """A tenth of the fleet is about a tenth of it."""
+def test_hash_buckets_are_evenly_spread() -> None:
     drawn = [lot("web", f"n{index}") for index in range(2000)]
     assert 160 <= sum(own < WHOLE // 10 for own in drawn) <= 240
 
 
-def test_the_first_wave_that_holds_a_device_is_its_own() -> None:
-    """By name, by share, and by being somebody at all."""
+def test_device_belongs_to_the_first_matching_wave() -> None:
     rollout = a.rollout(waves=(Wave(nodes=("n2",)), Wave(share=5000), Wave(nodes=("n3",)), ALL))
     waves = {name: wave_of("web", rollout, name) for name in ("n1", "n2", "n3", "n4")}
     assert waves == {"n1": 1, "n2": 0, "n3": 2, "n4": 1}
 
 
 @given(st.lists(st.integers(1, WHOLE - 1), max_size=5, unique=True), st.text())
-def test_a_device_of_a_share_is_in_every_larger_one(shares: list[int], node: str) -> None:
-    """Its wave is the first whose share is above its lot."""
+def test_wave_is_the_first_whose_share_exceeds_the_bucket(shares: list[int], node: str) -> None:
     waves = [Wave(share=share) for share in sorted(shares)]
     own = wave_of("web", a.rollout(waves=(*waves, ALL)), node)
     below = [wave.share <= lot("web", node) for wave in waves]
@@ -41,10 +38,9 @@ def test_a_device_of_a_share_is_in_every_larger_one(shares: list[int], node: str
 
 
 @given(st.lists(st.tuples(st.sets(st.integers(1, 9)), st.integers(0, WHOLE))))
-def test_many_devices_are_found_in_the_same_waves(told: list[tuple[set[int], int]]) -> None:
-    """Whatever the waves are."""
-    made = [Wave(nodes=tuple(f"n{n}" for n in names), share=s) for names, s in told]
-    rollout = a.rollout(waves=(*made, ALL))
+def test_finder_agrees_with_wave_of(drawn: list[tuple[set[int], int]]) -> None:
+    waves = [Wave(nodes=tuple(f"n{n}" for n in names), share=s) for names, s in drawn]
+    rollout = a.rollout(waves=(*waves, ALL))
     find = finder("web", rollout)
     for name in (f"n{n}" for n in range(12)):
         assert find(name) == wave_of("web", rollout, name)
@@ -60,13 +56,12 @@ def test_many_devices_are_found_in_the_same_waves(told: list[tuple[set[int], int
         (Limit(share=WHOLE), 10, 10),
     ],
 )
-def test_a_limit_is_a_count_or_a_share(limit: Limit, count: int, expected: int) -> None:
-    """A share is rounded down, though never to nothing."""
+def test_limit_is_a_count_or_a_share(limit: Limit, count: int, expected: int) -> None:
+    """A share is rounded down, but to at least 1."""
     assert allowed(limit, count) == expected
 
 
-def test_a_sound_rollout_has_no_problem() -> None:
-    """A name, a share that a later wave with names keeps, and everybody."""
+def test_valid_rollout_has_no_problem() -> None:
     waves = (Wave(nodes=("n1",)), Wave(share=1000), Wave(nodes=("n9",), share=1000))
     assert problem(a.rollout()) == ""
     assert problem(a.rollout(waves=(*waves, ALL))) == ""
@@ -100,8 +95,5 @@ def test_a_sound_rollout_has_no_problem() -> None:
         ),
     ],
 )
-def test_a_rollout_that_nobody_could_follow_says_why(
-    changes: dict[str, Any], expected: str
-) -> None:
-    """Operators read the sentence when they sign, devices when they refuse."""
+def test_invalid_rollout_is_explained(changes: dict[str, Any], expected: str) -> None:
     assert problem(a.rollout(**changes)) == expected

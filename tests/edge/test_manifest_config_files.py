@@ -1,4 +1,4 @@
-"""Files that lie beside a manifest."""
+"""Config files that are signed with a manifest."""
 
 import pytest
 
@@ -17,21 +17,20 @@ ONE = '"/etc/shop/app.conf" = "app.conf"'
 
 
 def read(files, content=b"site = @{site}\r\n"):
-    """The workload, with every file the same."""
+    """Return the workload, with ``content`` in every file."""
     written = manifest.parse(TEXT.format(files=files), file="shop.toml")
     (draft,) = manifest.with_files(written, lambda _name: content).workloads
     return draft.template
 
 
-def test_a_file_is_signed_as_it_is():
-    """Its line ends as well; labels in it and in variables are noted."""
-    found = read(ONE)
-    assert found.files == {"/etc/shop/app.conf": "site = @{site}\r\n"}
-    assert found.values == ("site", "table")
+def test_file_is_signed_unchanged_and_its_labels_are_recorded():
+    result = read(ONE)
+    assert result.files == {"/etc/shop/app.conf": "site = @{site}\r\n"}
+    assert result.values == ("site", "table")
 
 
 @pytest.mark.parametrize(
-    ("files", "content", "said"),
+    ("files", "content", "fragment"),
     [
         (ONE, b"\xff\xfe\0", "no text in UTF-8"),
         (ONE, b"x" * (FILE_MAX + 1), "more than 65536 bytes"),
@@ -43,16 +42,14 @@ def test_a_file_is_signed_as_it_is():
         (ONE, b"@{Not a label}", "label that you gave"),
     ],
 )
-def test_what_cannot_be_a_file_is_refused_with_its_line(files, content, said):
-    """And the sentence says what to do."""
+def test_rejects_an_invalid_file_with_its_line(files, content, fragment):
     with pytest.raises(ManifestError) as raised:
         read(files, content)
-    assert said in str(raised.value)
+    assert fragment in str(raised.value)
     assert str(raised.value).startswith("shop.toml:6: workload.web.files")
 
 
-def test_a_signal_needs_files():
-    """A program reads them again after it."""
+def test_reload_needs_files():
     text = TEXT.format(files=ONE)
     (draft,) = manifest.parse(f'{text}reload = "SIGHUP"').workloads
     assert draft.template.reload == "SIGHUP"
@@ -61,8 +58,7 @@ def test_a_signal_needs_files():
         manifest.parse(f'{without}\nreload = "HUP"')
 
 
-def test_a_missing_file_is_named():
-    """By what the manifest calls it."""
+def test_missing_file_is_named():
 
     def missing(_name: str) -> bytes:
         raise FileNotFoundError(2, "No such file or directory")
@@ -72,8 +68,8 @@ def test_a_missing_file_is_named():
         manifest.with_files(written, missing)
 
 
-def test_two_sets_do_not_share_what_is_reloaded():
-    """The old one would have the new files before the promote."""
+def test_rejects_reload_with_blue_green():
+    """The old replicas would get the new files before promotion."""
     text = f'{TEXT.format(files=ONE)}reload = "HUP"\n'
     with pytest.raises(ManifestError, match="cannot reload files of web in two sets"):
         manifest.parse(f'{text}[rollout]\nstrategy = "blue-green"\n')

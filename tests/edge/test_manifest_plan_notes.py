@@ -1,4 +1,4 @@
-"""What `plan` says of a workload: every weakening, and what will not happen."""
+"""The security warnings and notes that `plan` shows for a workload."""
 
 from typing import Any
 
@@ -26,15 +26,13 @@ WEAKER: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("sentence", WEAKER)
-def test_a_weakening_is_named(sentence: str) -> None:
-    """One sentence for each field that gives something back."""
-    found = manifest.weakenings(builders.workload(**WEAKER[sentence]))
-    assert len(found) == 1
-    assert sentence in found[0]
+def test_warns_of_each_weaker_setting(sentence: str) -> None:
+    result = manifest.weakenings(builders.workload(**WEAKER[sentence]))
+    assert len(result) == 1
+    assert sentence in result[0]
 
 
-def test_the_defaults_are_not_weak() -> None:
-    """Nothing to say of a workload that asks for nothing."""
+def test_defaults_have_no_warning() -> None:
     assert manifest.weakenings(builders.workload()) == ()
 
 
@@ -49,30 +47,26 @@ def test_the_defaults_are_not_weak() -> None:
         {"network": "none"},
     ],
 )
-def test_what_is_as_hard_or_harder_is_not_named(changes: dict[str, Any]) -> None:
-    """A warning that is always there is read by nobody."""
+def test_equal_or_stricter_settings_have_no_warning(changes: dict[str, Any]) -> None:
     assert manifest.weakenings(builders.workload(**changes)) == ()
 
 
-def test_every_field_of_security_counts() -> None:
-    """A new field of `Security` must be named here or be a hardening."""
+def test_every_security_field_is_covered() -> None:
+    """A new field of `Security` needs a warning, unless it only hardens."""
     fields = {field.name for field in msgspec.structs.fields(Security)}
     assert fields == {"capabilities", "privileges", "seccomp", "read_only"}
 
 
 @pytest.mark.parametrize("failover", ["strict", "available"])
-def test_what_moves_with_all_it_has_needs_no_note(failover: str) -> None:
-    """What a mode means depends on the site: `edge.ctl.failover.prediction` says it."""
+def test_failover_without_volumes_has_no_note(failover: str) -> None:
     assert manifest.notes(builders.workload(failover=failover)) == ()
 
 
-def test_what_never_moves_needs_no_note() -> None:
-    """The default of the model is none."""
+def test_failover_none_has_no_note() -> None:
     assert manifest.notes(builders.workload()) == ()
 
 
-def test_data_that_stays_behind_is_noted() -> None:
-    """A volume does not travel with its workload."""
+def test_notes_data_that_stays_behind_on_failover() -> None:
     volumes = (Volume(source="data", target="/x"),)
     moving = builders.workload(failover="available", volumes=volumes)
     assert "what is in data stays" in manifest.notes(moving)[-1]
@@ -88,15 +82,14 @@ def test_data_that_stays_behind_is_noted() -> None:
         (Health(command=("true",)), False),
     ],
 )
-def test_a_probe_of_localhost_is_noted(health: Health, is_noted: bool) -> None:
-    """Elsewhere that is the container; here it may be answered by somebody else."""
+def test_notes_a_probe_of_localhost(health: Health, is_noted: bool) -> None:
+    """In other tools localhost is the container; here it is the device."""
     notes = manifest.notes(builders.workload(health=health))
     assert ["asks the device" in each for each in notes] == [True] * is_noted
     beside = builders.workload(health=health, network="host")
     assert not manifest.notes(beside)
 
 
-def test_no_replicas_are_noted() -> None:
-    """Zero is allowed, and rarely meant."""
+def test_notes_zero_replicas() -> None:
     none: Workload = builders.workload(replicas=0)
     assert "runs nowhere" in manifest.notes(none)[0]

@@ -1,4 +1,4 @@
-"""The line of every key, in every way TOML has to write one."""
+"""The line number of each key, in every TOML syntax."""
 
 import tomli
 from hypothesis import given
@@ -41,62 +41,52 @@ def line(*path: str | int) -> int:
     return line_numbers.find_key_lines(WITH_EVERYTHING).get(path, 0)
 
 
-def test_a_table_stands_where_its_header_is() -> None:
-    """And so does what the header goes through."""
+def test_table_has_the_line_of_its_header() -> None:
     assert (line("workload", "web"), line("workload")) == (4, 4)
 
 
-def test_a_key_in_a_comment_is_none() -> None:
-    """The first line only looks like a name."""
+def test_ignores_a_key_in_a_comment() -> None:
     assert line("name") == 2
 
 
-def test_a_key_in_an_inline_table_of_several_lines_has_its_own_line() -> None:
-    """TOML 1.1."""
+def test_key_in_a_multiline_inline_table_has_its_own_line() -> None:
     assert line("workload", "web", "health", "every") == 8
 
 
-def test_a_dotted_key_counts_step_by_step() -> None:
-    """``env.GREETING`` makes a table and a key."""
+def test_dotted_key_has_a_line() -> None:
     assert line("workload", "web", "env", "GREETING") == 11
 
 
-def test_text_that_looks_like_toml_is_text() -> None:
-    """A multi-line string may hold anything."""
+def test_ignores_toml_inside_a_multiline_string() -> None:
     assert line("workload", "fake") == 0
 
 
 def test_quoted_keys_are_unquoted() -> None:
-    """A dot in quotes separates nothing."""
     assert line("workload", "web", "literal.key") == 15
     assert line("workload", "a.b", "image") == 19
 
 
-def test_items_of_a_list_have_lines() -> None:
-    """An error about the third port points at the third port."""
+def test_list_items_have_lines() -> None:
     key = ("workload", "web", "literal.key")
     assert (line(*key, 1, "b"), line(*key, 2)) == (15, 16)
 
 
-def test_the_second_table_of_a_list_is_not_the_first() -> None:
-    """Arrays of tables count their items, also for what is below them."""
+def test_array_of_tables_counts_its_items() -> None:
     assert (line("list", 0, "one"), line("list", 1, "two")) == (21, 23)
     assert line("list", 1, "below", "three") == 25
 
 
-def test_carriage_returns_do_not_count() -> None:
-    """A file from Windows has the same lines."""
+def test_handles_windows_line_endings() -> None:
     text = 'a = 1\r\n[t]\r\nb = """x\r\ny"""\r\nc = 2\r\n'
     assert line_numbers.find_key_lines(text)["t", "c"] == 5
 
 
-def test_a_scanner_that_lost_its_way_keeps_what_it_knew() -> None:
+def test_keeps_earlier_results_after_a_scan_error() -> None:
     """A missing line is better than a wrong one."""
     assert line_numbers.find_key_lines("a = 1\nb = 2\n= =\nc = 3") == {("a",): 1, ("b",): 2}
 
 
-def test_brackets_without_end_are_survived() -> None:
-    """Text as deep as tomli allows and deeper."""
+def test_survives_deep_nesting() -> None:
     assert line_numbers.find_key_lines("a = " + "[" * 5000)[("a",)] == 1
 
 
@@ -111,16 +101,16 @@ BLANKS = st.sampled_from(["", " ", "\n", " # } ] \" = '\n", "\r\n\t"])
 
 
 @st.composite
-def written(draw: st.DrawFn, value: object) -> str:
+def toml_value(draw: st.DrawFn, value: object) -> str:
     """Return a value as TOML, with blanks, comments and quotes as they may come."""
     if isinstance(value, str):
         return draw(quoted(value))
     if isinstance(value, list):
-        items = [draw(BLANKS) + draw(written(item)) + draw(BLANKS) for item in value]
+        items = [draw(BLANKS) + draw(toml_value(item)) + draw(BLANKS) for item in value]
         return f"[{','.join(items)}{draw(BLANKS)}]"
     if isinstance(value, dict):
         pairs = [
-            f"{draw(BLANKS)}{draw(quoted(key, is_key=True))} = {draw(written(item))}"
+            f"{draw(BLANKS)}{draw(quoted(key, is_key=True))} = {draw(toml_value(item))}"
             for key, item in value.items()
         ]
         return f"{{{','.join(pairs)}{draw(BLANKS)}}}"
@@ -150,7 +140,7 @@ def documents(draw: st.DrawFn) -> str:
     for name, table in tables.items():
         text += f"{draw(BLANKS).strip(' ')}\n[ {draw(quoted(name, is_key=True))} ] # x\n"
         for key, value in table.items():
-            text += f"{draw(quoted(key, is_key=True))}={draw(written(value))} # y\n"
+            text += f"{draw(quoted(key, is_key=True))}={draw(toml_value(value))} # y\n"
     return text
 
 
@@ -165,14 +155,12 @@ def paths(value: object, at: KeyPath = ()) -> set[KeyPath]:
 
 
 @given(documents())
-def test_every_key_tomli_sees_has_a_line_and_no_other(text: str) -> None:
-    """The scanner and the parser agree on what is a key."""
+def test_finds_exactly_the_keys_that_tomli_parses(text: str) -> None:
     assert set(line_numbers.find_key_lines(text)) == paths(tomli.loads(text)) - {()}
 
 
 @given(documents())
-def test_a_key_is_in_its_line(text: str) -> None:
-    """The line that is named holds the key."""
+def test_reported_line_contains_the_key(text: str) -> None:
     rows = text.split("\n")
     for path, number in line_numbers.find_key_lines(text).items():
         if isinstance(path[-1], str):

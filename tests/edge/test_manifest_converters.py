@@ -1,4 +1,4 @@
-"""Ports, volumes, labels, names and paths as people write them."""
+"""Converters for ports, volumes, labels, names and paths."""
 
 from collections.abc import Callable
 
@@ -9,7 +9,7 @@ from edge.model import Port, Serve, Tmpfs, Volume
 
 
 def refusal(convert: Callable[[object], object], value: object) -> str:
-    """Return the sentence a converter refuses a value with."""
+    """Return the error message of a converter."""
     with pytest.raises(ValueError, match=r"^cannot ") as caught:
         convert(value)
     return str(caught.value)
@@ -27,16 +27,14 @@ def refusal(convert: Callable[[object], object], value: object) -> str:
         (80, Port(host=80, container=80)),
     ],
 )
-def test_a_port_is_read(text: object, port: Port) -> None:
-    """Device first, container second, as everywhere."""
+def test_parses_a_port(text: object, port: Port) -> None:
     assert converters.parse_port(text) == port
 
 
 @pytest.mark.parametrize(
     "value", ["", "a:b", "80/sctp", "8000-8010:80", "1:2:3", "10.0.0.300:1:2", True, 8.5, "٨:1"]
 )
-def test_a_bad_port_is_refused(value: object) -> None:
-    """The answer shows the spellings there are."""
+def test_rejects_an_invalid_port(value: object) -> None:
     assert '"8080:80/udp"' in refusal(converters.parse_port, value)
 
 
@@ -48,11 +46,10 @@ def test_a_bad_port_is_refused(value: object) -> None:
         ("10.0.0.1:80-90:80-90", "10.0.0.1:80:80", "10.0.0.1:90:90"),
     ],
 )
-def test_a_range_is_all_its_ports(text: str, first: object, last: object) -> None:
-    """As if each was written: placement and devices count them like any other."""
-    found = converters.parse_port_range(text)
-    assert (len(found), found[0]) == (11, converters.parse_port(first))
-    assert found[-1] == converters.parse_port(last)
+def test_expands_a_port_range(text: str, first: object, last: object) -> None:
+    result = converters.parse_port_range(text)
+    assert (len(result), result[0]) == (11, converters.parse_port(first))
+    assert result[-1] == converters.parse_port(last)
 
 
 @pytest.mark.parametrize(
@@ -65,13 +62,11 @@ def test_a_range_is_all_its_ports(text: str, first: object, last: object) -> Non
         ("65000-70000", "from 1 to 65535"),
     ],
 )
-def test_a_bad_range_is_refused(text: str, advice: str) -> None:
-    """Which port would be whose, nobody could say."""
+def test_rejects_an_invalid_port_range(text: str, advice: str) -> None:
     assert advice in refusal(converters.parse_port_range, text)
 
 
-def test_a_folder_in_memory_is_read() -> None:
-    """With the options that Docker has for it."""
+def test_parses_a_tmpfs_mount() -> None:
     assert converters.parse_tmpfs("/run") == Tmpfs(target="/run")
     cache = Tmpfs(target="/c", size=2**26, mode=0o1770, exec=True)
     assert converters.parse_tmpfs("/c:size=64MiB,mode=1770,exec") == cache
@@ -80,27 +75,23 @@ def test_a_folder_in_memory_is_read() -> None:
 @pytest.mark.parametrize(
     "value", ["run", "/run:", "/run:64MiB", "/run:size=", "/run:mode=999", "/run:exec=1"]
 )
-def test_a_bad_folder_in_memory_is_refused(value: str) -> None:
-    """An option that is not known would be missed later."""
+def test_rejects_an_invalid_tmpfs_mount(value: str) -> None:
     refusal(converters.parse_tmpfs, value)
 
 
 def test_groups_are_names_or_numbers() -> None:
-    """Both are text afterwards."""
     assert (converters.parse_group("video"), converters.parse_group(44)) == ("video", "44")
     for wrong in ("video:x", "", True, -1):
         assert "write" in refusal(converters.parse_group, wrong)
 
 
 @pytest.mark.parametrize("value", ["", "-a", "a_b", "a..b", "a" * 65])
-def test_a_bad_host_name_is_refused(value: str) -> None:
-    """The kernel would take it, and no other machine could."""
+def test_rejects_an_invalid_host_name(value: str) -> None:
     refusal(converters.parse_hostname, value)
 
 
 @pytest.mark.parametrize("value", [0, 65536, "0:80", "80:65536", "99999"])
-def test_a_port_out_of_range_is_refused(value: object) -> None:
-    """Port 0 means "any" to a kernel and nothing to a fleet."""
+def test_rejects_a_port_out_of_range(value: object) -> None:
     assert "from 1 to 65535" in refusal(converters.parse_port, value)
 
 
@@ -113,8 +104,7 @@ def test_a_port_out_of_range_is_refused(value: object) -> None:
         ("/:/host:ro", Volume(source="/", target="/host", read_only=True)),
     ],
 )
-def test_a_volume_is_read(text: str, volume: Volume) -> None:
-    """A name, or a path of the device, and where it is inside."""
+def test_parses_a_volume(text: str, volume: Volume) -> None:
     assert converters.parse_volume(text) == volume
 
 
@@ -123,57 +113,48 @@ def test_a_volume_is_read(text: str, volume: Volume) -> None:
     ["data", "data:", "data:/in:rx", "Data:/in", "data:in", "/a/../b:/in",
      "a:/in/", "a:/", "./a:/in", "/a:/in\x1b[2J", 5],
 )  # fmt: skip
-def test_a_bad_volume_is_refused(value: object) -> None:
-    """Neither a path that moves nor one that steers a terminal."""
+def test_rejects_an_invalid_volume(value: object) -> None:
     assert refusal(converters.parse_volume, value)
 
 
 @pytest.mark.parametrize("text", ["role=sensor", "fact.arch=arm64", "a/b=", "x=1.2"])
-def test_a_label_is_read(text: str) -> None:
-    """What a device says of itself may be asked for too."""
+def test_parses_a_label(text: str) -> None:
     assert "=".join(converters.parse_label(text)) == text
 
 
 @pytest.mark.parametrize("text", ["role", "=x", "Role=x", "role=a b", "role=a=b", "*"])
-def test_a_bad_label_is_refused(text: str) -> None:
-    """The answer shows one."""
+def test_rejects_an_invalid_label(text: str) -> None:
     assert '"role=sensor"' in refusal(converters.parse_label, text)
 
 
 @pytest.mark.parametrize("text", ["*", "role=sensor"])
-def test_every_takes_a_label_or_a_star(text: str) -> None:
-    """A star means all devices."""
+def test_every_accepts_a_label_or_a_star(text: str) -> None:
     assert converters.parse_every(text) == text
 
 
 @pytest.mark.parametrize("text", ["Web", "-web", "web_1", "", "w" * 64])
-def test_a_bad_name_is_refused(text: str) -> None:
-    """The rule is said in words."""
+def test_rejects_an_invalid_name(text: str) -> None:
     assert "lower-case letters" in refusal(converters.parse_name, text)
 
 
 @pytest.mark.parametrize("text", ["1000", "app", "app:app", "0:0", "www-data"])
-def test_a_user_is_read(text: str) -> None:
-    """By name or number, with or without a group."""
+def test_parses_a_user(text: str) -> None:
     assert converters.parse_user(text) == text
 
 
 @pytest.mark.parametrize("value", [1000, "a b", ":app", "a:b:c", ""])
-def test_a_bad_user_is_refused(value: object) -> None:
-    """A number stands in quotes."""
+def test_rejects_an_invalid_user(value: object) -> None:
     assert refusal(converters.parse_user, value)
 
 
 @pytest.mark.parametrize(("value", "advice"), [(80, '"80"'), (True, '"true"')])
-def test_a_bare_value_in_the_environment_gets_advice(value: object, advice: str) -> None:
-    """The answer can be copied."""
+def test_unquoted_value_gets_advice_to_quote_it(value: object, advice: str) -> None:
     assert f"write {advice}" in refusal(converters.parse_env_value, value)
     assert f"write {advice}" in refusal(converters.parse_argument, value)
 
 
 @pytest.mark.parametrize("text", ["A=B", "1A", "", "A B"])
-def test_a_bad_variable_is_refused(text: str) -> None:
-    """An = in a name would end it."""
+def test_rejects_an_invalid_variable_name(text: str) -> None:
     assert "use letters, digits and _" in refusal(converters.parse_env_name, text)
 
 
@@ -188,8 +169,7 @@ def test_a_bad_variable_is_refused(text: str) -> None:
         ("/dev/video0:/dev/video1:r", ""),
     ],
 )
-def test_a_device_is_read(text: str, means: str) -> None:
-    """Anything under /dev, by any name, with another one inside."""
+def test_parses_a_device_mapping(text: str, means: str) -> None:
     assert converters.parse_device(text) == (means or text)
 
 
@@ -204,36 +184,31 @@ def test_a_device_is_read(text: str, means: str) -> None:
         "/dev/char/188:0",
     ],
 )
-def test_what_is_no_device_is_refused(text: str) -> None:
-    """A path elsewhere is a volume, and shown as one."""
+def test_rejects_an_invalid_device_path(text: str) -> None:
     assert refusal(converters.parse_device, text)
 
 
 @pytest.mark.parametrize(
     "text", ["http://:80/healthz", "http://10.0.0.1:80", "http://web.local/x?y=1"]
 )
-def test_an_http_probe_is_read(text: str) -> None:
-    """An empty host is the container."""
+def test_parses_an_http_probe(text: str) -> None:
     assert converters.parse_http_probe(text) == text
 
 
 @pytest.mark.parametrize(
     "text", ["https://:443/", "http:///x", ":80", "http://:80/a b", "http://u@h:80/", "http://:0/"]
 )
-def test_a_bad_http_probe_is_refused(text: str) -> None:
-    """Probes speak plain HTTP, to a host or a port, with nobody's password."""
+def test_rejects_an_invalid_http_probe(text: str) -> None:
     assert refusal(converters.parse_http_probe, text)
 
 
 @pytest.mark.parametrize("text", [":80", "10.0.0.1:80", "[::1]:80", "db.local:5432"])
-def test_a_tcp_probe_is_read(text: str) -> None:
-    """A port, and a host when it is another."""
+def test_parses_a_tcp_probe(text: str) -> None:
     assert converters.parse_tcp_probe(text) == text
 
 
 @pytest.mark.parametrize("text", ["80", ":0", ":70000", "host", "tcp://:80"])
-def test_a_bad_tcp_probe_is_refused(text: str) -> None:
-    """A port from 1 to 65535."""
+def test_rejects_an_invalid_tcp_probe(text: str) -> None:
     assert refusal(converters.parse_tcp_probe, text)
 
 
@@ -246,20 +221,17 @@ def test_a_bad_tcp_probe_is_refused(text: str) -> None:
         ("53/tcp", Serve(port=53)),
     ],
 )
-def test_a_port_inside_is_read(text: object, port: Serve) -> None:
-    """There is one side only: each container has all its ports to itself."""
+def test_parses_a_served_port(text: object, port: Serve) -> None:
     assert converters.parse_served_port(text) == port
 
 
 @pytest.mark.parametrize("value", ["", "8080:80", "80-90", "53/sctp", True, 8.5, "٨"])
-def test_a_bad_port_inside_is_refused(value: object) -> None:
-    """The answer shows the spellings there are."""
+def test_rejects_an_invalid_served_port(value: object) -> None:
     assert '5432 or "53/udp"' in refusal(converters.parse_served_port, value)
 
 
 @pytest.mark.parametrize("value", [0, 65536, "0/udp", "99999"])
-def test_a_port_inside_has_its_range(value: object) -> None:
-    """Of 16 bits."""
+def test_rejects_a_served_port_out_of_range(value: object) -> None:
     assert "from 1 to 65535" in refusal(converters.parse_served_port, value)
 
 
@@ -275,7 +247,6 @@ def test_a_port_inside_has_its_range(value: object) -> None:
         (5432, "in quotes"),
     ],
 )
-def test_a_workload_of_another_deployment_has_two_names(value, advice) -> None:
-    """Each of them is a part of a host name."""
+def test_workload_reference_needs_two_valid_names(value, advice) -> None:
     assert converters.parse_workload_ref("shop/db") == "shop/db"
     assert advice in refusal(converters.parse_workload_ref, value)

@@ -1,4 +1,4 @@
-"""The outermost table, and text that is no TOML."""
+"""Top-level keys, checks across workloads, and invalid TOML."""
 
 import pytest
 from hypothesis import given
@@ -22,57 +22,49 @@ def refusal(text: str) -> ManifestError:
     return caught.value
 
 
-def test_the_least_manifest_has_a_name_and_an_image() -> None:
-    """Everything else has a default."""
+def test_minimal_manifest_needs_a_name_and_an_image() -> None:
     parsed = manifest.parse(f'name = "web"\n{ONE}', file="web.toml")
     assert (parsed.name, parsed.workloads[0].image) == ("web", "h:1/web:1")
 
 
 def test_workloads_are_sorted_by_name() -> None:
-    """Moving a table in the file changes nothing that is signed."""
+    """Moving a table in the file must not change what is signed."""
     text = 'name = "x"\n[workload.b]\nimage = "h:1/b"\n[workload.a]\nimage = "h:1/a"\n'
     assert [draft.name for draft in manifest.parse(text).workloads] == ["a", "b"]
 
 
-def test_a_rollout_is_read_with_its_line() -> None:
-    """Without the table there is none."""
+def test_parses_a_rollout_with_its_line() -> None:
     parsed = manifest.parse(f'name = "web"\n{ONE}{ROLLOUT}')
     assert parsed.rollout is not None
     assert (parsed.rollout.template.strategy, parsed.rollout.line) == ("canary", 5)
     assert manifest.parse(f'name = "web"\n{ONE}').rollout is None
 
 
-def test_a_name_is_needed() -> None:
-    """A deployment is replaced by its name."""
+def test_requires_a_name() -> None:
     assert "without a name" in refusal(ONE).problem
 
 
 @pytest.mark.parametrize("text", ['name = "web"', 'name = "web"\nworkload = {}'])
-def test_a_workload_is_needed(text: str) -> None:
-    """An empty deployment is ended by deleting it."""
+def test_requires_a_workload(text: str) -> None:
     assert "no workload at all" in refusal(text).problem
 
 
-def test_a_bad_name_is_refused() -> None:
-    """By the rule of all names."""
+def test_rejects_an_invalid_name() -> None:
     assert "lower-case letters" in refusal(f'name = "Web"\n{ONE}').problem
 
 
-def test_a_bad_workload_name_has_its_line() -> None:
-    """The header's."""
+def test_invalid_workload_name_has_its_line() -> None:
     error = refusal('name = "web"\n\n[workload.Web]\nimage = "h:1/web"\n')
     assert (error.path, error.line) == ("workload.Web", 3)
 
 
-def test_a_workload_is_a_table() -> None:
-    """Not a string."""
+def test_workload_must_be_a_table() -> None:
     error = refusal('name = "web"\nworkload.web = "h:1/web"\n')
     assert (error.path, error.line) == ("workload.web", 2)
 
 
 @pytest.mark.parametrize(("key", "advice"), [("workloads", "workload"), ("services", "Compose")])
-def test_an_unknown_table_is_refused(key: str, advice: str) -> None:
-    """With what was probably meant."""
+def test_rejects_an_unknown_table(key: str, advice: str) -> None:
     assert advice in refusal(f'name = "web"\n[{key}.web]\n').problem
 
 
@@ -84,15 +76,13 @@ def test_an_unknown_table_is_refused(key: str, advice: str) -> None:
         (f'name = "web"\n{ONE}env = {{ A = "1", A = "2" }}\n', 4),
     ],
 )
-def test_a_name_used_twice_has_the_line_of_the_second(text: str, line: int) -> None:
-    """TOML refuses it; we say so in our words."""
+def test_duplicate_key_has_the_line_of_the_second(text: str, line: int) -> None:
     error = refusal(text)
     assert "cannot use one name twice" in error.problem
     assert error.line == line
 
 
-def test_a_syntax_error_has_its_line() -> None:
-    """The one tomli names."""
+def test_syntax_error_has_its_line() -> None:
     error = refusal('name = "web"\nreplicas = three\n')
     assert (error.line, "column 12" in error.problem) == (2, True)
     copied = refusal("name = “web”")
@@ -100,25 +90,21 @@ def test_a_syntax_error_has_its_line() -> None:
 
 
 @pytest.mark.parametrize("text", ["a = " + "[" * 5000, "a = " + "9" * 5000, "\ud800"])
-def test_hostile_text_is_an_error_like_any_other(text: str) -> None:
-    """Deep nesting, numbers without end and half characters."""
+def test_pathological_text_raises_manifest_error(text: str) -> None:
     assert "cannot read this as TOML" in refusal(text).problem
 
 
-def test_a_file_too_long_is_not_read() -> None:
-    """Before anything else is tried."""
+def test_rejects_a_large_file() -> None:
     assert "at most 65536" in refusal("#" * 65537).problem
 
 
-def test_too_many_workloads_are_refused() -> None:
-    """As many as a document may carry, and no more."""
+def test_rejects_too_many_workloads() -> None:
     tables = "".join(f'[workload.w{n}]\nimage = "h:1/w"\n' for n in range(65))
     assert "at most 64" in refusal(f'name = "web"\n{tables}').problem
 
 
 @given(st.text(max_size=60) | st.binary(max_size=60).map(lambda raw: raw.decode("latin")))
-def test_any_text_is_a_manifest_or_a_manifest_error(text: str) -> None:
-    """No other exception gets out."""
+def test_arbitrary_text_raises_only_manifest_error(text: str) -> None:
     with pytest.raises(ManifestError):
         manifest.parse(text)
 
@@ -137,8 +123,7 @@ image = "h:1/web:1"
 """
 
 
-def test_workloads_may_share_a_device() -> None:
-    """One word for all of them."""
+def test_together_colocates_workloads() -> None:
     assert manifest.parse(TWO.format("", "")).together
     assert not manifest.parse(f'name = "web"\n{ONE}').together
     both = 'every = "site"', 'every = "site"'
@@ -147,7 +132,7 @@ def test_workloads_may_share_a_device() -> None:
 
 
 @pytest.mark.parametrize(
-    ("one", "other", "key", "said"),
+    ("one", "other", "key", "fragment"),
     [
         ("", 'replicas = 2\nports = ["80:80"]', "ports", "2 times on one device"),
         ('every = "site"', "", "every", '"", where db has "site"'),
@@ -158,17 +143,16 @@ def test_workloads_may_share_a_device() -> None:
         ('ports = ["80:80"]', 'ports = ["80:81"]', "ports", "port 80/tcp as db does"),
     ],
 )
-def test_what_no_device_could_have_together_is_refused(
-    one: str, other: str, key: str, said: str
+def test_rejects_workloads_that_cannot_be_colocated(
+    one: str, other: str, key: str, fragment: str
 ) -> None:
-    """Or what would leave a device without the others."""
     error = refusal(TWO.format(one, other))
     assert error.path == f"workload.web.{key}"
-    assert said in error.problem
+    assert fragment in error.problem
 
 
-def test_a_lease_is_for_one_workload() -> None:
-    """Several of them might end up in two places."""
+def test_rejects_strict_failover_with_together() -> None:
+    """Leases are per workload, so the group might be split."""
     strict = 'failover = "strict"'
     error = refusal(TWO.format(strict, strict))
     assert (error.path, error.line) == ("workload.db.failover", 7)
@@ -179,33 +163,29 @@ def bound(text: str) -> manifest.Manifest:
     return manifest.bound(manifest.parse(text, file="web.toml"), "n1", text)
 
 
-def test_a_device_is_chosen_by_its_label() -> None:
-    """Devices check that, so no hub chooses another one."""
-    found = bound(TWO.format('require = ["disk=ssd"]', ""))
-    db, web = (each.template.require for each in found.workloads)
+def test_bound_pins_workloads_by_a_label() -> None:
+    """Devices check the label, so the hub cannot choose another device."""
+    result = bound(TWO.format('require = ["disk=ssd"]', ""))
+    db, web = (each.template.require for each in result.workloads)
     assert (db, web) == ({"disk": "ssd", "node": "n1"}, {"node": "n1"})
     (alone,) = bound(f'name = "web"\n{ONE}').workloads
     assert alone.template.require == {"node": "n1"}
 
 
 @pytest.mark.parametrize(
-    ("field", "path", "said"),
+    ("field", "path", "fragment"),
     [
         ('every = "site"', "workload.web.every", "it is one for each site"),
         ('require = ["node=n2"]', "workload.web.require", "it asks for node=n2"),
     ],
 )
-def test_what_is_meant_for_others_has_no_device_of_its_own(
-    field: str, path: str, said: str
-) -> None:
-    """With its line."""
-    with pytest.raises(ManifestError, match=said) as caught:
+def test_bound_rejects_a_workload_for_other_devices(field: str, path: str, fragment: str) -> None:
+    with pytest.raises(ManifestError, match=fragment) as caught:
         bound(f'name = "web"\n{ONE}{field}\n')
     assert (caught.value.path, caught.value.line) == (path, 4)
 
 
-def test_what_may_be_apart_is_put_on_no_device() -> None:
-    """Whoever means it says so in the file."""
+def test_bound_requires_together_for_several_workloads() -> None:
     with pytest.raises(ManifestError, match="together = true"):
         bound(TWO.format("", "").replace("true", "false"))
 
@@ -226,8 +206,7 @@ BROKER = '[workload.broker]\nimage = "h:1/broker:1"\n'
         ("mqtt", f'{BROKER}serves = [1883]\naliases = ["mqtt"]'),
     ],
 )
-def test_a_broker_is_an_address_or_may_be_called(host: str, more: str) -> None:
-    """Whether another deployment accepts it, `plan` says."""
+def test_accepts_a_broker_address_or_callable_service(host: str, more: str) -> None:
     assert manifest.parse(LISTENS.format(host, more))
 
 
@@ -239,15 +218,14 @@ def test_a_broker_is_an_address_or_may_be_called(host: str, more: str) -> None:
         ("broker", f'network = "none"\n{BROKER}serves = [1883]', "leave `network` out"),
     ],
 )
-def test_another_broker_is_refused(host: str, more: str, advice: str) -> None:
+def test_rejects_an_unreachable_broker(host: str, more: str, advice: str) -> None:
     """The function would wait for ever."""
     error = refusal(LISTENS.format(host, more))
     assert (error.path, error.line) == ("workload.web.run.topic", 4)
     assert advice in str(error)
 
 
-def test_two_functions_of_one_device_share_no_port_of_the_lan() -> None:
-    """Under their names both may have the same."""
+def test_colocated_functions_cannot_publish_the_same_port() -> None:
     posted = "run = { http = 8095 }"
     assert manifest.parse(TWO.format(posted, posted))
     both = [f"{posted}\nports = [8095]"] * 2

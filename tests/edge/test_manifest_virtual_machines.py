@@ -1,4 +1,4 @@
-"""What a manifest may say of a virtual machine, and how it is shown again."""
+"""Virtual machines in manifests: validation, export and diff."""
 
 import pytest
 
@@ -17,23 +17,21 @@ TILL = HEAD + 'resources = { memory = "1GiB" }\n'
 
 def read(text: str) -> Workload:
     """Return the one workload of a manifest, as it is signed."""
-    found = manifest.parse(text)
-    names = {each: manifest.reference(each) for each in manifest.images(found)}
+    result = manifest.parse(text)
+    names = {each: manifest.reference(each) for each in manifest.images(result)}
     images = {text: a.image(reference=e.name, tag=e.tag) for text, e in names.items()}
-    return manifest.resolve(found, images)[0]
+    return manifest.resolve(result, images)[0]
 
 
-def test_qemu_lies_beside_the_disk_unless_it_is_named():
-    """Whoever may push the one may push the other."""
+def test_qemu_image_defaults_to_the_folder_of_the_disk():
     assert read(TILL).image.reference == "r.example/shop/tutti-qemu"
     assert read(TILL + 'qemu = "q.example/q:1"').image.reference == "q.example/q"
 
 
-def test_a_machine_has_room_for_qemu_and_time_to_shut_down():
-    """And no older device is given it."""
-    found = read(TILL)
-    assert (found.reserved, found.stop_after) == ((1024 + 96) * MIB, 60)
-    assert schemas.required_schema(found) == (9, "disk")
+def test_vm_defaults_for_memory_timeouts_and_schema():
+    result = read(TILL)
+    assert (result.reserved, result.stop_after) == ((1024 + 96) * MIB, 60)
+    assert schemas.required_schema(result) == (9, "disk")
     probed = read(TILL + 'health = { http = "http://:80/" }').health
     assert probed
     assert probed.start_period == 300
@@ -58,16 +56,14 @@ def test_a_machine_has_room_for_qemu_and_time_to_shut_down():
         ('qemu = "qemu"', "which registry"),
     ],
 )
-def test_what_a_guest_cannot_have_is_refused_at_its_line(line, advice):
-    """With what to write instead."""
+def test_rejects_unsupported_settings_with_line_and_advice(line, advice):
     with pytest.raises(ManifestError) as raised:
         read(TILL + line)
     assert raised.value.line == 5
     assert advice in raised.value.problem
 
 
-def test_a_guest_needs_memory_and_qemu_a_guest():
-    """Neither is guessed."""
+def test_guest_needs_memory_and_qemu_needs_a_disk():
     with pytest.raises(ManifestError, match="write resources"):
         read(HEAD)
     with pytest.raises(ManifestError, match="without `disk`"):
@@ -83,20 +79,19 @@ def test_a_guest_needs_memory_and_qemu_a_guest():
         'health = { http = "http://:80/", start_period = 0 }',
     ],
 )
-def test_what_is_shown_is_signed_the_same(more):
-    """Ten seconds too, which a container would not spell out."""
-    found = read(TILL + more)
-    assert read(export.export_manifest(version(1, found)).text) == found
+def test_export_round_trips_a_vm(more):
+    """This includes 10 s, which is the default only for containers."""
+    result = read(TILL + more)
+    assert read(export.export_manifest(version(1, result)).text) == result
 
 
-def test_differences_have_the_words_of_the_manifest():
-    """It has no `image`."""
+def test_diff_uses_the_manifest_keys_disk_and_qemu():
     other = read(TILL.replace(":4", ":5") + 'qemu = "q.example/q:1"')
     assert [e.path for e in revision_diff.diff_fields(read(TILL), other)] == ["disk", "qemu"]
 
 
-KEPT = TILL + 'volumes = ["data:1GiB"]\n'
-OTHER = KEPT.partition("\n")[2].replace("workload.till", "workload.two")
+WITH_DISK = TILL + 'volumes = ["data:1GiB"]\n'
+OTHER = WITH_DISK.partition("\n")[2].replace("workload.till", "workload.two")
 TOGETHER, EVERY = "together = true\n", 'every = "*"\n'
 BOUND = 'require = ["node=n1"]\n'
 
@@ -104,24 +99,23 @@ BOUND = 'require = ["node=n1"]\n'
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        (TOGETHER + KEPT + "replicas = 2", "disk data to 2 guests"),
-        (KEPT + BOUND + "replicas = 2", "disk data to 2 guests"),
-        (TOGETHER + KEPT + OTHER, "share disk data with till"),
-        (KEPT + EVERY + OTHER + EVERY, "share disk data with till"),
-        (KEPT + BOUND + OTHER + BOUND, "share disk data with till"),
-        (KEPT + '[rollout]\norder = "start-first"', "that has disk data"),
+        (TOGETHER + WITH_DISK + "replicas = 2", "disk data to 2 guests"),
+        (WITH_DISK + BOUND + "replicas = 2", "disk data to 2 guests"),
+        (TOGETHER + WITH_DISK + OTHER, "share disk data with till"),
+        (WITH_DISK + EVERY + OTHER + EVERY, "share disk data with till"),
+        (WITH_DISK + BOUND + OTHER + BOUND, "share disk data with till"),
+        (WITH_DISK + '[rollout]\norder = "start-first"', "that has disk data"),
     ],
 )
-def test_two_guests_of_a_device_never_have_one_disk(text, problem):
-    """QEMU locks it, and the second one would end at each start."""
+def test_rejects_two_guests_sharing_a_disk_on_one_device(text, problem):
+    """QEMU locks the disk, so the second guest would exit at every start."""
     with pytest.raises(ManifestError, match=problem):
         manifest.parse(text)
 
 
-def test_on_several_devices_each_has_a_disk_of_that_name():
-    """Until a person chooses one device for all."""
-    manifest.parse(KEPT + OTHER)
-    manifest.parse(TOGETHER + KEPT + OTHER.replace("data:", "more:"))
-    text = KEPT + "replicas = 2"
+def test_same_disk_name_is_allowed_on_different_devices():
+    manifest.parse(WITH_DISK + OTHER)
+    manifest.parse(TOGETHER + WITH_DISK + OTHER.replace("data:", "more:"))
+    text = WITH_DISK + "replicas = 2"
     with pytest.raises(ManifestError, match="disk data to 2 guests"):
         manifest.bound(manifest.parse(text), "n1", text)
