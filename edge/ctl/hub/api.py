@@ -47,8 +47,7 @@ from edge.ctl.hub.paths import (
     trust_path,
 )
 from edge.ctl.hub.rollout_views import RolloutView
-from edge.ctl.hub.session import Session
-from edge.documents import Session as SessionDocument
+from edge.ctl.hub.session import CachedSession
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.sealing import Signer
 
@@ -80,8 +79,8 @@ class HubCredentials(msgspec.Struct, frozen=True, kw_only=True):
     ca: str = ""
     floor: float = 0.0
     trust: int = 0
-    """``ca``, ``floor`` and ``trust`` are cached with the session (`Session`)."""
-    unseal: Callable[[RolloutView], RolloutView] = lambda stage: stage
+    """``ca``, ``floor`` and ``trust`` are cached with the session (`CachedSession`)."""
+    unseal: Callable[[RolloutView], RolloutView] = lambda rollout: rollout
     """Decrypts the parts of a rollout status that are sealed to this operator."""
 
 
@@ -207,8 +206,7 @@ class HubClient:
         self, deployment: str, etag: str, wait: float
     ) -> tuple[tuple[ReplicaRow, ...] | None, str]:
         """Return replicas and their ETag, None if nothing changed."""
-        path = replicas_path(deployment)
-        response, etag = self._long_poll(path, Replicas, etag, wait)
+        response, etag = self._long_poll(replicas_path(deployment), Replicas, etag, wait)
         return (response.replicas if response else None), etag
 
     def deployments_since(
@@ -222,8 +220,7 @@ class HubClient:
         self, deployment: str, etag: str = "", wait: float = 0.0
     ) -> tuple[Status | None, str]:
         """Return a deployment's status and its ETag, None if nothing changed."""
-        path = f"/v1/deployments/{quote(deployment, safe='')}"
-        return self._long_poll(path, Status, etag, wait)
+        return self._long_poll(f"/v1/deployments/{quote(deployment, safe='')}", Status, etag, wait)
 
     def rollout(
         self, deployment: str, etag: str = "", wait: float = 0.0
@@ -238,9 +235,9 @@ class HubClient:
         path = f"/v1/rollouts/{quote(deployment, safe='')}"
         return self._long_poll(path, RolloutView, "", 0.0)[0]
 
-    def unseal_logs(self, stage: RolloutView) -> RolloutView:
+    def unseal_logs(self, rollout: RolloutView) -> RolloutView:
         """Return a rollout's status with the logs that this operator can decrypt."""
-        return self._credentials.unseal(stage)
+        return self._credentials.unseal(rollout)
 
     def revisions(self, deployment: str) -> tuple[Revision, ...]:
         """Return the revisions of a deployment that the hub keeps, oldest first."""
@@ -249,8 +246,7 @@ class HubClient:
 
     def revision(self, deployment: str, version: int) -> bytes:
         """Return the signed envelope of one revision."""
-        path = f"/v1/deployments/{quote(deployment, safe='')}/revisions/{version}"
-        return self._get(path).body
+        return self._get(f"/v1/deployments/{quote(deployment, safe='')}/revisions/{version}").body
 
     def events(
         self, after: str = "", wait: float = 0.0, about: Mapping[str, str] = NO_FILTERS
@@ -260,7 +256,7 @@ class HubClient:
         ``about`` filters by site, node, deployment and since; an older hub ignores it.
         """
         params = {"after": after, **({"wait": f"{wait:g}"} if wait else {}), **about}
-        query = "&".join(f"{key}={quote(it, safe='')}" for key, it in params.items())
+        query = "&".join(f"{key}={quote(value, safe='')}" for key, value in params.items())
         return _decode(self._get(f"/v1/events?{query}", wait=wait), Events)
 
     def last_events(self) -> tuple[Event, ...]:
@@ -292,8 +288,7 @@ class HubClient:
         query = f"limit=1000&keys={quote(','.join(keys), safe='')}"
         after = ""
         for _ in range(PAGES_MAX):
-            path = f"/v1/telemetry?{query}&after={quote(after, safe='')}"
-            reply = self._get_unchecked(path)
+            reply = self._get_unchecked(f"/v1/telemetry?{query}&after={quote(after, safe='')}")
             if reply.status == NOT_FOUND:
                 raise _too_old("metrics")
             page = _decode(reply, Figures)
@@ -314,7 +309,7 @@ class HubClient:
     def check_broker(self) -> tuple[BrokerCheck, ...]:
         """Ask the hub to test its broker, which takes some seconds."""
         self.counters()  # renews the session
-        path, signed = "/v1/broker/checks", self._with_auth({})
+        path, signed = "/v1/broker/checks", self._auth_header()
         reply = self._connection.send("POST", path, None, signed, BROKER_CHECKS_TIMEOUT)
         if reply.status == NOT_FOUND:
             raise _too_old("broker checks")
@@ -333,19 +328,18 @@ class HubClient:
         """Return the endless event stream of a live dashboard page."""
         self._token = self._token or self._cached_token() or self._log_in()
         reply, chunks = self._connection.stream(
-            path, self._with_auth({}), idle_timeout=STREAM_IDLE_TIMEOUT
+            path, self._auth_header(), idle_timeout=STREAM_IDLE_TIMEOUT
         )
         if reply.status == UNAUTHORISED:
             self._token = self._log_in()
-            signed = self._with_auth({})
+            signed = self._auth_header()
             reply, chunks = self._connection.stream(path, signed, idle_timeout=STREAM_IDLE_TIMEOUT)
         _require_ok(reply)
         return chunks
 
     def create_link(self, request: LinkWish) -> LinkMade:
         """Create a dashboard link for a wall display or a phone."""
-        body = msgspec.json.encode(request)
-        return _decode(self._send("POST", "/v1/links", body), LinkMade)
+        return _decode(self._send("POST", "/v1/links", msgspec.json.encode(request)), LinkMade)
 
     def links(self) -> tuple[LinkRow, ...]:
         """Return the dashboard links that are still valid."""
@@ -381,18 +375,12 @@ class HubClient:
         """Send encrypted frames of a remote call to a device."""
         body = msgspec.json.encode(Outbound(frames=tuple(frames)))
         path = f"/v1/nodes/{quote(node, safe='')}/calls"
-        self._token = self._token or self._cached_token() or self._log_in()
-        reply = self._connection.post(path, body, self._with_auth(None))
-        if reply.status == UNAUTHORISED:
-            self._token = self._log_in()
-            reply = self._connection.post(path, body, self._with_auth(None))
-        _require_ok(reply)
+        _require_ok(self._authenticated(lambda auth: self._connection.post(path, body, auth)))
 
     def receive_frames(self, node: str, call: bytes, after: int, wait: float) -> Inbound:
         """Return a device's frames of a remote call, waiting up to ``wait`` seconds."""
         path = f"/v1/nodes/{quote(node, safe='')}/calls/{call.hex()}"
-        query = f"after={after}&wait={wait:g}"
-        return _decode(self._get(f"{path}?{query}", wait=wait), Inbound)
+        return _decode(self._get(f"{path}?after={after}&wait={wait:g}", wait=wait), Inbound)
 
     def _long_poll(
         self, path: str, model: type[ResponseT], etag: str, wait: float
@@ -415,21 +403,27 @@ class HubClient:
     def _get_unchecked(
         self, path: str, headers: dict[str, str] | None = None, wait: float = 0.0
     ) -> HttpReply:
-        """Send an authenticated GET; log in again once if the session has expired."""
+        """Send an authenticated GET, and return the reply whatever its status."""
+        return self._authenticated(
+            lambda auth: self._connection.get(path, {**(headers or {}), **auth}, wait=wait)
+        )
+
+    def _authenticated(self, request: Callable[[dict[str, str]], HttpReply]) -> HttpReply:
+        """Send a request with the session header; log in again once if it has expired."""
         self._token = self._token or self._cached_token() or self._log_in()
-        reply = self._connection.get(path, self._with_auth(headers), wait=wait)
+        reply = request(self._auth_header())
         if reply.status == UNAUTHORISED:
             self._token = self._log_in()
-            reply = self._connection.get(path, self._with_auth(headers), wait=wait)
+            reply = request(self._auth_header())
         return reply
 
     def _send(self, method: str, path: str, body: bytes | None) -> HttpReply:
         """Send a change that needs a session but no signature."""
         self._get("/v1/links")  # renews the session, so that nothing is sent twice
-        return _require_ok(self._connection.send(method, path, body, self._with_auth({})))
+        return _require_ok(self._connection.send(method, path, body, self._auth_header()))
 
-    def _with_auth(self, headers: dict[str, str] | None) -> dict[str, str]:
-        return {**(headers or {}), "Authorization": f"Bearer {self._token}"}
+    def _auth_header(self) -> dict[str, str]:
+        return {"Authorization": f"Bearer {self._token}"}
 
     def _cached_token(self) -> str:
         """Return the cached session token; "" if it expired or is for another hub."""
@@ -442,13 +436,13 @@ class HubClient:
         if challenge.hub not in self._credentials.hubs:
             problem = f"cannot log in at {self.address}: root adopted a different hub"
             raise TrustError("wrong-hub", f"{problem}; see `edgectl hub adopt`")
-        answer = SessionDocument(
+        answer = documents.Session(
             fleet=self._credentials.fleet, nonce=challenge.nonce, hub=challenge.hub
         )
         sealed = documents.sign(answer, self._credentials.signer())
         token = _decode(self._connection.post("/v1/sessions", sealed), Token)
         expires_at = self._credentials.now() + token.expires_in - SESSION_MARGIN
-        cached = Session(
+        cached = CachedSession(
             hub=self.address,
             token=token.token,
             expires_at=expires_at,
