@@ -8,7 +8,7 @@ import re
 
 from edge import names
 from edge.manifest import scalars
-from edge.manifest.scalars import invalid_value
+from edge.manifest.scalars import invalid_value, quote_value
 from edge.model import Port, Serve, Tmpfs, Volume
 from edge.placement import device_files, slot_kinds
 
@@ -133,10 +133,8 @@ def parse_workload_ref(value: object) -> str:
         raise invalid_value(text, advice)
     for part in (deployment, workload):
         if not names.is_name(part):
-            rule = f"a name is {names.NAME_RULE}"
-            raise invalid_value(
-                text, f'{scalars.quote_value(part)} is invalid, {rule}; write "shop/db"'
-            )
+            problem = f"{quote_value(part)} is invalid, a name is {names.NAME_RULE}"
+            raise invalid_value(text, f'{problem}; write "shop/db"')
     return text
 
 
@@ -204,7 +202,7 @@ def parse_alias(value: object) -> str:
     """Return a DNS alias; unlike a workload name it may contain ``_``."""
     text = scalars.parse_text(value, HOST_NAME_MAX)
     if not re.fullmatch(_ALIAS, text) or text.isdecimal() or text == "localhost":
-        raise invalid_value(text, 'write a host name such as "home_db"')
+        raise invalid_value(text, 'write a name that programs look up in DNS, such as "home_db"')
     return text
 
 
@@ -215,7 +213,7 @@ def parse_path(value: object) -> str:
     is_absolute = len(steps) > 1 and not steps[0] and all(steps[1:])
     is_normalised = is_absolute and not _DOTS.intersection(steps)
     if not is_normalised or not text.isprintable():
-        raise invalid_value(text, 'write an absolute path without ".", ".." or "//"')
+        raise invalid_value(text, 'write the whole path from /, without ".", ".." or "//"')
     return text
 
 
@@ -264,7 +262,7 @@ def parse_secret_variable(value: object) -> str:
 def parse_env_value(value: object) -> str:
     """Return an environment variable's value; numbers must be quoted."""
     if isinstance(value, (bool, int, float)):
-        advice = f'environment values must be strings, write "{scalars.quote_value(value)}"'
+        advice = f'environment values must be strings, write "{quote_value(value)}"'
         raise invalid_value(value, advice)
     return scalars.parse_text(value)
 
@@ -272,9 +270,7 @@ def parse_env_value(value: object) -> str:
 def parse_argument(value: object) -> str:
     """Return one argument of a command."""
     if isinstance(value, (bool, int, float)):
-        raise invalid_value(
-            value, f'arguments must be strings, write "{scalars.quote_value(value)}"'
-        )
+        raise invalid_value(value, f'arguments must be strings, write "{quote_value(value)}"')
     return scalars.parse_text(value)
 
 
