@@ -69,7 +69,8 @@ def pasted_character_hint(text: str, line: int, column: int) -> str:
         return "; remove the backticks of the code block"
     if character.isascii():
         return ""
-    return f"; {character!r} (U+{ord(character):04X}) is a lookalike character: retype it"
+    name = f"{character!r} (U+{ord(character):04X})"
+    return f"; the lookalike character {name} only looks right there: type it anew"
 
 
 def _character_at(text: str, line: int, column: int) -> str:

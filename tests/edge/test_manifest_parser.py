@@ -86,7 +86,7 @@ def test_syntax_error_has_its_line() -> None:
     error = refusal('name = "web"\nreplicas = three\n')
     assert (error.line, "column 12" in error.problem) == (2, True)
     copied = refusal("name = “web”")
-    assert copied.problem.endswith("'“' (U+201C) is a lookalike character: retype it")
+    assert copied.problem.endswith("'“' (U+201C) only looks right there: type it anew")
 
 
 @pytest.mark.parametrize("text", ["a = " + "[" * 5000, "a = " + "9" * 5000, "\ud800"])

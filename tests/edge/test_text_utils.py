@@ -26,9 +26,9 @@ def test_what_is_no_text_is_named_with_its_line(content):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("a = 1\nname = “web”", "'“' (U+201C) is a lookalike character"),
-        ("a = 1\nname\xa0= 'web'", r"'\xa0' (U+00A0) is a lookalike character"),
-        ("a = 1\nname = 'web'\u200b", r"'\u200b' (U+200B) is a lookalike character"),
+        ("a = 1\nname = “web”", "'“' (U+201C) only looks right"),
+        ("a = 1\nname\xa0= 'web'", r"'\xa0' (U+00A0) only looks right"),
+        ("a = 1\nname = 'web'\u200b", r"'\u200b' (U+200B) only looks right"),
         ("```toml\nname = 'web'\n```", "remove the backticks of the code block"),
         ("a = {\n  b = 1,\n}", "write an inline table on one line"),
         ("a = { b = 1, }", "without a trailing comma"),

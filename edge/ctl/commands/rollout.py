@@ -62,7 +62,7 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
             newest.version,
             live.create_view(),
             timeout=timeout,
-            tell=_change_printer(opts),
+            on_change=_change_printer(opts),
         )
     terminal.print_message(outcome.format_success(last))
 

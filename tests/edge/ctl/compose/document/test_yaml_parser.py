@@ -67,7 +67,7 @@ def test_aliased_node_keeps_its_line():
         ("a:\n\tb: 1", 2, "the line is indented with a tab"),
         ("a: @b", 1, 'quote a value that begins with "@"'),
         ("```yaml\na: b\n```", 1, "remove the backticks of the code block"),
-        ("a:\n  b:\xa02\n  c: 3", 3, "(U+00A0) is a lookalike character"),
+        ("a:\n  b:\xa02\n  c: 3", 3, "(U+00A0) only looks right"),
         ("a: *b", 1, "cannot find anchor &b"),
         ("a: &a [*a]", 1, "inside its own anchor"),
         ("a: 1\n---\nb: 2", 2, "a second document"),
