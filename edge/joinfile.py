@@ -80,7 +80,7 @@ def render(join: JoinFile) -> str:
     hubs = ", ".join(f'"{each}"' for each in join.hubs)
     floors = ", ".join(f'"{key}" = {low}' for key, low in sorted(join.floors.items()))
     lines = (
-        "# Anyone with this file can add devices to the fleet. Keep it secret.",
+        "# Whoever has this file can add devices to the fleet. Keep it secret.",
         f"# Site {terms.site}, {pluralise(terms.uses, 'device')}, until {closes} UTC.",
         f'fleet = "{join.fleet}"',
         f'root = "{join.root}"',
@@ -102,14 +102,13 @@ def voucher(join: JoinFile) -> Voucher:
     except WireError as error:
         raise _unusable(f"its voucher is damaged ({error})") from error
     if not isinstance(document, Voucher):
-        raise _unusable(f"it has a {sealed.payload_type[:60]!r}, not a voucher")
+        raise _unusable(f"it carries no voucher, but a {sealed.payload_type[:60]!r}")
     return document
 
 
 def _check(join: JoinFile, terms: Voucher) -> None:
     if terms.fleet != join.fleet:
-        problem = f"its voucher is for fleet {terms.fleet!r}, not {join.fleet!r}"
-        raise _unusable(problem)
+        raise _unusable(f"it has a voucher of fleet {terms.fleet!r}, not {join.fleet!r}")
     if terms.key != sealing.SigningKey(join.seed).public:
         raise _unusable("its voucher belongs to another seed")
 
@@ -117,20 +116,20 @@ def _check(join: JoinFile, terms: Voucher) -> None:
 def _fleet(value: object) -> str:
     text = _text(value, "fleet")
     if not names.is_name(text):
-        raise _unusable(f"its fleet {text[:80]!r} is not a valid name ({names.NAME_RULE})")
+        raise _unusable(f"its fleet has no name in valid form: {text[:80]!r} ({names.NAME_RULE})")
     return text
 
 
 def _root(value: object) -> str:
     text = _text(value, "root")
     if not DIGEST.fullmatch(text):
-        raise _unusable("its root is not a fingerprint (sha256: and 64 digits)")
+        raise _unusable("its 'root' contains no fingerprint (sha256: and 64 digits)")
     return text
 
 
 def _hubs(value: object) -> tuple[str, ...]:
     if not isinstance(value, list) or len(value) > HUBS_MAX:
-        raise _unusable(f"its hubs are not a list of at most {HUBS_MAX} addresses")
+        raise _unusable(f"its 'hubs' contains no list of at most {HUBS_MAX} addresses")
     return tuple(_hub(each) for each in value)
 
 
@@ -142,7 +141,7 @@ def _hub(value: object) -> str:
     except ValueError:
         is_hub = False
     if not is_hub or not re.fullmatch(r"[!#-&(-~]+", text):
-        raise _unusable(f"its hub {text[:80]!r} is not an https:// address")
+        raise _unusable(f"its hub {text[:80]!r} has no https:// address in valid form")
     return text.rstrip("/")
 
 
@@ -158,18 +157,20 @@ def _seed(value: object) -> bytes:
 
 def _floors(value: object) -> dict[str, int]:
     if not isinstance(value, dict) or len(value) > FLOORS_MAX:
-        raise _unusable(f"its floors are not a table of at most {FLOORS_MAX} streams")
+        raise _unusable(f"its 'floors' contains no table of at most {FLOORS_MAX} streams")
     for stream, low in value.items():
         if not STREAM.fullmatch(stream):
-            raise _unusable(f"its floors name {stream[:80]!r}, which is not a stream")
+            raise _unusable(f"its 'floors' entry {stream[:80]!r} names no stream")
         if type(low) is not int or not 0 <= low <= names.COUNTER_MAX:
-            raise _unusable(f"its floor of {stream!r} is not a valid counter")
+            raise _unusable(
+                f"its 'floors' entry {stream!r} contains no counter (an integer from 0)"
+            )
     return value
 
 
 def _text(value: object, key: str) -> str:
     if not isinstance(value, str):
-        raise _unusable(f"its {key!r} is not a string")
+        raise _unusable(f"its {key!r} contains no text: it must be a string")
     return value
 
 

@@ -16,7 +16,7 @@ from edge.errors import TrustError
 from edge.names import KEY_SPELLING
 
 SEED_BYTES = 32
-KEY_PATTERN = re.compile(KEY_SPELLING)
+KEY_TEXT = re.compile(KEY_SPELLING)
 _FROM_URL_SAFE = bytes.maketrans(b"-_", b"+/")
 _TO_URL_SAFE = bytes.maketrans(b"+/", b"-_")
 _ANY_SCALAR = bytes(range(SEED_BYTES))
@@ -144,13 +144,13 @@ def exchange_of(public: str) -> str:
     try:
         return to_text(sodium.crypto_sign_ed25519_pk_to_curve25519(from_text(public)))
     except (CryptoError, TypeError, ValueError, RuntimeError) as error:
-        problem = f"cannot seal to {public[:64]!r}: not a valid signing key"
+        problem = f"cannot seal to {public[:64]!r}: it encodes no signing key (Ed25519)"
         raise TrustError("malformed", problem) from error
 
 
 def is_key(text: str) -> bool:
     """Return whether ``text`` is a 32-byte public key in canonical base64url."""
-    return KEY_PATTERN.fullmatch(text) is not None
+    return KEY_TEXT.fullmatch(text) is not None
 
 
 def can_seal(public: str) -> bool:
@@ -187,15 +187,11 @@ def lock(key: bytes, content: bytes) -> bytes:
 
 def unlock(key: bytes, box: bytes) -> bytes:
     """Decrypt the output of `lock`; raise `TrustError` for a wrong key."""
-    nonce, rest = (
-        box[: sodium.crypto_secretbox_NONCEBYTES],
-        box[sodium.crypto_secretbox_NONCEBYTES :],
-    )
+    length = sodium.crypto_secretbox_NONCEBYTES
     try:
-        return sodium.crypto_secretbox_open(rest, nonce, key)
+        return sodium.crypto_secretbox_open(box[length:], box[:length], key)
     except (CryptoError, TypeError, ValueError) as error:
-        problem = "cannot decrypt: wrong key or damaged data"
-        raise TrustError("malformed", problem) from error
+        raise TrustError("malformed", "cannot decrypt: wrong key or damaged data") from error
 
 
 def new_key() -> bytes:

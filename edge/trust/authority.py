@@ -52,9 +52,11 @@ def valid_operators(
     known = ledger.operators if now is None else _current(ledger.trust)
     signed = tuple(known[key] for key in sorted(signers & known.keys()))
     if not signed:
-        is_former = bool(signers & ledger.operators.keys())
-        who = "an operator that root removed" if is_former else "an unknown key"
-        return _not_authorised(f"it is signed by {who}")
+        if signers & ledger.operators.keys():
+            problem = "root removed the operator who signed"
+        else:
+            problem = "it is signed by an unknown key"
+        return _not_authorised(problem)
     if now is None:
         return signed
     if ledger.is_hidden(TRUST_STREAM):

@@ -133,7 +133,7 @@ def test_a_document_names_its_kind(document):
 @pytest.mark.parametrize("word", documents.RESERVED)
 def test_reserved_kinds_are_refused_until_they_come(word):
     """Their payload types have no shape yet."""
-    with pytest.raises(WireError, match="unknown document type"):
+    with pytest.raises(WireError, match="no such document type"):
         documents.parse(f"{envelope.TYPE_PREFIX}{word}.v1+json", b"{}")
 
 

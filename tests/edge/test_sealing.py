@@ -180,5 +180,5 @@ def test_who_signs_opens_what_was_sealed_to_its_signing_key():
 @pytest.mark.parametrize("text", ["", "x", "A" * 43, sealing.to_text(bytes(31))])
 def test_what_is_no_signing_key_is_refused(text):
     """Whatever is sealed to it would be lost, or everybody's."""
-    with pytest.raises(TrustError, match="not a valid signing key"):
+    with pytest.raises(TrustError, match="no signing key"):
         sealing.exchange_of(text)

@@ -84,7 +84,7 @@ def test_who_was_removed_is_told_so():
     """A stranger and somebody who left need different help."""
     ledger = took(fleet(), a.trusted(2, operators=(a.operator("seven"),)))
     refused = judged(a.voucher("v9"), ledger, a.OPERATOR)
-    assert refused.problem == "it is signed by an operator that root removed"
+    assert refused.problem == "root removed the operator who signed"
 
 
 @pytest.mark.parametrize("document", EACH, ids=ids)
