@@ -7,7 +7,6 @@ belong to containers or guests leads nowhere else.
 """
 
 import ipaddress
-from collections.abc import Collection, Iterable
 from enum import IntEnum
 
 from msgspec import Struct
@@ -69,7 +68,7 @@ def ranked_addresses(state: NetworkState) -> tuple[str, ...]:
         interface = interfaces.get(assigned.interface)
         if interface is None or not is_usable(assigned.address):
             continue
-        role = _role(interface, state.interfaces, state.gateways)
+        role = _role(interface, state)
         family = ipaddress.ip_address(assigned.address).version
         ranks[assigned.address] = (
             *(role, not interface.has_carrier, family, assigned.is_secondary),
@@ -83,11 +82,7 @@ def external_addresses(state: NetworkState) -> tuple[str, ...]:
 
     If that leaves none, all are returned, since the guests may be the intended peers.
     """
-    guests = {
-        each.index
-        for each in state.interfaces
-        if _role(each, state.interfaces, state.gateways) is InterfaceRole.GUEST
-    }
+    guests = {each.index for each in state.interfaces if _role(each, state) is InterfaceRole.GUEST}
     inside = {each.address for each in state.addresses if each.interface in guests}
     ranked = ranked_addresses(state)
     return tuple(each for each in ranked if each not in inside) or ranked
@@ -116,13 +111,11 @@ def is_usable(address: str) -> bool:
     return not special and not (ip.version == IPV6 and ip.is_link_local)
 
 
-def _role(
-    interface: Interface, interfaces: Iterable[Interface], gateways: Collection[int]
-) -> InterfaceRole:
+def _role(interface: Interface, state: NetworkState) -> InterfaceRole:
     if interface.is_point_to_point or interface.kind in TUNNEL_KINDS:
         return InterfaceRole.TUNNEL
-    if interface.index in gateways:
+    if interface.index in state.gateways:
         return InterfaceRole.GATEWAY
-    ports = {each.kind for each in interfaces if each.master == interface.index}
+    ports = {each.kind for each in state.interfaces if each.master == interface.index}
     is_inside = interface.kind == "bridge" and ports <= GUEST_PORT_KINDS
     return InterfaceRole.GUEST if is_inside or interface.kind == "dummy" else InterfaceRole.LAN

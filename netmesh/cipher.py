@@ -107,16 +107,16 @@ class FakeCipher:
 
     def sign(self, message: bytes) -> bytes:
         """Return a hash of device and message."""
-        return _clear_signature(self._device, message)
+        return _fake_signature(self._device, message)
 
     def is_signed(self, device: str, message: bytes, signature: bytes) -> bool:
         """Return whether the fake signature is that device's."""
-        return signature == _clear_signature(device, message)
+        return signature == _fake_signature(device, message)
 
 
 def _nonce(header: bytes) -> bytes:
     return header[1:HEADER_BYTES] + NONCE_PADDING
 
 
-def _clear_signature(device: str, message: bytes) -> bytes:
+def _fake_signature(device: str, message: bytes) -> bytes:
     return hashlib.blake2b(message, key=device.encode()[:64]).digest()

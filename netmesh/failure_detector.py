@@ -110,7 +110,7 @@ class FailureCheck(Struct, kw_only=True):
 
     @property
     def score(self) -> float:
-        """Return the evidence in nats."""
+        """Return the evidence for a failure: -ln of the chance of these misses by loss alone."""
         total = 0.0
         for via, count in self.unanswered.items():
             lost = 1 - (1 - self.loss) ** HOPS[via]
@@ -118,21 +118,21 @@ class FailureCheck(Struct, kw_only=True):
         return total
 
 
-def is_suspect(trial: FailureCheck) -> bool:
+def is_suspect(check: FailureCheck) -> bool:
     """Return whether the device should be reported to others as suspect."""
-    return trial.score >= SUSPECT_SCORE and trial.unanswered.get("direct", 0) > 1
+    return check.score >= SUSPECT_SCORE and check.unanswered.get("direct", 0) > 1
 
 
-def is_dead(trial: FailureCheck, silent_for: float, now: float, extra: float) -> bool:
+def is_dead(check: FailureCheck, silent_for: float, now: float, extra: float) -> bool:
     """Return whether the silence, probing time and score all show a failure.
 
     ``extra`` adds seconds for a slow network or poor local health.
     """
-    probed_for = now - trial.began_at
+    probed_for = now - check.began_at
     return (
-        silent_for >= silence_required(len(trial.confirmed_by)) + extra
+        silent_for >= silence_required(len(check.confirmed_by)) + extra
         and probed_for >= PROBING_MIN + extra
-        and trial.score >= DEAD_SCORE
+        and check.score >= DEAD_SCORE
     )
 
 
@@ -143,22 +143,19 @@ def silence_required(confirmations: int) -> float:
     return max(SILENCE_MIN, SILENCE_MAX - span * share)
 
 
-def is_probed_enough(trial: FailureCheck, paths: frozenset[PathKind]) -> bool:
+def is_probed_enough(check: FailureCheck, paths: frozenset[PathKind]) -> bool:
     """Return whether enough probes went unanswered on every available path."""
-    return all(trial.unanswered.get(via, 0) >= MISSES_REQUIRED[via] for via in paths)
+    return all(check.unanswered.get(via, 0) >= MISSES_REQUIRED[via] for via in paths)
 
 
-def describe(trial: FailureCheck, silent_for: float) -> str:
+def describe(check: FailureCheck, silent_for: float) -> str:
     """Describe why a device is considered dead or suspect."""
     labels: dict[PathKind, str] = {
         "direct": "directly",
         "peer": "through neighbours",
         "broker": "through the broker",
     }
-    tries = [
-        f"{trial.unanswered[via]} {label}"
-        for via, label in labels.items()
-        if trial.unanswered.get(via)
-    ]
+    misses = check.unanswered
+    tries = [f"{misses[via]} {label}" for via, label in labels.items() if misses.get(via)]
     summary = ", ".join(tries) or "none yet"
     return f"silent for {silent_for:.1f} s; unanswered probes: {summary}"

@@ -9,7 +9,7 @@ from random import Random
 
 from msgspec import Struct
 
-from netmesh.neighbour import BROKER_ROUTE, FIRST_HANDSHAKE_INTERVAL, Neighbour, Route
+from netmesh.neighbour import BROKER_ROUTE, Neighbour, Route
 from netmesh.transport import MeshTransport, SendEffect
 from netmesh.wire import Hello
 
@@ -21,18 +21,14 @@ class HandshakeSender(Struct, kw_only=True):
     """Schedules handshakes; each `Neighbour` stores when its next one is due."""
 
     rng: Random
-    post: MeshTransport
+    transport: MeshTransport
     neighbours: Mapping[str, Neighbour]
     """In the order of device ids."""
 
     def retry_now(self, now: float) -> None:
         """Retry all missing members at once, because a new path is available."""
         for neighbour in self.neighbours.values():
-            if not neighbour.is_reachable:
-                neighbour.handshake_at, neighbour.handshake_interval = (
-                    now,
-                    FIRST_HANDSHAKE_INTERVAL,
-                )
+            neighbour.retry_handshake(now)
 
     def send_due(self, now: float, *, has_broker: bool) -> list[SendEffect]:
         """Send the handshakes that are due."""
@@ -48,15 +44,9 @@ class HandshakeSender(Struct, kw_only=True):
         return sent
 
     def _send_hello(self, target: Neighbour, *, has_broker: bool) -> list[SendEffect]:
-        sent: list[SendEffect] = []
-        for address in target.candidate_addresses:
-            route = Route(via="direct", address=address)
-            sent += self.post.send(target, Hello(), route, 0)
+        routes = [Route(via="direct", address=address) for address in target.candidate_addresses]
         if has_broker:
-            sent += self.post.send(target, Hello(), BROKER_ROUTE, 0)
-        helpers = [n for n in self.neighbours.values() if n.state == "alive"]
-        if helpers:
-            helper = self.rng.choice(helpers)
-            route = Route(via="peer", device=helper.device)
-            sent += self.post.send(target, Hello(), route, 0)
-        return sent
+            routes.append(BROKER_ROUTE)
+        if forwarders := [n for n in self.neighbours.values() if n.state == "alive"]:
+            routes.append(Route(via="peer", device=self.rng.choice(forwarders).device))
+        return [sent for route in routes for sent in self.transport.send(target, Hello(), route, 0)]

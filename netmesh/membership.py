@@ -12,6 +12,7 @@ is not an error: a local pause is not counted against other members.
 Das, Gupta, Motivala: "SWIM", DSN 2002. Dadgar, Phillips, Currey: "Lifeguard", 2018.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from random import Random
 from types import MappingProxyType
@@ -31,26 +32,9 @@ from netmesh.neighbour import (
     Route,
 )
 from netmesh.probing import PROBE_INTERVAL, Prober
-from netmesh.transport import (
-    MeshTransport,
-    ReceivedDatagram,
-    SendByBroker,
-    SendDatagram,
-    SendEffect,
-)
+from netmesh.transport import MeshTransport, ReceivedDatagram, SendEffect
 from netmesh.view import Address, MeshView, Roster, RosterEntry
-from netmesh.wire import (
-    Ack,
-    AppMessage,
-    Forward,
-    Forwarded,
-    GossipEntry,
-    GossipOnly,
-    Hello,
-    Ping,
-    Suspicion,
-    SyncRequest,
-)
+from netmesh.wire import GossipEntry, GossipOnly, Suspicion
 
 LATE_AFTER = 0.15  # seconds of tick delay that count as a local pause
 LONG_PAUSE = 0.7  # seconds after which others may have declared this device dead
@@ -75,7 +59,7 @@ class ViewChanged(msgspec.Struct, frozen=True):
     """Effect: the membership view has changed."""
 
 
-MeshEffect = SendDatagram | SendByBroker | DeliverMessage | ViewChanged
+MeshEffect = SendEffect | DeliverMessage | ViewChanged
 VIEW_CHANGED = ViewChanged()
 
 
@@ -123,24 +107,24 @@ class Membership:
         )
         self.prober = Prober(
             rng=self.rng,
-            post=self.transport,
+            transport=self.transport,
             neighbours=self.neighbours,
             next_at=self.started_at + self.rng.uniform(0, PROBE_INTERVAL),
             answered_at=self.started_at,
         )
 
         self.handshakes = HandshakeSender(
-            rng=self.rng, post=self.transport, neighbours=self.neighbours
+            rng=self.rng, transport=self.transport, neighbours=self.neighbours
         )
 
     @property
     def deadline(self) -> float:
         """Return when to call `tick` next."""
-        soonest, greets = self.prober.deadline, self.settings.sends_handshakes
+        soonest, sends_handshakes = self.prober.deadline, self.settings.sends_handshakes
         for neighbour in self.neighbours.values():  # runs after every datagram
             if neighbour.failure_check is not None:
                 due_at = neighbour.failure_check.last_round_at + neighbour.failure_check.gap
-            elif greets and neighbour.state not in REACHABLE_STATES:
+            elif sends_handshakes and neighbour.state not in REACHABLE_STATES:
                 due_at = neighbour.handshake_at
             else:
                 continue
@@ -167,10 +151,8 @@ class Membership:
     def suggest_address(self, device: str, address: Address, now: float) -> list[MeshEffect]:
         """Add an unverified address to try for a member."""
         neighbour = self.neighbours.get(device)
-        if neighbour is None or not neighbour.add_suggested_address(address):
-            return []
-        if not neighbour.is_reachable:
-            neighbour.handshake_at, neighbour.handshake_interval = (now, FIRST_HANDSHAKE_INTERVAL)
+        if neighbour is not None and neighbour.add_suggested_address(address):
+            neighbour.retry_handshake(now)
         return []
 
     def receive(self, datagram: bytes, source: Address | None, now: float) -> list[MeshEffect]:
@@ -187,8 +169,7 @@ class Membership:
         effects += self._detect_failures(now)
         effects += self.prober.probe_next(now)
         if self.settings.sends_handshakes:
-            has_broker = self.prober.has_broker
-            effects += self.handshakes.send_due(now, has_broker=has_broker)
+            effects += self.handshakes.send_due(now, has_broker=self.prober.has_broker)
         return [*effects, *self._send_heartbeat(now)]
 
     def announce(self, key: str, body: bytes, now: float) -> list[MeshEffect]:
@@ -207,7 +188,7 @@ class Membership:
         neighbour = self.neighbours.get(device)
         if neighbour is None or not neighbour.has_session or len(body) > wire.BODY_MAX:
             return []
-        return [*self.transport.send(neighbour, AppMessage(body), neighbour.route(now), 0)]
+        return [*self.transport.send(neighbour, wire.AppMessage(body), neighbour.route(now), 0)]
 
     def leave(self, now: float) -> list[MeshEffect]:
         """Announce that this device is leaving, by flag and by gossip."""
@@ -280,7 +261,7 @@ class Membership:
         if sender.failure_check is not None:
             sender.failure_check.reset(now)
         self._update_state(sender, received, now)
-        effects = self._greet_new_session(sender, received.route, now) if received.is_first else []
+        effects = self._sync_new_session(sender, received.route, now) if received.is_first else []
         if before != (sender.state, sender.flags):
             effects.append(VIEW_CHANGED)
         return effects
@@ -299,7 +280,7 @@ class Membership:
         if sender.failure_check is not None:
             sender.failure_check.is_suspect = False
 
-    def _greet_new_session(self, sender: Neighbour, route: Route, now: float) -> list[MeshEffect]:
+    def _sync_new_session(self, sender: Neighbour, route: Route, now: float) -> list[MeshEffect]:
         """Sync gossip with a member that started a session; it does the same."""
         own = self.gossip.entries_of(self.me.device)
         effects: list[MeshEffect] = [*self.transport.send(sender, GossipOnly(), route)]
@@ -310,44 +291,44 @@ class Membership:
         sender, body, route = received.sender, received.payload.body, received.route
         effects: list[MeshEffect] = []
         match body:
-            case Ping():
+            case wire.Ping():
                 effects += self._acknowledge(sender, body, route, now)
                 effects += self.prober.probe_early(now)
-            case Ack():
+            case wire.Ack():
                 self.prober.record_reply(body.number, sender, now)
                 effects += self._check_digest(sender, body.digest, now)
-            case Forward():
+            case wire.Forward():
                 effects += self._forward(sender, body, route)
-            case Forwarded() if route.via != "peer":
+            case wire.Forwarded() if route.via != "peer":
                 inner = Route(via="peer", device=sender.device)
                 effects += self._open(body.datagram, inner, now)
-            case AppMessage():
+            case wire.AppMessage():
                 effects.append(DeliverMessage(device=sender.device, body=body.body))
-            case SyncRequest():
+            case wire.SyncRequest():
                 entries = list(self.gossip.differing_entries(body.feeds))[:SYNC_ENTRIES_MAX]
                 effects += self.transport.send_gossip(sender, entries, now)
-            case Hello() | GossipOnly() | _:
-                pass  # the contact has been recorded already
+            case _:
+                pass  # `Hello` and `GossipOnly`: the contact has been recorded already
         return effects
 
     def _acknowledge(
-        self, sender: Neighbour, ping: Ping, route: Route, now: float
+        self, sender: Neighbour, ping: wire.Ping, route: Route, now: float
     ) -> list[MeshEffect]:
-        ack = Ack(ping.number, self.gossip.digest)
+        ack = wire.Ack(ping.number, self.gossip.digest)
         sent = self.transport.send(sender, ack, route)
         if ping.is_suspect:
             for _ in range(ACKS_WHEN_SUSPECTED - 1):
                 sent += self.transport.send(sender, ack, route, 0)
         return [*sent, *self._check_digest(sender, ping.digest, now)]
 
-    def _forward(self, sender: Neighbour, request: Forward, route: Route) -> list[SendEffect]:
+    def _forward(self, sender: Neighbour, request: wire.Forward, route: Route) -> list[SendEffect]:
         """Forward a datagram, but only to a member that is reachable from here."""
         target = self.transport.by_id_hash.get(request.to)
         if route.via == "peer" or target is None or target is sender:
             return []
         if not target.has_session or not target.is_reachable:
             return []
-        return self.transport.send(target, Forwarded(request.datagram), target.direct_route, 0)
+        return self.transport.send(target, wire.Forwarded(request.datagram), target.direct_route, 0)
 
     def _handle_gossip(
         self, sender: Neighbour, gossip: wire.Gossip, now: float
@@ -384,10 +365,8 @@ class Membership:
         if gossip.incarnation < suspect.incarnation or not suspect.is_reachable:
             return []
         sent: list[SendEffect] = []
-        if (
-            suspect.failure_check is None
-            and now - suspect.suspicion_checked_at >= SUSPICION_PROBE_INTERVAL
-        ):
+        is_due = now - suspect.suspicion_checked_at >= SUSPICION_PROBE_INTERVAL
+        if suspect.failure_check is None and is_due:
             suspect.suspicion_checked_at = now
             sent = self.prober.start_failure_check(suspect, now)
             self.gossip.spread(gossip)
@@ -398,24 +377,18 @@ class Membership:
     def _detect_failures(self, now: float) -> list[MeshEffect]:
         effects: list[MeshEffect] = []
         for neighbour in self.neighbours.values():
-            if neighbour.failure_check is None or not neighbour.is_reachable:
+            check = neighbour.failure_check
+            if check is None or not neighbour.is_reachable:
                 continue
             silent_for = min(now - neighbour.heard_at, now - self.started_at)
             if self.prober.is_dead(neighbour, now):
-                reason = failure_detector.describe(neighbour.failure_check, silent_for)
-                neighbour.set_state("dead", reason, now)
-                neighbour.lost_at, neighbour.failure_check, neighbour.handshake_at = (
-                    now,
-                    None,
-                    now,
-                )
+                neighbour.set_state("dead", failure_detector.describe(check, silent_for), now)
+                neighbour.lost_at = neighbour.handshake_at = now
+                neighbour.failure_check = None
                 effects.append(VIEW_CHANGED)
-            elif not neighbour.failure_check.is_suspect and failure_detector.is_suspect(
-                neighbour.failure_check
-            ):
-                neighbour.failure_check.is_suspect = True
-                reason = failure_detector.describe(neighbour.failure_check, silent_for)
-                neighbour.set_state("suspect", reason, now)
+            elif not check.is_suspect and failure_detector.is_suspect(check):
+                check.is_suspect = True
+                neighbour.set_state("suspect", failure_detector.describe(check, silent_for), now)
                 effects += [*self._spread_suspicion(neighbour, now), VIEW_CHANGED]
         return effects
 
@@ -424,11 +397,8 @@ class Membership:
         suspicion = Suspicion(suspect.id_hash, suspect.incarnation)
         self.gossip.spread(suspicion)
         others = [n for n in self.neighbours.values() if n.state == "alive"]
-        sent: list[SendEffect] = []
         chosen = self.rng.sample(others, min(SUSPICION_FANOUT, len(others)))
-        for member in chosen:
-            sent += self.transport.send(member, GossipOnly(), member.route(now), 0, (suspicion,))
-        return sent
+        return self._send_gossip(chosen, (suspicion,), now)
 
     def _check_digest(self, sender: Neighbour, digest: int, now: float) -> list[SendEffect]:
         """Sync with a member whose digest differs for longer than gossip takes."""
@@ -444,28 +414,29 @@ class Membership:
         peer.sync_at = now + SYNC_INTERVAL
         sent: list[SendEffect] = []
         for page in self.gossip.digest_pages():
-            sent += self.transport.send(peer, SyncRequest(page), peer.route(now), 0)
+            sent += self.transport.send(peer, wire.SyncRequest(page), peer.route(now), 0)
         return sent
 
     def _broadcast(self, gossip: tuple[wire.Gossip, ...], now: float) -> list[MeshEffect]:
-        effects: list[MeshEffect] = []
-        for neighbour in self.neighbours.values():
-            if neighbour.has_session and neighbour.is_reachable:
-                route = neighbour.route(now)
-                effects += self.transport.send(neighbour, GossipOnly(), route, 0, gossip)
-        return effects
+        members = (n for n in self.neighbours.values() if n.has_session and n.is_reachable)
+        return [*self._send_gossip(members, gossip, now)]
 
-    def _send_heartbeat(self, now: float) -> list[MeshEffect]:
+    def _send_gossip(
+        self, members: Iterable[Neighbour], gossip: tuple[wire.Gossip, ...], now: float
+    ) -> list[SendEffect]:
+        sent: list[SendEffect] = []
+        for member in members:
+            sent += self.transport.send(member, GossipOnly(), member.route(now), 0, gossip)
+        return sent
+
+    def _send_heartbeat(self, now: float) -> list[SendEffect]:
         """Send a heartbeat to a few neighbours that can forward it to the hub."""
         if now < self._heartbeat_at:
             return []
         self._heartbeat_at = now + HEARTBEAT_INTERVAL
-        linked = [n for n in self.neighbours.values() if n.has_hub]
-        forwarders = [forwarder for forwarder in linked if forwarder.is_reachable]
+        forwarders = [n for n in self.neighbours.values() if n.has_hub and n.is_reachable]
         if not forwarders:
             return []
-        beat = self.gossip.announce(HEARTBEAT_KEY, b"1")
-        sent: list[MeshEffect] = []
-        for forwarder in self.rng.sample(forwarders, min(HEARTBEAT_FORWARDERS, len(forwarders))):
-            sent += self.transport.send(forwarder, GossipOnly(), forwarder.route(now), 0, (beat,))
-        return sent
+        heartbeat = self.gossip.announce(HEARTBEAT_KEY, b"1")
+        chosen = self.rng.sample(forwarders, min(HEARTBEAT_FORWARDERS, len(forwarders)))
+        return self._send_gossip(chosen, (heartbeat,), now)

@@ -52,7 +52,7 @@ class MeshCallbacks(Struct, frozen=True, kw_only=True):
     """Callbacks that the mesh thread calls; each must return quickly."""
 
     on_change: Callable[[], None] = lambda: None
-    on_messages: Callable[[MessageBatch], None] = lambda _mail: None
+    on_messages: Callable[[MessageBatch], None] = lambda _messages: None
     """Gets all messages that arrived together, so the consumer wakes only once."""
     send_by_broker: Callable[[str, bytes], None] = lambda _device, _datagram: None
     on_error: Callable[[str], None] = lambda _text: None
@@ -253,8 +253,6 @@ class Mesh(Struct, kw_only=True):
                         self._open_socket.sendto(effect.datagram, flags, address)
                 case SendByBroker():
                     self.callbacks.send_by_broker(effect.device, effect.datagram)
-                case DeliverMessage() | ViewChanged():
-                    pass
         messages = tuple((e.device, e.body) for e in effects if isinstance(e, DeliverMessage))
         if messages:
             self.callbacks.on_messages(messages)

@@ -38,15 +38,9 @@ class PeerSession(Struct):
         if session != self.id:
             if session in self.past:
                 return False
-            self._begin(session)
-        return self._note(count)
-
-    def _begin(self, session: bytes) -> None:
-        if self.id:
-            self.past = [*self.past, self.id][-PAST_SESSIONS_MAX:]
-        self.id, self.highest, self.seen = session, -1, 0
-
-    def _note(self, count: int) -> bool:
+            if self.id:
+                self.past = [*self.past, self.id][-PAST_SESSIONS_MAX:]
+            self.id, self.highest, self.seen = session, -1, 0
         if count > self.highest:
             shift = min(count - self.highest, REPLAY_WINDOW)
             self.seen = ((self.seen << shift) | 1) & (2**REPLAY_WINDOW - 1)
@@ -182,12 +176,15 @@ class Neighbour(Struct, kw_only=True):
             self.address = address
             self.add_known_address(address)
 
-    def set_state(self, state: PeerState, reason: str, now: float) -> bool:
-        """Set the state; return whether it changed."""
-        if self.state == state:
-            return False
-        self.state, self.since, self.reason = state, now, reason
-        return True
+    def retry_handshake(self, now: float) -> None:
+        """If it is unreachable, make its next handshake due now and reset the back-off."""
+        if not self.is_reachable:
+            self.handshake_at, self.handshake_interval = now, FIRST_HANDSHAKE_INTERVAL
+
+    def set_state(self, state: PeerState, reason: str, now: float) -> None:
+        """Change the state; ``since`` and ``reason`` stay if it is the same."""
+        if self.state != state:
+            self.state, self.since, self.reason = state, now, reason
 
     def record_reply(self, route: Route, now: float) -> None:
         """Record a reply to a probe, and the route that it took."""
@@ -198,7 +195,7 @@ class Neighbour(Struct, kw_only=True):
         else:
             self.indirect_route = route
 
-    def snapshot(self, beat: bytes) -> Peer:
+    def snapshot(self, heartbeat: bytes) -> Peer:
         """Return an immutable snapshot for the mesh view."""
         return Peer(
             device=self.device,
@@ -213,5 +210,5 @@ class Neighbour(Struct, kw_only=True):
             has_hub=self.has_hub,
             reason=self.reason,
             round_trip=self.estimate.rtt,
-            heartbeat=beat,
+            heartbeat=heartbeat,
         )

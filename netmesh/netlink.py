@@ -17,11 +17,9 @@ RTM_GETLINK, RTM_GETADDR, RTM_GETROUTE = 18, 22, 26
 DUMP_FLAGS = 0x301  # NLM_F_REQUEST | NLM_F_DUMP
 NLMSG_ERROR, NLMSG_DONE = 2, 3
 HEADER, ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")
-LINK, ADDRESS, ROUTE = (
-    struct.Struct("=BxHiII"),  # family, type, index, flags, change
-    struct.Struct("=BBBBI"),  # family, prefix, flags, scope, index
-    struct.Struct("=BBBBBBBBI"),  # family, destination's bits, …, type, flags
-)
+LINK = struct.Struct("=BxHiII")  # family, type, index, flags, change
+ADDRESS = struct.Struct("=BBBBI")  # family, prefix, flags, scope, index
+ROUTE = struct.Struct("=BBBBBBBBI")  # family, destination's bits, …, type, flags
 BUFFER_BYTES = 64 * 1024  # the kernel replies in chunks of at most 32 KiB
 TIMEOUT = 5.0  # seconds; the kernel replies at once
 UINT32 = struct.Struct("=I")
@@ -29,7 +27,8 @@ UINT32 = struct.Struct("=I")
 IFF_UP, IFF_POINTOPOINT, IFF_RUNNING = 0x1, 0x10, 0x40
 IFLA_MASTER, IFLA_LINKINFO, IFLA_INFO_KIND = 10, 18, 1
 IFA_ADDRESS, IFA_LOCAL = 1, 2
-IFA_F_SECONDARY, IFA_F_DEPRECATED, IFA_F_UNUSABLE = (0x01, 0x20, 0x48)  # tentative, or a duplicate
+IFA_F_SECONDARY, IFA_F_DEPRECATED = 0x01, 0x20
+IFA_F_UNUSABLE = 0x48  # tentative, or a duplicate
 RTA_OIF, RTN_UNICAST = 4, 1
 NLA_TYPE_MASK = 0x3FFF
 FAMILIES = (socket.AF_INET, socket.AF_INET6)
@@ -85,12 +84,10 @@ def _gateways() -> Iterator[int]:
 
 def _dump(message_type: int) -> Iterator[bytes]:
     """Yield the body of each message in the kernel's reply."""
-    request = HEADER.pack(HEADER.size + LINK.size, message_type, DUMP_FLAGS, 1, 0) + bytes(
-        LINK.size
-    )
+    header = HEADER.pack(HEADER.size + LINK.size, message_type, DUMP_FLAGS, 1, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as kernel:
         kernel.settimeout(TIMEOUT)
-        kernel.send(request)
+        kernel.send(header + bytes(LINK.size))
         while True:
             reply = kernel.recv(BUFFER_BYTES)
             while reply:

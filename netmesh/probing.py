@@ -63,7 +63,7 @@ class Prober(Struct, kw_only=True):
     """Tracks outstanding probes and local health (Lifeguard, section IV-A)."""
 
     rng: Random
-    post: MeshTransport
+    transport: MeshTransport
     neighbours: Mapping[str, Neighbour]
     """In the order of device ids."""
     next_at: float
@@ -129,9 +129,9 @@ class Prober(Struct, kw_only=True):
         if route is None or not target.has_session:
             return []
         self._number = (self._number + 1) % 2**32
-        digest = self.post.gossip.digest
+        digest = self.transport.gossip.digest
         ping = Ping(self._number, digest, is_suspect=target.failure_check is not None)
-        sent = self.post.send(target, ping, route)
+        sent = self.transport.send(target, ping, route)
         if sent:
             due_at = now + target.estimate.timeout(route.via)
             self.pending[self._number] = PendingProbe(
@@ -141,27 +141,30 @@ class Prober(Struct, kw_only=True):
             target.probed_directly_at = now
         return sent
 
-    def record_reply(self, number: int, sender: Neighbour, now: float) -> bool:
-        """Process a reply; return whether it matches an outstanding probe."""
+    def record_reply(self, number: int, sender: Neighbour, now: float) -> None:
+        """Process a reply; ignore it unless it matches an outstanding probe."""
         probes = self.pending if number in self.pending else self.overdue
         probe = probes.get(number)
         if probe is None or probe.device != sender.device:
-            return False
-        is_late = probes is self.overdue
+            return
         del probes[number]
         self.answered_at, self._misses = now, 0
         self.health = max(0.0, self.health - 0.1)
-        self._update_estimates(sender, probe, now, is_late=is_late)
+        if probe.route.via == "direct":
+            seconds = now - probe.sent_at
+            if probes is self.overdue:  # it was already counted as lost
+                sender.estimate.record_rtt(seconds)
+            else:
+                sender.estimate.record_reply(seconds)
+                self.network.record_reply(seconds)
         sender.record_reply(probe.route, now)
         sender.failure_check = None
-        return True
 
     def start_failure_check(self, target: Neighbour, now: float) -> list[SendEffect]:
         """Start probing an unresponsive device intensively."""
         if target.failure_check is None and target.is_reachable and target.has_session:
             loss = max(target.estimate.loss, self.network.loss)
-            wait = target.estimate.timeout()
-            gap = max(failure_detector.ROUND_INTERVAL_MIN, wait / 4)
+            gap = max(failure_detector.ROUND_INTERVAL_MIN, target.estimate.timeout() / 4)
             target.failure_check = FailureCheck(began_at=now, probing_since=now, loss=loss, gap=gap)
             return self._probe_round(target, target.failure_check, now)
         return []
@@ -190,31 +193,13 @@ class Prober(Struct, kw_only=True):
 
     def is_dead(self, target: Neighbour, now: float) -> bool:
         """Return whether a device under a failure check must be declared dead."""
-        check = target.failure_check
-        if check is None or self._is_restarting(target, now):
+        check, silent_for = target.failure_check, now - target.heard_at
+        is_restarting = target.flags & wire.IS_RESTARTING and silent_for < RESTART_GRACE
+        if check is None or is_restarting:
             return False
         extra = 2 * target.estimate.timeout() + self.health * HEALTH_PENALTY
-        silent_for = now - target.heard_at
-        return failure_detector.is_dead(
-            check, silent_for, now, extra
-        ) and failure_detector.is_probed_enough(check, self._paths(target))
-
-    @staticmethod
-    def _is_restarting(target: Neighbour, now: float) -> bool:
-        announced = bool(target.flags & wire.IS_RESTARTING)
-        return announced and now - target.heard_at < RESTART_GRACE
-
-    def _update_estimates(
-        self, sender: Neighbour, probe: PendingProbe, now: float, *, is_late: bool
-    ) -> None:
-        if probe.route.via != "direct":
-            return
-        seconds = now - probe.sent_at
-        if is_late:
-            sender.estimate.record_rtt(seconds)
-        else:
-            sender.estimate.record_reply(seconds)
-            self.network.record_reply(seconds)
+        is_silent = failure_detector.is_dead(check, silent_for, now, extra)
+        return is_silent and failure_detector.is_probed_enough(check, self._paths(target))
 
     def _record_miss(self, probe: PendingProbe, now: float) -> list[SendEffect]:
         """Record a probe that timed out."""
@@ -253,8 +238,9 @@ class Prober(Struct, kw_only=True):
         check.rounds, check.last_round_at = number + 1, now
         sent = self.probe(target, target.direct_route, now)
         if number % INDIRECT_ROUNDS == 0:
-            for helper in self._helpers(target):
-                sent += self.probe(target, Route(via="peer", device=helper), now)
+            forwarders = self._forwarders(target)
+            for device in self.rng.sample(forwarders, min(INDIRECT_PROBES, len(forwarders))):
+                sent += self.probe(target, Route(via="peer", device=device), now)
         if number % OTHER_ADDRESS_ROUNDS == 1:
             for address in target.known_addresses[:3]:
                 if address != target.address:
@@ -262,10 +248,6 @@ class Prober(Struct, kw_only=True):
         if self.has_broker and number % BROKER_ROUNDS == 0:
             sent += self.probe(target, BROKER_ROUTE, now)
         return sent
-
-    def _helpers(self, target: Neighbour) -> list[str]:
-        candidates = self._forwarders(target)
-        return self.rng.sample(candidates, min(INDIRECT_PROBES, len(candidates)))
 
     def _forwarders(self, target: Neighbour) -> list[str]:
         return [

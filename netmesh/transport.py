@@ -87,7 +87,7 @@ class MeshTransport:
         forwarder = self.neighbours.get(route.device) if route.via == "peer" else None
         if route.via == "peer" and (forwarder is None or not forwarder.has_session):
             return []
-        datagram = self._datagram(to, body, (*gossip, *self.gossip.take(room)))
+        datagram = self._datagram(to, body, (*gossip, *self.gossip.take(room)), to.session.id)
         if forwarder is not None:
             return self.send(forwarder, Forward(to.id_hash, datagram), forwarder.direct_route, 0)
         if route.via == "broker":
@@ -112,7 +112,8 @@ class MeshTransport:
         sender = self.by_id_hash.get(header.hint) if header else None
         if header is None or sender is None:
             return self._refuse("stranger")
-        payload = self._unseal(sender, datagram)
+        content = self.cipher.open(sender.device, datagram)
+        payload = None if content is None else wire.decode(content)
         if payload is None:
             return self._refuse("forged")
         if payload.session != self.session:
@@ -124,10 +125,6 @@ class MeshTransport:
         if not sender.session.bucket.take(now):  # last, so replays cannot drain the bucket
             return self._refuse("flood")
         return ReceivedDatagram(sender=sender, payload=payload, route=route, is_first=is_first)
-
-    def _unseal(self, sender: Neighbour, datagram: bytes) -> Payload | None:
-        content = self.cipher.open(sender.device, datagram)
-        return None if content is None else wire.decode(content)
 
     def _reply_hello(
         self, to: Neighbour, session: bytes, route: Route, now: float
@@ -150,19 +147,9 @@ class MeshTransport:
         return self.send(forwarder, Forward(to.id_hash, datagram), forwarder.direct_route, 0)
 
     def _datagram(
-        self,
-        to: Neighbour,
-        body: MessageBody,
-        gossip: tuple[Gossip, ...],
-        session: bytes | None = None,
+        self, to: Neighbour, body: MessageBody, gossip: tuple[Gossip, ...], session: bytes
     ) -> bytes:
-        payload = Payload(
-            to.session.id if session is None else session,
-            self.flags,
-            self.incarnation,
-            body,
-            gossip,
-        )
+        payload = Payload(session, self.flags, self.incarnation, body, gossip)
         header = DatagramHeader(hint=wire.id_hash(self.me), session=self.session, count=self.count)
         self.count += 1
         if self.count == 2**32:

@@ -22,7 +22,7 @@ BODY_MAX = 600  # bytes of one application message
 FORWARDED_MAX = 1000  # bytes of a datagram that is forwarded inside another
 KEY_MAX = 160  # characters of a gossip key
 GOSSIP_BODY_MAX = 128  # bytes
-DIGESTS_MAX = 60  # feeds in one `Compare`
+DIGESTS_MAX = 60  # feeds in one `SyncRequest`
 
 IdHash = Annotated[bytes, Meta(min_length=ID_HASH_BYTES, max_length=ID_HASH_BYTES)]
 UInt32 = Annotated[int, Meta(ge=0, lt=2**32)]

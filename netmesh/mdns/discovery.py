@@ -65,14 +65,11 @@ class HubAnnouncement(Struct, frozen=True, kw_only=True):
 async def advertise(announcement: HubAnnouncement) -> None:
     """Advertise a hub until cancelled; having no network is not an error."""
     while True:
-        own = own_addresses()
-        if not own:
-            await asyncio.sleep(ADDRESS_POLL_INTERVAL)
-            continue
-        try:
-            await _respond(announcement, own)
-        except OSError:  # an interface is going up or down
-            await asyncio.sleep(ADDRESS_POLL_INTERVAL)
+        if own := own_addresses():
+            with suppress(OSError):  # an interface is going up or down
+                await _respond(announcement, own)
+                continue
+        await asyncio.sleep(ADDRESS_POLL_INTERVAL)
 
 
 async def find_hubs(fleet: FleetName, *, within: float) -> tuple[str, ...]:
@@ -113,8 +110,7 @@ async def browse(fleet: FleetName, *, within: float) -> tuple[str, ...]:
 
         def on_service(zeroconf: "Zeroconf", name: str, **_: object) -> None:
             if search.wants(name):
-                task = group.create_task(search.resolve(zeroconf, name))
-                search.names[name] = task
+                search.names[name] = group.create_task(search.resolve(zeroconf, name))
 
         browser = AsyncServiceBrowser(client.zeroconf, SERVICE_TYPE, handlers=[on_service])
         with suppress(TimeoutError):
@@ -176,8 +172,9 @@ class _Search(Struct, kw_only=True):
         info = AsyncServiceInfo(SERVICE_TYPE, name)
         with suppress(Error, OSError):
             if await info.async_request(zeroconf, RESOLVE_TIMEOUT_MS):
-                places = info.parsed_addresses()
-                urls = candidate_urls(self.fleet, info.properties, places, info.port)
+                urls = candidate_urls(
+                    self.fleet, info.properties, info.parsed_addresses(), info.port
+                )
                 self.urls.update(dict.fromkeys(urls))
         if self.urls:
             self.has_found.set()
