@@ -20,9 +20,8 @@ def encode_resize(size: TerminalSize) -> bytes:
 def decode_resize(content: bytes) -> TerminalSize:
     """Decode a terminal size; raise `WireError` if it is invalid."""
     columns, rows = (int.from_bytes(content[at : at + 2], "big") for at in (0, 2))
-    if len(content) != 4 or not (
-        0 < columns <= TERMINAL_SIZE_MAX and 0 < rows <= TERMINAL_SIZE_MAX
-    ):  # noqa: PLR2004 - two sides
+    is_valid = 0 < columns <= TERMINAL_SIZE_MAX and 0 < rows <= TERMINAL_SIZE_MAX
+    if len(content) != 4 or not is_valid:  # noqa: PLR2004 - two bytes per side
         raise WireError("cannot resize the terminal: invalid size")
     return TerminalSize(columns=columns, rows=rows)
 

@@ -16,8 +16,6 @@ from edge.errors import WireError
 ID_BYTES = 16
 FRAME_MAX = 64 * 1024
 """Bytes; the largest frame holds a signed command, base64-encoded twice."""
-BATCH_MAX = 256 * 1024
-"""Bytes of frames in one request to, or response from, the hub."""
 LENGTH_BYTES = 4
 GREETING, INTRODUCTION, SEALED, UNKNOWN = 1, 2, 3, 4
 KINDS = frozenset({GREETING, INTRODUCTION, SEALED, UNKNOWN})

@@ -52,9 +52,8 @@ def decode_greeting(content: bytes) -> str:
 
 def encode_introduction(call: bytes, peer_key: str, own_key: EphemeralKey, signer: Signer) -> bytes:
     """Return the device's ephemeral key, signed for this call and peer key."""
-    return sealing.from_text(own_key.public) + signer.sign(
-        _transcript(call, peer_key, own_key.public)
-    )
+    signature = signer.sign(_transcript(call, peer_key, own_key.public))
+    return sealing.from_text(own_key.public) + signature
 
 
 def verify_introduction(call: bytes, own_key: EphemeralKey, content: bytes, device: str) -> str:
@@ -64,8 +63,7 @@ def verify_introduction(call: bytes, own_key: EphemeralKey, content: bytes, devi
     is_complete = len(content) == KEY_BYTES + SIGNATURE_BYTES
     signed = _transcript(call, own_key.public, peer_key)
     if not is_complete or not sealing.is_signed(device, signed, signature):
-        problem = "cannot call the device: the response is not signed by it"
-        raise TrustError("wrong-device", problem)
+        raise TrustError("wrong-device", "cannot call the device: the response is not signed by it")
     return peer_key
 
 

@@ -26,7 +26,7 @@ class VerifiedCommand:
     command: Command
     operators: str
     """The signers' names, as in the trust document."""
-    claim: VerificationInput
+    context: VerificationInput
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,10 +56,10 @@ def verify_command(
         document = documents.parse(sealed.payload_type, sealed.body)
     except WireError as error:
         raise TrustError("malformed", str(error)) from error
-    claim = VerificationInput(
+    context = VerificationInput(
         document=document, digest=sealed.digest, signers=signers, ledger=ledger, now=now
     )
-    signed = authority.valid_operators(ledger, signers, claim.validity_time)
+    signed = authority.valid_operators(ledger, signers, context.validity_time)
     if isinstance(signed, Refused):
         raise TrustError(signed.reason, f"call rejected: {signed.problem}")
     if not isinstance(document, Command):
@@ -68,12 +68,12 @@ def verify_command(
     if addressed_to != (ledger.fleet, ledger.me, nonce, key):
         raise TrustError("wrong-recipient", "call rejected: it is for another call")
     names = join_some(each.name for each in signed)
-    return VerifiedCommand(command=document, operators=names, claim=claim)
+    return VerifiedCommand(command=document, operators=names, context=context)
 
 
 def require_authorised(permission: VerifiedCommand, subject: CallTarget | None) -> None:
     """Raise `TrustError` unless enough signers cover the workload, or the device."""
-    ledger = permission.claim.ledger
+    ledger = permission.context.ledger
     if subject is None:
         covers: ScopeCheck = authority.is_fleet_wide
         problem = "it requires an operator without a scope"
@@ -82,15 +82,15 @@ def require_authorised(permission: VerifiedCommand, subject: CallTarget | None) 
         suffix = f"/{subject.workload.name}" if subject.workload else ""
         problem = f"{subject.deployment}{suffix} is beyond the scope"
         problem += ", or has host access" if subject.needs_host_access else ""
-    refused = authority.authorise(permission.claim, covers, problem)
+    refused = authority.authorise(permission.context, covers, problem)
     if refused is not None:
         raise TrustError(refused.reason, f"call rejected: {refused.problem}")
 
 
 def is_authorised(permission: VerifiedCommand, subject: CallTarget) -> bool:
     """Return whether `require_authorised` would succeed."""
-    covers = _scope_check(permission.claim.ledger, subject)
-    return authority.authorise(permission.claim, covers, "") is None
+    covers = _scope_check(permission.context.ledger, subject)
+    return authority.authorise(permission.context, covers, "") is None
 
 
 def _scope_check(ledger: Ledger, subject: CallTarget) -> ScopeCheck:

@@ -15,7 +15,7 @@ from edge.documents import KeySet, Operator, Scope, Trust
 from edge.model import Workload
 from edge.trust.ledger import Ledger
 from edge.trust.rule_input import VerificationInput
-from edge.trust.verdict import Refused
+from edge.trust.verdict import Refused, not_authorised
 
 TRUST_STREAM = "trust"
 ScopeCheck = Callable[[Scope], bool]
@@ -29,15 +29,15 @@ def meets_threshold(keys: KeySet, signers: frozenset[str]) -> bool:
     return len(signers & frozenset(keys.keys)) >= keys.threshold
 
 
-def is_signed_by_hub(claim: VerificationInput) -> bool:
+def is_signed_by_hub(context: VerificationInput) -> bool:
     """Return whether the fleet's hub signed; a former hub, if accepted earlier."""
-    ledger = claim.ledger
-    if claim.was_accepted:
-        return bool(claim.signers & ledger.hubs)
+    ledger = context.ledger
+    if context.was_accepted:
+        return bool(context.signers & ledger.hubs)
     if ledger.trust is None or ledger.is_hidden(TRUST_STREAM):
         return False
     keys = frozenset(hub.key for hub in ledger.trust.hubs)
-    return len(claim.signers & keys) >= ledger.trust.hub_threshold
+    return len(context.signers & keys) >= ledger.trust.hub_threshold
 
 
 def valid_operators(
@@ -48,19 +48,19 @@ def valid_operators(
     With ``now`` None, for documents accepted earlier, former operators count too.
     """
     if ledger.trust is None:
-        return _not_authorised("no trust document has been received yet")
-    known = ledger.operators if now is None else _current(ledger.trust)
+        return not_authorised("no trust document has been received yet")
+    known = ledger.operators if now is None else _operators_by_key(ledger.trust)
     signed = tuple(known[key] for key in sorted(signers & known.keys()))
     if not signed:
         if signers & ledger.operators.keys():
             problem = "root removed the operator who signed"
         else:
             problem = "it is signed by an unknown key"
-        return _not_authorised(problem)
+        return not_authorised(problem)
     if now is None:
         return signed
     if ledger.is_hidden(TRUST_STREAM):
-        return _not_authorised("the newest trust document is missing; send it first")
+        return not_authorised("the newest trust document is missing; send it first")
     time = max(now, ledger.floor)
     valid = tuple(each for each in signed if each.expires_at > time)
     if len(valid) >= ledger.trust.operator_threshold:
@@ -75,23 +75,22 @@ def are_current_operators(ledger: Ledger, signers: Iterable[str]) -> bool:
     """
     if ledger.trust is None:
         return False
-    return len(frozenset(signers) & _current(ledger.trust).keys()) >= (
-        ledger.trust.operator_threshold
-    )
+    current = _operators_by_key(ledger.trust).keys() & signers
+    return len(current) >= ledger.trust.operator_threshold
 
 
-def authorise(claim: VerificationInput, covers: ScopeCheck, problem: str) -> Refused | None:
+def authorise(context: VerificationInput, covers: ScopeCheck, problem: str) -> Refused | None:
     """Return None if enough signers have a scope that ``covers`` accepts.
 
     ``problem`` is the message to use if they signed but are out of scope.
     """
-    signed = valid_operators(claim.ledger, claim.signers, claim.validity_time)
+    signed = valid_operators(context.ledger, context.signers, context.validity_time)
     if isinstance(signed, Refused):
         return signed
-    if claim.was_accepted or claim.ledger.trust is None:
+    if context.was_accepted or context.ledger.trust is None:
         return None
     authorised = [each for each in signed if covers(each.scope)]
-    if len(authorised) >= claim.ledger.trust.operator_threshold:
+    if len(authorised) >= context.ledger.trust.operator_threshold:
         return None
     return Refused(reason="out-of-scope", problem=problem)
 
@@ -141,7 +140,7 @@ def is_fleet_wide(scope: Scope) -> bool:
     return not scope.name
 
 
-def _current(trust: Trust) -> dict[str, Operator]:
+def _operators_by_key(trust: Trust) -> dict[str, Operator]:
     return {each.key: each for each in trust.operators}
 
 
@@ -154,11 +153,7 @@ def _too_few(
         problem = f"operator key {expired.name!r} expired on {expiry}; today is {today}"
         advice = "root must renew it, unless this clock is wrong"
         return Refused(reason="expired", problem=f"{problem}: {advice}")
-    return _not_authorised(f"{trust.operator_threshold} operators must sign")
-
-
-def _not_authorised(problem: str) -> Refused:
-    return Refused(reason="not-authorised", problem=problem)
+    return not_authorised(f"{trust.operator_threshold} operators must sign")
 
 
 def _format_date(at: float) -> str:

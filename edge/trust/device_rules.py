@@ -23,7 +23,7 @@ from edge.text_utils import pluralise
 from edge.trust import authority
 from edge.trust.ledger import Enrolled
 from edge.trust.rule_input import VerificationInput, VerificationRule
-from edge.trust.verdict import Refused
+from edge.trust.verdict import Refused, not_authorised
 
 VIEWER_PREFIX = "view."
 """The subject prefix of read-only certificates; no device name contains a dot."""
@@ -40,59 +40,61 @@ def device_id(sign_key: str) -> DeviceId:
     return DeviceId(f"d-{digest[:DEVICE_ID_DIGITS]}")
 
 
-def verify_member(claim: VerificationInput) -> Refused | None:
+def verify_member(context: VerificationInput) -> Refused | None:
     """Verify a member by the chain root → operator → voucher → join and device keys."""
-    document = cast("Member", claim.document)
-    ledger = claim.ledger
-    refused = _check_any_member(claim, document)
-    if refused or claim.is_known:
+    document = cast("Member", context.document)
+    ledger = context.ledger
+    refused = _check_any_member(context, document)
+    if refused or context.is_known:
         return refused
     if ledger.is_hidden("revocation"):
         problem = "the newest revocation was seen before, but is now missing"
         return Refused(reason="rolled-back", problem=problem)
     before = ledger.members.get(document.device)
     voucher = ledger.vouchers.get(document.voucher)
-    refused = _check_member_update(claim, before) if before else _check_new_member(claim, voucher)
-    return refused or _weak_key(document) or _check_member_limit(claim)
+    refused = (
+        _check_member_update(context, before) if before else _check_new_member(context, voucher)
+    )
+    return refused or _weak_key(document) or _check_member_limit(context)
 
 
-def _check_member_limit(claim: VerificationInput) -> Refused | None:
+def _check_member_limit(context: VerificationInput) -> Refused | None:
     """Limit the members that a device stores: its neighbours, not the whole fleet."""
-    ledger = claim.ledger
-    is_new = cast("Member", claim.document).device not in ledger.members
+    ledger = context.ledger
+    is_new = cast("Member", context.document).device not in ledger.members
     if not ledger.me or not is_new or len(ledger.members) < MEMBERS_MAX:
         return None
     problem = f"the limit of {MEMBERS_MAX} stored members is reached"
     return Refused(reason="out-of-limits", problem=problem)
 
 
-def _check_any_member(claim: VerificationInput, document: Member) -> Refused | None:
+def _check_any_member(context: VerificationInput, document: Member) -> Refused | None:
     """Apply the checks that both new and known member documents must pass."""
-    ledger = claim.ledger
-    if ledger.is_revoked(document.device) and not claim.is_replay:
+    ledger = context.ledger
+    if ledger.is_revoked(document.device) and not context.is_replay:
         return Refused(reason="revoked", problem=f"{document.name} was revoked")
-    if refused := _check_name_is_free(claim, document):
+    if refused := _check_name_is_free(context, document):
         return refused
-    if document.keys.sign not in claim.signers:
-        return _not_authorised("the device itself did not sign it")
-    if document.voucher not in ledger.vouchers and not claim.is_replay:
+    if document.keys.sign not in context.signers:
+        return not_authorised("the device itself did not sign it")
+    if document.voucher not in ledger.vouchers and not context.is_replay:
         problem = f"no operator of this fleet signed voucher {document.voucher}"
         return Refused(reason="unknown-voucher", problem=problem)
     return None
 
 
-def _check_name_is_free(claim: VerificationInput, document: Member) -> Refused | None:
+def _check_name_is_free(context: VerificationInput, document: Member) -> Refused | None:
     """A name belongs to one device, until it is revoked and a token names a successor.
 
     The holder of a leaked token therefore cannot take over the name.
     """
-    ledger, name = claim.ledger, document.name
+    ledger, name = context.ledger, document.name
     holder = ledger.names.get(name, document.device)
     voucher = ledger.vouchers.get(document.voucher)
     is_successor = voucher is not None and voucher.replaces == name
     if holder == document.device or (is_successor and ledger.is_revoked(holder)):
         return None
-    if claim.is_replay and ledger.revocation and _is_listed(ledger.revocation, document):
+    if context.is_replay and ledger.revocation and _is_listed(ledger.revocation, document):
         return None  # it had the name before
     problem = f"the name {name!r} belongs to {holder}"
     advice = f"create its token with `edgectl token create --replaces {name}`"
@@ -105,60 +107,59 @@ def _is_listed(revocation: Revocation, document: Member) -> bool:
     return is_device or document.voucher in revocation.vouchers
 
 
-def _check_member_update(claim: VerificationInput, before: Enrolled) -> Refused | None:
+def _check_member_update(context: VerificationInput, before: Enrolled) -> Refused | None:
     """An update keeps its voucher, which gave it its site and can still revoke it."""
-    document = cast("Member", claim.document)
+    document = cast("Member", context.document)
     identity = (before.member.name, before.member.voucher)
     if (document.name, document.voucher) != identity:
         problem = "a device cannot change its name or its voucher"
         return Refused(reason="wrong-member", problem=problem)
-    if before.member.keys.sign not in claim.signers:
-        return _not_authorised("its old key did not sign it")
+    if before.member.keys.sign not in context.signers:
+        return not_authorised("its old key did not sign it")
     return None
 
 
-def _check_new_member(claim: VerificationInput, voucher: Voucher | None) -> Refused | None:
+def _check_new_member(context: VerificationInput, voucher: Voucher | None) -> Refused | None:
     """Verify a new member; on replay, its voucher may have been damaged since."""
-    document = cast("Member", claim.document)
-    if claim.is_replay and document.version > 1:
+    document = cast("Member", context.document)
+    if context.is_replay and document.version > 1:
         return None  # the earlier versions, which had the chain, were not stored
     if document.device != device_id(document.keys.sign):
         return Refused(reason="wrong-device", problem="its id does not match its key")
     if voucher is None:
         return None
-    if voucher.key not in claim.signers:
-        return _not_authorised("the join key did not sign it")
-    if claim.is_replay:
+    if voucher.key not in context.signers:
+        return not_authorised("the join key did not sign it")
+    if context.is_replay:
         return None
-    return _voucher_refusal(claim, voucher) or _check_reserved_name(claim, document)
+    return _voucher_refusal(context, voucher) or _check_reserved_name(context, document)
 
 
-def _check_reserved_name(claim: VerificationInput, document: Member) -> Refused | None:
+def _check_reserved_name(context: VerificationInput, document: Member) -> Refused | None:
     """Reject a reserved name, unless the device has it from an earlier release."""
-    if document.name not in NO_DEVICE or not claim.ledger.counts_uses or claim.is_held:
+    if document.name not in NO_DEVICE or not context.ledger.counts_uses or context.is_held:
         return None
     problem = f"no device may be called {document.name!r}: brokers take it for the hub"
     message = f"{problem}; choose another name with `edge-node run --name`"
     return Refused(reason="name-taken", problem=message)
 
 
-def _voucher_refusal(claim: VerificationInput, voucher: Voucher) -> Refused | None:
+def _voucher_refusal(context: VerificationInput, voucher: Voucher) -> Refused | None:
     """A voucher's time window and use count apply only to new devices.
 
     They do not apply to a device that the hub forgot: its certificate shows that it
     joined in time.
     """
-    ledger = claim.ledger
+    ledger = context.ledger
     if ledger.revocation and voucher.id in ledger.revocation.vouchers:
         return Refused(reason="revoked", problem=f"voucher {voucher.id} was revoked")
-    if not ledger.counts_uses or claim.is_held:
+    if not ledger.counts_uses or context.is_held:
         return None
-    if not voucher.opens_at <= claim.time < voucher.closes_at:
-        return Refused(
-            reason="voucher-closed", problem="the join token is expired or not yet valid"
-        )
+    if not voucher.opens_at <= context.time < voucher.closes_at:
+        problem = "the join token is expired or not yet valid"
+        return Refused(reason="voucher-closed", problem=problem)
     signers = ledger.signed.get(voucher.stream, frozenset())
-    if isinstance(authority.valid_operators(ledger, signers, claim.time), Refused):
+    if isinstance(authority.valid_operators(ledger, signers, context.time), Refused):
         problem = "the join token's signer is no longer authorised: create a new one"
         return Refused(reason="voucher-closed", problem=problem)
     if len(ledger.uses.get(voucher.id, ())) >= voucher.uses:
@@ -175,22 +176,22 @@ def _weak_key(document: Member) -> Refused | None:
     return Refused(reason="malformed", problem="one of its keys is insecure")
 
 
-def verify_report(claim: VerificationInput) -> Refused | None:
+def verify_report(context: VerificationInput) -> Refused | None:
     """Verify that a report is signed by the key in the device's member document."""
-    document = cast("Report", claim.document)
-    return _from_device(claim, document.device, document.node)
+    document = cast("Report", context.document)
+    return _from_device(context, document.device, document.node)
 
 
-def verify_certificate_request(claim: VerificationInput) -> Refused | None:
+def verify_certificate_request(context: VerificationInput) -> Refused | None:
     """Verify a device's renewal request, or an operator's request for a viewer.
 
     Even a known request is verified again, because the response is a new certificate.
     """
-    document = cast("CertificateRequest", claim.document)
+    document = cast("CertificateRequest", context.document)
     if not document.subject.startswith(VIEWER_PREFIX):
-        device = claim.ledger.names.get(document.subject, "")
-        return _from_device(claim, device, document.subject)
-    signed = authority.valid_operators(claim.ledger, claim.signers, claim.now)
+        device = context.ledger.names.get(document.subject, "")
+        return _from_device(context, device, document.subject)
+    signed = authority.valid_operators(context.ledger, context.signers, context.now)
     if isinstance(signed, Refused):
         return signed
     if any(authority.is_fleet_wide(each.scope) for each in signed):
@@ -199,21 +200,21 @@ def verify_certificate_request(claim: VerificationInput) -> Refused | None:
     return Refused(reason="out-of-scope", problem=problem)
 
 
-def verify_assignment(claim: VerificationInput) -> Refused | None:
+def verify_assignment(context: VerificationInput) -> Refused | None:
     """Verify that an assignment is for this device and from the current hub."""
-    document = cast("Assignment", claim.document)
-    enrolled = claim.ledger.members.get(document.device)
-    is_mine = claim.ledger.me in {"", document.device}
+    document = cast("Assignment", context.document)
+    enrolled = context.ledger.members.get(document.device)
+    is_mine = context.ledger.me in {"", document.device}
     if not is_mine or (enrolled and enrolled.member.name != document.node):
         return Refused(reason="wrong-recipient", problem=f"it is for {document.node}")
-    return _from_hub(claim, document.generation)
+    return _from_hub(context, document.generation)
 
 
-def verify_plan(claim: VerificationInput) -> Refused | None:
+def verify_plan(context: VerificationInput) -> Refused | None:
     """Verify a site plan from the hub; a device accepts only its own site's."""
-    document = cast("Plan", claim.document)
-    ledger = claim.ledger
-    if ledger.me and not claim.was_accepted:
+    document = cast("Plan", context.document)
+    ledger = context.ledger
+    if ledger.me and not context.was_accepted:
         site = ledger.site_of(ledger.me)
         if document.site != site:
             problem = f"it is for site {document.site}, this is {site or 'unknown'}"
@@ -222,38 +223,34 @@ def verify_plan(claim: VerificationInput) -> Refused | None:
     slots = [each.slot for each in document.slots]
     if len(set(devices)) < len(devices) or len(set(slots)) < len(slots):
         return Refused(reason="malformed", problem="it lists a device or slot twice")
-    return _from_hub(claim, document.generation)
+    return _from_hub(context, document.generation)
 
 
-def verify_beacon(claim: VerificationInput) -> Refused | None:
+def verify_beacon(context: VerificationInput) -> Refused | None:
     """Verify that a hub beacon (heartbeat) is from the current hub."""
-    return _from_hub(claim, cast("Beacon", claim.document).generation)
+    return _from_hub(context, cast("Beacon", context.document).generation)
 
 
-def _from_hub(claim: VerificationInput, generation: int) -> Refused | None:
-    if not authority.is_signed_by_hub(claim):
-        return _not_authorised("it is not signed by a hub of this fleet")
-    trusted = claim.ledger.trust
-    if claim.was_accepted or (trusted and generation == trusted.generation):
+def _from_hub(context: VerificationInput, generation: int) -> Refused | None:
+    if not authority.is_signed_by_hub(context):
+        return not_authorised("it is not signed by a hub of this fleet")
+    trusted = context.ledger.trust
+    if context.was_accepted or (trusted and generation == trusted.generation):
         return None
     expected = trusted.generation if trusted else 0
     problem = f"its hub generation is {generation}, expected {expected}"
     return Refused(reason="wrong-generation", problem=problem)
 
 
-def _from_device(claim: VerificationInput, device: str, name: str) -> Refused | None:
-    enrolled = claim.ledger.members.get(device)
+def _from_device(context: VerificationInput, device: str, name: str) -> Refused | None:
+    enrolled = context.ledger.members.get(device)
     if enrolled is None or enrolled.member.name != name:
         return Refused(reason="unknown-device", problem=f"no member {name!r}")
-    if claim.ledger.is_revoked(device):
+    if context.ledger.is_revoked(device):
         return Refused(reason="revoked", problem=f"{name} was revoked")
-    if enrolled.member.keys.sign not in claim.signers:
-        return _not_authorised(f"{name} did not sign it")
+    if enrolled.member.keys.sign not in context.signers:
+        return not_authorised(f"{name} did not sign it")
     return None
-
-
-def _not_authorised(problem: str) -> Refused:
-    return Refused(reason="not-authorised", problem=problem)
 
 
 RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(

@@ -82,9 +82,7 @@ def has_host_access(scope: Scope) -> bool:
 def host_access_problem(workload: Workload) -> str:
     """Return the error for a workload that needs host access, else ""."""
     request = next(_host_requests(workload), "")
-    if not request:
-        return ""
-    return f"{request}, which needs host access, beyond the scope; {_ADVICE}"
+    return request and f"{request}, which needs host access, beyond the scope; {_ADVICE}"
 
 
 def check_protected_mounts(

@@ -36,62 +36,45 @@ def judge(data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = Fal
     try:
         payload_type, body, signers = envelope.opened(data)
         if not signers:
-            problem = "it has no valid signature"
-            return Refused(reason="unsigned", problem=problem)
+            return Refused(reason="unsigned", problem="it has no valid signature")
         document = documents.parse(payload_type, body)
     except WireError as error:
         return Refused(reason="malformed", problem=str(error))
-    claim = VerificationInput(
-        document=document,
-        digest=envelope.digest(payload_type, body),
-        signers=signers,
-        ledger=ledger,
-        now=now,
-        is_held=is_held,
+    digest = envelope.digest(payload_type, body)
+    context = VerificationInput(
+        document=document, digest=digest, signers=signers, ledger=ledger, now=now, is_held=is_held
     )
-    return _verify(claim, data)
-
-
-def _verify(claim: VerificationInput, data: bytes) -> Verdict:
-    kind = documents.kind_of(type(claim.document))
-    refused = _refusal(claim)
-    if refused is not None:
+    if refused := _refusal(context):
+        kind = documents.kind_of(type(document))
         return Refused(reason=refused.reason, problem=refused.problem, kind=kind)
-    head = claim.ledger.head(claim.document.stream)
-    if head is not None and head.digest == claim.digest:
-        return Known(
-            document=claim.document, digest=claim.digest, envelope=data, signers=claim.signers
-        )
-    return Accepted(
-        document=claim.document, digest=claim.digest, envelope=data, signers=claim.signers
-    )
+    verdict = Known if context.is_known else Accepted
+    return verdict(document=document, digest=digest, envelope=data, signers=signers)
 
 
-def _refusal(claim: VerificationInput) -> Refused | None:
-    document, ledger = claim.document, claim.ledger
+def _refusal(context: VerificationInput) -> Refused | None:
+    document, ledger = context.document, context.ledger
     if document.fleet != ledger.fleet:
         problem = f"it is for fleet {document.fleet!r}, this is {ledger.fleet!r}"
         return Refused(reason="wrong-fleet", problem=problem)
     rule = RULES.get(type(document))
     if rule is None:
         return Refused(reason="wrong-kind", problem="it is not valid on its own")
-    refused = rule(claim) or _future_dated(claim)
-    if refused is not None:
+    if refused := rule(context) or _future_dated(context):
         return refused
     head = ledger.head(document.stream)
-    if head is None and claim.now is None:
+    if head is None and context.now is None:
         return None  # from local storage: it got here in steps within the limit
-    return versions.check_version(document, claim.digest, head)
+    return versions.check_version(document, context.digest, head)
 
 
-def _future_dated(claim: VerificationInput) -> Refused | None:
+def _future_dated(context: VerificationInput) -> Refused | None:
     """Reject future dates, which would permanently raise the fleet's time floor.
 
     The hub and edgectl know the time, and stop such documents from spreading. A
     device's clock may show any year after a boot, so devices skip this check.
     """
-    ahead = claim.issued_at - claim.time
-    if claim.ledger.me or claim.was_accepted or ahead <= CLOCK_SKEW_MAX:
+    ahead = context.issued_at - context.time
+    if context.ledger.me or context.was_accepted or ahead <= CLOCK_SKEW_MAX:
         return None
     problem = (
         f"it was signed {ahead / CLOCK_SKEW_MAX:.0f} days ahead of this clock; "

@@ -233,7 +233,8 @@ class Ledger:
         head = Head(counter=document.counter, digest=accepted.digest, scope=scope)
         self.revision += 1
         self.heads[document.stream] = head
-        self._raise_floor(document)
+        # Only root's and operators' documents carry ``issued_at``.
+        self.floor = max(self.floor, getattr(document, "issued_at", 0.0))
         self._index(document, accepted.digest)
         self._remember_signers(document, accepted.signers & self.operators.keys())
 
@@ -249,10 +250,6 @@ class Ledger:
         for name in (each.name for each in fields(self)):
             setattr(self, name, getattr(other, name))
         self.revision = revision
-
-    def _raise_floor(self, document: Document) -> None:
-        """Only root's and operators' documents carry ``issued_at``."""
-        self.floor = max(self.floor, getattr(document, "issued_at", 0.0))
 
     def _index(self, document: Document, digest: str) -> None:
         match document:
@@ -309,8 +306,6 @@ class Ledger:
                     member=document.member,
                     words=approvals if approval in approvals else (*approvals, approval),
                 )
-            case _:
-                pass
 
     def _enrol(self, member: Member, digest: str) -> None:
         self.members[member.device] = Enrolled(member=member, digest=digest)

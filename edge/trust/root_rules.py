@@ -13,30 +13,30 @@ from edge.names import is_label
 from edge.trust import authority
 from edge.trust.ledger import Ledger, root_fingerprint
 from edge.trust.rule_input import VerificationInput
-from edge.trust.verdict import Refused
+from edge.trust.verdict import Refused, not_authorised
 from edge.trust.versions import VERSION_JUMP_MAX
 
 
-def verify_trust(claim: VerificationInput) -> Refused | None:
+def verify_trust(context: VerificationInput) -> Refused | None:
     """Verify a trust document against the previous one, or the first by its anchor."""
-    document = cast("Trust", claim.document)
-    current = claim.ledger.trust
-    if not authority.meets_threshold(document.root, claim.signers):
-        return _not_authorised("its own root keys did not sign it")
+    document = cast("Trust", context.document)
+    current = context.ledger.trust
+    if not authority.meets_threshold(document.root, context.signers):
+        return not_authorised("its own root keys did not sign it")
     if current is None:
-        return _anchored(document, claim.ledger) or _check_plausible(document, 0)
-    if not authority.meets_threshold(current.root, claim.signers):
-        return _not_authorised("the current root keys did not sign it")
+        return _check_anchor(document, context.ledger) or _check_plausible(document, 0)
+    if not authority.meets_threshold(current.root, context.signers):
+        return not_authorised("the current root keys did not sign it")
     if document.generation < current.generation:
         return Refused(reason="rolled-back", problem="its hub generation is older")
     return _check_plausible(document, current.generation)
 
 
-def _anchored(document: Trust, ledger: Ledger) -> Refused | None:
+def _check_anchor(document: Trust, ledger: Ledger) -> Refused | None:
     if root_fingerprint(document.root) == ledger.anchor:
         return None
     problem = f"its root is {root_fingerprint(document.root)}, expected {ledger.anchor}"
-    return _not_authorised(problem)
+    return not_authorised(problem)
 
 
 def _check_plausible(document: Trust, generation: int) -> Refused | None:
@@ -70,15 +70,9 @@ def _scope_problem(scopes: list[Scope]) -> str:
     for scope in scopes:
         comparable = msgspec.structs.replace(scope, host=False) if scope.name else scope
         if limits.setdefault(scope.name, comparable) != comparable:
-            return (
-                f"two scopes are called {scope.name!r}"
-                if scope.name
-                else "a scope with limits needs a name"
-            )
+            if scope.name:
+                return f"two scopes are called {scope.name!r}"
+            return "a scope with limits needs a name"
         if not all(is_label(key, value) for key, value in scope.labels.items()):
             return f"scope {scope.name!r} has an invalid label"
     return ""
-
-
-def _not_authorised(problem: str) -> Refused:
-    return Refused(reason="not-authorised", problem=problem)

@@ -54,8 +54,7 @@ def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
     keys, by an operator who could deploy under the same name. Otherwise a narrower
     scope could use labels to attract the secrets of a wider one.
     """
-    refused = doubt(ledger, device)
-    if refused is not None:
+    if refused := doubt(ledger, device):
         return refused
     node, scopes = ledger.members[device].member.name, approvers(ledger, device)
     if not scopes:
@@ -75,24 +74,17 @@ def open_secret(secret: Secret, key: sealing.Opener, ledger: Ledger) -> bytes:
     try:
         sealed = envelope.decode(key.open(sealing.from_text(secret.box)))
         if not envelope.signers(sealed) & ledger.operators.keys():
-            problem = "no operator signed its content"
-            raise _unusable(secret, "not-authorised", problem)
+            raise _unusable(secret, "not-authorised", "no operator signed its content")
         value = documents.parse(sealed.payload_type, sealed.body)
-        if not isinstance(value, SecretValue) or not _is_same(secret, value):
-            problem = "its content is for another secret or recipient"
-            raise _unusable(secret, "re-wrapped", problem)
+        if not isinstance(value, SecretValue) or _addressing(value) != _addressing(secret):
+            raise _unusable(secret, "re-wrapped", "its content is for another secret or recipient")
         return sealing.from_text(value.value)
     except (WireError, ValueError) as error:
         raise _unusable(secret, "malformed", "its content is damaged") from error
 
 
-def _is_same(secret: Secret, value: SecretValue) -> bool:
-    return (secret.fleet, secret.name, secret.version, secret.recipient) == (
-        value.fleet,
-        value.name,
-        value.version,
-        value.recipient,
-    )
+def _addressing(document: Secret | SecretValue) -> tuple[str, str, int, str]:
+    return document.fleet, document.name, document.version, document.recipient
 
 
 def readers(trust: Trust, scope: str, now: float) -> tuple[Operator, ...]:

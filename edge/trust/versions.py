@@ -9,7 +9,7 @@ reach.
 
 from edge.documents import Document
 from edge.trust.ledger import Head
-from edge.trust.verdict import Refused
+from edge.trust.verdict import Refused, RejectReason
 
 VERSION_JUMP_MAX = 1_000_000
 """How many versions a document may skip.
@@ -31,8 +31,10 @@ def check_version(document: Document, digest: str, head: Head | None) -> Refused
     if head and counter == held:
         return None if digest == head.digest else _conflict(document)
     if head and counter < held:
-        return _rolled_back(document, head)
-    return None if _is_near(counter, held) else _jump(document, held)
+        return _refuse(document, "rolled-back", f"already at {_format_counter(held)}")
+    if not _is_near(counter, held):
+        return _refuse(document, "counter-jump", f"too far from {_format_counter(held)}")
+    return None
 
 
 def _is_near(counter: tuple[int, ...], held: tuple[int, ...]) -> bool:
@@ -50,21 +52,11 @@ def _format_counter(counter: tuple[int, ...]) -> str:
 
 
 def _conflict(document: Document) -> Refused:
+    problem = f"{document.stream} {_format_counter(document.counter)} already exists"
+    advice = "sign the next version to resolve this"
+    return Refused(reason="conflict", problem=f"{problem} with different content; {advice}")
+
+
+def _refuse(document: Document, reason: RejectReason, detail: str) -> Refused:
     number = _format_counter(document.counter)
-    problem = (
-        f"{document.stream} {number} already exists with different content; "
-        "sign the next version to resolve this"
-    )
-    return Refused(reason="conflict", problem=problem)
-
-
-def _rolled_back(document: Document, head: Head) -> Refused:
-    held, number = _format_counter(head.counter), _format_counter(document.counter)
-    problem = f"cannot accept {document.stream} {number}: already at {held}"
-    return Refused(reason="rolled-back", problem=problem)
-
-
-def _jump(document: Document, held: tuple[int, ...]) -> Refused:
-    number, current = _format_counter(document.counter), _format_counter(held)
-    problem = f"cannot accept {document.stream} {number}: too far from {current}"
-    return Refused(reason="counter-jump", problem=problem)
+    return Refused(reason=reason, problem=f"cannot accept {document.stream} {number}: {detail}")
