@@ -9,3 +9,10 @@ or changes its meaning. Signed types reject unknown fields, so they appear here 
 Nothing here is signed, so it is for display: `edgectl` verifies signed documents itself
 before it acts on them.
 """
+
+from msgspec import Meta
+
+
+def doc(description: str) -> Meta:
+    """Return the annotation that gives a field its description in the OpenAPI document."""
+    return Meta(description=description)

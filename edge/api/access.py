@@ -2,8 +2,9 @@
 
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Struct
 
+from edge.api import doc
 from edge.api.nodes import Timestamp
 
 
@@ -11,8 +12,8 @@ class CertificateRow(Struct, frozen=True, kw_only=True):
     """A read-only MQTT certificate that has not expired."""
 
     name: str
-    serial: Annotated[str, Meta(description="hexadecimal")]
-    operators: Annotated[tuple[str, ...], Meta(description="the requesters; empty if not recorded")]
+    serial: Annotated[str, doc("hexadecimal")]
+    operators: Annotated[tuple[str, ...], doc("the requesters; empty if not recorded")]
     issued_at: Timestamp
     ends_at: Timestamp
     is_revoked: bool

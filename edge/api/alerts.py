@@ -2,8 +2,9 @@
 
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Struct
 
+from edge.api import doc
 from edge.api.nodes import Timestamp
 from edge.names import Counter
 
@@ -14,26 +15,21 @@ SUBJECTS_MAX = 100
 class AlertRow(Struct, frozen=True, kw_only=True):
     """An active or resolved alert; it fires once and is resolved once."""
 
-    id: Annotated[str, Meta(description="stable for the alert's lifetime")]
-    kind: Annotated[str, Meta(description="machine-readable alert type")]
-    text: Annotated[str, Meta(description="a one-sentence summary")]
-    advice: Annotated[str, Meta(description="the remedy, often a command")] = ""
+    id: Annotated[str, doc("stable for the alert's lifetime")]
+    kind: Annotated[str, doc("machine-readable alert type")]
+    text: Annotated[str, doc("a one-sentence summary")]
+    advice: Annotated[str, doc("the remedy, often a command")] = ""
     began_at: Timestamp
-    ended_at: Annotated[Timestamp, Meta(description="0 while the alert is active")] = 0.0
+    ended_at: Annotated[Timestamp, doc("0 while the alert is active")] = 0.0
     subjects: Annotated[
-        tuple[str, ...],
-        Meta(description=f"affected devices, deployments, …; the first {SUBJECTS_MAX}"),
+        tuple[str, ...], doc(f"affected devices, deployments, …; the first {SUBJECTS_MAX}")
     ] = ()
-    count: Annotated[Counter, Meta(description="total number of subjects")] = 0
-    sites: Annotated[
-        tuple[str, ...], Meta(description=f"affected sites; the first {SUBJECTS_MAX}")
-    ] = ()
+    count: Annotated[Counter, doc("total number of subjects")] = 0
+    sites: Annotated[tuple[str, ...], doc(f"affected sites; the first {SUBJECTS_MAX}")] = ()
 
 
 class Alerts(Struct, frozen=True, kw_only=True):
     """Active alerts, oldest first, and recently resolved ones."""
 
     alerts: tuple[AlertRow, ...] = ()
-    ended: Annotated[
-        tuple[AlertRow, ...], Meta(description="recently resolved alerts, newest first")
-    ] = ()
+    ended: Annotated[tuple[AlertRow, ...], doc("recently resolved alerts, newest first")] = ()

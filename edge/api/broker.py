@@ -2,7 +2,9 @@
 
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Struct
+
+from edge.api import doc
 
 BROKER_CHECKS_TIMEOUT = 240.0
 """Seconds after which the hub skips the remaining checks."""
@@ -11,10 +13,10 @@ BROKER_CHECKS_TIMEOUT = 240.0
 class BrokerCheck(Struct, frozen=True, kw_only=True):
     """The result of one broker check."""
 
-    name: Annotated[str, Meta(description="check name; see docs/brokers.md")]
-    level: Annotated[str, Meta(description="`ok`, `warning` or `problem`")]
+    name: Annotated[str, doc("check name; see docs/brokers.md")]
+    level: Annotated[str, doc("`ok`, `warning` or `problem`")]
     text: str
-    advice: Annotated[str, Meta(description="the broker setting that fixes it")] = ""
+    advice: Annotated[str, doc("the broker setting that fixes it")] = ""
 
 
 class BrokerChecks(Struct, frozen=True, kw_only=True):

@@ -4,6 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
+from edge.api import doc
 from edge.names import Counter
 
 FRAMES_MAX = 64
@@ -22,12 +23,10 @@ class Inbound(Struct, frozen=True, kw_only=True):
     """Frames received from a device."""
 
     frames: tuple[bytes, ...] = ()
-    last: Annotated[
-        Counter, Meta(description="last frame number; pass it as `after` next time")
-    ] = 0
+    last: Annotated[Counter, doc("last frame number; pass it as `after` next time")] = 0
 
 
 class Passed(Struct, frozen=True, kw_only=True):
     """Confirms that the hub forwarded the frames."""
 
-    frames: Annotated[Counter, Meta(description="number of frames")]
+    frames: Annotated[Counter, doc("number of frames")]

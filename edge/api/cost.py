@@ -2,15 +2,16 @@
 
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Struct
 
+from edge.api import doc
 from edge.api.nodes import Timestamp
 
 
 class WorkloadCost(Struct, frozen=True, kw_only=True):
     """Bytes received, sent and written by a workload's replicas on one device."""
 
-    workload: Annotated[str, Meta(description="deployment/workload")]
+    workload: Annotated[str, doc("deployment/workload")]
     received: float = 0.0
     sent: float = 0.0
     written: float = 0.0
@@ -21,18 +22,18 @@ class CostRow(Struct, frozen=True, kw_only=True):
 
     node: str
     site: str
-    measured_for: Annotated[float, Meta(description="seconds covered, at most a day")] = 0.0
+    measured_for: Annotated[float, doc("seconds covered, at most a day")] = 0.0
     received: float = 0.0
     sent: float = 0.0
-    written: Annotated[float, Meta(description="bytes written to disk")] = 0.0
+    written: Annotated[float, doc("bytes written to disk")] = 0.0
     workloads: tuple[WorkloadCost, ...] = ()
     features: Annotated[
-        dict[str, float], Meta(description="hub traffic in bytes by feature, since `counted_at`")
+        dict[str, float], doc("hub traffic in bytes by feature, since `counted_at`")
     ] = {}
 
 
 class Costs(Struct, frozen=True, kw_only=True):
     """Network traffic and disk writes of all devices, sorted by name."""
 
-    counted_at: Annotated[Timestamp, Meta(description="start of the counts by feature")]
+    counted_at: Annotated[Timestamp, doc("start of the counts by feature")]
     nodes: tuple[CostRow, ...] = ()

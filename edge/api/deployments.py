@@ -8,6 +8,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
+from edge.api import doc
 from edge.api.nodes import ReplicaRow, Timestamp
 from edge.model import SealedText
 from edge.names import Counter
@@ -31,9 +32,9 @@ class DeploymentRow(Struct, frozen=True, kw_only=True):
     name: str
     version: Counter
     workloads: tuple[str, ...] = ()
-    expected: Annotated[Counter, Meta(description="replicas assigned to a device")] = 0
-    healthy: Annotated[Counter, Meta(description="replicas that are healthy at this revision")] = 0
-    unplaced: Annotated[Counter, Meta(description="unschedulable replicas")] = 0
+    expected: Annotated[Counter, doc("replicas assigned to a device")] = 0
+    healthy: Annotated[Counter, doc("replicas that are healthy at this revision")] = 0
+    unplaced: Annotated[Counter, doc("unschedulable replicas")] = 0
 
 
 class Deployments(Struct, frozen=True, kw_only=True):
@@ -53,10 +54,10 @@ class Expected(Struct, frozen=True, kw_only=True):
 class UnplacedRow(Struct, frozen=True, kw_only=True):
     """An unschedulable replica, or an `every` workload that matches no device."""
 
-    slot: Annotated[str, Meta(description="empty if no device has the label")] = ""
+    slot: Annotated[str, doc("empty if no device has the label")] = ""
     workload: str = ""
-    reasons: Annotated[dict[str, str], Meta(description="device → why it cannot run there")] = {}
-    problem: Annotated[str, Meta(description="the reasons in one sentence")] = ""
+    reasons: Annotated[dict[str, str], doc("device → why it cannot run there")] = {}
+    problem: Annotated[str, doc("the reasons in one sentence")] = ""
 
 
 class SealedTextRow(SealedText, frozen=True, forbid_unknown_fields=False):
@@ -74,9 +75,7 @@ class FailureRow(Struct, frozen=True, kw_only=True):
     slot: str
     node: str
     reason: str = ""
-    log: Annotated[
-        SealedTextRow | None, Meta(description="its last log lines, encrypted for operators")
-    ] = None
+    log: Annotated[SealedTextRow | None, doc("its last log lines, encrypted for operators")] = None
 
 
 class Status(Struct, frozen=True, kw_only=True):
@@ -84,14 +83,13 @@ class Status(Struct, frozen=True, kw_only=True):
 
     name: str
     version: Counter
-    digest: Annotated[str, Meta(description="digest of the signed document")] = ""
+    digest: Annotated[str, doc("digest of the signed document")] = ""
     deleted: bool = False
     expected: tuple[Expected, ...] = ()
     unplaced: tuple[UnplacedRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
     failures: Annotated[
-        tuple[FailureRow, ...],
-        Meta(description="replicas that keep failing at the newest revision"),
+        tuple[FailureRow, ...], doc("replicas that keep failing at the newest revision")
     ] = ()
 
 
@@ -100,9 +98,9 @@ class Revision(Struct, frozen=True, kw_only=True):
 
     version: Counter
     issued_at: Timestamp = 0.0
-    deleted: Annotated[bool, Meta(description="whether this is a deletion")] = False
+    deleted: Annotated[bool, doc("whether this is a deletion")] = False
     is_newest: bool = False
-    workloads: Annotated[Counter, Meta(description="number of workloads")] = 0
+    workloads: Annotated[Counter, doc("number of workloads")] = 0
 
 
 class UnitRow(Struct, frozen=True, kw_only=True):
@@ -112,19 +110,18 @@ class UnitRow(Struct, frozen=True, kw_only=True):
     node: str
     site: str = ""
     wave: Counter = 0
-    version: Annotated[Counter, Meta(description="its current revision")] = 0
-    wanted: Annotated[Counter, Meta(description="its desired revision")] = 0
+    version: Annotated[Counter, doc("its current revision")] = 0
+    wanted: Annotated[Counter, doc("its desired revision")] = 0
     state: str = ""
     healthy: bool = False
-    proved: Annotated[
-        bool, Meta(description="whether the new revision stayed healthy for its bake time")
-    ] = False
-    bad: Annotated[bool, Meta(description="whether the new revision failed")] = False
+    proved: Annotated[bool, doc("whether the new revision stayed healthy for its bake time")] = (
+        False
+    )
+    bad: Annotated[bool, doc("whether the new revision failed")] = False
     online: bool = True
     reason: str = ""
     log: Annotated[
-        SealedTextRow | None,
-        Meta(description="the last log lines of a failure, encrypted for operators"),
+        SealedTextRow | None, doc("the last log lines of a failure, encrypted for operators")
     ] = None
 
 
@@ -133,7 +130,7 @@ class ControlRow(Struct, frozen=True, kw_only=True):
 
     version: Counter
     action: str
-    target: Annotated[Counter, Meta(description="the revision it applies to")]
+    target: Annotated[Counter, doc("the revision it applies to")]
 
 
 class RolloutRow(Struct, frozen=True, kw_only=True):
@@ -141,8 +138,8 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
 
     name: str
     version: Counter
-    fallback: Annotated[Counter, Meta(description="the revision to roll back to")] = 0
-    strategy: Annotated[str, Meta(description="empty without rollout limits")] = ""
+    fallback: Annotated[Counter, doc("the revision to roll back to")] = 0
+    strategy: Annotated[str, doc("empty without rollout limits")] = ""
     phase: Annotated[
         str,
         Meta(
@@ -152,20 +149,20 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
             extra_json_schema={"enum": ROLLOUT_PHASES},
         ),
     ] = "idle"
-    wave: Annotated[Counter, Meta(description="the current wave")] = 0
-    waves: Annotated[Counter, Meta(description="number of waves")] = 0
+    wave: Annotated[Counter, doc("the current wave")] = 0
+    waves: Annotated[Counter, doc("number of waves")] = 0
     reason: str = ""
-    since: Annotated[Timestamp, Meta(description="when this phase and wave began")] = 0.0
+    since: Annotated[Timestamp, doc("when this phase and wave began")] = 0.0
     deadline: Annotated[
-        float | None, Meta(description="when this phase ends, epoch seconds; null for never")
+        float | None, doc("when this phase ends, epoch seconds; null for never")
     ] = None
-    unavailable: Annotated[Counter, Meta(description="replicas that are down")] = 0
-    allowed: Annotated[Counter, Meta(description="replicas that may be down")] = 0
+    unavailable: Annotated[Counter, doc("replicas that are down")] = 0
+    allowed: Annotated[Counter, doc("replicas that may be down")] = 0
     control: ControlRow | None = None
     stranded: Annotated[
         tuple[str, ...],
-        Meta(
-            description="devices that must change but lack the health proofs to do so; "
+        doc(
+            "devices that must change but lack the health proofs to do so; "
             "a promote updates them, as does an abort during a rollback"
         ),
     ] = ()

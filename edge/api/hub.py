@@ -4,6 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
+from edge.api import doc
 from edge.api.nodes import Timestamp
 from edge.names import Counter
 
@@ -13,30 +14,26 @@ class HubWord(Struct, frozen=True, kw_only=True):
 
     fleet: str = ""
     key: str
-    ca: Annotated[str, Meta(description="its CA certificate, PEM")]
+    ca: Annotated[str, doc("its CA certificate, PEM")]
     url: str
     broker: str
     version: str = ""
     adopted: bool = False
-    asks_for: Annotated[str, Meta(description="what a restored hub requests from devices")] = ""
-    schema: Annotated[
-        Counter, Meta(description="the highest document schema version it supports")
-    ] = 1
+    asks_for: Annotated[str, doc("what a restored hub requests from devices")] = ""
+    schema: Annotated[Counter, doc("the highest document schema version it supports")] = 1
     learns_names: Annotated[
-        bool, Meta(description="whether it adds the root-signed name to its certificate")
+        bool, doc("whether it adds the root-signed name to its certificate")
     ] = False
-    box: Annotated[
-        str, Meta(description="its keys, sealed to root, until trust contains them; PEM")
-    ] = ""
+    box: Annotated[str, doc("its keys, sealed to root, until trust contains them; PEM")] = ""
 
 
 class HubRow(Struct, frozen=True, kw_only=True):
     """One of the hubs that share a database."""
 
-    address: Annotated[str, Meta(description="where the other hubs reach it")]
-    role: Annotated[str, Meta(description="`leader`, `follower`, or `silent` (connected but hung)")]
+    address: Annotated[str, doc("where the other hubs reach it")]
+    role: Annotated[str, doc("`leader`, `follower`, or `silent` (connected but hung)")]
     since: Timestamp = 0.0
-    term: Annotated[Counter, Meta(description="the leader's election term")] = 0
+    term: Annotated[Counter, doc("the leader's election term")] = 0
 
     @property
     def summary(self) -> str:
@@ -66,9 +63,7 @@ class Result(Struct, frozen=True, kw_only=True):
     result: Annotated[str, Meta(extra_json_schema={"enum": ["accepted", "known", "refused"]})]
     reason: str = ""
     problem: str = ""
-    certificate: Annotated[
-        str, Meta(description="PEM, for a `member` or `certificate-request`")
-    ] = ""
+    certificate: Annotated[str, doc("PEM, for a `member` or `certificate-request`")] = ""
 
 
 class Results(Struct, frozen=True, kw_only=True):
@@ -94,64 +89,62 @@ class Challenge(Struct, frozen=True, kw_only=True):
     """The nonce that an operator signs to log in for read access."""
 
     nonce: str
-    hub: Annotated[str, Meta(description="the hub's key")]
+    hub: Annotated[str, doc("the hub's key")]
 
 
 class Token(Struct, frozen=True, kw_only=True):
     """The session token issued for a signed challenge."""
 
     token: str
-    expires_in: Annotated[float, Meta(description="seconds")]
+    expires_in: Annotated[float, doc("seconds")]
 
 
 class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An entry in the fleet's event log; empty fields are omitted."""
 
-    id: Annotated[Counter, Meta(description="increases with each event")] = 0
-    at: Annotated[float, Meta(description="when the hub received it, in seconds since the epoch")]
-    kind: Annotated[str, Meta(description="the event type; see docs/observability.md")]
+    id: Annotated[Counter, doc("increases with each event")] = 0
+    at: Annotated[float, doc("when the hub received it, in seconds since the epoch")]
+    kind: Annotated[str, doc("the event type; see docs/observability.md")]
     subject: str
     text: str
     happened_at: Annotated[
-        Timestamp, Meta(description="by the hub's clock; offline devices report events late")
+        Timestamp, doc("by the hub's clock; offline devices report events late")
     ] = 0.0
     site: str = ""
-    node: Annotated[str, Meta(description="the acting or affected device; empty for the hub")] = ""
-    peer: Annotated[
-        str, Meta(description="the other device: the failed one, or the slot's last owner")
-    ] = ""
+    node: Annotated[str, doc("the acting or affected device; empty for the hub")] = ""
+    peer: Annotated[str, doc("the other device: the failed one, or the slot's last owner")] = ""
     deployment: str = ""
-    slot: Annotated[str, Meta(description="replica slot, such as web/web.2")] = ""
-    version: Annotated[Counter, Meta(description="the deployment's revision")] = 0
-    term: Annotated[Counter, Meta(description="the slot's ownership term")] = 0
+    slot: Annotated[str, doc("replica slot, such as web/web.2")] = ""
+    version: Annotated[Counter, doc("the deployment's revision")] = 0
+    term: Annotated[Counter, doc("the slot's ownership term")] = 0
     cause: Annotated[
         str,
-        Meta(
-            description="the trigger: a document with its version, or the kind and "
+        doc(
+            "the trigger: a document with its version, or the kind and "
             "subject of an earlier event on the same device"
         ),
     ] = ""
-    operator: Annotated[str, Meta(description="the operator who requested it")] = ""
+    operator: Annotated[str, doc("the operator who requested it")] = ""
     dead_after: Annotated[
         float,
-        Meta(
-            description="in a failover: seconds from the last heartbeat of `peer` "
+        doc(
+            "in a failover: seconds from the last heartbeat of `peer` "
             "until it was declared dead, by the clock of `node`"
         ),
     ] = 0.0
-    taken_after: Annotated[float, Meta(description="… until the slot was taken over")] = 0.0
-    served_after: Annotated[float, Meta(description="… until the replica served again")] = 0.0
-    run: Annotated[str, Meta(description="the name of a job run, the same for all attempts")] = ""
+    taken_after: Annotated[float, doc("… until the slot was taken over")] = 0.0
+    served_after: Annotated[float, doc("… until the replica served again")] = 0.0
+    run: Annotated[str, doc("the name of a job run, the same for all attempts")] = ""
     outcome: Annotated[
         str,
-        Meta(
-            description="the run's outcome: `done`, `failed`, `interrupted`, `again` "
+        doc(
+            "the run's outcome: `done`, `failed`, `interrupted`, `again` "
             "(will be retried), `skipped` or `missed`"
         ),
     ] = ""
-    attempt: Annotated[Counter, Meta(description="attempt number, from 1")] = 0
-    code: Annotated[Counter, Meta(description="the attempt's exit code")] = 0
-    took: Annotated[float, Meta(description="seconds that the attempt ran")] = 0.0
+    attempt: Annotated[Counter, doc("attempt number, from 1")] = 0
+    code: Annotated[Counter, doc("the attempt's exit code")] = 0
+    took: Annotated[float, doc("seconds that the attempt ran")] = 0.0
 
 
 class Events(Struct, frozen=True, kw_only=True):

@@ -4,6 +4,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
+from edge.api import doc
 from edge.api.nodes import Timestamp
 from edge.names import Name
 
@@ -34,7 +35,7 @@ class LinkRow(Struct, frozen=True, kw_only=True):
 
     name: str
     shows: LinkScope
-    operator: Annotated[str, Meta(description="its owner; it is revoked with them")]
+    operator: Annotated[str, doc("its owner; it is revoked with them")]
     made_at: Timestamp
     ends_at: Timestamp
 

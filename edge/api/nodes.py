@@ -8,6 +8,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
+from edge.api import doc
 from edge.model import Facts, Port, VolumeStatus
 from edge.names import Counter
 
@@ -26,7 +27,7 @@ NODE_STATES = (
     "ready",
 )
 """Device states; docs/protocol.md defines each."""
-Timestamp = Annotated[float, Meta(description="seconds since the epoch, 0 for never")]
+Timestamp = Annotated[float, doc("seconds since the epoch, 0 for never")]
 
 
 class PortRow(Port, frozen=True, forbid_unknown_fields=False):
@@ -50,52 +51,42 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     id: str
     site: str
     labels: Annotated[
-        dict[str, str],
-        Meta(description="operator labels, plus `fact.` labels derived from `facts`"),
+        dict[str, str], doc("operator labels, plus `fact.` labels derived from `facts`")
     ]
     state: Annotated[str, Meta(extra_json_schema={"enum": NODE_STATES})]
     address: str = ""
-    revisions: Annotated[
-        dict[str, Counter], Meta(description="deployment → the newest revision it has")
-    ] = {}
+    revisions: Annotated[dict[str, Counter], doc("deployment → the newest revision it has")] = {}
     last_seen: Timestamp = 0.0
     facts: FactsRow | None = None
-    scheduling: Annotated[str, Meta(description="active, cordoned or drained")] = "active"
+    scheduling: Annotated[str, doc("active, cordoned or drained")] = "active"
     approved: bool = True
-    reporting: Annotated[bool, Meta(description="whether it is connected to the hub")] = True
-    sealed: Annotated[tuple[str, ...], Meta(description="names of the secrets it can read")] = ()
-    voucher: Annotated[str, Meta(description="the join token it enrolled with")] = ""
-    member: Annotated[str, Meta(description="digest of its member document")] = ""
-    node_version: Annotated[
-        Counter, Meta(description="version of its node document, 0 for none")
-    ] = 0
-    held: Annotated[dict[str, Counter], Meta(description="stream → stored document version")] = {}
-    alarm: Annotated[str, Meta(description="a problem with its identity")] = ""
-    reason: Annotated[str, Meta(description="the evidence for its state")] = ""
-    joined_at: Annotated[
-        Timestamp, Meta(description="when it joined, by its oldest certificate on record")
-    ] = 0.0
-    schema: Annotated[Counter, Meta(description="the schema version it supports, 0 if unknown")] = 0
-    version: Annotated[str, Meta(description="its edge-node version, empty if not reported")] = ""
+    reporting: Annotated[bool, doc("whether it is connected to the hub")] = True
+    sealed: Annotated[tuple[str, ...], doc("names of the secrets it can read")] = ()
+    voucher: Annotated[str, doc("the join token it enrolled with")] = ""
+    member: Annotated[str, doc("digest of its member document")] = ""
+    node_version: Annotated[Counter, doc("version of its node document, 0 for none")] = 0
+    held: Annotated[dict[str, Counter], doc("stream → stored document version")] = {}
+    alarm: Annotated[str, doc("a problem with its identity")] = ""
+    reason: Annotated[str, doc("the evidence for its state")] = ""
+    joined_at: Annotated[Timestamp, doc("when it joined, by its oldest certificate on record")] = (
+        0.0
+    )
+    schema: Annotated[Counter, doc("the schema version it supports, 0 if unknown")] = 0
+    version: Annotated[str, doc("its edge-node version, empty if not reported")] = ""
     # Not in `facts`, where the first release's `edgectl` rejects unknown fields.
-    device_marks: Annotated[str, Meta(description="short hashes of its other names in /dev")] = ""
-    unlimited: Annotated[
-        tuple[str, ...], Meta(description="resources that its kernel cannot limit")
-    ] = ()
-    trouble: Annotated[str, Meta(description="why it cannot run containers; empty if it can")] = ""
-    firewall: Annotated[
-        str, Meta(description="the firewall that blocks its containers, if any")
-    ] = ""
+    device_marks: Annotated[str, doc("short hashes of its other names in /dev")] = ""
+    unlimited: Annotated[tuple[str, ...], doc("resources that its kernel cannot limit")] = ()
+    trouble: Annotated[str, doc("why it cannot run containers; empty if it can")] = ""
+    firewall: Annotated[str, doc("the firewall that blocks its containers, if any")] = ""
     volumes: Annotated[
         tuple[VolumeStatusRow, ...] | None,
-        Meta(description="the volumes it has, null if it does not report them"),
+        doc("the volumes it has, null if it does not report them"),
     ] = None
     former_slots: Annotated[
-        tuple[str, ...] | None,
-        Meta(description="replicas that last ran there and are now unassigned"),
+        tuple[str, ...] | None, doc("replicas that last ran there and are now unassigned")
     ] = None
     features: Annotated[
-        tuple[str, ...], Meta(description="what its edge-node supports beyond its schema version")
+        tuple[str, ...], doc("what its edge-node supports beyond its schema version")
     ] = ()
 
 
@@ -103,20 +94,18 @@ class Nodes(Struct, frozen=True, kw_only=True):
     """A page of devices, by name."""
 
     nodes: tuple[NodeRow, ...] = ()
-    next: Annotated[str, Meta(description="`after` of the next page, or empty")] = ""
+    next: Annotated[str, doc("`after` of the next page, or empty")] = ""
 
 
 class NeighbourRow(Struct, frozen=True, kw_only=True):
     """One device's view of another device at its site."""
 
-    node: Annotated[str, Meta(description="the reporting device")]
-    peer: Annotated[str, Meta(description="the observed device")]
+    node: Annotated[str, doc("the reporting device")]
+    peer: Annotated[str, doc("the observed device")]
     site: str
-    state: Annotated[str, Meta(description="unknown, alive, suspect, dead or leaving")]
-    path: Annotated[
-        str, Meta(description="`peer` or `broker` if it is reachable only indirectly")
-    ] = ""
-    has_hub: Annotated[bool, Meta(description="whether `peer` reports a hub connection")] = False
+    state: Annotated[str, doc("unknown, alive, suspect, dead or leaving")]
+    path: Annotated[str, doc("`peer` or `broker` if it is reachable only indirectly")] = ""
+    has_hub: Annotated[bool, doc("whether `peer` reports a hub connection")] = False
     reason: str = ""
     at: Timestamp = 0.0
 
@@ -132,13 +121,11 @@ class JobRow(Struct, frozen=True, kw_only=True, gc=False):
 
     next_at: Timestamp = 0.0
     run: str = ""
-    outcome: Annotated[str, Meta(description="`done`, `failed` or `interrupted`")] = ""
+    outcome: Annotated[str, doc("`done`, `failed` or `interrupted`")] = ""
     ended_at: Timestamp = 0.0
-    took: Annotated[float, Meta(description="seconds of its last attempt")] = 0.0
+    took: Annotated[float, doc("seconds of its last attempt")] = 0.0
     done_at: Timestamp = 0.0
-    turn: Annotated[
-        str, Meta(description="a step's state in the newest run: `waiting`, `passed over`")
-    ] = ""
+    turn: Annotated[str, doc("a step's state in the newest run: `waiting`, `passed over`")] = ""
 
 
 class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
@@ -147,13 +134,13 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     deployment: str
     workload: str
     replica: str
-    revision: Annotated[Counter, Meta(description="the deployment's revision")]
-    node: Annotated[str, Meta(description="empty while unscheduled")]
+    revision: Annotated[Counter, doc("the deployment's revision")]
+    node: Annotated[str, doc("empty while unscheduled")]
     site: str
     state: Annotated[
         str,
-        Meta(
-            description="as reported by the device; `waiting` before the first report, "
+        doc(
+            "as reported by the device; `waiting` before the first report, "
             "`unknown` once the device has stopped reporting"
         ),
     ]
@@ -161,18 +148,14 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     address: str = ""
     since: Timestamp = 0.0
     slot: str = ""
-    term: Annotated[Counter, Meta(description="increases with each new owner")] = 0
+    term: Annotated[Counter, doc("increases with each new owner")] = 0
     restarts: Counter = 0
-    reason: Annotated[
-        str, Meta(description="why it is in that state, and why it does not fail over")
-    ] = ""
-    device: Annotated[str, Meta(description="id of the device")] = ""
-    wanted: Annotated[Counter, Meta(description="assigned revision, 0: none")] = 0
-    scale: Annotated[str, Meta(description="with autoscaling: the replica count and load")] = ""
+    reason: Annotated[str, doc("why it is in that state, and why it does not fail over")] = ""
+    device: Annotated[str, doc("id of the device")] = ""
+    wanted: Annotated[Counter, doc("assigned revision, 0: none")] = 0
+    scale: Annotated[str, doc("with autoscaling: the replica count and load")] = ""
     job: JobRow | None = None
-    data_left_on: Annotated[
-        str, Meta(description="a device on which this replica left its data behind")
-    ] = ""
+    data_left_on: Annotated[str, doc("a device on which this replica left its data behind")] = ""
 
 
 class Replicas(Struct, frozen=True, kw_only=True):
@@ -187,11 +170,11 @@ class VoucherRow(Struct, frozen=True, kw_only=True):
     id: str
     site: str
     labels: dict[str, str] = {}
-    uses: Annotated[Counter, Meta(description="how many devices may join with it")]
-    used: Annotated[Counter, Meta(description="how many have joined")]
+    uses: Annotated[Counter, doc("how many devices may join with it")]
+    used: Annotated[Counter, doc("how many have joined")]
     opens_at: Timestamp
     closes_at: Timestamp
-    approve: Annotated[bool, Meta(description="whether its devices wait for an approval")] = False
+    approve: Annotated[bool, doc("whether its devices wait for an approval")] = False
     revoked: bool = False
 
 

@@ -4,13 +4,14 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
+from edge.api import doc
 from edge.api.nodes import NODE_STATES, Timestamp
 
 
 class Point(Struct, frozen=True, kw_only=True):
     """The values of one metric over a five-minute window."""
 
-    at: Annotated[float, Meta(description="window start, in seconds since the epoch")]
+    at: Annotated[float, doc("window start, in seconds since the epoch")]
     low: float
     last: float
     high: float
@@ -23,11 +24,10 @@ class Telemetry(Struct, frozen=True, kw_only=True):
     """
 
     node: str
-    at: Annotated[Timestamp, Meta(description="time of its last metrics, 0 for never")]
+    at: Annotated[Timestamp, doc("time of its last metrics, 0 for never")]
     latest: dict[str, float] = {}
     series: Annotated[
-        dict[str, tuple[Point, ...]],
-        Meta(description="key → the last day's points, oldest first, with gaps"),
+        dict[str, tuple[Point, ...]], doc("key → the last day's points, oldest first, with gaps")
     ] = {}
 
 
@@ -37,15 +37,13 @@ class FiguresRow(Struct, frozen=True, kw_only=True):
     node: str
     site: str
     state: Annotated[str, Meta(extra_json_schema={"enum": NODE_STATES})]
-    at: Annotated[Timestamp, Meta(description="time of its last metrics, 0 for never")]
+    at: Annotated[Timestamp, doc("time of its last metrics, 0 for never")]
     latest: dict[str, float] = {}
-    speeds: Annotated[
-        dict[str, float], Meta(description="per-second rates of its network counters")
-    ] = {}
+    speeds: Annotated[dict[str, float], doc("per-second rates of its network counters")] = {}
 
 
 class Figures(Struct, frozen=True, kw_only=True):
     """A page of devices with their latest metrics, sorted by name."""
 
     nodes: tuple[FiguresRow, ...] = ()
-    next: Annotated[str, Meta(description="`after` of the next page, or empty")] = ""
+    next: Annotated[str, doc("`after` of the next page, or empty")] = ""
