@@ -19,8 +19,8 @@ import asyncio
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from random import Random
-from types import TracebackType
 from typing import Self
 
 from edge.errors import EdgeError, TrustError
@@ -85,12 +85,7 @@ class MqttClient:
         self._task.add_done_callback(lambda _: self._events.put_nowait(None))
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         if self._connection is not None:
             await self._connection.disconnect(with_will=True)
         if self._task is not None:
@@ -182,7 +177,10 @@ class MqttClient:
             if loop.time() - self._connected_at > self._settings.retry_last:
                 pause = self._settings.retry_first
             await self._sleep(pause * self._rng.uniform(0.5, 1.0))
-            pause = min(pause * 2, self._max_delay(end))
+            settings = self._settings
+            pause = min(
+                pause * 2, settings.retry_refused if end.is_refusal else settings.retry_last
+            )
 
     async def _session(self) -> Disconnected:
         """Connect, wait until the connection ends, and return the reason."""
@@ -197,8 +195,7 @@ class MqttClient:
             )
         except EdgeError as error:
             self.counters["failed"] += 1
-            is_refusal = isinstance(error, TrustError)
-            return Disconnected(reason=str(error), is_refusal=is_refusal)
+            return Disconnected(reason=str(error), is_refusal=isinstance(error, TrustError))
         connection = MqttConnection(settings, opened, self._receive)
         try:
             return await self._serve(connection, settings)
@@ -230,20 +227,13 @@ class MqttClient:
         before = connection.refused_subscriptions
         for qos in sorted(set(topics.values()), reverse=True):
             await connection.subscribe([t for t in topics if topics[t] == qos], qos)
-        refused = connection.refused_subscriptions - before
-        if refused:
+        if refused := connection.refused_subscriptions - before:
             self.counters["refused-subscription"] += refused
 
-    def _max_delay(self, end: Disconnected) -> float:
-        settings = self._settings
-        return settings.retry_refused if end.is_refusal else settings.retry_last
-
     async def _sleep(self, pause: float) -> None:
-        try:
+        with suppress(TimeoutError):
             async with asyncio.timeout(pause):
                 await self._awake.wait()
-        except TimeoutError:
-            pass
         self._awake.clear()
 
     def _emit(self, event: Connected | Disconnected) -> None:

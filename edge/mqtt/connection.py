@@ -213,9 +213,7 @@ class MqttConnection:
         if self._timer is not None:
             self._timer.cancel()
         self._socket.close()
-        if not self._connack.done():
-            self._connack.set_result(None)
-        for pending in self._pending_acks.values():
+        for pending in (self._connack, *self._pending_acks.values()):
             if not pending.done():
                 pending.set_result(None)
 
@@ -324,11 +322,8 @@ class MqttConnection:
     def _on_message(self, _: mqtt.Client, __: object, message: mqtt.MQTTMessage) -> None:
         self._messages += 1
         payload, retain = bytes(message.payload), bool(message.retain)
-        received = ReceivedPacket(
-            message=MqttMessage(topic=message.topic, payload=payload, retain=retain),
-            packet=message.mid,
-            qos=message.qos,
-        )
+        content = MqttMessage(topic=message.topic, payload=payload, retain=retain)
+        received = ReceivedPacket(message=content, packet=message.mid, qos=message.qos)
         if not self._connack.done() or not self._receive(self, received):
             self.end("cannot use the broker: it sends more messages than allowed")
 
@@ -376,8 +371,7 @@ class _Client(mqtt.Client):
         self._opened = opened
         self.max_inflight_messages_set(settings.in_flight)
         self.max_queued_messages_set(2 * settings.in_flight)
-        if settings.will is not None:
-            will = settings.will
+        if will := settings.will:
             self.will_set(will.topic, will.payload, qos=1, retain=will.retain)
 
     def is_abused(self) -> bool:

@@ -91,7 +91,7 @@ class LimitedSocket:
 
 async def open_socket(
     host: str,
-    target: "DialTarget",
+    target: DialTarget,
     *,
     tls: ssl.SSLContext | None,
     check_certificate: CertificateCheck | None,
@@ -112,8 +112,7 @@ async def open_socket(
                 plain = _marked(socket.socket(family, socket.SOCK_STREAM), target.mark)
                 return await _open(plain, address, host, tls, check_certificate)
         except TimeoutError:
-            problem = f"cannot connect to {endpoint}: no response in {within:g} s"
-            last_error = Unreachable(problem)
+            last_error = Unreachable(f"cannot connect to {endpoint}: no response in {within:g} s")
         except ssl.SSLCertVerificationError as error:
             problem = f"cannot trust {endpoint}: {error.verify_message}"
             last_error = TrustError("certificate-chain", problem)
@@ -128,17 +127,17 @@ def local_address(sock: socket.socket) -> str:
     return str(name[0]) if isinstance(name, tuple) else ""
 
 
-async def resolve(at: DialTarget, within: float) -> list[_Resolved]:
-    """Return the addresses to try; raise `TrustError` if ``at.route`` denies all."""
-    resolved = await _resolve(at.host, at.port, within)
-    if at.route is None:
+async def resolve(target: DialTarget, within: float) -> list[_Resolved]:
+    """Return the addresses to try; raise `TrustError` if ``target.route`` denies all."""
+    resolved = await _resolve(target.host, target.port, within)
+    if target.route is None:
         return resolved
     allowed: list[_Resolved] = []
     denials = []
     for family, address in resolved:
-        original = (str(address[0]), at.port)
+        original = (str(address[0]), target.port)
         try:
-            routed = at.route(*original)
+            routed = target.route(*original)
         except TrustError as error:
             denials.append(error)
             continue
@@ -159,8 +158,7 @@ async def _resolve(host: str, port: int, within: float) -> list[_Resolved]:
             async with asyncio.timeout(within):
                 return await _resolve_in_thread(host, port)
         except TimeoutError as error:
-            problem = f"cannot resolve {host}: the DNS server does not respond"
-            raise Unreachable(problem) from error
+            raise Unreachable(f"cannot resolve {host}: the DNS server does not respond") from error
         except (OSError, ValueError) as error:
             raise Unreachable(f"cannot resolve {host}: {error}") from error
 

@@ -16,7 +16,7 @@ from edge.errors import WireError
 DOCKER_HUB = "docker.io"
 DOCKER_HUB_HOST = "registry-1.docker.io"
 DOCKER_HUB_NAMESPACE = "library"
-SECRET_OWNER = "-registry"
+SECRET_OWNER = "-registry"  # noqa: S105 - a name prefix
 """Takes the place of the deployment name in the names of registry secrets."""
 NAME_PREFIX_MAX, NAME_HASH_DIGITS = 40, 16  # characters in a secret's name
 
@@ -44,7 +44,7 @@ class RegistryAccess(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
     def __repr__(self) -> str:
         """Omit the password, since tracebacks are read by others."""
-        return f"Access(username={self.username!r}, …)"
+        return f"RegistryAccess(username={self.username!r}, …)"
 
     @property
     def is_logged_out(self) -> bool:
@@ -94,10 +94,10 @@ def select_access_for_scopes(
     applies where there is no other, because deployments may rely on it.
     """
 
-    def preferred(place: str) -> RegistryAccess | None:
-        owner = scope_of(place)
+    def preferred(prefix: str) -> RegistryAccess | None:
+        owner = scope_of(prefix)
         is_foreign = owner and any(scope != owner for scope in scopes)
-        return None if is_foreign else known(place)
+        return None if is_foreign else known(prefix)
 
     return select_access(image, preferred) or select_access(image, known)
 

@@ -44,8 +44,6 @@ def parse(headers: Iterable[str]) -> tuple[AuthChallenge, ...]:
 def choose(challenges: Iterable[AuthChallenge], *, has_login: bool) -> AuthChallenge | None:
     """Choose a bearer token, which may be anonymous, or else basic authentication."""
     offered = tuple(challenges)
-    for challenge in offered:
-        if challenge.scheme == BEARER and challenge.parameters.get("realm"):
-            return challenge
-    basic = (challenge for challenge in offered if challenge.scheme == BASIC)
-    return next(basic, None) if has_login else None
+    usable = [each for each in offered if each.scheme == BEARER and each.parameters.get("realm")]
+    usable += (each for each in offered if each.scheme == BASIC and has_login)
+    return next(iter(usable), None)

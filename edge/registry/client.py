@@ -34,9 +34,8 @@ from urllib.parse import quote, urlencode
 import msgspec
 
 from edge.errors import ConfigError, Unreachable, WireError
-from edge.registry import access as accesses
 from edge.registry import challenges, error_responses
-from edge.registry.access import ANONYMOUS, RegistryAccess
+from edge.registry.access import ANONYMOUS, RegistryAccess, api_host
 from edge.registry.challenges import BASIC, AuthChallenge
 from edge.registry.connection import (
     HttpConnection,
@@ -122,7 +121,7 @@ class RegistryClient:
         self._login_name = access.registry or name  # for `edgectl registry login`
         self._access = access
         self._environment = environment
-        self._at = parse_origin(accesses.api_host(name), is_plain=access.is_plain)
+        self._at = parse_origin(api_host(name), is_plain=access.is_plain)
         self._context: ssl.SSLContext | None = None
         self._idle: dict[Origin, HttpConnection] = {}
         self._logins: dict[str, str] = {}  # repository → Authorization
@@ -150,28 +149,29 @@ class RegistryClient:
 
         Registries do not count this request as a pull.
         """
-        path = f"/v2/{repository}/manifests/{quote(tag, safe=':')}"
+        path = _api_path(repository, "manifests", tag)
         with self._request("HEAD", path, repository, {"Accept": ACCEPT_HEADER}) as response:
             response.read_body()
             return response.header("Docker-Content-Digest")
 
     def manifest(self, repository: str, reference: str) -> RawManifest:
         """Fetch the manifest or index for a tag or digest."""
-        path = f"/v2/{repository}/manifests/{quote(reference, safe=':')}"
+        path = _api_path(repository, "manifests", reference)
         with self._request("GET", path, repository, {"Accept": ACCEPT_HEADER}) as response:
             media_type = response.header("Content-Type").partition(";")[0].strip()
             return RawManifest(body=response.read_body(), media_type=media_type)
 
     def small_blob(self, repository: str, digest: str) -> bytes:
         """Fetch a small blob, such as an image's configuration, into memory."""
-        path = f"/v2/{repository}/blobs/{quote(digest, safe=':')}"
-        with self._request("GET", path, repository, {}) as response:
+        with self._request(
+            "GET", _api_path(repository, "blobs", digest), repository, {}
+        ) as response:
             return response.read_body()
 
     @contextmanager
     def blob(self, repository: str, digest: str, offset: int = 0) -> Iterator[BlobReader]:
         """Open a blob for reading from an offset; at its end the reader is empty."""
-        path = f"/v2/{repository}/blobs/{quote(digest, safe=':')}"
+        path = _api_path(repository, "blobs", digest)
         headers = {"Range": f"bytes={offset}-"} if offset else {}
         with self._request("GET", path, repository, headers) as response:
             response.use_idle_timeout()
@@ -194,7 +194,7 @@ class RegistryClient:
 
     def put_manifest(self, repository: str, reference: str, manifest: RawManifest) -> None:
         """Upload a manifest or index under a tag or digest."""
-        path = f"/v2/{repository}/manifests/{quote(reference, safe=':')}"
+        path = _api_path(repository, "manifests", reference)
         headers = {"Content-Type": manifest.media_type}
         with self._request("PUT", path, repository, headers, manifest.body) as response:
             response.read_body()
@@ -211,6 +211,7 @@ class RegistryClient:
         """Send a request, logging in and following redirects as needed."""
         at, target, sent_headers = self._at, path, dict(headers)
         is_new_login = False
+        expected = WRITE_STATUSES if method in WRITE_METHODS else READ_STATUSES
         for _ in range(ATTEMPTS_MAX):
             login = self._logins.get(repository, "") if at == self._at else ""
             if login:
@@ -226,9 +227,7 @@ class RegistryClient:
                 if response.status in REDIRECTS:
                     at, target = resolve_url(at, target, response.header("Location"))
                     continue
-                if response.status not in (
-                    WRITE_STATUSES if method in WRITE_METHODS else READ_STATUSES
-                ):
+                if response.status not in expected:
                     raise self._error(response, path)
                 yield response
                 return
@@ -236,12 +235,7 @@ class RegistryClient:
 
     @contextmanager
     def _exchange(
-        self,
-        at: Origin,
-        method: str,
-        path: str,
-        headers: Mapping[str, str],
-        body: RequestBody = None,
+        self, at: Origin, method: str, path: str, headers: Mapping[str, str], body: RequestBody
     ) -> Iterator[RegistryResponse]:
         """Send one request; the connection is reused if the response is fully read."""
         connection, response = self._idle.pop(at, None), None
@@ -296,14 +290,11 @@ class RegistryClient:
 
     def _token(self, challenge: AuthChallenge, repository: str) -> str:
         """Fetch a bearer token from the challenge's realm, anonymously if need be."""
-        query = {
-            name: value
-            for name in ("service", "scope")
-            if (value := challenge.parameters.get(name, ""))
-        }
+        parameters = challenge.parameters
+        query = {name: parameters[name] for name in ("service", "scope") if parameters.get(name)}
         if repository:
             query.setdefault("scope", f"repository:{repository}:pull")
-        at, path = resolve_url(self._at, "/", challenge.parameters["realm"])
+        at, path = resolve_url(self._at, "/", parameters["realm"])
         method, headers, body = "GET", dict[str, str](), None
         if self._access.identity_token:
             form = {"grant_type": "refresh_token", "client_id": "tutti", **query}
@@ -329,17 +320,19 @@ class RegistryClient:
         return f"Basic {base64.b64encode(login.encode()).decode()}"
 
     def _error(self, response: RegistryResponse, path: str) -> Exception:
-        return error_responses.to_exception(
-            error_responses.RegistryErrorResponse(
-                registry=self._login_name,
-                path=path,
-                status=response.status,
-                body=response.read_body(),
-                retry_after=response.header("Retry-After"),
-                has_login=self._access.has_login,
-            ),
-            time.time(),
+        details = error_responses.RegistryErrorResponse(
+            registry=self._login_name,
+            path=path,
+            status=response.status,
+            body=response.read_body(),
+            retry_after=response.header("Retry-After"),
+            has_login=self._access.has_login,
         )
+        return error_responses.to_exception(details, time.time())
+
+
+def _api_path(repository: str, collection: str, reference: str) -> str:
+    return f"/v2/{repository}/{collection}/{quote(reference, safe=':')}"
 
 
 def _blob_reader(response: RegistryResponse, offset: int) -> BlobReader:

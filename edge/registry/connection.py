@@ -8,7 +8,7 @@ import http.client
 import ssl
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
-from typing import NamedTuple, Self
+from typing import NamedTuple
 from urllib.parse import urljoin, urlsplit
 
 from edge.errors import EdgeError, Unreachable, WireError
@@ -120,14 +120,6 @@ class HttpConnection:
             except ssl.SSLError as error:
                 problem = f"cannot connect to {at}: it does not use TLS"
                 raise NoTls(f"{problem} ({error.reason or error})") from error
-
-    def __enter__(self) -> Self:
-        """Return the connection."""
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        """Close the connection."""
-        self.close()
 
     @property
     def peer(self) -> tuple[str, int]:

@@ -6,12 +6,12 @@ import msgspec
 
 from edge import text_utils
 from edge.errors import EdgeError, RequestError, TemporaryError
+from edge.units import format_duration
 
-UNAUTHORISED, FORBIDDEN, NOT_FOUND, TOO_MANY_REQUESTS, SERVER_ERROR = (401, 403, 404, 429, 500)
+UNAUTHORISED, FORBIDDEN, NOT_FOUND, TOO_MANY_REQUESTS, SERVER_ERROR = 401, 403, 404, 429, 500
 DEFAULT_RETRY_AFTER = 60.0  # seconds
 TIMESTAMP_MIN = 1e9  # Docker Hub sends a timestamp where RFC 9110 specifies seconds
 TLS_REQUIRED_MARKER, MARKER_SEARCH_BYTES = (b"HTTPS", 1000)  # in Go's and nginx's error pages
-MINUTE, HOUR = 60, 3600  # seconds
 MESSAGE_MAX = 160  # characters
 
 
@@ -52,7 +52,7 @@ def to_exception(response: RegistryErrorResponse, now: float) -> EdgeError:
     if status == TOO_MANY_REQUESTS or status >= SERVER_ERROR:
         delay = parse_retry_after(response.retry_after, now)
         problem = f"cannot use registry {name} now: it returned HTTP {status}{detail}"
-        advice = f"; try again in {_duration(delay)}"
+        advice = f"; try again in {format_duration(delay)}"
         if status == TOO_MANY_REQUESTS and not response.has_login:
             advice += f", or log in: {login_command(name)}"
         return TemporaryError(problem + advice, retry_after=delay)
@@ -99,11 +99,3 @@ def _error_message(body: bytes) -> str:
         return ""
     message = next((each.message for each in parsed.errors if each.message), parsed.details)
     return text_utils.one_line(message, MESSAGE_MAX).rstrip(".")
-
-
-def _duration(seconds: float) -> str:
-    if seconds < 2 * MINUTE:
-        return f"{seconds:.0f} s"
-    if seconds < 2 * HOUR:
-        return f"{seconds / MINUTE:.0f} min"
-    return f"{seconds / HOUR:.0f} h"

@@ -9,8 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from edge.registry import access as accesses
-from edge.registry.access import RegistryAccess
+from edge.registry.access import RegistryAccess, repository
 
 
 class PullSource(NamedTuple):
@@ -23,13 +22,12 @@ class PullSource(NamedTuple):
 
 def pull_sources(registry: str, name: str, access: RegistryAccess) -> tuple[PullSource, ...]:
     """Return where to pull the repository ``name`` from, in order of preference."""
-    repository = accesses.repository(registry, name)
-    sources = [PullSource(registry, repository, access)]
-    if access.mirror is not None:
-        host, _, folder = access.mirror.registry.partition("/")
-        path = f"{folder}/{repository}" if folder else repository
-        sources.insert(0, PullSource(host, path, access.mirror))
-    return tuple(sources)
+    path = repository(registry, name)
+    upstream = PullSource(registry, path, access)
+    if access.mirror is None:
+        return (upstream,)
+    host, _, folder = access.mirror.registry.partition("/")
+    return PullSource(host, f"{folder}/{path}" if folder else path, access.mirror), upstream
 
 
 def with_mirror(access: RegistryAccess, mirror: str, login: RegistryAccess) -> RegistryAccess:

@@ -16,6 +16,7 @@ from edge.errors import ConfigError
 
 DEFAULT_PORT = 3128  # Squid's default
 MDNS_SUFFIX = ".local"  # RFC 6762
+IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 class Proxy(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,8 +50,7 @@ def _parse_proxy(name: str, url: str) -> Proxy:
     except ValueError:
         parts, port = urlsplit(""), 0
     if parts.scheme != "http" or not parts.hostname:
-        problem = f"cannot use the proxy in {name.upper()}"
-        raise ConfigError(f"{problem}: write http://host:port")
+        raise ConfigError(f"cannot use the proxy in {name.upper()}: write http://host:port")
     headers = {}
     if parts.username:
         login = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
@@ -66,18 +66,13 @@ def _is_direct(host: str, port: int, exceptions: str) -> bool:
         return True
     if address is not None and address.is_private:  # loopback is private, too
         return True
+    name = host.lower().rstrip(".")
     return any(
-        _matches(host.lower().rstrip("."), port, address, each.strip().lower())
-        for each in exceptions.split(",")
+        _matches(name, port, address, each.strip().lower()) for each in exceptions.split(",")
     )
 
 
-def _matches(
-    host: str,
-    port: int,
-    address: ipaddress.IPv4Address | ipaddress.IPv6Address | None,
-    exception: str,
-) -> bool:
+def _matches(host: str, port: int, address: IpAddress | None, exception: str) -> bool:
     """Match one ``NO_PROXY`` entry: ``*``, domain, address, network or host:port."""
     if exception in {"", "*"}:
         return exception == "*"
@@ -97,7 +92,7 @@ def _matches(
     return host == exception or host.endswith(f".{exception}")
 
 
-def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+def _address(text: str) -> IpAddress | None:
     try:
         return ipaddress.ip_address(text)
     except ValueError:
