@@ -78,11 +78,8 @@ def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
         return None
     if not hashes and not LISTED_PATTERN.fullmatch(name):
         return f"does not report whether it has {name}: upgrade its edge-node"
-    mark = _hash(name)
-    is_present = any(
-        mark == hashes[i : i + HASH_LENGTH] for i in range(0, len(hashes), HASH_LENGTH)
-    )
-    return None if is_present else f"has no {name}"
+    reported = (hashes[i : i + HASH_LENGTH] for i in range(0, len(hashes), HASH_LENGTH))
+    return None if _hash(name) in reported else f"has no {name}"
 
 
 def available_paths(

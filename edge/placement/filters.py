@@ -19,10 +19,11 @@ import msgspec
 from msgspec.structs import replace
 
 from edge.documents import schemas
-from edge.model import MIB, Image, Resources, Workload
+from edge.model import Image, Resources, Workload
 from edge.names import Slot
 from edge.placement import device_files, platforms, ports, slot_kinds, substitution
-from edge.placement.views import GIB, Load, NodeView, free_memory
+from edge.placement.views import Load, NodeView, free_memory
+from edge.units import GIB, MIB
 
 UNSUPPORTED_LIMIT_MESSAGES = {
     "memory": "cannot limit memory: add cgroup_enable=memory to its kernel's command "
@@ -191,9 +192,8 @@ def _has_limits(ask: Ask, node: NodeView, _load: Load) -> str | None:
 def _has_devices(ask: Ask, node: NodeView, _load: Load) -> str | None:
     if not node.is_known:
         return None
-    reasons = (
-        device_files.reason(each, node.devices, node.device_marks) for each in ask.workload.devices
-    )
+    entries = ask.workload.devices
+    reasons = (device_files.reason(each, node.devices, node.device_marks) for each in entries)
     return next(filter(None, reasons), None)
 
 

@@ -112,9 +112,8 @@ class VolumeIndex:
                 if location.node in nodes and _is_allowed(ask, nodes[location.node]):
                     located[slot] = location
                     break
-                displaced.add(
-                    slot
-                )  # the operator's constraints exclude the device with its newest data
+                # The operator's constraints exclude the device with its newest data.
+                displaced.add(slot)
         taken = {*occupied, *(location.node for location in located.values())}
         remaining = [slot for slot in slots if slot not in located]
         free = self._free(ask, nodes, taken, shared) if remaining else ()
@@ -128,9 +127,8 @@ class VolumeIndex:
         """Yield the devices on which this replica has data, the newest first."""
         if target := requested_move(ask, slot):
             yield DataLocation(node=target)
-        yield from self._history(
-            [(s, e.workload) for s, e in colocation.colocated_slots(ask, slot)]
-        )
+        members = colocation.colocated_slots(ask, slot)
+        yield from self._history([(name, member.workload) for name, member in members])
 
     def last_location(self, slot: Slot, workload: Workload) -> NodeName | None:
         """Return the device with a replica's newest data, wherever it is to run."""

@@ -47,7 +47,7 @@ def with_replica_counts(deployment: Deployment, counts: ReplicaCounts) -> Deploy
 
 def at_max_scale(deployment: Deployment) -> Deployment:
     """Return a deployment with every workload at its maximum replica count."""
-    name, workloads = deployment.name, deployment.workloads
-    return with_replica_counts(
-        deployment, {f"{name}/{e.name}": slot_kinds.max_replicas(e) for e in workloads}
-    )
+    maxima = {
+        f"{deployment.name}/{e.name}": slot_kinds.max_replicas(e) for e in deployment.workloads
+    }
+    return with_replica_counts(deployment, maxima)

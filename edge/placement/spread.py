@@ -33,8 +33,18 @@ def spread_replicas(
     not fit, neither do those after it.
     """
     counts = Counter(occupied)
-    sites = _ranked(ask, nodes, loads, counts)
-    queue = _queue(sites, Counter(nodes[name].site for name in counts.elements()))
+    sites: dict[SiteName, list[NodeRank]] = {}  # a heap of eligible devices per site
+
+    def add_if_eligible(node: NodeView) -> None:
+        if filters.reason(ask, node, loads[node.name]) is None:
+            rank = _rank(ask, node, loads[node.name], counts[node.name])
+            heapq.heappush(sites.setdefault(node.site, []), rank)
+
+    for node in nodes.values():
+        add_if_eligible(node)
+    site_counts = Counter(nodes[name].site for name in counts.elements())
+    queue = [(site_counts[site], ranks[0], site) for site, ranks in sites.items()]
+    heapq.heapify(queue)
     places: dict[Slot, NodeName] = {}
     for slot in slots:
         if not queue:
@@ -45,38 +55,10 @@ def spread_replicas(
         for member_slot, member in colocation.colocated_slots(ask, slot):
             loads[name].add(member_slot, member.workload)
         counts[name] += 1
-        if filters.reason(ask, nodes[name], loads[name]) is None:
-            rank = _rank(ask, nodes[name], loads[name], counts[name])
-            heapq.heappush(sites[site], rank)
+        add_if_eligible(nodes[name])
         if sites[site]:
             heapq.heappush(queue, (site_count + 1, sites[site][0], site))
     return places
-
-
-def _ranked(
-    ask: Ask,
-    nodes: Mapping[NodeName, NodeView],
-    loads: Mapping[NodeName, Load],
-    counts: Counter[NodeName],
-) -> dict[SiteName, list[NodeRank]]:
-    """Return a heap of the eligible devices of each site."""
-    sites: dict[SiteName, list[NodeRank]] = {}
-    for name, node in nodes.items():
-        if filters.reason(ask, node, loads[name]) is None:
-            rank = _rank(ask, node, loads[name], counts[name])
-            sites.setdefault(node.site, []).append(rank)
-    for ranks in sites.values():
-        heapq.heapify(ranks)
-    return sites
-
-
-def _queue(
-    sites: Mapping[SiteName, list[NodeRank]], counts: Counter[SiteName]
-) -> list[tuple[int, NodeRank, SiteName]]:
-    """Return the heap of sites, by replica count and then by their best device."""
-    queue = [(counts[site], ranks[0], site) for site, ranks in sites.items()]
-    heapq.heapify(queue)
-    return queue
 
 
 def _rank(ask: Ask, node: NodeView, load: Load, count: int) -> NodeRank:

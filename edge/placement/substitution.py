@@ -46,6 +46,6 @@ def substitute_workload(workload: Workload, values: Mapping[str, str]) -> Worklo
     return replace(
         workload,
         env={name: substitute(text, values) for name, text in workload.env.items()},
-        files={place: substitute(text, values) for place, text in workload.files.items()},
+        files={path: substitute(text, values) for path, text in workload.files.items()},
         values=(),
     )

@@ -11,13 +11,13 @@ from typing import Literal
 
 import msgspec
 
-from edge.model import MIB, Facts, Port, VolumeStatus, Workload
+from edge.model import Facts, Port, VolumeStatus, Workload
 from edge.names import FACT_PREFIX, NodeName, SiteName, Slot
 from edge.placement import ports
+from edge.units import GIB, MIB
 
 Scheduling = Literal["active", "cordoned", "drained"]
 
-GIB = 1024 * MIB
 LABEL_VALUE_MAX = 63  # `edge.names.LABEL_VALUE`
 SYSTEM_RESERVE = 64 * MIB
 """Bytes never reserved for workloads: Tutti itself (45 MiB when idle) and a margin."""
@@ -49,7 +49,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     cpus: int = 0
     devices: tuple[str, ...] = ()
     device_marks: str = ""
-    """This one and the next two as in `edge.model.Facts`."""
+    """This field and the next two are copied from `edge.model.Facts`."""
     unlimited: tuple[str, ...] = ()
     trouble: str = ""
     ports: tuple[Port, ...] = ()

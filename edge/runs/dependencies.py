@@ -40,8 +40,7 @@ def job_dependencies(workload: Workload, jobs: Iterable[str]) -> tuple[Dependenc
 
 def is_step(workload: Workload, jobs: Iterable[str]) -> bool:
     """Return whether a workload is a step: a job that depends on another job."""
-    known = frozenset(jobs)
-    return workload.run is not None and any(parse_dependency(e)[0] in known for e in workload.needs)
+    return workload.run is not None and bool(job_dependencies(workload, jobs))
 
 
 def find_cycle(needed: Mapping[str, Iterable[str]]) -> tuple[str, ...]:
@@ -81,11 +80,8 @@ def count_dependencies(workloads: Mapping[str, Workload], name: str) -> int:
 def is_colocated(workload: Workload, other: Workload) -> bool:
     """Return whether every device that runs one workload also runs the other."""
     is_on_all = bool(workload.every) and workload.every != "site"
-    return is_on_all and (workload.every, workload.require, workload.sites) == (
-        other.every,
-        other.require,
-        other.sites,
-    )
+    same_labels = workload.every == other.every and workload.require == other.require
+    return is_on_all and same_labels and workload.sites == other.sites
 
 
 class DependencyProblem(NamedTuple):
@@ -116,9 +112,8 @@ def find_problem(
     if cycle:
         steps = ", which needs ".join(cycle[1:])
         return DependencyProblem(cycle[0], 0, f"cannot ever start: {cycle[0]} needs {steps}")
-    return _find_split_run(workloads, job_names) or (
-        None if is_together else _find_not_colocated(workloads)
-    )
+    split_run = _find_split_run(workloads, job_names)
+    return split_run or (None if is_together else _find_not_colocated(workloads))
 
 
 def _find_split_run(
@@ -126,9 +121,8 @@ def _find_split_run(
 ) -> DependencyProblem | None:
     """Find a step whose dependencies are never part of the same run."""
     for name, workload in workloads.items():
-        roots = {
-            root_job(each.workload, workloads) for each in job_dependencies(workload, job_names)
-        }
+        needed = job_dependencies(workload, job_names)
+        roots = {root_job(each.workload, workloads) for each in needed}
         runs = [workloads[each].run for each in roots]
         if len(roots) > 1 and not all(run and run.is_once for run in runs):
             both = " and ".join(sorted(roots))
@@ -173,15 +167,11 @@ def inherit_placement(
             if name in chain:
                 break  # a cycle, which is rejected elsewhere
             chain.append(name)
-        for step in reversed(chain[:-1]):
-            result[step] = _with_placement_of(result[step], result[name])
+        placement = {key: getattr(result[name], key) for key in PLACEMENT_FIELDS}
+        for step in chain[:-1]:
+            result[step] = structs.replace(result[step], **placement)
             pending.discard(step)
     return result
-
-
-def _with_placement_of(workload: Workload, other: Workload) -> Workload:
-    same = {key: getattr(other, key) for key in PLACEMENT_FIELDS}
-    return structs.replace(workload, **same)
 
 
 def _dependency_problem(workload: Workload, need: Dependency, known: Mapping[str, Workload]) -> str:

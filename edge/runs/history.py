@@ -36,19 +36,19 @@ class RunRow(Struct, frozen=True, kw_only=True):
 def runs_from_events(events: Iterable[Event]) -> tuple[RunRow, ...]:
     """Return one row per job run, from its latest event, oldest first."""
     last: dict[tuple[str, str], RunRow] = {}
-    for each in sort_chronologically(e for e in events if e.kind == RUN_EVENT_KIND):
+    for event in sort_chronologically(e for e in events if e.kind == RUN_EVENT_KIND):
         # A missed run has no name, so each such event gets its own row.
-        key = (each.run or str(each.id), each.node)
+        key = (event.run or str(event.id), event.node)
         last.pop(key, None)
         last[key] = RunRow(
-            run=each.run or each.slot,
-            node=each.node,
-            site=each.site,
-            outcome=each.outcome,
-            attempts=each.attempt,
-            code=each.code,
-            took=each.took,
-            at=happened_at(each),
-            text=each.text,
+            run=event.run or event.slot,
+            node=event.node,
+            site=event.site,
+            outcome=event.outcome,
+            attempts=event.attempt,
+            code=event.code,
+            took=event.took,
+            at=happened_at(event),
+            text=event.text,
         )
     return tuple(last.values())

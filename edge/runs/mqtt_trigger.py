@@ -50,10 +50,7 @@ def _filter_problem(topic: str) -> str:
     if not topic or len(topic.encode()) > TOPIC_MAX or "\0" in topic:
         return f"it must have 1 to {TOPIC_MAX} bytes"
     levels = topic.split("/")
-    if any("#" in each for each in levels[:-1]) or levels[-1] not in {
-        "#",
-        levels[-1].replace("#", ""),
-    }:
+    if "#" in topic.removesuffix("#") or ("#" in topic and levels[-1] != "#"):
         return "# must be the whole last level"
     if any("+" in each and each != "+" for each in levels):
         return "+ must be a whole level"

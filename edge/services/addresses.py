@@ -7,7 +7,6 @@ with 200 services the chance is 0.1 %.
 
 import hashlib
 
-SERVICE_NETWORK = "241.0.0.0/8"
 _HOSTS = 2**24 - 2  # without the network and broadcast addresses
 
 

@@ -78,8 +78,7 @@ def fix_command(name: str) -> str:
     ``name`` comes from the device and is untrusted, so it is only used if it is safe.
     """
     rule = f"nft insert rule {name} ip"
-    insert = (f"{rule} saddr {{}} accept", f"{rule} daddr {{}} accept")
-    commands = (
-        insert if CHAIN_NAME.fullmatch(name) else FIX_COMMANDS.get(name, ("nft list ruleset",))
-    )
+    commands = FIX_COMMANDS.get(name, ("nft list ruleset",))
+    if CHAIN_NAME.fullmatch(name):
+        commands = (f"{rule} saddr {{}} accept", f"{rule} daddr {{}} accept")
     return " && ".join(each.format(CONTAINER_NETWORK) for each in commands)

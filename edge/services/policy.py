@@ -43,11 +43,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
 
 def list_services(deployments: Mapping[str, Deployment]) -> tuple[Service, ...]:
     """Return all services, sorted by deployment and workload."""
-    return tuple(
-        _service(deployment, workload)
-        for deployment, workload in _workloads(deployments)
-        if is_service(workload)
-    )
+    return tuple(_service(name, each) for name, each in _workloads(deployments) if is_service(each))
 
 
 def is_service(workload: Workload) -> bool:
@@ -72,11 +68,8 @@ def is_reached_via_peers(workload: Workload) -> bool:
 
 def fleet_wide_services(deployments: Mapping[str, Deployment]) -> frozenset[tuple[str, str]]:
     """Return (deployment, workload) of the services that other sites may reach."""
-    return frozenset(
-        (name, workload.name)
-        for name, workload in _workloads(deployments)
-        if workload.reach == "fleet"
-    )
+    workloads = _workloads(deployments)
+    return frozenset((name, each.name) for name, each in workloads if each.reach == "fleet")
 
 
 def may_call(
@@ -134,9 +127,9 @@ def allowed_callers(
     if service is None:
         return ()
     return tuple(
-        (of, caller.name)
-        for of, caller in _workloads(deployments)
-        if may_call(of, caller, deployment, service)
+        (name, caller.name)
+        for name, caller in _workloads(deployments)
+        if may_call(name, caller, deployment, service)
     )
 
 
