@@ -115,19 +115,12 @@ def _ethernet(value: object) -> Ethernet:
     gateway = table.get("gateway", "")
     if gateway != "" and not _is_address(gateway):
         raise _unusable("ethernet.gateway", f"{gateway!r}; write an address")
-    dns = _list(table, "dns", _is_address, "addresses", prefix="ethernet.")
-    return Ethernet(
-        address=str(address),
-        gateway=str(gateway),
-        dns=dns,
-        interface=_interface(table.get("interface", "")),
-    )
-
-
-def _interface(value: object) -> str:
-    if value == "" or (isinstance(value, str) and INTERFACE_PATTERN.fullmatch(value)):
-        return value
-    raise _unusable("ethernet.interface", f"{value!r}; write an interface name: eth0")
+    dns = _list(table, "ethernet.dns", _is_address, "addresses")
+    interface = table.get("interface", "")
+    is_interface = isinstance(interface, str) and INTERFACE_PATTERN.fullmatch(interface)
+    if interface != "" and not is_interface:
+        raise _unusable("ethernet.interface", f"{interface!r}; write an interface name: eth0")
+    return Ethernet(address=str(address), gateway=str(gateway), dns=dns, interface=interface)
 
 
 def _wifis(value: object) -> tuple[Wifi, ...]:
@@ -149,26 +142,20 @@ def _wifi(table: Mapping[str, Any]) -> Wifi:
 
 
 def _list(
-    table: Mapping[str, Any],
-    key: str,
-    is_valid: Callable[[object], bool],
-    kind: str,
-    *,
-    prefix: str = "",
+    table: Mapping[str, Any], path: str, is_valid: Callable[[object], bool], kind: str
 ) -> tuple[str, ...]:
-    value = table.get(key, [])
+    """Read a list; ``path`` is its dotted key in the file, such as ``ethernet.dns``."""
+    value = table.get(path.rpartition(".")[2], [])
     if not isinstance(value, list) or len(value) > LIST_MAX:
-        raise _unusable(prefix + key, f"write a list of up to {LIST_MAX} {kind}")
+        raise _unusable(path, f"write a list of up to {LIST_MAX} {kind}")
     for item in value:
         if not is_valid(item):
-            raise _unusable(prefix + key, f"{item!r}; expected {kind}")
+            raise _unusable(path, f"{item!r}; expected {kind}")
     return tuple(str(item) for item in value)
 
 
 def _is_server(value: object) -> bool:
-    return isinstance(value, str) and (
-        HOST_PATTERN.fullmatch(value) is not None or _is_address(value)
-    )
+    return _is_address(value) or (isinstance(value, str) and bool(HOST_PATTERN.fullmatch(value)))
 
 
 def _is_registry(value: object) -> bool:

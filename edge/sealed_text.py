@@ -32,12 +32,12 @@ def unseal(sealed: SealedText, public: str, opener: sealing.Opener) -> str:
     Raises `TrustError` if the text was not sealed to this key, or is damaged.
     """
     if public not in sealed.keys:
-        problem = "cannot decrypt text that was sealed to other operators"
-        raise TrustError("not-sealed-to-us", problem)
+        raise TrustError(
+            "not-sealed-to-us", "cannot decrypt text that was sealed to other operators"
+        )
     try:
         key = opener.open(sealing.from_text(sealed.keys[public]))
         content = sealing.unlock(key, sealing.from_text(sealed.box))
     except ValueError as error:
-        problem = "cannot read a sealed text: invalid encoding"
-        raise TrustError("malformed", problem) from error
+        raise TrustError("malformed", "cannot read a sealed text: invalid encoding") from error
     return content.decode("utf-8", "replace")

@@ -2,7 +2,7 @@
 
 from edge.model import Workload
 
-SECRET_FILES_FEATURE = "secret-files"
+SECRET_FILES_FEATURE = "secret-files"  # noqa: S105 - a feature name
 """Reported by devices that mount secret files one by one, honour `READABLE_PREFIX`, and
 set secret variables in images without a shell."""
 READABLE_PREFIX = "readable-"

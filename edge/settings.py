@@ -59,31 +59,23 @@ class SettingsReader:
         return settings | self._validate(set_flags, "the command line")
 
     def _validate(self, table: Mapping[str, object], source: str) -> dict[str, Any]:
-        unknown = sorted(table.keys() - set(self.names))
-        if unknown:
+        if unknown := sorted(table.keys() - set(self.names)):
             known = ", ".join(self.names)
-            problem = f"cannot use {unknown[0]!r} in {source}: expected one of {known}"
-            raise ConfigError(problem)
+            raise ConfigError(f"cannot use {unknown[0]!r} in {source}: expected one of {known}")
         return {key: self.check(key, value, source) for key, value in table.items()}
 
     def unknown_variables(self, environment: Mapping[str, str]) -> tuple[str, ...]:
         """Return a message for each variable that has the prefix but is no setting."""
         known = sorted(name.upper() for name in self.names)
-        names = sorted(name for name in environment if name.startswith(self.prefix))
-        suffixes = (name.removeprefix(self.prefix) for name in names)
-        return tuple(
-            _unknown_variable_message(self.prefix, rest, known)
-            for rest in suffixes
-            if rest not in known
-        )
+        suffixes = (e.removeprefix(self.prefix) for e in environment if e.startswith(self.prefix))
+        unknown = sorted(set(suffixes).difference(known))
+        return tuple(_unknown_variable_message(self.prefix, suffix, known) for suffix in unknown)
 
 
 def update_text(text: str, values: Mapping[str, str]) -> str:
     """Return a settings file with these values set and all other lines unchanged."""
-    keys = "|".join(map(re.escape, values))
-    unchanged = [
-        line for line in text.splitlines() if not values or not re.match(rf"\s*({keys})\s*=", line)
-    ]
+    assignment = re.compile(rf"\s*({'|'.join(map(re.escape, values))})\s*=")
+    unchanged = [line for line in text.splitlines() if not values or not assignment.match(line)]
     lines = [f"{key} = {json.dumps(value)}" for key, value in values.items()]
     return "".join(f"{line}\n" for line in (*unchanged, *lines))
 

@@ -40,8 +40,7 @@ def decode_text(content: bytes) -> str:
         return content.decode(encoding)
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
-        problem = f"it is not UTF-8 text in line {line}; save it as UTF-8"
-        raise ValueError(problem) from error
+        raise ValueError(f"it is not UTF-8 text in line {line}; save it as UTF-8") from error
 
 
 def explain_toml_error(text: str, error: ValueError) -> str:

@@ -37,7 +37,7 @@ SEQUENCE, INTEGER, VERSION = 0x30, 0x02, 0xA0
 # RFC 5280 section 4.1.2.5: two-digit years up to 2049, four digits from then on.
 TIME_FORMATS = {0x17: "%y%m%d%H%M%SZ", 0x18: "%Y%m%d%H%M%SZ"}
 CENTURY_TURN = 2050
-_MONTHS = (*("Jan", "Feb", "Mar", "Apr", "May", "Jun"), *("Jul", "Aug", "Sep", "Oct", "Nov", "Dec"))
+_MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 """Month names as OpenSSL prints them."""
 LONG_LENGTH = 0x80  # X.690 section 8.1.3.5: the length follows in so many bytes
 LENGTH_BYTES_MAX = 2  # enough for CERTIFICATE_MAX
@@ -133,8 +133,7 @@ def peer_certificate(host: str, port: int, *, timeout: float) -> bytes:
     try:
         return der(ssl.get_server_certificate((host, port), timeout=timeout).encode("ascii"))
     except OSError as error:
-        problem = f"cannot fetch the certificate of {host}:{port}: {error}"
-        raise Unreachable(problem) from error
+        raise Unreachable(f"cannot fetch the certificate of {host}:{port}: {error}") from error
 
 
 def check_validity(peercert: Mapping[str, object], now: float, floor: float) -> None:

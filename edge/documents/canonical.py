@@ -29,8 +29,8 @@ def canonicalise(part: Part) -> Part:
 
 def _canonical_struct(part: Any) -> Any:  # noqa: ANN401 - any struct, and the same back
     changes = {}
-    shape: type[msgspec.Struct] = type(part)
-    for name, default in _ambiguous(shape):
+    struct_type: type[msgspec.Struct] = type(part)
+    for name, default in _ambiguous(struct_type):
         original = getattr(part, name)
         value = canonicalise(original)
         if value == default:
@@ -41,11 +41,11 @@ def _canonical_struct(part: Any) -> Any:  # noqa: ANN401 - any struct, and the s
 
 
 @functools.cache
-def _ambiguous(shape: type[msgspec.Struct]) -> tuple[tuple[str, object], ...]:
+def _ambiguous(struct_type: type[msgspec.Struct]) -> tuple[tuple[str, object], ...]:
     """Return the fields that may have a second encoding, with their defaults."""
     return tuple(
         (field.name, field.default)
-        for field in struct_fields(shape)
+        for field in struct_fields(struct_type)
         if isinstance(field.default, msgspec.Struct) or _may_be_ambiguous(field.type)
     )
 

@@ -10,25 +10,8 @@ from types import MappingProxyType
 
 from msgspec import Struct
 
+from edge.documents import operator_signed, root_signed, voices
 from edge.documents.base import Document
-from edge.documents.operator_signed import (
-    Command,
-    Control,
-    Deployment,
-    Integration,
-    Maintenance,
-    Node,
-    Revocation,
-    Secret,
-    SecretValue,
-    Session,
-    SiteSettings,
-    Tombstone,
-    Voters,
-    Voucher,
-)
-from edge.documents.root_signed import Trust
-from edge.documents.voices import Assignment, Beacon, CertificateRequest, Member, Plan, Report
 
 KEEP_ALL = 0
 RESERVED = ("config", "claim", "grant")
@@ -48,23 +31,25 @@ class StoredKind(Struct, frozen=True, kw_only=True):
 STORED_KINDS: Mapping[str, StoredKind] = MappingProxyType(
     {
         # The whole chain of trust, against which everything else is verified.
-        "trust": StoredKind(types=(Trust,), versions=KEEP_ALL, is_vital=True),
-        "revocation": StoredKind(types=(Revocation,)),
-        "voucher": StoredKind(types=(Voucher,), versions=KEEP_ALL, is_vital=True),
-        "member": StoredKind(types=(Member,), versions=KEEP_ALL, is_vital=True),
-        "node": StoredKind(types=(Node,), is_vital=True),
-        "voters": StoredKind(types=(Voters,)),
-        "maintenance": StoredKind(types=(Maintenance,)),
-        "site": StoredKind(types=(SiteSettings,)),
+        "trust": StoredKind(types=(root_signed.Trust,), versions=KEEP_ALL, is_vital=True),
+        "revocation": StoredKind(types=(operator_signed.Revocation,)),
+        "voucher": StoredKind(types=(operator_signed.Voucher,), versions=KEEP_ALL, is_vital=True),
+        "member": StoredKind(types=(voices.Member,), versions=KEEP_ALL, is_vital=True),
+        "node": StoredKind(types=(operator_signed.Node,), is_vital=True),
+        "voters": StoredKind(types=(operator_signed.Voters,)),
+        "maintenance": StoredKind(types=(operator_signed.Maintenance,)),
+        "site": StoredKind(types=(operator_signed.SiteSettings,)),
         # Enough for history and rollback.
-        "deployment": StoredKind(types=(Deployment, Tombstone), versions=10),
+        "deployment": StoredKind(
+            types=(operator_signed.Deployment, operator_signed.Tombstone), versions=10
+        ),
         # An aborted rollout stays aborted, whatever commands follow.
-        "control": StoredKind(types=(Control,), versions=10),
-        "secret": StoredKind(types=(Secret,)),
-        "assignment": StoredKind(types=(Assignment,)),
-        "plan": StoredKind(types=(Plan,)),
-        "beacon": StoredKind(types=(Beacon,)),
-        "integration": StoredKind(types=(Integration,)),
+        "control": StoredKind(types=(operator_signed.Control,), versions=10),
+        "secret": StoredKind(types=(operator_signed.Secret,)),
+        "assignment": StoredKind(types=(voices.Assignment,)),
+        "plan": StoredKind(types=(voices.Plan,)),
+        "beacon": StoredKind(types=(voices.Beacon,)),
+        "integration": StoredKind(types=(operator_signed.Integration,)),
     }
 )
 """Keyed by the first segment of the stream name."""
@@ -72,14 +57,14 @@ STORED_TYPES = tuple(shape for kind in STORED_KINDS.values() for shape in kind.t
 """The stored document types, which a device accepts from outside."""
 SIGNED_TYPES: tuple[type[Document], ...] = (
     *STORED_TYPES,
-    Report,
-    CertificateRequest,
-    Session,
-    SecretValue,
-    Command,
+    voices.Report,
+    voices.CertificateRequest,
+    operator_signed.Session,
+    operator_signed.SecretValue,
+    operator_signed.Command,
 )
 """All document types."""
-_RANKS = {word: rank for rank, word in enumerate(STORED_KINDS)}
+_RANKS = {prefix: rank for rank, prefix in enumerate(STORED_KINDS)}
 
 
 def verification_rank(stream: str) -> int:

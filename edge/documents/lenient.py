@@ -16,13 +16,13 @@ UNKNOWN = "unknown"
 """Replaces an unknown enum value, in the enums that have this member."""
 
 
-def decode_known(body: bytes, shape: type[StructT]) -> StructT:
+def decode_known(body: bytes, struct_type: type[StructT]) -> StructT:
     """Decode the known parts of ``body``; other problems raise msgspec's errors.
 
     Raises `LookupError` for an unknown enum value that cannot be skipped.
     """
     data = msgspec.json.decode(body)
-    return msgspec.convert(_known_parts(data, inspect.type_info(shape)), shape)
+    return msgspec.convert(_known_parts(data, inspect.type_info(struct_type)), struct_type)
 
 
 def _known_parts(data: Any, kind: inspect.Type) -> Any:  # noqa: ANN401 - any JSON value

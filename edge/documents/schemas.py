@@ -14,16 +14,9 @@ from typing import TypeVar, cast, get_args
 import msgspec
 from msgspec import NODEFAULT, Struct, structs
 
-from edge.documents import kinds
+from edge.documents import kinds, voices
 from edge.documents.base import struct_fields
-from edge.documents.voices import (
-    PLAN_MEMBERS_MAX,
-    PLAN_MEMBERS_MAX_V1,
-    Plan,
-    PlanSlot,
-    Report,
-    SiteMember,
-)
+from edge.documents.voices import PLAN_MEMBERS_MAX, PLAN_MEMBERS_MAX_V1, Report
 from edge.model import Since
 
 Part = TypeVar("Part", bound=msgspec.Struct)
@@ -95,9 +88,9 @@ def _find_features(shapes: Iterable[type[msgspec.Struct]]) -> dict[SchemaFeature
     return features
 
 
-LARGE_SITES = SchemaFeature(Plan, "members", length=PLAN_MEMBERS_MAX_V1)
-NUMBERED = SchemaFeature(SiteMember, "number")
-SITE_SLOTS = SchemaFeature(PlanSlot, "slot", text="~")
+LARGE_SITES = SchemaFeature(voices.Plan, "members", length=PLAN_MEMBERS_MAX_V1)
+NUMBERED = SchemaFeature(voices.SiteMember, "number")
+SITE_SLOTS = SchemaFeature(voices.PlanSlot, "slot", text="~")
 FEATURE_SCHEMAS = _find_features(kinds.SIGNED_TYPES)
 """Feature → the schema version that introduced it."""
 
@@ -159,11 +152,9 @@ def reported_release(entries: Iterable[str]) -> str:
 
 
 @lru_cache(maxsize=RELEASE_CACHE_SIZE)
-def _parse_release(words: tuple[str, ...]) -> str:
-    releases = (
-        word.removeprefix(RELEASE_PREFIX) for word in words if word.startswith(RELEASE_PREFIX)
-    )
-    return next(releases, "")
+def _parse_release(entries: tuple[str, ...]) -> str:
+    releases = (entry for entry in entries if entry.startswith(RELEASE_PREFIX))
+    return next(releases, "").removeprefix(RELEASE_PREFIX)
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True):

@@ -84,13 +84,3 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "went back": EventKind("device", "A replica rolled back to an older revision."),
     "yielded": EventKind("device", "Two devices ran one replica; the other copy stays."),
 }
-
-
-def markdown_table() -> str:
-    """Return all event kinds as a Markdown table, sorted by name."""
-    sources = {"device": "device", "hub": "hub", "both": "device, hub"}
-    rows = (
-        f"| `{name}` | {sources[kind.source]} | {kind.text} |"
-        for name, kind in sorted(EVENT_KINDS.items())
-    )
-    return "\n".join(("| kind | source | what happened |", "|---|---|---|", *rows))

@@ -40,9 +40,8 @@ def sort_chronologically(events: Iterable[Event]) -> list[Event]:
     Each device's events keep their order, even if its clock jumped.
     """
     latest: dict[str, float] = {}
-    keyed: list[tuple[float, int, Event]] = []
+    timed: list[tuple[float, Event]] = []
     for event in sorted(events, key=lambda each: each.id):
-        at = max(happened_at(event), latest.get(event.node, 0.0))
-        latest[event.node] = at
-        keyed.append((at, event.id, event))
-    return [event for _, _, event in sorted(keyed, key=lambda each: each[:2])]
+        latest[event.node] = max(happened_at(event), latest.get(event.node, 0.0))
+        timed.append((latest[event.node], event))
+    return [event for _, event in sorted(timed, key=lambda each: each[0])]

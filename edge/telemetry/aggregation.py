@@ -58,9 +58,9 @@ def merge(first: MetricsWindow, second: MetricsWindow) -> MetricsWindow:
 def without_droppable(window: MetricsWindow) -> MetricsWindow:
     """Remove the series that are not buffered while the hub is unreachable."""
     series = {
-        key: span for key, span in window.series.items() if keys.aggregation_of(key) != "drop"
+        k: summary for k, summary in window.series.items() if keys.aggregation_of(k) != "drop"
     }
-    return MetricsWindow(at=window.at, lasts=window.lasts, series=series)
+    return replace(window, series=series)
 
 
 def shift_time(window: MetricsWindow, seconds: float) -> MetricsWindow:

@@ -40,7 +40,7 @@ AGGREGATION_BY_SUFFIX: Mapping[str, Aggregation] = {
 """Suffix of a custom metric → its aggregation; all others keep extremes."""
 
 
-class MetricDefinition(Struct, frozen=True, kw_only=True):
+class MetricDefinition(Struct, frozen=True):
     """The name, unit, description and aggregation of a built-in metric."""
 
     name: str
@@ -53,100 +53,70 @@ class MetricDefinition(Struct, frozen=True, kw_only=True):
 
 METRICS = (
     MetricDefinition(
-        name="cpu_percent",
-        unit="%",
-        text="CPU usage; 100 means all cores",
-        aggregation="mean",
+        "cpu_percent", "%", "CPU usage; 100 means all cores", "mean", subjects=DEVICE_AND_WORKLOAD
+    ),
+    MetricDefinition("load_1m", "processes", "load average over one minute", "drop"),
+    MetricDefinition(
+        "mem_used_bytes",
+        "bytes",
+        "memory in use, excluding reclaimable caches",
+        "extremes",
         subjects=DEVICE_AND_WORKLOAD,
     ),
+    MetricDefinition("mem_total_bytes", "bytes", "total memory of the device", "drop"),
     MetricDefinition(
-        name="load_1m", unit="processes", text="load average over one minute", aggregation="drop"
+        "disk_free_bytes", "bytes", "free space on the file system that stores images", "last"
     ),
     MetricDefinition(
-        name="mem_used_bytes",
-        unit="bytes",
-        text="memory in use, excluding reclaimable caches",
-        aggregation="extremes",
-        subjects=DEVICE_AND_WORKLOAD,
+        "disk_total_bytes", "bytes", "size of the file system that stores images", "drop"
     ),
     MetricDefinition(
-        name="mem_total_bytes", unit="bytes", text="total memory of the device", aggregation="drop"
+        "inodes_free_percent", "%", "free inodes on the file system that stores images", "last"
+    ),
+    MetricDefinition("temp_c", "°C", "CPU temperature", "extremes"),
+    MetricDefinition(
+        "throttled_percent",
+        "%",
+        "share of time the CPU was throttled by heat or low voltage",
+        "mean",
+    ),
+    MetricDefinition("uptime_s", "seconds", "time since the device started", "drop", "counter"),
+    MetricDefinition(
+        "clock_offset_s",
+        "seconds",
+        "how far the hub's clock was ahead of the device's when last compared",
+        "drop",
     ),
     MetricDefinition(
-        name="disk_free_bytes",
-        unit="bytes",
-        text="free space on the file system that stores images",
-        aggregation="last",
+        "net_rx_bytes",
+        "bytes",
+        "received from the network since the start",
+        "last",
+        "counter",
+        DEVICE_AND_WORKLOAD,
     ),
     MetricDefinition(
-        name="disk_total_bytes",
-        unit="bytes",
-        text="size of the file system that stores images",
-        aggregation="drop",
+        "net_tx_bytes",
+        "bytes",
+        "sent to the network since the start",
+        "last",
+        "counter",
+        DEVICE_AND_WORKLOAD,
     ),
     MetricDefinition(
-        name="inodes_free_percent",
-        unit="%",
-        text="free inodes on the file system that stores images",
-        aggregation="last",
+        "disk_written_bytes",
+        "bytes",
+        "written to disks since the start; writes wear out flash",
+        "last",
+        "counter",
+        DEVICE_AND_WORKLOAD,
     ),
-    MetricDefinition(name="temp_c", unit="°C", text="CPU temperature", aggregation="extremes"),
+    MetricDefinition("restarts", "times", "container restarts", "last", "counter", WORKLOAD_ONLY),
     MetricDefinition(
-        name="throttled_percent",
-        unit="%",
-        text="share of time the CPU was throttled by heat or low voltage",
-        aggregation="mean",
-    ),
-    MetricDefinition(
-        name="uptime_s",
-        unit="seconds",
-        text="time since the device started",
-        aggregation="drop",
-        kind="counter",
-    ),
-    MetricDefinition(
-        name="clock_offset_s",
-        unit="seconds",
-        text="how far the hub's clock was ahead of the device's when last compared",
-        aggregation="drop",
-    ),
-    MetricDefinition(
-        name="net_rx_bytes",
-        unit="bytes",
-        text="received from the network since the start",
-        aggregation="last",
-        kind="counter",
-        subjects=DEVICE_AND_WORKLOAD,
-    ),
-    MetricDefinition(
-        name="net_tx_bytes",
-        unit="bytes",
-        text="sent to the network since the start",
-        aggregation="last",
-        kind="counter",
-        subjects=DEVICE_AND_WORKLOAD,
-    ),
-    MetricDefinition(
-        name="disk_written_bytes",
-        unit="bytes",
-        text="written to disks since the start; writes wear out flash",
-        aggregation="last",
-        kind="counter",
-        subjects=DEVICE_AND_WORKLOAD,
-    ),
-    MetricDefinition(
-        name="restarts",
-        unit="times",
-        text="container restarts",
-        aggregation="last",
-        kind="counter",
-        subjects=WORKLOAD_ONLY,
-    ),
-    MetricDefinition(
-        name="probe_ms",
-        unit="milliseconds",
-        text="duration of the health check",
-        aggregation="extremes",
+        "probe_ms",
+        "milliseconds",
+        "duration of the health check",
+        "extremes",
         subjects=WORKLOAD_ONLY,
     ),
 )
@@ -157,9 +127,8 @@ def aggregation_of(name: str) -> Aggregation:
     """Return how the samples of a metric are aggregated."""
     if known := METRICS_BY_NAME.get(name):
         return known.aggregation
-    return next(
-        (how for suffix, how in AGGREGATION_BY_SUFFIX.items() if name.endswith(suffix)), "extremes"
-    )
+    matches = (how for suffix, how in AGGREGATION_BY_SUFFIX.items() if name.endswith(suffix))
+    return next(matches, "extremes")
 
 
 def is_counter(name: str) -> bool:
@@ -170,7 +139,5 @@ def is_counter(name: str) -> bool:
 
 def is_metric_name(name: str) -> bool:
     """Return whether a name is a built-in metric or a valid custom one."""
-    published = name.removeprefix(APP_PREFIX)
-    return name in METRICS_BY_NAME or (
-        published != name and APP_NAME.fullmatch(published) is not None
-    )
+    is_custom = name.startswith(APP_PREFIX) and APP_NAME.fullmatch(name.removeprefix(APP_PREFIX))
+    return name in METRICS_BY_NAME or bool(is_custom)

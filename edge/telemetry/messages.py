@@ -83,18 +83,15 @@ def decode(leaf: str, payload: bytes, now: float) -> MetricsMessage | None:
     }
     at = numbers.get(TIME_KEY, now) if is_past else now
     lasts = numbers.get(DURATION_KEY, 0.0) if is_past else 0.0
-    stretch = MetricsWindow(at=at, lasts=lasts, series=dict(_series(numbers)))
-    return MetricsMessage(workload=workload, window=stretch, is_past=is_past)
+    window = MetricsWindow(at=at, lasts=lasts, series=dict(_series(numbers)))
+    return MetricsMessage(workload=workload, window=window, is_past=is_past)
 
 
 def is_number(value: object, *, at_most: float) -> TypeGuard[float]:
     """Return whether a value is a finite number with magnitude up to ``at_most``."""
-    return (
-        isinstance(value, int | float)
-        and not isinstance(value, bool)
-        and abs(value) <= at_most
-        and math.isfinite(value)
-    )
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        return False
+    return abs(value) <= at_most and math.isfinite(value)
 
 
 def _workload(leaf: str, fields: Mapping[str, object]) -> str | None:
@@ -110,12 +107,12 @@ def _workload(leaf: str, fields: Mapping[str, object]) -> str | None:
 
 
 def _fields(window: MetricsWindow) -> Iterator[tuple[str, float]]:
-    for key, span in window.series.items():
-        last = _rounded(span.last)
+    for key, summary in window.series.items():
+        last = _rounded(summary.last)
         yield key, last
         if keys.aggregation_of(key) != "extremes":
             continue
-        for suffix, value in ((MIN_SUFFIX, span.low), (MAX_SUFFIX, span.high)):
+        for suffix, value in ((MIN_SUFFIX, summary.low), (MAX_SUFFIX, summary.high)):
             if _rounded(value) != last:
                 yield key + suffix, _rounded(value)
 
@@ -127,13 +124,10 @@ def _rounded(value: float) -> float:
 
 
 def _series(numbers: Mapping[str, float]) -> Iterator[tuple[str, SeriesSummary]]:
-    known = [key for key in numbers if keys.is_metric_name(key) and not _is_extreme(key)]
+    suffixes = (MIN_SUFFIX, MAX_SUFFIX)
+    known = [key for key in numbers if keys.is_metric_name(key) and not key.endswith(suffixes)]
     for key in known[:SERIES_MAX]:
         last = numbers[key]
         low = min(last, numbers.get(key + MIN_SUFFIX, last))
         high = max(last, numbers.get(key + MAX_SUFFIX, last))
         yield key, SeriesSummary(low, last, high)
-
-
-def _is_extreme(key: str) -> bool:
-    return key.endswith((MIN_SUFFIX, MAX_SUFFIX))
