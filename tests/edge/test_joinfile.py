@@ -68,25 +68,25 @@ def test_the_seed_is_not_shown_by_repr():
     [
         ('fleet = "shop"', "", "fleet"),
         ('fleet = "shop"', 'fleet = "shop"\nextra = 1', "extra"),
-        ('fleet = "shop"', 'fleet = "other"', "for fleet 'shop', not 'other'"),
-        ('fleet = "shop"', 'fleet = "Shop"', "not a valid name"),
-        ('fleet = "shop"', "fleet = 7", "not a string"),
-        ('root = "sha256:aa', 'root = "md5:aa', "not a fingerprint"),
-        ("https://hub:8443", "http://hub:8443", "not an https:// address"),
-        ("https://hub:8443", "https://hub:99999999", "not an https:// address"),
-        ("https://hub:8443", "https://hub x", "not an https:// address"),
-        ('["https://hub:8443"]', '"https://hub"', "not a list"),
+        ('fleet = "shop"', 'fleet = "other"', "of fleet 'shop', not 'other'"),
+        ('fleet = "shop"', 'fleet = "Shop"', "no name"),
+        ('fleet = "shop"', "fleet = 7", "no text"),
+        ('root = "sha256:aa', 'root = "md5:aa', "no fingerprint"),
+        ("https://hub:8443", "http://hub:8443", "no https:// address"),
+        ("https://hub:8443", "https://hub:99999999", "no https:// address"),
+        ("https://hub:8443", "https://hub x", "no https:// address"),
+        ('["https://hub:8443"]', '"https://hub"', "no list"),
         ('seed = "', 'seed = "!', "seed is damaged"),
         ('seed = "ampqampq', 'seed = "', "seed has 26 bytes"),
         ('seed = "ampq', 'seed = "aaaa', "another seed"),
         ("vnd.tutti.voucher", "vnd.tutti.member", "voucher is damaged"),
         ('{"payloadType"', '{"payload', "voucher is damaged"),
-        ('"trust" = 3', '"trust" = -3', "not a valid counter"),
-        ('"trust" = 3', '"trust" = true', "not a valid counter"),
-        ('"trust" = 3', '"tr ust" = 3', "not a stream"),
-        ('{ "trust" = 3 }', "[]", "not a table"),
-        ("# Anyone", "x" * joinfile.JOIN_MAX, "larger than"),
-        ("# Anyone", "Anyone", "it is damaged"),
+        ('"trust" = 3', '"trust" = -3', "no counter"),
+        ('"trust" = 3', '"trust" = true', "no counter"),
+        ('"trust" = 3', '"tr ust" = 3', "no stream"),
+        ('{ "trust" = 3 }', "[]", "no table"),
+        ("# Whoever", "x" * joinfile.JOIN_MAX, "larger than"),
+        ("# Whoever", "Whoever", "it is damaged"),
     ],
 )
 def test_a_bent_file_is_refused_with_the_place(old, new, problem):
@@ -100,14 +100,14 @@ def test_a_bent_file_is_refused_with_the_place(old, new, problem):
 
 def test_nothing_unreadable_is_written():
     """What would be refused on the device is refused where it is made."""
-    with pytest.raises(ConfigError, match="not an https"):
+    with pytest.raises(ConfigError, match="no https"):
         joinfile.render(a_join(hubs=("http://hub",)))
 
 
 def test_another_kind_of_document_is_no_voucher():
     """An envelope that holds, but says something else, lets nobody in."""
     other = documents.Beacon(fleet="shop", generation=1, term=1, seq=1, at=0.0)
-    with pytest.raises(ConfigError, match="not a voucher"):
+    with pytest.raises(ConfigError, match="carries no voucher"):
         joinfile.render(a_join(voucher=documents.sign(other, OPERATOR)))
 
 

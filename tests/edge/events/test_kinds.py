@@ -1,57 +1,56 @@
-"""One table of kinds, that the code, the documents and other programs agree on."""
+"""The table of event kinds matches the code that emits events, and the documentation."""
 
 import ast
 from collections.abc import Iterator
 from pathlib import Path
 from typing import get_args
 
-from edge.events import kinds
 from edge.events.kinds import EVENT_KINDS
 from netmesh.view import PeerState
 
 ROOT = Path(__file__).parents[3]
 PAGE = ROOT / "docs/observability.md"
-TELLERS = {"tell", "_tell"}
-SUSPICION = {"suspect"}  # most pass unseen, so no event is made of them
+UNREPORTED_STATES = {"suspect"}  # most suspicions are refuted, so they cause no event
 
 
-def told_in(package: str) -> set[str]:
-    """The kinds that a package spells out where it tells of something."""
-    files = (ROOT / package).rglob("*.py")
-    return {kind for each in files for kind in _told(ast.parse(each.read_text()))}
+def emitted_kinds(package: str) -> set[str]:
+    """Return the literal event kinds in a package's ``emit…(kind, …)`` and ``…Event(kind=…)``."""
+    trees = (ast.parse(path.read_text()) for path in (ROOT / package).rglob("*.py"))
+    calls = (node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call))
+    return {kind for call in calls for kind in _literals(_kind_argument(call))}
 
 
-def _told(tree: ast.AST) -> Iterator[str]:
-    for node in ast.walk(tree):
-        if not isinstance(node, ast.Call):
-            continue
-        name = getattr(node.func, "attr", getattr(node.func, "id", ""))
-        word: ast.expr | None = None
-        if name in TELLERS and len(node.args) >= 3:
-            word = node.args[0]
-        elif name in {"Told", "News", "Event"}:
-            word = next((k.value for k in node.keywords if k.arg == "kind"), None)
-        yield from _words(word)
+def _kind_argument(call: ast.Call) -> ast.expr | None:
+    name = getattr(call.func, "attr", getattr(call.func, "id", ""))
+    if name.lstrip("_").startswith("emit") and len(call.args) >= 3:
+        return call.args[0]
+    if name.endswith("Event"):
+        return next((each.value for each in call.keywords if each.arg == "kind"), None)
+    return None
 
 
-def _words(word: ast.expr | None) -> Iterator[str]:
-    """One, or one of two."""
-    if isinstance(word, ast.IfExp):
-        yield from _words(word.body)
-        yield from _words(word.orelse)
-    elif isinstance(word, ast.Constant):
-        yield str(word.value)
+def _literals(expression: ast.expr | None) -> Iterator[str]:
+    """Yield a constant, or the constants in both branches of a conditional expression."""
+    if isinstance(expression, ast.IfExp):
+        yield from _literals(expression.body)
+        yield from _literals(expression.orelse)
+    elif isinstance(expression, ast.Constant):
+        yield str(expression.value)
 
 
-def test_every_kind_that_is_told_has_its_row():
-    """And every row is told by whom it says."""
-    by_device = told_in("node") | (set(get_args(PeerState)) - SUSPICION)
-    tellers = {"device": by_device, "hub": told_in("hub")}
-    for name, told in tellers.items():
-        known = {kind for kind, row in EVENT_KINDS.items() if row.source in {name, "both"}}
-        assert told == known, name
+def test_the_table_lists_exactly_the_kinds_that_each_program_emits():
+    by_device = emitted_kinds("node") | (set(get_args(PeerState)) - UNREPORTED_STATES)
+    for source, emitted in {"device": by_device, "hub": emitted_kinds("hub")}.items():
+        listed = {kind for kind, row in EVENT_KINDS.items() if row.source in {source, "both"}}
+        assert emitted == listed, source
 
 
-def test_the_page_has_the_same_table():
-    """If not, the failure shows the table to copy."""
-    assert kinds.markdown_table() in PAGE.read_text()
+def test_the_documentation_has_the_same_table():
+    """If it does not, the failure shows the table to copy."""
+    sources = {"device": "device", "hub": "hub", "both": "device, hub"}
+    rows = (
+        f"| `{name}` | {sources[kind.source]} | {kind.text} |"
+        for name, kind in sorted(EVENT_KINDS.items())
+    )
+    table = "\n".join(("| kind | source | what happened |", "|---|---|---|", *rows))
+    assert table in PAGE.read_text()

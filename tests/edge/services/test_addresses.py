@@ -18,7 +18,7 @@ def test_an_address_never_changes():
 @given(deployment=NAMES, workload=NAMES)
 def test_every_address_is_that_of_a_host(deployment, workload):
     """The first and the last one of a network are not."""
-    network = ipaddress.ip_network(addresses.SERVICE_NETWORK)
+    network = ipaddress.ip_network("241.0.0.0/8")
     found = ipaddress.ip_address(addresses.service_address(deployment, workload))
     assert found in network
     assert found not in {network.network_address, network.broadcast_address}
