@@ -1,4 +1,4 @@
-"""Which address of a machine others are told: the machines are such as people have."""
+"""Ranking of a machine's addresses, for realistic network set-ups."""
 
 import pytest
 from hypothesis import given
@@ -12,74 +12,69 @@ LOOPBACK, CARD, DOCKER = 1, 2, 3
 
 def machine(*interfaces: Interface, gateways: tuple[int, ...] = (), **owned: int) -> NetworkState:
     """A machine whose addresses are spelled as keywords: ``a192_168_1_5=2``."""
-    found = [
+    result = [
         InterfaceAddress(address=name[1:].replace("_", "."), interface=index)
         for name, index in owned.items()
     ]
     return NetworkState(
         interfaces=(Interface(index=LOOPBACK), *interfaces),
-        addresses=(InterfaceAddress(address="127.0.0.1", interface=LOOPBACK), *found),
+        addresses=(InterfaceAddress(address="127.0.0.1", interface=LOOPBACK), *result),
         gateways=frozenset(gateways),
     )
 
 
 @pytest.mark.parametrize("count", [1, 4, 8])
-def test_bridges_of_containers_hide_no_card(count):
-    """Docker Compose makes one for each project, and calls it ``br-…``."""
+def test_container_bridges_rank_below_the_network_card(count):
+    """Docker Compose creates one bridge per project, named ``br-…``."""
     bridges = [Interface(index=DOCKER + n, kind="bridge") for n in range(count)]
     ports = [Interface(index=90 + n, kind="veth", master=DOCKER) for n in range(3)]
     inside = {f"a172_{17 + n}_0_1": DOCKER + n for n in range(count)}
     card = Interface(index=CARD)
-    found = machine(*bridges, *ports, card, gateways=(CARD,), **inside, a192_168_1_5=CARD)
-    assert addresses.external_addresses(found) == ("192.168.1.5",)
-    assert addresses.ranked_addresses(found)[0] == "192.168.1.5"
-    assert len(addresses.ranked_addresses(found)) == count + 1
+    result = machine(*bridges, *ports, card, gateways=(CARD,), **inside, a192_168_1_5=CARD)
+    assert addresses.external_addresses(result) == ("192.168.1.5",)
+    assert addresses.ranked_addresses(result)[0] == "192.168.1.5"
+    assert len(addresses.ranked_addresses(result)) == count + 1
 
 
-def test_a_bridge_with_a_card_in_it_is_a_lan():
-    """A board that is its site's access point: the way out is another card's."""
-    way_out, wifi = Interface(index=4), Interface(index=5, master=CARD)
+def test_a_bridge_with_a_physical_port_is_a_lan():
+    """For example a board that is its site's access point."""
+    uplink, wifi = Interface(index=4), Interface(index=5, master=CARD)
     lan = Interface(index=CARD, kind="bridge")
-    found = machine(lan, way_out, wifi, gateways=(4,), a10_0_0_1=CARD, a192_0_2_9=4)
-    assert addresses.external_addresses(found) == ("192.0.2.9", "10.0.0.1")
+    result = machine(lan, uplink, wifi, gateways=(4,), a10_0_0_1=CARD, a192_0_2_9=4)
+    assert addresses.external_addresses(result) == ("192.0.2.9", "10.0.0.1")
 
 
-def test_a_machine_whose_guests_are_all_it_has_tells_them():
-    """Nobody else would ask."""
-    found = machine(Interface(index=DOCKER, kind="bridge"), a10_0_0_1=DOCKER)
-    assert addresses.external_addresses(found) == ("10.0.0.1",)
+def test_guest_addresses_are_used_if_there_are_no_others():
+    result = machine(Interface(index=DOCKER, kind="bridge"), a10_0_0_1=DOCKER)
+    assert addresses.external_addresses(result) == ("10.0.0.1",)
 
 
-def test_a_vpn_comes_after_the_lan():
-    """Even if everything goes out through it."""
+def test_a_vpn_ranks_below_the_lan_even_with_the_default_route():
     vpn = Interface(index=4, kind="wireguard")
     card = Interface(index=CARD)
-    found = machine(vpn, card, gateways=(4,), a10_8_0_2=4, a192_168_1_5=CARD)
-    assert addresses.external_addresses(found) == ("192.168.1.5", "10.8.0.2")
+    result = machine(vpn, card, gateways=(4,), a10_8_0_2=4, a192_168_1_5=CARD)
+    assert addresses.external_addresses(result) == ("192.168.1.5", "10.8.0.2")
 
 
-def test_a_modem_alone_is_better_than_nothing():
-    """Ppp0 has a peer and no neighbours."""
+def test_a_point_to_point_link_is_used_if_it_is_the_only_one():
     modem = Interface(index=4, is_point_to_point=True)
-    found = machine(modem, gateways=(4,), a10_64_0_2=4)
-    assert addresses.external_addresses(found) == ("10.64.0.2",)
+    result = machine(modem, gateways=(4,), a10_64_0_2=4)
+    assert addresses.external_addresses(result) == ("10.64.0.2",)
 
 
-def test_the_card_with_a_cable_comes_first():
-    """The other one keeps the address it was given."""
+def test_an_interface_with_a_carrier_ranks_first():
     idle, used = Interface(index=CARD, has_carrier=False), Interface(index=4)
-    found = machine(idle, used, a10_0_0_1=CARD, a10_0_0_2=4)
-    assert addresses.external_addresses(found) == ("10.0.0.2", "10.0.0.1")
+    result = machine(idle, used, a10_0_0_1=CARD, a10_0_0_2=4)
+    assert addresses.external_addresses(result) == ("10.0.0.2", "10.0.0.1")
 
 
-def test_a_card_that_is_off_has_no_address():
-    """It comes back when somebody puts it on."""
-    found = machine(Interface(index=CARD, is_up=False), a10_0_0_1=CARD)
-    assert addresses.external_addresses(found) == ()
+def test_an_interface_that_is_down_has_no_address():
+    result = machine(Interface(index=CARD, is_up=False), a10_0_0_1=CARD)
+    assert addresses.external_addresses(result) == ()
 
 
-def test_both_families_ipv4_first_and_addresses_of_a_day_last():
-    """A device of the first release reads no other; privacy addresses go tomorrow."""
+def test_ipv4_ranks_first_and_temporary_ipv6_last():
+    """The first release's devices support only IPv4, and privacy addresses expire."""
     own = [
         InterfaceAddress(address="2001:db8::5", interface=CARD),
         InterfaceAddress(address="2001:db8::aaaa", interface=CARD, is_secondary=True),
@@ -91,8 +86,7 @@ def test_both_families_ipv4_first_and_addresses_of_a_day_last():
     assert addresses.external_addresses(cloud) == expected
 
 
-def test_a_neighbour_is_told_the_ipv4_address_beside_another():
-    """The broker was reached over IPv6, on the LAN that has both."""
+def test_prefers_ipv4_on_the_same_interface():
     own = [
         InterfaceAddress(address="2001:db8::aaaa", interface=CARD, is_secondary=True),
         InterfaceAddress(address="10.0.0.7", interface=CARD),
@@ -106,11 +100,11 @@ def test_a_neighbour_is_told_the_ipv4_address_beside_another():
     assert addresses.best_on_same_interface(NetworkState(), "2001:db8::1") == "2001:db8::1"
 
 
-def test_a_device_on_the_broker_s_machine_tells_no_loopback():
-    """Its own name leads there, by Debian's /etc/hosts."""
-    found = machine(Interface(index=CARD), a10_0_0_7=CARD)
-    assert addresses.best_on_same_interface(found, "127.0.0.1") == "10.0.0.7"
-    assert addresses.best_on_same_interface(found, "127.0.1.1") == "10.0.0.7"
+def test_replaces_loopback_with_the_best_address():
+    """On the broker's machine, Debian's /etc/hosts maps the host name to loopback."""
+    result = machine(Interface(index=CARD), a10_0_0_7=CARD)
+    assert addresses.best_on_same_interface(result, "127.0.0.1") == "10.0.0.7"
+    assert addresses.best_on_same_interface(result, "127.0.1.1") == "10.0.0.7"
     assert addresses.best_on_same_interface(machine(), "127.0.0.1") == "127.0.0.1"
 
 
@@ -139,10 +133,9 @@ MACHINES = st.builds(
 
 
 @given(MACHINES)
-def test_whatever_the_machine_only_its_own_usable_addresses(any_machine):
-    """Each once, and what leads outward is part of all."""
-    found = addresses.ranked_addresses(any_machine)
-    assert len(set(found)) == len(found)
-    assert set(found) <= {each.address for each in any_machine.addresses}
-    assert all(map(addresses.is_usable, found))
-    assert set(addresses.external_addresses(any_machine)) <= set(found)
+def test_returns_only_own_usable_addresses_without_duplicates(any_machine):
+    result = addresses.ranked_addresses(any_machine)
+    assert len(set(result)) == len(result)
+    assert set(result) <= {each.address for each in any_machine.addresses}
+    assert all(map(addresses.is_usable, result))
+    assert set(addresses.external_addresses(any_machine)) <= set(result)

@@ -12,35 +12,32 @@ SITE = roster((N1, N2, N3))
 
 def pair(device: Device) -> PairCipher:
     """The real cipher of a device that knows the site."""
-    made = PairCipher(device.mesh, device.sign)
-    made.set_roster(SITE)
-    return made
+    built = PairCipher(device.mesh, device.sign)
+    built.set_roster(SITE)
+    return built
 
 
 def header(device: Device, count: int = 0) -> bytes:
     """The header of one datagram."""
-    made = DatagramHeader(hint=wire.id_hash(device.id), session=b"session1", count=count)
-    return wire.encode_header(made)
+    built = DatagramHeader(hint=wire.id_hash(device.id), session=b"session1", count=count)
+    return wire.encode_header(built)
 
 
-def test_only_the_receiver_opens_what_the_sender_sealed():
-    """Only the receiver opens what the sender sealed."""
+def test_only_the_receiver_can_open_a_datagram():
     datagram = pair(N1).seal(N2.id, header(N1), b"hello")
     assert pair(N2).open(N1.id, datagram) == b"hello"
     assert pair(N3).open(N1.id, datagram) is None
     assert pair(N2).open(N3.id, datagram) is None
 
 
-@pytest.mark.parametrize("place", [3, 12, 20, 25, -1])
-def test_no_byte_of_it_can_be_changed(place):
-    """Neither of the header nor of the box."""
+@pytest.mark.parametrize("index", [3, 12, 20, 25, -1])
+def test_a_changed_header_or_box_byte_is_detected(index):
     datagram = bytearray(pair(N1).seal(N2.id, header(N1), b"hello"))
-    datagram[place] ^= 1
+    datagram[index] ^= 1
     assert pair(N2).open(N1.id, bytes(datagram)) is None
 
 
-def test_a_device_outside_the_roster_can_neither_seal_nor_sign():
-    """A device outside the roster can neither seal nor sign."""
+def test_a_device_outside_the_roster_is_not_authenticated():
     stranger = Device("n9")
     cipher = pair(N2)
     assert cipher.open(stranger.id, b"\0" * 100) is None
@@ -48,17 +45,15 @@ def test_a_device_outside_the_roster_can_neither_seal_nor_sign():
     assert not cipher.is_signed(stranger.id, b"m", signed)
 
 
-@pytest.mark.parametrize("made", [pair(N1), FakeCipher(N1.id)])
-def test_signatures_name_their_device_and_message(made: Cipher):
-    """Signatures name their device and message."""
-    signed = made.sign(b"said")
-    assert made.is_signed(N1.id, b"said", signed)
-    assert not made.is_signed(N2.id, b"said", signed)
-    assert not made.is_signed(N1.id, b"other", signed)
+@pytest.mark.parametrize("built", [pair(N1), FakeCipher(N1.id)])
+def test_a_signature_is_bound_to_its_device_and_message(built: Cipher):
+    signed = built.sign(b"said")
+    assert built.is_signed(N1.id, b"said", signed)
+    assert not built.is_signed(N2.id, b"said", signed)
+    assert not built.is_signed(N1.id, b"other", signed)
 
 
-def test_the_clear_one_is_as_long_as_the_real_one():
-    """The clear one is as long as the real one."""
+def test_the_fake_cipher_has_the_real_datagram_length():
     real = pair(N1).seal(N2.id, header(N1), b"hello")
     clear = FakeCipher(N1.id).seal(N2.id, header(N1), b"hello")
     other = FakeCipher(N2.id)

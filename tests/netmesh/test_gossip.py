@@ -10,20 +10,19 @@ from tests.support.mesh_net import roster
 N1, N2, N3 = DEVICES = tuple(Device(f"n{n}") for n in (1, 2, 3))
 
 
-def rumours(device: Device, sequence: int = 0) -> GossipStore:
-    """What a device of the site keeps."""
+def gossip_store(device: Device, sequence: int = 0) -> GossipStore:
+    """Return the gossip store of one device of the site."""
     cipher = PairCipher(device.mesh, device.sign)
     cipher.set_roster(roster(DEVICES))
-    made = GossipStore(me=device.id, cipher=cipher, sequence=sequence)
-    made.set_devices(each.id for each in DEVICES)
-    return made
+    store = GossipStore(me=device.id, cipher=cipher, sequence=sequence)
+    store.set_devices(each.id for each in DEVICES)
+    return store
 
 
-def test_the_newest_wins_in_whatever_order_it_comes():
-    """The newest wins in whatever order it comes."""
-    n1 = rumours(N1)
+def test_the_newest_entry_wins_in_any_order():
+    n1 = gossip_store(N1)
     first, second = n1.announce("a/b.1", b"one"), n1.announce("a/b.1", b"two")
-    n2 = rumours(N2)
+    n2 = gossip_store(N2)
     assert n2.receive(second, 0.0)
     assert not n2.receive(first, 0.0)
     assert not n2.receive(second, 0.0)
@@ -31,31 +30,29 @@ def test_the_newest_wins_in_whatever_order_it_comes():
     assert n2.digest == n1.digest
 
 
-def test_nobody_says_anything_in_anothers_name():
-    """Nobody says anything in anothers name."""
-    forged = rumours(N2).announce("a/b.1", b"lie")
+def test_rejects_an_entry_forged_for_another_device():
+    forged = gossip_store(N2).announce("a/b.1", b"lie")
     forged = wire.GossipEntry(
         wire.id_hash(N1.id), forged.key, forged.sequence, forged.body, forged.signature
     )
-    n3 = rumours(N3)
+    n3 = gossip_store(N3)
     assert not n3.receive(forged, 0.0)
     assert n3.values_of(N1.id) == {}
 
 
-def test_what_ended_is_said_no_more_and_does_not_come_back():
-    """What ended is said no more and does not come back."""
-    n1, n2 = rumours(N1), rumours(N2)
-    said, ended = n1.announce("a/b.1", b"x"), n1.announce("a/b.1", b"")
+def test_a_withdrawn_entry_does_not_come_back():
+    n1, n2 = gossip_store(N1), gossip_store(N2)
+    announced, ended = n1.announce("a/b.1", b"x"), n1.announce("a/b.1", b"")
     assert n2.receive(ended, 0.0)
-    assert not n2.receive(said, 0.0)
+    assert not n2.receive(announced, 0.0)
     assert n2.values_of(N1.id) == {}
 
 
-def test_an_older_life_of_ours_is_overruled():
-    """The clock went back to 1970, neighbours remember higher numbers."""
-    before = rumours(N1, sequence=1_000_000)
+def test_supersedes_own_entries_from_before_a_restart():
+    """The clock went back to 1970, but neighbours remember higher sequence numbers."""
+    before = gossip_store(N1, sequence=1_000_000)
     old = [before.announce("a/b.1", b"old"), before.announce("c/d.1", b"gone")]
-    n1, n2 = rumours(N1), rumours(N2)
+    n1, n2 = gossip_store(N1), gossip_store(N2)
     n1.announce("a/b.1", b"new")
     for number, each in enumerate(old):
         assert n2.receive(each, 0.0)
@@ -66,9 +63,8 @@ def test_an_older_life_of_ours_is_overruled():
 
 
 @given(st.integers(1, 400))
-def test_what_a_device_says_is_bounded(count):
-    """What a device says is bounded."""
-    n1 = rumours(N1)
+def test_a_devices_entries_are_limited_in_number(count):
+    n1 = gossip_store(N1)
     for number in range(count):
         n1.announce(f"a/b.{number}", b"x" if number % 7 else b"")
         n1.announce(f"a/b.{number}", b"")
@@ -77,17 +73,15 @@ def test_what_a_device_says_is_bounded(count):
     assert n1.values_of(N1.id) == {"a/b.9999": b"last"}
 
 
-def test_a_chatterbox_is_heard_so_often_a_second():
-    """A chatterbox is heard so often a second."""
-    n1, n2 = rumours(N1), rumours(N2)
+def test_a_devices_entries_are_rate_limited():
+    n1, n2 = gossip_store(N1), gossip_store(N2)
     taken = sum(n2.receive(n1.announce("a/b.1", b"x"), 1.0) for _ in range(2000))
     assert taken <= gossip.ENTRY_RATE_LIMIT.burst
     assert n2.receive(n1.announce("a/b.1", b"x"), 2.0)
 
 
-def test_news_rides_a_limited_number_of_times_and_fits():
-    """News rides a limited number of times and fits."""
-    n1 = rumours(N1)
+def test_piggybacks_an_entry_a_limited_number_of_times():
+    n1 = gossip_store(N1)
     for number in range(40):
         n1.announce(f"a/b.{number}", b"x" * 30)
     assert n1.take(0) == ()
@@ -98,9 +92,8 @@ def test_news_rides_a_limited_number_of_times_and_fits():
     assert rides == 40 * gossip.RETRANSMIT_FACTOR * len(n1.devices).bit_length()
 
 
-def test_comparing_finds_what_differs_and_nothing_else():
-    """Comparing finds what differs and nothing else."""
-    n1, n2 = rumours(N1), rumours(N2)
+def test_comparing_digests_finds_only_differing_feeds():
+    n1, n2 = gossip_store(N1), gossip_store(N2)
     n1.announce("a/b.1", b"x")
     own = n2.announce("c/d.1", b"y")
     n1.receive(own, 0.0)
@@ -108,9 +101,8 @@ def test_comparing_finds_what_differs_and_nothing_else():
     assert [each.key for each in n1.differing_entries(listed)] == ["a/b.1"]
 
 
-def test_a_beat_proves_its_device_and_nothing_else_does():
-    """A beat proves its device and nothing else does."""
-    n1 = rumours(N1)
+def test_a_heartbeat_verifies_only_for_its_device_and_key():
+    n1 = gossip_store(N1)
     beat = wire.encode_entry(n1.announce(HEARTBEAT_KEY, b"1"))
     other = wire.encode_entry(n1.announce("a/b.1", b"1"))
     assert gossip.verify_heartbeat(beat, N1.id, N1.sign.public) == 1
@@ -121,8 +113,8 @@ def test_a_beat_proves_its_device_and_nothing_else_does():
     assert n1.values_of(N1.id) == {"a/b.1": b"1"}
 
 
-def test_beats_do_not_make_feeds_differ():
-    """Otherwise every ten seconds everybody would compare."""
-    n1, n2 = rumours(N1), rumours(N2)
+def test_heartbeats_do_not_change_the_digest():
+    """Otherwise every heartbeat would trigger a sync."""
+    n1, n2 = gossip_store(N1), gossip_store(N2)
     n1.announce(HEARTBEAT_KEY, b"1")
     assert n1.digest == n2.digest == 0

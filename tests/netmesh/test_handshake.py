@@ -1,4 +1,4 @@
-"""Whoever is missing is looked for, on every way, and ever more rarely."""
+"""Handshakes with missing members, and their back-off."""
 
 import pytest
 
@@ -23,21 +23,18 @@ def sent_by_n1(net: Net, seconds: float) -> float:
     return (net.sent["n1"] - before) / seconds
 
 
-def test_missing_ones_are_greeted_less_and_less() -> None:
-    """Each a few times at once, then every two seconds."""
+def test_handshakes_back_off() -> None:
     net = alone()
     assert 0 < sent_by_n1(net, 60.0) < 150
 
 
 @pytest.mark.slow
-def test_many_missing_ones_are_greeted_the_more_rarely() -> None:
-    """Ten times as many cost twice as much, not ten times."""
+def test_handshake_traffic_grows_slowly_with_missing_members() -> None:
     few, many = sent_by_n1(alone(4), 60.0), sent_by_n1(alone(31), 60.0)
     assert many < 4 * few
 
 
-def test_a_new_way_is_tried_at_once() -> None:
-    """The broker is back: nobody waits for the next turn."""
+def test_retries_at_once_when_the_broker_returns() -> None:
     net = alone()
     net.run(60.0)
     net.say("n1", lambda machine: machine.set_links(hub=False, broker=True, now=net.now))
@@ -45,8 +42,7 @@ def test_a_new_way_is_tried_at_once() -> None:
     assert [each.handshake_at for each in missing] == [net.now, net.now]
 
 
-def test_it_is_found_when_it_is_back() -> None:
-    """Within two pauses, whichever of the two says hello first."""
+def test_finds_a_device_soon_after_it_returns() -> None:
     net = alone()
     net.run(60.0)
     net.start("n2")

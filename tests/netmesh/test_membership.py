@@ -1,7 +1,4 @@
-"""A site of machines on an invented network: what they find out, and what they do not.
-
-The figures of `docs/failover.md` are asserted here in virtual time.
-"""
+"""Membership on a simulated network; asserts the timings of docs/failover.md in virtual time."""
 
 import statistics
 from collections.abc import Callable
@@ -21,7 +18,7 @@ from tests.support.mesh_net import PORT, Net, address, roster
 
 
 def settled(**settings) -> Net:
-    """A site that has met and been at it for a while."""
+    """Return a site whose members have connected and run for a while."""
     net = Net(**settings)
     net.run_until(net.is_whole, 60)
     net.run(5)
@@ -29,8 +26,7 @@ def settled(**settings) -> Net:
 
 
 @pytest.mark.parametrize("count", [2, 3, 5, pytest.param(20, marks=pytest.mark.slow)])
-def test_a_site_meets_within_a_second_and_finds_the_dead(count):
-    """From the cut to everybody's verdict: a second, and a little more for two."""
+def test_detects_a_dead_device_in_about_a_second(count):
     times = []
     for seed in range(3 if count == 20 else 8):
         net = settled(count=count, seed=seed)
@@ -42,8 +38,7 @@ def test_a_site_meets_within_a_second_and_finds_the_dead(count):
     assert statistics.median(times) <= (1.5 if count == 2 else 1.2)
 
 
-def test_a_verdict_says_what_was_tried():
-    """A verdict says what was tried."""
+def test_the_reason_lists_the_paths_that_were_probed():
     net = settled()
     net.kill("n3")
     net.run(2)
@@ -55,7 +50,7 @@ def test_a_verdict_says_what_was_tried():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [5, 50])
-def test_traffic_is_bounded_whatever_the_size(count):
+def test_traffic_is_bounded_for_any_site_size(count):
     """Less than a kilobyte a second of UDP payload."""
     net = settled(count=count)
     net.sent.clear()
@@ -65,8 +60,8 @@ def test_traffic_is_bounded_whatever_the_size(count):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("delay", [(0.0002, 0.0008), (0.05, 0.25)])
-def test_a_bad_network_is_no_death(delay):
-    """It turns bad from one moment to the next, and one device is busy besides."""
+def test_sudden_packet_loss_causes_no_false_deaths(delay):
+    """One device also stalls now and then."""
     net = settled(seed=3)
     net.loss, net.delay = 0.36, delay
     rng = Random(3)
@@ -77,8 +72,7 @@ def test_a_bad_network_is_no_death(delay):
 
 
 @pytest.mark.slow
-def test_a_death_is_found_on_a_bad_network_too():
-    """A death is found on a bad network too."""
+def test_detects_a_death_despite_packet_loss():
     for seed in range(4):
         net = settled(seed=seed, loss=0.2)
         net.run(20)
@@ -88,16 +82,15 @@ def test_a_death_is_found_on_a_bad_network_too():
 
 
 @pytest.mark.slow
-def test_a_question_leaves_it_to_the_next_tick_to_see_a_pause_of_ours():
-    """Who slept for long must know that others may have taken it for dead."""
+def test_probe_early_leaves_overdue_probes_to_the_next_tick():
+    """The tick must see the pause, since others may have declared this device dead."""
     probing = settled(count=3).machines["n1"].prober
     due_at = probing.next_at
     assert probing.probe_early(due_at + 5.0) == []
     assert probing.next_at == due_at
 
 
-def test_a_quiet_site_is_awake_together():
-    """A device sends its questions and answers at few moments: waking up costs most."""
+def test_probes_are_batched_to_limit_wake_ups():
     net = settled(count=3)
     moments: set[tuple[str, float]] = set()
     net.tap = lambda who, _: moments.add((who, net.now))
@@ -106,8 +99,7 @@ def test_a_quiet_site_is_awake_together():
         assert sum(who == name for who, _ in moments) <= 8 * 20
 
 
-def test_the_kernel_is_told_who_answers():
-    """It asks for the address of one that is silent, and of no other."""
+def test_datagrams_to_responsive_peers_skip_arp_probes():
     net = settled(count=3)
     sent: list[SendDatagram] = []
     net.tap = lambda _, each: sent.append(each)
@@ -120,8 +112,7 @@ def test_the_kernel_is_told_who_answers():
     assert {each.address for each in sent if not each.is_confirmed} == {address("n3")}
 
 
-def test_a_daemon_that_starts_again_is_no_death():
-    """It says so before; what runs there runs on."""
+def test_an_announced_daemon_restart_is_not_a_death():
     for seed in range(8):
         net = settled(seed=seed)
         net.say("n2", lambda machine, net=net: machine.restart(net.now))
@@ -135,8 +126,7 @@ def test_a_daemon_that_starts_again_is_no_death():
         net.run_until(lambda net=net: net.everybody_sees("n2", "dead"), 2)
 
 
-def test_a_daemon_that_does_not_come_back_is_gone():
-    """Its word buys it some seconds, and no more."""
+def test_a_daemon_that_does_not_return_is_dead_after_the_grace_period():
     net = settled()
     net.say("n2", lambda machine: machine.restart(net.now))
     net.kill("n2")
@@ -145,8 +135,7 @@ def test_a_daemon_that_does_not_come_back_is_gone():
 
 
 @pytest.mark.slow
-def test_a_pause_of_ours_is_not_held_against_others():
-    """SIGSTOP for a while: we wake, and find nobody dead."""
+def test_a_local_pause_does_not_mark_others_dead():
     for pause in (0.5, 5.0, 300.0):
         net = settled()
         net.stalls["n1"] = net.now + pause
@@ -155,8 +144,7 @@ def test_a_pause_of_ours_is_not_held_against_others():
         assert net.is_whole()
 
 
-def test_a_device_that_slept_knows_that_contact_was_lost():
-    """A device that slept knows that contact was lost."""
+def test_a_long_pause_counts_as_lost_contact():
     net = settled()
     before = net.now
     net.stalls["n1"] = net.now + 3
@@ -166,8 +154,7 @@ def test_a_device_that_slept_knows_that_contact_was_lost():
 
 
 @pytest.mark.slow
-def test_whoever_was_taken_for_dead_knows_it_may_have_been():
-    """Law: if n1 held n2 for dead, n2 knows of a gap to n1 as well."""
+def test_a_device_declared_dead_also_records_lost_contact():
     for seed in range(12):
         net = settled(seed=seed)
         before = net.now
@@ -180,16 +167,14 @@ def test_whoever_was_taken_for_dead_knows_it_may_have_been():
             assert net.peer(who, of).lost_at >= before, (seed, of, who)
 
 
-def test_contact_that_held_is_not_lost():
-    """Contact that held is not lost."""
+def test_steady_contact_is_never_recorded_as_lost():
     net = settled()
     met = net.now
     net.run(30)
     assert net.peer("n1", "n2").lost_at < met
 
 
-def test_contact_was_missing_until_it_was_there_again():
-    """What somebody took while it was cut off, it took without contact."""
+def test_lost_at_is_the_end_of_the_partition():
     net = settled()
     net.isolate("n2")
     net.run(10)
@@ -201,8 +186,7 @@ def test_contact_was_missing_until_it_was_there_again():
     assert net.peer("n2", "n1").lost_at >= healed
 
 
-def test_a_one_way_line_is_gone_around():
-    """A one way line is gone around."""
+def test_routes_around_a_one_way_link_failure():
     net = settled()
     net.cut(("n1", "n2"))
     net.run(10)
@@ -214,8 +198,7 @@ def test_a_one_way_line_is_gone_around():
 
 
 @pytest.mark.parametrize("shape", ["ring", "bridge"])
-def test_whoever_is_reached_through_others_is_alive(shape):
-    """Each device has somebody in between who reaches both."""
+def test_a_device_reached_through_a_neighbour_is_alive(shape):
     net = settled(count=3)
     net.cut(("n1", "n3"), ("n3", "n1"))
     net.run(20)
@@ -226,8 +209,7 @@ def test_whoever_is_reached_through_others_is_alive(shape):
     assert shape
 
 
-def test_the_broker_is_a_way_too():
-    """Multicast and LAN are blocked, the hub is there: nobody is dead."""
+def test_a_device_reached_through_the_broker_is_alive():
     net = settled(count=2)
     net.online = {"n1", "n2"}
     for name in net.machines:
@@ -240,8 +222,7 @@ def test_the_broker_is_a_way_too():
     net.run_until(lambda: net.everybody_sees("n2", "dead"), 10)
 
 
-def test_members_meet_by_hints_alone():
-    """The plan has no addresses; mDNS says where one of them is."""
+def test_members_connect_by_suggested_addresses_alone():
     net = Net(count=3, is_placed=False)
     net.run(5)
     assert not net.is_whole()
@@ -251,8 +232,7 @@ def test_members_meet_by_hints_alone():
     net.run_until(net.is_whole, 5)
 
 
-def test_an_address_that_changes_heals():
-    """DHCP gave n2 another one; n2 speaks first."""
+def test_follows_a_changed_address():
     net = settled()
     net.moved["n2"] = ("10.0.0.77", PORT)
     net.run(3)
@@ -260,8 +240,7 @@ def test_an_address_that_changes_heals():
     assert net.peer("n1", "n2").address == ("10.0.0.77", PORT)
 
 
-def test_a_restarted_device_is_met_again():
-    """A restarted device is met again."""
+def test_a_restarted_device_rejoins():
     net = settled()
     net.kill("n4")
     net.run(3)
@@ -270,8 +249,7 @@ def test_a_restarted_device_is_met_again():
     assert {who for _, _, who in net.deaths()} == {"n4"}
 
 
-def test_whoever_leaves_is_not_called_dead():
-    """Whoever leaves is not called dead."""
+def test_a_leaving_device_is_not_declared_dead():
     net = settled()
     net.say("n2", lambda m: m.leave(net.now))
     net.run(0.3)
@@ -284,24 +262,23 @@ def test_whoever_leaves_is_not_called_dead():
     assert net.is_whole()
 
 
-def test_claims_reach_everybody_at_once_and_newcomers_on_contact():
-    """Claims reach everybody at once and newcomers on contact."""
+def test_gossip_reaches_all_members_and_restarted_ones():
     net = settled(loss=0.1)
     net.say("n1", lambda m: m.announce("web/web.1", b"mine", net.now))
     net.run(0.5)
     for name in ("n2", "n3", "n4", "n5"):
-        said = net.machines[name].view(net.now).gossip[net.devices["n1"].id]
-        assert said == {"web/web.1": b"mine"}
+        values = net.machines[name].view(net.now).gossip[net.devices["n1"].id]
+        assert values == {"web/web.1": b"mine"}
     net.kill("n5")
     net.start("n5")
-    heard = lambda: net.machines["n5"].gossip.values_of(net.devices["n1"].id)  # noqa: E731
-    net.run_until(lambda: bool(heard()), 3)
+    received = lambda: net.machines["n5"].gossip.values_of(net.devices["n1"].id)  # noqa: E731
+    net.run_until(lambda: bool(received()), 3)
     net.say("n1", lambda m: m.withdraw("web/web.1", net.now))
-    net.run_until(lambda: not heard(), 5)
+    net.run_until(lambda: not received(), 5)
 
 
-def test_what_got_lost_is_found_by_comparing():
-    """n3 was cut off while n1 spoke, and n1 is gone when it is back."""
+def test_anti_entropy_repairs_missed_gossip():
+    """n3 is cut off while n1 announces, and n1 is gone when n3 returns."""
     net = settled(count=4)
     net.isolate("n3")
     net.run(3)
@@ -309,13 +286,12 @@ def test_what_got_lost_is_found_by_comparing():
     net.run(2)
     net.kill("n1")
     net.heal()
-    said = lambda: net.machines["n3"].gossip.values_of(net.devices["n1"].id)  # noqa: E731
-    assert said() != {"web/web.1": b"mine"}
-    net.run_until(lambda: said() == {"web/web.1": b"mine"}, 20)
+    values = lambda: net.machines["n3"].gossip.values_of(net.devices["n1"].id)  # noqa: E731
+    assert values() != {"web/web.1": b"mine"}
+    net.run_until(lambda: values() == {"web/web.1": b"mine"}, 20)
 
 
-def test_a_device_without_hub_says_that_it_lives():
-    """A device without hub says that it lives."""
+def test_a_device_without_a_hub_sends_heartbeats_through_neighbours():
     net = settled(count=3, is_sealed=True)
     net.say("n2", lambda m: m.set_links(hub=True, broker=False, now=net.now))
     net.say("n1", lambda m: m.set_links(hub=False, broker=False, now=net.now))
@@ -331,8 +307,7 @@ def test_a_device_without_hub_says_that_it_lives():
     assert later > first
 
 
-def test_a_liar_kills_nobody():
-    """It suspects n2 all the time, and never passes anything on."""
+def test_false_suspicions_cause_no_deaths():
     net = settled(is_sealed=True)
     liar, n2 = net.machines["n3"], net.devices["n2"].id
     for _ in range(100):
@@ -346,7 +321,7 @@ def test_a_liar_kills_nobody():
     assert net.sees("n1", "n2") == "alive"
 
 
-def test_strangers_change_nothing():
+def test_forged_and_replayed_datagrams_change_nothing():
     """Random, truncated, bit-flipped, replayed and foreign datagrams."""
     net = settled(is_sealed=True)
     recorded: list[bytes] = []
@@ -367,21 +342,20 @@ def test_strangers_change_nothing():
 
 def forgeries(recorded: list[bytes], rng: Random) -> list[bytes]:
     """What an attacker on the LAN can send."""
-    found = [rng.randbytes(rng.randrange(1300)) for _ in range(500)]
-    found += recorded
+    collected = [rng.randbytes(rng.randrange(1300)) for _ in range(500)]
+    collected += recorded
     for each in recorded:
-        found.append(each[: rng.randrange(len(each))])
+        collected.append(each[: rng.randrange(len(each))])
         flipped = bytearray(each)
         flipped[rng.randrange(len(flipped))] ^= 1 << rng.randrange(8)
-        found.append(bytes(flipped))
-    return found
+        collected.append(bytes(flipped))
+    return collected
 
 
-def test_yesterdays_datagrams_are_worth_nothing_after_a_restart():
-    """Yesterdays datagrams are worth nothing after a restart."""
+def test_rejects_datagrams_recorded_before_a_restart():
     net = settled(count=2, is_sealed=True)
     recorded: list[bytes] = []
-    net.tap = keeper("n2", recorded)
+    net.tap = recorder("n2", recorded)
     net.run(5)
     net.tap = None
     net.kill("n2")
@@ -392,12 +366,11 @@ def test_yesterdays_datagrams_are_worth_nothing_after_a_restart():
     assert net.sees("n1", "n2") == "unknown"
 
 
-def test_a_replayed_greeting_gets_few_answers():
-    """An attacker cannot make us shout: one answer in a fifth of a second."""
+def test_replies_to_a_replayed_handshake_are_rate_limited():
     net = settled(count=2, is_sealed=True)
     net.kill("n2")
     hellos: list[bytes] = []
-    net.tap = keeper("n2", hellos)
+    net.tap = recorder("n2", hellos)
     net.start("n2")
     net.tap = None
     machine = net.machines["n1"]
@@ -410,8 +383,7 @@ def test_a_replayed_greeting_gets_few_answers():
     assert len(answers) <= 1
 
 
-def test_two_devices_with_one_key_do_not_stop_the_others():
-    """A cloned card: the site sees one of them, and nobody dies of it."""
+def test_a_cloned_device_does_not_disturb_the_others():
     net = settled(count=4)
     clone = Net(count=4, seed=9).machines["n2"]
     source: Address = ("10.0.0.99", PORT)
@@ -421,22 +393,21 @@ def test_two_devices_with_one_key_do_not_stop_the_others():
                 for name in ("n1", "n3", "n4"):
                     if effect.address == address(name):
                         machine = net.machines[name]
-                        found = machine.receive(effect.datagram, source, net.now)
-                        answer_clone(clone, found, name, net.now)
+                        collected = machine.receive(effect.datagram, source, net.now)
+                        answer_clone(clone, collected, name, net.now)
         net.run(0.2)
     alive = ("n1", "n3", "n4")
     assert all(net.sees(a, b) == "alive" for a in alive for b in alive if a != b)
 
 
-def answer_clone(clone: Membership, found: list, name: str, now: float) -> None:
-    """Let the clone hear what was meant for its address."""
-    for each in found:
+def answer_clone(clone: Membership, collected: list, name: str, now: float) -> None:
+    """Deliver to the clone the datagrams sent to its address."""
+    for each in collected:
         if isinstance(each, SendDatagram) and each.address == ("10.0.0.99", PORT):
             clone.receive(each.datagram, address(name), now)
 
 
-def test_the_roster_says_who_belongs():
-    """The roster says who belongs."""
+def test_a_device_removed_from_the_roster_is_rejected():
     net = settled(count=4)
     smaller = roster([net.devices[name] for name in ("n1", "n2", "n3")])
     for name in ("n1", "n2", "n3"):
@@ -447,19 +418,17 @@ def test_the_roster_says_who_belongs():
     assert net.machines["n1"].transport.refused["stranger"] > 0
 
 
-def test_the_same_seed_gives_the_same_story():
-    """The same seed gives the same story."""
-    stories = []
+def test_the_same_seed_gives_the_same_run():
+    runs = []
     for _ in range(2):
         net = settled(seed=11, loss=0.3)
         net.isolate("n2")
         net.run(5)
-        stories.append(({k: list(v) for k, v in net.states.items()}, dict(net.sent)))
-    assert stories[0] == stories[1]
+        runs.append(({k: list(v) for k, v in net.states.items()}, dict(net.sent)))
+    assert runs[0] == runs[1]
 
 
-def test_a_message_has_its_limit():
-    """A message has its limit."""
+def test_rejects_an_oversized_message_or_unknown_recipient():
     net = settled(count=2)
     other = net.devices["n2"].id
     fits, not_so = b"x" * wire.BODY_MAX, b"x" * (wire.BODY_MAX + 1)
@@ -468,19 +437,19 @@ def test_a_message_has_its_limit():
     assert net.machines["n1"].send_message("d-nobody", b"x", net.now) == []
 
 
-def test_two_devices_wait_longest():
-    """Nobody else can say that the other one is silent."""
+def test_detection_is_slowest_with_two_devices():
+    """No third device can confirm the suspicion."""
     net = settled(count=2)
     net.kill("n2")
     took = net.run_until(lambda: net.everybody_sees("n2", "dead"), 5)
     assert took >= SILENCE_MAX - 0.4
 
 
-def keeper(name: str, found: list[bytes]) -> Callable[[str, SendDatagram], None]:
-    """Something that records what one machine sends."""
+def recorder(name: str, collected: list[bytes]) -> Callable[[str, SendDatagram], None]:
+    """Return a tap that records the datagrams that one device sends."""
 
     def keep(sender: str, sent: SendDatagram) -> None:
         if sender == name:
-            found.append(sent.datagram)
+            collected.append(sent.datagram)
 
     return keep

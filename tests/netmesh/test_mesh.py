@@ -1,4 +1,4 @@
-"""The machine on real sockets, over loopback."""
+"""The mesh thread on real sockets, over loopback."""
 
 import socket
 import time
@@ -20,7 +20,7 @@ class Site:
     """Three devices of one machine, each with a port of its own."""
 
     def __init__(self, stack: ExitStack, *hosts: str) -> None:
-        self.mail: list[tuple[str, str, bytes]] = []
+        self.messages: list[tuple[str, str, bytes]] = []
         self.errors: list[str] = []
         self.meshes = {
             each.name: self.mesh(each, stack, host)
@@ -31,68 +31,67 @@ class Site:
 
     def mesh(self, device: Device, stack: ExitStack, host: str) -> Mesh:
         """One device's mesh, started."""
-        ears = MeshCallbacks(
-            on_messages=lambda mail: self.mail.extend((device.name, *e) for e in mail),
+        listeners = MeshCallbacks(
+            on_messages=lambda batch: self.messages.extend((device.name, *e) for e in batch),
             on_error=self.errors.append,
         )
-        made = Mesh(
+        built = Mesh(
             device=device.id,
             cipher=PairCipher(device.mesh, device.sign),
-            callbacks=ears,
+            callbacks=listeners,
             address=(host, 0),
         )
-        made.start()
-        stack.callback(made.stop)
-        return made
+        built.start()
+        stack.callback(built.stop)
+        return built
 
     def roster(self) -> Roster:
-        """Who is there, and where."""
+        """Return the roster with each device's addresses."""
         entries = [
             RosterEntry(
                 device=each.id,
                 name=each.name,
                 mesh=each.keys.mesh,
                 sign=each.sign.public,
-                addresses=self.places(each.name),
+                addresses=self.addresses_of(each.name),
             )
             for each in DEVICES
         ]
         return Roster(site="home", members={each.device: each for each in entries})
 
-    def places(self, name: str) -> tuple[Address, ...]:
-        """Where it is reached; one that listens everywhere, in both families."""
+    def addresses_of(self, name: str) -> tuple[Address, ...]:
+        """Return a device's addresses; both families if it listens on all."""
         host, port = self.meshes[name].address
         return tuple((each, port) for each in (BOTH if host == "::" else (host,)))
 
     def state(self, of: str, who: Device) -> str:
-        """How one sees another."""
+        """Return the state in which one device sees another."""
         peer = self.meshes[of].view.peers.get(who.id)
         return peer.state if peer else ""
 
 
 @pytest.fixture
 def site() -> Iterator[Site]:
-    """A site that has met."""
+    """A site whose members have connected."""
     with ExitStack() as stack:
-        made = Site(stack, *["127.0.0.1"] * 3)
-        for name in made.meshes:
+        built = Site(stack, *["127.0.0.1"] * 3)
+        for name in built.meshes:
             for device in DEVICES:
                 if device.name != name:
-                    wait(lambda n=name, d=device: made.state(n, d) == "alive")
-        yield made
-        assert made.errors == []
+                    wait(lambda n=name, d=device: built.state(n, d) == "alive")
+        yield built
+        assert built.errors == []
 
 
 def wait(happens: Callable[[], bool], within: float = 10.0) -> None:
-    """Until something is so."""
+    """Wait until a condition is true."""
     end = time.monotonic() + within
     while not happens():
         assert time.monotonic() < end, "it did not happen"
         time.sleep(0.01)
 
 
-def test_neighbours_of_either_family_meet():
-    """A device of the first release speaks IPv4, another LAN has IPv6 alone."""
+def test_connects_to_ipv4_and_ipv6_neighbours():
     with ExitStack() as stack:
         site = Site(stack, "", *BOTH)
         for other, address in zip(DEVICES[1:], BOTH, strict=True):
@@ -102,15 +101,13 @@ def test_neighbours_of_either_family_meet():
             assert seen == (address, site.meshes[other.name].address[1])
 
 
-def test_a_device_that_ends_is_found_dead(site):
-    """And the others stay alive."""
+def test_a_stopped_device_is_declared_dead(site):
     site.meshes["n3"].stop()
     wait(lambda: site.state("n1", DEVICES[2]) == "dead")
     assert site.state("n1", DEVICES[1]) == "alive"
 
 
-def test_a_device_that_starts_again_is_given_time(site):
-    """Its daemon said so, and what runs there runs on."""
+def test_a_restarting_device_stays_suspect(site):
     site.meshes["n2"].restart()
     site.meshes["n2"].stop()
     site.meshes["n3"].stop()
@@ -118,30 +115,28 @@ def test_a_device_that_starts_again_is_given_time(site):
     assert site.state("n1", DEVICES[1]) == "suspect"
 
 
-def test_messages_and_claims_arrive(site):
-    """From thread to thread."""
+def test_delivers_messages_and_gossip(site):
     site.meshes["n1"].send_message(DEVICES[1].id, b"hello")
     site.meshes["n1"].announce("web/web.1", b"mine")
-    wait(lambda: ("n2", DEVICES[0].id, b"hello") in site.mail)
-    said = lambda: site.meshes["n3"].view.gossip[DEVICES[0].id]  # noqa: E731
-    wait(lambda: said() == {"web/web.1": b"mine"})
+    wait(lambda: ("n2", DEVICES[0].id, b"hello") in site.messages)
+    values = lambda: site.meshes["n3"].view.gossip[DEVICES[0].id]  # noqa: E731
+    wait(lambda: values() == {"web/web.1": b"mine"})
     site.meshes["n1"].withdraw("web/web.1")
-    wait(lambda: said() == {})
-    assert site.mail == [("n2", DEVICES[0].id, b"hello")]
+    wait(lambda: values() == {})
+    assert site.messages == [("n2", DEVICES[0].id, b"hello")]
 
 
-def test_rubbish_from_the_lan_changes_nothing(site):
-    """A thousand datagrams that nobody sealed."""
+def test_ignores_random_datagrams(site):
     address: Address = site.meshes["n1"].address
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as rubbish:
         for number in range(1000):
             rubbish.sendto(bytes([1]) * (number + 1), address)
     site.meshes["n1"].send_message(DEVICES[1].id, b"still here")
-    wait(lambda: ("n2", DEVICES[0].id, b"still here") in site.mail)
+    wait(lambda: ("n2", DEVICES[0].id, b"still here") in site.messages)
     assert site.state("n1", DEVICES[1]) == "alive"
 
 
-def test_a_machine_that_fails_starts_anew_and_knows_all(site):
+def test_a_crashed_state_machine_restarts_with_its_state(site):
     """A bug must not make a device look dead for good."""
 
     def fail(machine, now):
@@ -151,13 +146,12 @@ def test_a_machine_that_fails_starts_anew_and_knows_all(site):
     site.meshes["n1"]._submit(fail)  # noqa: SLF001 - there is no other way to break it
     wait(lambda: bool(site.errors))
     assert "invented" in site.errors.pop()
-    said = lambda: site.meshes["n2"].view.gossip[DEVICES[0].id]  # noqa: E731
-    wait(lambda: said() == {"web/web.1": b"mine"})
+    values = lambda: site.meshes["n2"].view.gossip[DEVICES[0].id]  # noqa: E731
+    wait(lambda: values() == {"web/web.1": b"mine"})
     wait(lambda: site.state("n1", DEVICES[1]) == "alive")
 
 
-def test_a_port_that_is_taken_is_an_error(site):
-    """Said at the start, not found out when somebody dies."""
+def test_start_raises_if_the_port_is_in_use(site):
     taken = Mesh(
         device=DEVICES[0].id,
         cipher=PairCipher(DEVICES[0].mesh, DEVICES[0].sign),

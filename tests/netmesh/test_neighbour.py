@@ -7,29 +7,25 @@ A, B = b"session-", b"session+"
 
 
 @given(st.lists(st.integers(0, 200), max_size=80))
-def test_nothing_counts_twice(counts):
-    """Law: whatever the order, each number is fresh once at most."""
+def test_each_counter_is_accepted_at_most_once(counts):
     session = PeerSession()
     fresh = [count for count in counts if session.is_fresh(A, count)]
     assert len(fresh) == len(set(fresh))
 
 
 @given(st.permutations(range(REPLAY_WINDOW)))
-def test_what_overtakes_within_the_window_still_counts(counts):
-    """What overtakes within the window still counts."""
+def test_accepts_reordering_within_the_replay_window(counts):
     session = PeerSession()
     assert all(session.is_fresh(A, count) for count in counts)
 
 
-def test_what_is_older_than_the_window_is_lost():
-    """What is older than the window is lost."""
+def test_rejects_a_counter_older_than_the_window():
     session = PeerSession()
     assert session.is_fresh(A, REPLAY_WINDOW + 5)
     assert not session.is_fresh(A, 5)
 
 
-def test_a_session_that_is_over_never_comes_back():
-    """A recording of it, played after a restart of its device, is worth nothing."""
+def test_rejects_an_ended_session():
     session = PeerSession()
     assert session.is_fresh(A, 1)
     assert session.is_fresh(B, 0)
@@ -37,8 +33,7 @@ def test_a_session_that_is_over_never_comes_back():
     assert session.is_fresh(B, 1)
 
 
-def test_a_device_may_send_so_much_and_no_more():
-    """A device may send so much and no more."""
+def test_datagrams_are_rate_limited():
     session = PeerSession()
     passed = sum(session.bucket.take(1.0) for _ in range(10_000))
     assert passed <= DATAGRAM_RATE_LIMIT.burst

@@ -1,10 +1,9 @@
-"""What the kernel of this machine says; others are in tests/integration."""
+"""Reads this machine's network state; other set-ups are in tests/integration."""
 
 from netmesh import netlink
 
 
-def test_every_machine_has_a_loopback():
-    """Up, and with its address."""
+def test_finds_the_loopback_interface():
     machine = netlink.read_network_state()
     (loopback,) = (each for each in machine.addresses if each.address == "127.0.0.1")
     (interface,) = (each for each in machine.interfaces if each.index == loopback.interface)

@@ -1,10 +1,9 @@
-"""A view is plain data; what it counts, it counts by state."""
+"""Snapshots of the mesh."""
 
 from netmesh.view import MeshView, Peer
 
 
-def test_suspects_are_still_reached() -> None:
-    """Only the dead and the never heard are not."""
+def test_alive_and_suspect_peers_count_as_reachable() -> None:
     states = ("alive", "suspect", "dead", "unknown", "leaving")
     peers = {each: Peer(device=each, name=each, state=each) for each in states}
     assert MeshView(at=0.0, peers=peers).reachable_count == 2

@@ -1,4 +1,4 @@
-"""What of an mDNS answer is worth a try."""
+"""Filtering of hubs' mDNS responses."""
 
 from ipaddress import ip_address
 from urllib.parse import urlsplit
@@ -16,14 +16,13 @@ SHOP = FleetName("shop")
 OURS = {b"fleet": b"shop", b"v": b"1"}
 
 
-def test_a_hub_of_the_fleet_is_a_candidate():
-    """Both families, in the order of the answer."""
-    found = discovery.candidate_urls(SHOP, OURS, ["10.0.0.1", "fd00::1"], 8443)
-    assert found == ("https://10.0.0.1:8443", "https://[fd00::1]:8443")
+def test_a_hub_of_the_fleet_gives_urls_in_both_families():
+    urls = discovery.candidate_urls(SHOP, OURS, ["10.0.0.1", "fd00::1"], 8443)
+    assert urls == ("https://10.0.0.1:8443", "https://[fd00::1]:8443")
 
 
 @pytest.mark.parametrize(
-    "said",
+    "advertised",
     [
         {},
         {b"fleet": b"shop"},
@@ -33,14 +32,12 @@ def test_a_hub_of_the_fleet_is_a_candidate():
         {b"fleet": b"SHOP", b"v": b"1"},
     ],
 )
-def test_strangers_and_other_versions_are_none(said):
-    """Another fleet on the same LAN is nobody's mistake."""
-    assert discovery.candidate_urls(SHOP, said, ["10.0.0.1"], 8443) == ()
+def test_ignores_other_fleets_and_versions(advertised):
+    assert discovery.candidate_urls(SHOP, advertised, ["10.0.0.1"], 8443) == ()
 
 
 @pytest.mark.parametrize("port", [None, 0])
-def test_an_answer_without_a_port_is_none(port):
-    """There is nothing to try."""
+def test_ignores_a_response_without_a_port(port):
     assert discovery.candidate_urls(SHOP, OURS, ["10.0.0.1"], port) == ()
 
 
@@ -48,17 +45,15 @@ NOWHERE = ["127.0.0.1", "::1", "224.0.0.251", "0.0.0.0", "::", "240.0.0.1", "fe8
 
 
 @pytest.mark.parametrize("address", [*NOWHERE, "ff02::fb", "fe80::1%eth0", "", "hub"])
-def test_addresses_that_lead_nowhere_are_left_out(address):
-    """Ourselves, groups, and what is no address."""
+def test_ignores_unusable_addresses(address):
     assert discovery.candidate_urls(SHOP, OURS, [address], 8443) == ()
 
 
 @given(st.lists(st.ip_addresses().map(str), max_size=50), st.integers(1, 65535))
-def test_whatever_is_said_leads_to_a_few_unicast_addresses(addresses, port):
-    """Never to this device itself, never to more than the limit."""
-    found = discovery.candidate_urls(SHOP, OURS, addresses, port)
-    assert len(found) <= discovery.ADDRESSES_MAX
-    for url in found:
+def test_returns_a_limited_number_of_unicast_urls(addresses, port):
+    urls = discovery.candidate_urls(SHOP, OURS, addresses, port)
+    assert len(urls) <= discovery.ADDRESSES_MAX
+    for url in urls:
         parts = urlsplit(url)
         assert (parts.scheme, parts.port) == ("https", port)
         address = ip_address(parts.hostname or "")
@@ -66,22 +61,20 @@ def test_whatever_is_said_leads_to_a_few_unicast_addresses(addresses, port):
         assert not address.is_multicast
 
 
-def test_any_name_of_a_fleet_fits_into_a_dns_label():
-    """63 bytes, what tells two hubs apart included; devices read the whole name."""
+def test_the_instance_name_fits_a_dns_label():
     for length in (4, 54, 55, 63):
-        said = HubAnnouncement(fleet=FleetName("a" * length), instance="0" * 8, port=1)
-        assert len(said.name) <= 63
-        assert said.name.endswith("-00000000")
+        advertised = HubAnnouncement(fleet=FleetName("a" * length), instance="0" * 8, port=1)
+        assert len(advertised.name) <= 63
+        assert advertised.name.endswith("-00000000")
 
 
-def test_own_addresses_are_such_that_others_may_reach():
-    """What a hub announces by default passes its own sieve."""
+def test_own_addresses_are_usable():
     own = discovery.own_addresses()
     assert len(discovery.candidate_urls(SHOP, OURS, own[:1], 1)) == len(own[:1])
     assert "127.0.0.1" not in own
 
 
-async def test_a_fleet_that_cannot_exist_is_refused():
+async def test_rejects_an_invalid_fleet_name():
     """It becomes an argument of a command."""
     with pytest.raises(ConfigError, match="cannot look for hubs"):
         await discovery.find_hubs(FleetName("--help"), within=1)

@@ -1,4 +1,4 @@
-"""When neighbours are looked for, and what of the answers is believed to be a place."""
+"""When neighbours are searched for by mDNS, and parsing of the browser's output."""
 
 from random import Random
 from typing import get_args
@@ -17,47 +17,42 @@ NOBODY: frozenset[str] = frozenset()
 
 
 def schedule() -> SearchSchedule:
-    """One device's."""
     return SearchSchedule(rng=Random(7))
 
 
-def test_nobody_missing_nothing_to_do():
-    """However long it goes on."""
-    looking = schedule()
-    assert not any(looking.is_due(NOBODY, now) for now in range(1000))
+def test_no_search_without_missing_devices():
+    search = schedule()
+    assert not any(search.is_due(NOBODY, now) for now in range(1000))
 
 
-def test_who_was_found_is_looked_for_no_longer():
-    """The process is gone at once."""
-    looking = schedule()
-    assert looking.is_due(A, 1.0)
-    assert not looking.is_due(NOBODY, 2.0)
+def test_the_search_stops_when_the_device_is_found():
+    search = schedule()
+    assert search.is_due(A, 1.0)
+    assert not search.is_due(NOBODY, 2.0)
 
 
-def test_who_stays_away_costs_little():
-    """An hour: one long look, then a short one now and then."""
-    looking = schedule()
-    due = [looking.is_due(A, float(now)) for now in range(3600)]
+def test_a_device_that_stays_missing_is_searched_for_rarely():
+    search = schedule()
+    due = [search.is_due(A, float(now)) for now in range(3600)]
     assert all(due[: int(peers.FIRST_SEARCH_TIME)])
     later = due[int(peers.FIRST_SEARCH_TIME) + 1 :]
     assert 0.03 < sum(later) / len(later) < 0.12
 
 
-def test_another_one_missing_is_a_first_look():
-    """Whoever stayed away before does not make us slow."""
-    looking = schedule()
+def test_a_newly_missing_device_starts_a_long_search():
+    search = schedule()
     for now in range(2000):
-        looking.is_due(A, float(now))
-    assert all(looking.is_due(B, 2000.0 + now) for now in range(int(peers.FIRST_SEARCH_TIME)))
+        search.is_due(A, float(now))
+    assert all(search.is_due(B, 2000.0 + now) for now in range(int(peers.FIRST_SEARCH_TIME)))
 
 
 @given(st.integers(0, 10_000), st.integers(0, 2000))
-def test_a_newcomers_first_look_meets_everybody(seed, begins):
-    """No pause is longer than a first look, less the seconds to start a process."""
-    looking = SearchSchedule(rng=Random(seed))
+def test_a_first_search_overlaps_with_every_other_devices_search(seed, begins):
+    """No pause is longer than a first search, less the time to start a process."""
+    search = SearchSchedule(rng=Random(seed))
     for now in range(begins):
-        looking.is_due(A, float(now))
-    meets = [looking.is_due(A, float(begins + now)) for now in range(325)]
+        search.is_due(A, float(now))
+    meets = [search.is_due(A, float(begins + now)) for now in range(325)]
     assert sum(meets) >= 5
 
 
@@ -72,15 +67,14 @@ def test_a_newcomers_first_look_meets_everybody(seed, begins):
         ("leaving", 0.0, False),
     ],
 )
-def test_who_is_missing(state, since, is_missing):
-    """Known addresses have their turn first; a goodbye is no riddle."""
+def test_unknown_and_dead_peers_count_as_missing_after_a_delay(state, since, is_missing):
+    """Known addresses are tried first."""
     peer = Peer(device="d-a", name="n1", state=state, since=since)
-    found = peers.missing_devices(MeshView(at=10.0, peers={"d-a": peer}))
-    assert found == (A if is_missing else NOBODY)
+    result = peers.missing_devices(MeshView(at=10.0, peers={"d-a": peer}))
+    assert result == (A if is_missing else NOBODY)
 
 
-def test_whoever_is_away_is_looked_at_again_and_nobody_else():
-    """A site that is all there wakes nobody until it changes."""
+def test_only_unknown_and_dead_peers_wake_the_search():
     for state in get_args(PeerState):
         peer = Peer(device="d-a", name="n1", state=state, since=10.0)
         is_away = bool(peers.missing_devices(MeshView(at=10.0, peers={"d-a": peer}), after=0.0))
@@ -88,8 +82,7 @@ def test_whoever_is_away_is_looked_at_again_and_nobody_else():
 
 
 @pytest.mark.parametrize("address", ["10.0.0.1", "fd00::1"])
-def test_a_line_is_a_place(address):
-    """Device, address, port."""
+def test_parses_device_address_and_port(address):
     assert peers.parse_line(f"d-a {address} 8445\n".encode()) == ("d-a", (address, 8445))
 
 
@@ -111,8 +104,8 @@ def test_a_line_is_a_place(address):
         b"\xff \xff \xff",
     ],
 )
-def test_anything_else_is_none(line):
-    """Our own process printed it, after it read what strangers sent."""
+def test_rejects_invalid_lines(line):
+    """The browser reads untrusted packets, so its output is untrusted too."""
     assert peers.parse_line(line) is None
 
 
@@ -124,10 +117,9 @@ WORDS = (
 
 
 @given(st.binary(max_size=peers.LINE_MAX) | st.lists(WORDS, max_size=4).map(b" ".join))
-def test_no_line_breaks_it(line):
-    """Whatever it is: nothing comes of it, or an address that can be asked."""
-    found = peers.parse_line(line)
-    if found is not None:
-        _, (address, port) = found
+def test_any_line_gives_none_or_a_usable_address(line):
+    result = peers.parse_line(line)
+    if result is not None:
+        _, (address, port) = result
         assert addresses.is_usable(address)
         assert 0 < port <= peers.PORT_MAX
