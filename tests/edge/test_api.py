@@ -1,4 +1,4 @@
-"""Hubs and readers of different releases understand each other."""
+"""API compatibility between hubs and clients of different releases."""
 
 import importlib
 import pkgutil
@@ -15,9 +15,9 @@ from edge.api.nodes import NodeRow
 from hub.api import openapi
 
 GOLDEN = Path(__file__).parents[1] / "golden/answers.jsonl"
-FIRST = [msgspec.json.decode(line) for line in GOLDEN.read_text().splitlines()]
+FIRST_RELEASE_RESPONSES = [msgspec.json.decode(line) for line in GOLDEN.read_text().splitlines()]
 MODULES = [f"edge.api.{each.name}" for each in pkgutil.iter_modules(api.__path__)]
-SHAPES = [
+API_TYPES = [
     each
     for name in MODULES
     for each in vars(importlib.import_module(name)).values()
@@ -25,28 +25,27 @@ SHAPES = [
 ]
 
 
-def is_within(old: Any, new: Any) -> bool:
-    """Whether a value is still there, with whatever came since."""
+def is_preserved(old: Any, new: Any) -> bool:
+    """Return whether every old value is still present; new fields are allowed."""
     if isinstance(old, dict):
-        return all(key in new and is_within(old[key], new[key]) for key in old)
+        return all(key in new and is_preserved(old[key], new[key]) for key in old)
     if isinstance(old, list):
-        return len(old) == len(new) and all(map(is_within, old, new))
+        return len(old) == len(new) and all(map(is_preserved, old, new))
     return bool(old == new)
 
 
-@pytest.mark.parametrize(("verb", "path", "answer"), FIRST)
-def test_what_the_first_hub_said_is_read_in_full(verb, path, answer):
-    """A field that went is missed here, and so is a default of one that came."""
+@pytest.mark.parametrize(("verb", "path", "answer"), FIRST_RELEASE_RESPONSES)
+def test_decodes_the_first_releases_responses_without_loss(verb, path, answer):
+    """Fails if a field was removed, or if a new field has no default."""
     shape = Error
     if path != "refused":
         good = openapi.PATHS[path][verb]["responses"]["200"]
         shape = good["content"]["application/json"]["schema"]
     read = msgspec.json.encode(msgspec.convert(answer, shape))
-    assert is_within(answer, msgspec.json.decode(read))
+    assert is_preserved(answer, msgspec.json.decode(read))
 
 
-def test_a_newer_hub_may_say_more():
-    """Of a device, and of what a device says of itself."""
+def test_ignores_unknown_fields_in_a_device_row_and_its_facts():
     facts = {"architecture": "arm64", "memory": 1, "cpus": 4, "colour": "green"}
     row = {"name": "n1", "id": "d-1", "site": "home", "labels": {}, "state": "ready"}
     read = msgspec.convert({**row, "facts": facts, "colour": "green"}, NodeRow)
@@ -54,7 +53,7 @@ def test_a_newer_hub_may_say_more():
 
 
 def example(kind: inspect.Type, more: dict[str, Any]) -> Any:
-    """A value that has every part there can be, each object with ``more`` in it."""
+    """Return a value with every field set, and ``more`` added to each object."""
     match kind := kind.type if isinstance(kind, inspect.Metadata) else kind:
         case inspect.UnionType():
             return example(kind.types[0], more)
@@ -66,11 +65,10 @@ def example(kind: inspect.Type, more: dict[str, Any]) -> Any:
             return [example(each, more) for each in kind.item_types]
         case inspect.DictType():
             return {example(kind.key_type, more): example(kind.value_type, more)}
-    return simple(kind)
+    return scalar_example(kind)
 
 
-def simple(kind: inspect.Type) -> Any:
-    """A value without parts."""
+def scalar_example(kind: inspect.Type) -> Any:
     match kind:
         case inspect.LiteralType():
             return kind.values[0]
@@ -81,9 +79,9 @@ def simple(kind: inspect.Type) -> Any:
     return {inspect.BoolType: True, inspect.BytesType: "AAAA"}[type(kind)]
 
 
-@pytest.mark.parametrize("shape", SHAPES, ids=lambda each: each.__name__)
-def test_a_field_more_is_passed_over_at_every_level(shape):
-    """One strict part, however deep, would make the whole answer unreadable."""
+@pytest.mark.parametrize("shape", API_TYPES, ids=lambda each: each.__name__)
+def test_ignores_unknown_fields_at_every_nesting_level(shape):
+    """One strict nested type would make the whole response unreadable."""
     plain, newer = (
         msgspec.json.encode(example(inspect.type_info(shape), more))
         for more in ({}, {"later": [{"colour": "green"}]})

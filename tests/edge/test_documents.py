@@ -1,4 +1,4 @@
-"""Every kind of document: its one spelling, its stream, its place in it."""
+"""Canonical encoding, streams and counters of every kind of document."""
 
 import json
 
@@ -53,7 +53,7 @@ def kind(document: Document) -> str:
     return documents.type_of(document)
 
 
-def refused(document: Document, body: bytes) -> bool:
+def is_rejected(document: Document, body: bytes) -> bool:
     """Return whether ``body`` is refused as this kind of document."""
     try:
         documents.parse(kind(document), body)
@@ -62,20 +62,17 @@ def refused(document: Document, body: bytes) -> bool:
     return False
 
 
-def test_the_examples_below_cover_every_kind():
-    """A new kind is a new example."""
+def test_the_examples_cover_every_document_type():
     assert {type(each) for each in ONE_OF_EACH} == set(SHAPES)
 
 
 @pytest.mark.parametrize("document", ONE_OF_EACH, ids=kind)
-def test_a_document_is_read_back(document):
-    """What was meant arrives."""
+def test_an_example_document_round_trips(document):
     assert documents.parse(kind(document), documents.encode(document)) == document
 
 
 @given(st.data())
-def test_every_document_there_can_be_is_read_back(data):
-    """Law: the reader gives back what was signed, and its bytes are its spelling."""
+def test_any_signed_document_round_trips_to_the_same_bytes(data):
     document = data.draw(any_document)
     read = envelope.decode(documents.sign(document, a.ROOT))
     again = documents.parse(read.payload_type, read.body)
@@ -84,8 +81,7 @@ def test_every_document_there_can_be_is_read_back(data):
 
 
 @given(st.data())
-def test_no_other_bytes_mean_a_document_that_was_signed(data):
-    """Law: two spellings are two documents, or the second is refused."""
+def test_a_changed_byte_gives_another_document_or_an_error(data):
     document = data.draw(st.sampled_from(ONE_OF_EACH))
     body = bytearray(documents.encode(document))
     body[data.draw(st.integers(0, len(body) - 1))] ^= data.draw(st.integers(1, 255))
@@ -97,23 +93,22 @@ def test_no_other_bytes_mean_a_document_that_was_signed(data):
 
 
 @given(st.sampled_from(sorted(documents.SHAPES)), st.binary(max_size=200))
-def test_any_bytes_are_read_or_refused(payload_type, body):
-    """Nothing but `WireError` is raised."""
+def test_random_bytes_raise_only_wire_errors(payload_type, body):
     with pytest.raises(WireError):
         documents.parse(payload_type, body)
 
 
 @pytest.mark.parametrize("document", ONE_OF_EACH, ids=kind)
-def test_no_kind_is_taken_for_another(document):
-    """The payload says its kind too, so a type cannot be exchanged around it."""
+def test_rejects_a_payload_under_another_payload_type(document):
+    """The payload names its kind too, so the envelope's type cannot be swapped."""
     for other in set(SHAPES) - {type(document)}:
         with pytest.raises(WireError):
             documents.parse(documents.payload_type(other), documents.encode(document))
 
 
 @pytest.mark.parametrize("document", ONE_OF_EACH, ids=kind)
-def test_unknown_fields_are_refused(document):
-    """A device never half-understands an order; what is told may be more."""
+def test_rejects_unknown_fields_except_in_status_reports(document):
+    """A device must never act on a partly understood instruction."""
     body = documents.encode(document)[:-1] + b',"later":1}'
     if type(document) in documents.TOLD:
         assert documents.parse(kind(document), body) == document
@@ -123,23 +118,21 @@ def test_unknown_fields_are_refused(document):
 
 
 @pytest.mark.parametrize("document", ONE_OF_EACH, ids=kind)
-def test_a_document_names_its_kind(document):
-    """Leaving out the word is a second spelling."""
+def test_rejects_a_payload_without_its_type_field(document):
+    """Omitting the field would be a second encoding."""
     parts = json.loads(documents.encode(document))
     del parts["type"]
-    assert refused(document, json.dumps(parts, separators=(",", ":")).encode())
+    assert is_rejected(document, json.dumps(parts, separators=(",", ":")).encode())
 
 
-@pytest.mark.parametrize("word", documents.RESERVED)
-def test_reserved_kinds_are_refused_until_they_come(word):
-    """Their payload types have no shape yet."""
+@pytest.mark.parametrize("reserved", documents.RESERVED)
+def test_rejects_reserved_kinds(reserved):
     with pytest.raises(WireError, match="no such document type"):
-        documents.parse(f"{envelope.TYPE_PREFIX}{word}.v1+json", b"{}")
+        documents.parse(f"{envelope.TYPE_PREFIX}{reserved}.v1+json", b"{}")
 
 
 @pytest.mark.parametrize("payload_type", ["", "x" * 100_000, "\x1b[2J", "application/json"])
-def test_unknown_types_are_refused_in_few_words(payload_type):
-    """The sender's word is quoted, and cut."""
+def test_the_error_for_an_unknown_type_is_short_and_printable(payload_type):
     with pytest.raises(WireError) as caught:
         documents.parse(payload_type, b"{}")
     assert str(caught.value).isprintable()
@@ -150,7 +143,7 @@ DEPLOYMENT = documents.encode(a.deployment())
 
 
 @pytest.mark.parametrize(
-    ("there", "instead"),
+    ("original", "replacement"),
     [
         (b'"version":1', b'"version":1,"version":1'),
         (b'"version":1', b'"version":2,"version":1'),
@@ -193,14 +186,14 @@ DEPLOYMENT = documents.encode(a.deployment())
         (b'"fleet":"shop","name":"web"', b'"name":"web","fleet":"shop"'),
     ],
 )
-def test_a_payload_has_one_spelling(there, instead):
-    """Repeats, odd numbers, escapes, written-out defaults, other orders, no numbers."""
-    assert there in DEPLOYMENT
-    assert refused(a.deployment(), DEPLOYMENT.replace(there, instead, 1))
+def test_rejects_non_canonical_payloads(original, replacement):
+    """Duplicate keys, odd numbers, escapes, explicit defaults and another key order."""
+    assert original in DEPLOYMENT
+    assert is_rejected(a.deployment(), DEPLOYMENT.replace(original, replacement, 1))
 
 
-def test_what_a_terminal_would_obey_is_quoted():
-    """A field's name in a refusal is a forger's to choose."""
+def test_sanitises_field_names_in_errors():
+    """An attacker chooses the field name."""
     with pytest.raises(WireError) as caught:
         documents.parse(kind(a.beacon()), b'{"\\u001b[2J\\n":1}')
     assert str(caught.value).isprintable()
@@ -225,14 +218,13 @@ def test_what_a_terminal_would_obey_is_quoted():
         (ONE_OF_EACH[12], "", ()),
     ],
 )
-def test_each_kind_has_its_stream(document, stream, counter):
-    """A tombstone shares its deployment's; what never stands alone has none."""
+def test_each_kind_has_the_expected_stream_and_counter(document, stream, counter):
+    """A tombstone shares its deployment's stream; embedded documents have none."""
     assert (document.stream, document.counter) == (stream, counter)
 
 
 @given(st.data())
-def test_no_two_kinds_share_a_stream(data):
-    """Except the deployment and its end."""
+def test_only_deployments_and_tombstones_share_a_stream(data):
     first, second = data.draw(any_document), data.draw(any_document)
     if first.stream and first.stream == second.stream:
         kinds = {documents.kind_of(type(each)) for each in (first, second)}
@@ -242,7 +234,7 @@ def test_no_two_kinds_share_a_stream(data):
 @pytest.mark.parametrize(
     "subject", ["Hub", "view.", "view.+", "view.a/b", "#", "operator:x", "a\n", "view.A"]
 )
-def test_a_certificate_is_only_for_a_node_or_a_viewer(subject):
+def test_a_certificate_subject_must_be_a_node_or_a_viewer(subject):
     """The subject becomes an MQTT user name that the broker's ACL patterns trust."""
     request = msgspec.structs.replace(a.certificate_request(N1), subject=subject)
     with pytest.raises(WireError):
@@ -250,23 +242,22 @@ def test_a_certificate_is_only_for_a_node_or_a_viewer(subject):
 
 
 @pytest.mark.parametrize("threshold", [0, envelope.SIGNATURES_MAX // 2 + 1])
-def test_a_threshold_can_always_be_met_twice(threshold):
-    """Old and new root keys sign one envelope: more could never be rotated."""
+def test_a_threshold_is_at_most_half_the_signature_limit(threshold):
+    """Old and new root keys sign one envelope, so a higher one could not be rotated."""
     keys = KeySet(keys=(a.ROOT.public,), threshold=threshold)
     with pytest.raises(WireError):
         documents.sign(a.trusted(root=keys), a.ROOT)
 
 
-def test_a_whole_number_in_a_float_field_is_signed_as_a_reader_expects():
-    """Nobody has to remember to write 1.0."""
+def test_signs_an_integer_in_a_float_field_as_a_float():
     signed = envelope.decode(documents.sign(a.beacon(at=5), a.HUB))
     assert b'"at":5.0' in signed.body
 
 
-def test_a_default_that_is_said_is_signed_as_one_left_out():
+def test_explicit_defaults_are_signed_like_omitted_ones():
     """The manifest reader may fill in every field."""
-    said = a.deployment(workloads=(a.workload("web", stop_after=float("10")),))
-    assert documents.sign(said, a.OPERATOR) == documents.sign(a.deployment(), a.OPERATOR)
+    explicit = a.deployment(workloads=(a.workload("web", stop_after=float("10")),))
+    assert documents.sign(explicit, a.OPERATOR) == documents.sign(a.deployment(), a.OPERATOR)
 
 
 @pytest.mark.parametrize(
@@ -280,28 +271,25 @@ def test_a_default_that_is_said_is_signed_as_one_left_out():
         a.voucher(key="A" * 42 + "B"),
     ],
 )
-def test_nothing_is_signed_that_no_reader_would_accept(document):
-    """An operator learns it before the fleet does."""
+def test_refuses_to_sign_an_invalid_document(document):
     with pytest.raises(WireError):
         documents.sign(document, a.OPERATOR)
 
 
-def test_an_identity_is_of_the_one_spelling():
-    """Root's fingerprint is compared by people: it must not depend on who wrote it."""
+def test_identity_uses_the_canonical_encoding():
+    """People compare root's fingerprint, so it must not depend on the writer."""
     keys = KeySet(keys=(a.ROOT.public,))
     assert documents.identity(keys) == documents.identity(KeySet(keys=keys.keys, threshold=1))
     assert documents.identity(keys) != documents.identity(KeySet(keys=(a.HUB.public,)))
     assert documents.identity(keys).startswith("sha256:")
 
 
-def test_types_carry_kind_and_schema_version():
-    """One payload type for each, so that a later shape is another type."""
+def test_payload_types_contain_kind_and_schema_version():
     assert documents.payload_type(documents.Trust) == "application/vnd.tutti.trust.v1+json"
     assert len(documents.SHAPES) == len({documents.kind_of(each) for each in SHAPES})
 
 
-def test_a_box_is_carried_as_text():
-    """What goes in comes out."""
+def test_a_secrets_box_contains_a_signed_value():
     secret = a.secret("web/token", N1, b"value")
     opened = N1.seal.open(sealing.from_text(secret.box))
     inside = envelope.decode(opened)

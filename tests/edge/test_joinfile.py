@@ -1,4 +1,4 @@
-"""The join file: read back what was written, refuse what was bent."""
+"""Rendering, parsing and validation of the join file."""
 
 import pytest
 from hypothesis import given
@@ -29,7 +29,7 @@ def a_voucher(fleet="shop", seed=SEED):
 
 
 def a_join(**changes):
-    """Return a join file that holds together, but for ``changes``."""
+    """Return a valid join file with ``changes`` applied."""
     parts = {
         "fleet": "shop",
         "root": "sha256:" + "a" * 64,
@@ -41,25 +41,21 @@ def a_join(**changes):
     return JoinFile(**{**parts, **changes})
 
 
-def test_what_was_rendered_is_read_back():
-    """A device gets exactly what the operator's machine wrote."""
+def test_a_join_file_round_trips():
     assert joinfile.parse(joinfile.render(a_join())) == a_join()
 
 
-def test_no_hub_and_no_floor_are_read_back():
-    """Without an address the device asks mDNS."""
+def test_round_trips_without_hubs_and_floors():
     join = a_join(hubs=(), floors={})
     assert joinfile.parse(joinfile.render(join)) == join
 
 
-def test_the_text_says_what_it_is_worth():
-    """A person who finds the file learns site, uses and end."""
+def test_the_header_comment_shows_site_uses_and_expiry():
     text = joinfile.render(a_join())
     assert "# Site store-7, 20 devices, until 2001-09-09 01:46 UTC." in text
 
 
-def test_the_seed_is_not_shown_by_repr():
-    """A traceback must not print a key."""
+def test_repr_hides_the_seed():
     assert "jjjj" not in repr(a_join())
 
 
@@ -89,8 +85,7 @@ def test_the_seed_is_not_shown_by_repr():
         ("# Whoever", "Whoever", "it is damaged"),
     ],
 )
-def test_a_bent_file_is_refused_with_the_place(old, new, problem):
-    """Damaged, foreign or edited: one sentence says which part."""
+def test_rejects_an_invalid_file_and_names_the_field(old, new, problem):
     text = joinfile.render(a_join())
     assert old in text
     with pytest.raises(ConfigError, match="cannot use the join file") as caught:
@@ -98,21 +93,18 @@ def test_a_bent_file_is_refused_with_the_place(old, new, problem):
     assert problem in str(caught.value)
 
 
-def test_nothing_unreadable_is_written():
-    """What would be refused on the device is refused where it is made."""
+def test_render_rejects_what_parse_would_reject():
     with pytest.raises(ConfigError, match="no https"):
         joinfile.render(a_join(hubs=("http://hub",)))
 
 
-def test_another_kind_of_document_is_no_voucher():
-    """An envelope that holds, but says something else, lets nobody in."""
+def test_rejects_a_document_that_is_not_a_voucher():
     other = documents.Beacon(fleet="shop", generation=1, term=1, seq=1, at=0.0)
     with pytest.raises(ConfigError, match="carries no voucher"):
         joinfile.render(a_join(voucher=documents.sign(other, OPERATOR)))
 
 
 @given(st.text(max_size=300))
-def test_any_text_is_refused_or_read(text):
-    """No text makes the reader fail in a way nobody planned."""
+def test_random_text_raises_only_config_errors(text):
     with pytest.raises(ConfigError):
         joinfile.parse(text)

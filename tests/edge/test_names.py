@@ -1,4 +1,4 @@
-"""One alphabet for everything that is named, and what lies outside it on purpose."""
+"""Validation of names, labels, replica slots and keys."""
 
 import msgspec
 import pytest
@@ -12,8 +12,8 @@ GOOD = ["a", "n1", "store-7", "0", "x" * 63, "a--b"]
 BAD = ["", "-a", "a-", "A", "a.b", "a_b", "x" * 64, "a\n", "é", "a/b", "а"]  # noqa: RUF001
 
 
-def fits(shape, text: str) -> bool:
-    """Return whether the strict decoder takes ``text`` as this shape."""
+def decodes_as(shape, text: str) -> bool:
+    """Return whether the strict decoder accepts ``text`` as this type."""
     try:
         msgspec.convert(text, shape)
     except msgspec.ValidationError:
@@ -22,34 +22,30 @@ def fits(shape, text: str) -> bool:
 
 
 @pytest.mark.parametrize("text", GOOD)
-def test_a_dns_label_is_a_name(text):
-    """Names fit topics, certificates, containers and host names unescaped."""
+def test_accepts_dns_labels_as_names(text):
     assert names.is_name(text)
-    assert fits(Name, text)
+    assert decodes_as(Name, text)
 
 
 @pytest.mark.parametrize("text", BAD)
-def test_anything_else_is_no_name(text):
-    """A line break at the end and a Cyrillic look-alike included."""
+def test_rejects_other_names(text):
     assert not names.is_name(text)
-    assert not fits(Name, text)
+    assert not decodes_as(Name, text)
 
 
 @given(st.text(max_size=70))
 def test_the_decoder_and_is_name_agree(text):
-    """There is one rule, written twice."""
-    assert names.is_name(text) == fits(Name, text)
+    assert names.is_name(text) == decodes_as(Name, text)
 
 
 @pytest.mark.parametrize("text", [names.HUB_IDENTITY, "view.wall", "operator:" + "A" * 43])
-def test_the_hubs_and_operators_identities_are_no_names(text):
-    """No device can ever be issued one of them."""
+def test_hub_and_operator_identities_are_not_valid_names(text):
+    """So no device can be issued one of them."""
     assert not names.is_name(text)
 
 
 @pytest.mark.parametrize(("key", "value"), [("role", "sensor"), ("a/b.c", ""), ("a", "V1.2")])
-def test_what_operators_may_label(key, value):
-    """Keys may be grouped by dots and slashes, values may be empty."""
+def test_accepts_valid_labels(key, value):
     assert names.is_label(key, value)
 
 
@@ -57,50 +53,44 @@ def test_what_operators_may_label(key, value):
     ("key", "value"),
     [("fact.arch", "arm64"), ("", "x"), ("A", "x"), ("a", "x y"), ("a", "é"), ("a", "-")],
 )
-def test_what_nobody_may_label(key, value):
-    """Facts are the device's own; the rest would need escaping."""
+def test_rejects_invalid_and_fact_labels(key, value):
     assert not names.is_label(key, value)
 
 
-def test_slots_are_named_by_number_or_by_node():
-    """The two kinds of slot, and what people call them."""
+def test_builds_numbered_and_per_device_slots():
     assert names.numbered_slot("web", "app", 2) == "web/app.2"
     assert names.node_slot("sensor", "reader", "n1") == "sensor/reader@n1"
     assert names.replica_of(names.numbered_slot("web", "app", 2)) == "app.2"
 
 
 @pytest.mark.parametrize("slot", ["web/app.2", "web/app@n1", "web/app.99999"])
-def test_a_slot_is_taken_apart_as_it_was_made(slot):
-    """`SLOT_PATTERN` and the decoder's `SlotName` take what the two makers make."""
+def test_accepts_valid_slots(slot):
     assert names.SLOT_PATTERN.fullmatch(slot)
-    assert fits(SlotName, slot)
+    assert decodes_as(SlotName, slot)
 
 
 @pytest.mark.parametrize(
     "slot", ["web", "web/app", "web/app.0", "web/app.01", "web/app.2@n1", "web/a.2\n"]
 )
-def test_other_spellings_are_no_slot(slot):
-    """Zero, leading zeros and both endings at once would be second names."""
+def test_rejects_malformed_slots(slot):
     assert not names.SLOT_PATTERN.fullmatch(slot)
-    assert not fits(SlotName, slot)
+    assert not decodes_as(SlotName, slot)
 
 
-def test_a_key_has_one_spelling():
+def test_a_key_has_only_one_valid_encoding():
     """The last digit's two spare bits are zero: "B" would be a second "A"."""
-    assert fits(KeyText, "A" * 43)
-    assert not fits(KeyText, "A" * 42 + "B")
-    assert not fits(KeyText, "A" * 44)
-    assert not fits(KeyText, "A" * 42 + "+")
+    assert decodes_as(KeyText, "A" * 43)
+    assert not decodes_as(KeyText, "A" * 42 + "B")
+    assert not decodes_as(KeyText, "A" * 44)
+    assert not decodes_as(KeyText, "A" * 42 + "+")
 
 
 @pytest.mark.parametrize("seconds", [-1.0, 1e12])
-def test_an_instant_is_after_1970_and_before_5138(seconds):
-    """Nothing we ever add to an instant overflows."""
+def test_timestamps_are_limited_to_1970_through_5138(seconds):
     with pytest.raises(msgspec.ValidationError):
         msgspec.convert(seconds, Seconds)
 
 
-def test_labels_are_bounded():
-    """A device cannot be handed a million of them."""
+def test_limits_the_number_of_labels():
     with pytest.raises(msgspec.ValidationError):
         msgspec.convert({str(i): "" for i in range(65)}, Labels)

@@ -1,4 +1,4 @@
-"""network.toml is written by people: every mistake is named, none is guessed away."""
+"""Parsing and validation of ``network.toml``."""
 
 import json
 import re
@@ -32,8 +32,7 @@ ssid = "guests"
 """
 
 
-def test_everything_can_be_said():
-    """And comes back typed."""
+def test_parses_every_field():
     assert networkfile.parse(FULL) == NetworkFile(
         hostname="till-7",
         ntp=("192.168.1.1", "time.shop.example"),
@@ -48,13 +47,12 @@ def test_everything_can_be_said():
     )
 
 
-def test_nothing_has_to_be_said():
-    """DHCP needs no file."""
+def test_an_empty_file_gives_the_defaults():
     assert networkfile.parse("") == NetworkFile()
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("hostnam = 'a'", "hostnam: unknown field; expected one of hostname"),
         ("hostname = 'Not A Name'", "hostname: 'Not A Name'; a name is"),
@@ -88,15 +86,13 @@ def test_nothing_has_to_be_said():
         ("#" * (networkfile.FILE_MAX + 1), "file: larger than"),
     ],
 )
-def test_a_mistake_is_named(text, said):
-    """The field, what was written, what may be."""
+def test_errors_name_the_field_and_its_value(text, expected):
     with pytest.raises(ConfigError, match=r"cannot use network\.toml: ") as caught:
         networkfile.parse(text)
-    assert said in str(caught.value)
+    assert expected in str(caught.value)
 
 
-def test_a_password_is_not_repeated():
-    """Consoles and logs are read by everybody."""
+def test_errors_and_repr_hide_the_password():
     with pytest.raises(ConfigError) as caught:
         networkfile.parse('[[wifi]]\nssid="a"\npassword="secret\\n"')
     assert "secret" not in str(caught.value)
@@ -107,8 +103,8 @@ WORDS = st.text(st.sampled_from("fe80:1%./ []\n=-aZ"), max_size=30) | st.text(ma
 
 
 @given(WORDS, WORDS)
-def test_what_is_taken_stays_on_its_line(one, two):
-    """Other programs read it line by line: nobody adds a line of theirs."""
+def test_accepted_values_cannot_inject_lines(one, two):
+    """The values are written into line-based configuration files."""
     quoted = [json.dumps(each) for each in (one, two)]
     lists = ("ntp", "insecure_registries")
     texts = [f"{key} = [{', '.join(quoted)}]" for key in lists]
@@ -117,15 +113,14 @@ def test_what_is_taken_stays_on_its_line(one, two):
     texts.append(f"[ethernet]\naddress = '10.0.0.2/8'\n{rest}")
     for text in texts:
         with suppress(ConfigError):
-            found = networkfile.parse(text)
-            cable = found.ethernet or Ethernet(address="", dns=())
-            words = (*found.ntp, *found.insecure_registries, *cable.dns)
-            for word in (*words, cable.address, cable.gateway, cable.interface):
+            parsed = networkfile.parse(text)
+            ethernet = parsed.ethernet or Ethernet(address="", dns=())
+            words = (*parsed.ntp, *parsed.insecure_registries, *ethernet.dns)
+            for word in (*words, ethernet.address, ethernet.gateway, ethernet.interface):
                 assert not re.search(r"[\s%=]", word)
 
 
 @given(st.text())
-def test_any_text_is_read_or_refused(text):
-    """No other exception leaves the parser."""
+def test_random_text_raises_only_config_errors(text):
     with suppress(ConfigError):
         networkfile.parse(text)

@@ -1,4 +1,4 @@
-"""Each filter in one sentence, and what staying excuses."""
+"""The scheduling filters, their messages, and which apply to replicas already placed."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ HTTP = Port(host=8080, container=80)
 
 
 def node(**changes: Any) -> NodeView:
-    """Return a device on which everything is well."""
+    """Return a healthy device."""
     fields: dict[str, Any] = {
         "name": NodeName("n1"),
         "site": SiteName("home"),
@@ -36,7 +36,7 @@ def reason(workload: Workload, view: NodeView, was: Workload | None = None) -> s
     return placement.reason(ask, view, Load()) or ""
 
 
-REFUSALS: list[tuple[dict[str, Any], dict[str, Any], str]] = [
+REJECTED: list[tuple[dict[str, Any], dict[str, Any], str]] = [
     ({"sites": ("a", "b")}, {}, "site home is not among a, b"),
     ({"require": {"role": "sensor"}}, {}, "needs label role=sensor, has role=till"),
     ({"require": {"zone": "x"}}, {}, "needs label zone=x"),
@@ -62,7 +62,7 @@ REFUSALS: list[tuple[dict[str, Any], dict[str, Any], str]] = [
     ),
     ({"resources": Resources(memory=1000 * MIB)}, {}, "needs 1000 MiB, has 960 MiB free"),
 ]
-ALLOWANCES: list[tuple[dict[str, Any], dict[str, Any]]] = [
+ACCEPTED: list[tuple[dict[str, Any], dict[str, Any]]] = [
     ({}, {}),
     ({"sites": ("home",), "require": {"role": "till"}}, {}),
     ({"every": "role=till"}, {}),
@@ -74,14 +74,15 @@ ALLOWANCES: list[tuple[dict[str, Any], dict[str, Any]]] = [
 ]
 
 
-@pytest.mark.parametrize(("asks", "is_", "why"), REFUSALS)
-def test_a_refusal_is_a_sentence(asks: dict[str, Any], is_: dict[str, Any], why: str) -> None:
-    """What is needed, and what there is."""
-    assert reason(builders.workload(**asks), node(**is_)) == why
+@pytest.mark.parametrize(("needs", "state", "why"), REJECTED)
+def test_each_filter_returns_its_reason(
+    needs: dict[str, Any], state: dict[str, Any], why: str
+) -> None:
+    assert reason(builders.workload(**needs), node(**state)) == why
 
 
-def test_a_board_without_a_memory_controller_says_how_it_gets_one() -> None:
-    """Raspberry Pi OS leaves it off; what asks for no limit runs there."""
+def test_a_missing_memory_controller_is_explained_with_its_fix() -> None:
+    """Raspberry Pi OS disables it; workloads without a limit still run there."""
     board = node(unlimited=("memory", "pids"))
     assert not reason(builders.workload(), board)
     why = reason(builders.workload(resources=Resources(memory=MIB)), board)
@@ -90,8 +91,7 @@ def test_a_board_without_a_memory_controller_says_how_it_gets_one() -> None:
     assert reason(builders.workload(resources=Resources(pids=9)), board)
 
 
-def test_an_older_program_runs_only_what_was_made_for_its_very_processor() -> None:
-    """Newer ones run images for older variants as well."""
+def test_an_old_device_needs_an_image_for_its_exact_cpu_variant() -> None:
     (platform, *_) = builders.image().platforms
     image = builders.image(platforms=(replace(platform, architecture="arm/v6"),))
     workload = builders.workload(image=image)
@@ -101,8 +101,7 @@ def test_an_older_program_runs_only_what_was_made_for_its_very_processor() -> No
     assert why == "its edge-node is too old for images of arm/v6: upgrade it"
 
 
-def test_an_older_program_needs_the_id_of_an_image() -> None:
-    """Newer ones read it in the manifest that was signed."""
+def test_an_old_device_needs_a_resolved_image_id() -> None:
     image = builders.image(platforms=(platforms.unresolved_platform("arm64", builders.MANIFEST),))
     workload = builders.workload(image=image)
     assert not reason(workload, node(architecture="arm64", schema=4))
@@ -111,45 +110,41 @@ def test_an_older_program_needs_the_id_of_an_image() -> None:
     assert "signed before the fleet had arm64: upgrade it" in why
 
 
-@pytest.mark.parametrize(("asks", "is_"), ALLOWANCES)
-def test_what_fits_has_no_reason(asks: dict[str, Any], is_: dict[str, Any]) -> None:
-    """Exactly enough is enough."""
-    assert not reason(builders.workload(**asks), node(**is_))
+@pytest.mark.parametrize(("needs", "state"), ACCEPTED)
+def test_a_fitting_workload_has_no_reason(needs: dict[str, Any], state: dict[str, Any]) -> None:
+    assert not reason(builders.workload(**needs), node(**state))
 
 
-def test_a_port_of_another_replica_names_it() -> None:
-    """The reader knows whom to ask."""
+def test_a_port_conflict_names_the_other_replica() -> None:
     load, workload = Load(), builders.workload(ports=(HTTP,))
     load.add(Slot("web/web.1"), workload)
     why = placement.reason(Ask(deployment="app", workload=workload), node(), load)
     assert why == "port 8080/tcp is taken by web/web.1"
 
 
-def test_memory_counts_what_others_were_promised() -> None:
-    """Reserved is reserved, used or not."""
+def test_memory_reserved_by_others_is_not_free() -> None:
     load, workload = Load(), builders.workload(resources=Resources(memory=600 * MIB))
     load.add(Slot("web/web.1"), workload)
     why = placement.reason(Ask(deployment="app", workload=workload), node(), load)
     assert why == "needs 600 MiB, has 360 MiB free"
 
 
-def test_a_log_in_memory_is_reserved_beside_the_limit() -> None:
-    """The kernel counts it into nobody's limit; one on disk takes no memory."""
+def test_an_in_memory_log_is_reserved_on_top_of_the_limit() -> None:
+    """The kernel does not charge it to the container."""
     limit = Resources(memory=8 * MIB)
     kept = [Log(keep="memory", size=2 * MIB), Log(keep="disk", size=2 * MIB), None]
-    asked = [builders.workload(resources=limit, log=log).reserved for log in kept]
-    assert asked == [10 * MIB, 8 * MIB, 8 * MIB]
+    requested = [builders.workload(resources=limit, log=log).reserved for log in kept]
+    assert requested == [10 * MIB, 8 * MIB, 8 * MIB]
 
 
-def test_more_is_promised_than_there_is_without_a_negative_number() -> None:
-    """A person reads 0."""
+def test_overcommitted_memory_is_shown_as_zero_free() -> None:
     load, workload = (Load(memory=2048 * MIB), builders.workload(resources=Resources(memory=MIB)))
     why = placement.reason(Ask(deployment="app", workload=workload), node(), load)
     assert why == "needs 1 MiB, has 0 MiB free"
 
 
-def test_a_device_that_never_reported_is_not_judged_by_facts() -> None:
-    """It refuses by itself what it can not run."""
+def test_unknown_facts_filter_nothing() -> None:
+    """The device itself rejects what it cannot run."""
     big = Resources(memory=2**40, cpus=99)
     workload = builders.workload(every="*", devices=("/dev/x",), resources=big)
     view = node(architecture="", memory=0, cpus=0, reporting=False)
@@ -157,50 +152,47 @@ def test_a_device_that_never_reported_is_not_judged_by_facts() -> None:
 
 
 @pytest.mark.parametrize(
-    ("asks", "is_"),
-    [(asks, is_) for asks, is_, why in REFUSALS[6:]],
-    ids=[why for *_, why in REFUSALS[6:]],
+    ("needs", "state"),
+    [(needs, state) for needs, state, why in REJECTED[6:]],
+    ids=[why for *_, why in REJECTED[6:]],
 )
-def test_only_the_operator_moves_what_was_not_changed(
-    asks: dict[str, Any], is_: dict[str, Any]
+def test_changed_facts_do_not_move_an_unchanged_replica(
+    needs: dict[str, Any], state: dict[str, Any]
 ) -> None:
-    """An unplugged camera does not: the device would keep it, and two would run."""
-    workload = builders.workload(**asks)
-    assert not reason(workload, node(**is_), was=workload)
+    """With an unplugged camera the device keeps the replica, so moving it would run two."""
+    workload = builders.workload(**needs)
+    assert not reason(workload, node(**state), was=workload)
 
 
 @pytest.mark.parametrize(
-    ("asks", "is_", "why"), [each for each in REFUSALS[:6] if "every" not in each[0]]
+    ("needs", "state", "why"), [each for each in REJECTED[:6] if "every" not in each[0]]
 )
-def test_the_operator_moves_what_runs(asks: dict[str, Any], is_: dict[str, Any], why: str) -> None:
-    """By labels, sites, approval and draining."""
-    workload = builders.workload(**asks)
-    assert reason(workload, node(**is_), was=workload) == why
+def test_labels_sites_approval_and_drains_move_a_running_replica(
+    needs: dict[str, Any], state: dict[str, Any], why: str
+) -> None:
+    workload = builders.workload(**needs)
+    assert reason(workload, node(**state), was=workload) == why
 
 
-@pytest.mark.parametrize("is_", [{"scheduling": "cordoned"}, {"reporting": False}])
-def test_a_new_version_stays_on_a_silent_or_cordoned_device(is_: dict[str, Any]) -> None:
-    """A cordon keeps newcomers out, and what is there in."""
+@pytest.mark.parametrize("state", [{"scheduling": "cordoned"}, {"reporting": False}])
+def test_a_new_revision_stays_on_an_offline_or_cordoned_device(state: dict[str, Any]) -> None:
     old = builders.workload()
     new = msgspec.structs.replace(old, env={"A": "1"})
-    assert not reason(new, node(**is_), was=old)
+    assert not reason(new, node(**state), was=old)
 
 
-def test_a_new_version_must_fit_what_the_device_is() -> None:
-    """What it newly needs must be there."""
+def test_a_new_revision_must_pass_the_capability_filters() -> None:
     new = builders.workload(devices=("/dev/video0",))
     assert reason(new, node(), was=builders.workload()) == "has no /dev/video0"
 
 
-def test_a_port_a_replica_holds_is_its_own() -> None:
-    """The device reports it as busy, and who keeps it busy is the replica."""
+def test_a_replicas_own_port_is_no_conflict() -> None:
     old = builders.workload(ports=(HTTP,))
     new = msgspec.structs.replace(old, env={"A": "1"})
     assert not reason(new, node(ports=(HTTP,)), was=old)
 
 
-def test_a_function_takes_its_port_of_the_lan_alone() -> None:
-    """The one under its name is no port of the device."""
+def test_only_a_published_function_port_reserves_a_host_port() -> None:
     opened = builders.workload(run=POSTED, ports=(Port(host=8095, container=8095),))
     load = Load()
     load.add(Slot("app/first.1"), opened)
@@ -210,8 +202,8 @@ def test_a_function_takes_its_port_of_the_lan_alone() -> None:
     assert not placement.reason(closed, node(), load)
 
 
-def test_a_function_that_was_signed_without_ports_may_keep_its_own() -> None:
-    """Its device tells of that port as of a stranger's."""
+def test_a_function_signed_without_ports_keeps_its_own_port() -> None:
+    """Its device reports that port as used by another program."""
     port = Port(host=8095, container=8095)
     old = builders.workload(run=POSTED_BEFORE)
     new = builders.workload(run=POSTED, ports=(replace(port, address="10.0.0.1"),))
@@ -220,20 +212,21 @@ def test_a_function_that_was_signed_without_ports_may_keep_its_own() -> None:
     assert reason(new, node(ports=(port,)))
 
 
-def test_limits_are_checked_without_a_fleet() -> None:
-    """A device asks the same question about itself."""
+def test_eligible_needs_only_site_and_labels() -> None:
     workload = builders.workload(require={"fact.arch": "arm64"}, sites=("home",))
     labels = {"fact.arch": "arm64"}
     assert placement.eligible(workload, site="home", labels=labels) is None
     assert placement.eligible(workload, site="away", labels=labels)
 
 
-def test_a_device_whose_program_is_too_old_says_for_what(monkeypatch: pytest.MonkeyPatch) -> None:
-    """And which program to upgrade; one that has not said yet is given the chance."""
+def test_an_old_schema_is_reported_with_the_unsupported_field(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A device that has not reported its schema is assumed to support the field."""
     monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "stop_after"), 2)
-    asked = builders.workload(stop_after=3.0)
-    assert reason(asked, node(schema=1)) == (
+    requested = builders.workload(stop_after=3.0)
+    assert reason(requested, node(schema=1)) == (
         "its edge-node is too old for `stop_after`: upgrade it"
     )
-    assert reason(asked, node(schema=2)) == reason(asked, node()) == ""
+    assert reason(requested, node(schema=2)) == reason(requested, node()) == ""
     assert reason(builders.workload(), node(schema=1)) == ""

@@ -1,4 +1,4 @@
-"""Which image of several runs on a machine."""
+"""Selection of a machine's image from a multi-architecture index."""
 
 import pytest
 from msgspec.structs import replace
@@ -13,7 +13,7 @@ def image(*names):
 
 
 @pytest.mark.parametrize(
-    ("machine", "there", "taken"),
+    ("machine", "available", "expected"),
     [
         ("arm/v7", ("arm/v6", "arm/v7", "arm"), "arm/v7"),
         ("arm/v7", ("arm/v5", "arm/v6", "arm64"), "arm/v6"),
@@ -25,7 +25,6 @@ def image(*names):
         ("riscv64", ("riscv64",), "riscv64"),
     ],
 )
-def test_a_machine_runs_what_podman_takes(machine, there, taken):
-    """Its own first, then what was made for its elders; never upwards."""
-    found = platforms.select_platform(image(*there), machine)
-    assert (found and found.architecture) == taken
+def test_selects_the_exact_platform_or_an_older_variant_like_podman(machine, available, expected):
+    selected = platforms.select_platform(image(*available), machine)
+    assert (selected and selected.architecture) == expected

@@ -1,4 +1,4 @@
-"""Which published ports can not be on one device."""
+"""Conflicts between published ports."""
 
 from typing import Any
 
@@ -23,8 +23,7 @@ def port(address: str = "", **changes: Any) -> Port:
         (port("10.0.0.1"), port("10.0.0.1")),
     ],
 )
-def test_the_same_number_clashes_where_addresses_meet(one: Port, other: Port) -> None:
-    """In both orders; what is inside the container does not matter."""
+def test_equal_ports_conflict_on_overlapping_addresses(one: Port, other: Port) -> None:
     assert ports.conflicts(one, other)
     assert ports.conflicts(other, one)
 
@@ -33,11 +32,9 @@ def test_the_same_number_clashes_where_addresses_meet(one: Port, other: Port) ->
     ("one", "other"),
     [(port(), port(host=81)), (port(), port(protocol="udp")), (port("10.0.0.1"), port("10.0.0.2"))],
 )
-def test_other_ports_do_not_clash(one: Port, other: Port) -> None:
-    """Another number, another protocol, another address."""
+def test_another_number_protocol_or_address_does_not_conflict(one: Port, other: Port) -> None:
     assert not ports.conflicts(one, other)
 
 
-def test_a_port_is_spelled_as_people_write_it() -> None:
-    """The device's side."""
+def test_formats_the_host_port_and_protocol() -> None:
     assert ports.format_port(port(protocol="udp")) == "80/udp"

@@ -1,4 +1,4 @@
-"""Which device is best, rule by rule."""
+"""The ranking of devices for new replicas, criterion by criterion."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ from tests.support import builders
 
 
 def node(name: str, site: str = "home", **changes: Any) -> NodeView:
-    """Return a device of a gibibyte."""
+    """Return a device with 1 GiB of memory."""
     fields: dict[str, Any] = {
         "name": NodeName(name),
         "site": SiteName(site),
@@ -40,51 +40,43 @@ def placed(
     return " ".join(spread_replicas(ask, slots, by_name, loads, names).values())
 
 
-def test_the_site_with_the_fewest_comes_first() -> None:
-    """Even when its only device is busier: a site is one failure domain."""
+def test_prefers_the_site_with_the_fewest_replicas() -> None:
+    """A site is a failure domain, so this outranks a device's load."""
     nodes = [node("a1", "a"), node("a2", "a"), node("b1", "b")]
     assert placed(nodes, here="a1", busy="b1 b1") == "b1"
 
 
-def test_then_the_device_with_the_fewest_of_it() -> None:
-    """Two copies on one device are lost together."""
+def test_prefers_the_device_with_the_fewest_replicas_of_the_workload() -> None:
     assert placed([node("n1"), node("n2")], here="n1", busy="n2 n2") == "n2"
 
 
-def test_then_the_device_with_the_fewest_of_anything() -> None:
-    """Work is shared out."""
+def test_prefers_the_device_with_the_fewest_replicas_overall() -> None:
     assert placed([node("n1"), node("n2")], busy="n1") == "n2"
 
 
-def test_then_the_preferred_label() -> None:
-    """More matches are better."""
+def test_prefers_the_device_with_the_most_preferred_labels() -> None:
     liked = builders.workload(prefer={"disk": "ssd", "power": "mains"})
     nodes = [node("n1", labels={"disk": "ssd"}), node("n2", labels=dict(liked.prefer))]
     assert placed(nodes, workload=liked) == "n2"
 
 
-def test_then_the_most_free_memory() -> None:
-    """Room to grow."""
+def test_prefers_the_device_with_the_most_free_memory() -> None:
     assert placed([node("n1"), node("n2", memory=2048 * MIB)]) == "n2"
 
 
-def test_then_the_name() -> None:
-    """So that two runs agree."""
+def test_breaks_ties_by_name() -> None:
     assert placed([node("n2"), node("n1")]) == "n1"
 
 
-def test_replicas_go_round() -> None:
-    """Sites first, then devices, then again from the start."""
+def test_alternates_between_sites_and_then_devices() -> None:
     nodes = [node("a1", "a"), node("a2", "a"), node("b1", "b")]
     assert placed(nodes, 5) == "a1 b1 a2 b1 a1"
 
 
-def test_a_full_device_takes_no_more() -> None:
-    """The rest find no place."""
+def test_a_full_device_gets_no_more_replicas() -> None:
     big = builders.workload(resources=Resources(memory=500 * MIB))
     assert placed([node("n1")], 3, workload=big) == "n1"
 
 
-def test_a_device_that_may_not_is_not_used() -> None:
-    """However good it looks otherwise."""
+def test_skips_an_ineligible_device() -> None:
     assert placed([node("n1", scheduling="drained"), node("n2")], 2) == "n2 n2"

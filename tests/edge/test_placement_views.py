@@ -1,4 +1,4 @@
-"""What placement knows of a device."""
+"""Fact labels and the load of a device."""
 
 import pytest
 from hypothesis import given
@@ -18,7 +18,7 @@ WEB = builders.workload(
 
 
 def test_facts_become_labels() -> None:
-    """A board sold with 4 GB reports 3.7 GiB: it is called 4."""
+    """A board sold with 4 GB reports 3.7 GiB, which is rounded to 4."""
     facts = builders.facts(
         architecture="arm64", memory=3794 * MIB, cpus=4, model="Raspberry Pi 4 Model B"
     )
@@ -31,8 +31,7 @@ def test_facts_become_labels() -> None:
 
 
 @given(st.text(max_size=100), st.text(max_size=100))
-def test_labels_of_facts_are_regular_whatever_a_device_says(architecture: str, model: str) -> None:
-    """A device is not believed to be polite."""
+def test_fact_labels_are_valid_for_any_reported_text(architecture: str, model: str) -> None:
     facts = builders.facts(architecture=architecture, model=model)
     for key, value in placement.facts_labels(facts).items():
         assert names.LABEL_KEY.fullmatch(key)
@@ -40,21 +39,18 @@ def test_labels_of_facts_are_regular_whatever_a_device_says(architecture: str, m
 
 
 @pytest.mark.parametrize("key", ["fact.arch", "fact.model"])
-def test_an_operator_can_not_give_a_fact(key: str) -> None:
-    """So the two kinds of labels never meet."""
+def test_an_operator_cannot_set_a_fact_label(key: str) -> None:
     assert not names.is_label(key, "x")
 
 
-def test_memory_is_promised_once() -> None:
-    """What is left after the system's share and the promises."""
+def test_free_memory_excludes_the_system_reserve_and_reservations() -> None:
     load = Load()
     load.add(Slot("web/web.1"), WEB)
     left = 1024 * MIB - views.SYSTEM_RESERVE - 100 * MIB
     assert (views.free_memory(N1, load), load.replicas) == (left, 1)
 
 
-def test_a_clashing_port_names_its_holder() -> None:
-    """For the sentence a person reads."""
+def test_holder_returns_the_slot_with_a_conflicting_port() -> None:
     load = Load()
     load.add(Slot("web/web.1"), WEB)
     clashing = Port(host=8080, container=1, address="10.0.0.1")
@@ -62,6 +58,5 @@ def test_a_clashing_port_names_its_holder() -> None:
     assert load.holder(Port(host=8081, container=80)) is None
 
 
-def test_a_device_that_never_reported_is_unknown() -> None:
-    """Its architecture is not said."""
+def test_a_device_without_facts_is_unknown() -> None:
     assert not N1.is_known

@@ -21,7 +21,7 @@ from tests.support import builders
         ("token", "/dat/token", False),
     ],
 )
-def test_what_an_older_device_would_break_is_recognised(name, path, is_needed):
+def test_detects_secret_files_that_an_older_device_would_mount_wrongly(name, path, is_needed):
     """It mounts the whole folder, for the container's user only."""
     workload = builders.workload(
         "web",

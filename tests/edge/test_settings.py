@@ -3,17 +3,17 @@ import pytest
 from edge.settings import SettingsReader, update_text
 
 
-def strays(*names: str) -> tuple[str, ...]:
-    """What is said of variables, where ``name`` and ``mesh_port`` are settings."""
-    found = dict.fromkeys(names, "1")
+def unknown_variables(*names: str) -> tuple[str, ...]:
+    """Return the warnings for variables, given the settings ``name`` and ``mesh_port``."""
+    environment = dict.fromkeys(names, "1")
     source = SettingsReader("EDGE_NODE_", ("name", "mesh_port"), lambda _key, value, _: value)
-    return source.unknown_variables(found)
+    return source.unknown_variables(environment)
 
 
-def test_settings_and_what_is_not_ours_are_left_alone() -> None:
-    """A container is told EDGE_NODE, and every shell has a PATH."""
-    assert strays("EDGE_NODE_NAME", "EDGE_NODE_MESH_PORT") == ()
-    assert strays("EDGE_NODE", "EDGE_NODES_X", "EDGE_HUB_X", "PATH") == ()
+def test_ignores_known_settings_and_variables_without_the_prefix() -> None:
+    """Containers get EDGE_NODE, which must not count as a typo."""
+    assert unknown_variables("EDGE_NODE_NAME", "EDGE_NODE_MESH_PORT") == ()
+    assert unknown_variables("EDGE_NODE", "EDGE_NODES_X", "EDGE_HUB_X", "PATH") == ()
 
 
 @pytest.mark.parametrize(
@@ -24,22 +24,19 @@ def test_settings_and_what_is_not_ours_are_left_alone() -> None:
         ("EDGE_NODE_name", "EDGE_NODE_NAME"),
     ],
 )
-def test_a_misspelt_one_is_named_with_its_nearest(name: str, near: str) -> None:
-    """One look at the sentence mends it."""
-    (said,) = strays(name, "EDGE_NODE_NAME")
-    assert name in said
-    assert f"did you mean {near}?" in said
+def test_suggests_the_closest_setting_for_a_typo(name: str, near: str) -> None:
+    (message,) = unknown_variables(name, "EDGE_NODE_NAME")
+    assert name in message
+    assert f"did you mean {near}?" in message
 
 
-def test_where_nothing_is_near_all_are_listed() -> None:
-    """In the order of names, whatever the environment's."""
-    first, second = strays("EDGE_NODE_Z", "EDGE_NODE_")
+def test_lists_all_settings_if_none_is_close() -> None:
+    first, second = unknown_variables("EDGE_NODE_Z", "EDGE_NODE_")
     assert "variable EDGE_NODE_:" in first
     assert second.endswith("write EDGE_NODE_ and one of MESH_PORT, NAME")
 
 
-def test_a_file_is_changed_and_nothing_else_in_it() -> None:
-    """A person's comments and other settings are theirs."""
+def test_update_text_preserves_comments_and_other_settings() -> None:
     text = '# mine\nname = "old"\nnamed = 1\n'
     after = update_text(text, {"name": 'a"b', "hub": "https://hub:8443"})
     assert after == '# mine\nnamed = 1\nname = "a\\"b"\nhub = "https://hub:8443"\n'

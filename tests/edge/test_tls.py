@@ -1,4 +1,4 @@
-"""Who a device believes over TLS, and by whose clock."""
+"""TLS contexts, certificate pinning and validity checks."""
 
 import os
 import socket
@@ -63,8 +63,8 @@ def shake_hands(ours: ssl.SSLContext, theirs: ssl.SSLContext, host: str) -> Peer
     return client, peer
 
 
-def shown(side: ssl.SSLObject) -> Mapping[str, object]:
-    """The certificate this side was shown."""
+def peer_certificate(side: ssl.SSLObject) -> Mapping[str, object]:
+    """Return the certificate that this side received."""
     return side.getpeercert() or {}
 
 
@@ -73,54 +73,47 @@ def device() -> ssl.SSLContext:
     return tls.device_context(CA_PEM, DEVICE, SEED)
 
 
-def test_a_seed_makes_the_key_that_signs_for_its_public_half():
-    """OpenSSL accepts the certificate of the public key with the PEM of the seed."""
+def test_a_key_from_a_seed_matches_its_certificate():
     client, peer = shake_hands(device(), server(), "10.1.2.3")
     assert client.version() == "TLSv1.3"
-    assert shown(peer)["subject"] == ((("commonName", "n1"),),)
+    assert peer_certificate(peer)["subject"] == ((("commonName", "n1"),),)
 
 
-def test_a_short_seed_makes_no_key():
+def test_rejects_a_short_seed():
     """A truncated file must not become a weak key."""
     with pytest.raises(ConfigError, match="31 bytes"):
         tls.ed25519_private_pem(bytes(31))
 
 
-def test_the_seed_of_another_device_is_refused():
-    """A certificate and a key that do not belong together are named at the start."""
+def test_rejects_a_seed_that_does_not_match_the_certificate():
     with pytest.raises(ConfigError, match="cannot use a TLS certificate"):
         tls.device_context(CA_PEM, DEVICE, bytes(32))
 
 
-def test_a_ca_that_is_not_pem_is_refused():
-    """Garbage in the trust document must not open the door to every CA."""
+def test_rejects_a_ca_that_is_not_pem():
     with pytest.raises(ConfigError, match="cannot use a TLS certificate"):
         tls.client_context(b"garbage")
 
 
-def test_another_address_is_refused():
-    """A server is who its certificate says, address by address."""
+def test_rejects_a_certificate_for_another_address():
     with pytest.raises(ssl.SSLCertVerificationError, match="IP address mismatch"):
         shake_hands(device(), server(), "10.1.2.4")
 
 
-def test_another_ca_is_refused():
-    """Only the CA of the trust document counts, not this machine's."""
+def test_rejects_a_server_of_another_ca():
     key = authority.generate_key()
     foreign = authority.create(key, "shop", NOW)
     with pytest.raises(ssl.SSLCertVerificationError):
         shake_hands(tls.client_context(foreign), server(), "10.1.2.3")
 
 
-def test_a_stolen_device_cannot_pose_as_the_broker():
-    """A client certificate is none of a server's, whoever holds its key."""
+def test_a_device_certificate_is_not_valid_for_a_server():
     thief = serving(DEVICE, tls.ed25519_private_pem(SEED))
     with pytest.raises(ssl.SSLCertVerificationError, match="unsuitable certificate"):
         shake_hands(device(), thief, "10.1.2.3")
 
 
-def test_tls_1_2_is_refused():
-    """A downgrade ends the handshake."""
+def test_rejects_tls_1_2():
     old = server()
     old.maximum_version = ssl.TLSVersion.TLSv1_2
     with pytest.raises(ssl.SSLError):
@@ -128,8 +121,8 @@ def test_tls_1_2_is_refused():
 
 
 @pytest.mark.parametrize("ended", [True, False])
-def test_the_handshake_ignores_the_clock(ended: bool):
-    """In 1970 a certificate of 2025 looks like one that has not begun."""
+def test_the_handshake_ignores_certificate_dates(ended: bool):
+    """To a board that boots in 1970, no certificate is valid yet."""
     years = 3 if ended else -3
     middle = NOW - years * YEAR
     window = Validity(not_before=middle - YEAR, not_after=middle + YEAR)
@@ -148,20 +141,18 @@ def test_the_handshake_ignores_the_clock(ended: bool):
         (NOW - 2 * YEAR, NOW - 2 * YEAR, "certificate-early"),
     ],
 )
-def test_the_later_of_clock_and_floor_judges(now, floor, reason):
-    """A clock of 1970 is put right by what a signed document proved."""
+def test_validity_uses_the_later_of_clock_and_time_floor(now, floor, reason):
     client, _ = shake_hands(device(), server(), "10.1.2.3")
-    found = None
+    actual = None
     try:
-        tls.check_validity(shown(client), now, floor)
+        tls.check_validity(peer_certificate(client), now, floor)
     except TrustError as error:
-        found = error.reason
-    assert found == reason
+        actual = error.reason
+    assert actual == reason
 
 
 @given(st.integers(0, 253_402_300_798))
-def test_a_date_is_read_as_openssl_writes_it(moment):
-    """To the second, in every month: both dates are this one, and it holds then."""
+def test_parses_openssl_dates_to_the_second(moment):
     date = datetime.fromtimestamp(moment, UTC)
     text = f"{date:%b} {date.day:2} {date:%H:%M:%S} {date.year} GMT"
     tls.check_validity({"notBefore": text, "notAfter": text}, moment, 0.0)
@@ -171,16 +162,14 @@ def test_a_date_is_read_as_openssl_writes_it(moment):
 
 
 @pytest.mark.parametrize("peer", [{}, {"notBefore": "today", "notAfter": "later"}])
-def test_a_certificate_without_dates_is_refused(peer):
-    """An unverified peer has no dates; that is not a pass."""
+def test_rejects_a_certificate_without_dates(peer):
     with pytest.raises(TrustError) as caught:
         tls.check_validity(peer, NOW, NOW)
     assert caught.value.reason == "certificate-unreadable"
 
 
 @given(st.integers(0, 253_402_300_798), st.integers(1, 10**9), st.sampled_from([0, 0.25]))
-def test_a_certificate_tells_its_own_dates(begin, length, fraction):
-    """What the authority wrote is what the device reads, before and after 2050."""
+def test_validity_reads_the_dates_before_and_after_2050(begin, length, fraction):
     end = min(begin + length, 253_402_300_799)  # the last second of the year 9999
     written = Validity(not_before=begin + fraction, not_after=end + 0.5)
     pem = authority.issue_client(CA, "n1", PUBLIC, written)
@@ -188,8 +177,7 @@ def test_a_certificate_tells_its_own_dates(begin, length, fraction):
 
 
 @given(st.data())
-def test_a_broken_certificate_is_a_wire_error(data):
-    """The hub's bytes may be anything: read or refused, never a crash."""
+def test_a_corrupted_certificate_raises_only_wire_errors(data):
     body = bytearray(tls.der(DEVICE))
     for _ in range(data.draw(st.integers(1, 8))):
         body[data.draw(st.integers(0, 120))] = data.draw(st.integers(0, 255))
@@ -200,8 +188,7 @@ def test_a_broken_certificate_is_a_wire_error(data):
 
 
 @pytest.mark.parametrize("pem", [b"", b"\xff", b"x" * 20_000])
-def test_what_is_not_a_certificate_is_a_wire_error(pem):
-    """Empty, not ASCII, too large."""
+def test_validity_rejects_non_pem_input(pem):
     with pytest.raises(WireError):
         tls.validity(pem)
 
@@ -212,34 +199,30 @@ def as_typed(digits: str) -> str:
     return f" {':'.join(pairs).upper()}\n"
 
 
-@pytest.mark.parametrize("spelling", [str, as_typed])
-def test_a_pinned_context_talks_to_that_certificate(spelling: Callable[[str], str]):
-    """`hub adopt` needs no CA: the fingerprint a person compared is enough."""
+@pytest.mark.parametrize("formatter", [str, as_typed])
+def test_a_pinned_context_accepts_its_certificate_without_a_ca(formatter: Callable[[str], str]):
     der = tls.der(authority.issue_server(CA, ["hub"], SERVER_KEY, ONE_YEAR))
-    context = tls.pinned_context(der, spelling(tls.fingerprint(der)))
+    context = tls.pinned_context(der, formatter(tls.fingerprint(der)))
     theirs = serving(ssl.DER_cert_to_PEM_cert(der).encode(), SERVER_KEY)
     theirs.verify_mode = ssl.CERT_NONE
     client, _ = shake_hands(context, theirs, "anything")
     assert client.getpeercert(binary_form=True) == der
 
 
-def test_a_pinned_context_refuses_the_next_certificate_of_the_same_ca():
-    """Whoever sits between shows another certificate, and gets nothing."""
+def test_a_pinned_context_rejects_another_certificate_of_the_same_ca():
     der = tls.der(authority.issue_server(CA, ["hub"], SERVER_KEY, ONE_YEAR))
     context = tls.pinned_context(der, tls.fingerprint(der))
     with pytest.raises(ssl.SSLCertVerificationError):
         shake_hands(context, server(), "hub")
 
 
-def test_a_wrong_fingerprint_pins_nothing():
-    """The error shows both, so that a person can compare."""
+def test_a_wrong_fingerprint_is_rejected_and_both_are_shown():
     der = tls.der(DEVICE)
     with pytest.raises(TrustError, match=f"{tls.fingerprint(der)}, not 00ff"):
         tls.pinned_context(der, "00:FF")
 
 
-def test_the_certificate_of_a_server_is_fetched_unverified():
-    """What the operator is asked to compare is what the server shows."""
+def test_fetches_a_server_certificate_unverified():
     context = server()
     context.verify_mode = ssl.CERT_NONE
 
@@ -256,16 +239,15 @@ def test_the_certificate_of_a_server_is_fetched_unverified():
     assert tls.validity(ssl.DER_cert_to_PEM_cert(der).encode()) == ONE_YEAR
 
 
-def test_a_server_that_is_not_there_is_unreachable():
-    """No traceback for a hub that is down."""
+def test_a_closed_port_raises_unreachable():
     with socket.create_server(("127.0.0.1", 0)) as closed:
         port = closed.getsockname()[1]
     with pytest.raises(Unreachable, match="cannot fetch the certificate"):
         tls.peer_certificate("127.0.0.1", port, timeout=5)
 
 
-def test_the_unverified_context_believes_anyone():
-    """The first trust document proves itself by signature, not by TLS."""
+def test_the_unverified_context_accepts_any_server():
+    """The first trust document is verified by its signature, not by TLS."""
     theirs = server()
     theirs.verify_mode = ssl.CERT_NONE
     client, _ = shake_hands(tls.unverified_context(), theirs, "anything")

@@ -1,4 +1,4 @@
-"""Every topic is built here and taken apart here."""
+"""Building and parsing of MQTT topics."""
 
 import pytest
 from hypothesis import given
@@ -21,8 +21,7 @@ NAMES = st.from_regex(names.NAME_PATTERN, fullmatch=True)
         (topics.beacon, "edge/v1/shop/fleet/beacon"),
     ],
 )
-def test_what_the_hub_tells_everyone(build, expected):
-    """The fleet's own branch."""
+def test_builds_fleet_wide_topics(build, expected):
     assert build(FLEET) == expected
 
 
@@ -40,30 +39,27 @@ def test_what_the_hub_tells_everyone(build, expected):
         (topics.telemetry_past, "telemetry/past"),
     ],
 )
-def test_a_nodes_topic_is_read_back(build, leaf):
-    """The hub learns from the topic who wrote: the broker's ACL made it true."""
+def test_node_topics_round_trip(build, leaf):
+    """The hub takes the sender from the topic, which the broker's ACL enforces."""
     assert build(FLEET, N1) == f"edge/v1/shop/nodes/n1/{leaf}"
     assert topics.parse_node(FLEET, build(FLEET, N1)) == ("n1", leaf)
 
 
-def test_a_datagram_lies_under_its_receiver_and_says_its_sender():
-    """The broker lets n2 write there, and nobody else."""
+def test_a_mesh_topic_names_receiver_and_sender():
     topic = topics.mesh(FLEET, N1, names.NodeName("n2"))
     assert topic == "edge/v1/shop/nodes/n1/mesh/n2"
     assert topics.parse_node(FLEET, topic) == ("n1", "mesh/n2")
     assert "edge/v1/shop/nodes/n1/mesh/+" in topics.for_node(FLEET, N1)
 
 
-def test_figures_of_a_workload_say_whose_they_are():
-    """Names have no slash, so the parts are certain."""
+def test_a_workload_metrics_topic_names_the_workload():
     topic = topics.telemetry_workload(FLEET, N1, "web", "proxy")
-    told = topics.parse_node(FLEET, topic)
-    assert told == ("n1", "telemetry/workload/web/proxy")
+    parsed = topics.parse_node(FLEET, topic)
+    assert parsed == ("n1", "telemetry/workload/web/proxy")
 
 
 @given(NAMES, NAMES, NAMES)
-def test_no_name_reaches_into_anothers_branch(fleet, node, other):
-    """Whatever the names, a topic belongs to one node of one fleet."""
+def test_a_topic_belongs_to_one_node_of_one_fleet(fleet, node, other):
     topic = topics.report(names.FleetName(fleet), names.NodeName(node))
     assert topics.parse_node(names.FleetName(fleet), topic) == (node, "report")
     if other != fleet:
@@ -84,13 +80,11 @@ def test_no_name_reaches_into_anothers_branch(fleet, node, other):
         "",
     ],
 )
-def test_a_topic_that_is_no_nodes_is_nobodys(topic):
-    """Wildcards, other fleets, other majors and halves name no node."""
+def test_parse_node_rejects_other_topics(topic):
     assert topics.parse_node(FLEET, topic) is None
 
 
-def test_what_a_node_listens_to():
-    """The fleet's branch and its own, nothing of its neighbours'."""
+def test_a_node_subscribes_to_fleet_topics_and_its_own():
     own = (topics.desired, topics.secrets, topics.plan, topics.wanted, topics.call)
     mine = [*(topic(FLEET, N1) for topic in own), f"{topics.MAJOR}/shop/nodes/n1/mesh/+"]
     everyones = (topics.reads, topics.trust, topics.revocation, topics.beacon, topics.soon)
@@ -98,8 +92,7 @@ def test_what_a_node_listens_to():
     assert sorted(topics.for_node(FLEET, N1)) == sorted(mine + fleet)
 
 
-def test_what_the_hub_listens_to():
-    """One level of wildcard: a portable broker delivers these."""
+def test_the_hub_subscribes_to_five_topics_of_every_node():
     assert set(topics.for_hub(FLEET)) == {
         "edge/v1/shop/nodes/+/report",
         "edge/v1/shop/nodes/+/status",
@@ -109,8 +102,7 @@ def test_what_the_hub_listens_to():
     }
 
 
-def test_where_figures_are():
-    """One filter finds those of devices and of workloads."""
+def test_the_telemetry_filter_matches_system_metrics():
     assert topics.telemetry(FLEET) == "edge/v1/shop/nodes/+/telemetry/#"
     front = topics.telemetry(FLEET).replace("+", "n1").removesuffix("#")
     assert topics.telemetry_system(FLEET, N1).startswith(front)

@@ -1,4 +1,4 @@
-"""What is printed can be typed into a manifest again, or is said to be rough."""
+"""Exact and rounded formatting of sizes and durations."""
 
 import pytest
 from hypothesis import given
@@ -20,8 +20,7 @@ from edge.model import MIB
         (0, "0"),
     ],
 )
-def test_a_size_is_in_its_largest_unit(count, text):
-    """As long as that says it exactly."""
+def test_exact_size_uses_the_largest_exact_unit(count, text):
     assert units.exact_size(count) == text
 
 
@@ -36,21 +35,18 @@ def test_a_size_is_in_its_largest_unit(count, text):
         (0.0001, "0.0001s"),
     ],
 )
-def test_a_duration_is_in_its_largest_unit(seconds, text):
-    """As long as that says it exactly."""
+def test_exact_duration_uses_the_largest_exact_unit(seconds, text):
     assert units.exact_duration(seconds) == text
 
 
 @given(st.integers(0, 2**53 - 1))
-def test_a_size_typed_again_is_the_same(count):
-    """Nothing is rounded where two versions are compared."""
+def test_exact_size_parses_back_to_the_same_value(count):
     text = units.exact_size(count)
     assert scalars.size_parser(0)(int(text) if text.isdigit() else text) == count
 
 
 @given(st.integers(0, 10**9))
-def test_a_duration_typed_again_is_the_same(thousandths):
-    """Down to the millisecond, which is what a manifest can say."""
+def test_exact_duration_parses_back_to_the_millisecond(thousandths):
     text = units.exact_duration(thousandths / 1000)
     assert scalars.duration_parser(0, 1e9)(text) == thousandths / 1000
 
@@ -59,16 +55,14 @@ def test_a_duration_typed_again_is_the_same(thousandths):
     ("count", "text"),
     [(0, "0 B"), (1229, "1.2 KiB"), (394 * MIB, "394 MiB"), (28 * 1024 * MIB, "28 GiB")],
 )
-def test_bytes_are_told_in_a_unit_that_fits(count, text):
-    """Traffic of a sensor and disks of a server, in one table."""
+def test_format_size_picks_a_fitting_unit(count, text):
     assert units.format_size(count) == text
 
 
 @pytest.mark.parametrize(
     ("count", "text"), [(0, "0 MiB"), (3_565_158, "3.4 MiB"), (120 * MIB, "120 MiB")]
 )
-def test_bytes_are_told_roughly(count, text):
-    """One digit behind the point where it matters."""
+def test_format_mib_shows_a_decimal_for_small_values(count, text):
     assert units.format_mib(count) == text
 
 
@@ -83,6 +77,5 @@ def test_bytes_are_told_roughly(count, text):
         (9000, "2 h 30 min"),
     ],
 )
-def test_a_time_is_told_roughly(seconds, text):
-    """In one or two units."""
+def test_format_duration_uses_one_or_two_units(seconds, text):
     assert units.format_duration(seconds) == text

@@ -1,4 +1,4 @@
-"""The table of kinds holds what judging needs: its order."""
+"""The table of stored document kinds and their verification order."""
 
 import pytest
 
@@ -27,8 +27,8 @@ ONE_OF_EACH = (
 
 
 @pytest.mark.parametrize("now", [a.NOW, None], ids=["received", "read from disk"])
-def test_in_this_order_each_document_finds_what_it_is_judged_by(now):
-    """A device starts from its disk so, and a hub gets back what it lost."""
+def test_every_document_verifies_in_verification_order(now):
+    """Devices load their disk in this order, and hubs recover lost documents in it."""
     by_stream = {each.stream: each for each in ONE_OF_EACH}
     ordered = kinds.in_verification_order(by_stream)
     assert [each.partition("/")[0] for each in ordered] == list(kinds.STORED_KINDS)
@@ -39,12 +39,10 @@ def test_in_this_order_each_document_finds_what_it_is_judged_by(now):
         ledger.record(verdict)
 
 
-def test_streams_begin_with_the_word_of_their_kind():
-    """The name of a device's file is made from it, and read again."""
+def test_streams_start_with_their_kinds_prefix():
     for each in ONE_OF_EACH:
         assert type(each) in kinds.STORED_KINDS[each.stream.partition("/")[0]].types
 
 
-def test_of_what_is_said_once_a_hub_keeps_the_newest():
-    """A request for a certificate shows who asked."""
+def test_an_unlisted_kind_keeps_one_version():
     assert kinds.versions_to_keep("certificate/n1") == 1

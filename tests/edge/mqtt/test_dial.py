@@ -1,4 +1,4 @@
-"""How a connection is opened without blocking, and what it refuses."""
+"""Opening TCP and TLS connections without blocking."""
 
 import asyncio
 import socket
@@ -32,16 +32,16 @@ def server_context(tmp_path, *hosts: str) -> ssl.SSLContext:
     return context
 
 
-async def opened(port: int, context=None, judge=None, host="127.0.0.1", within=5.0):
-    """Open as the broker does."""
+async def connect(port: int, context=None, check=None, host="127.0.0.1", within=5.0):
+    """Open a socket as the MQTT client does."""
     return await dial.open_socket(
-        host, dial.DialTarget(host, port), tls=context, check_certificate=judge, within=within
+        host, dial.DialTarget(host, port), tls=context, check_certificate=check, within=within
     )
 
 
 @contextmanager
 def listening(context: ssl.SSLContext | None = None) -> Iterator[int]:
-    """The port of a server that says ``hello`` to one client and waits for its end."""
+    """Yield the port of a server that sends ``hello`` to one client and waits for it to close."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         answering = threading.Thread(target=answer, args=(server, context))
         answering.start()
@@ -62,73 +62,65 @@ def answer(server: socket.socket, context: ssl.SSLContext | None) -> None:
             secured.recv(4096)
 
 
-async def test_small_packets_leave_at_once():
-    """Nagle's algorithm costs every round trip 40 ms and more."""
-    with listening() as port, await opened(port) as sock:
+async def test_disables_nagles_algorithm():
+    """It adds 40 ms or more to every round trip."""
+    with listening() as port, await connect(port) as sock:
         assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
         assert sock.getblocking() is False
 
 
-async def test_a_verified_peer_is_shown_to_the_judge(tmp_path):
-    """The judge sees what OpenSSL verified."""
+async def test_passes_the_verified_certificate_to_the_check(tmp_path):
     seen: list[Mapping[str, object]] = []
     context = server_context(tmp_path, "127.0.0.1")
     trusting = tls.client_context(CA_PEM)
-    with listening(context) as port, await opened(port, trusting, seen.append) as sock:
+    with listening(context) as port, await connect(port, trusting, seen.append) as sock:
         assert isinstance(sock, ssl.SSLSocket)
     assert seen[0]["subjectAltName"] == (("IP Address", "127.0.0.1"),)
 
 
-async def test_a_peer_the_judge_refuses_gets_no_byte(tmp_path):
-    """An expired certificate ends the attempt before MQTT begins."""
+async def test_a_failed_certificate_check_aborts_the_connection(tmp_path):
     context = server_context(tmp_path, "127.0.0.1")
     trusting = tls.client_context(CA_PEM)
     with listening(context) as port, pytest.raises(TrustError) as caught:
-        await opened(port, trusting, lambda peer: tls.check_validity(peer, NOW + 5000, 0.0))
+        await connect(port, trusting, lambda peer: tls.check_validity(peer, NOW + 5000, 0.0))
     assert caught.value.reason == "certificate-late"
 
 
-async def test_a_peer_of_another_name_is_a_trust_error(tmp_path):
-    """Somebody answered who is not trusted: another attempt will not help."""
+async def test_a_name_mismatch_raises_trust_error(tmp_path):
     context = server_context(tmp_path, "10.9.9.9")
     refused = pytest.raises(TrustError, match="IP address mismatch")
     with listening(context) as port, refused:
-        await opened(port, tls.client_context(CA_PEM))
+        await connect(port, tls.client_context(CA_PEM))
 
 
-async def test_a_peer_without_tls_is_unreachable():
-    """Another program on the port is not a matter of trust."""
+async def test_a_peer_without_tls_raises_unreachable():
     with listening() as port, pytest.raises(Unreachable, match="cannot connect"):
-        await opened(port, tls.client_context(CA_PEM))
+        await connect(port, tls.client_context(CA_PEM))
 
 
-async def test_a_silent_peer_costs_the_deadline_and_no_more():
-    """A port that accepts and says nothing must not hang the daemon."""
+async def test_a_silent_peer_times_out():
     refused = pytest.raises(Unreachable, match=r"no response in 0\.05 s")
     with socket.create_server(("127.0.0.1", 0)) as silent, refused:
-        await opened(silent.getsockname()[1], tls.client_context(CA_PEM), within=0.05)
+        await connect(silent.getsockname()[1], tls.client_context(CA_PEM), within=0.05)
 
 
-async def test_a_closed_port_is_unreachable():
-    """Nobody listens: try again later."""
+async def test_a_closed_port_raises_unreachable():
     with socket.create_server(("127.0.0.1", 0)) as closed:
         port = closed.getsockname()[1]
     with pytest.raises(Unreachable, match="cannot connect to 127"):
-        await opened(port)
+        await connect(port)
 
 
 @pytest.mark.parametrize("host", ["", ".", "a..b", "x" * 300, "no-such.invalid"])
-async def test_a_name_that_leads_nowhere_is_unreachable(host):
-    """Whatever the join file says is refused with a sentence."""
+async def test_an_unresolvable_name_raises_unreachable(host):
     with pytest.raises(Unreachable, match="cannot"):
-        await opened(1, host=host)
+        await connect(1, host=host)
 
 
-async def test_leaving_while_connecting_leaks_nothing():
-    """A cancelled attempt closes its socket; pytest turns a leak into an error."""
+async def test_cancelling_a_connection_attempt_closes_its_socket():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]
-        attempt = asyncio.create_task(opened(port, tls.client_context(CA_PEM)))
+        attempt = asyncio.create_task(connect(port, tls.client_context(CA_PEM)))
         with (await asyncio.to_thread(silent.accept))[0] as peer:
             greeting = await asyncio.to_thread(peer.recv, 4096)
             assert greeting.startswith(b"\x16\x03")
@@ -145,8 +137,7 @@ def pair(read_max: int) -> tuple[LimitedSocket, socket.socket]:
     return LimitedSocket(ours, read_max=read_max), theirs
 
 
-def test_a_wish_over_the_limit_is_refused_unread():
-    """The bytes of a packet too large never reach this process."""
+def test_limited_socket_refuses_an_oversized_read():
     limited, theirs = pair(10)
     theirs.send(b"x" * 20)
     with pytest.raises(ConnectionError):
@@ -157,8 +148,7 @@ def test_a_wish_over_the_limit_is_refused_unread():
     theirs.close()
 
 
-def test_bytes_both_ways_are_progress():
-    """What moves is counted, so that a slow link is not taken for a dead one."""
+def test_limited_socket_counts_bytes_in_both_directions():
     limited, theirs = pair(10)
     theirs.send(b"abc")
     limited.send(b"defg")
@@ -167,8 +157,8 @@ def test_bytes_both_ways_are_progress():
     theirs.close()
 
 
-def test_the_reason_of_the_end_is_kept():
-    """The library throws away why a socket failed; we do not."""
+def test_limited_socket_records_why_it_failed():
+    """The MQTT library discards the error."""
     limited, theirs = pair(10)
     limited.close()
     theirs.close()

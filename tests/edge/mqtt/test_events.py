@@ -1,4 +1,4 @@
-"""What became of a publish reads like a condition."""
+"""The truth value of a publish result."""
 
 import pytest
 
@@ -6,6 +6,5 @@ from edge.mqtt.events import PublishResult
 
 
 @pytest.mark.parametrize("delivery", PublishResult)
-def test_only_an_accepted_publish_is_true(delivery):
-    """``if await broker.publish(…)`` must not forget what nobody has."""
+def test_only_an_accepted_publish_is_truthy(delivery):
     assert bool(delivery) == (delivery is PublishResult.ACCEPTED)

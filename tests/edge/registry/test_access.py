@@ -1,4 +1,4 @@
-"""What a registry is told about us."""
+"""Registry credentials: their encoding, secret names and selection."""
 
 import pytest
 
@@ -9,32 +9,29 @@ from edge.registry import access
 from edge.registry.access import RegistryAccess
 
 
-def test_what_was_encoded_is_decoded():
-    """Devices open what `edgectl` sealed."""
-    made = RegistryAccess(username="till", password="pä:ss", ca="PEM", is_plain=True)
-    assert access.decode(access.encode(made)) == made
+def test_access_settings_round_trip():
+    original = RegistryAccess(username="till", password="pä:ss", ca="PEM", is_plain=True)
+    assert access.decode(access.encode(original)) == original
 
 
-def test_a_field_of_a_later_release_is_ignored():
-    """Who logs in with a new edgectl has old devices too."""
+def test_ignores_unknown_fields():
+    """A newer edgectl may seal a login for older devices."""
     assert access.decode(b'{"username":"a","colour":"red"}') == RegistryAccess(username="a")
 
 
 @pytest.mark.parametrize("content", [b"", b"[]", b'{"username":7}', b"\xff", b"[" * 9999])
-def test_nonsense_is_refused_without_being_quoted(content):
+def test_a_decode_error_does_not_quote_the_content(content):
     """It may be half a password."""
     with pytest.raises(WireError, match="damaged") as caught:
         access.decode(content)
     assert caught.value.__cause__ is None
 
 
-def test_a_password_is_never_shown():
-    """Tracebacks and logs are read by others."""
+def test_repr_hides_the_password():
     assert "hidden" not in repr(RegistryAccess(username="a", password="hidden"))
 
 
-def test_docker_hub_answers_under_another_name():
-    """And keeps its own images in a folder."""
+def test_maps_docker_hub_host_and_library_namespace():
     assert access.api_host("docker.io") == "registry-1.docker.io"
     assert access.repository("docker.io", "nginx") == "library/nginx"
     assert access.repository("docker.io", "shop/till") == "shop/till"
@@ -45,17 +42,15 @@ def test_docker_hub_answers_under_another_name():
     "registry",
     ["docker.io", "registry.shop.example:5000", "[fd00::1]:5000", "ghcr.io/team-a", "x" * 200],
 )
-def test_a_fleets_login_has_a_name_that_every_release_takes(registry):
-    """And that no deployment can have."""
+def test_a_login_secret_name_is_valid_and_no_deployments(registry):
     name = access.secret_name(registry)
-    made = Secret(fleet="f", name=name, version=1, recipient="d-1", box="b", issued_at=0.0)
-    assert documents.parse(documents.type_of(made), documents.encode(made)) == made
+    original = Secret(fleet="f", name=name, version=1, recipient="d-1", box="b", issued_at=0.0)
+    assert documents.parse(documents.type_of(original), documents.encode(original)) == original
     assert access.is_secret_name(name)
     assert not names.is_name(name.partition("/")[0])
 
 
-def test_a_login_is_for_a_registry_or_a_folder_of_it():
-    """The narrowest first, as Podman's own files have it."""
+def test_login_prefixes_are_listed_longest_first():
     assert access.login_prefixes("ghcr.io/team-a/till") == (
         "ghcr.io/team-a/till",
         "ghcr.io/team-a",
@@ -64,8 +59,7 @@ def test_a_login_is_for_a_registry_or_a_folder_of_it():
     assert access.registry_of("[fd00::1]:5000/team-a") == "[fd00::1]:5000"
 
 
-def test_two_registries_never_share_a_name():
-    """Whatever is left out of it."""
+def test_different_registries_get_different_secret_names():
     assert access.secret_name("a.b:50") != access.secret_name("a-b.50")
     assert access.secret_name("Quay.io") == access.secret_name("quay.io")
 
@@ -81,9 +75,9 @@ def test_two_registries_never_share_a_name():
     ],
 )
 def test_a_scopes_login_is_the_last_resort_for_other_scopes(logins, scopes, expected):
-    """``logins`` maps each place to the scope that sealed its login."""
-    known = {place: RegistryAccess(registry=place, username="u") for place in logins}
+    """``logins`` maps each prefix to the scope that sealed its login."""
+    known = {prefix: RegistryAccess(registry=prefix, username="u") for prefix in logins}
     chosen = access.select_access_for_scopes(
-        "r.example/x/web", scopes, known.get, lambda place: logins.get(place, "")
+        "r.example/x/web", scopes, known.get, lambda prefix: logins.get(prefix, "")
     )
     assert chosen.registry == expected

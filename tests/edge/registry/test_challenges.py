@@ -1,4 +1,4 @@
-"""``WWW-Authenticate``, as registries write it."""
+"""Parsing and choice of ``WWW-Authenticate`` challenges."""
 
 import pytest
 
@@ -9,15 +9,14 @@ BASIC = 'Basic realm="Registry"'
 
 
 def chosen(*headers, has_login=True):
-    """The scheme that would be met, "" for none."""
-    found = challenges.choose(challenges.parse(headers), has_login=has_login)
-    return found.scheme if found else ""
+    """Return the chosen scheme, "" for none."""
+    challenge = challenges.choose(challenges.parse(headers), has_login=has_login)
+    return challenge.scheme if challenge else ""
 
 
-def test_a_token_service_says_where_and_for_what():
-    """A comma inside quotes ends nothing."""
-    (found,) = challenges.parse([TOKEN])
-    assert found.parameters == {
+def test_parses_bearer_parameters_with_quoted_commas():
+    (challenge,) = challenges.parse([TOKEN])
+    assert challenge.parameters == {
         "realm": "https://auth.example/token",
         "service": "registry",
         "scope": "a:b:c,d",
@@ -34,25 +33,21 @@ def test_a_token_service_says_where_and_for_what():
         (f"Negotiate, {BASIC}", f"NTLM,{TOKEN}"),
     ],
 )
-def test_several_challenges_are_all_seen(headers):
-    """In one header or in several; a token is preferred."""
+def test_prefers_bearer_among_several_challenges(headers):
     assert chosen(*headers) == "bearer"
 
 
-def test_a_password_is_given_only_by_who_has_one():
-    """A stranger may still get a token."""
+def test_basic_needs_a_login_but_bearer_does_not():
     assert chosen(BASIC) == "basic"
     assert chosen(BASIC, has_login=False) == ""
     assert chosen(TOKEN, has_login=False) == "bearer"
 
 
 @pytest.mark.parametrize("header", ["", ",,", 'realm="x"', "Bearer", "Negotiate abc==", '"'])
-def test_what_nobody_can_meet_is_no_challenge(header):
-    """Neither a token without an address, nor noise."""
+def test_ignores_unusable_challenges(header):
     assert chosen(header) == ""
 
 
-def test_spelling_is_free():
-    """Case, blanks, missing quotes and escapes (RFC 9110)."""
-    (found,) = challenges.parse([r'BEARER Realm = "a\"b" , SERVICE=x'])
-    assert (found.scheme, found.parameters) == ("bearer", {"realm": 'a"b', "service": "x"})
+def test_tolerates_case_spaces_and_escapes():
+    (challenge,) = challenges.parse([r'BEARER Realm = "a\"b" , SERVICE=x'])
+    assert (challenge.scheme, challenge.parameters) == ("bearer", {"realm": 'a"b', "service": "x"})

@@ -1,4 +1,4 @@
-"""Where a repository is read."""
+"""Registry mirrors and their logins."""
 
 from edge.registry import access, mirrors
 from edge.registry.access import RegistryAccess
@@ -7,15 +7,13 @@ from edge.registry.mirrors import PullSource
 CACHE = RegistryAccess(registry="cache.lan:5000", username="till", is_plain=True)
 
 
-def test_a_registry_without_a_mirror_is_asked_itself():
-    """Docker Hub keeps its own images in a folder."""
+def test_without_a_mirror_the_registry_is_the_only_source():
     login = RegistryAccess(username="shop")
-    (place,) = mirrors.pull_sources("docker.io", "nginx", login)
-    assert place == PullSource("docker.io", "library/nginx", login)
+    (source,) = mirrors.pull_sources("docker.io", "nginx", login)
+    assert source == PullSource("docker.io", "library/nginx", login)
 
 
-def test_a_mirror_comes_first_with_its_own_login():
-    """Never with the registry's; a folder of it stands before the name."""
+def test_a_mirror_comes_first_with_its_own_login_and_path():
     hub = mirrors.with_mirror(RegistryAccess(password="hidden"), "cache.lan:5000/hub", CACHE)
     first, second = mirrors.pull_sources("docker.io", "nginx", hub)
     assert first[:2] == ("cache.lan:5000", "hub/library/nginx")
@@ -25,15 +23,13 @@ def test_a_mirror_comes_first_with_its_own_login():
     assert mirrors.pull_sources("docker.io", "nginx", bare)[0].repository == "library/nginx"
 
 
-def test_devices_open_what_was_sealed():
-    """Mirror and all."""
+def test_access_settings_with_a_mirror_round_trip():
     hub = mirrors.with_mirror(RegistryAccess(registry="docker.io"), "cache.lan:5000/hub", CACHE)
     assert access.decode(access.encode(hub)) == hub
     assert not hub.is_logged_out
 
 
-def test_a_new_login_reaches_the_registries_behind_a_mirror():
-    """And no others."""
+def test_a_new_login_updates_only_registries_that_use_that_mirror():
     hub = mirrors.with_mirror(RegistryAccess(registry="docker.io"), "cache.lan:5000/hub", CACHE)
     new = RegistryAccess(registry="cache.lan:5000", username="new", mirror=CACHE)
     changed = mirrors.with_mirror_login(hub, new).mirror

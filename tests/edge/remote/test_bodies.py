@@ -1,4 +1,4 @@
-"""What calls are about, read strictly: a device never half understands an order."""
+"""Strict decoding of the request bodies of remote calls."""
 
 import msgspec
 import pytest
@@ -7,13 +7,12 @@ from edge.errors import WireError
 from edge.remote import bodies
 from edge.remote.bodies import ExecRequest, RestartRequest, TerminalSize
 
-ASKED = ExecRequest(slot="web/web.1", command=("ls", "-l"), terminal=TerminalSize(columns=9))
+REQUEST = ExecRequest(slot="web/web.1", command=("ls", "-l"), terminal=TerminalSize(columns=9))
 
 
-def test_a_body_comes_out_as_it_went_in():
-    """The device reads what was signed."""
-    body = msgspec.json.encode(ASKED)
-    assert bodies.decode_body(body, ExecRequest) == ASKED
+def test_a_request_body_round_trips():
+    body = msgspec.json.encode(REQUEST)
+    assert bodies.decode_body(body, ExecRequest) == REQUEST
     assert bodies.slot_of(body.decode()) == "web/web.1"
 
 
@@ -28,14 +27,12 @@ def test_a_body_comes_out_as_it_went_in():
         "[" * 5000,
     ],
 )
-def test_another_shape_is_refused(body):
-    """With a sentence for the operator."""
+def test_rejects_a_body_of_the_wrong_type(body):
     with pytest.raises(WireError, match="cannot"):
         bodies.decode_body(body, RestartRequest)
 
 
 @pytest.mark.parametrize("body", ["", "{}", '{"slot":"x"}', "[" * 5000])
-def test_a_body_without_a_replica_is_refused(body):
-    """Nobody could say whether it is allowed."""
+def test_slot_of_rejects_a_body_without_a_valid_slot(body):
     with pytest.raises(WireError, match="target container"):
         bodies.slot_of(body)

@@ -1,4 +1,4 @@
-"""What hub and broker see."""
+"""The frame format of remote calls."""
 
 import pytest
 
@@ -9,8 +9,7 @@ from edge.remote.frames import CallFrame
 FRAME = CallFrame(call=bytes(range(16)), kind=frames.SEALED, content=b"?")
 
 
-def test_a_frame_comes_out_as_it_went_in():
-    """The hub adds and takes nothing."""
+def test_a_frame_round_trips():
     assert frames.decode(frames.encode(FRAME)) == FRAME
 
 
@@ -24,7 +23,6 @@ def test_a_frame_comes_out_as_it_went_in():
         frames.encode(FRAME) + bytes(frames.FRAME_MAX),
     ],
 )
-def test_what_is_no_frame_is_refused(data):
-    """Too short, too long, or of no kind."""
+def test_rejects_a_frame_of_invalid_length_or_kind(data):
     with pytest.raises(WireError):
         frames.decode(data)

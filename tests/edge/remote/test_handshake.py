@@ -1,4 +1,4 @@
-"""Two strangers agree on a key, and each knows who the other one is."""
+"""The authenticated key exchange of a remote call."""
 
 import pytest
 
@@ -13,13 +13,12 @@ OPERATOR, DEVICE = EphemeralKey(a.seed("one")), EphemeralKey(a.seed("two"))
 
 
 def introduction(device=N1, call=CALL):
-    """Return what a device answers to a greeting."""
+    """Return a device's reply to a greeting."""
     theirs = handshake.decode_greeting(handshake.encode_greeting(OPERATOR))
     return handshake.encode_introduction(call, theirs, DEVICE, device.sign)
 
 
-def test_both_ends_have_the_same_key_afterwards():
-    """And nobody else has."""
+def test_both_ends_derive_the_same_key():
     fresh = handshake.verify_introduction(CALL, OPERATOR, introduction(), N1.keys.sign)
     nonce = bytes(24)
     box = OPERATOR.shared_key(fresh).seal(nonce, b"ls")
@@ -36,19 +35,17 @@ def test_both_ends_have_the_same_key_afterwards():
         b"",
     ],
 )
-def test_nobody_answers_in_the_place_of_a_device(content):
-    """Not even the hub, or a neighbour."""
+def test_rejects_an_introduction_not_signed_by_the_device_for_this_call(content):
     with pytest.raises(TrustError, match="not signed by it"):
         handshake.verify_introduction(CALL, OPERATOR, content, N1.keys.sign)
 
 
 @pytest.mark.parametrize("content", [b"", bytes(32), bytes(33)])
-def test_a_greeting_needs_a_key_that_keeps_a_secret(content):
+def test_rejects_a_greeting_with_an_invalid_or_weak_key(content):
     """A point of low order would give the same key to everybody."""
     with pytest.raises(TrustError):
         handshake.decode_greeting(content)
 
 
-def test_a_fresh_key_shows_only_its_public_half():
-    """Keys do not end up in logs."""
+def test_repr_shows_only_the_public_key():
     assert repr(OPERATOR) == f"EphemeralKey({OPERATOR.public})"

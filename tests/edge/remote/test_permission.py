@@ -1,4 +1,4 @@
-"""A command counts only from who may say it, for this device and this very call."""
+"""Verification and authorisation of remote calls."""
 
 import pytest
 
@@ -18,37 +18,36 @@ OPEN = CallTarget(deployment="web", workload=a.workload(network="host"))
 
 
 def ledger(scope=ALL, owner="shop", also=(), **trust):
-    """Return what a device knows that runs ``web``; its operator has a scope."""
+    """Return the ledger of a device that runs ``web``, with an operator of this scope."""
     operators = (a.operator(scope=scope), a.operator("admin"))
     admin = a.signing_key("admin")
-    story = (
+    history = (
         a.signed(a.trusted(operators=operators, **trust)),
         a.signed(a.voucher(), admin, *also),
         a.signed(a.member(N1)),
     )
-    found = a.ledger_of(story, me=N1.id)
+    result = a.ledger_of(history, me=N1.id)
     if owner is not None:
         deployed = a.deployment(scope=owner)
         signed = a.signed(deployed, admin)
-        found.record(a.trust.judge(signed, found, a.NOW))
-    return found
+        result.record(a.trust.judge(signed, result, a.NOW))
+    return result
 
 
 def command(**changes):
     """Return a command for n1."""
-    said = {"fleet": a.FLEET, "device": N1.id, "nonce": NONCE, "key": KEY, "issued_at": a.NOW}
-    return Command(call="exec", **{**said, **changes})
+    fields = {"fleet": a.FLEET, "device": N1.id, "nonce": NONCE, "key": KEY, "issued_at": a.NOW}
+    return Command(call="exec", **{**fields, **changes})
 
 
-def read(ledger, signer=a.OPERATOR, now=a.NOW, **changes):
-    """Return what n1 makes of a command."""
+def verify(ledger, signer=a.OPERATOR, now=a.NOW, **changes):
+    """Verify a command as n1."""
     signed = documents.sign(command(**changes), signer)
     return permission.verify_command(signed, ledger, now, nonce=NONCE, key=KEY)
 
 
-def test_an_operator_is_obeyed_by_name():
-    """The name is what events show."""
-    assert read(ledger()).operators == "operator"
+def test_a_verified_command_names_its_operator():
+    assert verify(ledger()).operators == "operator"
 
 
 @pytest.mark.parametrize(
@@ -65,34 +64,30 @@ def test_an_operator_is_obeyed_by_name():
         {"issued_at": a.NOW + 400 * a.DAY},
     ],
 )
-def test_everything_else_is_refused(changes):
-    """For another device or call, by whoever is no operator, or is none any more."""
+def test_rejects_a_wrong_recipient_call_signer_or_time(changes):
     with pytest.raises(TrustError):
-        read(ledger(), **changes)
+        verify(ledger(), **changes)
 
 
-def test_other_documents_are_no_commands():
-    """Though an operator signed them."""
+def test_rejects_a_signed_document_that_is_not_a_command():
     with pytest.raises(TrustError, match="not a command"):
         permission.verify_command(a.signed(a.deployment()), ledger(), a.NOW, nonce=NONCE, key=KEY)
 
 
-def test_bytes_are_no_command():
-    """Whoever sealed them."""
+def test_rejects_bytes_that_are_not_an_envelope():
     with pytest.raises(TrustError):
         permission.verify_command(b"ls", ledger(), a.NOW, nonce=NONCE, key=KEY)
 
 
-def test_an_operator_without_a_scope_reaches_everything():
-    """The device itself included."""
-    found = read(ledger())
+def test_an_unscoped_operator_may_access_everything():
+    result = verify(ledger())
     for subject in (PLAIN, OPEN, None):
-        permission.require_authorised(found, subject)
+        permission.require_authorised(result, subject)
 
 
-def test_a_scope_reaches_what_it_deployed():
+def test_a_scope_may_access_its_own_deployment():
     """It could deploy a workload that does the same."""
-    permission.require_authorised(read(ledger(SHOP)), PLAIN)
+    permission.require_authorised(verify(ledger(SHOP)), PLAIN)
 
 
 @pytest.mark.parametrize(
@@ -107,32 +102,29 @@ def test_a_scope_reaches_what_it_deployed():
         (Scope(name="shop", labels={"role": "till"}), "shop", PLAIN),
     ],
 )
-def test_a_scope_reaches_no_further_than_a_deployment_of_its(scope, owner, subject):
-    """What root said of an operator before there were calls must not mean more now."""
+def test_a_scope_may_not_access_more_than_it_could_deploy(scope, owner, subject):
     with pytest.raises(TrustError) as refused:
-        permission.require_authorised(read(ledger(scope, owner)), subject)
+        permission.require_authorised(verify(ledger(scope, owner)), subject)
     assert refused.value.reason == "out-of-scope"
 
 
-def test_host_opens_containers_that_reach_the_device():
-    """As it lets them be deployed."""
+def test_host_access_covers_privileged_containers():
     scope = Scope(name="shop", sites=("home",), host=True)
-    permission.require_authorised(read(ledger(scope)), OPEN)
+    permission.require_authorised(verify(ledger(scope)), OPEN)
     privileged = a.workload(security=Security(privileges=True))
     subject = CallTarget(deployment="web", workload=privileged)
-    permission.require_authorised(read(ledger(scope)), subject)
+    permission.require_authorised(verify(ledger(scope)), subject)
 
 
-def test_where_two_have_to_sign_one_is_not_enough():
-    """Or a call would be the way around it."""
-    found = ledger(operator_threshold=2, owner=None, also=(a.OPERATOR,))
+def test_a_call_needs_the_operator_threshold():
+    """Otherwise a call would bypass the threshold for deployments."""
+    result = ledger(operator_threshold=2, owner=None, also=(a.OPERATOR,))
     with pytest.raises(TrustError):
-        read(found)
+        verify(result)
 
 
 @pytest.mark.parametrize("owner", ["shop", "bakery", "", None])
-def test_a_volume_without_a_workload_is_its_deployments(owner):
-    """Where nobody knows whose that was, no scope reaches it."""
+def test_an_unmounted_volume_belongs_to_its_deployments_scope(owner):
     left = CallTarget(deployment="web", workload=None)
-    assert permission.is_authorised(read(ledger(SHOP, owner)), left) == (owner == "shop")
-    assert permission.is_authorised(read(ledger(ALL, owner)), left)
+    assert permission.is_authorised(verify(ledger(SHOP, owner)), left) == (owner == "shop")
+    assert permission.is_authorised(verify(ledger(ALL, owner)), left)

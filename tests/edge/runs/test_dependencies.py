@@ -1,4 +1,4 @@
-"""What waits for what."""
+"""Dependencies between workloads (``needs``)."""
 
 import pytest
 from hypothesis import given
@@ -11,14 +11,12 @@ from edge.runs.dependencies import Dependency
 from tests.support import builders
 
 
-def test_a_word_names_a_workload_and_how_it_has_to_end():
-    """Well, where nothing else is said."""
+def test_parses_a_workload_and_an_outcome():
     assert dependencies.parse_dependency("store") == Dependency("store", "done")
     assert dependencies.parse_dependency("send:failed") == Dependency("send", "failed")
 
 
-def test_a_step_is_a_job_that_waits_for_another_job():
-    """One that waits for a service has a cause of its own."""
+def test_a_step_is_a_job_that_depends_on_another_job():
     job = builders.workload(run=Run(), needs=("db", "collect"))
     assert dependencies.is_step(job, ["collect"])
     assert dependencies.job_dependencies(job, ["collect"]) == (Dependency("collect"),)
@@ -27,7 +25,7 @@ def test_a_step_is_a_job_that_waits_for_another_job():
 
 
 @pytest.mark.parametrize(
-    ("needed", "found"),
+    ("needed", "result"),
     [
         ({"a": ["b"], "b": ["c"], "c": []}, ()),
         ({"a": ["b", "c"], "b": ["d"], "c": ["d"], "d": []}, ()),
@@ -36,24 +34,21 @@ def test_a_step_is_a_job_that_waits_for_another_job():
         ({"a": ["not here"]}, ()),
     ],
 )
-def test_a_circle_is_named_whole(needed, found):
-    """What leads into it is no part of it."""
-    assert dependencies.find_cycle(needed) == found
+def test_find_cycle_returns_exactly_the_cycle(needed, result):
+    assert dependencies.find_cycle(needed) == result
 
 
 @given(st.dictionaries(st.integers(0, 9), st.lists(st.integers(0, 9)), max_size=10))
-def test_what_has_no_circle_can_be_put_in_order(drawn):
-    """And what has one cannot."""
-    needed = {str(key): [str(each) for each in found] for key, found in drawn.items()}
-    left = {key: {each for each in found if each in needed} for key, found in needed.items()}
-    while ready := [key for key, found in left.items() if not found & left.keys()]:
+def test_a_cycle_exists_exactly_if_there_is_no_topological_order(drawn):
+    needed = {str(key): [str(each) for each in result] for key, result in drawn.items()}
+    left = {key: {each for each in result if each in needed} for key, result in needed.items()}
+    while ready := [key for key, result in left.items() if not result & left.keys()]:
         for key in ready:
             del left[key]
     assert bool(dependencies.find_cycle(needed)) == bool(left)
 
 
-def test_workloads_share_their_devices_where_both_are_on_all_of_them():
-    """One in each site may be elsewhere there."""
+def test_only_equal_per_device_workloads_are_colocated():
     one = builders.workload(every="role=till")
     assert dependencies.is_colocated(one, replace(one, name="other"))
     assert not dependencies.is_colocated(one, replace(one, sites=("a",)))
@@ -61,17 +56,16 @@ def test_workloads_share_their_devices_where_both_are_on_all_of_them():
     assert not dependencies.is_colocated(builders.workload(), builders.workload())
 
 
-def test_whoever_waits_for_others_comes_after_them():
-    """Also in a rollout that changes one at a time."""
+def test_counts_direct_and_indirect_dependencies():
     known = {"a": a_job("a"), "b": a_job("b", "a"), "c": a_job("c", "b", "a")}
     assert [dependencies.count_dependencies(known, name) for name in known] == [0, 1, 2]
     assert dependencies.count_dependencies({"a": a_job("a", "a")}, "a") == 0
 
 
-def faults(*workloads, **changes):
+def first_problem(*workloads, **changes):
     """Return what is wrong between workloads."""
-    found = dependencies.find_problem({each.name: each for each in workloads}, **changes)
-    return found.problem if found else ""
+    result = dependencies.find_problem({each.name: each for each in workloads}, **changes)
+    return result.problem if result else ""
 
 
 def a_job(name, *wanted, **changes):
@@ -81,7 +75,7 @@ def a_job(name, *wanted, **changes):
 
 
 @pytest.mark.parametrize(
-    ("workloads", "said"),
+    ("workloads", "expected"),
     [
         ([a_job("a"), a_job("b", "a")], ""),
         ([a_job("a"), a_job("b", "aa")], "did you mean a?"),
@@ -98,23 +92,20 @@ def a_job(name, *wanted, **changes):
         ([a_job("a"), a_job("b", "a", every="")], "write together = true"),
     ],
 )
-def test_what_can_never_be_is_named(workloads, said):
-    """Before anything is signed."""
-    problem = faults(*workloads, is_together=False)
-    assert said in problem if said else not problem
+def test_reports_invalid_dependencies(workloads, expected):
+    problem = first_problem(*workloads, is_together=False)
+    assert expected in problem if expected else not problem
 
 
-def test_one_device_for_all_of_a_file_is_enough():
-    """Then nothing has to be said of each."""
+def test_together_satisfies_the_colocation_requirement():
     one, other = a_job("a", every=""), a_job("b", "a", every="")
-    assert not faults(one, other, is_together=True)
+    assert not first_problem(one, other, is_together=True)
 
 
-def test_a_step_is_where_the_first_one_is():
-    """Unless it says so itself."""
+def test_a_step_inherits_the_placement_of_its_first_job():
     first = a_job("a", every="role=till", failover="none")
     steps = {"a": first, "b": a_job("b", "a", every=""), "c": a_job("c", "b", every="")}
-    found = dependencies.inherit_placement(steps, ["b", "c"])
-    assert {each.every for each in found.values()} == {"role=till"}
+    result = dependencies.inherit_placement(steps, ["b", "c"])
+    assert {each.every for each in result.values()} == {"role=till"}
     assert dependencies.inherit_placement(steps, ["c"])["b"].every == ""
     assert dependencies.inherit_placement({"a": a_job("a", "a")}, ["a"])

@@ -1,11 +1,11 @@
-"""Runs, read off events."""
+"""The history of job runs, built from events."""
 
 from edge.api.hub import Event
 from edge.runs import history
 
 
 def event(number: int, run: str, outcome: str, **changes) -> Event:
-    """Return what a device told of a run."""
+    """Return a device's event about a run."""
     parts = {"node": "n1", "attempt": 1, "text": f"{run} {outcome}"} | changes
     return Event(
         id=number,
@@ -19,9 +19,8 @@ def event(number: int, run: str, outcome: str, **changes) -> Event:
     )
 
 
-def test_the_last_word_on_a_run_counts():
-    """Its attempts were told one by one."""
-    found = history.runs_from_events(
+def test_a_run_shows_its_latest_event():
+    rows = history.runs_from_events(
         [
             event(1, "night/backup@1", "again", code=3),
             event(2, "night/backup@2", "failed", code=4),
@@ -29,17 +28,16 @@ def test_the_last_word_on_a_run_counts():
             event(4, "night/backup@1", "done", node="n2"),
         ]
     )
-    told = [(each.run, each.node, each.outcome, each.attempts) for each in found]
-    assert told == [
+    summary = [(each.run, each.node, each.outcome, each.attempts) for each in rows]
+    assert summary == [
         ("night/backup@2", "n1", "failed", 1),
         ("night/backup@1", "n1", "done", 2),
         ("night/backup@1", "n2", "done", 1),
     ]
-    assert [each.has_failed for each in found] == [True, False, False]
+    assert [each.has_failed for each in rows] == [True, False, False]
 
 
-def test_missed_times_stand_each_for_themselves():
-    """They have no name; other events are passed over."""
+def test_each_missed_run_gets_its_own_row():
     other = Event(id=3, at=3.0, kind="action", subject="n1", text="x")
-    found = history.runs_from_events([event(1, "", "missed"), event(2, "", "missed"), other])
-    assert [each.run for each in found] == ["night/backup.1", "night/backup.1"]
+    rows = history.runs_from_events([event(1, "", "missed"), event(2, "", "missed"), other])
+    assert [each.run for each in rows] == ["night/backup.1", "night/backup.1"]

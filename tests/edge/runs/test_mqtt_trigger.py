@@ -1,4 +1,4 @@
-"""Where messages come from, as people write it."""
+"""Parsing of ``mqtt://`` trigger URLs."""
 
 import pytest
 
@@ -16,13 +16,12 @@ from edge.runs.mqtt_trigger import MessageSource
         ("mqtt://broker//a", MessageSource("broker", 1883, "/a")),
     ],
 )
-def test_a_source_is_a_broker_and_a_filter(text, source):
-    """With MQTT's own wildcards."""
+def test_parses_broker_and_topic_filter(text, source):
     assert mqtt_trigger.parse_source(text) == source
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("broker/press", "cannot subscribe to"),
         ("http://broker/press", "cannot subscribe to"),
@@ -36,8 +35,7 @@ def test_a_source_is_a_broker_and_a_filter(text, source):
         (f"mqtt://broker/{'a' * 2000}", "it must have 1 to"),
     ],
 )
-def test_what_is_no_source_is_refused_with_an_example(text, said):
-    """Before it is signed."""
+def test_rejects_an_invalid_url_with_an_example(text, expected):
     with pytest.raises(ValueError, match="mqtt://broker/press") as caught:
         mqtt_trigger.parse_source(text)
-    assert said in str(caught.value)
+    assert expected in str(caught.value)

@@ -1,4 +1,4 @@
-"""The address of a service: computed, always the same, always usable."""
+"""Virtual IP addresses of services."""
 
 import ipaddress
 
@@ -16,9 +16,8 @@ def test_an_address_never_changes():
 
 
 @given(deployment=NAMES, workload=NAMES)
-def test_every_address_is_that_of_a_host(deployment, workload):
-    """The first and the last one of a network are not."""
+def test_an_address_is_never_the_network_or_broadcast_address(deployment, workload):
     network = ipaddress.ip_network("241.0.0.0/8")
-    found = ipaddress.ip_address(addresses.service_address(deployment, workload))
-    assert found in network
-    assert found not in {network.network_address, network.broadcast_address}
+    address = ipaddress.ip_address(addresses.service_address(deployment, workload))
+    assert address in network
+    assert address not in {network.network_address, network.broadcast_address}

@@ -1,4 +1,4 @@
-"""What stands between two workloads, and the line that opens the way."""
+"""Explanations of network policy decisions."""
 
 import pytest
 from hypothesis import given
@@ -20,15 +20,14 @@ TO_DB, TO_DAILY = "[workload.db] of shop", "[workload.daily] of reports"
         ({"network": "none"}, {"serves": SQL} | ACCEPTS, "it has no network"),
     ],
 )
-def test_the_missing_line_is_said_with_its_place(daily, db, lines):
-    """Whoever reads it may own only one of both manifests."""
+def test_names_the_missing_manifest_line_and_its_section(daily, db, lines):
+    """The reader may own only one of the two manifests."""
     both = fleet(shop={"db": db}, reports={"daily": daily})
-    said = f"reports/daily may not call shop/db: {lines}" if lines else ""
-    assert explanations.explain_denied(both, "reports/daily", "shop/db") == said
+    expected = f"reports/daily may not call shop/db: {lines}" if lines else ""
+    assert explanations.explain_denied(both, "reports/daily", "shop/db") == expected
 
 
-def test_a_name_that_nobody_has_is_answered_with_the_nearest():
-    """A typing error passes each manifest's own checks."""
+def test_suggests_the_closest_name_for_a_typo():
     shop = fleet(shop={"queue": {"serves": SQL}})
     assert explanations.explain_denied(shop, "shop/queue", "shoop/queue").endswith(
         "there is no deployment shoop; did you mean shop?"
@@ -39,8 +38,7 @@ def test_a_name_that_nobody_has_is_answered_with_the_nearest():
 
 
 @given(FLEETS)
-def test_there_is_a_reason_exactly_where_a_way_is_closed(written):
-    """Or people would be sent to look for a fault that there is not."""
+def test_there_is_an_explanation_exactly_if_the_call_is_denied(written):
     deployments = fleet(**written)
     everybody = [(name, each) for name, inside in written.items() for each in inside]
     for caller in everybody:

@@ -1,4 +1,4 @@
-"""Which firewall is in the way, by what nft says of real ones, shortened."""
+"""Detection of blocking firewalls, from shortened real ``nft`` output."""
 
 import pytest
 
@@ -67,18 +67,17 @@ ALL = {"Docker": DOCKER, "ufw": UFW, "firewalld": FIREWALLD, "inet filter forwar
 
 
 @pytest.mark.parametrize(("name", "ruleset"), ALL.items())
-def test_a_firewall_that_cuts_containers_off_is_named(name, ruleset):
-    """Each comes with commands that were tried with the real one."""
+def test_detects_a_firewall_that_blocks_containers(name, ruleset):
+    """The fix commands were tried with each real firewall."""
     assert firewalls.blocking_firewall(f"table inet tutti {{\n}}\n{ruleset}") == name
     assert firewalls.fix_command(name).count("240.0.0.0/7") == 2
 
 
 @pytest.mark.parametrize("ruleset", ALL.values())
-def test_one_that_was_told_of_containers_is_none(ruleset):
-    """Whatever its rule for them is: somebody meant it."""
+def test_ignores_a_firewall_with_a_rule_for_containers(ruleset):
     rule = "\t\tip saddr 240.0.0.0/7 accept\n\t}\n}\n"
-    mended = ruleset.removesuffix("\t}\n}\n") + rule
-    assert not firewalls.blocking_firewall(mended)
+    fixed = ruleset.removesuffix("\t}\n}\n") + rule
+    assert not firewalls.blocking_firewall(fixed)
 
 
 @pytest.mark.parametrize(
@@ -93,13 +92,12 @@ def test_one_that_was_told_of_containers_is_none(ruleset):
         ),
     ],
 )
-def test_nothing_is_said_where_containers_may_pass(ruleset):
-    """A false alarm would send people to change what works."""
+def test_reports_nothing_if_containers_may_pass(ruleset):
     assert not firewalls.blocking_firewall(ruleset)
 
 
 @pytest.mark.parametrize("name", ["newwall", "inet a $(reboot)", "ip a b; reboot"])
-def test_a_word_that_we_do_not_know_is_no_part_of_a_command(name):
-    """It comes from a device, and somebody will paste what is shown."""
+def test_an_untrusted_name_is_never_part_of_a_command(name):
+    """The name comes from a device, and users paste the command."""
     assert firewalls.fix_command(name) == "nft list ruleset"
     assert firewalls.describe_problem(name).startswith(f"{name} cuts")

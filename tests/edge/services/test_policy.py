@@ -1,4 +1,4 @@
-"""Who may call whom, and under which names."""
+"""Network policy and service names."""
 
 from hypothesis import given
 
@@ -7,29 +7,31 @@ from tests.support.services import FLEETS, POSTED, POSTED_BEFORE, SQL, fleet
 
 
 def names(deployments, deployment, workload):
-    """Return the names that a workload knows, and what each is."""
-    found = policy.reachable_services(deployments, deployment, workload)
-    return {each.name: each.service.name for each in found}
+    """Return service name → ``deployment/workload``, as one workload resolves them."""
+    result = policy.reachable_services(deployments, deployment, workload)
+    return {each.name: each.service.name for each in result}
 
 
-def test_a_deployment_calls_what_it_serves_by_name():
-    """Under a short name, and under one that is the same everywhere."""
+def test_own_services_have_a_short_and_a_full_name():
     shop = fleet(shop={"db": {"serves": SQL}, "web": {}})
     both = {"db": "shop/db", "db.shop.internal": "shop/db"}
     assert names(shop, "shop", "web") == both
     assert names(shop, "shop", "db") == both
 
 
-def test_other_deployments_need_the_word_of_both_sides():
-    """Each of them is signed by somebody; who says nothing has not agreed."""
+def test_a_call_between_deployments_needs_calls_and_accepts():
     calls, accepts = {"calls": ("shop/db",)}, {"accepts": ("reports/daily",)}
-    for said, agreed, is_open in ((calls, accepts, True), (calls, {}, False), ({}, accepts, False)):
-        both = fleet(shop={"db": {"serves": SQL} | agreed}, reports={"daily": said})
+    for declared, agreed, is_open in (
+        (calls, accepts, True),
+        (calls, {}, False),
+        ({}, accepts, False),
+    ):
+        both = fleet(shop={"db": {"serves": SQL} | agreed}, reports={"daily": declared})
         assert ("db" in names(both, "reports", "daily")) == is_open
 
 
-def test_its_own_deployment_has_the_short_name():
-    """Otherwise somebody else's word could draw a program to another database."""
+def test_the_own_deployment_wins_the_short_name():
+    """Otherwise another deployment could redirect a program to its own database."""
     taken = {"serves": SQL, "accepts": ("reports/daily",)}
     both = fleet(
         shop={"db": taken}, reports={"daily": {"calls": ("shop/db",)}, "db": {"serves": SQL}}
@@ -41,8 +43,8 @@ def test_its_own_deployment_has_the_short_name():
     }
 
 
-def test_of_two_others_the_first_in_calls_has_the_short_name():
-    """Even while it does not agree: a name never comes to mean something else."""
+def test_the_first_entry_in_calls_wins_the_short_name():
+    """Even while it does not accept the call, so that a name never changes its meaning."""
     caller = {"calls": ("till/db", "shop/db")}
     open_db = {"serves": SQL, "accepts": ("reports/daily",)}
     fleets = fleet(shop={"db": open_db}, till={"db": {"serves": SQL}}, reports={"daily": caller})
@@ -51,8 +53,7 @@ def test_of_two_others_the_first_in_calls_has_the_short_name():
     assert names(fleets, "reports", "daily")["db"] == "till/db"
 
 
-def test_the_network_of_a_workload_limits_it():
-    """On the device's there is no address to answer at; without one, no way at all."""
+def test_host_network_serves_nothing_and_no_network_calls_nothing():
     shop = fleet(
         shop={
             "db": {"serves": SQL},
@@ -64,7 +65,7 @@ def test_the_network_of_a_workload_limits_it():
     assert not names(shop, "shop", "alone")
 
 
-def test_who_is_not_there_calls_nobody():
+def test_an_unknown_workload_has_no_services_or_callers():
     """A device may hold a replica whose deployment is gone."""
     shop = fleet(shop={"db": {"serves": SQL}})
     assert policy.reachable_services(shop, "till", "web") == ()
@@ -72,48 +73,48 @@ def test_who_is_not_there_calls_nobody():
     assert policy.allowed_callers(shop, "till", "web") == ()
 
 
-def test_two_services_with_one_address_are_named():
-    """Calls to one would reach the other."""
+def test_reports_two_services_with_the_same_address():
     same = fleet(a={"w804": {"serves": SQL}, "w9016": {"serves": SQL}})
-    (said,) = policy.address_conflicts(same)
-    assert said == "a/w804 and a/w9016 have the same address, 241.40.151.193"
+    (declared,) = policy.address_conflicts(same)
+    assert declared == "a/w804 and a/w9016 have the same address, 241.40.151.193"
     assert not policy.address_conflicts(fleet(a={"w804": {"serves": SQL}, "w9016": {}}))
 
 
 @given(FLEETS)
-def test_both_sides_see_the_same(written):
-    """The caller's device and the server's each ask one of the two functions."""
+def test_reachable_services_and_allowed_callers_agree(written):
+    """The caller's device uses one function, and the service's device the other."""
     deployments = fleet(**written)
     everybody = [(name, each) for name, inside in written.items() for each in inside]
     for caller in everybody:
-        found = {
+        result = {
             (each.service.deployment, each.service.workload)
             for each in policy.reachable_services(deployments, *caller)
         }
-        assert found == {
+        assert result == {
             each for each in everybody if caller in policy.allowed_callers(deployments, *each)
         }
 
 
-def test_a_workload_has_further_names_in_its_own_deployment():
-    """None of them takes another workload's; others know it by its own alone."""
+def test_aliases_apply_only_within_the_deployment():
     db = {"serves": SQL, "aliases": ("sql", "web"), "accepts": ("reports/daily",)}
     both = fleet(
         shop={"db": db, "web": {"serves": SQL}}, reports={"daily": {"calls": ("shop/db",)}}
     )
-    found = names(both, "shop", "web")
-    assert (found["sql"], found["web"]) == ("shop/db", "shop/web")
+    result = names(both, "shop", "web")
+    assert (result["sql"], result["web"]) == ("shop/db", "shop/web")
     assert "sql" not in names(both, "reports", "daily")
 
 
-def test_a_function_is_called_as_what_serves():
-    """But not by itself, nor where it was signed with a port of its device."""
+def test_an_http_function_is_a_service_for_others():
     hook = {"run": POSTED, "network": "none", "accepts": ("till/till",)}
-    made = fleet(
+    deployments = fleet(
         shop={"hook": hook, "old": {"run": POSTED_BEFORE}},
         till={"till": {"calls": ("shop/hook",)}, "other": {}},
     )
-    (service,) = policy.list_services(made)
+    (service,) = policy.list_services(deployments)
     assert (service.name, [e.port for e in service.serves]) == ("shop/hook", [8095])
-    assert policy.allowed_callers(made, "shop", "hook") == (("shop", "old"), ("till", "till"))
+    assert policy.allowed_callers(deployments, "shop", "hook") == (
+        ("shop", "old"),
+        ("till", "till"),
+    )
     assert not policy.reachable_services(fleet(shop={"hook": {"run": POSTED}}), "shop", "hook")

@@ -1,4 +1,4 @@
-"""The table of figures, and the names that workloads may choose."""
+"""The table of metrics, and the names of custom metrics."""
 
 import re
 
@@ -14,13 +14,11 @@ FIRST_RELEASE = (
 )
 
 
-def test_what_the_first_release_told_is_still_told():
-    """Somebody's dashboard reads it."""
+def test_the_first_releases_metrics_still_exist():
     assert set(FIRST_RELEASE) <= set(METRICS_BY_NAME)
 
 
-def test_every_key_can_be_read_by_any_program():
-    """Home Assistant, Prometheus and a shell take such names as they are."""
+def test_metric_names_need_no_escaping():
     for key in METRICS_BY_NAME:
         assert re.fullmatch(r"[a-z][a-z0-9_]*", key)
         assert not key.startswith(keys.APP_PREFIX)
@@ -38,26 +36,24 @@ def test_every_key_can_be_read_by_any_program():
         ("app_water_c", "extremes"),
     ],
 )
-def test_each_series_says_how_it_degrades(name, how):
-    """Ours in the table, those of workloads by how their names end."""
+def test_aggregation_comes_from_the_table_or_the_suffix(name, how):
     assert keys.aggregation_of(name) == how
 
 
-def test_counters_are_told_apart():
-    """A chart shows how fast they grow."""
+def test_distinguishes_counters_from_gauges():
     assert keys.is_counter("net_rx_bytes")
     assert keys.is_counter("app_litres_total")
     assert not keys.is_counter("app_litres")
 
 
 @pytest.mark.parametrize("name", ["app_", "app_A", "app_a b", "app_" + "a" * 41, "x"])
-def test_odd_names_are_no_keys(name):
-    """They would end in pages, queries and file names."""
+def test_rejects_invalid_metric_names(name):
+    """They would end up in pages, queries and file names."""
     assert not keys.is_metric_name(name)
 
 
 @pytest.mark.long
-def test_the_manual_has_the_table_of_today():
+def test_the_documentation_has_the_current_table():
     """`./dev python -m tests.telemetry_keys` writes it."""
     manual = telemetry_keys.MANUAL.read_text(encoding="utf-8")
     assert manual == telemetry_keys.written(manual)

@@ -1,4 +1,4 @@
-"""Flat JSON, there and back; whatever else arrives changes nothing."""
+"""Encoding and decoding of MQTT metrics messages."""
 
 import msgspec
 import pytest
@@ -20,8 +20,7 @@ WARM = MetricsWindow(
 )
 
 
-def test_a_message_is_flat_and_short():
-    """Extremes are told where they differ, whole numbers without a point."""
+def test_encodes_flat_json_with_extremes_only_where_they_differ():
     assert msgspec.json.decode(messages.encode(WARM)) == {
         "temp_c": 41.5,
         "temp_c_min": 40,
@@ -30,29 +29,25 @@ def test_a_message_is_flat_and_short():
     }
 
 
-def test_what_is_told_is_read():
-    """The hub knows of when it is by when it came."""
-    told = messages.decode(SYSTEM_LEAF, messages.encode(WARM), now=100.0)
-    assert (told.workload, told.is_past, told.window.at) == ("", False, 100.0)
-    assert told.window.series == WARM.series
+def test_current_metrics_round_trip_with_the_time_of_receipt():
+    decoded = messages.decode(SYSTEM_LEAF, messages.encode(WARM), now=100.0)
+    assert (decoded.workload, decoded.is_past, decoded.window.at) == ("", False, 100.0)
+    assert decoded.window.series == WARM.series
 
 
 @pytest.mark.parametrize("leaf", [SYSTEM_LEAF, PAST_LEAF, "telemetry/workload/web/proxy"])
-def test_every_leaf_has_its_topic(leaf):
-    """The hub takes it apart again."""
+def test_topics_round_trip(leaf):
     topic = messages.topic("shop", "n1", leaf)
     assert topics.parse_node("shop", topic) == ("n1", leaf)
 
 
-@pytest.mark.parametrize("of", ["", "web/proxy"])
-def test_the_past_says_of_when_and_whose_it_is(of):
-    """It comes on one topic for all of a device."""
-    told = messages.decode(PAST_LEAF, messages.encode_past(of, WARM), now=1e6)
-    assert (told.workload, told.is_past, told.window) == (of, True, WARM)
+@pytest.mark.parametrize("workload", ["", "web/proxy"])
+def test_buffered_metrics_carry_their_window_and_workload(workload):
+    decoded = messages.decode(PAST_LEAF, messages.encode_past(workload, WARM), now=1e6)
+    assert (decoded.workload, decoded.is_past, decoded.window) == (workload, True, WARM)
 
 
-def test_a_workloads_figures_carry_its_name():
-    """As the topic says it."""
+def test_takes_the_workload_from_the_topic():
     leaf = "telemetry/workload/web/proxy"
     assert messages.decode(leaf, b'{"restarts":2}', now=1.0).workload == "web/proxy"
 
@@ -64,8 +59,7 @@ def test_a_workloads_figures_carry_its_name():
         *("telemetry/workload/web/a/b", "telemetry/workload//x", "event"),
     ],
 )
-def test_other_topics_are_nobodys(leaf):
-    """A device may be owned by an attacker."""
+def test_ignores_other_topics(leaf):
     assert messages.decode(leaf, b'{"restarts":2}', now=1.0) is None
 
 
@@ -82,33 +76,29 @@ def test_other_topics_are_nobodys(leaf):
         b'{"temp_c":1}' + b" " * messages.PAYLOAD_MAX,
     ],
 )
-def test_what_is_no_json_or_too_much_says_nothing(payload):
-    """It is passed over as a whole."""
+def test_ignores_invalid_or_oversized_json(payload):
     assert messages.decode(SYSTEM_LEAF, payload, now=1.0) is None
 
 
-def test_odd_series_are_passed_over():
-    """Huge numbers, markup, and keys that nobody of ours tells."""
+def test_skips_unknown_series_and_huge_values():
     payload = b'{"temp_c":1e300,"<b>":1,"app_x y":1,"uptime_s":"=1+1","load_1m":1}'
     assert set(messages.decode(SYSTEM_LEAF, payload, now=1.0).window.series) == {"load_1m"}
 
 
 @pytest.mark.parametrize("key", ["later", "temp_c"])
 @pytest.mark.parametrize("value", [True, None, [1], {"a": [1]}, 10**30])
-def test_a_newer_device_may_tell_more_than_numbers(key, value):
-    """The figures beside it count."""
-    told = messages.decode(SYSTEM_LEAF, msgspec.json.encode({key: value, "load_1m": 1}), 1.0)
-    assert told.window.series == {"load_1m": SeriesSummary(1.0, 1.0, 1.0)}
+def test_skips_values_that_are_not_numbers(key, value):
+    decoded = messages.decode(SYSTEM_LEAF, msgspec.json.encode({key: value, "load_1m": 1}), 1.0)
+    assert decoded.window.series == {"load_1m": SeriesSummary(1.0, 1.0, 1.0)}
 
 
-def test_no_more_series_than_the_hub_can_keep():
-    """Each costs a day of its memory."""
+def test_limits_the_number_of_series():
+    """The hub keeps a day of each series in memory."""
     many = {f"app_a{number}": 1 for number in range(500)}
-    told = messages.decode(SYSTEM_LEAF, msgspec.json.encode(many), now=1.0)
-    assert len(told.window.series) == messages.SERIES_MAX
+    decoded = messages.decode(SYSTEM_LEAF, msgspec.json.encode(many), now=1.0)
+    assert len(decoded.window.series) == messages.SERIES_MAX
 
 
 @given(st.binary(max_size=200), st.sampled_from([SYSTEM_LEAF, PAST_LEAF]))
-def test_nothing_raises(payload, leaf):
-    """Whatever a device sends."""
+def test_decode_never_raises(payload, leaf):
     messages.decode(leaf, payload, now=1.0)

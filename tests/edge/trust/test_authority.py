@@ -1,4 +1,4 @@
-"""Keys that count now, thresholds over distinct keys, scopes that do not add up."""
+"""Valid operator keys, signature thresholds and scopes."""
 
 import pytest
 from hypothesis import given
@@ -26,81 +26,78 @@ labels = st.dictionaries(st.sampled_from("abc"), st.sampled_from("12"), max_size
 sites = st.lists(st.sampled_from(["x", "y", "z"]), unique=True, max_size=3).map(tuple)
 
 
-def claim(*who: str, threshold=1, now: float | None = a.NOW, version=1) -> VerificationInput:
-    """Return a deployment's claim in a fleet with four operators."""
+def signed_by(
+    *operators: str, threshold=1, now: float | None = a.NOW, version=1
+) -> VerificationInput:
+    """Return the verification input for a deployment, in a fleet with four operators."""
     trusted = a.trusted(operators=OPERATORS, operator_threshold=threshold)
     document = a.deployment("web", version)
     return VerificationInput(
         document=document,
         digest=a.digest(document),
-        signers=frozenset(OPS[each].public for each in who),
+        signers=frozenset(OPS[each].public for each in operators),
         ledger=a.ledger_of([a.signed(trusted)]),
         now=now,
     )
 
 
-def answer(refused: Refused | None) -> str:
-    """Return the reason, "" for consent."""
+def reason_of(refused: Refused | None) -> str:
+    """Return the reason code, "" if authorised."""
     return refused.reason if refused else ""
 
 
 @given(st.sets(st.integers(0, 5)), st.integers(1, 4))
-def test_a_key_set_is_met_by_enough_of_its_own(signed, threshold):
-    """Strangers and repeats do not count."""
+def test_a_threshold_counts_distinct_keys_of_the_set(signed, threshold):
     keys = KeySet(keys=("k0", "k1", "k1", "k2"), threshold=threshold)
     signers = frozenset(f"k{each}" for each in signed)
     assert meets_threshold(keys, signers) == (len(signed & {0, 1, 2}) >= threshold)
 
 
 def test_one_operator_is_enough_at_threshold_one():
-    """The usual fleet."""
-    assert answer(authorise(claim("wide"), lambda _: True, "")) == ""
+    assert reason_of(authorise(signed_by("wide"), lambda _: True, "")) == ""
 
 
-def test_nobody_is_not_enough():
-    """Nor is a fleet that has no trust document yet."""
-    assert answer(authorise(claim(), lambda _: True, "")) == "not-authorised"
+def test_rejects_no_signers_or_a_missing_trust_document():
+    assert reason_of(authorise(signed_by(), lambda _: True, "")) == "not-authorised"
     nothing = authority.valid_operators(a.empty_ledger(), frozenset({"k"}), a.NOW)
     assert isinstance(nothing, Refused)
     assert "no trust" in nothing.problem
 
 
-def test_two_operators_are_two_keys():
-    """At threshold two, one is too few."""
-    assert answer(authorise(claim("wide", threshold=2), lambda _: True, "")) == ("not-authorised")
-    both = claim("wide", "other", threshold=2)
-    assert answer(authorise(both, lambda _: True, "")) == ""
+def test_threshold_two_needs_two_operators():
+    assert reason_of(authorise(signed_by("wide", threshold=2), lambda _: True, "")) == (
+        "not-authorised"
+    )
+    both = signed_by("wide", "other", threshold=2)
+    assert reason_of(authorise(both, lambda _: True, "")) == ""
 
 
-def test_an_expired_key_is_named():
-    """And does not fill up a threshold."""
-    refused = authorise(claim("old"), lambda _: True, "")
+def test_an_expired_key_is_named_and_does_not_count():
+    refused = authorise(signed_by("old"), lambda _: True, "")
     assert refused is not None
     assert refused.reason == "expired"
     assert "unless this clock is wrong" in refused.problem
     assert "'old'" in refused.problem
-    both = claim("wide", "old", threshold=2)
-    assert answer(authorise(both, lambda _: True, "")) == "expired"
+    both = signed_by("wide", "old", threshold=2)
+    assert reason_of(authorise(both, lambda _: True, "")) == "expired"
 
 
-def test_the_floor_expires_keys_where_the_clock_says_1970():
-    """A device that lost its clock does not go back to trusting an old key."""
-    assert answer(authorise(claim("old", now=0.0), lambda _: True, "")) == "expired"
+def test_the_time_floor_expires_keys_when_the_clock_shows_1970():
+    assert reason_of(authorise(signed_by("old", now=0.0), lambda _: True, "")) == "expired"
 
 
-def test_a_signature_beyond_its_reach_does_not_fill_a_threshold():
-    """Two must agree; one of them has no say there, so only one did."""
-    both = claim("wide", "seven", threshold=2)
-    assert answer(authorise(both, authority.is_fleet_wide, "no")) == "out-of-scope"
-    both = claim("wide", "other", threshold=2)
-    assert answer(authorise(both, authority.is_fleet_wide, "no")) == ""
+def test_an_out_of_scope_signature_does_not_count():
+    both = signed_by("wide", "seven", threshold=2)
+    assert reason_of(authorise(both, authority.is_fleet_wide, "no")) == "out-of-scope"
+    both = signed_by("wide", "other", threshold=2)
+    assert reason_of(authorise(both, authority.is_fleet_wide, "no")) == ""
 
 
-def test_who_lost_the_newest_trust_believes_nobody():
-    """An operator or a hub removed by it would count again."""
-    late = claim("wide")
+def test_nothing_is_authorised_while_the_newest_trust_document_is_missing():
+    """An operator or hub that it removed would count again."""
+    late = signed_by("wide")
     late.ledger.heads["trust"] = Head(counter=(2,), digest=a.INDEX)
-    assert answer(authorise(late, lambda _: True, "")) == "not-authorised"
+    assert reason_of(authorise(late, lambda _: True, "")) == "not-authorised"
     hub = VerificationInput(
         document=a.beacon(),
         digest="",
@@ -113,25 +110,22 @@ def test_who_lost_the_newest_trust_believes_nobody():
     assert reason(a.trusted(3), late.ledger) == "accepted"
 
 
-def test_beyond_the_scope_has_its_own_sentence():
-    """What the caller says is what the operator reads."""
-    refused = authorise(claim("seven"), authority.is_fleet_wide, "not yours")
+def test_out_of_scope_uses_the_callers_message():
+    refused = authorise(signed_by("seven"), authority.is_fleet_wide, "not yours")
     assert refused is not None
     assert refused.problem == "not yours"
 
 
-def test_what_was_judged_before_needs_to_be_genuine_only():
-    """Read back from disk, an expired key's document still counts; a stranger's not."""
-    assert answer(authorise(claim("old", now=None), lambda _: False, "")) == ""
-    assert answer(authorise(claim(now=None), lambda _: True, "")) == "not-authorised"
+def test_a_replayed_document_only_has_to_be_authentic():
+    assert reason_of(authorise(signed_by("old", now=None), lambda _: False, "")) == ""
+    assert reason_of(authorise(signed_by(now=None), lambda _: True, "")) == "not-authorised"
 
 
 @given(st.sets(st.sampled_from(sorted(OPS))), st.sampled_from(sorted(OPS)))
-def test_one_more_signature_never_harms(who, more):
-    """Law: what some operators may say, they may say with another's signature too."""
+def test_an_extra_signature_never_causes_a_rejection(operators, more):
     for threshold in (1, 2):
-        few = authorise(claim(*who, threshold=threshold), authority.is_fleet_wide, "")
-        many = claim(*who, more, threshold=threshold)
+        few = authorise(signed_by(*operators, threshold=threshold), authority.is_fleet_wide, "")
+        many = signed_by(*operators, more, threshold=threshold)
         if few is None:
             assert authorise(many, authority.is_fleet_wide, "") is None
 
@@ -152,16 +146,15 @@ def test_one_more_signature_never_harms(who, more):
         (TEAM_A, "b", "b", False),
     ],
 )
-def test_a_name_belongs_to_the_scope_that_made_it(scope, owner, name, expected):
-    """The empty scope may sign as any; the others as themselves, on their own."""
+def test_a_name_belongs_to_the_scope_that_created_it(scope, owner, name, expected):
+    """The empty scope may sign as any scope; others only as themselves."""
     assert covers_name(scope, owner, name) is expected
 
 
 @given(sites, labels, sites, labels)
-def test_a_workload_inside_a_scope_reaches_only_devices_inside_it(
+def test_a_covered_workload_can_run_only_on_covered_devices(
     scope_sites, scope_labels, may_sites, require
 ):
-    """Law: wherever such a workload may be placed, the scope covers the device."""
     scope = Scope(name="s", sites=scope_sites, labels=scope_labels)
     workload = a.workload(sites=may_sites, require=require)
     if not covers_workload(scope, workload):
@@ -170,8 +163,7 @@ def test_a_workload_inside_a_scope_reaches_only_devices_inside_it(
         assert authority.covers_device(scope, site, dict(require))
 
 
-def test_every_with_a_label_limits_like_require():
-    """One copy on each device of the team stays inside the team."""
+def test_every_with_a_label_counts_like_require():
     assert covers_workload(TEAM_A, a.workload(every="team=a"))
     assert not covers_workload(TEAM_A, a.workload(every="team=b"))
     assert not covers_workload(TEAM_A, a.workload(every="*"))
@@ -180,13 +172,13 @@ def test_every_with_a_label_limits_like_require():
 
 
 @given(names)
-def test_the_nameless_scope_is_the_one_without_limits(name):
-    """`root_rules.verify_trust` makes it true."""
+def test_only_the_unnamed_scope_is_fleet_wide(name):
+    """`root_rules.verify_trust` rejects an unnamed scope with limits."""
     assert authority.is_fleet_wide(Scope(name=name)) == (name == "")
 
 
-def spoken(*keys, now: float | None = a.NOW, **changes) -> bool:
-    """Return whether a hub of a fleet spoke, when ``keys`` signed its beacon."""
+def is_hub_signed(*keys, now: float | None = a.NOW, **changes) -> bool:
+    """Return whether a beacon signed by ``keys`` counts as signed by the hub."""
     document = a.beacon()
     ledger = a.empty_ledger()
     if changes:
@@ -197,22 +189,20 @@ def spoken(*keys, now: float | None = a.NOW, **changes) -> bool:
     )
 
 
-def test_a_hub_is_who_root_names():
-    """And nobody before root spoke."""
+def test_only_hubs_in_the_trust_document_count():
     hubs = (a.hub_site(), a.hub_site(key=a.STRANGER.public))
-    assert spoken(a.HUB, hubs=hubs)
-    assert not spoken(a.OPERATOR, hubs=hubs)
-    assert not spoken(a.HUB, hubs=())
-    assert not spoken(a.HUB)
+    assert is_hub_signed(a.HUB, hubs=hubs)
+    assert not is_hub_signed(a.OPERATOR, hubs=hubs)
+    assert not is_hub_signed(a.HUB, hubs=())
+    assert not is_hub_signed(a.HUB)
 
 
-def test_hubs_may_have_to_agree():
-    """Root's threshold; what was judged before needs only one of them."""
+def test_the_hub_threshold_applies_except_on_replay():
     hubs = (a.hub_site(), a.hub_site(key=a.STRANGER.public))
-    assert not spoken(a.HUB, hubs=hubs, hub_threshold=2)
-    assert spoken(a.HUB, a.STRANGER, hubs=hubs, hub_threshold=2)
-    assert spoken(a.HUB, now=None, hubs=hubs, hub_threshold=2)
-    assert not spoken(a.OPERATOR, now=None, hubs=hubs)
+    assert not is_hub_signed(a.HUB, hubs=hubs, hub_threshold=2)
+    assert is_hub_signed(a.HUB, a.STRANGER, hubs=hubs, hub_threshold=2)
+    assert is_hub_signed(a.HUB, now=None, hubs=hubs, hub_threshold=2)
+    assert not is_hub_signed(a.OPERATOR, now=None, hubs=hubs)
 
 
 @pytest.mark.parametrize(
@@ -225,7 +215,6 @@ def test_hubs_may_have_to_agree():
         ("store-7", {}, False),
     ],
 )
-def test_a_scope_reaches_devices_by_site_and_labels(site, carried, expected):
-    """Both limits hold."""
+def test_a_scope_covers_devices_by_site_and_labels(site, carried, expected):
     scope = Scope(name="s", sites=("store-7",), labels={"team": "a"})
     assert authority.covers_device(scope, site, carried) is expected

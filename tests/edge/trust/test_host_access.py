@@ -1,4 +1,4 @@
-"""What of a device a workload may ask for, and by whose word."""
+"""Which workloads need host access, and who may sign them."""
 
 from typing import Any
 
@@ -20,7 +20,7 @@ OPERATORS = (
     a.operator("bob", scope=HOME),
     a.operator("host", scope=Scope(name="bobs", sites=("home",), host=True)),
 )
-ASKS: dict[str, dict[str, Any]] = {
+HOST_FIELDS: dict[str, dict[str, Any]] = {
     "volumes": {"volumes": (Volume(source="/srv", target="/look", read_only=True),)},
     "devices": {"devices": ("/dev/sda",)},
     "disk": {"disk": a.workload().image},
@@ -57,42 +57,39 @@ def fleet(*envelopes: bytes, **changes) -> Ledger:
     return a.ledger_of((a.signed(a.trusted(operators=OPERATORS)), *envelopes), **changes)
 
 
-def peek(version: int = 1, scope: str = "bobs", **asked):
-    """Return a deployment inside bob's site that asks for something more."""
-    workload = a.workload("peek", sites=("home",), **asked)
+def bobs_deployment(version: int = 1, scope: str = "bobs", **settings):
+    """Return a deployment at Bob's site with additional workload fields."""
+    workload = a.workload("peek", sites=("home",), **settings)
     return a.deployment("peek", version, workloads=(workload,), scope=scope)
 
 
-def looking(source: str, **changes):
+def mounting(source: str, **changes):
     """Return a deployment that mounts a folder of the device."""
     volume = Volume(source=source, target="/look", read_only=True)
-    return peek(volumes=(volume,), **changes)
+    return bobs_deployment(volumes=(volume,), **changes)
 
 
-@pytest.mark.parametrize("field", ASKS)
-def test_a_scope_stays_in_its_containers(field):
-    """Every other operator's secrets on the device would be open to it."""
-    verdict = judged(peek(**ASKS[field]), fleet(), BOB)
+@pytest.mark.parametrize("field", HOST_FIELDS)
+def test_a_scope_without_host_access_cannot_use_host_fields(field):
+    """They would expose every other operator's secrets on the device."""
+    verdict = judged(bobs_deployment(**HOST_FIELDS[field]), fleet(), BOB)
     assert isinstance(verdict, Refused)
     assert verdict.reason == "out-of-scope"
     assert f"workload.peek.{field} " in verdict.problem
     assert "`edgectl operator add NAME … --host`" in verdict.problem
 
 
-@pytest.mark.parametrize("field", ASKS)
-def test_root_may_let_a_scope_reach_devices(field):
-    """Or an operator without a scope signs it, under the scope's name too."""
-    assert reason(peek(**ASKS[field]), fleet(), HOST) == "accepted"
-    assert reason(peek(**ASKS[field]), fleet()) == "accepted"
+@pytest.mark.parametrize("field", HOST_FIELDS)
+def test_host_access_or_no_scope_allows_host_fields(field):
+    assert reason(bobs_deployment(**HOST_FIELDS[field]), fleet(), HOST) == "accepted"
+    assert reason(bobs_deployment(**HOST_FIELDS[field]), fleet()) == "accepted"
 
 
-def test_what_stays_inside_needs_no_word():
-    """Named volumes, root in the container, and what hardens."""
-    assert reason(peek(**HARMLESS), fleet(), BOB) == "accepted"
+def test_confined_settings_need_no_host_access():
+    assert reason(bobs_deployment(**HARMLESS), fleet(), BOB) == "accepted"
 
 
-def test_reaching_devices_widens_no_scope():
-    """It says nothing of other sites."""
+def test_host_access_does_not_extend_to_other_sites():
     far = a.workload("peek", sites=("far",), network="host")
     there = a.deployment("peek", workloads=(far,), scope="bobs")
     assert reason(there, fleet(), HOST) == "out-of-scope"
@@ -100,9 +97,8 @@ def test_reaching_devices_widens_no_scope():
 
 @pytest.mark.parametrize("source", PRIVATE)
 @pytest.mark.parametrize("key", [a.OPERATOR, HOST])
-def test_nobody_gets_what_is_tuttis_or_podmans(source, key):
-    """However it is spelled: a secret's plain text is for its own container."""
-    verdict = judged(looking(source), fleet(), key)
+def test_no_operator_may_mount_a_protected_folder(source, key):
+    verdict = judged(mounting(source), fleet(), key)
     assert isinstance(verdict, Refused)
     assert verdict.reason == "out-of-limits"
     assert repr(source) in verdict.problem
@@ -111,14 +107,13 @@ def test_nobody_gets_what_is_tuttis_or_podmans(source, key):
 @pytest.mark.parametrize(
     "source", ["/", "/run", "/var/lib", "/var/lib/tutti-node-exporter", "/proc", "/dev"]
 )
-def test_parents_and_neighbours_of_private_folders_are_fine(source):
-    """What is private in them is covered on the device."""
-    assert reason(looking(source), fleet()) == "accepted"
+def test_parents_and_siblings_of_protected_folders_are_allowed(source):
+    """The device masks the protected folders inside them."""
+    assert reason(mounting(source), fleet()) == "accepted"
 
 
-@pytest.mark.parametrize("document", [peek(network="host"), looking("/run/podman")])
-def test_what_was_believed_goes_on(document):
-    """After a restart, when it is sent again, and where others hold it already."""
+@pytest.mark.parametrize("document", [bobs_deployment(network="host"), mounting("/run/podman")])
+def test_an_accepted_deployment_stays_valid_under_newer_rules(document):
     ledger, data = fleet(), a.signed(document, BOB)
     assert isinstance(trust.judge(data, ledger, None), Accepted)
     assert isinstance(trust.judge(data, ledger, a.NOW, is_held=True), Accepted)
@@ -126,16 +121,14 @@ def test_what_was_believed_goes_on(document):
     assert reason(document, ledger, BOB) == "known"
 
 
-def test_the_next_version_is_judged_by_todays_rules():
-    """Or an old hole would stay open for whoever used it first."""
+def test_the_next_revision_must_meet_the_current_rules():
     ledger = fleet()
-    ledger.record(trust.judge(a.signed(peek(network="host"), BOB), ledger, None))
-    assert reason(peek(2, network="host"), ledger, BOB) == "out-of-scope"
-    took(ledger, peek(2), BOB)
+    ledger.record(trust.judge(a.signed(bobs_deployment(network="host"), BOB), ledger, None))
+    assert reason(bobs_deployment(2, network="host"), ledger, BOB) == "out-of-scope"
+    took(ledger, bobs_deployment(2), BOB)
 
 
-def test_held_elsewhere_is_no_way_around_the_scope():
-    """Only what a workload asks of the device is not judged again."""
+def test_is_held_skips_only_the_host_access_check():
     far = a.deployment("peek", scope="bobs")
     verdict = trust.judge(a.signed(far, BOB), fleet(), a.NOW, is_held=True)
     assert isinstance(verdict, Refused)
@@ -143,36 +136,34 @@ def test_held_elsewhere_is_no_way_around_the_scope():
 
 
 @given(
-    st.lists(st.sampled_from(sorted(ASKS)), max_size=2),
+    st.lists(st.sampled_from(sorted(HOST_FIELDS)), max_size=2),
     st.sampled_from(["/srv", "/run/podman", "data"]),
     st.sampled_from(["operator", "bob", "host"]),
 )
-def test_edgectl_knows_before_signing_what_everybody_will_say(fields, source, who):
-    """Law: `overreach` and `judge` are of one mind."""
-    asked = dict(pair for field in fields for pair in ASKS[field].items())
-    document = peek(**asked | {"volumes": (Volume(source=source, target="/x"),)})
+def test_overreach_predicts_the_verdict_of_judge(fields, source, who):
+    settings = dict(pair for field in fields for pair in HOST_FIELDS[field].items())
+    document = bobs_deployment(**settings | {"volumes": (Volume(source=source, target="/x"),)})
     scope = next(each.scope for each in OPERATORS if each.name == who)
-    foreseen = trust.overreach(document, [scope])
+    predicted = trust.overreach(document, [scope])
     verdict = judged(document, fleet(), a.signing_key(who))
-    assert isinstance(verdict, Refused) == (foreseen is not None)
-    if foreseen is not None:
-        assert foreseen.reason == verdict.reason
+    assert isinstance(verdict, Refused) == (predicted is not None)
+    if predicted is not None:
+        assert predicted.reason == verdict.reason
 
 
-def test_a_scope_without_the_word_is_written_as_before():
-    """Whoever runs an older version reads it, and digests stay."""
+def test_a_scope_without_host_access_encodes_as_before():
+    """Older releases can read it, and digests do not change."""
     assert b"host" not in documents.encode(a.trusted(operators=OPERATORS[:2], hubs=()))
 
 
-def test_only_a_scope_with_a_name_says_it():
-    """The one without reaches devices anyway: one meaning, one spelling."""
+def test_rejects_the_host_flag_on_the_unnamed_scope():
+    """That scope always has host access, so the flag would be a second encoding."""
     odd = a.trusted(2, operators=(a.operator(scope=Scope(host=True)),))
     assert reason(odd, fleet()) == "malformed"
 
 
 @given(st.text("/.abrunv", max_size=20))
-def test_a_usual_name_is_usual_already(path):
-    """Law: naming it twice changes nothing, and nothing climbs out of /."""
+def test_normalise_path_is_idempotent_and_stays_below_the_root(path):
     name = host_access.normalise_path(path)
     assert host_access.normalise_path(name) == name
     assert name.startswith("/")

@@ -1,4 +1,4 @@
-"""What outlives a hub's disk: its keys, for root alone, where all releases read."""
+"""The backup of the hub's keys in the trust document."""
 
 import pytest
 
@@ -15,56 +15,49 @@ KEYS = HubKeys(sign=a.HUB.seed, ca=bytes(range(32)))
 ROOT = KeySet(keys=(a.ROOT.public,))
 
 
-def test_root_opens_what_was_sealed_to_it():
-    """And finds the hub it knows."""
-    found = hubkeys.unseal("PEM\n" + hubkeys.seal(KEYS, ROOT), a.ROOT)
-    assert found == KEYS
-    assert found.public == a.HUB.public
+def test_root_can_unseal_the_keys():
+    unsealed = hubkeys.unseal("PEM\n" + hubkeys.seal(KEYS, ROOT), a.ROOT)
+    assert unsealed == KEYS
+    assert unsealed.public == a.HUB.public
 
 
-def test_each_root_key_opens_them():
-    """One of two may be in a safe far away."""
+def test_each_root_key_can_unseal_the_keys():
     both = KeySet(keys=(a.ROOT.public, a.STRANGER.public))
     box = hubkeys.seal(KEYS, both)
     assert hubkeys.unseal(box, a.ROOT) == hubkeys.unseal(box, a.STRANGER) == KEYS
 
 
-def test_nobody_else_opens_them():
-    """No operator, and no hub."""
+def test_other_keys_cannot_unseal_the_keys():
     box = hubkeys.seal(KEYS, ROOT)
     for key in (a.OPERATOR, a.HUB):
         with pytest.raises(TrustError, match="sealed to another root"):
             hubkeys.unseal(box, key)
 
 
-def test_a_document_without_keys_says_so():
-    """As the first release signed them."""
+def test_a_document_without_sealed_keys_returns_none():
+    """The first release signed such documents."""
     assert hubkeys.unseal("PEM", a.ROOT) is None
     assert not hubkeys.has_sealed_keys("PEM")
 
 
 @pytest.mark.parametrize("inside", ["", "AAAA\n", "%%%\n"])
-def test_damaged_keys_are_an_error(inside: str):
-    """Never half of a hub."""
+def test_damaged_keys_raise_trust_error(inside: str):
     with pytest.raises(TrustError, match="damaged"):
         hubkeys.unseal(f"{hubkeys.PEM_BEGIN}{inside}{hubkeys.PEM_END}", a.ROOT)
 
 
-def test_keys_travel_as_one_word():
-    """To the machine that becomes the hub."""
+def test_keys_round_trip_as_text():
     assert hubkeys.parse(KEYS.text) == KEYS
     for wrong in ("", "x", KEYS.text[:-2]):
         with pytest.raises(TrustError):
             hubkeys.parse(wrong)
 
 
-def test_keys_are_never_shown():
-    """In no log and no traceback."""
+def test_repr_hides_the_keys():
     assert repr(KEYS) == "HubKeys()"
 
 
-def test_every_release_reads_a_trust_document_with_keys(ca_pem: str):
-    """It is of the first schema, and TLS finds the CA in it."""
+def test_a_trust_document_with_sealed_keys_stays_schema_1_and_usable_for_tls(ca_pem: str):
     with_keys = f"{ca_pem}{hubkeys.seal(KEYS, ROOT)}"
     trust = a.trusted(ca=with_keys)
     assert documents.type_of(trust) == documents.payload_type(documents.Trust)

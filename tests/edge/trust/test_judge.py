@@ -1,4 +1,4 @@
-"""The one gate: what comes through, and the laws it keeps."""
+"""`judge`, the entry point for verifying signed documents, and its invariants."""
 
 import json
 import random
@@ -20,7 +20,7 @@ N1 = a.Device("n1")
 KEYS = (a.ROOT, a.OPERATOR, a.HUB, a.JOIN, N1.sign, a.STRANGER)
 
 # One of each kind, in an order in which every one is accepted.
-STORY = tuple(
+HISTORY = tuple(
     a.signed(each)
     for each in (
         a.trusted(),
@@ -53,12 +53,12 @@ NEWER = tuple(
         a.certificate_request(N1, 2),
     )
 )
-TOLD = a.ledger_of(STORY)
+FULL_LEDGER = a.ledger_of(HISTORY)
 
 
-def told(count: int) -> Ledger:
-    """Return a ledger that took the first ``count`` parts of the story."""
-    return a.ledger_of(STORY[:count])
+def ledger_after(count: int) -> Ledger:
+    """Return a ledger that accepted the first ``count`` documents of `HISTORY`."""
+    return a.ledger_of(HISTORY[:count])
 
 
 def resigned(data: bytes, keys) -> bytes:
@@ -67,56 +67,51 @@ def resigned(data: bytes, keys) -> bytes:
     return envelope.sign(sealed.payload_type, sealed.body, keys)
 
 
-@pytest.mark.parametrize("place", range(len(STORY)))
-def test_every_kind_comes_through_once(place):
-    """Accepted when new, known when it is the head."""
-    ledger = told(place)
-    verdict = judge(STORY[place], ledger, a.NOW)
+@pytest.mark.parametrize("index", range(len(HISTORY)))
+def test_every_kind_is_accepted_once_and_then_known(index):
+    ledger = ledger_after(index)
+    verdict = judge(HISTORY[index], ledger, a.NOW)
     assert isinstance(verdict, Accepted)
-    assert verdict.envelope == STORY[place]
+    assert verdict.envelope == HISTORY[index]
     ledger.record(verdict)
-    assert isinstance(judge(STORY[place], ledger, a.NOW), Known)
+    assert isinstance(judge(HISTORY[index], ledger, a.NOW), Known)
 
 
-@pytest.mark.parametrize("data", STORY)
-def test_every_kind_is_read_back(data):
-    """At the next start, from the disk."""
-    place = STORY.index(data)
-    assert isinstance(judge(data, told(place), None), Accepted)
+@pytest.mark.parametrize("data", HISTORY)
+def test_every_kind_is_accepted_on_replay(data):
+    index = HISTORY.index(data)
+    assert isinstance(judge(data, ledger_after(index), None), Accepted)
 
 
-def test_what_came_in_many_steps_is_read_back_in_one():
-    """A jump that is too far from nothing was a small one when it was accepted."""
-    ledger, far = told(9), a.assignment(N1, term=1_500_000)
+def test_replay_skips_the_jump_limit():
+    """The stored counter was reached in steps that were each within the limit."""
+    ledger, far = ledger_after(9), a.assignment(N1, term=1_500_000)
     took(ledger, a.assignment(N1, term=900_000))
     took(ledger, far)
-    assert reason(far, told(9)) == "counter-jump"
-    assert reason(far, told(9), now=None) == "accepted"
+    assert reason(far, ledger_after(9)) == "counter-jump"
+    assert reason(far, ledger_after(9), now=None) == "accepted"
 
 
-def test_judging_changes_nothing():
-    """The caller writes first and records then."""
-    ledger = told(4)
+def test_judge_does_not_change_the_ledger():
+    ledger = ledger_after(4)
     before = repr(ledger)
-    for data in (*STORY, *NEWER):
+    for data in (*HISTORY, *NEWER):
         judge(data, ledger, a.NOW)
     assert repr(ledger) == before
 
 
-@pytest.mark.parametrize("data", STORY)
-def test_an_envelope_nobody_signed_is_unsigned(data):
-    """Before anything inside it is looked at."""
+@pytest.mark.parametrize("data", HISTORY)
+def test_rejects_an_unsigned_envelope_before_parsing(data):
     parts = {**json.loads(data), "signatures": []}
     bare = json.dumps(parts, separators=(",", ":")).encode()
-    verdict = judge(bare, told(0), a.NOW)
+    verdict = judge(bare, ledger_after(0), a.NOW)
     assert isinstance(verdict, Refused)
     assert (verdict.reason, verdict.kind) == ("unsigned", "")
 
 
-@pytest.mark.parametrize("data", STORY)
-def test_another_fleets_document_is_refused(data):
-    """Whoever signed it: keys may be shared, fleets are not."""
-    other = a.ledger_of(STORY)
+@pytest.mark.parametrize("data", HISTORY)
+def test_rejects_another_fleets_document(data):
+    other = a.ledger_of(HISTORY)
     other.fleet = "other"
     verdict = judge(data, other, a.NOW)
     assert isinstance(verdict, Refused)
@@ -130,21 +125,18 @@ def test_another_fleets_document_is_refused(data):
         Session(fleet="shop", nonce="n", hub=a.HUB.public),
     ],
 )
-def test_what_never_stands_alone_is_refused(document):
-    """An answer to a challenge, the inside of a box."""
-    assert reason(document, TOLD, a.OPERATOR) == "wrong-kind"
+def test_rejects_embedded_kinds_on_their_own(document):
+    assert reason(document, FULL_LEDGER, a.OPERATOR) == "wrong-kind"
 
 
-def test_every_other_kind_has_a_rule():
-    """A new kind is refused until somebody decided who may say it."""
+def test_every_standalone_kind_has_a_rule():
     assert set(documents.SHAPES.values()) - set(RULES) == {Command, SecretValue, Session}
 
 
-@pytest.mark.parametrize("word", documents.RESERVED)
-def test_a_reserved_kind_is_malformed_today(word):
-    """Even from root."""
-    data = envelope.sign(f"{envelope.TYPE_PREFIX}{word}.v1+json", b"{}", [a.ROOT])
-    verdict = judge(data, TOLD, a.NOW)
+@pytest.mark.parametrize("kind", documents.RESERVED)
+def test_a_reserved_kind_is_malformed(kind):
+    data = envelope.sign(f"{envelope.TYPE_PREFIX}{kind}.v1+json", b"{}", [a.ROOT])
+    verdict = judge(data, FULL_LEDGER, a.NOW)
     assert isinstance(verdict, Refused)
     assert verdict.reason == "malformed"
 
@@ -152,66 +144,61 @@ def test_a_reserved_kind_is_malformed_today(word):
 # Time
 
 
-def test_a_document_from_the_future_stays_where_it_was_made():
-    """The hub knows the time; the fleet's floor would never come down again."""
+def test_the_hub_rejects_a_future_dated_document():
+    """It would permanently raise the fleet's time floor."""
     ahead = a.deployment(issued_at=a.NOW + CLOCK_SKEW_MAX + 1)
-    assert reason(ahead, TOLD) == "future-dated"
+    assert reason(ahead, FULL_LEDGER) == "future-dated"
     nearly = a.deployment("db", issued_at=a.NOW + CLOCK_SKEW_MAX)
-    assert reason(nearly, TOLD) == "accepted"
+    assert reason(nearly, FULL_LEDGER) == "accepted"
 
 
-def test_a_device_cannot_tell_the_future():
-    """It believes operators more than its own clock."""
-    device = a.ledger_of(STORY[:4], me=N1.id, counts_uses=False)
+def test_a_device_accepts_a_future_dated_document():
+    """Its own clock may be wrong."""
+    device = a.ledger_of(HISTORY[:4], me=N1.id, counts_uses=False)
     ahead = a.deployment(issued_at=a.NOW + 99 * a.DAY)
     assert reason(ahead, device, now=0.0) == "accepted"
 
 
-def test_what_is_held_is_not_judged_by_a_clock_that_went_back():
-    """Known stays known, and a restart reads it back."""
-    ledger = took(told(4), a.deployment("db"))
+def test_accepted_documents_survive_a_clock_that_went_back():
+    ledger = took(ledger_after(4), a.deployment("db"))
     ledger.floor = 0.0
     assert reason(a.deployment("db"), ledger, now=0.0) == "known"
     assert reason(a.deployment("dc"), ledger, now=None) == "accepted"
 
 
-# Laws
+# Invariants
 
 
 @given(st.binary(max_size=300))
-def test_any_bytes_get_a_verdict(data):
-    """Law: judge never raises."""
-    assert isinstance(judge(data, TOLD, a.NOW), Refused)
+def test_random_bytes_are_rejected_without_an_exception(data):
+    assert isinstance(judge(data, FULL_LEDGER, a.NOW), Refused)
 
 
 @given(st.data())
-def test_any_document_by_anyone_gets_a_verdict(data):
-    """Law: the same for whatever has the right shape, by all who have keys."""
+def test_any_well_formed_document_gets_a_verdict(data):
     shape = data.draw(st.sampled_from(sorted(RULES, key=documents.kind_of)))
     document = data.draw(values(shape))
     keys = data.draw(st.lists(st.sampled_from(KEYS), min_size=1, max_size=4))
-    ledger = data.draw(st.sampled_from([TOLD, told(0), told(3)]))
+    ledger = data.draw(st.sampled_from([FULL_LEDGER, ledger_after(0), ledger_after(3)]))
     now = data.draw(st.sampled_from([0.0, a.NOW, 4.1e9, None]))
     for fleet in ("shop", document.fleet):
         judged(msgspec.structs.replace(document, fleet=fleet), ledger, *keys, now=now)
 
 
 @given(st.data())
-def test_a_bent_envelope_is_refused_or_known(data):
-    """Law: no single byte of a document in force can change and still count."""
-    ledger = data.draw(st.sampled_from([TOLD, told(0), told(3)]))
-    whole = data.draw(st.sampled_from(STORY))
-    bent = bytearray(whole)
-    bent[data.draw(st.integers(0, len(bent) - 1))] ^= data.draw(st.integers(1, 255))
-    assert isinstance(judge(bytes(bent), ledger, a.NOW), Refused | Known)
+def test_a_corrupted_envelope_is_never_accepted_as_new(data):
+    ledger = data.draw(st.sampled_from([FULL_LEDGER, ledger_after(0), ledger_after(3)]))
+    whole = data.draw(st.sampled_from(HISTORY))
+    corrupted = bytearray(whole)
+    corrupted[data.draw(st.integers(0, len(corrupted) - 1))] ^= data.draw(st.integers(1, 255))
+    assert isinstance(judge(bytes(corrupted), ledger, a.NOW), Refused | Known)
 
 
 @given(st.data())
-def test_nothing_older_comes_after_something_newer(data):
-    """Law: heads only rise, whatever arrives in whatever order."""
-    ledger = a.ledger_of([*STORY, *NEWER])
+def test_an_older_document_is_never_accepted_after_a_newer_one(data):
+    ledger = a.ledger_of([*HISTORY, *NEWER])
     heads = dict(ledger.heads)
-    old = data.draw(st.lists(st.sampled_from(STORY + NEWER), max_size=20))
+    old = data.draw(st.lists(st.sampled_from(HISTORY + NEWER), max_size=20))
     for each in old:
         for now in (a.NOW, None):
             assert not isinstance(judge(each, ledger, now), Accepted)
@@ -220,20 +207,20 @@ def test_nothing_older_comes_after_something_newer(data):
 
 @given(st.randoms(use_true_random=False))
 def test_the_order_of_arrival_does_not_matter(rng: random.Random):
-    """Law: once everybody has heard everything, everybody holds the same."""
-    everything = [*STORY, *NEWER]
+    everything = [*HISTORY, *NEWER]
     expected = a.ledger_of(everything)
-    found = settled(a.empty_ledger(), everything, rng)
-    assert found.heads == expected.heads
-    assert found.deployments == expected.deployments
-    assert (found.names, found.floor) == (expected.names, expected.floor)
+    actual = settled(a.empty_ledger(), everything, rng)
+    assert actual.heads == expected.heads
+    assert actual.deployments == expected.deployments
+    assert (actual.names, actual.floor) == (expected.names, expected.floor)
 
 
 @given(st.data())
-def test_a_signature_less_never_helps(data):
-    """Law: taking signatures away turns no refusal into acceptance."""
-    ledger = data.draw(st.sampled_from([TOLD, told(0), told(2), told(3)]))
-    document = data.draw(st.sampled_from(STORY + NEWER))
+def test_removing_signatures_never_makes_a_document_valid(data):
+    ledger = data.draw(
+        st.sampled_from([FULL_LEDGER, ledger_after(0), ledger_after(2), ledger_after(3)])
+    )
+    document = data.draw(st.sampled_from(HISTORY + NEWER))
     keys = data.draw(st.lists(st.sampled_from(KEYS), max_size=5, unique=True))
     fewer = [key for key in keys if data.draw(st.booleans())]
     if isinstance(judge(resigned(document, keys), ledger, a.NOW), Refused):
@@ -243,26 +230,24 @@ def test_a_signature_less_never_helps(data):
 
 @given(st.data())
 def test_the_order_of_signatures_does_not_matter(data):
-    """Law: they are a set."""
-    document = data.draw(st.sampled_from(STORY))
+    document = data.draw(st.sampled_from(HISTORY))
     keys = data.draw(st.permutations(KEYS))
-    ledger = data.draw(st.sampled_from([told(0), told(3)]))
+    ledger = data.draw(st.sampled_from([ledger_after(0), ledger_after(3)]))
     one, other = (judge(resigned(document, k), ledger, a.NOW) for k in (KEYS, keys))
     assert type(one) is type(other)
     assert getattr(one, "reason", "") == getattr(other, "reason", "")
 
 
 @given(st.data())
-def test_a_restart_believes_what_was_believed(data):
-    """Law: whatever was accepted since, reading the disk again gives the same heads."""
-    ledger = a.ledger_of([*STORY, *NEWER])
+def test_replay_restores_the_same_heads(data):
+    ledger = a.ledger_of([*HISTORY, *NEWER])
     operators = (a.operator("new", expires_at=a.NOW + 1),)
     hubs = (a.hub_site(key=a.STRANGER.public),)
     last = a.trusted(3, operators=operators, hubs=hubs, generation=2)
     took(ledger, last)
-    disk = data.draw(st.permutations([*STORY[1:], *NEWER[1:]]))
+    disk = data.draw(st.permutations([*HISTORY[1:], *NEWER[1:]]))
     again = a.empty_ledger()
-    for each in (STORY[0], NEWER[0], a.signed(last), *disk, *disk, *disk, *disk):
+    for each in (HISTORY[0], NEWER[0], a.signed(last), *disk, *disk, *disk, *disk):
         verdict = judge(each, again, None)
         if isinstance(verdict, Accepted):
             again.record(verdict)

@@ -1,4 +1,4 @@
-"""What operators may say, and what a scope keeps them from."""
+"""Verification of documents that operators sign, and the limits of scopes."""
 
 import pytest
 
@@ -54,42 +54,36 @@ ids = [type(each).__name__ for each in EACH]
 
 
 @pytest.mark.parametrize("document", EACH, ids=ids)
-def test_an_operator_may_say_it(document):
-    """The one without a scope."""
+def test_accepts_an_unscoped_operator(document):
     assert reason(document, fleet()) == "accepted"
 
 
 @pytest.mark.parametrize("document", EACH, ids=ids)
-def test_nobody_else_may(document):
-    """Not the hub, not root itself, not a join key, not a device, not a stranger."""
+def test_rejects_signers_that_are_not_operators(document):
     keys = (a.HUB, a.ROOT, a.JOIN, N1.sign, a.STRANGER)
-    found = [reason(document, fleet(), key) for key in keys]
-    assert found == ["not-authorised"] * len(keys)
+    reasons = [reason(document, fleet(), key) for key in keys]
+    assert reasons == ["not-authorised"] * len(keys)
 
 
 @pytest.mark.parametrize("document", EACH, ids=ids)
-def test_an_expired_operator_may_not(document):
-    """Nor may one who dates the document back: the clock counts."""
+def test_rejects_an_expired_operator(document):
     assert reason(document, fleet(), GONE) == "expired"
 
 
 @pytest.mark.parametrize("document", EACH, ids=ids)
-def test_a_removed_operator_may_not(document):
-    """Even an old ledger that knew the key does not let it speak anew."""
+def test_rejects_a_removed_operator(document):
     ledger = took(fleet(), a.trusted(2, operators=(a.operator("seven"),)))
     assert reason(document, ledger, a.OPERATOR) == "not-authorised"
 
 
-def test_who_was_removed_is_told_so():
-    """A stranger and somebody who left need different help."""
+def test_the_message_says_that_the_operator_was_removed():
     ledger = took(fleet(), a.trusted(2, operators=(a.operator("seven"),)))
     refused = judged(a.voucher("v9"), ledger, a.OPERATOR)
     assert refused.problem == "root removed the operator who signed"
 
 
 @pytest.mark.parametrize("document", EACH, ids=ids)
-def test_what_a_removed_operator_said_stays(document):
-    """It is known when it comes again, and survives a restart."""
+def test_a_removed_operators_documents_stay_known_and_replay(document):
     ledger = took(fleet(), document)
     took(ledger, a.trusted(2, operators=(a.operator("seven"),)))
     assert reason(document, ledger) == "known"
@@ -97,8 +91,8 @@ def test_what_a_removed_operator_said_stays(document):
     assert reason(document, again, now=None) == "accepted"
 
 
-def test_nothing_is_signed_after_its_key_expired():
-    """The signer's own clock said so; a device in 1970 sees it too."""
+def test_rejects_a_document_dated_after_its_key_expired():
+    """This works even on a device whose clock shows 1970."""
     late = a.deployment(issued_at=a.NOW + 400 * a.DAY)
     device = fleet(me=N1.id)
     assert reason(late, device, now=0.0) == "expired"
@@ -108,8 +102,7 @@ def test_nothing_is_signed_after_its_key_expired():
 # Deployments and their names
 
 
-def test_a_scope_deploys_inside_itself():
-    """Under its own name."""
+def test_a_scope_may_deploy_within_its_limits():
     assert reason(limited(scope="seven"), fleet(), SEVEN) == "accepted"
 
 
@@ -126,13 +119,11 @@ def test_a_scope_deploys_inside_itself():
         limited(scope="eight"),
     ],
 )
-def test_a_scope_does_not_reach_beyond(document):
-    """Another site, every site, one workload too many, another's name, no name."""
+def test_a_scope_may_not_deploy_beyond_its_limits(document):
     assert reason(document, fleet(), SEVEN) == "out-of-scope"
 
 
 def test_two_scopes_do_not_add_up():
-    """Each reaches half of it, so nobody reaches all of it."""
     both = a.deployment(
         workloads=(a.workload("x", sites=("store-7",)), a.workload("y", sites=("store-8",))),
         scope="seven",
@@ -141,39 +132,34 @@ def test_two_scopes_do_not_add_up():
 
 
 @pytest.mark.parametrize("scope", ["", "eight"])
-def test_a_name_stays_with_its_scope(scope):
-    """What the fleet's or another's operator began is not taken over."""
+def test_a_scope_cannot_take_over_another_scopes_deployment(scope):
     owned = limited(site="store-8", scope=scope)
     ledger = took(fleet(), owned, a.OPERATOR)
     assert reason(limited(2, scope="seven"), ledger, SEVEN) == "out-of-scope"
     assert reason(a.tombstone(scope="seven"), ledger, SEVEN) == "out-of-scope"
 
 
-def test_a_name_stays_with_its_scope_after_the_end():
-    """A tombstone does not set it free."""
+def test_a_deleted_deployments_name_stays_with_its_scope():
     ledger = took(fleet(), limited(site="store-8", scope="eight"), EIGHT)
     took(ledger, a.tombstone(scope="eight"), EIGHT)
     assert reason(limited(3, scope="seven"), ledger, SEVEN) == "out-of-scope"
     assert reason(limited(3, site="store-8", scope="eight"), ledger, EIGHT) == "accepted"
 
 
-def test_the_fleets_operator_may_hand_a_name_over():
-    """By signing as the new owner."""
+def test_an_unscoped_operator_may_transfer_a_deployment():
     ledger = took(fleet(), limited(scope="eight"), a.OPERATOR)
     took(ledger, limited(2, scope="seven"), a.OPERATOR)
     assert reason(limited(3, scope="seven"), ledger, SEVEN) == "accepted"
 
 
-def test_a_join_files_floor_owns_no_name():
-    """It says how low not to go, not whose it is."""
+def test_a_join_file_floor_has_no_owner():
     ledger = fleet()
     ledger.heads["deployment/web"] = a.trust.Head(counter=(4,), digest="")
     assert reason(limited(4, scope="seven"), ledger, SEVEN) == "conflict"
     assert reason(limited(5, scope="seven"), ledger, SEVEN) == "accepted"
 
 
-def test_a_label_scope_demands_its_label():
-    """By require, or by every."""
+def test_a_label_scope_needs_its_label_in_require_or_every():
     ledger = fleet()
     inside = a.deployment(workloads=(a.workload(every="team=a"),), scope="team")
     outside = a.deployment(workloads=(a.workload(every="team=b"),), scope="team")
@@ -181,14 +167,12 @@ def test_a_label_scope_demands_its_label():
     assert reason(inside, ledger, TEAM) == "accepted"
 
 
-def test_two_workloads_of_one_name_are_refused():
-    """Their slots would be the same."""
+def test_rejects_duplicate_workload_names():
     twice = a.deployment(workloads=(a.workload(), a.workload()))
     assert reason(twice, fleet()) == "malformed"
 
 
-def test_two_of_two_must_both_reach():
-    """A second signature from elsewhere is no second opinion."""
+def test_at_threshold_two_both_scopes_must_cover_the_deployment():
     ledger = took(fleet(), a.trusted(2, operators=OPERATORS, operator_threshold=2))
     assert reason(a.deployment(), ledger) == "not-authorised"
     assert reason(a.deployment(), ledger, a.OPERATOR, SEVEN) == "out-of-scope"
@@ -200,8 +184,7 @@ def test_two_of_two_must_both_reach():
 # Devices
 
 
-def test_a_scope_approves_its_own_devices():
-    """With the labels and at the site it has."""
+def test_a_scope_may_approve_its_own_devices():
     assert reason(node(N1, scope="seven"), fleet(), SEVEN) == "accepted"
     assert reason(node(N1, scope="team"), fleet(), TEAM) == "accepted"
 
@@ -216,25 +199,21 @@ def test_a_scope_approves_its_own_devices():
         node(N1, scope="eight"),
     ],
 )
-def test_a_scope_pulls_no_device_over_and_pushes_none_out(document):
-    """It must reach the device as it stands and as it would be, in its own name."""
+def test_a_scope_cannot_move_a_device_in_or_out(document):
     assert reason(document, fleet(), SEVEN) == "out-of-scope"
 
 
-def test_a_scope_cannot_follow_a_device_that_was_moved():
-    """The newest node document says where it stands, not the voucher it came by."""
+def test_a_scope_loses_a_device_that_was_moved_away():
     ledger = took(fleet(), node(N1, site="store-8"))
     assert reason(node(N1, 2, scope="seven"), ledger, SEVEN) == "out-of-scope"
 
 
-def test_a_label_scope_cannot_label_itself_in():
-    """Writing the label on a foreign device is how one would take it."""
+def test_a_label_scope_cannot_add_its_label_to_another_device():
     foreign = node(N2, labels={"team": "a"}, scope="team")
     assert reason(foreign, fleet(), TEAM) == "out-of-scope"
 
 
-def test_a_device_nobody_knows_is_approved_by_nobody():
-    """A scope has no say before the chain is known, the fleet's operator must wait."""
+def test_rejects_an_approval_of_an_unknown_device():
     ghost = a.node(a.Device("ghost"))
     assert reason(ghost, fleet()) == "unknown-device"
     assert (
@@ -244,22 +223,19 @@ def test_a_device_nobody_knows_is_approved_by_nobody():
 
 
 @pytest.mark.parametrize("changes", [{"member": a.INDEX}, {"name": "n9"}])
-def test_an_approval_is_for_exactly_these_keys(changes):
-    """By the member's digest and name."""
+def test_an_approval_must_match_the_members_digest_and_name(changes):
     assert reason(node(N1, **changes), fleet()) == "wrong-member"
 
 
-def test_an_approval_outlives_the_members_next_version():
-    """After a restart, and when it comes again: it was right when it was made."""
+def test_an_approval_stays_known_after_a_member_update():
     ledger = took(fleet(), node(N1))
     took(ledger, a.member(N1, 2, voucher="v7"))
     assert reason(node(N1), ledger) == "known"
-    book = took(fleet(), a.member(N1, 2, voucher="v7"))
-    assert reason(node(N1), book, now=None) == "accepted"
+    restarted = took(fleet(), a.member(N1, 2, voucher="v7"))
+    assert reason(node(N1), restarted, now=None) == "accepted"
 
 
-def test_a_device_takes_approvals_of_itself_and_of_members_it_knows():
-    """What its neighbours may run decides who takes over."""
+def test_a_device_accepts_approvals_only_for_known_members():
     device = fleet(me=N1.id)
     assert reason(node(N1), device) == "accepted"
     assert reason(node(N2), device) == "accepted"
@@ -268,8 +244,8 @@ def test_a_device_takes_approvals_of_itself_and_of_members_it_knows():
     assert reason(node(N2, member=a.INDEX), device) == "wrong-member"
 
 
-def test_a_device_judges_a_neighbours_newest_approval_by_what_it_says():
-    """It never saw that an operator of all sites moved the neighbour to this one."""
+def test_a_device_checks_only_the_new_state_of_a_neighbours_approval():
+    """It may have missed that an unscoped operator moved the neighbour."""
     moved = node(N2, 2, site="store-7", scope="seven")
     assert reason(moved, fleet(me=N1.id), SEVEN) == "accepted"
     assert reason(moved, fleet(me=N2.id), SEVEN) == "out-of-scope"
@@ -277,8 +253,7 @@ def test_a_device_judges_a_neighbours_newest_approval_by_what_it_says():
     assert reason(node(N2, scope="seven"), fleet(me=N1.id), SEVEN) == "out-of-scope"
 
 
-def test_a_neighbours_approval_may_be_of_keys_it_had_before():
-    """The chain of its members says that it is the same device."""
+def test_a_neighbours_approval_may_name_an_earlier_member_version():
     ledger = took(fleet(me=N1.id), a.member(N2, 2, voucher="v8"))
     assert reason(node(N2), ledger) == "accepted"
 
@@ -291,17 +266,15 @@ def at_7(*devices, version=1, **changes):
     return a.voters(*devices, version=version, site="store-7", **changes)
 
 
-def test_whoever_deploys_a_name_controls_its_rollout():
-    """And nobody else does: a scope holds what it deployed, the hub nothing."""
+def test_only_the_deployments_scope_controls_its_rollout():
     ledger = fleet(a.signed(limited(scope="seven"), SEVEN))
-    word = a.control(scope="seven")
-    assert reason(word, ledger, SEVEN) == "accepted"
+    control = a.control(scope="seven")
+    assert reason(control, ledger, SEVEN) == "accepted"
     assert reason(a.control(scope="eight"), ledger, EIGHT) == "out-of-scope"
-    assert reason(word, ledger, a.HUB) == "not-authorised"
+    assert reason(control, ledger, a.HUB) == "not-authorised"
 
 
-def test_a_scope_names_the_voters_of_its_sites():
-    """Leases there are its own business."""
+def test_a_scope_may_set_the_voters_of_its_sites():
     mine = at_7(N1, scope="seven")
     assert reason(mine, fleet(), SEVEN) == "accepted"
     assert reason(mine, fleet(), EIGHT) == "out-of-scope"
@@ -309,8 +282,7 @@ def test_a_scope_names_the_voters_of_its_sites():
     assert reason(at_7(N1, scope="team"), fleet(), TEAM) == "out-of-scope"
 
 
-def test_a_scope_silences_its_sites():
-    """Whoever works at one shop hides nothing of the next."""
+def test_a_scope_may_set_maintenance_for_its_sites():
     mine = a.maintenance(site="store-7", scope="seven")
     assert reason(mine, fleet(), SEVEN) == "accepted"
     assert reason(mine, fleet(), EIGHT) == "out-of-scope"
@@ -319,8 +291,8 @@ def test_a_scope_silences_its_sites():
     assert (quiet(a.NOW), quiet(a.NOW + 7200)) == ({"home": a.NOW + 7200}, {})
 
 
-def test_one_voter_changes_at_a_time():
-    """Any majority of one version meets any majority of the next."""
+def test_one_voter_may_change_per_version():
+    """So that the majorities of consecutive versions overlap."""
     ledger = took(fleet(), at_7(N1, N2))
     third = a.Device("n3")
     assert reason(at_7(N1, N2, third, version=2), ledger) == "accepted"
@@ -330,8 +302,8 @@ def test_one_voter_changes_at_a_time():
     assert reason(at_7(N1, N1, version=2), ledger) == "malformed"
 
 
-def test_whoever_missed_versions_counts_their_changes_too():
-    """Or a device that was away could never take up the newest."""
+def test_each_missed_version_allows_one_more_voter_change():
+    """Otherwise a device that was offline could never catch up."""
     ledger = took(fleet(), at_7(N1, N2))
     third, fourth = a.Device("n3"), a.Device("n4")
     assert reason(at_7(N1, third, version=3), ledger) == "accepted"
@@ -339,16 +311,14 @@ def test_whoever_missed_versions_counts_their_changes_too():
     assert reason(at_7(third, fourth, version=5), ledger) == "accepted"
 
 
-def test_a_device_takes_the_voters_of_its_own_site():
-    """And reads its own disk back whatever happened since."""
+def test_a_device_accepts_only_its_sites_voters_except_on_replay():
     assert reason(at_7(N1), fleet(me=N1.id)) == "accepted"
     elsewhere = fleet(me=N2.id)
     assert reason(at_7(N1), elsewhere) == "wrong-recipient"
     assert reason(at_7(N1), elsewhere, now=None) == "accepted"
 
 
-def test_voters_that_were_damaged_here_are_replaced_by_any_later_ones():
-    """What the damaged ones said is not known; the counter is."""
+def test_a_lost_voter_list_is_replaced_by_any_later_version():
     ledger = fleet()
     head = a.trust.Head(counter=(2,), digest=a.digest(at_7(N1, version=2)))
     ledger.heads["voters/store-7"] = head
@@ -359,8 +329,7 @@ def test_voters_that_were_damaged_here_are_replaced_by_any_later_ones():
 
 
 @pytest.mark.parametrize("label", [("fact.arch", "arm64"), ("", "x"), ("a", "x\ny"), ("A", "b")])
-def test_operators_give_no_labels_that_look_like_facts(label):
-    """Facts are the device's own word and never select secrets."""
+def test_rejects_invalid_and_fact_labels(label):
     labels = dict([label])
     assert reason(node(N1, labels=labels), fleet()) == "malformed"
     assert reason(a.voucher(labels=labels), fleet()) == "malformed"
@@ -369,8 +338,7 @@ def test_operators_give_no_labels_that_look_like_facts(label):
 # Vouchers
 
 
-def test_a_scope_vouches_inside_itself():
-    """For its site and with its labels, in its own name."""
+def test_a_scope_may_create_vouchers_only_within_its_limits():
     ledger = fleet()
     for beyond in (
         a.voucher(site="store-8", scope="seven"),
@@ -385,13 +353,11 @@ def test_a_scope_vouches_inside_itself():
     assert reason(labelled, ledger, TEAM) == "accepted"
 
 
-def test_a_voucher_must_be_open_for_a_while():
-    """A window that ends before it begins was meant otherwise."""
+def test_rejects_a_voucher_with_an_empty_window():
     assert reason(a.voucher(opens_at=5.0, closes_at=5.0), fleet()) == "malformed"
 
 
 def test_a_voucher_never_changes():
-    """One id, one content."""
     ledger = took(fleet(), a.voucher())
     assert reason(a.voucher(uses=9), ledger) == "conflict"
 
@@ -399,22 +365,19 @@ def test_a_voucher_never_changes():
 # Revocations
 
 
-def test_only_the_fleets_operator_revokes():
-    """A scope could shut out its neighbours' devices otherwise."""
+def test_only_an_unscoped_operator_may_revoke():
     assert reason(a.revocation(), fleet(), SEVEN) == "out-of-scope"
 
 
 @pytest.mark.parametrize(
     "later", [{}, {"devices": ("d-2",)}, {"devices": ("d-1",)}, {"vouchers": ("v1",)}]
 )
-def test_a_revocation_forgets_nobody(later):
-    """Each version holds all of the one before."""
+def test_a_revocation_may_not_drop_entries(later):
     ledger = took(fleet(), a.revocation(devices=("d-1",), vouchers=("v1",)))
     assert reason(a.revocation(2, **later), ledger) == "rolled-back"
 
 
-def test_a_revocation_grows():
-    """And an older one is simply old."""
+def test_a_revocation_may_add_entries():
     first = a.revocation(devices=("d-1",))
     ledger = took(fleet(), a.revocation(2, devices=("d-1", "d-2"), vouchers=("v1",)))
     assert reason(first, ledger) == "rolled-back"
@@ -427,39 +390,35 @@ def test_a_revocation_grows():
 
 def secret(name="web/token", device=N1, version=1, scope=""):
     """Return a secret in the name of a scope."""
-    made = a.secret(name, device, version=version)
-    return a.msgspec.structs.replace(made, scope=scope)
+    document = a.secret(name, device, version=version)
+    return a.msgspec.structs.replace(document, scope=scope)
 
 
-def test_a_scope_seals_for_its_own_deployments():
-    """And for one that is not known yet: order of arrival must not matter."""
+def test_a_scope_may_seal_secrets_for_its_own_or_unknown_deployments():
+    """A secret may arrive before its deployment."""
     ledger = took(fleet(), limited(scope="seven"), SEVEN)
     assert reason(secret(scope="seven"), ledger, SEVEN) == "accepted"
     assert reason(secret(scope="seven"), fleet(), SEVEN) == "accepted"
 
 
 @pytest.mark.parametrize("owner", ["", "eight"])
-@pytest.mark.parametrize("said", ["", "seven", "eight"])
-def test_a_scope_puts_no_secret_into_anothers_deployment(owner, said):
-    """Whatever name it writes on it."""
+@pytest.mark.parametrize("signed_as", ["", "seven", "eight"])
+def test_a_scope_cannot_add_a_secret_to_another_scopes_deployment(owner, signed_as):
     deployment = limited(site="store-8", scope=owner)
     ledger = took(fleet(), deployment, a.OPERATOR)
-    assert reason(secret(scope=said), ledger, SEVEN) == "out-of-scope"
+    assert reason(secret(scope=signed_as), ledger, SEVEN) == "out-of-scope"
 
 
-def test_a_scope_replaces_no_secret_of_another():
-    """Also where the deployment is not known yet."""
+def test_a_scope_cannot_replace_another_scopes_secret():
     ledger = took(fleet(), secret(scope="eight"), EIGHT)
     assert reason(secret(version=2, scope="seven"), ledger, SEVEN) == "out-of-scope"
 
 
-def test_a_device_takes_only_secrets_sealed_to_it():
-    """Others would be ciphertext to it, and a record of who runs what."""
+def test_a_device_accepts_only_its_own_secrets():
     assert reason(secret(device=N2), fleet(me=N1.id)) == "wrong-recipient"
     assert reason(secret(), fleet(me=N1.id)) == "accepted"
 
 
-def test_refusals_say_what_to_do():
-    """At 3 a.m. the sentence is all there is."""
+def test_an_out_of_scope_message_names_the_workload():
     verdict = judged(limited(site="store-8", scope="seven"), fleet(), SEVEN)
     assert "'web'" in getattr(verdict, "problem", "")

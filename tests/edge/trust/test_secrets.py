@@ -1,4 +1,4 @@
-"""Who may be given a secret, and what opens."""
+"""Which devices may receive a secret, and which secrets can be decrypted."""
 
 import msgspec
 import pytest
@@ -18,7 +18,7 @@ SEVEN = a.operator("seven", scope=Scope(name="seven", sites=("home",)))
 FLEET = [*a.enrolled(N1, N2), a.signed(a.trusted(2, operators=(a.operator(), SEVEN)))]
 
 
-def book(*envelopes: bytes):
+def fleet_ledger(*envelopes: bytes):
     """Return a ledger of a fleet with a scoped operator."""
     return a.ledger_of([*FLEET, *envelopes])
 
@@ -26,22 +26,22 @@ def book(*envelopes: bytes):
 def wrapped(inside: bytes, device=N1, **changes):
     """Return a secret for a device around any bytes, as if an operator signed it."""
     box = sealing.to_text(sealing.seal(device.seal.public, inside))
-    made = msgspec.structs.replace(a.secret(NAME, N1), box=box)
-    return msgspec.structs.replace(made, **changes)
+    document = msgspec.structs.replace(a.secret(NAME, N1), box=box)
+    return msgspec.structs.replace(document, **changes)
 
 
 def value(**changes) -> SecretValue:
     """Return the inside of the secret for n1."""
-    made = SecretValue(
+    document = SecretValue(
         fleet="shop", name=NAME, version=1, recipient=N1.id, value=sealing.to_text(b"v")
     )
-    return msgspec.structs.replace(made, **changes)
+    return msgspec.structs.replace(document, **changes)
 
 
-def why(secret, device=N1, ledger=None) -> str:
+def open_error(secret, device=N1, ledger=None) -> str:
     """Return the reason a secret does not open."""
     with pytest.raises(TrustError, match=r"^cannot") as caught:
-        open_secret(secret, device.seal, ledger or book())
+        open_secret(secret, device.seal, ledger or fleet_ledger())
     return caught.value.reason
 
 
@@ -51,59 +51,52 @@ def opens(secret, ledger) -> bool:
 
 
 @given(st.binary(max_size=300))
-def test_what_was_sealed_is_opened(content):
-    """Any bytes."""
-    assert open_secret(a.secret(NAME, N1, content), N1.seal, book()) == content
+def test_a_sealed_secret_round_trips(content):
+    assert open_secret(a.secret(NAME, N1, content), N1.seal, fleet_ledger()) == content
 
 
-def test_another_device_cannot_open_it():
-    """It was sealed to one."""
-    assert why(a.secret(NAME, N1), N2) == "not-sealed-to-us"
+def test_another_device_cannot_open_a_secret():
+    assert open_error(a.secret(NAME, N1), N2) == "not-sealed-to-us"
 
 
 @pytest.mark.parametrize("key", [a.HUB, a.ROOT, a.STRANGER, N1.sign])
-def test_a_box_can_be_made_by_anyone_and_counts_for_nothing(key):
-    """The signature inside is what counts."""
-    assert why(wrapped(documents.sign(value(), key))) == "not-authorised"
+def test_rejects_content_not_signed_by_an_operator(key):
+    """Anyone can create a sealed box."""
+    assert open_error(wrapped(documents.sign(value(), key))) == "not-authorised"
 
 
 @pytest.mark.parametrize(
     "changes", [{"recipient": N2.id}, {"name": "db/token"}, {"version": 2}, {"fleet": "other"}]
 )
-def test_a_value_meant_for_something_else_is_re_wrapped(changes):
-    """Another device, name, version or fleet."""
-    assert why(wrapped(documents.sign(value(**changes), a.OPERATOR))) == "re-wrapped"
+def test_rejects_content_for_another_recipient_name_version_or_fleet(changes):
+    assert open_error(wrapped(documents.sign(value(**changes), a.OPERATOR))) == "re-wrapped"
 
 
-def test_the_outside_cannot_be_changed_around_the_inside():
-    """An old value under a new number."""
+def test_rejects_an_old_value_under_a_new_version():
     renamed = msgspec.structs.replace(a.secret(NAME, N1), version=2)
-    assert why(renamed) == "re-wrapped"
+    assert open_error(renamed) == "re-wrapped"
 
 
-def test_another_signed_document_is_no_value():
-    """Whatever an operator signed before."""
-    assert why(wrapped(a.signed(a.deployment()))) == "re-wrapped"
+def test_rejects_content_that_is_another_kind_of_document():
+    assert open_error(wrapped(a.signed(a.deployment()))) == "re-wrapped"
 
 
 @pytest.mark.parametrize(
     "inside", [b"", b"plain", b"[" * 9999, documents.sign(value(), a.OPERATOR)[:-1]]
 )
-def test_a_damaged_inside_is_malformed(inside):
-    """And raises nothing else."""
-    assert why(wrapped(inside)) == "malformed"
+def test_damaged_content_is_malformed(inside):
+    assert open_error(wrapped(inside)) == "malformed"
 
 
 @pytest.mark.parametrize("text", ["AB", "A", "not base64", "é"])
-def test_text_that_is_no_bytes_is_malformed(text):
-    """Outside and inside."""
-    assert why(msgspec.structs.replace(a.secret(NAME, N1), box=text)) == "malformed"
-    assert why(wrapped(documents.sign(value(value=text), a.OPERATOR))) == "malformed"
+def test_invalid_base64_is_malformed(text):
+    assert open_error(msgspec.structs.replace(a.secret(NAME, N1), box=text)) == "malformed"
+    assert open_error(wrapped(documents.sign(value(value=text), a.OPERATOR))) == "malformed"
 
 
 def test_a_removed_operators_secret_still_opens():
     """It was accepted when it was new; a reboot must not take it away."""
-    ledger = took(book(), a.trusted(3, operators=(SEVEN,)))
+    ledger = took(fleet_ledger(), a.trusted(3, operators=(SEVEN,)))
     assert opens(a.secret(NAME, N1), ledger)
 
 
@@ -113,15 +106,14 @@ def in_scope(scope: str):
 
 
 def test_a_secret_of_another_scope_does_not_open():
-    """It came before the deployment whose name it bears, and was accepted then."""
-    assert opens(in_scope("seven"), book())
-    fleets = book(a.signed(a.deployment()))
-    assert why(in_scope("seven"), ledger=fleets) == "out-of-scope"
+    """It was accepted because it arrived before its deployment."""
+    assert opens(in_scope("seven"), fleet_ledger())
+    fleets = fleet_ledger(a.signed(a.deployment()))
+    assert open_error(in_scope("seven"), ledger=fleets) == "out-of-scope"
 
 
-def test_a_secret_of_the_deployments_scope_opens():
-    """And so does one from the fleet's own operator."""
-    ledger = book(a.signed(a.deployment(scope="seven")))
+def test_a_secret_of_the_deployments_scope_or_no_scope_opens():
+    ledger = fleet_ledger(a.signed(a.deployment(scope="seven")))
     assert opens(in_scope("seven"), ledger)
     assert opens(in_scope(""), ledger)
 
@@ -132,49 +124,44 @@ def withheld_for(ledger, device=N1) -> str:
     return refused.reason if refused else ""
 
 
-def test_an_approved_device_may_have_it():
-    """An operator signed for exactly these keys."""
-    assert withheld_for(book(a.signed(a.node(N1)))) == ""
+def test_an_approved_device_may_receive_secrets():
+    assert withheld_for(fleet_ledger(a.signed(a.node(N1)))) == ""
 
 
-def test_a_member_without_a_word_of_an_operator_may_not():
-    """A leaked seed mints members."""
-    assert withheld_for(book()) == "wrong-member"
-    assert withheld_for(book(), a.Device("ghost")) == "unknown-device"
+def test_an_unapproved_member_may_not_receive_secrets():
+    """A leaked join key can create members."""
+    assert withheld_for(fleet_ledger()) == "wrong-member"
+    assert withheld_for(fleet_ledger(), a.Device("ghost")) == "unknown-device"
 
 
-def test_new_keys_need_a_new_word():
-    """A thief of the device would have it sealed to a key of his own."""
-    ledger = took(book(a.signed(a.node(N1))), a.member(N1, 2))
+def test_new_keys_need_a_new_approval():
+    """Otherwise a thief could have secrets sealed to a key of their own."""
+    ledger = took(fleet_ledger(a.signed(a.node(N1))), a.member(N1, 2))
     assert withheld_for(ledger) == "wrong-member"
 
 
-def test_a_revoked_device_may_not():
-    """Approved or not."""
-    ledger = took(book(a.signed(a.node(N1))), a.revocation(devices=(N1.id,)))
+def test_a_revoked_device_may_not_receive_secrets():
+    ledger = took(fleet_ledger(a.signed(a.node(N1))), a.revocation(devices=(N1.id,)))
     assert withheld_for(ledger) == "revoked"
 
 
-def test_a_narrow_scope_attracts_no_wide_secrets():
-    """A label on a device of one's own is not a way to the fleet's passwords."""
+def test_a_scopes_approval_covers_only_its_own_secrets():
     approved = a.signed(a.node(N1, scope="seven"), a.signing_key("seven"))
-    assert withheld_for(book(approved)) == "out-of-scope"
-    assert withheld_for(book(approved, a.signed(a.deployment()))) == "out-of-scope"
+    assert withheld_for(fleet_ledger(approved)) == "out-of-scope"
+    assert withheld_for(fleet_ledger(approved, a.signed(a.deployment()))) == "out-of-scope"
     own = a.signed(a.deployment(scope="seven"))
-    assert withheld_for(book(approved, own)) == ""
+    assert withheld_for(fleet_ledger(approved, own)) == ""
 
 
-def test_a_narrow_word_takes_no_wide_approval_away():
-    """Somebody else's label must not keep a device from its next password."""
+def test_a_scoped_approval_does_not_cancel_a_wider_one():
     seven = a.signing_key("seven")
     wide, narrow = a.node(N1), a.node(N1, 2, scope="seven", labels={"shelf": "3"})
-    ledger = book(a.signed(wide), a.signed(narrow, seven))
+    ledger = fleet_ledger(a.signed(wide), a.signed(narrow, seven))
     assert withheld_for(ledger) == ""
 
 
-def test_an_approval_counts_as_long_as_its_operator():
-    """Whoever stole a key approved devices with it."""
-    ledger = took(book(a.signed(a.node(N1))), a.trusted(3, operators=(SEVEN,)))
+def test_an_approval_ends_when_its_operator_is_removed():
+    ledger = took(fleet_ledger(a.signed(a.node(N1))), a.trusted(3, operators=(SEVEN,)))
     assert withheld_for(ledger) == "wrong-member"
 
 
@@ -182,24 +169,23 @@ def test_an_approval_counts_as_long_as_its_operator():
     ("stream", "counter"),
     [("trust", 3), ("revocation", 1), (f"member/{N1.id}", 2), (f"node/{N1.id}", 2)],
 )
-def test_what_was_seen_once_cannot_be_hidden(stream, counter):
-    """A hub that leaves out the revocation would get secrets for the thief's device."""
-    ledger = book(a.signed(a.node(N1)))
+def test_secrets_are_withheld_while_a_newest_document_is_missing(stream, counter):
+    """A hub that withholds the revocation would get secrets for a stolen device."""
+    ledger = fleet_ledger(a.signed(a.node(N1)))
     assert withheld_for(ledger) == ""
     ledger.heads[stream] = Head(counter=(counter,), digest=a.INDEX)
     assert withheld_for(ledger) == "rolled-back"
 
 
-def test_a_floor_of_the_join_file_hides_nothing():
-    """It only says what would be too old."""
-    ledger = book(a.signed(a.node(N1)))
+def test_a_join_file_floor_does_not_withhold_secrets():
+    ledger = fleet_ledger(a.signed(a.node(N1)))
     ledger.heads["revocation"] = Head(counter=(7,), digest="")
     assert withheld_for(ledger) == ""
 
 
-def test_a_device_nobody_approved_yet_may_be_looked_at():
-    """`doubt` is asked before an approval, `withheld` after it."""
-    assert doubt(book(), N1.id) is None
-    ghost = doubt(book(), "d-ghost")
+def test_doubt_does_not_require_an_approval():
+    """`doubt` is checked before an approval, `withheld` after it."""
+    assert doubt(fleet_ledger(), N1.id) is None
+    ghost = doubt(fleet_ledger(), "d-ghost")
     assert ghost is not None
     assert ghost.reason == "unknown-device"

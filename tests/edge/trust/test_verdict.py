@@ -1,4 +1,4 @@
-"""Refusals have names to be counted under."""
+"""Reason codes of rejections."""
 
 import typing
 
@@ -8,15 +8,13 @@ from tests.support import builders as a
 from tests.support.trials import judged
 
 
-def test_every_reason_is_one_word_to_count():
-    """Names go into counters, metrics and API answers as they are."""
+def test_reason_codes_are_unique_lower_case_words():
     reasons = typing.get_args(verdict.RejectReason)
     assert len(set(reasons)) == len(reasons)
     assert all(each.replace("-", "").isalpha() and each.islower() for each in reasons)
 
 
-def test_a_refusal_names_the_kind_where_it_could_be_read():
-    """``deployment: not-authorised`` says more than a number."""
+def test_a_rejection_names_the_document_kind():
     verdict_on = judged(a.deployment(), a.ledger_of([a.signed(a.trusted())]), a.HUB)
     assert isinstance(verdict_on, Refused)
     assert (verdict_on.kind, verdict_on.reason) == ("deployment", "not-authorised")

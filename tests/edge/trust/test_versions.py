@@ -1,4 +1,4 @@
-"""Nothing goes backwards, and no document uses up the numbers."""
+"""Rollback protection and jump limits of version counters."""
 
 import pytest
 from hypothesis import given
@@ -10,19 +10,19 @@ from tests.support import builders as a
 
 N1 = a.Device("n1")
 small = st.integers(0, 2**53 - 1)
-places = st.tuples(small, small, small)
+counters = st.tuples(small, small, small)
 
 
-def name(document, held: tuple[int, ...] | None, digest="sha256:x") -> str:
-    """Return the name of the refusal, "" when the counter is fine."""
+def reason(document, held: tuple[int, ...] | None, digest="sha256:x") -> str:
+    """Return the reason code, "" if the counter is accepted."""
     head = None if held is None else Head(counter=held, digest=digest)
     refused = check_version(document, a.digest(document), head)
     return refused.reason if refused else ""
 
 
-def machine_made(place: tuple[int, int, int]):
-    """Return a beacon at a place in its stream."""
-    generation, term, seq = place
+def beacon_at(counter: tuple[int, int, int]):
+    """Return a beacon with this counter."""
+    generation, term, seq = counter
     return a.beacon(seq, generation=generation, term=term)
 
 
@@ -41,19 +41,17 @@ def machine_made(place: tuple[int, int, int]):
         (2**53 - 1, (2**53 - 2,), ""),
     ],
 )
-def test_a_version_rises_and_not_too_far(version, held, expected):
-    """The table of cases."""
-    assert name(a.deployment("web", version), held) == expected
+def test_a_version_must_increase_within_the_jump_limit(version, held, expected):
+    assert reason(a.deployment("web", version), held) == expected
 
 
-def test_the_very_same_is_no_conflict():
-    """Sent again, it changes nothing."""
+def test_the_same_digest_is_no_conflict():
     document = a.deployment("web", 2)
-    assert name(document, (2,), digest=a.digest(document)) == ""
+    assert reason(document, (2,), digest=a.digest(document)) == ""
 
 
 @pytest.mark.parametrize(
-    ("place", "held", "expected"),
+    ("counter", "held", "expected"),
     [
         ((1, 1, 2), (1, 1, 1), ""),
         ((1, 1, 1), (1, 1, 2), "rolled-back"),
@@ -69,40 +67,35 @@ def test_the_very_same_is_no_conflict():
         ((VERSION_JUMP_MAX + 1, 1, 1), None, "counter-jump"),
     ],
 )
-def test_a_generation_outranks_a_term_outranks_a_sequence(place, held, expected):
-    """The table of cases for what machines count."""
-    assert name(machine_made(place), held) == expected
+def test_compares_generation_then_term_then_sequence(counter, held, expected):
+    assert reason(beacon_at(counter), held) == expected
 
 
-def test_a_device_out_of_a_drawer_catches_up():
-    """Years of deployments and beacons it never saw are one step."""
-    assert name(a.deployment("web", 40_000), (3,)) == ""
-    assert name(a.beacon(50_000_000), (1, 1, 7)) == ""
+def test_a_device_that_was_off_for_years_catches_up_in_one_step():
+    assert reason(a.deployment("web", 40_000), (3,)) == ""
+    assert reason(a.beacon(50_000_000), (1, 1, 7)) == ""
 
 
-def test_a_floor_of_fewer_numbers_still_counts():
+def test_a_floor_with_fewer_numbers_still_applies():
     """The join file knows one number for each stream."""
-    assert name(machine_made((3, 1, 1)), (2,)) == ""
-    assert name(machine_made((1, 1, 1)), (2,)) == "rolled-back"
+    assert reason(beacon_at((3, 1, 1)), (2,)) == ""
+    assert reason(beacon_at((1, 1, 1)), (2,)) == "rolled-back"
 
 
-@given(places, places)
-def test_what_is_older_is_never_taken(first, second):
-    """Law: of two different places one way is always refused as rolled back."""
+@given(counters, counters)
+def test_an_older_counter_is_always_rolled_back(first, second):
     older, newer = sorted((first, second))
     if older != newer:
-        assert name(machine_made(older), newer) == "rolled-back"
+        assert reason(beacon_at(older), newer) == "rolled-back"
 
 
-@given(places, places)
-def test_what_is_taken_is_newer(place, held):
-    """Law: acceptance rises."""
-    if not name(machine_made(place), held):
-        assert place > held
+@given(counters, counters)
+def test_an_accepted_counter_is_always_newer(counter, held):
+    if not reason(beacon_at(counter), held):
+        assert counter > held
 
 
 @given(st.integers(0, VERSION_JUMP_MAX), st.integers(1, 2**40))
-def test_nobody_is_led_where_the_next_number_is_not(held, newcomer):
-    """Law: what a newcomer believes, every holder of anything can step beyond."""
-    if not name(a.deployment("web", newcomer), None):
-        assert name(a.deployment("web", newcomer + 1), (max(held, 1),)) != "counter-jump"
+def test_the_successor_of_any_accepted_first_version_is_reachable(held, newcomer):
+    if not reason(a.deployment("web", newcomer), None):
+        assert reason(a.deployment("web", newcomer + 1), (max(held, 1),)) != "counter-jump"

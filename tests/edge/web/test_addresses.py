@@ -8,8 +8,7 @@ from edge.web import addresses
 from tests.support.labs import wait
 
 
-def test_an_address_that_hangs_holds_nobody_up() -> None:
-    """And what it brings too late is closed."""
+def test_a_hanging_address_does_not_delay_others_and_is_closed_later() -> None:
     thawed = threading.Event()
     late, good = socket.socketpair()
 
@@ -18,14 +17,14 @@ def test_an_address_that_hangs_holds_nobody_up() -> None:
             raise ConnectionRefusedError
         return late if address == "frozen" and thawed.wait(60) else good
 
-    with addresses.connect_first(["frozen", "ended", "well"], connect) as found:
-        assert found is good
+    with addresses.connect_first(["frozen", "ended", "well"], connect) as connection:
+        assert connection is good
     thawed.set()
-    wait(lambda: late.fileno() < 0, "the end of the late one")
+    wait(lambda: late.fileno() < 0, "the late connection is closed")
 
 
-def test_a_wrong_certificate_says_more_than_a_closed_port() -> None:
-    """A name with both families often has a server in one of them."""
+def test_a_certificate_error_outranks_a_refused_connection() -> None:
+    """A dual-stack name often has a server in only one address family."""
 
     def connect(address: str) -> socket.socket:
         raise ssl.SSLCertVerificationError if address == "b" else ConnectionRefusedError

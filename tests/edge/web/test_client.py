@@ -1,4 +1,4 @@
-"""A server that sends a byte now and then does not hold a command for hours."""
+"""HTTP response timeouts and body limits."""
 
 import http.client
 import io
@@ -28,27 +28,25 @@ class Slow(io.BytesIO):
 
 
 def timed(source, within):
-    """Return what edgectl reads it through."""
+    """Return a timed reader on the source's fake clock."""
     return client.TimedReader(source, source.waits.append, within, lambda: source.now)
 
 
-def test_drops_do_not_buy_time():
-    """One byte a second is no answer."""
+def test_a_trickle_of_bytes_times_out():
     source = Slow(size=1000, pieces=1, takes=1.0)
     with pytest.raises(TimeoutError):
         timed(source, 30.0).readall()
     assert source.now < 32
 
 
-def test_a_read_waits_for_what_is_left_and_no_longer():
-    """A silent server is left when the whole time is up."""
+def test_each_read_waits_only_for_the_remaining_time():
     source = Slow(size=3, pieces=1, takes=10.0)
     timed(source, 31.0).readall()
     assert [round(each) for each in source.waits] == [31, 21, 11, 1]
 
 
-def test_a_long_answer_may_come_over_a_slow_line():
-    """Three megabytes list 10,000 devices; a poor line needs minutes for them."""
+def test_a_long_response_may_use_a_slow_link():
+    """A list of 10,000 devices has three megabytes, which takes minutes on a poor link."""
     size = 3_000_000
     source = Slow(size=size, pieces=client.MIN_BYTES_PER_SECOND, takes=1.0)
     assert len(timed(source, 30.0).readall()) == size
@@ -57,7 +55,7 @@ def test_a_long_answer_may_come_over_a_slow_line():
 
 @pytest.fixture
 def drip():
-    """A socket whose other end sends a header a letter at a time, on and on."""
+    """A socket whose peer sends a header one byte at a time."""
     ours, theirs = socket.socketpair()
     ended = threading.Event()
 
@@ -78,55 +76,50 @@ def drip():
     theirs.close()
 
 
-def test_the_timeout_of_the_socket_counts_for_the_whole_answer(drip):
-    """Headers included."""
+def test_the_socket_timeout_covers_the_whole_response(drip):
     drip.settimeout(0.5)
-    answer = client.TimedResponse(drip, method="GET")
+    response = client.TimedResponse(drip, method="GET")
     with pytest.raises(TimeoutError):
-        answer.begin()
-    answer.close()
+        response.begin()
+    response.close()
 
 
-def test_an_answer_in_time_is_read():
-    """And the socket is free again afterwards."""
+def test_reads_a_timely_response():
     ours, theirs = socket.socketpair()
     with ours, theirs:
         ours.settimeout(30.0)
         theirs.sendall(HEAD + b"\r\nokHTTP")
-        answer = client.TimedResponse(ours, method="GET")
-        answer.begin()
-        assert (answer.status, answer.read()) == (200, b"ok")
-        assert answer.isclosed()
+        response = client.TimedResponse(ours, method="GET")
+        response.begin()
+        assert (response.status, response.read()) == (200, b"ok")
+        assert response.isclosed()
 
 
-def answered(content):
-    """An answer as it came, after which the connection ended."""
+def read_response(content):
+    """Read the body of a response after which the server closes the connection."""
     ours, theirs = socket.socketpair()
     with ours, theirs:
         theirs.sendall(content)
         theirs.shutdown(socket.SHUT_WR)
-        answer = http.client.HTTPResponse(ours)
-        answer.begin()
-        return client.read_body(answer, 20, "hub")
+        response = http.client.HTTPResponse(ours)
+        response.begin()
+        return client.read_body(response, 20, "hub")
 
 
-def test_all_that_was_promised_is_the_body():
-    """With a length, in chunks, or up to the end of the connection."""
+def test_reads_sized_chunked_and_close_delimited_bodies():
     chunks = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
-    assert answered(TEN + b"0123456789") == b"0123456789"
-    assert answered(chunks + b"3\r\nabc\r\n0\r\n\r\n") == b"abc"
-    assert answered(b"HTTP/1.0 200 OK\r\n\r\nabc") == b"abc"
+    assert read_response(TEN + b"0123456789") == b"0123456789"
+    assert read_response(chunks + b"3\r\nabc\r\n0\r\n\r\n") == b"abc"
+    assert read_response(b"HTTP/1.0 200 OK\r\n\r\nabc") == b"abc"
 
 
-@pytest.mark.parametrize("came", [b"", b"012", b"012345678"])
-def test_a_part_is_an_error(came):
-    """Whoever asked may ask again."""
+@pytest.mark.parametrize("received", [b"", b"012", b"012345678"])
+def test_a_truncated_body_raises(received):
     with pytest.raises(http.client.IncompleteRead):
-        answered(TEN + came)
+        read_response(TEN + received)
 
 
-def test_a_body_over_the_limit_is_refused():
-    """The error names the server and the limit."""
+def test_rejects_a_body_over_the_limit():
     long = b"HTTP/1.1 200 OK\r\nContent-Length: 900\r\n\r\n" + b"x" * 900
     with pytest.raises(WireError, match="from hub: over 20 bytes"):
-        answered(long)
+        read_response(long)

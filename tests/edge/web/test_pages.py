@@ -19,8 +19,7 @@ FOLLOWED = {"sec-fetch-mode": "navigate", "sec-fetch-dest": "document"}
         "/static/tutti.css",
     ],
 )
-def test_pages_have_their_addresses(path: str) -> None:
-    """As the pages link to each other."""
+def test_accepts_dashboard_paths(path: str) -> None:
     assert pages.is_dashboard_path(path)
 
 
@@ -44,13 +43,11 @@ def test_pages_have_their_addresses(path: str) -> None:
         "/nodes/" + "n" * 200,
     ],
 )
-def test_nothing_else_is_an_address(path: str) -> None:
-    """Neither the API, nor what leads out of a folder, nor another host."""
+def test_rejects_api_paths_traversal_and_other_hosts(path: str) -> None:
     assert not pages.is_dashboard_path(path)
 
 
-def test_a_page_of_another_site_gets_nothing() -> None:
-    """No script, frame or picture; a link that a person follows is no attack."""
+def test_cross_site_requests_are_detected_except_navigation() -> None:
     for site in ("cross-site", "same-site"):
         assert pages.is_cross_site({"sec-fetch-site": site})
         framed = {**FOLLOWED, "sec-fetch-dest": "iframe"}
@@ -61,7 +58,7 @@ def test_a_page_of_another_site_gets_nothing() -> None:
     assert not pages.is_cross_site({})
 
 
-def test_a_cookie_is_found_among_others() -> None:
+def test_finds_a_cookie_among_others() -> None:
     """Browsers send those of all ports of an address."""
     header = "other=1; tutti=se=cret;x=2"
     assert pages.cookie_value(header, "tutti") == "se=cret"

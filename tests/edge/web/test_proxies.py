@@ -1,4 +1,4 @@
-"""The variables that people set for every program."""
+"""Proxy selection from the environment."""
 
 import pytest
 
@@ -7,16 +7,15 @@ from edge.web import proxies
 
 
 def host(url, exceptions="", **more):
-    """Which proxy stands before a server, "" for none."""
+    """Return the proxy for a URL, "" for none."""
     scheme, _, rest = url.partition("://")
     name, _, port = rest.rpartition(":")
-    said = {"HTTPS_PROXY": "http://gate:8080", "no_proxy": exceptions, **more}
-    found = proxies.choose(scheme, name, int(port), said)
-    return f"{found.host}:{found.port}" if found else ""
+    environment = {"HTTPS_PROXY": "http://gate:8080", "no_proxy": exceptions, **more}
+    proxy = proxies.choose(scheme, name, int(port), environment)
+    return f"{proxy.host}:{proxy.port}" if proxy else ""
 
 
-def test_a_scheme_has_its_own_variable():
-    """Small letters win, as in curl."""
+def test_uses_the_schemes_variable_and_prefers_lower_case():
     assert host("https://quay.io:443") == "gate:8080"
     assert host("http://quay.io:80") == ""
     assert host("http://quay.io:80", ALL_PROXY="other") == "other:3128"
@@ -26,8 +25,7 @@ def test_a_scheme_has_its_own_variable():
 @pytest.mark.parametrize(
     "name", ["localhost", "127.0.0.1", "::1", "10.1.2.3", "fd00::5", "fe80::1", "nas", "a.local"]
 )
-def test_the_own_network_is_asked_directly(name):
-    """A proxy leads out of it, and rarely back."""
+def test_the_local_network_bypasses_the_proxy(name):
     assert host(f"https://{name}:5000") == ""
 
 
@@ -51,21 +49,18 @@ def test_the_own_network_is_asked_directly(name):
         ("9.1.2.3", "x/y", False),
     ],
 )
-def test_exceptions(name, exceptions, is_direct):
-    """Domains, addresses, networks and ports."""
+def test_no_proxy_matches_domains_addresses_networks_and_ports(name, exceptions, is_direct):
     assert (host(f"https://{name}:443", exceptions) == "") is is_direct
 
 
-def test_a_proxy_may_want_a_login():
-    """Written into its address."""
-    said = {"HTTPS_PROXY": "http://me:p%40ss@gate:8080"}
-    found = proxies.choose("https", "quay.io", 443, said)
-    assert found is not None
-    assert found.headers == {"Proxy-Authorization": "Basic bWU6cEBzcw=="}
+def test_proxy_credentials_become_a_header():
+    environment = {"HTTPS_PROXY": "http://me:p%40ss@gate:8080"}
+    proxy = proxies.choose("https", "quay.io", 443, environment)
+    assert proxy is not None
+    assert proxy.headers == {"Proxy-Authorization": "Basic bWU6cEBzcw=="}
 
 
 @pytest.mark.parametrize("url", ["socks5://gate:1080", "http://", "http://gate:x"])
-def test_another_kind_of_proxy_is_an_error(url):
-    """That names the variable, and not the password in it."""
+def test_rejects_a_proxy_url_that_is_not_http(url):
     with pytest.raises(ConfigError, match="HTTPS_PROXY"):
         host("https://quay.io:443", HTTPS_PROXY=url)

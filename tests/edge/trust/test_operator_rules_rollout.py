@@ -1,4 +1,4 @@
-"""What a rollout in a deployment may say, for every party alike."""
+"""Verification of a deployment's rollout settings."""
 
 import pytest
 
@@ -11,7 +11,7 @@ FLEET = (a.signed(a.trusted()),)
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "expected"),
     [
         ({"waves": (Wave(nodes=("n1",)),)}, "the last wave is not the whole fleet"),
         ({"max_unavailable": Limit(), "order": "stop-first"}, "max_unavailable is 0"),
@@ -19,25 +19,23 @@ FLEET = (a.signed(a.trusted()),)
         ({"window": Window(opens="0 2 * *", lasts=60.0)}, "it has 4 fields"),
     ],
 )
-def test_a_rollout_that_nobody_could_follow_is_refused(changes, said):
-    """A device that took it would wait for ever, and hold the newest number."""
+def test_rejects_a_rollout_that_could_never_finish(changes, expected):
     verdict = judged(
         a.deployment(version=2, rollout=a.rollout(**changes), fallback=1), a.ledger_of(FLEET)
     )
     assert isinstance(verdict, Refused)
     assert verdict.reason == "malformed"
-    assert said in verdict.problem
+    assert expected in verdict.problem
 
 
-def test_a_zone_that_is_not_known_here_is_no_reason_to_refuse():
+def test_accepts_a_time_zone_that_is_unknown_here():
     """Another machine may know it; here the window stays closed."""
     window = Window(opens="0 2 * * *", lasts=60.0, zone="Mars/Base")
     staged = a.deployment(rollout=a.rollout(window=window))
     assert reason(staged, a.ledger_of(FLEET)) == "accepted"
 
 
-@pytest.mark.parametrize("back", [2, 3])
-def test_the_way_back_leads_back(back):
-    """To an earlier version, or nowhere."""
-    forward = a.deployment(version=2, rollout=a.rollout(), fallback=back)
+@pytest.mark.parametrize("fallback", [2, 3])
+def test_the_fallback_must_be_an_earlier_revision(fallback):
+    forward = a.deployment(version=2, rollout=a.rollout(), fallback=fallback)
     assert reason(forward, a.ledger_of(FLEET)) == "malformed"
