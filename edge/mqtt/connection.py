@@ -218,7 +218,9 @@ class MqttConnection:
         if self._timer is not None:
             self._timer.cancel()
         self._socket.close()
-        for pending in (self._connack, *self._pending_acks.values()):
+        if not self._connack.done():
+            self._connack.set_result(None)
+        for pending in self._pending_acks.values():
             if not pending.done():
                 pending.set_result(None)
 
