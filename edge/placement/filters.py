@@ -142,7 +142,7 @@ def _is_reporting(ask: Ask, node: NodeView, _load: Load) -> str | None:
     # A per-device replica cannot go elsewhere, so it waits for its device.
     if node.reporting or ask.stays or slot_kinds.is_per_device(ask.workload):
         return None
-    return "is not reporting"
+    return "not heard from"
 
 
 def _can_run_containers(ask: Ask, node: NodeView, _load: Load) -> str | None:
@@ -219,7 +219,7 @@ def _has_foreign_ports(ask: Ask, node: NodeView, _load: Load) -> str | None:
         is_busy = any(ports.conflicts(port, busy) for busy in node.ports)
         is_own = port in own or any(ports.conflicts(port, each) for each in function_ports)
         if is_busy and not is_own:
-            return f"port {ports.format_port(port)} is taken by another program on the device"
+            return f"port {ports.format_port(port)} is taken by a program of the device"
     return None
 
 

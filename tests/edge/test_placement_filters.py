@@ -44,7 +44,7 @@ REJECTED: list[tuple[dict[str, Any], dict[str, Any], str]] = [
     ({}, {"ready": False}, "not approved yet"),
     ({}, {"scheduling": "drained"}, "is drained"),
     ({}, {"scheduling": "cordoned"}, "is cordoned"),
-    ({}, {"reporting": False}, "is not reporting"),
+    ({}, {"reporting": False}, "not heard from"),
     ({}, {"architecture": "riscv64"}, "image has no riscv64"),
     ({}, {"trouble": "install the package podman"}, "install the package podman"),
     (
@@ -58,7 +58,7 @@ REJECTED: list[tuple[dict[str, Any], dict[str, Any], str]] = [
     (
         {"ports": (HTTP,)},
         {"ports": (HTTP,)},
-        "port 8080/tcp is taken by another program on the device",
+        "port 8080/tcp is taken by a program of the device",
     ),
     ({"resources": Resources(memory=1000 * MIB)}, {}, "needs 1000 MiB, has 960 MiB free"),
 ]

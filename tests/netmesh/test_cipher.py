@@ -47,9 +47,9 @@ def test_a_device_outside_the_roster_is_not_authenticated():
 
 @pytest.mark.parametrize("built", [pair(N1), FakeCipher(N1.id)])
 def test_a_signature_is_bound_to_its_device_and_message(built: Cipher):
-    signed = built.sign(b"said")
-    assert built.is_signed(N1.id, b"said", signed)
-    assert not built.is_signed(N2.id, b"said", signed)
+    signed = built.sign(b"message")
+    assert built.is_signed(N1.id, b"message", signed)
+    assert not built.is_signed(N2.id, b"message", signed)
     assert not built.is_signed(N1.id, b"other", signed)
 
 

@@ -10,11 +10,13 @@ from netmesh.view import PeerState
 
 ROOT = Path(__file__).parents[3]
 PAGE = ROOT / "docs/observability.md"
+EMITTERS = {"emit_event", "emit", "_emit", "add_event"}
+EVENT_TYPES = {"Event", "FailoverEvent", "JobEvent", "PendingEvent"}
 UNREPORTED_STATES = {"suspect"}  # most suspicions are refuted, so they cause no event
 
 
 def emitted_kinds(package: str) -> set[str]:
-    """Return the literal event kinds in a package's ``emit…(kind, …)`` and ``…Event(kind=…)``."""
+    """Return the literal event kinds that a package passes to `EMITTERS` and `EVENT_TYPES`."""
     trees = (ast.parse(path.read_text()) for path in (ROOT / package).rglob("*.py"))
     calls = (node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call))
     return {kind for call in calls for kind in _literals(_kind_argument(call))}
@@ -22,9 +24,9 @@ def emitted_kinds(package: str) -> set[str]:
 
 def _kind_argument(call: ast.Call) -> ast.expr | None:
     name = getattr(call.func, "attr", getattr(call.func, "id", ""))
-    if name.lstrip("_").startswith("emit") and len(call.args) >= 3:
+    if name in EMITTERS and len(call.args) >= 3:
         return call.args[0]
-    if name.endswith("Event"):
+    if name in EVENT_TYPES:
         return next((each.value for each in call.keywords if each.arg == "kind"), None)
     return None
 
