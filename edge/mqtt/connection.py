@@ -330,11 +330,8 @@ class MqttConnection:
         self._messages += 1
         payload, retain = bytes(message.payload), bool(message.retain)
         debug("mqtt", "received %s, %s bytes", message.topic, len(payload))
-        received = ReceivedPacket(
-            message=MqttMessage(topic=message.topic, payload=payload, retain=retain),
-            packet=message.mid,
-            qos=message.qos,
-        )
+        content = MqttMessage(topic=message.topic, payload=payload, retain=retain)
+        received = ReceivedPacket(message=content, packet=message.mid, qos=message.qos)
         if not self._connack.done() or not self._receive(self, received):
             self.end("cannot use the broker: it sends more messages than allowed")
 
@@ -382,8 +379,7 @@ class _Client(mqtt.Client):
         self._opened = opened
         self.max_inflight_messages_set(settings.in_flight)
         self.max_queued_messages_set(2 * settings.in_flight)
-        if settings.will is not None:
-            will = settings.will
+        if will := settings.will:
             self.will_set(will.topic, will.payload, qos=1, retain=will.retain)
 
     def is_abused(self) -> bool:
