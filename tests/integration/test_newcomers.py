@@ -180,7 +180,7 @@ def test_what_a_removed_operator_deployed_can_be_deployed_anew(shop):
     assert "radio: revision 1 unchanged" in shop.ec(*words).stderr
     shop.ec("operator", "remove", "dora")
     said = dora.edgectl("doctor", code=1).stdout
-    assert "an operator that root removed" in said
+    assert "root removed the operator who signed" in said
     assert "ask the holder of the root key" in said
     assert "radio: revision 2 accepted" in shop.ec(*words).stderr
     assert "radio: revision 2 unchanged" in shop.ec(*words).stderr

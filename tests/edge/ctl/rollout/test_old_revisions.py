@@ -74,7 +74,7 @@ def test_revision_outside_the_chain_needs_current_signers():
     assert old_revisions.verify_ancestor(a.signed(FIRST), third, held, a.NOW) == FIRST
     gone = a.signing_key("bea")
     held.operators[gone.public] = a.operator("bea")
-    with pytest.raises(TrustError, match="it is signed by an operator that root removed"):
+    with pytest.raises(TrustError, match="root removed the operator who signed"):
         old_revisions.verify_ancestor(a.signed(FIRST, gone), third, held, a.NOW)
 
 
