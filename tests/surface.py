@@ -186,12 +186,11 @@ def _exports(module: Any) -> Iterator[str]:
         names = module.__all__
         yield from (n for n in names if not inspect.ismodule(getattr(module, n)))
         return
-    # A type alias reports `typing` as its module, so look for the assignment.
+    # A type alias or a compiled pattern reports another module, so look for the assignment.
     assigned = re.findall(r"^(\w+) = ", inspect.getsource(module), re.MULTILINE)
     for name, value in vars(module).items():
         home = getattr(value, "__module__", module.__name__)
-        is_alias = name in assigned and typing.get_origin(value) is not None
-        is_ours = is_alias or home.startswith(module.__name__)
+        is_ours = name in assigned or home.startswith(module.__name__)
         if is_ours and not name.startswith("_") and not inspect.ismodule(value):
             yield name
 
