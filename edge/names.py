@@ -45,12 +45,12 @@ Counter = Annotated[int, Meta(ge=0, le=COUNTER_MAX)]
 
 HUB_IDENTITY = "Hub"
 LABEL_MAX = 63  # RFC 1035: a DNS label
-NAME_PATTERN = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 NAME_RULE = "lower-case letters, digits and inner hyphens, at most 63"
 LABEL_KEY = re.compile(r"[a-z0-9]([a-z0-9._/-]{0,61}[a-z0-9])?")
 LABEL_VALUE = re.compile(r"([A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?)?")
 FACT_PREFIX = "fact."
-SLOT_PATTERN = re.compile(
+SLOT = re.compile(
     r"(?P<deployment>[a-z0-9-]+)/(?P<workload>[a-z0-9-]+)"
     r"(\.(?P<index>[1-9][0-9]{0,4})|@(?P<node>[a-z0-9-]+)|~(?P<site>[a-z0-9-]+))"
 )
@@ -62,7 +62,7 @@ NO_DEVICE = frozenset({HUB_IDENTITY.lower()})
 
 def is_name(text: str) -> bool:
     """Return whether ``text`` may name a fleet, site, node, deployment or workload."""
-    return NAME_PATTERN.fullmatch(text) is not None
+    return NAME.fullmatch(text) is not None
 
 
 def is_label(key: str, value: str) -> bool:

@@ -393,13 +393,13 @@ class _Daemon:
         collector = MetricsCollector(
             cores=self.agent.facts.cpus,
             disk=lambda: self.image_folder,
-            here=lambda: self.agent.observed,
+            observed_state=lambda: self.agent.observed,
             probes=self.reconciler.health_checks.prober.latencies,
             clock_offset=lambda: self.hub.clock_offset,
             published=self.custom_metrics.take,
         )
         return MetricsReporter(
-            pace=self.settings.uplink_profile,
+            profile=self.settings.uplink_profile,
             folder=self.settings.state,
             measure=collector.read,
             send=self.hub.send_telemetry,

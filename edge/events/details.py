@@ -9,7 +9,7 @@ from typing import Annotated, TypedDict
 import msgspec
 from msgspec import Meta, structs
 
-from edge.names import SLOT_PATTERN, Counter, Seconds, deployment_of, is_name
+from edge.names import SLOT, Counter, Seconds, deployment_of, is_name
 
 EVENT_BYTES_MAX = 2048
 """The largest event that a device may send to the hub; see docs/protocol.md."""
@@ -76,7 +76,7 @@ class DeviceEvent(EventDetails, frozen=True, kw_only=True, omit_defaults=True):
 
 def fields_from_subject(subject: str) -> EventFields:
     """Derive the slot and deployment fields from an event's subject."""
-    if SLOT_PATTERN.fullmatch(subject):
+    if SLOT.fullmatch(subject):
         return EventFields(slot=subject, deployment=deployment_of(subject))
     stream, _, rest = subject.partition("/")
     name = rest.partition("/")[0]

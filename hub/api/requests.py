@@ -30,7 +30,7 @@ QUOTA_FREE_BYTES = 64 * 1024
 """Bytes of a body that are exempt from the memory quota, so that a client that exhausts
 the quota cannot stop devices from enrolling."""
 DIGITS_MAX = 16  # of a number in a query; counters stay under 2**53
-WAIT_ASKED_MAX = 1e6  # seconds a client may request; `hub.api.polling` grants fewer
+WAIT_REQUEST_MAX = 1e6  # seconds a client may request; `hub.api.polling` grants fewer
 
 
 def as_json(value: object, status: int = OK) -> Response:
@@ -152,6 +152,6 @@ def wait_seconds(request: Request) -> float:
         seconds = float(value)
     except ValueError:
         seconds = -1.0
-    if not 0.0 <= seconds <= WAIT_ASKED_MAX:
+    if not 0.0 <= seconds <= WAIT_REQUEST_MAX:
         raise malformed(f"wait must be in seconds, not {value[:32]!r}")
     return seconds

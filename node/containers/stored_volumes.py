@@ -249,5 +249,5 @@ def _parse(labels: Mapping[str, str]) -> ImageVolume | None:
         )
     except (KeyError, ValueError):
         return None
-    is_valid = names.SLOT_PATTERN.fullmatch(volume.slot) and names.is_name(volume.name)
+    is_valid = names.SLOT.fullmatch(volume.slot) and names.is_name(volume.name)
     return volume if is_valid else None

@@ -13,7 +13,7 @@ from msgspec import Struct, field
 
 from edge.documents import Deployment, Plan, SiteMember
 from edge.model import Workload
-from edge.names import SLOT_PATTERN, NodeName, SiteName, Slot, deployment_of
+from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of
 from edge.placement import Ask, NodeView, colocation, facts_labels, slot_kinds, volumes
 from edge.trust import Ledger
 from netmesh.view import Roster, RosterEntry
@@ -71,7 +71,7 @@ def movable_slots(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, MovableSlo
     """Return those of ``slots`` that can fail over, with their workloads."""
     result: dict[Slot, MovableSlot] = {}
     for slot in sorted(set(slots)):
-        if SLOT_PATTERN.fullmatch(slot) is None:
+        if SLOT.fullmatch(slot) is None:
             continue
         deployment = ledger.deployments.get(deployment_of(slot))
         for workload in deployment.workloads if deployment else ():

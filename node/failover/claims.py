@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
-from edge.names import SLOT_PATTERN, Counter, Slot
+from edge.names import SLOT, Counter, Slot
 from netmesh.view import MeshView
 
 ClaimState = Literal["prepared", "starting", "running"]
@@ -65,7 +65,7 @@ def encode(claim: Claim) -> bytes:
 
 def decode(device: str, slot: str, body: bytes) -> Claim | None:
     """Decode a peer's claim; return None if it is withdrawn or malformed."""
-    if not body or len(body) > MAX_CLAIM_BYTES or SLOT_PATTERN.fullmatch(slot) is None:
+    if not body or len(body) > MAX_CLAIM_BYTES or SLOT.fullmatch(slot) is None:
         return None
     try:
         fields = msgspec.msgpack.decode(body, type=_Body)

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from edge.documents import Deployment, Plan, SiteSettings
 from edge.model import Port, Serve
-from edge.names import SLOT_PATTERN
+from edge.names import SLOT
 from edge.placement.ports import function_port
 from edge.services.policy import SERVICE_DOMAIN
 from edge.trust import Ledger, authority
@@ -147,7 +147,7 @@ def _is_online(view: MeshView, device: str) -> bool:
 
 
 def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteReplica | None:
-    parts = SLOT_PATTERN.fullmatch(slot)
+    parts = SLOT.fullmatch(slot)
     port = int.from_bytes(body[1:3]) if body.startswith(DEVICE_OCTET) else 0
     body = strip_function_port(body)
     octets = [each for each in body if each]

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from edge import placement
 from edge.documents import Deployment, Scheduling
 from edge.model import ReplicaPlace, Workload
-from edge.names import SLOT_PATTERN, SiteName
+from edge.names import SLOT, SiteName
 from edge.placement import colocation, slot_kinds
 from edge.trust import Refused
 from node.rollout.revision_rules import Revisions, RolloutGates
@@ -95,7 +95,7 @@ def workload_of(place: ReplicaPlace, deployment: Deployment) -> Workload | None:
 
 def slot_problem(place: ReplicaPlace, workload: Workload, status: DeviceStatus) -> str:
     """Return why the slot is invalid for this workload and device, or ""."""
-    match = SLOT_PATTERN.fullmatch(place.slot)
+    match = SLOT.fullmatch(place.slot)
     owner = (place.deployment, place.workload)
     if match is None or (match["deployment"], match["workload"]) != owner:
         return "the slot belongs to another workload"

@@ -20,7 +20,7 @@ class MetricsCollector:
     cores: int
     disk: Callable[[], Path]
     """Returns the folder where images are kept."""
-    here: Callable[[], ObservedState]
+    observed_state: Callable[[], ObservedState]
     """Returns the last observed state of the containers."""
     probes: Mapping[str, float]
     """Slot → seconds that its last health check took."""
@@ -41,7 +41,7 @@ class MetricsCollector:
         offset = self.clock_offset()
         if offset is not None:
             reading.values["clock_offset_s"] = offset
-        local = self.here()
+        local = self.observed_state()
         health = ReplicaHealthStats(
             restarts={each.slot: each.restarts for each in local.statuses}, probes=self.probes
         )

@@ -51,7 +51,7 @@ SAVE_AFTER_MESSAGES = 50
 class MetricsReporter:
     """Samples and sends this device's metrics. ``clock`` is CLOCK_BOOTTIME."""
 
-    pace: UplinkProfile
+    profile: UplinkProfile
     folder: Path
     """The folder of the backlog file."""
     measure: Callable[[float], SampledMetrics]
@@ -72,8 +72,8 @@ class MetricsReporter:
     _unsaved: int = 0
 
     def __post_init__(self) -> None:
-        self._pending = PendingMetrics(interval=self.pace.telemetry_every)
-        self._budget = BandwidthBudget(daily=self.pace.telemetry_budget)
+        self._pending = PendingMetrics(interval=self.profile.telemetry_every)
+        self._budget = BandwidthBudget(daily=self.profile.telemetry_budget)
         self._wall = ClockJumpDetector(self.wall() - self.clock())
 
     async def run(self) -> None:
@@ -95,14 +95,14 @@ class MetricsReporter:
 
     @property
     def _backlog_limit(self) -> float:
-        return min(BACKLOG_MAX, BACKLOG_DAYS * self.pace.telemetry_budget)
+        return min(BACKLOG_MAX, BACKLOG_DAYS * self.profile.telemetry_budget)
 
     def _take_sample(self) -> None:
         now = self.clock()
         if now < self._sample_at:
             return
         elapsed = 0.0 if math.isnan(self._measured_at) else now - self._measured_at
-        self._measured_at, self._sample_at = now, now + self.pace.sample_every
+        self._measured_at, self._sample_at = now, now + self.profile.sample_every
         for workload, series in self.measure(now).items():
             self._pending.add(workload, MetricsWindow(at=now, lasts=elapsed, series=series))
 
@@ -151,7 +151,7 @@ class MetricsReporter:
     @property
     def _backlog_due(self) -> float:
         """Return when the next backlog message may be sent."""
-        after = min(BACKLOG_START_DELAY, self.pace.telemetry_every / 2)
+        after = min(BACKLOG_START_DELAY, self.profile.telemetry_every / 2)
         return max(self._connected_at + after, self._backlog_after)
 
     def _pause(self) -> float:

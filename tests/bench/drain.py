@@ -167,7 +167,7 @@ def _telemetry(link: HubConnection, folder: Path, *, is_full: bool) -> MetricsRe
             folder / backlog_file.FILE, backlog.downsample(tuple(kept), loop.BACKLOG_MAX)
         )
     return MetricsReporter(
-        pace=link.profile,
+        profile=link.profile,
         folder=folder,
         measure=lambda _: dict.fromkeys(WORKLOADS, series),
         send=link.send_telemetry,

@@ -65,7 +65,7 @@ def test_builds_numbered_and_per_device_slots():
 
 @pytest.mark.parametrize("slot", ["web/app.2", "web/app@n1", "web/app.99999"])
 def test_accepts_valid_slots(slot):
-    assert names.SLOT_PATTERN.fullmatch(slot)
+    assert names.SLOT.fullmatch(slot)
     assert decodes_as(SlotName, slot)
 
 
@@ -73,7 +73,7 @@ def test_accepts_valid_slots(slot):
     "slot", ["web", "web/app", "web/app.0", "web/app.01", "web/app.2@n1", "web/a.2\n"]
 )
 def test_rejects_malformed_slots(slot):
-    assert not names.SLOT_PATTERN.fullmatch(slot)
+    assert not names.SLOT.fullmatch(slot)
     assert not decodes_as(SlotName, slot)
 
 

@@ -8,7 +8,7 @@ from edge import names, topics
 
 FLEET = names.FleetName("shop")
 N1 = names.NodeName("n1")
-NAMES = st.from_regex(names.NAME_PATTERN, fullmatch=True)
+NAMES = st.from_regex(names.NAME, fullmatch=True)
 
 
 @pytest.mark.parametrize(

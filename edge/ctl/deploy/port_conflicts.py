@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from edge.documents import Deployment
 from edge.model import Port, Workload
-from edge.names import SLOT_PATTERN
+from edge.names import SLOT
 from edge.placement import ports
 from edge.rollout import replacement
 
@@ -54,7 +54,7 @@ def find_site_conflicts(
     """
     placed: dict[tuple[str, str], set[str]] = {}
     for slot, site in sites.items():
-        if parts := SLOT_PATTERN.fullmatch(slot):
+        if parts := SLOT.fullmatch(slot):
             placed.setdefault((parts["deployment"], parts["workload"]), set()).add(site)
     published = [
         (owner, each, {*each.sites, *placed.get((owner.name, each.name), ())})

@@ -22,7 +22,7 @@ from edge.trust import Ledger, authority
 PREFIX = "volume/"
 """Distinguishes a volume from a workload in an argument that accepts both."""
 LEFT_BEHIND = "left-behind"
-NAME = names.NAME_PATTERN.pattern
+NAME = names.NAME.pattern
 VOLUME_REFERENCE = re.compile(
     rf"(?:{PREFIX})?(?P<of>{NAME})/(?P<volume>{NAME})(?:@(?P<node>{NAME}))?"
 )

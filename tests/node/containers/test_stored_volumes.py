@@ -75,7 +75,7 @@ def test_new_volume_avoids_existing_names():
     assert VolumeListing([PodmanVolume(taken)]).new(SLOT, "/data", 1).data != taken
 
 
-@given(st.from_regex(names.NAME_PATTERN, fullmatch=True), st.sampled_from(".@~"), st.text())
+@given(st.from_regex(names.NAME, fullmatch=True), st.sampled_from(".@~"), st.text())
 def test_image_volume_names_are_valid_in_commands(workload, mark, path):
     """`edgectl cp` and `volumes remove` take DEPLOYMENT/VOLUME@NODE."""
     slot = f"web/{workload}{mark}1"

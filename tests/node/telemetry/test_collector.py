@@ -10,7 +10,7 @@ def test_includes_the_clock_offset_once_it_is_known(tmp_path):
     collector = MetricsCollector(
         cores=1,
         disk=lambda: tmp_path,
-        here=ObservedState,
+        observed_state=ObservedState,
         probes={},
         clock_offset=lambda: next(offsets),
     )
@@ -23,7 +23,7 @@ def test_includes_custom_workload_metrics(tmp_path):
     collector = MetricsCollector(
         cores=1,
         disk=lambda: tmp_path,
-        here=ObservedState,
+        observed_state=ObservedState,
         probes={},
         clock_offset=lambda: None,
         published=lambda: custom,

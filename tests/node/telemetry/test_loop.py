@@ -60,7 +60,7 @@ def default_metrics(_):
 def device(folder, link, settings, measure=None, wall=now):
     """Return a metrics reporter; by default the device is at 40 °C."""
     return MetricsReporter(
-        pace=settings.uplink_profile,
+        profile=settings.uplink_profile,
         folder=folder,
         measure=lambda at: {
             name: aggregation.add_reading({}, values)
