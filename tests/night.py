@@ -41,47 +41,47 @@ PARTS = {
     "rollouts": Part(
         10,
         "canary and blue-green rollouts under faults",
-        integration("staged_deploy rollouts trials blue_green blue_green_site ctl_rollout"),
+        integration("staged_deploy rollouts bake_time blue_green blue_green_site ctl_rollout"),
     ),
     "workloads": Part(
         15,
         "Compose, autoscaling, VMs, the examples and the demo",
-        integration("compose examples fleet workloads scaling machines demo"),
+        integration("compose examples fleet workloads scaling virtual_machines demo"),
     ),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes")),
     "jobs": Part(10, "jobs and functions", integration("runs runs_power functions")),
     "failover": Part(
         15,
         "failover, gossip and alerts",
-        integration("alerts failover each_site mesh mesh_flood hearsay"),
+        integration("alerts failover each_site mesh mesh_flood indirect_reports"),
     ),
     "network": Part(
         10,
         "network policy, site gateways, the hub proxy and IPv6",
-        integration("networking two_sites passage ipv6_fleet ipv6_ports discovery"),
+        integration("networking two_sites hub_proxy ipv6_fleet ipv6_ports discovery"),
     ),
     "faults": Part(
         15,
         "damaged devices, outages, and the lab itself",
         integration(
-            "bad_days bad_devices crash_repair unattended lab_faults lab_substrate lab_guests"
+            "outages device_faults crash_repair unattended lab_faults lab_machines lab_guests"
         ),
     ),
     "hub": Part(
         15,
         "one hub: crashes, restores, moves and external brokers",
-        integration("moved_hub hub hub_address hub_restores other_brokers"),
+        integration("moved_hub hub hub_address hub_restores external_brokers"),
     ),
     "hubs": Part(20, "leader election among several hubs", integration("hubs_lab")),
     "operator": Part(
         10,
         "the dashboard, remote access, permissions and edgectl",
-        integration("browser pictures host_access standby newcomers read_access"),
+        integration("browser pictures host_access command_server secret_recipients read_access"),
     ),
     "registries": Part(
         15,
         "registries and common container images",
-        integration("usual_deploys usual_images odd_registries pulls image_collection"),
+        integration("common_deploys common_images registry_faults pulls image_collection"),
     ),
     "upgrade": Part(
         20,

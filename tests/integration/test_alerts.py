@@ -1,4 +1,4 @@
-"""A device dies with its work: people hear of it once, and once that it is over."""
+"""Alerts for a lost device: one notification when it begins and one when it ends."""
 
 import json
 
@@ -16,19 +16,18 @@ ports = ["8080:80"]
 replicas = 1
 failover = "none"
 """
-LONG = 420.0
-"""Seconds: the hub waits two minutes after its start, and two before an end."""
+ALERT_TIMEOUT = 420.0
+"""Seconds. The hub waits two minutes after it starts, and two before it resolves an alert."""
 
 
-def is_over(lab):
-    """Whether the hub says that nothing is wrong; on a busy machine it may not say."""
+def has_no_alerts(lab):
+    """Return whether the hub lists no alerts. On a busy machine it may not answer."""
     return lab.edgectl("alerts", "-o", "json", code=None).stdout.strip() == "[]"
 
 
 @pytest.mark.long
-@pytest.mark.timeout(4 * LONG)
-def test_people_hear_of_a_lost_device_once(tmp_path):
-    """From `edgectl`, over MQTT, and by webhook."""
+@pytest.mark.timeout(4 * ALERT_TIMEOUT)
+def test_lost_device_alerts_once_by_edgectl_mqtt_and_webhook(tmp_path):
     with (
         labs.lab(tmp_path, "--nodes", "3") as lab,
         receivers.receiving(host=f"{lab.prefix}.1") as receiver,
@@ -40,9 +39,9 @@ def test_people_hear_of_a_lost_device_once(tmp_path):
         (replica,) = lab.rows("ps")
         lost = replica["node"]
         lab.lab("kill", lost)
-        (alert,) = wait(lambda: lab.rows_or_none("alerts"), "an alert", within=LONG)
+        (alert,) = wait(lambda: lab.rows_or_none("alerts"), "an alert", within=ALERT_TIMEOUT)
         assert (alert["kind"], alert["subjects"]) == ("device-gone", [lost])
-        wait(lambda: receiver.posted, "the webhook to be told", within=LONG)
+        wait(lambda: receiver.posted, "the first webhook call", within=ALERT_TIMEOUT)
         watcher = next(each for each in ("n1", "n2") if each != lost)
         shown = lab.run(
             watcher,
@@ -52,8 +51,8 @@ def test_people_hear_of_a_lost_device_once(tmp_path):
         )
         assert json.loads(shown)["id"] == alert["id"]
         lab.lab("boot", lost)
-        wait(lambda: is_over(lab), "the alert to end", within=LONG)
-        wait(lambda: len(receiver.posted) > 1, "the webhook to hear it", within=LONG)
+        wait(lambda: has_no_alerts(lab), "the alert to end", within=ALERT_TIMEOUT)
+        wait(lambda: len(receiver.posted) > 1, "the second webhook call", within=ALERT_TIMEOUT)
         said = [json.loads(body) for _, body in receiver.posted]
         assert [each["type"] for each in said] == ["alert.began", "alert.ended"]
         assert {each["data"]["id"] for each in said} == {alert["id"]}

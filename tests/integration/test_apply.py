@@ -1,4 +1,4 @@
-"""A folder in git, applied to a fleet again and again, as a pipeline does."""
+"""`edgectl apply` on a folder of manifests, repeatedly, as in a CI pipeline."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -42,7 +42,7 @@ def lab(lab_pool) -> Iterator[Lab]:
 
 @pytest.fixture(scope="module")
 def folder(lab: Lab) -> Path:
-    """What is in git."""
+    """The folder of manifests, as checked out from git."""
     made = lab.folder / "shops"
     made.mkdir()
     for name, text in (("web", WEB), ("clock", CLOCK), ("fleet", FLEET)):
@@ -52,12 +52,11 @@ def folder(lab: Lab) -> Path:
 
 
 def versions(lab: Lab) -> dict[str, int]:
-    """Deployments as the hub has them."""
+    """Return the revision of each deployment on the hub."""
     return {row["name"]: row["version"] for row in lab.rows("get", "deployments")}
 
 
-def test_all_of_a_folder_runs(lab: Lab, folder: Path) -> None:
-    """With labels that its own manifests need; a second time there is nothing to do."""
+def test_applies_labels_and_manifests_and_is_idempotent(lab: Lab, folder: Path) -> None:
     said = lab.edgectl("apply", str(folder), "--exit-code", code=1).stderr
     assert "not approved yet" in said
     lab.edgectl("apply", str(folder), "--yes", "--exit-code", code=2)
@@ -70,8 +69,7 @@ def test_all_of_a_folder_runs(lab: Lab, folder: Path) -> None:
     assert versions(lab) == {"clock": 1, "web": 1}
 
 
-def test_what_runs_can_be_put_into_a_folder(lab: Lab, folder: Path) -> None:
-    """Which then says nothing new."""
+def test_exported_manifests_match_the_running_deployments(lab: Lab, folder: Path) -> None:
     into = lab.folder / "shown"
     for name in ("web", "clock"):
         lab.edgectl("show", name, "--into", str(into))
@@ -79,8 +77,8 @@ def test_what_runs_can_be_put_into_a_folder(lab: Lab, folder: Path) -> None:
     assert "it already exists" in lab.edgectl("show", "web", "--into", str(into), code=1).stderr
 
 
-def test_one_wrong_file_changes_nothing(lab: Lab, folder: Path) -> None:
-    """Every wrong one is named at once."""
+def test_invalid_manifest_blocks_the_whole_apply(lab: Lab, folder: Path) -> None:
+    """All invalid files are reported at once."""
     web = folder / "web.toml"
     before = web.read_text()
     web.write_text(before.replace("env =", "init = false\nenv ="))
@@ -97,8 +95,8 @@ def test_one_wrong_file_changes_nothing(lab: Lab, folder: Path) -> None:
     web.write_text(before)
 
 
-def test_what_left_the_folder_ends_if_that_is_wanted(lab: Lab, folder: Path) -> None:
-    """Others' deployments stay, and an empty folder ends nothing."""
+def test_prune_deletes_removed_manifests_after_confirmation(lab: Lab, folder: Path) -> None:
+    """Other deployments stay, and an empty folder deletes nothing."""
     lab.edgectl("deploy", lab.manifest("own", CLOCK.replace('"clock"', '"own"')))
     clock = folder / "clock.toml"
     kept = clock.read_text()
@@ -120,8 +118,7 @@ def test_what_left_the_folder_ends_if_that_is_wanted(lab: Lab, folder: Path) -> 
     assert versions(lab).keys() == {"own", "web"}
 
 
-def test_a_folder_for_another_fleet_is_refused(lab: Lab, folder: Path) -> None:
-    """Before anything of it is looked at."""
+def test_rejects_a_folder_for_another_fleet(lab: Lab, folder: Path) -> None:
     fleet = folder / "fleet.toml"
     fleet.write_text(fleet.read_text().replace(lab.name, "elsewhere"))
     said = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
@@ -130,8 +127,8 @@ def test_a_folder_for_another_fleet_is_refused(lab: Lab, folder: Path) -> None:
     assert "it is for 'elsewhere'" in said
 
 
-def test_the_wrong_folder_takes_nothing_of_another_one(lab: Lab) -> None:
-    """Neither by a fleet.toml that was copied, nor by a name that both have."""
+def test_wrong_folder_cannot_prune_or_replace_another_set(lab: Lab) -> None:
+    """Neither a copied fleet.toml nor a shared deployment name is enough."""
     before, made = versions(lab), lab.folder / "wrong"
     made.mkdir()
     lab.manifest("wrong/fleet", 'set = "shops"')
@@ -156,8 +153,7 @@ failover = "strict"
 """
 
 
-def test_two_manifests_may_need_the_same_word(lab: Lab) -> None:
-    """Here the first voters of their site: that is signed once."""
+def test_two_strict_manifests_share_one_voter_list(lab: Lab) -> None:
     made = lab.folder / "strict"
     made.mkdir()
     for name in ("one", "two"):
@@ -167,8 +163,8 @@ def test_two_manifests_may_need_the_same_word(lab: Lab) -> None:
     assert {"one", "two"} <= versions(lab).keys()
 
 
-def test_a_folder_names_the_voters(lab: Lab) -> None:
-    """Two changes are two versions, the second once devices know the first."""
+def test_fleet_file_sets_the_voters(lab: Lab) -> None:
+    """Two changes need two versions; the second is signed once devices have the first."""
     lab.manifest("strict/fleet", '[site.lab]\nvoters = ["n9"]')
     assert "cannot make 'n9' a" in lab.edgectl("apply", "strict", code=1).stderr
     for voter, before, version in (("n1", "n1, n2", 2), ("n2", "n1", 4)):
@@ -181,8 +177,8 @@ def test_a_folder_names_the_voters(lab: Lab) -> None:
     lab.edgectl("plan", "strict", "--exit-code", code=0)
 
 
-def test_a_file_from_elsewhere_is_not_signed(lab: Lab) -> None:
-    """Who may write to the folder could ask for a key of whoever applies it."""
+def test_rejects_files_outside_the_manifest_folder(lab: Lab) -> None:
+    """Anyone who can write to the folder could otherwise obtain the operator's keys."""
     (lab.folder / "secret").write_text("key")
     made = lab.folder / "takes"
     made.mkdir()

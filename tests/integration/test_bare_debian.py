@@ -1,7 +1,7 @@
-"""From bare Debian machines to a container that answers, as docs/install.md has it.
+"""Installation on bare Debian machines, following docs/install.md.
 
-`./dev night` runs it: packages are built, machines boot their own kernel, apt installs.
-Unlike the lab's, their control groups are of version 2 alone, and systemd has them.
+`./dev night` builds the packages, boots VMs and installs with apt. Unlike the lab, these machines
+use only cgroup v2, managed by systemd.
 """
 
 import subprocess
@@ -18,8 +18,8 @@ from tests.support.firmware import wait_for_answer
 from tests.support.labs import ROOT, Lab, lab
 from tests.support.newcomer import PORT, Person
 
-COMMANDS = 6
-"""Most that a person types for two devices."""
+MAX_COMMANDS = 6
+"""The most commands that setting up two devices may take."""
 SAFE = """\
 name = "safe"
 
@@ -42,7 +42,7 @@ if (: > /x) 2> /dev/null; then echo "the image can be changed"; exit 1; fi
 exec httpd -f -p 80 -h /www
 ''']
 """
-"""Sees for itself that it got what it asked for, and ends if it did not."""
+"""Checks its own settings, and exits if one is missing."""
 GREEDY = """\
 name = "greedy"
 
@@ -65,10 +65,10 @@ health = { command = ["/bin/busybox", "sh", "-c", '''
 busybox wget -q -O /dev/null http://db/ && busybox nslookup -type=a db.talk.internal
 '''], every = "2s", timeout = "20s", start_period = "60s" }
 """
-"""Callers are well where they reach db by its name, from either device."""
+"""A caller is healthy if it reaches db by name."""
 TOOLS = ("busybox-static", "docker-registry")
 """Debian's packages for the tests that run on a device itself."""
-HANDS = tuple(
+RUNTIME_TESTS = tuple(
     f"tests/integration/test_{name}.py"
     for name in ("hardening", "podman_runtime", "secret_files", "crash_repair")
 )
@@ -87,7 +87,7 @@ class Shop:
     packages: Path
 
     def deploy(self, text: str, *, code: int = 0) -> str:
-        """Deploy a manifest; return what was said."""
+        """Deploy a manifest and return the output."""
         content = text.replace("REGISTRY", self.registry).encode()
         line = "edgectl deploy --yes --timeout 10m -"
         return self.hub.type(line, content, code)
@@ -116,7 +116,7 @@ def shop(
     packages: Path,
     switch: Lab,
 ) -> Iterator[Shop]:
-    """Return what a person made of three machines."""
+    """A fleet installed on three machines as a new user would do it."""
     folder = tmp_path_factory.mktemp(request.param)
     disk = debian.install(folder, request.param, packages, *TOOLS)
     with machines(switch, disk, "hub", "till-1", "till-2") as (hub, *devices):
@@ -126,15 +126,15 @@ def shop(
         yield Shop(hub, tuple(devices), person, switch.registry, packages)
 
 
-def test_six_commands_make_a_fleet(shop: Shop) -> None:
+def test_installs_a_fleet_with_six_commands(shop: Shop) -> None:
     """Hub and operator on one machine, two devices, and a container that answers."""
     print(f"\n{len(shop.person.typed)} commands, {shop.person.seconds:.0f} s")
-    assert len(shop.person.typed) <= COMMANDS
+    assert len(shop.person.typed) <= MAX_COMMANDS
     shop.hub.type("edgectl doctor")
 
 
-def test_a_container_gets_what_its_manifest_says(shop: Shop) -> None:
-    """Whatever Podman, runtime and control groups Debian has."""
+def test_container_gets_the_settings_of_its_manifest(shop: Shop) -> None:
+    """Uses Debian's Podman, runtime and cgroups."""
     shop.hub.type("edgectl secret set safe/key --from-file - --yes", b"hunter2")
     shop.deploy(SAFE)
     assert "out of memory" in shop.deploy(GREEDY, code=6)
@@ -149,24 +149,22 @@ def test_containers_call_each_other_by_name(shop: Shop) -> None:
     shop.hub.type("edgectl delete talk --yes")
 
 
-def test_a_device_without_power_comes_back(shop: Shop) -> None:
-    """By itself, with what it ran."""
+def test_device_restarts_its_containers_after_a_power_cut(shop: Shop) -> None:
     device = shop.devices[1]
     device.guest.kill()
     device.start()
     wait_for_answer(f"http://{device.address}:{PORT}/")
 
 
-def test_the_nodes_hands_work_on_this_debian(shop: Shop) -> None:
-    """What the lab's Podman is tried with, tried with Debian's as it comes."""
+def test_runtime_tests_pass_with_debian_podman(shop: Shop) -> None:
     device = shop.devices[1]
     device.wait()
     device.type(f"apt-get install -qy --no-install-recommends {' '.join(TOOLS)}")
-    print(own_tests.run(device, *HANDS))
+    print(own_tests.run(device, *RUNTIME_TESTS))
 
 
-def test_a_package_leaves_what_runs_and_takes_all_when_purged(shop: Shop) -> None:
-    """An upgrade leaves containers alone, removal leaves state, a purge nothing."""
+def test_upgrade_keeps_containers_and_purge_removes_everything(shop: Shop) -> None:
+    """Removal without purge keeps the state."""
     device = shop.devices[0]
     package = next(shop.packages.glob("tutti-node_*_amd64.deb"))
     device.put(package)

@@ -1,7 +1,6 @@
-"""Two sets side by side on a real device: promoted, aborted, cut from power.
+"""Blue-green rollouts on a real device: promote, abort and power cuts.
 
-One lab for the module. Each test releases a version of its own, on the port that the
-one which serves does not have.
+The tests share one lab. Each deploys a new revision on the port that is free.
 """
 
 import time
@@ -9,7 +8,12 @@ import time
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.integration.test_trials import bad, kinds, lives, runs
+from tests.integration.test_bake_time import (
+    failure_of,
+    healthy_revision,
+    rollout_events,
+    running_containers,
+)
 from tests.support import sites
 from tests.support.labs import Lab, wait
 from tests.support.revisions import release
@@ -51,8 +55,8 @@ def device(lab_pool):
         yield lab
 
 
-def offer(lab: Lab, port: int, back: int, keep_for: float = KEEP_FOR, **changes) -> None:
-    """Release the next version on a host port, to run beside what serves."""
+def deploy_green(lab: Lab, port: int, back: int, keep_for: float = KEEP_FOR, **changes) -> None:
+    """Deploy the next revision on a host port, beside the serving one."""
     ports = [{"host": port, "container": 80}]
     limits = {**TWO_SETS, "keep_for": keep_for}
     release(lab, "web", rollout=limits, back=back, ports=ports, **changes)
@@ -65,37 +69,37 @@ def serves(lab: Lab, port: int) -> bool:
 
 def revisions(lab: Lab) -> list[str]:
     """Return the revisions that run, oldest first."""
-    return sorted((line.split()[0] for line in lives(lab, "web")), key=int)
+    return sorted((line.split()[0] for line in running_containers(lab, "web")), key=int)
 
 
-def both(lab: Lab, *expected: str) -> None:
+def wait_for_both_sets(lab: Lab, *expected: str) -> None:
     """Wait until both sets serve, each at its port."""
     wait(lambda: revisions(lab) == list(expected), "both sets to run")
     wait(lambda: serves(lab, BLUE) and serves(lab, GREEN), "both to serve")
 
 
-def say(lab: Lab, word: str) -> str:
-    """Sign a word on the rollout."""
+def rollout_command(lab: Lab, word: str) -> str:
+    """Run an `edgectl rollout` command and return its messages."""
     return lab.edgectl("rollout", word, "web", "--yes").stderr
 
 
-def until_up(lab: Lab) -> str:
-    """Watch until the new set waits for its promote; return what is said then."""
+def watch_until_ready(lab: Lab) -> str:
+    """Watch until the new set is ready for promotion; return the output."""
     return lab.edgectl("rollout", "watch", "web", "--timeout", "60s").stderr
 
 
-def test_old_and_new_serve_at_their_ports_until_the_promote(device):
-    """Then the old one stays for a while, and leaves."""
-    before = lives(device, "web")
+def test_both_sets_serve_until_promotion(device):
+    """The old set is removed after `keep_for`."""
+    before = running_containers(device, "web")
     green = device.manifest("web", WEB.replace("8080:80", "8081:80") + ROLLOUT)
     said = device.edgectl("deploy", green, "--yes").stderr
     assert "revision 2 runs beside revision 1" in said
     assert "`edgectl rollout promote web` switches to it" in said
-    both(device, "1", "2")
-    assert "ready for `edgectl rollout promote`" in until_up(device)
-    assert before[0] in lives(device, "web")
+    wait_for_both_sets(device, "1", "2")
+    assert "ready for `edgectl rollout promote`" in watch_until_ready(device)
+    assert before[0] in running_containers(device, "web")
     assert "running alongside revision 1" in device.run("n1", "edge-node status")
-    say(device, "promote")
+    rollout_command(device, "promote")
     began = time.monotonic()
     wait(lambda: revisions(device) == ["2"], "the old set to leave")
     took = time.monotonic() - began
@@ -105,67 +109,64 @@ def test_old_and_new_serve_at_their_ports_until_the_promote(device):
     assert not serves(device, BLUE)
 
 
-def test_an_undo_brings_the_old_set_up_anew(device):
-    """Version 3 says what version 1 said, beside version 2, and is not promoted."""
-    before = lives(device, "web")
+def test_undo_starts_the_old_content_as_a_new_set(device):
+    """Revision 3 equals revision 1. It runs beside revision 2 and is not promoted."""
+    before = running_containers(device, "web")
     said = device.edgectl("rollout", "undo", "web", "--yes").stderr
     assert "revision 3 runs beside revision 2" in said
-    both(device, "2", "3")
-    say(device, "abort")
-    wait(lambda: lives(device, "web") == before, "the new set to be removed")
+    wait_for_both_sets(device, "2", "3")
+    rollout_command(device, "abort")
+    wait(lambda: running_containers(device, "web") == before, "the new set to be removed")
 
 
 @pytest.mark.long
-def test_an_abort_removes_the_new_set_and_the_old_one_never_stopped(device):
-    """Version 4 goes on the port that is free now."""
-    before = lives(device, "web")
-    offer(device, BLUE, back=2)
-    both(device, "2", "4")
-    until_up(device)
-    say(device, "abort")
-    wait(lambda: lives(device, "web") == before, "the old one to be left alone")
+def test_abort_removes_the_new_set_without_stopping_the_old(device):
+    before = running_containers(device, "web")
+    deploy_green(device, BLUE, back=2)
+    wait_for_both_sets(device, "2", "4")
+    watch_until_ready(device)
+    rollout_command(device, "abort")
+    wait(lambda: running_containers(device, "web") == before, "the old one to be left alone")
     assert serves(device, GREEN)
-    wait(lambda: runs(device, SLOT) == 2, "it to be what the device runs")
+    wait(lambda: healthy_revision(device, SLOT) == 2, "it to be what the device runs")
 
 
 @pytest.mark.long
-def test_a_new_set_that_fails_is_removed_and_the_old_one_never_stopped(device):
-    """By the device itself."""
-    before = lives(device, "web")
-    offer(device, BLUE, back=2, health=BROKEN)
-    wait(lambda: bad(device, SLOT, 5), "version 5 to fail")
-    wait(lambda: lives(device, "web") == before, "the old one to be left alone")
-    happened = kinds(device, SLOT)
+def test_device_removes_a_failed_set_without_stopping_the_old(device):
+    before = running_containers(device, "web")
+    deploy_green(device, BLUE, back=2, health=BROKEN)
+    wait(lambda: failure_of(device, SLOT, 5), "version 5 to fail")
+    wait(lambda: running_containers(device, "web") == before, "the old one to be left alone")
+    happened = rollout_events(device, SLOT)
     last = len(happened) - happened[::-1].index("bad")
-    assert "went back" in happened[last:]  # the old one may prove itself after that
+    assert "went back" in happened[last:]  # the old one may pass its bake time after that
 
 
 @pytest.mark.long
-def test_a_version_that_changes_only_its_check_is_one_container_in_both_sets(device):
-    """It is judged by the new check, and the container never notices."""
-    before = lives(device, "web")
-    offer(device, GREEN, back=2, health=BROKEN)
-    wait(lambda: bad(device, SLOT, 6), "version 6 to fail")
-    wait(lambda: runs(device, SLOT) == 2, "it to be well by the old check")
-    assert lives(device, "web") == before
+def test_health_check_change_shares_one_container_between_sets(device):
+    before = running_containers(device, "web")
+    deploy_green(device, GREEN, back=2, health=BROKEN)
+    wait(lambda: failure_of(device, SLOT, 6), "version 6 to fail")
+    wait(lambda: healthy_revision(device, SLOT) == 2, "it to be well by the old check")
+    assert running_containers(device, "web") == before
 
 
 @pytest.mark.long
-def test_a_power_cut_brings_both_sets_back(device):
-    """Before the promote, with the hub gone; after it, only the new one in the end."""
+def test_both_sets_restart_after_a_power_cut(device):
+    """Before promotion both return without the hub; after it only the new set remains."""
     good = {"http": "http://:80/healthz", "every": 0.2, "fail_after": 3}
-    offer(device, BLUE, back=2, health=good)
-    both(device, "2", "7")
-    until_up(device)
+    deploy_green(device, BLUE, back=2, health=good)
+    wait_for_both_sets(device, "2", "7")
+    watch_until_ready(device)
     device.lab("kill", "hub")
     device.lab("kill", "n1")
     device.lab("boot", "n1")
-    both(device, "2", "7")
+    wait_for_both_sets(device, "2", "7")
     device.lab("boot", "hub")
     wait(lambda: device.rows_or_none("get", "nodes"), "the hub to answer")
-    until_up(device)
-    say(device, "promote")
-    wait(lambda: promoted(device) == 2, "the device to hear it")
+    watch_until_ready(device)
+    rollout_command(device, "promote")
+    wait(lambda: promotion_count(device) == 2, "the device to receive the promotion")
     device.lab("kill", "n1")
     device.lab("boot", "n1")
     wait(lambda: revisions(device) == ["7"], "the old set to leave")
@@ -174,18 +175,18 @@ def test_a_power_cut_brings_both_sets_back(device):
 
 @pytest.mark.long
 @pytest.mark.parametrize(("after", "version"), [(0.1, 8), (0.6, 9)])
-def test_a_power_cut_in_the_middle_of_it_leaves_both(device, after, version):
-    """While the new one is received, created or started in the place of another."""
-    offer(device, GREEN, back=7, env={"ROUND": str(version)})
+def test_power_cut_during_an_update_leaves_both_sets(device, after, version):
+    """The cut comes while the new set is received, created or started."""
+    deploy_green(device, GREEN, back=7, env={"ROUND": str(version)})
     time.sleep(after)
     device.lab("kill", "n1")
     device.lab("boot", "n1")
-    both(device, "7", str(version))
+    wait_for_both_sets(device, "7", str(version))
 
 
 @pytest.mark.long
-def test_a_port_of_the_set_that_serves_is_refused_before_anything_is_signed(device):
-    """Version 9 was never promoted: it is version 7 that the next one runs beside."""
+def test_rejects_a_port_of_the_serving_set_before_signing(device):
+    """Revision 9 was never promoted, so revision 7 is the serving one."""
     text = WEB.replace("web:1", "web:2") + '[rollout]\nstrategy = "blue-green"\n'
     path = device.manifest("clash", text)
     said = device.edgectl("plan", path, code=ExitCode.FAILURE).stderr
@@ -197,23 +198,22 @@ def test_a_port_of_the_set_that_serves_is_refused_before_anything_is_signed(devi
 
 
 @pytest.mark.long
-def test_a_switch_is_taken_back_while_the_old_set_is_kept(device):
-    """At once: the old one runs still."""
-    before = [each for each in lives(device, "web") if each.startswith("7 ")]
-    offer(device, GREEN, back=7, keep_for=600.0, env={"ROUND": "10"})
-    both(device, "7", "10")
-    until_up(device)
-    heard = promoted(device)
-    say(device, "promote")
-    wait(lambda: promoted(device) > heard, "the device to hear it")
-    say(device, "abort")
-    wait(lambda: lives(device, "web") == before, "the old one to be left alone")
+def test_abort_after_promotion_returns_to_the_retained_set(device):
+    before = [each for each in running_containers(device, "web") if each.startswith("7 ")]
+    deploy_green(device, GREEN, back=7, keep_for=600.0, env={"ROUND": "10"})
+    wait_for_both_sets(device, "7", "10")
+    watch_until_ready(device)
+    heard = promotion_count(device)
+    rollout_command(device, "promote")
+    wait(lambda: promotion_count(device) > heard, "the device to receive the promotion")
+    rollout_command(device, "abort")
+    wait(lambda: running_containers(device, "web") == before, "the old one to be left alone")
     assert serves(device, BLUE)
     end = device.edgectl("rollout", "watch", "web", "--timeout", "60s", code=None)
     assert end.returncode == ExitCode.ROLLOUT_FAILED
     assert "the operator aborted it" in end.stderr
 
 
-def promoted(lab: Lab) -> int:
-    """Return how often the device heard that a version is promoted."""
+def promotion_count(lab: Lab) -> int:
+    """Return how many promotions the device has received."""
     return [each["kind"] for each in sites.events(lab, "n1")].count("promoted")

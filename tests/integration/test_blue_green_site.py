@@ -1,4 +1,4 @@
-"""Two sets on a site that loses a device while the hub is away: both are taken over."""
+"""Failover of both sets of a blue-green rollout while the hub is down."""
 
 import pytest
 
@@ -42,8 +42,7 @@ def serving(lab: Lab, port: int) -> list[str]:
     return [each for each in NODES if lab.fetch(each, "/healthz", port)]
 
 
-def test_a_neighbour_takes_both_sets_over(site):
-    """What serves is the old one; it must not be missed."""
+def test_neighbour_takes_over_both_sets(site):
     (holder,) = serving(site, 8080)
     assert serving(site, 8081) == [holder]
     site.lab("kill", "hub")
@@ -53,8 +52,7 @@ def test_a_neighbour_takes_both_sets_over(site):
     assert serving(site, 8080) == serving(site, 8081) != [holder]
 
 
-def test_the_promote_reaches_whoever_has_it_now(site):
-    """With the hub back; the device that was lost may stay away."""
+def test_promotion_reaches_the_device_that_took_over(site):
     site.lab("boot", "hub")
     wait(lambda: site.rows_or_none("get", "nodes"), "the hub to answer")
     site.edgectl("rollout", "watch", "web", "--timeout", "60s")

@@ -1,4 +1,4 @@
-"""A client's life at a real broker: lost, found, renewed, overrun."""
+"""The MQTT client against a real broker: reconnects, certificate renewal and overload."""
 
 import asyncio
 import os
@@ -53,8 +53,8 @@ def restart(mosquitto) -> None:
     os.kill(mosquitto.pid, signal.SIGKILL)
 
 
-async def test_a_client_waits_for_a_broker_that_is_not_there_yet(site):
-    """One event says so, not one for each attempt."""
+async def test_retries_until_the_broker_starts(site):
+    """It emits one `Disconnected` event, not one per attempt."""
     person = site.device("n1")
     async with MqttClient(site.settings(person), rng=Random(1)) as client:
         await until(client, Disconnected)
@@ -66,7 +66,6 @@ async def test_a_client_waits_for_a_broker_that_is_not_there_yet(site):
 
 
 async def test_subscriptions_are_renewed_after_a_reconnect(site):
-    """The broker forgot them; the client did not."""
     async with (
         running(site.mosquitto()) as mosquitto,
         online(site.settings(site.device("n1")), DESIRED) as n1,
@@ -78,7 +77,7 @@ async def test_subscriptions_are_renewed_after_a_reconnect(site):
             assert await messages(n1, 1) == [(DESIRED, b"new")]
 
 
-async def test_a_publish_that_the_broker_took_down_with_it_is_not_accepted(site):
+async def test_unacknowledged_publish_is_reported_as_offline(site):
     """Only an acknowledged message may leave the outbox."""
     async with (
         running(site.mosquitto()) as mosquitto,
@@ -94,7 +93,7 @@ async def test_a_publish_that_the_broker_took_down_with_it_is_not_accepted(site)
 
 
 async def test_a_slow_consumer_loses_nothing(site):
-    """The broker keeps what the receive maximum does not let through."""
+    """The broker queues messages beyond the receive maximum."""
     settings = replace(site.settings(site.device("n1")), queue_max=4)
     async with (
         running(site.mosquitto()),
@@ -110,7 +109,6 @@ async def test_a_slow_consumer_loses_nothing(site):
 
 
 async def test_qos_0_beyond_the_queue_is_dropped_and_counted(site):
-    """Quality of service 0 promises nothing, and takes no memory for it."""
     settings = replace(site.settings(site.device("n1")), queue_max=4)
     async with (
         running(site.mosquitto()),
@@ -125,7 +123,7 @@ async def test_qos_0_beyond_the_queue_is_dropped_and_counted(site):
 
 
 async def test_a_consumer_may_publish_while_messages_wait(site):
-    """Answers are read although the queue is full: no deadlock."""
+    """Acknowledgements are read although the queue is full, so there is no deadlock."""
     settings = replace(site.settings(site.device("n1")), queue_max=2)
     async with (
         running(site.mosquitto()),
@@ -140,7 +138,7 @@ async def test_a_consumer_may_publish_while_messages_wait(site):
 
 
 async def test_a_message_over_the_limit_never_arrives(site):
-    """The broker keeps it back, because the client said what it takes."""
+    """The client announces its maximum packet size to the broker."""
     settings = replace(site.settings(site.device("n1")), packet_max=10_000)
     async with (
         running(site.mosquitto()),
@@ -155,7 +153,7 @@ async def test_a_message_over_the_limit_never_arrives(site):
 
 
 async def test_a_large_message_arrives_whole(site):
-    """A megabyte: many TLS records, read ahead of what the descriptor announces."""
+    """A megabyte spans many TLS records, which are buffered ahead of the socket."""
     payload = os.urandom(1_000_000)
     async with (
         running(site.mosquitto()),
@@ -166,7 +164,7 @@ async def test_a_large_message_arrives_whole(site):
         assert await messages(n1, 1) == [(DESIRED, payload)]
 
 
-async def test_what_was_not_taken_comes_again_with_a_session(site):
+async def test_session_redelivers_unacknowledged_messages(site):
     """A message is acknowledged when the consumer asks for the next one."""
     kept = replace(site.settings(site.device("n1")), clean_start=False, session_for=3600)
     async with running(site.mosquitto()), online(site.settings(site.hub())) as hub:
@@ -180,8 +178,8 @@ async def test_what_was_not_taken_comes_again_with_a_session(site):
             assert await silence(n1)
 
 
-async def test_a_connection_is_announced_before_what_it_brings(site):
-    """Whoever starts afresh on `Connected` must not lose the first message."""
+async def test_connected_event_precedes_the_first_message(site):
+    """A consumer that resets on `Connected` must not lose the first message."""
     kept = replace(site.settings(site.device("n1")), clean_start=False, session_for=3600)
     async with running(site.mosquitto()), online(site.settings(site.hub())) as hub:
         async with online(kept, DESIRED):
@@ -193,8 +191,7 @@ async def test_a_connection_is_announced_before_what_it_brings(site):
                 assert isinstance(await anext(n1), MqttMessage)
 
 
-async def test_who_leaves_is_offline(site):
-    """The will is published at a goodbye as at a crash."""
+async def test_will_is_published_on_a_clean_disconnect(site):
     gone = replace(
         site.settings(site.device("n1")), will=LastWill(topic=STATUS, payload=b"offline")
     )
@@ -205,7 +202,7 @@ async def test_who_leaves_is_offline(site):
 
 
 async def test_a_renewed_certificate_is_used_without_a_restart(site):
-    """Old one revoked, new one in use, no will on the way, same subscriptions."""
+    """Subscriptions survive, and the will is not published."""
     old, new = site.device("n1"), site.device("n1")
     will = LastWill(topic=STATUS, payload=b"offline")
     async with (
@@ -225,8 +222,7 @@ async def test_a_renewed_certificate_is_used_without_a_restart(site):
         assert await messages(n1, 1) == [(DESIRED, b"1")]
 
 
-async def test_a_reload_ends_the_pause(site):
-    """A corrected address is tried at once, not after the back-off."""
+async def test_reload_skips_the_backoff(site):
     wrong = replace(
         site.settings(site.device("n1")), port=free_port(), retry_first=60, retry_last=60
     )
@@ -236,8 +232,8 @@ async def test_a_reload_ends_the_pause(site):
         await until(n1, Connected)
 
 
-async def test_a_certificate_out_of_its_time_is_refused_by_the_clients_floor(site):
-    """The clock says 1970, a signed document proved that 2096 has passed."""
+async def test_rejects_a_certificate_that_expired_before_the_time_floor(site):
+    """The clock says 1970, but a signed document shows that 2096 has passed."""
     late = replace(
         site.settings(site.device("n1")),
         check_certificate=lambda peer: tls.check_validity(
@@ -251,10 +247,10 @@ async def test_a_certificate_out_of_its_time_is_refused_by_the_clients_floor(sit
         assert "its certificate expired" in end.reason
 
 
-async def test_whoever_is_refused_asks_less_and_less(site):
-    """Each handshake costs bytes on a metered link, and changes nothing.
+async def test_backs_off_after_refusals(site):
+    """Each handshake costs bytes on a metered link.
 
-    A slow one is refused like a quick one: here, each takes longer than `retry_last`.
+    Slow handshakes back off too: here, each takes longer than `retry_last`.
     """
     asked_at = []
 
@@ -276,8 +272,7 @@ async def test_whoever_is_refused_asks_less_and_less(site):
     assert all(map(gt, pauses, shortest)), pauses
 
 
-async def test_nothing_waits_while_a_client_connects(site):
-    """A peer that swallows everything must not stop the daemon's other tasks."""
+async def test_connecting_does_not_block_the_event_loop(site):
     with socket.create_server((HOST, 0)) as silent:
         port = silent.getsockname()[1]
         settings = replace(site.settings(site.device("n1")), port=port, response_timeout=PATIENCE)
@@ -288,7 +283,7 @@ async def test_nothing_waits_while_a_client_connects(site):
             assert time.monotonic() - began < PATIENCE / 2
 
 
-async def test_leaving_while_connecting_is_quick(site):
+async def test_closes_quickly_while_connecting(site):
     """A daemon that stops does not wait for a dead hub."""
     with socket.create_server((HOST, 0)) as silent:
         port = silent.getsockname()[1]
@@ -300,8 +295,7 @@ async def test_leaving_while_connecting_is_quick(site):
         assert [event async for event in n1] == []
 
 
-async def test_a_topic_nobody_may_publish_to_is_a_wire_error(site):
-    """A wildcard in a publish is a mistake of ours."""
+async def test_publishing_to_a_wildcard_raises_wire_error(site):
     async with running(site.mosquitto()), online(site.settings(site.device("n1"))) as n1:
         with pytest.raises(WireError):
             await n1.publish(f"{ROOT}/#", b"")
@@ -309,8 +303,7 @@ async def test_a_topic_nobody_may_publish_to_is_a_wire_error(site):
 
 
 @pytest.mark.parametrize(("size", "taken"), [(10, 1024), (100_000, 16)])
-async def test_a_flood_ends_the_connection_at_a_bound(size, taken):
-    """A broker that ignores what it may send fills neither queue nor memory."""
+async def test_flooding_broker_is_disconnected_at_the_queue_limit(size, taken):
 
     async def flood(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(bytes.fromhex("2003000000"))

@@ -1,6 +1,6 @@
-"""The dashboard in a real browser; commands are copied from its pages, and typed.
+"""The dashboard in a real browser, including the commands that its pages offer.
 
-One lab for the module; the tests tell one story, in order.
+The tests share one lab and run in order.
 """
 
 import json
@@ -38,9 +38,8 @@ waves = ["1", "100%"]
 healthy_for = "5m"
 """
 PRICES_PORT = 8081
-STILL_GOING = 7
-"""How `edgectl deploy` ends when it was not to wait any longer."""
-SITE, NEWCOMER = "lab", "till-3"
+EXIT_TIMEOUT = 7
+SITE, NEW_DEVICE = "lab", "till-3"
 MACHINES = ("n1", "n2", "n3")
 PAGES = (
     "/",
@@ -63,7 +62,7 @@ def fleet(lab_pool):
         join = lab.folder / "join.toml"
         words = ("token", "create", "--site", SITE, "--approve")
         join.write_text(lab.edgectl(*words).stdout)
-        with hands.hand(lab, "n3", NEWCOMER, join) as device:
+        with hands.hand(lab, "n3", NEW_DEVICE, join) as device:
             device.start()
             wait(lambda: device.state_at_hub() == "pending", "the device to wait")
             yield lab
@@ -71,19 +70,19 @@ def fleet(lab_pool):
 
 @pytest.fixture(scope="module")
 def visitor(fleet):
-    """Who came by the link; at the end nothing was wrong."""
+    """A browser logged in by link. Teardown checks that it saw no errors."""
     with browser.visitor(fleet, "broker") as found:
         yield found
         assert found.wrong == []
 
 
-def lost(lab: Lab) -> str:
+def dead_device(lab: Lab) -> str:
     """Return the device that the hub calls dead."""
     (name,) = (e["name"] for e in lab.rows("get", "nodes") if e["state"] == "dead")
     return str(name)
 
 
-def typed(lab: Lab, page: Page, label: str) -> None:
+def run_copied_command(lab: Lab, page: Page, label: str) -> None:
     """Copy a command from the page by its button, and type it as it stands."""
     button = page.locator(".command", has_text=label).get_by_role("button")
     button.click()
@@ -92,42 +91,40 @@ def typed(lab: Lab, page: Page, label: str) -> None:
     browser.type_in(lab, line)
 
 
-def test_a_device_is_let_in_by_the_command_of_the_page(fleet, visitor):
-    """Its digits are compared by the page, not by eye."""
+def test_approves_a_device_with_the_command_from_the_page(fleet, visitor):
     page = visitor.look("/")
     page.get_by_role("link", name="New devices 1").click()
-    (device,) = (e["id"] for e in fleet.rows("get", "nodes") if e["name"] == NEWCOMER)
+    (device,) = (e["id"] for e in fleet.rows("get", "nodes") if e["name"] == NEW_DEVICE)
     page.get_by_label("Compare").fill(device)
     expect(page.get_by_text("Fingerprint matches")).to_be_visible()
-    typed(fleet, page, "edgectl node approve")
+    run_copied_command(fleet, page, "edgectl node approve")
     expect(page.get_by_role("heading", level=1)).to_have_text("No devices awaiting approval.")
 
 
-def test_a_rollout_is_watched_and_steered_from_its_page(fleet, visitor):
-    """Every word is signed outside the browser; the page shows what came of it."""
+def test_rollout_page_follows_pause_and_promote(fleet, visitor):
+    """Commands are signed outside the browser; the page shows their effect."""
     fleet.edgectl("deploy", fleet.manifest("tills", TILLS), "--yes")
     page = visitor.look("/deployments/tills")
     headline = page.get_by_role("heading", level=1)
     expect(headline).to_have_text("tills 1 is fully deployed.")
     newer = TILLS.replace('"1" }', '"2" }')
     words = ("--yes", "--timeout", "1s")
-    fleet.edgectl("deploy", fleet.manifest("tills", newer), *words, code=STILL_GOING)
+    fleet.edgectl("deploy", fleet.manifest("tills", newer), *words, code=EXIT_TIMEOUT)
     expect(headline).to_have_text("tills 2 is in wave 1 of 2.")
     expect(page.locator("#units")).to_contain_text("healthy on revision 2, still in")
-    typed(fleet, page, "edgectl rollout pause tills")
+    run_copied_command(fleet, page, "edgectl rollout pause tills")
     expect(headline).to_contain_text("tills 2 is paused.")
     page.get_by_text("Promote", exact=True).click()
-    typed(fleet, page, "edgectl rollout promote tills")
+    run_copied_command(fleet, page, "edgectl rollout promote tills")
     expect(headline).to_have_text("tills 2 is in wave 2 of 2.")
 
 
-def test_a_loss_is_told_with_its_true_seconds(fleet, visitor):
-    """Those of the device that took over: who looks sees them without a reload."""
+def test_site_page_shows_measured_failover_times_live(fleet, visitor):
     (holder,) = wait(lambda: sites.answering(fleet, MACHINES, PRICES_PORT), "prices to answer")
     others = [each for each in MACHINES if each != holder]
     wait(
         lambda: any("prices/prices.1" in sites.slots(fleet, each) for each in others),
-        "a neighbour to know what may move",
+        "a neighbour to receive the site plan",
     )
     page = visitor.look(f"/sites/{SITE}")
     fleet.lab("kill", holder)
@@ -156,8 +153,7 @@ def test_a_loss_is_told_with_its_true_seconds(fleet, visitor):
     ],
     ids=("desk-light", "phone-dark", "desk-dark", "phone-light"),
 )
-def test_every_page_is_for_everybody(fleet, visitor, size, theme):
-    """Axe finds nothing, by day and by night."""
+def test_pages_have_no_accessibility_violations(fleet, visitor, size, theme):
     page = visitor.look("/", size, color_scheme=theme, reduced_motion="reduce")
     reports = []
     for path in PAGES:
@@ -168,8 +164,8 @@ def test_every_page_is_for_everybody(fleet, visitor, size, theme):
 
 
 @pytest.mark.long
-def test_nothing_needs_to_be_pushed_sideways(fleet, visitor):
-    """On the narrowest phone; a table may move inside its frame."""
+def test_pages_fit_a_narrow_phone(fleet, visitor):
+    """Tables may scroll inside their frames."""
     page = visitor.look("/", {"width": 320, "height": 640})
     widths = {}
     for path in PAGES:
@@ -179,8 +175,7 @@ def test_nothing_needs_to_be_pushed_sideways(fleet, visitor):
 
 
 @pytest.mark.long
-def test_a_page_is_read_by_keyboard(fleet, visitor):
-    """The first Tab leads past the menu, the search has its own key."""
+def test_keyboard_skips_the_menu_and_opens_the_search(fleet, visitor):
     page = visitor.look("/")
     page.keyboard.press("Tab")
     expect(page.get_by_role("link", name="Skip to content")).to_be_focused()
@@ -188,14 +183,13 @@ def test_a_page_is_read_by_keyboard(fleet, visitor):
     page.keyboard.press("Tab")
     assert page.evaluate("document.activeElement.closest('main') !== null")
     page.keyboard.press("Control+k")
-    page.keyboard.type(NEWCOMER)
+    page.keyboard.type(NEW_DEVICE)
     expect(page.locator("#found")).to_have_text(re.compile("^1 of "))
 
 
-def test_all_is_there_without_scripts(fleet, visitor):
-    """A search is a form, a command is text, the wall loads itself anew."""
+def test_pages_work_without_javascript(fleet, visitor):
     page = visitor.look("/", java_script_enabled=False)
-    page.get_by_role("searchbox").fill(NEWCOMER)
+    page.get_by_role("searchbox").fill(NEW_DEVICE)
     page.get_by_role("button", name="Find").click()
     expect(page.locator("#found")).to_have_text(re.compile("^1 of "))
     page.goto("/deployments/tills")
@@ -204,23 +198,22 @@ def test_all_is_there_without_scripts(fleet, visitor):
     assert page.locator("noscript meta").get_attribute("http-equiv") == "refresh"
 
 
-def test_the_wall_shows_who_is_lost(fleet, visitor):
-    """And its clock moves: a screen that froze would look like a quiet fleet."""
+def test_wall_shows_the_dead_device_and_a_running_clock(fleet, visitor):
+    """Without the clock, a frozen screen would look like a healthy fleet."""
     page = visitor.look("/wall")
     clock = page.locator("[data-clock]")
     shown = clock.inner_text()
-    expect(page.locator("#attention")).to_contain_text(f"{lost(fleet)} is dead")
+    expect(page.locator("#attention")).to_contain_text(f"{dead_device(fleet)} is dead")
     expect(clock).not_to_have_text(shown)
 
 
 @pytest.mark.long
-def test_the_wall_is_followed_for_a_minute(fleet, visitor):
-    """The lost device comes back meanwhile, and nobody touches the page."""
+def test_wall_updates_for_a_minute_without_reloading(fleet, visitor):
     page = visitor.look("/wall")
     clock, headline = page.locator("[data-clock]"), page.locator("#headline")
     expect(headline).to_contain_text(re.compile(r"^\d+ of \d+ replicas"))
     page.evaluate("window.isTheSame = true")
-    fleet.lab("boot", lost(fleet))
+    fleet.lab("boot", dead_device(fleet))
     for _ in range(60):
         expect(clock).not_to_have_text(clock.inner_text())
     expect(headline).to_have_text("No replicas are down.")

@@ -1,4 +1,4 @@
-"""What operators have devices do, with a real Podman; hub and broker are left out."""
+"""Remote calls (exec, cp, volumes) on a real Podman, without hub and broker."""
 
 import asyncio
 import io
@@ -37,20 +37,20 @@ class Stream:
     """The operator's end, in the same process."""
 
     def __init__(self, *pieces):
-        """Say these, and then no more."""
-        self.waiting, self.said = list(pieces), []
+        """Supply these chunks, then end the stream."""
+        self.waiting, self.received = list(pieces), []
 
     async def send(self, content):
-        """Hear something."""
-        self.said.append(bytes(content))
+        """Record a chunk from the device."""
+        self.received.append(bytes(content))
 
     async def take(self):
         """Return the next piece."""
         return self.waiting.pop(0) if self.waiting else None
 
-    def of(self, kind):
-        """Return what came of one kind."""
-        return b"".join(each[1:] for each in self.said if each[:1] == kind)
+    def data_of(self, kind):
+        """Return the received data of one frame type."""
+        return b"".join(each[1:] for each in self.received if each[:1] == kind)
 
 
 @pytest.fixture(scope="module")
@@ -64,7 +64,7 @@ def container(box):
 
 @pytest.fixture
 def ask(box, container):
-    """Have something done in it."""
+    """A function that runs a call handler against the container."""
 
     async def asked(serve, body, *pieces):
         stream = Stream(*pieces)
@@ -90,7 +90,7 @@ def ask(box, container):
     return asked
 
 
-def archived(name, content):
+def tar_chunks(name, content):
     """Return a file as `edgectl cp` sends it, in pieces."""
     held = io.BytesIO()
     with tarfile.open(fileobj=held, mode="w") as made:
@@ -101,35 +101,31 @@ def archived(name, content):
     return [whole[at : at + 16384] for at in range(0, len(whole), 16384)]
 
 
-async def test_a_command_has_its_streams_and_its_end(ask):
-    """Every byte of them, apart from each other."""
+async def test_exec_returns_stdout_stderr_and_exit_code(ask):
     script = "cat; echo wrong >&2; exit 7"
     body = ExecRequest(slot=SLOT, command=("sh", "-c", script), has_input=True)
     typed = [exec_stream.STDIN + BIG[at : at + 8192] for at in range(0, len(BIG), 8192)]
     found = await ask(exec_handler.serve, body, *typed)
-    assert found.recipients_of(exec_stream.STDOUT) == BIG
-    assert found.recipients_of(exec_stream.STDERR) == b"wrong\n"
-    assert found.said[-1] == exec_stream.encode_exit_code(7)
+    assert found.data_of(exec_stream.STDOUT) == BIG
+    assert found.data_of(exec_stream.STDERR) == b"wrong\n"
+    assert found.received[-1] == exec_stream.encode_exit_code(7)
 
 
-async def test_a_command_without_input_ends(ask):
-    """Nobody types, and nobody has to."""
+async def test_exec_without_stdin_finishes(ask):
     found = await ask(exec_handler.serve, ExecRequest(slot=SLOT, command=("id", "-u")))
-    assert found.said == [exec_stream.STDOUT + b"0\n", exec_stream.encode_exit_code(0)]
+    assert found.received == [exec_stream.STDOUT + b"0\n", exec_stream.encode_exit_code(0)]
 
 
-async def test_a_program_that_is_not_there_is_named(ask):
-    """And ends the call as a shell would."""
+async def test_exec_of_a_missing_program_exits_with_127(ask):
     found = await ask(exec_handler.serve, ExecRequest(slot=SLOT, command=("nonsense",)))
-    assert b"nonsense" in found.recipients_of(exec_stream.STDERR)
-    assert found.said[-1] == exec_stream.encode_exit_code(127)
+    assert b"nonsense" in found.data_of(exec_stream.STDERR)
+    assert found.received[-1] == exec_stream.encode_exit_code(127)
 
 
 WIDER = 'until [ "$(stty size)" = "40 120" ]; do sleep 0.05; done'
 
 
-async def test_a_terminal_has_its_size(ask):
-    """From the beginning, and when the window changes."""
+async def test_exec_terminal_follows_resizes(ask):
     body = ExecRequest(
         slot=SLOT,
         command=("sh", "-c", f"stty size; {WIDER}; stty size; echo $TERM"),
@@ -138,14 +134,14 @@ async def test_a_terminal_has_its_size(ask):
         has_input=True,
     )
     wider = exec_stream.encode_resize(TerminalSize(columns=120, rows=40))
-    drawn = (wider,) * 3  # as a window that is drawn larger says it again and again
+    drawn = (wider,) * 3  # a window that is being resized sends its size repeatedly
     found = await ask(exec_handler.serve, body, *drawn)
-    said = found.recipients_of(exec_stream.STDOUT)
+    said = found.data_of(exec_stream.STDOUT)
     assert b"40 120\r\n" in said
     assert b"vt100" in said
 
 
-async def test_a_size_waits_for_a_command_that_podman_has_not_begun(box, container):
+async def test_resize_waits_until_podman_starts_the_command(box, container):
     """A busy Podman begins late, and refuses sizes until then."""
     body = ExecRequest(
         slot=SLOT,
@@ -163,28 +159,25 @@ async def test_a_size_waits_for_a_command_that_podman_has_not_begun(box, contain
     await session.aclose()
 
 
-async def test_files_go_in_and_out(ask, box):
-    """With odd names, and without anything left behind."""
+async def test_copies_files_in_and_out_without_leftovers(ask, box):
     body = CopyInRequest(slot=SLOT, path="/tmp")
-    found = await ask(copy_handler.copy_in, body, *archived(NAME, BIG))
-    assert msgspec.json.decode(found.said[0], type=CopyTarget).is_folder
+    found = await ask(copy_handler.copy_in, body, *tar_chunks(NAME, BIG))
+    assert msgspec.json.decode(found.received[0], type=CopyTarget).is_folder
     back = await ask(copy_handler.copy_out, CopyOutRequest(slot=SLOT, path=f"/tmp/{NAME}"))
-    with tarfile.open(fileobj=io.BytesIO(b"".join(back.said))) as archive:
+    with tarfile.open(fileobj=io.BytesIO(b"".join(back.received))) as archive:
         assert archive.extractfile(archive.getmembers()[0]).read() == BIG
     assert len(box.podman("exec", "calls", "ls", "-A", "/tmp").splitlines()) == 1
 
 
-async def test_half_an_archive_changes_nothing(ask, box):
-    """The line broke before the end."""
+async def test_truncated_archive_changes_nothing(ask, box):
     before = box.podman("exec", "calls", "ls", "-AlR", "/tmp")
-    parts = archived("half", BIG)[:3]
+    parts = tar_chunks("half", BIG)[:3]
     with pytest.raises(EdgeError):
         await ask(copy_handler.copy_in, CopyInRequest(slot=SLOT, path="/tmp"), *parts)
     assert box.podman("exec", "calls", "ls", "-AlR", "/tmp") == before
 
 
-async def test_a_path_that_is_not_there_is_named(ask):
-    """Both ways."""
+async def test_copy_error_names_the_missing_path(ask):
     with pytest.raises(EdgeError, match="/none"):
         await ask(copy_handler.copy_out, CopyOutRequest(slot=SLOT, path="/none"))
     with pytest.raises(EdgeError, match="/none"):
@@ -198,7 +191,7 @@ def in_volume(path):
 
 @pytest.fixture(scope="module")
 def volume(box):
-    """Its folder, which is a user's alone."""
+    """The folder of a volume that only its owner may read."""
     box.podman("volume", "create", "tutti-old_data")
     said = box.podman("volume", "inspect", "-f", "{{.Mountpoint}}", "tutti-old_data")
     folder = Path(said.strip())
@@ -207,23 +200,22 @@ def volume(box):
     return folder
 
 
-async def test_a_volume_is_filled_for_its_owner_and_saved(ask, volume, tmp_path):
-    """Without an image or a container; no path leads out of it."""
+async def test_copies_into_and_out_of_a_volume_as_its_owner(ask, volume, tmp_path):
+    """Needs no image or container, and paths cannot leave the volume."""
     (volume / "in").mkdir(0o700)
-    await ask(volume_copy.copy_in, in_volume("/../in"), *archived(NAME, BIG))
+    await ask(volume_copy.copy_in, in_volume("/../in"), *tar_chunks(NAME, BIG))
     file = volume / "in" / NAME
     assert (file.stat().st_uid, file.stat().st_gid) == (70, 71)
     assert file.parent.stat().st_mode & 0o777 == 0o700
     (volume / "same").hardlink_to(file)
     (volume / "link").symlink_to("same")
-    back = iter((await ask(volume_copy.copy_out, in_volume("/"))).said)
+    back = iter((await ask(volume_copy.copy_out, in_volume("/"))).received)
     assert not [*unpack(SimpleNamespace(take=lambda: next(back, None)), tmp_path)]
     for name in (f"in/{NAME}", "same", "link"):
         assert (tmp_path / name).read_bytes() == BIG
 
 
-async def test_a_line_that_stalls_and_breaks_harms_nothing(ask, box, volume):
-    """The daemon sees its containers meanwhile, and nothing of the copy stays."""
+async def test_stalled_copy_does_not_block_podman_or_change_the_volume(ask, box, volume):
     (volume / "kept").write_text("before")
     listing = podman_api.LIST_CONTAINERS._replace(within=20)
 
@@ -235,15 +227,15 @@ async def test_a_line_that_stalls_and_breaks_harms_nothing(ask, box, volume):
             assert ["calls"] in [each["Names"] for each in listed]
             raise EdgeError("the line broke")
 
-    line = Stalling(*archived("kept", BIG * 4)[:-3])
+    line = Stalling(*tar_chunks("kept", BIG * 4)[:-3])
     with pytest.raises(EdgeError, match="the line broke"):
         await ask(lambda call, _: volume_copy.copy_in(call, line), in_volume("/"))
     assert (volume / "kept").read_text() == "before"
     assert not [*volume.parents[1].glob("[0-9a-f]*/_data/kept")]
 
 
-async def test_only_what_a_cut_copy_left_gives_way_to_removal(ask, box, volume):
-    """Somebody's own container keeps the volume; a copy does not make it anew."""
+async def test_volume_removal_deletes_only_leftover_helper_containers(ask, box, volume):
+    """A foreign container blocks the removal, and a copy does not recreate the volume."""
     rest = ("--network=none", "-v", "tutti-old_data:/v", "localhost/calls:1", "true")
     box.podman("create", f"--label={helper_containers.LABEL}=f", *rest)
     box.podman("create", "--name=theirs", *rest)

@@ -1,6 +1,6 @@
-"""Compose files as people have them, on a lab; images stand in for the real ones.
+"""Realistic Compose files on a lab, with stub images in place of the real ones.
 
-One lab for the module; the tests tell one story, in order.
+The tests share one lab and run in order.
 """
 
 import re
@@ -28,7 +28,7 @@ IMAGES = {
     "docker.io/library/alpine:3.20": 80,
     "camera:7": 5000,
 }
-"""What the files name, and the port at which each answers with that number."""
+"""Each image of the files, and the port on which its stub answers with the port number."""
 CONTENT = {
     "bin/influx": "#!/bin/sh\nexec wget -qO- http://127.0.0.1:8086\n",
     "bin/curl": '#!/bin/sh\nexec wget -qO- "$2"\n',
@@ -37,7 +37,7 @@ CONTENT = {
 }
 """What each image has beside busybox."""
 VALUES = {".env": "STORE_PASSWORD=correct-horse\n", "admin.txt": "battery-staple"}
-"""What lies beside the files, and in no repository."""
+"""Files that lie beside the Compose files but are not committed."""
 STICK = "/dev/serial/by-id/usb-stick-0001"
 CAMERA = ("/dev/video0", "/dev/dri/renderD128")
 CHARTS = ("mine/charts.yaml", "--on", "n1", "--without", "reader")
@@ -49,7 +49,7 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
     folder = tmp_path_factory.mktemp("compose")
     with hardware.lab(folder, "--nodes", "2") as lab:
         push_images(lab)
-        lab.edgectl("node", "approve", "n1", "n2")  # who get a mirror
+        lab.edgectl("node", "approve", "n1", "n2")  # only approved devices get a mirror
         lab.edgectl("registry", "mirror", "registry.example:5000", lab.registry)
         shutil.copytree(FILES, folder / "mine")
         for name, text in VALUES.items():
@@ -78,28 +78,28 @@ def push_images(lab: Lab) -> None:
 
 
 def deploy(lab: Lab, *words: str, code: int = 0) -> str:
-    """Deploy a file; return what is said of it."""
+    """Deploy a file and return the messages."""
     return lab.edgectl("deploy", *words, "--yes", code=code).stderr
 
 
-def inside(lab: Lab, replica: str, command: str) -> str:
-    """Return what a command says in a container."""
+def exec_in(lab: Lab, replica: str, command: str) -> str:
+    """Return the output of a command in a container."""
     return lab.edgectl("exec", replica, "--", "sh", "-c", command).stdout.strip()
 
 
-def reads(lab: Lab, replica: str, device: str) -> bool:
+def can_read_device(lab: Lab, replica: str, device: str) -> bool:
     """Return whether a container can read from a device."""
-    return inside(lab, replica, f"test -c {device} && head -c 3 {device}") == "\0" * 3
+    return exec_in(lab, replica, f"test -c {device} && head -c 3 {device}") == "\0" * 3
 
 
-def places(lab: Lab, name: str) -> dict[str, str]:
+def placements(lab: Lab, name: str) -> dict[str, str]:
     """Return where each service of a project works."""
     rows = lab.rows("ps", name)
     return {row["workload"]: row["node"] for row in rows if row["healthy"]}
 
 
-def test_what_has_no_hardware_is_named_before_anything_is_signed(lab):
-    """Then it is plugged in."""
+def test_reports_missing_hardware_before_signing(lab):
+    """Afterwards the hardware is plugged in for the other tests."""
     refused = deploy(lab, str(HOME / "compose.yaml"), "--on", "n2", code=6)
     assert "radio would run nowhere" in refused
     assert f"has no {STICK}" in refused
@@ -109,30 +109,29 @@ def test_what_has_no_hardware_is_named_before_anything_is_signed(lab):
     hardware.seen(lab, STICK).symlink_to("../../ttyACM7")  # as udev has it
 
 
-def test_charts_run_without_the_service_that_wants_docker(lab):
-    """The refusal says what to write, and no more is needed."""
+def test_excludes_a_service_that_needs_the_docker_socket(lab):
     refused = deploy(lab, "mine/charts.yaml", "--on", "n1", code=1)
     assert "charts.yaml:39: services.reader.volumes[1]" in refused
     assert "devices do not run Docker" in refused
     assert "exclude the service with --without reader" in refused
     deploy(lab, *CHARTS)
-    assert places(lab, "charts") == {"store": "n1", "charts": "n1"}
+    assert placements(lab, "charts") == {"store": "n1", "charts": "n1"}
     source = "cat /etc/grafana/provisioning/datasources/store.yaml"
-    assert "http://store:8086" in inside(lab, "charts/charts", source)
-    assert inside(lab, "charts/charts", "wget -qO- http://store:8086") == "8086"
+    assert "http://store:8086" in exec_in(lab, "charts/charts", source)
+    assert exec_in(lab, "charts/charts", "wget -qO- http://store:8086") == "8086"
     assert wait(lambda: lab.fetch("n1", port=3000), "the charts") == "3000"
     assert lab.run("n1", "curl -sS http://127.0.0.1:8086") == "8086"
     assert not lab.fetch("n1", port=8086)
 
 
-def test_passwords_are_where_programs_look_for_them_and_nowhere_else(lab):
-    """Another value in `.env` comes with a deploy."""
+def test_passwords_reach_containers_but_not_the_signed_manifest(lab):
+    """A deploy picks up a changed `.env`."""
     variable = "echo $(tr '\\0' '\\n' < /proc/1/environ | grep PASSWORD=)"
     known = "DOCKER_INFLUXDB_INIT_PASSWORD="
-    assert inside(lab, "charts/store", variable) == f"{known}correct-horse"
-    in_exec = inside(lab, "charts/store", "echo $DOCKER_INFLUXDB_INIT_PASSWORD")
+    assert exec_in(lab, "charts/store", variable) == f"{known}correct-horse"
+    in_exec = exec_in(lab, "charts/store", "echo $DOCKER_INFLUXDB_INIT_PASSWORD")
     assert in_exec == "correct-horse"
-    assert inside(lab, "charts/charts", "cat /run/secrets/admin") == "battery-staple"
+    assert exec_in(lab, "charts/charts", "cat /run/secrets/admin") == "battery-staple"
     signed = lab.edgectl("show", "charts").stdout
     assert "correct-horse" not in signed + lab.edgectl("plan", *CHARTS).stdout
     (lab.folder / "mine/.env").write_text("STORE_PASSWORD=another-one\n")
@@ -167,10 +166,10 @@ services:
     lab.edgectl("apply", "sealed")
     lab.edgectl("show", "sealed", "--into", "shown")
     assert not any("marker" in e.read_text() for e in (lab.folder / "shown").iterdir())
-    assert inside(lab, "sealed/web", "echo $ADMIN_PW") == "pw-marker"
-    assert "key-marker" in inside(lab, "sealed/app", "cat /etc/key.pem")
-    assert inside(lab, "sealed/app", "stat -c %a /etc/key.pem") == "644"
-    assert inside(lab, "sealed/app", "cat /www/80/index.html") == "80"
+    assert exec_in(lab, "sealed/web", "echo $ADMIN_PW") == "pw-marker"
+    assert "key-marker" in exec_in(lab, "sealed/app", "cat /etc/key.pem")
+    assert exec_in(lab, "sealed/app", "stat -c %a /etc/key.pem") == "644"
+    assert exec_in(lab, "sealed/app", "cat /www/80/index.html") == "80"
     lab.edgectl("apply", "sealed", "--exit-code")
     (folder / ".env").write_text("WIFI=second-marker\n")
     lab.edgectl("plan", "sealed", "--exit-code", code=2)
@@ -180,8 +179,7 @@ services:
 
 
 @pytest.mark.long
-def test_another_project_of_the_same_name_is_warned_about(lab):
-    """By every command that could replace the first one; a script goes on."""
+def test_warns_when_another_project_has_the_same_name(lab):
     folder = lab.folder / "other/sealed"
     folder.mkdir(parents=True)
     file = folder / "compose.yaml"
@@ -193,8 +191,8 @@ def test_another_project_of_the_same_name_is_warned_about(lab):
 
 
 @pytest.mark.long
-def test_data_is_where_somebody_agreed_to_have_it(lab):
-    """And stays there with later versions, about which nobody is asked."""
+def test_first_placement_of_data_needs_confirmation(lab):
+    """Later revisions stay on that device without asking."""
     file = lab.folder / "notes.yaml"
     text = "services: {web: {image: 'alpine:3.20', volumes: ['data:/data']}}"
     file.write_text(text)
@@ -206,14 +204,13 @@ def test_data_is_where_somebody_agreed_to_have_it(lab):
     assert {row["node"] for row in lab.rows("ps", "notes")} == {node}
 
 
-def test_a_health_check_has_passwords_and_the_kernel_its_settings(lab):
-    """The deploy waits for the check."""
+def test_health_check_gets_secrets_and_sysctls_are_applied(lab):
     deploy(lab, "mine/router.yaml", "--on", "n2")
-    assert inside(lab, "router", "cat /proc/sys/net/ipv4/ip_forward") == "1"
+    assert exec_in(lab, "router", "cat /proc/sys/net/ipv4/ip_forward") == "1"
 
 
-def wait_for_the_stick(lab: Lab, *words: str) -> None:
-    """Wait until the fleet knows what was plugged in, and so a file has its place."""
+def wait_for_hardware(lab: Lab, *words: str) -> None:
+    """Wait until the hub knows the plugged-in hardware that a file needs."""
 
     def is_known() -> bool:
         said = lab.edgectl("plan", *words, code=None)
@@ -223,44 +220,41 @@ def wait_for_the_stick(lab: Lab, *words: str) -> None:
 
 
 @pytest.mark.long
-def test_a_home_runs_on_the_device_that_somebody_chose(lab):
-    """The manual's example; its folder is filled with the command that is printed."""
+def test_home_example_runs_on_the_chosen_device(lab):
     words = (str(HOME / "compose.yaml"), "--on", "n2")
-    wait_for_the_stick(lab, *words)
+    wait_for_hardware(lab, *words)
     (fill,) = re.findall(r"fill it with: edgectl (.*)", deploy(lab, *words))
     lab.edgectl(*fill.split())
     config = "cat /config/configuration.yaml"
-    assert inside(lab, "home/home", config) == "default_config:"
+    assert exec_in(lab, "home/home", config) == "default_config:"
     services = ("messages", "radio", "home", "flows")
-    assert places(lab, "home") == dict.fromkeys(services, "n2")
+    assert placements(lab, "home") == dict.fromkeys(services, "n2")
     conf = "cat /mosquitto/config/mosquitto.conf"
-    assert "listener 1883" in inside(lab, "home/messages", conf)
-    assert reads(lab, "home/radio", "/dev/ttyACM0")
+    assert "listener 1883" in exec_in(lab, "home/messages", conf)
+    assert can_read_device(lab, "home/radio", "/dev/ttyACM0")
 
 
 @pytest.mark.long
-def test_a_house_runs_with_its_radio_and_a_folder_of_the_device(lab):
-    """Each service answers at its port, one of them on the device's own network."""
+def test_runs_with_a_usb_device_bind_mount_and_host_network(lab):
     hardware.seen(lab, "/run/udev/stick").write_text("known")
-    wait_for_the_stick(lab, "mine/house.yaml", "--on", "n1")
+    wait_for_hardware(lab, "mine/house.yaml", "--on", "n1")
     said = deploy(lab, "mine/house.yaml", "--on", "n1")
     assert "home: it will run unprivileged" in said
     for port in (1883, 8080, 8123, 1880):
         assert wait(lambda p=port: lab.fetch("n1", port=p), str(port)) == str(port)
-    assert reads(lab, "house/radio", "/dev/ttyACM0")
-    assert inside(lab, "house/radio", "cat /run/udev/stick") == "known"
+    assert can_read_device(lab, "house/radio", "/dev/ttyACM0")
+    assert exec_in(lab, "house/radio", "cat /run/udev/stick") == "known"
 
 
 @pytest.mark.long
-def test_a_camera_runs_and_a_job_with_its_profile(lab):
-    """What the camera records and what the job saves is on the device."""
+def test_runs_a_camera_and_a_job_from_a_profile(lab):
     said = deploy(lab, "mine/camera.yaml", "--on", "n2", "--profile", "manual")
     assert "`build` is ignored" in said
-    assert places(lab, "shop") == dict.fromkeys(("camera", "names", "backup"), "n2")
-    assert all(reads(lab, "shop/camera", each) for each in CAMERA)
-    inside(lab, "shop/camera", "hostname > /media/first")
+    assert placements(lab, "shop") == dict.fromkeys(("camera", "names", "backup"), "n2")
+    assert all(can_read_device(lab, "shop/camera", each) for each in CAMERA)
+    exec_in(lab, "shop/camera", "hostname > /media/first")
     assert hardware.seen(lab, "/srv/recordings/first").read_text() == "camera\n"
-    assert "192.0.2.10" in inside(lab, "shop/names", "grep till.shop /etc/hosts")
+    assert "192.0.2.10" in exec_in(lab, "shop/names", "grep till.shop /etc/hosts")
     for port in (5000, 80):
         assert wait(lambda p=port: lab.fetch("n2", port=p), str(port)) == str(port)
     (saved,) = lab.machine("n2").rglob("tutti-shop_out/_data/names.tgz")
@@ -268,10 +262,10 @@ def test_a_camera_runs_and_a_job_with_its_profile(lab):
 
 
 @pytest.mark.long
-def test_a_home_goes_on_without_hub_and_broker(lab):
-    """Its radio comes back from a crash, and services call each other by every name.
+def test_home_example_runs_without_hub_and_broker(lab):
+    """A crashed service restarts, and services reach each other by name and alias.
 
-    At the port that the image names, where the file names none.
+    If the file names no port, the image's port is used.
     """
 
     def on(service: str, command: str) -> str:

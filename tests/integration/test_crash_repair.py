@@ -1,4 +1,4 @@
-"""Who repairs what, on a real Podman: the facts behind ADR 0009."""
+"""Which crashes Podman repairs and which the daemon does: the evidence for ADR 0009."""
 
 import os
 import signal
@@ -15,11 +15,11 @@ from node.reconcile import perform
 from tests.support.podman_device import SLEEP, Device, replica, until
 
 GIVEN_UP_AFTER = 20
-"""Looks in a row at a container that nobody is about to start."""
+"""Consecutive polls that must find the container stopped with no restart pending."""
 
 
 async def test_a_crash_is_repaired_by_podman(device, web):
-    """With no service running: its restart policy lives in conmon's clean-up."""
+    """This works without Podman's service, because conmon's clean-up restarts it."""
     wanted = replica(web, ports=(Port(host=8080, container=80),))
     container = await device.running(wanted)
     await until(lambda: not device.box.is_serving)
@@ -31,9 +31,9 @@ async def test_a_crash_is_repaired_by_podman(device, web):
 
 
 async def crash(device: Device, wanted: Replica) -> Container:
-    """Kill the replica's process and return the container when all is calm again.
+    """Kill the replica's process and return the container once its state is stable.
 
-    Podman counts a repair before it does it: the last one looks given up for a moment.
+    Podman counts a restart before doing it, so the last one briefly looks abandoned.
     """
     container = await device.one(wanted)
     os.kill(container.pid, signal.SIGKILL)
@@ -50,8 +50,7 @@ async def crash(device: Device, wanted: Replica) -> Container:
 
 
 @pytest.mark.long
-async def test_a_start_by_the_daemon_gives_podman_its_repairs_back(device, web):
-    """Podman gives up after its tries; the daemon's start resets its count."""
+async def test_daemon_start_resets_the_podman_restart_count(device, web):
     wanted = replica(web, command=SLEEP)
     await device.settle(wanted)
     for _ in range(container_spec.PODMAN_RESTART_TRIES):
@@ -72,16 +71,15 @@ async def test_a_strict_replica_is_never_repaired_by_podman(device, web):
     assert not down.restart_pending
 
 
-async def test_a_stop_is_final(device, web):
-    """The restart policy does not undo what the daemon stops."""
+async def test_restart_policy_does_not_undo_a_stop(device, web):
     container = await device.running(replica(web, command=SLEEP))
     await device.runtime.stop(container.id, is_immediate=True)
     time.sleep(1)
     assert not (await device.one(replica(web))).is_running
 
 
-async def test_a_replica_whose_monitor_died_is_made_anew(device, web):
-    """Podman says "Up" for ever; the kernel knows better."""
+async def test_recreates_a_container_whose_conmon_died(device, web):
+    """Podman would report it as running forever."""
     wanted = replica(web, command=SLEEP)
     lost = await device.running(wanted)
     os.kill(device.conmon(lost), signal.SIGKILL)
@@ -94,16 +92,14 @@ async def test_a_replica_whose_monitor_died_is_made_anew(device, web):
     assert fresh.id != lost.id
 
 
-async def test_a_paused_container_is_brought_back(device, web):
-    """Drift is repaired, whoever caused it."""
+async def test_recovers_a_paused_container(device, web):
     wanted = replica(web, command=SLEEP)
     paused = await device.running(wanted)
     device.box.podman("pause", paused.id)
     assert (await device.running(wanted)).is_running
 
 
-async def test_a_removed_container_is_made_again(device, web):
-    """Level-triggered: what is missing is missing, whoever took it."""
+async def test_recreates_a_removed_container(device, web):
     wanted = replica(web, command=SLEEP)
     gone = await device.running(wanted)
     device.box.podman("rm", "--force", "--time=0", gone.id)
@@ -111,7 +107,7 @@ async def test_a_removed_container_is_made_again(device, web):
 
 
 async def test_an_unhealthy_replica_is_restarted(device, web):
-    """Killed, then started: it may be deaf to its stop signal."""
+    """It is killed first, because it may ignore its stop signal."""
     health = Health(tcp=":80", every=1.0)
     wanted = replica(web, health=health, command=SLEEP)
     await device.runtime.create(wanted)

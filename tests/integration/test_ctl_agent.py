@@ -1,4 +1,4 @@
-"""The agent as a process: signs without typing, for this user alone, until it ends."""
+"""The key agent process: signing, access control and shutdown."""
 
 import os
 import socket
@@ -16,7 +16,7 @@ from tests.support import builders as a
 PASSPHRASE = "correct horse"
 SEEDS = a.seed("sign operator") + a.seed("open operator")
 KEY = a.OPERATOR.public
-PATIENCE = 60.0  # seconds
+TIMEOUT = 60.0  # seconds
 
 
 @pytest.fixture
@@ -30,22 +30,20 @@ def home(monkeypatch, tmp_path):
 
 def wait_for(fact):
     """Wait until something holds."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not fact():
         assert time.monotonic() < deadline
         time.sleep(0.01)
 
 
-def test_without_an_agent_nobody_answers(home):
-    """The key file is used instead."""
+def test_finds_no_keys_without_an_agent(home):
     assert agent.list_keys() == ()
     assert agent.find_key(KEY) is None
     assert agent.lock() is False
     assert list(home.iterdir()) == []
 
 
-def test_the_agent_signs_what_a_ledger_accepts(home):
-    """As if the key were here."""
+def test_agent_signs_valid_documents_and_opens_secrets(home):
     agent.add_key("operator", SEEDS, 60.0)
     found = agent.find_key(KEY)
     assert found is not None
@@ -57,8 +55,8 @@ def test_the_agent_signs_what_a_ledger_accepts(home):
     assert home
 
 
-def test_it_signs_nothing_else(home):
-    """A program of the same user cannot log in elsewhere with it."""
+def test_signs_only_tutti_documents(home):
+    """Other programs of the same user must not use the key to log in elsewhere."""
     agent.add_key("operator", SEEDS, 60.0)
     found = agent.find_key(KEY)
     assert found is not None
@@ -67,16 +65,14 @@ def test_it_signs_nothing_else(home):
     assert home
 
 
-def test_a_second_key_joins_the_first(home):
-    """One agent for all contexts of a home."""
+def test_one_agent_holds_several_keys(home):
     agent.add_key("operator", SEEDS, 60.0)
     agent.add_key("anna", a.seed("sign anna") + a.seed("open anna"), 60.0)
     assert sorted(each.name for each in agent.list_keys()) == ["anna", "operator"]
     assert home
 
 
-def test_it_leaves_when_the_time_is_up(home):
-    """With its socket."""
+def test_exits_and_removes_its_socket_at_the_timeout(home):
     agent.add_key("operator", SEEDS, 0.5)
     assert agent.list_keys()
     wait_for(lambda: not agent.socket_path().exists())
@@ -85,7 +81,6 @@ def test_it_leaves_when_the_time_is_up(home):
 
 
 def test_locking_drops_the_key_at_once(home):
-    """And a later unlock starts anew."""
     agent.add_key("operator", SEEDS, 60.0)
     assert agent.lock() is True
     assert agent.find_key(KEY) is None
@@ -94,15 +89,13 @@ def test_locking_drops_the_key_at_once(home):
     assert home
 
 
-def test_the_socket_is_for_this_user_alone(home):
-    """0600 in a folder that is 0700."""
+def test_socket_is_private_to_the_user(home):
     agent.add_key("operator", SEEDS, 60.0)
     assert stat.S_IMODE(agent.socket_path().stat().st_mode) == 0o600
     assert stat.S_IMODE(home.stat().st_mode) == 0o700
 
 
-def test_a_silent_or_odd_peer_does_not_stop_it(home):
-    """Nonsense, nothing, and half a line."""
+def test_survives_malformed_requests(home):
     agent.add_key("operator", SEEDS, 60.0)
     for data in (b"", b"nonsense\n", b"\xff" * 1000):
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as peer:
@@ -112,8 +105,7 @@ def test_a_silent_or_odd_peer_does_not_stop_it(home):
     assert home
 
 
-def test_nobody_looks_into_it(home):
-    """Not dumpable: its memory belongs to root, and it leaves no core file."""
+def test_core_dumps_are_disabled(home):
     agent.add_key("operator", SEEDS, 60.0)
     (limits,) = [
         (path.parent / "limits").read_text()
@@ -134,14 +126,13 @@ def test_a_stale_socket_is_replaced(home):
 
 
 def test_a_long_path_is_refused_with_advice(monkeypatch, tmp_path):
-    """A socket's path has 107 bytes."""
+    """A socket path may have at most 107 bytes."""
     monkeypatch.setenv("EDGE_HOME", str(tmp_path / ("x" * 100)))
     with pytest.raises(ConfigError, match="set EDGE_HOME to a shorter one"):
         agent.add_key("operator", SEEDS, 60.0)
 
 
-def test_a_locked_key_is_unlocked_for_the_agent(home):
-    """`edgectl key unlock`, from the file to the signature."""
+def test_unlocks_an_encrypted_key_for_the_agent(home):
     phrase = home / "phrase"
     phrase.write_text(PASSPHRASE)
     os.environ[keys.PASSPHRASE_VARIABLE] = str(phrase)

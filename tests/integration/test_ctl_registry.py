@@ -1,4 +1,4 @@
-"""Images looked up at a real registry; the odd ones are in `test_lookup`."""
+"""Image resolution against a real registry. Unusual registries are covered by unit tests."""
 
 import pytest
 
@@ -19,19 +19,19 @@ def hub(tmp_path_factory):
 
 
 @pytest.fixture
-def desk(tmp_path):
+def resolver(tmp_path):
     """A machine without logins."""
     said = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
     return ImageResolver(tmp_path / "manifests", environment=said)
 
 
 @pytest.fixture
-def resolve(desk):
-    """Returns the image of a name at a registry, or raises what is wrong with it."""
+def resolve(resolver):
+    """A function that resolves an image name, or raises the lookup's error."""
 
     def resolve(registry, name, wanted=DEFAULT_ARCHITECTURES):
         names = {name: manifest.reference(f"{registry}/{name}")}
-        found = desk.images(names, lambda: wanted).result()[name]
+        found = resolver.resolve_images(names, lambda: wanted).result()[name]
         if isinstance(found, ManifestError):
             raise found
         return found
@@ -39,8 +39,7 @@ def resolve(desk):
     return resolve
 
 
-def test_an_image_of_one_architecture(hub, resolve):
-    """Its config says which; all three digests are pinned."""
+def test_resolves_a_single_architecture_image(hub, resolve):
     pushed = hub.image("web", "1", "arm64")
     image = resolve(hub.name, "web:1")
     assert (image.reference, image.tag, image.digest) == (f"{hub.name}/web", "1", pushed.digest)
@@ -51,7 +50,7 @@ def test_an_image_of_one_architecture(hub, resolve):
 
 
 def test_an_index_has_one_image_for_each_architecture(hub, resolve):
-    """With its ID for each that the fleet has; variants of arm are told apart."""
+    """Image IDs are resolved for the fleet's architectures; arm variants are distinct."""
     pushed = hub.index("multi", "1", "amd64", "arm64", "arm/v6", "arm/v7", "s390x")
     image = resolve(hub.name, "multi:1", DEFAULT_ARCHITECTURES | {"arm/v6"})
     assert image.digest == pushed[""].digest
@@ -60,67 +59,62 @@ def test_an_index_has_one_image_for_each_architecture(hub, resolve):
     } | {"s390x": pushed["s390x"].digest}
 
 
-def test_a_digest_is_resolved_as_well(hub, resolve):
-    """And pins the same image, whatever the tag does."""
+def test_digest_takes_precedence_over_the_tag(hub, resolve):
     pushed = hub.image("pinned", "1")
     hub.image("pinned", "2")
     image = resolve(hub.name, f"pinned:2@{pushed.digest}")
     assert (image.digest, image.tag) == (pushed.digest, "2")
 
 
-def test_a_folder_in_the_name_is_part_of_it(hub, resolve):
-    """team/web is one repository."""
+def test_resolves_a_nested_repository(hub, resolve):
     pushed = hub.image("team/web", "1")
     assert resolve(hub.name, "team/web:1").digest == pushed.digest
 
 
 @pytest.mark.parametrize("name", ["nope:1", "web:nope", f"web@sha256:{'0' * 64}"])
-def test_what_is_not_there_is_said(hub, resolve, name):
-    """The name as it was written."""
+def test_error_names_the_missing_image(hub, resolve, name):
     hub.image("web", "1")
     with pytest.raises(ManifestError, match="the registry has no such image") as caught:
         resolve(hub.name, name)
     assert f"{hub.name}/{name}" in str(caught.value)
 
 
-def test_nobody_answers(hub, resolve):
-    """Exit 1, not 5: it is not the hub that is gone."""
+def test_unreachable_registry_is_a_temporary_error(hub, resolve):
+    """This gives exit code 1; 5 is reserved for the hub."""
     with pytest.raises(TemporaryError, match=r"is it up\?"):
         resolve("127.0.0.1:9", "web:1")
     assert hub
 
 
-def test_a_registry_elsewhere_is_asked_over_tls(hub, resolve):
-    """Unless an operator says that it may be asked without."""
+def test_non_loopback_registry_requires_tls(hub, resolve):
     port = hub.name.partition(":")[2]
     hub.image("web", "1")
     with pytest.raises(RegistryAccessError, match="--plain-http"):
         resolve(f"127.1:{port}", "web:1")
 
 
-def test_several_are_looked_up_at_once(hub, desk):
-    """What cannot be found is an answer of its own."""
+def test_resolves_several_images_with_separate_errors(hub, resolver):
     hub.image("web", "1")
     names = [f"{hub.name}/web:1", f"{hub.name}/nope:1"]
-    found = desk.images({name: manifest.reference(name) for name in names}).result()
+    found = resolver.resolve_images({name: manifest.reference(name) for name in names}).result()
     assert not isinstance(found[names[0]], ManifestError)
     assert isinstance(found[names[1]], ManifestError)
 
 
-def test_layers_have_sizes(hub, desk, resolve):
+def test_layers_have_sizes(hub, resolver, resolve):
     """What a device fetches of one architecture."""
     hub.index("sized", "1", "amd64", "arm64")
     image = resolve(hub.name, "sized:1")
     wanted = [(image.reference, each.manifest) for each in image.platforms]
-    found = desk.layers(wanted, {})
+    found = resolver.layer_sizes(wanted, {})
     sizes = [sum((found[digest] or {}).values()) for _, digest in wanted]
     assert sizes == [len(b"sized 1-amd64 amd64"), len(b"sized 1-arm64 arm64")]
 
 
-def test_layers_nobody_tells_of_are_unknown(hub, desk):
-    """A plan goes on without; a registry that is silent is asked once."""
+def test_layer_sizes_are_unknown_when_the_lookup_fails(hub, resolver):
+    """A plan continues without them."""
     digests = ["sha256:" + digit * 64 for digit in "012"]
     hub.image("web", "1")
     wanted = [("127.0.0.1:9/web", each) for each in digests[:2]]
     wanted.append((f"{hub.name}/web", digests[2]))
-    assert desk.layers(wanted, {}) == dict.fromkeys(digests)
+    assert resolver.layer_sizes(wanted, {}) == dict.fromkeys(digests)

@@ -1,7 +1,6 @@
-"""edgectl and rollouts, against a real hub; the devices are puppets that obey.
+"""The rollout commands of edgectl against a real hub, with fake devices.
 
-One story for the module, in order. What devices do by themselves is told elsewhere
-(test_trials.py); here an operator looks, speaks and takes back.
+The tests run in order. test_bake_time.py covers the device's side.
 """
 
 import json
@@ -32,11 +31,11 @@ LOG = "listening\nno such table: users"
 
 
 def proved(_):
-    """The new version has been healthy for long enough."""
+    """Report that the new revision has passed its bake time."""
     return {"state": "running", "healthy": True, "proved": True}
 
 
-class Story:
+class Scenario:
     """The hub, the registry and the devices of one fleet."""
 
     def __init__(self, site, registry, stage):
@@ -52,13 +51,13 @@ class Story:
         return str(path)
 
     def mood(self, mood, *names):
-        """Have devices be so from now on, and say so."""
+        """Set the state that the fake devices report, and send their reports."""
         for name in names or NODES:
             self.stage.puppets[name].mood = mood
         self.stage.report(*(names or NODES))
 
     def sign(self, number):
-        """Sign the next version, one that goes through waves, with another variable."""
+        """Sign the next revision as a canary rollout, with a changed variable."""
         os.environ["EDGE_HOME"] = str(self.site.home)
         with open_fleet() as opened:
             opened.sync_trust()
@@ -96,7 +95,7 @@ class Story:
         return made
 
     def until(self, fact, is_so):
-        """Wait until the rollout is so."""
+        """Wait until the rollout status meets a condition."""
         self.site.until(fact, lambda: is_so(self.status()))
 
     def versions(self):
@@ -105,7 +104,7 @@ class Story:
 
 
 @pytest.fixture(scope="module")
-def story(tmp_path_factory):
+def scenario(tmp_path_factory):
     """Three devices that run version 1."""
     folder = tmp_path_factory.mktemp("rollout")
     (folder / "registry").mkdir()
@@ -127,7 +126,7 @@ def story(tmp_path_factory):
             "three devices are ready",
             lambda: [row["state"] for row in site.rows("get", "nodes")] == ["ready"] * 3,
         )
-        made = Story(site, registry, stage)
+        made = Scenario(site, registry, stage)
         made.ec("deploy", made.manifest("1"))
         before = os.environ.get("EDGE_HOME")
         yield made
@@ -136,184 +135,173 @@ def story(tmp_path_factory):
             os.environ["EDGE_HOME"] = before
 
 
-def test_without_a_rollout_there_is_nothing_to_say(story):
-    """And each command says so in its own words."""
-    assert story.status()["phase"] == "idle"
-    assert "no rollout in progress" in story.ec("rollout", "status", "web").stdout
+def test_commands_report_that_no_rollout_is_in_progress(scenario):
+    assert scenario.status()["phase"] == "idle"
+    assert "no rollout in progress" in scenario.ec("rollout", "status", "web").stdout
     for word in ("pause", "resume", "promote", "abort"):
-        done = story.ec("rollout", word, "web", code=1)
+        done = scenario.ec("rollout", word, "web", code=1)
         assert f"cannot {word} revision 1 of web: no rollout" in done.stderr
-    assert "revision 1 deployed" in story.ec("rollout", "watch", "web").stderr
+    assert "revision 1 deployed" in scenario.ec("rollout", "watch", "web").stderr
 
 
-def test_an_unknown_name_is_not_found(story):
-    """Whatever is asked of it."""
+def test_an_unknown_name_is_not_found(scenario):
     for words in (("status",), ("watch",), ("pause",), ("undo",), ("history",)):
-        story.ec("rollout", *words, "nope", code=3)
+        scenario.ec("rollout", *words, "nope", code=3)
 
 
-def test_nothing_is_before_the_first_version(story):
-    """What to do instead is said."""
-    done = story.ec("rollout", "undo", "web", code=1)
+def test_undo_of_the_first_revision_suggests_delete(scenario):
+    done = scenario.ec("rollout", "undo", "web", code=1)
     assert "is its first revision; `edgectl delete web`" in done.stderr
 
 
-def test_an_undo_is_the_next_version_with_old_content(story):
-    """Without limits it is everywhere at once."""
-    story.ec("deploy", story.manifest("2"))
-    done = story.ec("rollout", "undo", "web")
+def test_undo_creates_a_revision_with_the_old_content(scenario):
+    scenario.ec("deploy", scenario.manifest("2"))
+    done = scenario.ec("rollout", "undo", "web")
     assert "web: rolling back from revision 2 to 1" in done.stderr
     assert "~ image: web:2 (" in done.stderr
-    assert set(story.versions().values()) == {3}
-    assert story.rows("diff", story.manifest("1"))["parts"] == []
+    assert set(scenario.versions().values()) == {3}
+    assert scenario.rows("diff", scenario.manifest("1"))["parts"] == []
 
 
-def test_history_lists_what_was(story):
-    """Newest first for people, oldest first for programs."""
-    rows = story.rows("rollout", "history", "web")
+def test_history_lists_all_revisions(scenario):
+    """The table shows the newest first, JSON the oldest first."""
+    rows = scenario.rows("rollout", "history", "web")
     assert [(row["version"], row["is_newest"]) for row in rows] == [
         (1, False),
         (2, False),
         (3, True),
     ]
-    lines = story.ec("rollout", "history", "web").stdout.splitlines()
+    lines = scenario.ec("rollout", "history", "web").stdout.splitlines()
     assert lines[1].startswith("3 ")
     assert lines[1].endswith("newest")
 
 
-def test_an_undo_may_name_a_version(story):
-    """One that there was."""
-    assert "no such revision" in story.ec("rollout", "undo", "web", "--to", "9", code=3).stderr
-    assert story.rows("rollout", "undo", "web", "--to", "2") == {"name": "web", "version": 4}
-    assert set(story.versions().values()) == {4}
+def test_undo_to_a_given_revision(scenario):
+    assert "no such revision" in scenario.ec("rollout", "undo", "web", "--to", "9", code=3).stderr
+    assert scenario.rows("rollout", "undo", "web", "--to", "2") == {"name": "web", "version": 4}
+    assert set(scenario.versions().values()) == {4}
 
 
-def test_another_machine_believes_the_line(story):
-    """It saw no old version; the newest one leads to them."""
+def test_new_operator_verifies_old_revisions_by_the_parent_chain(scenario):
     other = hubs.Site(
-        folder=story.site.folder / "other", port=story.site.port, broker_port=story.site.broker_port
+        folder=scenario.site.folder / "other",
+        port=scenario.site.port,
+        broker_port=scenario.site.broker_port,
     )
-    root = story.rows("fleet", "show")["root"]
-    words = ("--fleet", "shop", "--hub", story.site.url, "--root", root)
+    root = scenario.rows("fleet", "show")["root"]
+    words = ("--fleet", "shop", "--hub", scenario.site.url, "--root", root)
     other.edgectl("context", "add", "shop", *words)
     made = other.edgectl("key", "make", "--name", "anna", "--no-passphrase").stdout
-    story.ec(*made.split()[1:])
+    scenario.ec(*made.split()[1:])
     other.edgectl("rollout", "undo", "web", "--to", "1")
-    assert set(story.versions().values()) == {5}
+    assert set(scenario.versions().values()) == {5}
 
 
-def test_a_rollout_under_way_is_shown(story):
-    """Waves, devices, and what is waited for."""
-    story.sign(6)
-    story.until("n1 runs it", lambda found: found["units"][0]["version"] == 6)
-    found = story.status()
+def test_status_shows_waves_and_devices(scenario):
+    scenario.sign(6)
+    scenario.until("n1 runs it", lambda found: found["units"][0]["version"] == 6)
+    found = scenario.status()
     assert (found["phase"], found["wave"], found["waves"]) == ("rolling", 1, 2)
     assert [unit["wave"] for unit in found["units"]] == [1, 2, 2]
-    text = story.ec("rollout", "status", "web").stdout
+    text = scenario.ec("rollout", "status", "web").stdout
     assert text.startswith("web: revision 6 (canary, replacing 5) rolling out, wave 1")
     assert "wave 1 of 2: 0 of 1 verified, 1 updating" in text
     assert "on n1: healthy, in bake time" in text
 
 
-def test_a_pause_is_signed_and_taken_back(story):
-    """Each word says what it will do and what it did."""
-    done = story.ec("rollout", "pause", "web")
+def test_pause_and_resume(scenario):
+    done = scenario.ec("rollout", "pause", "web")
     assert "revision 6 will reach no more devices" in done.stderr
-    story.until("it is paused", lambda found: found["phase"] == "paused")
-    assert "paused by an operator" in story.ec("rollout", "status", "web").stdout
-    assert "it is paused" in story.ec("rollout", "pause", "web", code=1).stderr
-    word = story.rows("rollout", "resume", "web")
+    scenario.until("it is paused", lambda found: found["phase"] == "paused")
+    assert "paused by an operator" in scenario.ec("rollout", "status", "web").stdout
+    assert "it is paused" in scenario.ec("rollout", "pause", "web", code=1).stderr
+    word = scenario.rows("rollout", "resume", "web")
     assert word == {"name": "web", "version": 2, "target": 6, "action": "resume", "wave": 0}
-    story.until("it goes on", lambda found: found["phase"] == "rolling")
-    assert "it is not paused" in story.ec("rollout", "resume", "web", code=1).stderr
+    scenario.until("it resumes", lambda found: found["phase"] == "rolling")
+    assert "it is not paused" in scenario.ec("rollout", "resume", "web", code=1).stderr
 
 
-def test_stopping_to_watch_cancels_nothing(story):
-    """Exit 130, and how to come back."""
-    watching = story.watching()
+def test_interrupting_watch_does_not_cancel_the_rollout(scenario):
+    watching = scenario.watching()
     watching.send_signal(signal.SIGINT)
     _, said = watching.communicate(timeout=hubs.PATIENCE)
     assert watching.returncode == 130
     assert "revision 6 of web continues: `edgectl rollout watch web`" in said
-    assert story.status()["phase"] == "rolling"
+    assert scenario.status()["phase"] == "rolling"
 
 
-def test_a_promote_opens_the_next_wave(story):
-    """Without any proof; the rest of the way is watched."""
-    story.ec("rollout", "promote", "web")
-    story.until("its last wave is open", lambda found: found["wave"] == 2)
-    assert "its last wave is open" in story.ec("rollout", "promote", "web", code=1).stderr
+def test_a_promote_opens_the_next_wave(scenario):
+    """No health proof is needed."""
+    scenario.ec("rollout", "promote", "web")
+    scenario.until("its last wave is open", lambda found: found["wave"] == 2)
+    assert "its last wave is open" in scenario.ec("rollout", "promote", "web", code=1).stderr
     with ThreadPoolExecutor(max_workers=1) as pool:
-        watching = pool.submit(story.ec, "rollout", "watch", "web", "-o", "json")
-        story.mood(proved)
+        watching = pool.submit(scenario.ec, "rollout", "watch", "web", "-o", "json")
+        scenario.mood(proved)
         lines = watching.result().stdout.splitlines()
     assert json.loads(lines[-1])["phase"] == "done"
-    assert set(story.versions().values()) == {6}
-    assert "its rollout is done" in story.ec("rollout", "abort", "web", code=1).stderr
+    assert set(scenario.versions().values()) == {6}
+    assert "its rollout is done" in scenario.ec("rollout", "abort", "web", code=1).stderr
 
 
-def test_a_failure_is_told_with_its_reason_and_its_log(story):
-    """Exit 6; everything is back at the version before."""
-    slot = next(u["slot"] for u in story.status()["units"] if u["node"] == "n1")
-    story.stage.puppets["n1"].failures = (story.stage.puppets["n1"].failed(slot, 7, "code 1", LOG),)
-    story.sign(7)
-    done = story.ec("rollout", "watch", "web", code=6)
+def test_failure_shows_its_reason_and_log_and_rolls_back(scenario):
+    slot = next(u["slot"] for u in scenario.status()["units"] if u["node"] == "n1")
+    scenario.stage.puppets["n1"].failures = (
+        scenario.stage.puppets["n1"].failed(slot, 7, "code 1", LOG),
+    )
+    scenario.sign(7)
+    done = scenario.ec("rollout", "watch", "web", code=6)
     assert "on n1" in done.stderr
     assert "    no such table: users" in done.stderr
     assert "rolled back to revision 6" in done.stderr
-    assert set(story.versions().values()) == {6}
-    assert "failed and was rolled back" in story.ec("rollout", "pause", "web", code=1).stderr
+    assert set(scenario.versions().values()) == {6}
+    assert "failed and was rolled back" in scenario.ec("rollout", "pause", "web", code=1).stderr
 
 
-def test_an_undo_goes_through_the_waves(story):
-    """To the version that runs, as the next one."""
-    done = story.ec("rollout", "undo", "web")
+def test_an_undo_goes_through_the_waves(scenario):
+    done = scenario.ec("rollout", "undo", "web")
     assert "web: rolling back from revision 7 to 6" in done.stderr
     assert "= unchanged w.1" in done.stderr
     assert "web: revision 8 deployed" in done.stderr
-    assert set(story.versions().values()) == {8}
+    assert set(scenario.versions().values()) == {8}
 
 
-def test_an_abort_takes_everything_back(story):
-    """Exit 6 for whoever watches."""
-    story.mood(puppets.well)
-    story.sign(9)
-    story.until("n1 runs it", lambda found: found["units"][0]["version"] == 9)
-    done = story.ec("rollout", "abort", "web")
+def test_abort_rolls_back_all_devices(scenario):
+    scenario.mood(puppets.well)
+    scenario.sign(9)
+    scenario.until("n1 runs it", lambda found: found["units"][0]["version"] == 9)
+    done = scenario.ec("rollout", "abort", "web")
     assert "roll back to revision 8" in done.stderr
-    done = story.ec("rollout", "watch", "web", code=6)
+    done = scenario.ec("rollout", "watch", "web", code=6)
     assert "aborted" in done.stderr
-    assert set(story.versions().values()) == {8}
-    assert "was aborted" in story.ec("rollout", "resume", "web", code=1).stderr
+    assert set(scenario.versions().values()) == {8}
+    assert "was aborted" in scenario.ec("rollout", "resume", "web", code=1).stderr
 
 
-def test_a_newer_version_overtakes(story):
-    """Exit 8 for whoever watched the one before."""
-    story.sign(10)
-    watching = story.watching()
-    story.until("n1 runs it", lambda found: found["units"][0]["version"] == 10)
-    story.sign(11)
+def test_watch_exits_with_8_when_superseded(scenario):
+    scenario.sign(10)
+    watching = scenario.watching()
+    scenario.until("n1 runs it", lambda found: found["units"][0]["version"] == 10)
+    scenario.sign(11)
     _, said = watching.communicate(timeout=hubs.PATIENCE)
     assert watching.returncode == 8
     assert "revision 11 was deployed" in said
 
 
-def test_a_site_is_silent_while_somebody_works_there(story):
-    """Signed, shown where people look, and over when said so."""
-    assert "no device is there" in story.ec("maintenance", "moon", "2h", code=3).stderr
-    (quiet,) = story.rows("maintenance", "s", "2h")
+def test_maintenance_window_is_shown_and_can_be_ended(scenario):
+    assert "no device is there" in scenario.ec("maintenance", "moon", "2h", code=3).stderr
+    (quiet,) = scenario.rows("maintenance", "s", "2h")
     assert quiet["site"] == "s"
-    assert "site s: maintenance until" in story.ec("get", "nodes").stderr
-    assert "no site is in maintenance" in story.ec("maintenance", "s", "--end").stdout
-    assert story.rows("alerts") == []
+    assert "site s: maintenance until" in scenario.ec("get", "nodes").stderr
+    assert "no site is in maintenance" in scenario.ec("maintenance", "s", "--end").stdout
+    assert scenario.rows("alerts") == []
 
 
-def test_a_bundle_helps_others_and_holds_no_secret(story):
-    """What was planted in a manifest is not in it; what is missing is named."""
-    story.sign("hunter2")
-    path = story.site.folder / "support.tar.gz"
+def test_support_bundle_redacts_values_and_lists_omissions(scenario):
+    scenario.sign("hunter2")
+    path = scenario.site.folder / "support.tar.gz"
     write = ("bundle", "support", "--file", str(path), "--node", "n9")
-    shown = story.ec(*write).stdout
+    shown = scenario.ec(*write).stdout
     with tarfile.open(path) as archive:
         files = {
             each.name.partition("/")[2]: archive.extractfile(each).read().decode()
@@ -325,4 +313,4 @@ def test_a_bundle_helps_others_and_holds_no_secret(story):
     assert '"N": "[removed]"' in files["deployments.json"]
     assert {row["name"] for row in json.loads(files["nodes.json"])} == set(NODES)
     assert "hunter2" not in "".join(files.values())
-    assert "it already exists" in story.ec(*write, code=1).stderr
+    assert "it already exists" in scenario.ec(*write, code=1).stderr

@@ -1,4 +1,4 @@
-"""The dashboard of a real hub, asked as a browser does it; test_browser.py has one."""
+"""The dashboard of a real hub over plain HTTP. test_browser.py uses a browser."""
 
 import os
 import subprocess
@@ -24,8 +24,8 @@ def site(tmp_path_factory):
         yield made
 
 
-def test_the_fleet_is_seen_by_a_link_that_is_good_once(site):
-    """And then by its cookie alone; what changes is told."""
+def test_login_link_works_once_and_sets_a_cookie(site):
+    """The cookie also gives access to live updates."""
     words = [sys.executable, "-m", programs.EDGECTL, "dashboard", "--no-browser"]
     home = {**os.environ, "EDGE_HOME": str(site.home)}
     serving = subprocess.Popen(words, env=home, stdout=subprocess.PIPE, text=True)
@@ -44,8 +44,7 @@ def test_the_fleet_is_seen_by_a_link_that_is_good_once(site):
         serving.terminate()
 
 
-def test_a_hub_without_an_address_for_walls_says_what_is_missing(site):
-    """Before anybody hangs up a screen."""
+def test_wall_link_needs_the_dashboard_setting(site):
     said = site.edgectl("dashboard", "--wall", code=1).stderr
     assert "set `dashboard`" in said
     assert site.rows("dashboard", "links") == []

@@ -66,7 +66,7 @@ class Database:
         return postgres_image.sql(self.lab, self.name, self.password, *statements)
 
     def fill(self) -> None:
-        """Create a table with `PAGE_SIZE`."""
+        """Create a table with `ROWS`."""
         inserts = (f"INSERT INTO stock VALUES ('{each}')" for each in ROWS)  # noqa: S608
         self.sql("CREATE TABLE stock (item text)", *inserts)
 
@@ -183,7 +183,7 @@ def test_rows_survive_a_drain(lab: Lab, shared: Database) -> None:
 
 
 @pytest.mark.long
-def test_leave_data_starts_empty_and_doctor_leads_back(lab: Lab, shared: Database):
+def test_leave_data_starts_empty_and_doctor_shows_how_to_return(lab: Lab, shared: Database):
     node = shared.replica["node"]
     lab.edgectl("node", "drain", node, "--wait", "--leave-data")
     wait(lambda: shared.replica["healthy"], "the empty database")

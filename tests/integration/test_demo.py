@@ -1,4 +1,4 @@
-"""The first command of the README, as it stands."""
+"""The demo that the README starts with."""
 
 import subprocess
 import sys
@@ -11,8 +11,7 @@ from tests.support import labs
 pytestmark = pytest.mark.long
 
 
-def test_the_demo_plays_and_leaves_nothing_behind(tmp_path):
-    """Exit code 0, every step told, no namespace and no folder left."""
+def test_demo_runs_all_steps_and_cleans_up(tmp_path):
     with labs.subnet() as octet:
         done = subprocess.run(
             [sys.executable, "-m", "edge.lab.demo", "--octet", str(octet)],

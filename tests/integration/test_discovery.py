@@ -1,4 +1,4 @@
-"""mDNS between two machines, each a network namespace, over one cable."""
+"""Hub discovery by mDNS between two network namespaces."""
 
 import os
 import subprocess
@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 TRIES = 5
-"""Looks until one is good: a busy machine does not resolve all names in time."""
+"""A busy machine may not resolve all names in time."""
 ROOT = Path(__file__).parents[2]
 HUB, DEVICE = (f"tutti-mdns-{side}-{os.getpid()}" for side in ("hub", "dev"))
 HUB_ADDRESS, DEVICE_ADDRESS = "10.231.77.1", "10.231.77.2"
@@ -23,7 +23,7 @@ from netmesh.mdns import discovery
 async def main():
     async with asyncio.TaskGroup() as group:
         for number in range(int(sys.argv[2])):
-            group.create_task(discovery.advertise(discovery.Announcement(
+            group.create_task(discovery.advertise(discovery.HubAnnouncement(
                 fleet=sys.argv[1], instance=f"i{number}", port=8443 + number)))
 
 asyncio.run(main())
@@ -44,7 +44,7 @@ def ip(*words: str) -> None:
 
 @pytest.fixture(scope="module", autouse=True)
 def cable() -> Iterator[None]:
-    """Two machines with one cable between them."""
+    """Two namespaces joined by a veth pair."""
     for namespace in (HUB, DEVICE):
         ip("netns", "add", namespace)
     try:
@@ -60,7 +60,7 @@ def cable() -> Iterator[None]:
             ip("netns", "delete", namespace)
 
 
-def inside(namespace: str, script: str, *arguments: str) -> list[str]:
+def command_in(namespace: str, script: str, *arguments: str) -> list[str]:
     """The command that runs a script on a machine."""
     enter = ["nsenter", f"--net=/run/netns/{namespace}"]
     return [*enter, sys.executable, "-c", script, *arguments]
@@ -69,7 +69,7 @@ def inside(namespace: str, script: str, *arguments: str) -> list[str]:
 @contextmanager
 def advertising(fleet: str, count: int = 1) -> Iterator[None]:
     """Hubs on the hub's machine."""
-    process = subprocess.Popen(inside(HUB, ADVERTISE, fleet, str(count)), cwd=ROOT)
+    process = subprocess.Popen(command_in(HUB, ADVERTISE, fleet, str(count)), cwd=ROOT)
     try:
         yield
     finally:
@@ -77,43 +77,40 @@ def advertising(fleet: str, count: int = 1) -> Iterator[None]:
         process.wait()
 
 
-def found(within: float) -> tuple[list[str], str, float]:
-    """What a device finds, whether it kept zeroconf, and how long it took."""
+def discover(within: float) -> tuple[list[str], str, float]:
+    """Return the hub URLs found, whether zeroconf stayed loaded, and the time taken."""
     began = time.monotonic()
     printed = subprocess.run(
-        inside(DEVICE, FIND, str(within)), cwd=ROOT, check=True, capture_output=True, text=True
+        command_in(DEVICE, FIND, str(within)), cwd=ROOT, check=True, capture_output=True, text=True
     ).stdout
     urls, kept = printed.splitlines()
     return urls.split(), kept, time.monotonic() - began
 
 
-def test_a_device_finds_the_hub_of_its_fleet_and_keeps_nothing():
-    """Not the one of the other fleet; and zeroconf is gone with its process."""
+def test_finds_only_the_own_hub_and_does_not_keep_zeroconf_loaded():
     with advertising("other"), advertising("shop"):
-        urls, kept, took = found(60)
+        urls, kept, took = discover(60)
     assert urls == [f"https://{HUB_ADDRESS}:8443"]
     assert kept == "False"
     assert took < 60
 
 
-def test_nobody_there_is_an_empty_answer():
-    """After the time that was given."""
-    assert found(1)[0] == []
+def test_finds_nothing_without_a_hub():
+    assert discover(1)[0] == []
 
 
 @pytest.mark.long
-def test_many_answers_are_bounded():
-    """Forty hubs of one fleet are a lie; as many as the limit are looked at."""
+def test_limits_the_number_of_answers():
+    """Forty hubs for one fleet can only be forged answers."""
     with advertising("shop", 40):
         time.sleep(4)  # all of them have announced themselves
-        looks = [len(found(15)[0])]
+        looks = [len(discover(15)[0])]
         while max(looks) <= 16 and len(looks) < TRIES:
-            looks.append(len(found(15)[0]))
+            looks.append(len(discover(15)[0]))
     assert 16 < max(looks) <= 32
 
 
-def test_a_lan_with_ipv6_alone():
-    """Nobody hears what is asked over IPv4 there."""
+def test_finds_a_hub_on_an_ipv6_only_lan():
     places = {HUB: "fd00:77::1", DEVICE: "fd00:77::2"}
     for namespace, address in places.items():
         ip("-n", namespace, "-4", "address", "flush", "dev", "eth0")
@@ -121,7 +118,7 @@ def test_a_lan_with_ipv6_alone():
         ip("-n", namespace, *added)
     try:
         with advertising("shop"):
-            assert found(60)[0] == [f"https://[{places[HUB]}]:8443"]
+            assert discover(60)[0] == [f"https://[{places[HUB]}]:8443"]
     finally:
         for namespace, address in ((HUB, HUB_ADDRESS), (DEVICE, DEVICE_ADDRESS)):
             ip("-n", namespace, "-6", "address", "flush", "dev", "eth0", "scope", "global")
@@ -132,6 +129,6 @@ def test_a_machine_without_a_network_is_no_error():
     """A board may start before its cable is plugged in."""
     ip("-n", DEVICE, "link", "set", "eth0", "down")
     try:
-        assert found(1)[0] == []
+        assert discover(1)[0] == []
     finally:
         ip("-n", DEVICE, "link", "set", "eth0", "up")

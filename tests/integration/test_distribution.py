@@ -1,7 +1,7 @@
-"""The distribution has another name than the first release's, and the same files.
+"""Upgrade from the first release, whose package has another name but the same files.
 
-Both are built from their own checkouts and installed as their own pages say. What they
-depend on is this checkout's, so that no package index is asked.
+Both are built from their own checkouts and installed as their manuals describe. Dependencies come
+from this checkout, so no package index is used.
 """
 
 import os
@@ -44,7 +44,7 @@ class Machine:
         )
 
     def missing(self) -> set[str]:
-        """What the newest wheel has and the environment has not, or has otherwise."""
+        """Return the files of the newest wheel that are missing or different in the environment."""
         (installed,) = self.folder.glob("tutti/lib/python3*/site-packages")
         (wheel,) = self.folder.glob("tutti_edge-*.whl")
         with zipfile.ZipFile(wheel) as packed:
@@ -99,15 +99,14 @@ def machine(wheels: Path, tmp_path: Path) -> Machine:
     return made
 
 
-def test_the_recipe_of_the_page_replaces_the_first_release(machine: Machine) -> None:
-    """Nothing of today's is missing."""
+def test_documented_commands_replace_the_first_release(machine: Machine) -> None:
     machine.type(block((ROOT / PAGE).read_text(), "pip uninstall"))
     assert machine.missing() == set()
     assert machine.commands() == COMMANDS
 
 
-def test_the_same_recipe_repairs_what_was_installed_first(machine: Machine) -> None:
-    """Whoever uninstalls the old name afterwards loses the files of both."""
+def test_documented_commands_repair_a_double_installation(machine: Machine) -> None:
+    """Uninstalling the old package last removes the files of both."""
     recipe = block((ROOT / PAGE).read_text(), "pip uninstall")
     _, install = recipe.strip().splitlines()
     machine.type(install)

@@ -1,7 +1,4 @@
-"""One in each site, and all on one device: neighbours take it over as signed.
-
-Hub and broker are gone meanwhile.
-"""
+"""Per-site replicas and co-location groups, with failover while hub and broker are down."""
 
 import json
 from collections.abc import Iterator
@@ -62,23 +59,21 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
         yield made
 
 
-def only(lab: Lab, site: tuple[str, ...], port: int) -> str:
+def sole_responder(lab: Lab, site: tuple[str, ...], port: int) -> str:
     """The one device of a site that answers on a port."""
     found = wait(lambda: len(now := answering(lab, site, port)) == 1 and now, "one")
     return str(found[0])
 
 
-def test_each_site_has_one(lab: Lab) -> None:
-    """And people see which."""
+def test_each_site_has_one_replica(lab: Lab) -> None:
     shown = {row["replica"]: row["node"] for row in lab.rows("ps")}
-    assert shown["broker~a"] == only(lab, A, BROKER_PORT)
-    assert shown["broker~b"] == only(lab, B, BROKER_PORT)
-    assert shown["till~a"] == only(lab, A, TILL_PORT)
+    assert shown["broker~a"] == sole_responder(lab, A, BROKER_PORT)
+    assert shown["broker~b"] == sole_responder(lab, B, BROKER_PORT)
+    assert shown["till~a"] == sole_responder(lab, A, TILL_PORT)
     assert answering(lab, B, TILL_PORT) == []
 
 
-def test_callers_reach_that_of_their_own_site(lab: Lab) -> None:
-    """By one name everywhere."""
+def test_callers_reach_the_replica_of_their_own_site(lab: Lab) -> None:
     for site, nodes in (("a", A), ("b", B)):
         for node in nodes:
             slot, ask = f"iot/reader@{node}", "curl -s -m 5 http://broker/ || true"
@@ -90,58 +85,54 @@ def test_callers_reach_that_of_their_own_site(lab: Lab) -> None:
             )
 
 
-def test_what_shares_a_device_is_taken_over_as_one(lab: Lab) -> None:
-    """By one neighbour, without hub and broker."""
+def test_colocated_workloads_fail_over_together(lab: Lab) -> None:
     for machine in ("hub", "broker"):
         lab.lab("cut", machine)
-    holder = only(lab, A, DB_PORT)
-    assert only(lab, A, WEB_PORT) == holder
+    holder = sole_responder(lab, A, DB_PORT)
+    assert sole_responder(lab, A, WEB_PORT) == holder
     lab.lab("kill", holder)
     left = tuple(node for node in A if node != holder)
-    taker = only(lab, left, DB_PORT)
-    assert only(lab, left, WEB_PORT) == taker
+    taker = sole_responder(lab, left, DB_PORT)
+    assert sole_responder(lab, left, WEB_PORT) == taker
     lab.lab("boot", holder)
-    wait(lambda: sites.see_each_other(lab, A), "the site is whole")
-    assert (only(lab, A, DB_PORT), only(lab, A, WEB_PORT)) == (taker, taker)
+    wait(lambda: sites.see_each_other(lab, A), "all devices to see each other")
+    assert (sole_responder(lab, A, DB_PORT), sole_responder(lab, A, WEB_PORT)) == (taker, taker)
 
 
-def test_a_neighbour_of_the_site_takes_it_over(lab: Lab) -> None:
-    """Without hub and broker; the other site keeps its own one."""
-    other = only(lab, B, BROKER_PORT)
+def test_per_site_replica_fails_over_within_its_site(lab: Lab) -> None:
+    other = sole_responder(lab, B, BROKER_PORT)
     for port in (BROKER_PORT, TILL_PORT):
-        holder = only(lab, A, port)
+        holder = sole_responder(lab, A, port)
         lab.lab("kill", holder)
         left = tuple(node for node in A if node != holder)
-        taker = only(lab, left, port)
+        taker = sole_responder(lab, left, port)
         lab.lab("boot", holder)
-        assert (taker != holder, only(lab, A, port)) == (True, taker)
+        assert (taker != holder, sole_responder(lab, A, port)) == (True, taker)
     assert answering(lab, B, BROKER_PORT) == [other]
 
 
-def test_the_hub_follows_and_drains_inside_the_site(lab: Lab) -> None:
-    """What a drained device had goes to a neighbour."""
+def test_hub_learns_of_the_failover_and_drains_within_the_site(lab: Lab) -> None:
     for machine in ("hub", "broker"):
         lab.lab("heal", machine)
-    holder, other = only(lab, A, BROKER_PORT), only(lab, B, BROKER_PORT)
+    holder, other = sole_responder(lab, A, BROKER_PORT), sole_responder(lab, B, BROKER_PORT)
 
     def held() -> str:
         rows = lab.rows_or_none("ps")
         found = (r["node"] for r in rows if r["replica"] == "broker~a" and r["healthy"])
         return next(found, "")
 
-    wait(lambda: held() == holder, "the hub knows the taker")
+    wait(lambda: held() == holder, "the hub to learn of the failover")
     lab.edgectl("node", "drain", holder)
     taker = wait(lambda: held() not in {"", holder} and held(), "it has moved")
     assert taker in A
-    assert only(lab, B, BROKER_PORT) == other
+    assert sole_responder(lab, B, BROKER_PORT) == other
     steps = json.loads(lab.edgectl("why", "iot/broker", "-o", "json").stdout)
     assert steps
 
 
-def test_an_operator_chooses_the_device(lab: Lab) -> None:
-    """Signed, so that it stays there when it is lost."""
+def test_on_option_pins_a_deployment_to_a_device(lab: Lab) -> None:
     solo = SHOP.replace("shop", "solo").replace("808", "809").replace('"a"', '"b"')
-    (free,) = set(B) - {only(lab, B, BROKER_PORT)}
+    (free,) = set(B) - {sole_responder(lab, B, BROKER_PORT)}
     file = lab.manifest("solo", solo)
     wait(
         lambda: set(B) <= {e["name"] for e in lab.rows("get", "nodes") if e["state"] == "ready"},

@@ -1,7 +1,7 @@
-"""The examples of the manual, each as it stands, with other images of their names.
+"""The manual's examples, unchanged, with stub images under the real names.
 
-One lab for the module; the tests tell one story, in order: all is deployed, hub and
-broker are cut, each example goes on, and the hub hears of it when it is back.
+The tests share one lab and run in order: deploy everything, disconnect hub and broker, check each
+example, then reconnect.
 """
 
 import shutil
@@ -32,7 +32,7 @@ SLOW_GZIP = """#!/bin/sh
 until [ -e /tmp/go ]; do sleep 0.2; done
 exec busybox gzip "$@"
 """
-"""It takes as long as the test likes, so that a workflow has a middle."""
+"""Blocks until the test releases it, so that the workflow can be caught mid-run."""
 OLD, NEW = "welcome", "welcome back"
 TWO, DAY = 2 * 3600, 24 * 3600
 
@@ -66,13 +66,13 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
         fill(broker, "mosquitto")
         (broker / "broker.conf").rename(broker / "mosquitto-no-auth.conf")
         made.lab("image", str(broker), MOSQUITTO, "--command=/usr/sbin/mosquitto")
-        made.edgectl("node", "approve", *NODES)  # who get the lab's mirror
+        made.edgectl("node", "approve", *NODES)  # only approved devices get the lab's mirror
         yield made
 
 
 @pytest.fixture(scope="module")
 def outage(lab: Lab) -> Outage:
-    """Cut while the shop has two sets, and the evening is in its second step."""
+    """Disconnect hub and broker during a blue-green rollout and a workflow's second step."""
     for name in ("broker", "backup", "evening", "by-name", "shop"):
         lab.edgectl("deploy", "--timeout", "2m", str(EXAMPLES / f"{name}.toml"))
     lab.edgectl("run", "evening/count", "--on", "n2")
@@ -107,7 +107,7 @@ def log(lab: Lab, node: str, name: str, since: float = 1) -> str:
     return lab.run(node, f"podman logs --since {since:f} {found} 2>&1 || true")
 
 
-def done(lab: Lab, node: str, job: str) -> list[str]:
+def finished_runs(lab: Lab, node: str, job: str) -> list[str]:
     """Return the runs of a job, or a deployment, that a device noted as done."""
     events = sites.written(lab, node)
     runs = (each["run"] for each in events if each.get("outcome") == "done")
@@ -121,8 +121,8 @@ def write_zone(path: Path, ahead: int) -> None:
     path.write_bytes(b"TZif" + bytes(16) + counts + struct.pack(">l2x4s", ahead, b"LAB"))
 
 
-def shop_says(lab: Lab) -> set[str]:
-    """Return what each container of the shop hears when it calls the shop by name."""
+def shop_responses(lab: Lab) -> set[str]:
+    """Return the responses that the shop's containers get when they call it by name."""
     ask = "busybox timeout 20 wget -q -O - http://web:8080 || true"
     return {
         wait(partial(lab.run, node, f"podman exec {each} {ask}"), "an answer")
@@ -131,8 +131,8 @@ def shop_says(lab: Lab) -> set[str]:
     }
 
 
-def test_production_gets_what_worked_in_staging(lab: Lab, tmp_path: Path) -> None:
-    """Though the tag has moved on by then, to an image that does not work."""
+def test_pin_promotes_the_image_that_worked_in_staging(lab: Lab, tmp_path: Path) -> None:
+    """By then the tag points to a broken image."""
     shutil.copytree(EXAMPLES / "fleet", lab.folder, dirs_exist_ok=True)
     (tmp_path / "bin").mkdir()
     fill(tmp_path, "busybox")
@@ -158,45 +158,41 @@ def test_production_gets_what_worked_in_staging(lab: Lab, tmp_path: Path) -> Non
         lab.edgectl("delete", name)
 
 
-def test_the_old_set_of_the_shop_serves_beside_the_new_one(lab: Lab, outage: Outage) -> None:
-    """Nobody has promoted that yet."""
+def test_old_set_serves_until_promotion(lab: Lab, outage: Outage) -> None:
     assert sum(len(running(lab, node, "shop_web")) for node in NODES) == 2 * 2
-    assert shop_says(lab) == {OLD}
+    assert shop_responses(lab) == {OLD}
 
 
-def test_the_day_is_packed_and_sent_without_hub_and_broker(lab: Lab, outage: Outage) -> None:
-    """It was counted while they were there."""
-    first = done(lab, "n2", "evening/count")[0]
-    assert not done(lab, "n2", "evening/pack")
+def test_workflow_finishes_without_hub_and_broker(lab: Lab, outage: Outage) -> None:
+    first = finished_runs(lab, "n2", "evening/count")[0]
+    assert not finished_runs(lab, "n2", "evening/pack")
     (pack,) = running(lab, "n2", "evening_pack")
     pid = lab.run("n2", f"podman inspect -f '{{{{.State.Pid}}}}' {pack}")
     Path(f"/proc/{pid}/root/tmp/go").touch()
-    wait(lambda: done(lab, "n2", "evening/send"), "the last step")
+    wait(lambda: finished_runs(lab, "n2", "evening/send"), "the last step")
     steps = [first.replace("count", each) for each in ("count", "pack", "send")]
-    assert done(lab, "n2", "evening/")[:3] == steps
+    assert finished_runs(lab, "n2", "evening/")[:3] == steps
 
 
-def test_a_message_prints_a_label_without_hub_and_broker(lab: Lab, outage: Outage) -> None:
-    """Through the site's own broker, from the other device."""
+def test_mqtt_message_triggers_a_function_without_hub_and_broker(lab: Lab, outage: Outage) -> None:
     (other,) = set(NODES) - {outage.press}
     device = lab.address(outage.press)
     lab.run(other, f"mosquitto_pub -h {device} -t press/7/done -m hello")
-    wait(lambda: any(done(lab, node, "press/print") for node in NODES), "the label")
+    wait(lambda: any(finished_runs(lab, node, "press/print") for node in NODES), "the label")
 
 
 @pytest.mark.parametrize("node", NODES)
-def test_a_caller_is_greeted_by_name_without_hub_and_broker(
+def test_service_discovery_works_without_hub_and_broker(
     lab: Lab, outage: Outage, node: str
 ) -> None:
-    """By the greeter of its own device."""
     greeting, since = f"hello from {node}", outage.began_at
     wait(lambda: greeting in log(lab, node, "hello_caller", since), "it", every=1)
 
 
-def test_notes_are_copied_at_two_without_hub_and_broker(
+def test_scheduled_backup_runs_without_hub_and_broker(
     lab: Lab, outage: Outage, tmp_path: Path
 ) -> None:
-    """Nobody asks: the daemon starts anew, with a database of zones that says so."""
+    """The daemon restarts with a time zone database in which it is 02:00 now."""
     now = int(time.time())
     write_zone(tmp_path / "Europe/Berlin", (TWO - now) % DAY)
     fleet = LabFleet(LabController(lab.layout), print)
@@ -205,19 +201,18 @@ def test_notes_are_copied_at_two_without_hub_and_broker(
     fleet.substrate.stop_process(outage.notes, NODE_PROGRAM, within=labs.PATIENCE)
     fleet.substrate.start(outage.notes, NODE_PROGRAM, words, environment)
     run = f"notes/backup@{schedule.format_run_time(now)}"
-    wait(lambda: done(lab, outage.notes, run), "the copy of that night")
+    wait(lambda: finished_runs(lab, outage.notes, run), "the copy of that night")
 
 
 @pytest.mark.usefixtures("healed")
-def test_the_hub_is_told_afterwards(lab: Lab) -> None:
-    """Of each run, and what it wrote can be read."""
+def test_runs_and_logs_reach_the_hub_after_the_outage(lab: Lab) -> None:
     wrote = {
         "evening/send@n2": "n2 sold 42",
         "press/print": "press/7/done: hello",
         "notes/backup": "day",
         "hello/caller": "hello from n",
     }
-    happened = {run for node in NODES for run in done(lab, node, "")}
+    happened = {run for node in NODES for run in finished_runs(lab, node, "")}
 
     def told() -> set[str]:
         return {row["run"] for row in lab.rows("runs") if row["outcome"] == "done"}
@@ -228,8 +223,7 @@ def test_the_hub_is_told_afterwards(lab: Lab) -> None:
 
 
 @pytest.mark.usefixtures("healed")
-def test_who_asks_the_wrong_device_for_a_copy_is_shown_the_right_one(lab: Lab) -> None:
-    """By the command that the refusal names."""
+def test_run_on_the_wrong_device_suggests_a_working_command(lab: Lab) -> None:
     said = lab.edgectl("run", "notes/backup", "--on", "n3", code=3).stderr
     advice = said.split("`")[1].split()[1:]
     assert "backup" in {row["workload"] for row in lab.rows(*advice)}
@@ -238,8 +232,8 @@ def test_who_asks_the_wrong_device_for_a_copy_is_shown_the_right_one(lab: Lab) -
 @pytest.mark.usefixtures("healed")
 def test_the_shop_switches_when_it_is_promoted(lab: Lab) -> None:
     """And the new set goes on answering when hub and broker are cut again."""
-    assert shop_says(lab) == {OLD}
+    assert shop_responses(lab) == {OLD}
     lab.edgectl("rollout", "promote", "shop", "--yes")
-    wait(lambda: shop_says(lab) == {NEW}, "the new set to answer")
+    wait(lambda: shop_responses(lab) == {NEW}, "the new set to answer")
     lab.cut_hub_and_broker()
-    assert shop_says(lab) == {NEW}
+    assert shop_responses(lab) == {NEW}

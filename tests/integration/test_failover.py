@@ -1,6 +1,6 @@
-"""The site plays on: hub and broker are gone, a device dies, its neighbours carry on.
+"""Failover between neighbours while hub and broker are unreachable.
 
-One lab for the module; the tests tell one story, in order.
+The tests share one lab and run in order.
 """
 
 import json
@@ -56,20 +56,20 @@ def fleet(lab_pool):
         yield lab
 
 
-def site(lab: Lab, node: str) -> dict[str, Any]:
-    """What a device says of its site, with no hub asked; empty before it started."""
+def site_view(lab: Lab, node: str) -> dict[str, Any]:
+    """Return a device's own view of its site, which is empty before the daemon starts."""
     shown = json.loads(lab.run(node, "edge-node status -o json || echo {}"))
     return dict(shown.get("site_view", {"peers": (), "slots": ()}))
 
 
 def peers(lab: Lab, node: str) -> dict[str, str]:
     """How a device sees its neighbours."""
-    return {each["name"]: each["state"] for each in site(lab, node)["peers"]}
+    return {each["name"]: each["state"] for each in site_view(lab, node)["peers"]}
 
 
 def slots(lab: Lab, node: str) -> dict[str, dict[str, Any]]:
-    """Who holds what, as a device sees it."""
-    return {each["slot"]: each for each in site(lab, node)["slots"]}
+    """Return the replica slots as a device sees them."""
+    return {each["slot"]: each for each in site_view(lab, node)["slots"]}
 
 
 def answering(lab: Lab, port: int) -> list[str]:
@@ -77,70 +77,66 @@ def answering(lab: Lab, port: int) -> list[str]:
     return [node for node in NODES if lab.fetch(node, port=port)]
 
 
-def only(lab: Lab, port: int) -> str:
+def sole_responder(lab: Lab, port: int) -> str:
     """The one device that answers on a port, once it is the only one."""
     found = wait(lambda: len(now := answering(lab, port)) == 1 and now, f"one answers {port}")
     return str(found[0])
 
 
 def events(lab: Lab, node: str) -> list[str]:
-    """What a device told, oldest first: kind and subject."""
+    """Return kind and subject of a device's events, oldest first."""
     rows = json.loads(lab.run(node, "edge-node events -n 500 -o json"))
     return [f"{each['kind']} {each['subject']}" for each in rows]
 
 
-def is_whole(lab: Lab) -> bool:
-    """Whether everybody sees everybody alive."""
+def all_see_each_other(lab: Lab) -> bool:
     return all(
         peers(lab, node) == {each: "alive" for each in NODES if each != node} for node in NODES
     )
 
 
 def test_neighbours_find_each_other(fleet):
-    """By the hub's plan; status says how each of them is."""
-    wait(lambda: is_whole(fleet), "everybody sees everybody")
+    wait(lambda: all_see_each_other(fleet), "all devices to see each other")
 
 
-def test_everybody_knows_what_may_move(fleet):
-    """The hub's plan is on every device, with voters for the strict one."""
+def test_every_device_receives_the_site_plan(fleet):
     for name, text in (("web", WEB), ("shop", SHOP), ("recorder", RECORDER)):
         fleet.edgectl("deploy", fleet.manifest(name, text), "--yes")
     known = {"shop/shop.1", "recorder/recorder.1", "web/web.1"}
     for node in NODES:
         wait(lambda n=node: known <= set(slots(fleet, n)), f"{node} knows the plan")
-    holder = only(fleet, RECORDER_PORT)
+    holder = sole_responder(fleet, RECORDER_PORT)
     assert slots(fleet, holder)["recorder/recorder.1"]["lease_left"] > 0
 
 
 @pytest.mark.parametrize(
     ("port", "slot"), [(SHOP_PORT, "shop/shop.1"), (RECORDER_PORT, "recorder/recorder.1")]
 )
-def test_work_moves_without_hub_and_broker_and_is_there_once_afterwards(fleet, port, slot):
-    """The device that runs it dies, a neighbour answers; it comes back, one is left."""
+def test_fails_over_without_hub_and_broker_and_leaves_one_copy(fleet, port, slot):
     for machine in ("hub", "broker"):
         fleet.lab("cut", machine)
-    holder = only(fleet, port)
+    holder = sole_responder(fleet, port)
     web = len(answering(fleet, WEB_PORT))
     fleet.lab("kill", holder)
     taker = wait(lambda: answering(fleet, port), "a neighbour answers")
     assert taker != [holder]
     assert any(each == f"takeover {slot}" for each in events(fleet, taker[0]))
-    # The third web server has nowhere to go, and it is said.
+    # The third web replica is unschedulable, and that is reported.
     assert len(answering(fleet, WEB_PORT)) == web - 1
     wait(
         lambda: any(each["homeless"] for each in slots(fleet, taker[0]).values()),
-        "it is said what nobody can take",
+        "the unschedulable replica to be reported",
     )
     fleet.lab("boot", holder)
-    wait(lambda: is_whole(fleet), "the site is whole")
+    wait(lambda: all_see_each_other(fleet), "all devices to see each other")
     wait(lambda: len(answering(fleet, WEB_PORT)) == web, "its web server is back")
     time.sleep(5)
     assert len(answering(fleet, port)) == 1
 
 
-def test_the_hub_learns_who_holds_what(fleet):
-    """The higher term wins: nothing moves back, and the story can be read."""
-    before = (only(fleet, SHOP_PORT), only(fleet, RECORDER_PORT))
+def test_hub_adopts_the_result_of_a_failover(fleet):
+    """The higher term wins, so nothing moves back."""
+    before = (sole_responder(fleet, SHOP_PORT), sole_responder(fleet, RECORDER_PORT))
     for machine in ("hub", "broker"):
         fleet.lab("heal", machine)
 
@@ -151,18 +147,17 @@ def test_the_hub_learns_who_holds_what(fleet):
 
     wait(lambda: shown() == before, f"the hub sees them on {before}")
     time.sleep(5)
-    assert (only(fleet, SHOP_PORT), only(fleet, RECORDER_PORT)) == before
+    assert (sole_responder(fleet, SHOP_PORT), sole_responder(fleet, RECORDER_PORT)) == before
 
 
-def test_the_score_of_a_loss_can_be_read_afterwards(fleet):
-    """The taker's seconds reach the hub, and `edgectl why` tells them."""
+def test_failover_times_appear_in_events_and_why(fleet):
 
     def served() -> list[dict[str, Any]]:
         said = fleet.edgectl("events", "--since", "1h", "-o", "json").stdout
         told = [json.loads(line) for line in said.splitlines()]
         return [each for each in told if each["kind"] == "served"]
 
-    for found in wait(served, "the hub hears of the losses"):
+    for found in wait(served, "the failover events to reach the hub"):
         assert found["peer"] != found["node"]
         assert 0 < found["dead_after"] <= found["taken_after"] <= found["served_after"]
         assert found["happened_at"] <= found["at"]
@@ -174,13 +169,13 @@ def test_the_score_of_a_loss_can_be_read_afterwards(fleet):
 
 @pytest.mark.long
 @pytest.mark.timeout(400)
-def test_work_leaves_a_device_whose_podman_is_gone(fleet):
-    """It would be the first to take over, and may find out only when it has to start.
+def test_failover_skips_a_device_whose_podman_is_down(fleet):
+    """It is first in line, and may notice the fault only when it tries to start.
 
-    From then on its neighbours know, and pass it over.
+    From then on its neighbours skip it.
     """
-    slot, holder = Slot("shop/shop.1"), only(fleet, SHOP_PORT)
-    ids = {each["name"]: each["device"] for each in site(fleet, holder)["peers"]}
+    slot, holder = Slot("shop/shop.1"), sole_responder(fleet, SHOP_PORT)
+    ids = {each["name"]: each["device"] for each in site_view(fleet, holder)["peers"]}
     first, other = sorted(ids, key=lambda each: rendezvous_weight(slot, ids[each]))
     socket = Path("/run/tutti") / fleet.name / first / "podman.sock"
     away = socket.rename(socket.with_suffix(".gone"))
@@ -194,7 +189,7 @@ def test_work_leaves_a_device_whose_podman_is_gone(fleet):
         assert sites.status(fleet, first)["trouble"]
         before = taken()
         fleet.lab("boot", holder)
-        wait(lambda: is_whole(fleet), "the site is whole")
+        wait(lambda: all_see_each_other(fleet), "all devices to see each other")
         fleet.lab("kill", other)
         wait(lambda: answering(fleet, SHOP_PORT) == [holder], "the work is back")
         assert taken() == before

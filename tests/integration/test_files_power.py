@@ -1,7 +1,7 @@
-"""`edge.files` through real power cuts and a really full disk; needs root.
+"""`edge.files` under power cuts and a full disk. Needs root.
 
-A cut is a copy of the image under a mounted ext4, taken while the writer stands still:
-whatever the kernel had only in memory is not in it. Mounting the copy is the boot.
+A power cut is simulated by copying the image of a mounted ext4 while the writer is stopped, so the
+copy lacks unsynced data. Mounting the copy simulates the boot.
 """
 
 import filecmp
@@ -34,12 +34,12 @@ WRITER = """
 import sys
 from pathlib import Path
 from edge import files
-from tests.integration.test_files_power import content, told
+from tests.integration.test_files_power import content, record_progress
 path, count = Path(sys.argv[1]), Path(sys.argv[2])
 number = 0
 while True:
     files.write(path, content(number))
-    told(count, number)
+    record_progress(count, number)
     number += 1
 """
 
@@ -50,7 +50,7 @@ def content(number: int) -> bytes:
     return b"%d " % number + seed * (1 + number % 300)
 
 
-def told(count: Path, number: int) -> None:
+def record_progress(count: Path, number: int) -> None:
     """Note, outside the image, which write has returned."""
     with count.open("r+b", buffering=0) as file:
         file.write(b"%12d" % number)
@@ -80,10 +80,9 @@ class Machine:
     disk: Path
 
     def cut(self) -> Path:
-        """Return the disk as it would be found after a cut right now.
+        """Return the disk image as a power cut would leave it now.
 
-        A copy takes a moment in which the kernel may still tidy its journal; half of
-        before and half of after is no moment at all. Two equal copies in a row are one.
+        The kernel may write its journal during a copy, so copy until two in a row are equal.
         """
         copy, again = self.image.with_suffix(".cut"), self.image.with_suffix(".again")
         self._copy(copy)
@@ -94,10 +93,10 @@ class Machine:
             copy, again = again, copy
 
     def _copy(self, to: Path) -> None:
-        """Copy the disk to a file that is new, not one with new content.
+        """Copy the disk to a new file instead of overwriting the old one.
 
-        A lab that begins meanwhile gets a copy of every mount and keeps the last. The
-        kernel would mount that again, with what it remembers of it.
+        A lab that starts meanwhile inherits every mount. The kernel would reuse that mount and its
+        cached data for the same file.
         """
         to.unlink(missing_ok=True)
         shutil.copyfile(self.image, to)
@@ -120,7 +119,7 @@ def machine(tmp_path) -> Iterator[Machine]:
         yield Machine(image=image, disk=disk)
 
 
-def stand_still(process: subprocess.Popen[bytes]) -> None:
+def pause_process(process: subprocess.Popen[bytes]) -> None:
     """Stop a process and wait until the kernel is done with its last call."""
     process.send_signal(signal.SIGSTOP)
     stat = Path(f"/proc/{process.pid}/stat")
@@ -144,15 +143,15 @@ def writing(path: Path, count: Path) -> Iterator[subprocess.Popen[bytes]]:
         process.wait()
 
 
-def test_a_cut_anywhere_leaves_the_old_content_or_the_new(machine, tmp_path):
-    """Whole, and never older than the last write that returned."""
+def test_power_cut_leaves_the_old_or_the_new_content(machine, tmp_path):
+    """The file is complete, and no older than the last write that returned."""
     seed = seeds.seed()
     print(f"seed {seed}")
     rng = Random(seed)
     with writing(machine.disk / "file", tmp_path / "count") as process:
         for _ in range(CUTS):
             time.sleep(rng.uniform(0, LONGEST_LIFE))
-            stand_still(process)
+            pause_process(process)
             done = int((tmp_path / "count").read_bytes())
             with machine.booted() as disk:
                 found = files.read(disk / "file", at_most=AT_MOST)
@@ -160,12 +159,11 @@ def test_a_cut_anywhere_leaves_the_old_content_or_the_new(machine, tmp_path):
             process.send_signal(signal.SIGCONT)
 
 
-def test_what_a_cut_leaves_behind_is_swept(machine, tmp_path):
-    """The next start begins clean, with the file as it was."""
+def test_removes_temporary_files_left_by_a_power_cut(machine, tmp_path):
     found: list[Path] = []
     with writing(machine.disk / "file", tmp_path / "count") as process:
         while not found:
-            stand_still(process)
+            pause_process(process)
             with machine.booted() as disk:
                 found = list(disk.glob(f".*{files.TEMPORARY_SUFFIX}"))
                 files.remove_temporary(disk)
@@ -174,23 +172,21 @@ def test_what_a_cut_leaves_behind_is_swept(machine, tmp_path):
             process.send_signal(signal.SIGCONT)
 
 
-def test_a_file_in_new_folders_is_there_with_them(machine):
-    """The first start of a device makes its folders and its keys."""
+def test_new_parent_folders_survive_a_power_cut(machine):
     files.write(machine.disk / "a" / "b" / "keys", b"seed")
     with machine.booted() as disk:
         assert files.read(disk / "a" / "b" / "keys", at_most=AT_MOST) == b"seed"
 
 
-def test_what_was_removed_stays_removed(machine):
-    """A token that was used up does not come back."""
+def test_removal_survives_a_power_cut(machine):
     files.write(machine.disk / "token", b"x")
     files.remove(machine.disk / "token")
     with machine.booted() as disk:
         assert files.read(disk / "token", at_most=AT_MOST) is None
 
 
-def test_the_cut_is_real(machine):
-    """What is not written by `edge.files` is gone: these tests can fail."""
+def test_unsynced_write_is_lost_in_a_simulated_cut(machine):
+    """This shows that the other tests can fail."""
     (machine.disk / "file").write_bytes(b"plain")
     with machine.booted() as disk:
         assert files.read(disk / "file", at_most=AT_MOST) != b"plain"
@@ -209,7 +205,7 @@ def small_disk(tmp_path) -> Iterator[Path]:
 
 
 def test_a_full_disk_keeps_the_old_content(small_disk):
-    """The write is refused in one sentence, and leaves nothing that fills it more."""
+    """The failed write leaves no temporary file."""
     path = small_disk / "file"
     files.write(path, b"old")
     with pytest.raises(StoreError, match="No space left on device; free space"):
@@ -218,8 +214,7 @@ def test_a_full_disk_keeps_the_old_content(small_disk):
     assert [each.name for each in small_disk.iterdir()] == ["file"]
 
 
-def test_a_full_disk_heals_when_there_is_space_again(small_disk):
-    """Nothing has to be restarted."""
+def test_writes_succeed_again_once_space_is_freed(small_disk):
     path, ballast = small_disk / "file", small_disk / "ballast"
     ballast.write_bytes(bytes(60 * 1024))
     with pytest.raises(StoreError):

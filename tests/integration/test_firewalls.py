@@ -1,4 +1,4 @@
-"""A firewall that cuts containers off is known by what nft says, until it is mended."""
+"""Detection of a host firewall that blocks container traffic, with the real nft."""
 
 import subprocess
 import sys
@@ -16,16 +16,15 @@ import subprocess
 from edge.services import firewalls
 from node.device import nft
 
-print(firewalls.in_the_way(nft.rules()) or "none")
+print(firewalls.blocking_firewall(nft.list_ruleset()) or "none")
 subprocess.run(["nft", "-f", "-"], input=WALL, text=True, check=True)
-print(name := firewalls.in_the_way(nft.rules()))
-subprocess.run(firewalls.cure(name), shell=True, check=True)
-print(firewalls.in_the_way(nft.rules()) or "none")
+print(name := firewalls.blocking_firewall(nft.list_ruleset()))
+subprocess.run(firewalls.fix_command(name), shell=True, check=True)
+print(firewalls.blocking_firewall(nft.list_ruleset()) or "none")
 """
 
 
-def test_the_command_that_is_named_helps():
-    """In a network of its own, with the real nft."""
+def test_suggested_command_unblocks_forwarding():
     done = subprocess.run(
         ["unshare", "--net", sys.executable, "-c", f"WALL = '''{WALL}'''\n{LOOK}"],
         env=python_environment(),

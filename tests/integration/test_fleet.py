@@ -1,6 +1,6 @@
-"""A whole fleet on real parts: what issue-readers call the spine.
+"""End-to-end tests of a fleet with a real hub, broker and containers.
 
-One lab for the module; the tests tell one story, in order.
+The tests share one lab and run in order.
 """
 
 import base64
@@ -98,8 +98,7 @@ def test_devices_enrol_by_themselves(fleet):
     assert secret_files.SECRET_FILES_FEATURE in told["node"]["features"]
 
 
-def test_a_machine_that_is_not_there_is_not_found(fleet):
-    """3, as for devices; the message names those there are."""
+def test_unknown_lab_machine_exits_with_3(fleet):
     for words in (("kill", "n9"), ("exec", "n9", "true"), ("kill", "n1", "--name=x9")):
         assert "cannot find" in fleet.edgectl("lab", *words, code=3).stderr
 
@@ -124,8 +123,7 @@ def test_the_same_deploy_again_changes_nothing(fleet):
     assert {row["revision"] for row in fleet.rows("ps")} == {1}
 
 
-def test_what_has_no_waves_is_watched_as_well(fleet):
-    """Until all are healthy, as `deploy` does."""
+def test_watch_works_for_a_deployment_without_waves(fleet):
     assert "3/3 replicas healthy" in fleet.edgectl("rollout", "watch", "web").stderr
 
 
@@ -147,8 +145,7 @@ def test_a_private_image_runs(fleet, tmp_path):
     fleet.edgectl("delete", "till", "--yes")
 
 
-def test_lists_are_as_narrow_or_wide_as_one_asks(fleet):
-    """By labels, with more columns, as YAML."""
+def test_lists_support_label_filters_wide_output_and_yaml(fleet):
     alike = f"fact.cpus={os.cpu_count()}"
     assert len(fleet.rows("get", "nodes", "-l", alike)) == 3
     assert fleet.rows("get", "nodes", "--label", "role=till") == []
@@ -168,8 +165,7 @@ def test_lists_are_as_narrow_or_wide_as_one_asks(fleet):
     assert __version__ in fleet.edgectl("get", "nodes", "-o", "wide").stdout
 
 
-def test_a_list_is_watched_until_somebody_stops_it(fleet):
-    """Each device as a line, then what changes."""
+def test_watch_streams_changes_until_interrupted(fleet):
     words = [*EDGECTL, "get", "nodes", "--watch", "-o", "json"]
     watching = subprocess.Popen(words, env=fleet.environment, cwd=labs.ROOT, stdout=subprocess.PIPE)
     news = (json.loads(line) for line in watching.stdout)
@@ -182,8 +178,7 @@ def test_a_list_is_watched_until_somebody_stops_it(fleet):
     watching.stdout.close()
 
 
-def test_logs_come_from_all_devices_in_order(fleet):
-    """Whatever a program writes, it steers no terminal."""
+def test_logs_are_merged_in_order_and_stripped_of_escape_codes(fleet):
     for node in ("n2", "n3", "n1"):
         fleet.say(node, "web", f"\x1b[31m{node}\x1b[0m")
 
@@ -191,7 +186,7 @@ def test_logs_come_from_all_devices_in_order(fleet):
         lines = fleet.edgectl("logs", "web", "--tail", "1").stdout.splitlines()
         return [line.partition(" | ")[2] for line in lines]
 
-    # Nobody waits for a device that needs more than two seconds to answer.
+    # edgectl does not wait for a device that takes more than two seconds to answer.
     wait(lambda: shown() == ["n2", "n3", "n1"], "the last lines in order")
     told = fleet.edgectl("-o", "json", "logs", "n2", "--tail", "1").stdout.splitlines()
     own, web = sorted(map(json.loads, told), key=lambda line: line["replica"])
@@ -199,8 +194,7 @@ def test_logs_come_from_all_devices_in_order(fleet):
     assert (web["deployment"], web["text"]) == ("web", "\x1b[31mn2\x1b[0m")
 
 
-def test_a_person_is_asked_before_a_deployment_ends(fleet):
-    """And told what that means; a script is not asked (below)."""
+def test_delete_asks_for_confirmation_on_a_terminal(fleet):
     person, terminal = os.openpty()
     os.write(person, b"n\n")
     done = subprocess.run(
@@ -219,7 +213,7 @@ def test_a_person_is_asked_before_a_deployment_ends(fleet):
 
 
 def test_containers_are_hardened(fleet):
-    """The kernel's word, not the call's: no capabilities, no new ones, seccomp."""
+    """The kernel reports no capabilities, no new privileges, and seccomp."""
     (container,) = fleet.containers("n1", "web")
     status = status_of(fleet, container, "n1")
     assert int(status["CapEff"], 16) == 0
@@ -258,8 +252,7 @@ def processes() -> list[str]:
     return [each.name for each in Path("/proc").iterdir() if each.name.isdigit()]
 
 
-def test_the_search_for_the_secret_finds_it():
-    """Plain, and wrapped as documents wrap each other."""
+def test_secret_search_helper_finds_nested_base64():
     wrapped = b'{"payload":"%s"}' % base64.urlsafe_b64encode(
         b'{"box":"%s"}' % base64.urlsafe_b64encode(b"x" * 30 + SECRET.encode())
     ).rstrip(b"=")
@@ -267,11 +260,8 @@ def test_the_search_for_the_secret_finds_it():
     assert not is_inside(b"something else", wrapped)
 
 
-def test_the_secret_is_nowhere_else(fleet):
-    """Not on any disk, in any process's words, in what Podman shows.
-
-    The broker's disk has every retained message; in documents it may be wrapped.
-    """
+def test_secret_is_not_on_disk_or_in_process_arguments(fleet):
+    """The broker's database holds every retained message, possibly base64-encoded."""
     needle = SECRET.encode()
     database = next(fleet.machine("hub").rglob("mosquitto.db"), None)
     for pid in pids(fleet, "mosquitto", "hub"):
@@ -320,7 +310,6 @@ def test_drift_is_repaired(fleet):
 
 @pytest.mark.long
 def test_a_foreign_container_is_left_alone(fleet):
-    """What carries no label of ours is not ours."""
     image = f"{fleet.registry}/web:1"
     fleet.run("n3", f"podman run -d --name stranger --network host {image} sleep 600")
     fleet.run("n3", f"podman rm -f {fleet.containers('n3', 'web')[0]}")
@@ -343,7 +332,7 @@ def test_telemetry_is_plain_json_for_dashboards(fleet):
 
 
 def test_home_assistant_finds_every_device(fleet):
-    """With the certificate that it is given, and values where it is told to look."""
+    """It uses the issued certificate and the advertised topics."""
     files = fleet.folder / "home"
     fleet.edgectl("integrations", "enable", "home-assistant", "--folder", str(files))
     listen = (
@@ -362,8 +351,7 @@ def test_home_assistant_finds_every_device(fleet):
     assert versions == {"installed_version": __version__, "latest_version": __version__}
 
 
-def test_prometheus_reads_the_fleet_until_it_is_switched_off(fleet):
-    """By the hub's address and certificate, with its token."""
+def test_prometheus_scrapes_until_disabled(fleet):
     files = fleet.folder / "prometheus"
     fleet.edgectl("integrations", "enable", "prometheus", "--folder", str(files))
     (target,) = re.findall(r'targets: \["(.*)"\]', (files / CONFIG_FILE).read_text())
@@ -396,8 +384,7 @@ def test_a_restarted_daemon_adopts_its_containers(fleet):
     assert again == started
 
 
-def test_a_wiped_broker_is_filled_again(fleet):
-    """Kill -9 and an empty database: the fleet heals and no container restarts."""
+def test_fleet_recovers_from_a_wiped_broker_without_restarts(fleet):
     before = [fleet.containers(node, "web") for node in NODES]
     database = next(fleet.machine("hub").rglob("mosquitto.db"), None)
     brokers = pids(fleet, "mosquitto", "hub")
@@ -407,12 +394,11 @@ def test_a_wiped_broker_is_filled_again(fleet):
     if database is not None:
         database.unlink(missing_ok=True)
     fleet.edgectl("node", "label", "n2", "healed=yes")
-    wait(lambda: "healed" in fleet.run("n2", "edge-node status"), "n2 to hear the hub again")
+    wait(lambda: "healed" in fleet.run("n2", "edge-node status"), "n2 to receive the label")
     assert [fleet.containers(node, "web") for node in NODES] == before
 
 
-def test_an_offline_reboot_runs_what_ran(fleet):
-    """Power cut, no hub, no broker: n2 runs web again."""
+def test_device_restarts_its_replicas_after_an_offline_reboot(fleet):
     fleet.lab("kill", "n2")
     fleet.lab("cut", "hub")
     fleet.lab("cut", "broker")
@@ -421,11 +407,12 @@ def test_an_offline_reboot_runs_what_ran(fleet):
     wait(lambda: fleet.fetch("n2"), "n2 to answer without hub and broker")
     fleet.lab("heal", "hub")
     fleet.lab("heal", "broker")
-    wait(lambda: all(row["healthy"] for row in fleet.rows("ps")), "the hub to hear of it")
+    wait(
+        lambda: all(row["healthy"] for row in fleet.rows("ps")), "the hub to show healthy replicas"
+    )
 
 
-def test_what_cannot_be_placed_says_why(fleet):
-    """More memory than any device has: exit code 6 and a reason per device."""
+def test_unschedulable_deployment_reports_a_reason_per_device(fleet):
     big = WEB.replace('"web"', '"big"').replace("32MiB", "9000GiB")
     big = big.replace("8080", "8090")
     done = fleet.edgectl("deploy", fleet.manifest("big", big), "--yes", code=6)
@@ -434,7 +421,6 @@ def test_what_cannot_be_placed_says_why(fleet):
 
 
 def test_a_missing_image_is_refused_before_signing(fleet):
-    """The registry's no is the answer, and nothing is deployed."""
     wrong = WEB.replace("web:1", "nothing:1").replace('"web"', '"wrong"')
     done = fleet.edgectl("deploy", fleet.manifest("wrong", wrong), "--yes", code=1)
     assert "nothing:1" in done.stderr
@@ -451,16 +437,14 @@ def test_a_deleted_deployment_is_gone(fleet):
     assert "web" not in {row["deployment"] for row in fleet.rows("ps")}
 
 
-def test_a_revoked_device_is_out(fleet):
-    """Its workloads end and it is shown as revoked."""
+def test_revoked_device_stops_its_workloads(fleet):
     fleet.edgectl("node", "revoke", "n1", "--yes")
     wait(lambda: not fleet.containers("n1", "sensor"), "n1 to stop its work")
     states = {row["name"]: row["state"] for row in fleet.rows("get", "nodes")}
     assert states["n1"] == "revoked"
 
 
-def test_events_tell_what_was_decided(fleet):
-    """The hub's log and the device's own tell the story."""
+def test_hub_and_device_log_events(fleet):
     assert "deployment/web" in fleet.edgectl("events").stdout
     shown = fleet.run("n2", "edge-node events")
     assert "start web.2" in shown or "start web." in shown

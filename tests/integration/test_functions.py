@@ -1,4 +1,4 @@
-"""Functions: a site's own broker and HTTP start work on real devices, hub or no hub."""
+"""Functions triggered by a site's MQTT broker or by HTTP, with and without the hub."""
 
 import re
 import shutil
@@ -76,7 +76,7 @@ require = ["has=hook"]
 command = ["sh", "-c", "echo heard > /run/edge/out/answer"]
 run = { http = 8097 }
 """
-AS_BEFORE = """
+SIGN_AS_OLD_RELEASE = """
 from msgspec.structs import replace
 from edge.ctl.fleet.fleet import open_fleet
 
@@ -90,7 +90,7 @@ parent = fleet.ledger.head(known.stream).digest
 version = known.version + 1
 fleet.submit(replace(known, version=version, parent=parent, workloads=(hook,)))
 """
-SIXTH = "2001:db8::"
+IPV6_PREFIX = "2001:db8::"
 POST = "curl --silent --globoff --max-time 20 --data-binary hello {} || echo $?"
 REFUSED = "7"
 
@@ -121,8 +121,7 @@ def fill(root: Path, *programs: str) -> None:
             shutil.copy(path, target)
 
 
-def test_each_message_is_a_run_hub_or_no_hub(lab: Lab) -> None:
-    """None is lost while the function's device is away, and in order."""
+def test_each_message_starts_a_run_in_order_without_the_hub(lab: Lab) -> None:
     lab.edgectl("deploy", lab.manifest("site", SITE))
     lab.edgectl("deploy", lab.manifest("labels", LABELS))
     home = lab.rows("ps", "labels")[0]["node"]
@@ -150,7 +149,7 @@ def test_each_message_is_a_run_hub_or_no_hub(lab: Lab) -> None:
 
 
 @pytest.mark.long
-def test_a_function_hears_no_broker_that_it_may_not_call(lab: Lab) -> None:
+def test_function_cannot_subscribe_to_a_broker_it_may_not_call(lab: Lab) -> None:
     """Neither by the service's address, nor after `accepts` was withdrawn."""
 
     def wait_for(deployment: str, reason: str) -> None:
@@ -170,7 +169,7 @@ def test_a_function_hears_no_broker_that_it_may_not_call(lab: Lab) -> None:
 
 @pytest.fixture(scope="module")
 def homes(lab: Lab) -> dict[str, str]:
-    """Where two functions are: one with a port on the LAN, and one without."""
+    """The devices of two functions: one with a LAN port and one without."""
     told = lab.edgectl("deploy", lab.manifest("echo", ECHO)).stderr
     assert "echo is open to the LAN" in told
     assert "own is closed to the LAN" in told
@@ -178,8 +177,7 @@ def homes(lab: Lab) -> dict[str, str]:
     return {row["workload"]: row["node"] for row in lab.rows("ps", "echo")}
 
 
-def test_a_post_is_answered_by_a_run(lab: Lab, homes: dict[str, str]) -> None:
-    """With what it wrote, or with the name of the run that failed."""
+def test_http_post_returns_the_output_or_the_failed_run(lab: Lab, homes: dict[str, str]) -> None:
     home = homes["echo"]
     url = f"http://{lab.address(home)}:8096/"
     said = lab.run(home, f"curl -sS --data-binary hello {url}")
@@ -188,7 +186,7 @@ def test_a_post_is_answered_by_a_run(lab: Lab, homes: dict[str, str]) -> None:
     assert "echo/echo@m2 failed: ended with exit code 3" in said
     said = lab.run(home, f"curl -sS --data-binary later '{url}?later'")
     assert said == "echo/echo@m3"
-    wait(lambda: len(lab.rows("runs", "echo")) == 3, "all three to be told")
+    wait(lambda: len(lab.rows("runs", "echo")) == 3, "all three runs to be reported")
     (lab.folder / "hello").write_text("hello")
     assert "echo/echo@m4" in lab.edgectl("run", "echo/echo", "--in", "hello").stderr
     told = lab.edgectl("run", "--again", "echo/echo@m2", code=6).stderr
@@ -197,8 +195,8 @@ def test_a_post_is_answered_by_a_run(lab: Lab, homes: dict[str, str]) -> None:
     assert "its message is no longer stored" in told
 
 
-def test_the_lan_has_the_ports_of_the_manifest(lab: Lab, homes: dict[str, str]) -> None:
-    """Here on every device of the site, and not the one that is under its name."""
+def test_lan_reaches_only_the_published_port(lab: Lab, homes: dict[str, str]) -> None:
+    """Every device of the site publishes it; the internal service port stays closed."""
     for node in ("n1", "n2"):
         ask = POST.format(f"{lab.address(node)}:8096")
         wait(lambda ask=ask: lab.run("hub", ask) == "HELLO", f"the port of {node}")
@@ -206,14 +204,13 @@ def test_the_lan_has_the_ports_of_the_manifest(lab: Lab, homes: dict[str, str]) 
     rows = {row["service"]: row for row in lab.rows("net", "echo")}
     assert (rows["echo/echo"]["lan"], rows["echo/own"]["lan"]) == (["8096"], [])
     address = rows["echo/echo"]["address"]
-    for node in ("n1", "n2"):  # nor by a way of its own to the service's address
+    for node in ("n1", "n2"):  # not even with a direct route to the service address
         lab.run("hub", f"ip route replace {address} via {lab.address(node)}")
         assert lab.run("hub", POST.format(f"{address}:8095")) == REFUSED
 
 
 @pytest.mark.usefixtures("homes")
-def test_who_may_starts_a_function_by_name(lab: Lab) -> None:
-    """On its device and from the other one."""
+def test_allowed_caller_starts_a_function_by_name(lab: Lab) -> None:
     for node in ("n1", "n2"):
         ask = (lab, node, f"tills/till@{node}", POST.format("own"))
         wait(lambda ask=ask: inside.run(*ask) == "own", f"an answer on {node}")
@@ -221,8 +218,8 @@ def test_who_may_starts_a_function_by_name(lab: Lab) -> None:
 
 
 @pytest.mark.long
-def test_nobody_else_does(lab: Lab, homes: dict[str, str]) -> None:
-    """Not by any address or port of its device, and not while there are no rules."""
+def test_other_callers_are_refused(lab: Lab, homes: dict[str, str]) -> None:
+    """This holds for every address and port, and while the nftables rules are flushed."""
     home = homes["own"]
     other, lan = "n2" if home == "n1" else "n1", lab.address(home)
     (row,) = lab.rows("net", "echo/own")
@@ -230,9 +227,9 @@ def test_nobody_else_does(lab: Lab, homes: dict[str, str]) -> None:
     found = re.search(rf"{row['address']} [^:]*: (\S+) \. (\d+)", led)
     assert found, led
     tunnel, port = found.groups()
-    lab.run(home, f"ip address add {SIXTH}5/64 dev eth0 nodad")
+    lab.run(home, f"ip address add {IPV6_PREFIX}5/64 dev eth0 nodad")
     places = [f"{row['address']}:80", f"{tunnel}:{port}", f"{lan}:80", f"{lan}:{port}"]
-    near = [f"240.0.0.1:{port}", f"[{SIXTH}5]:80", f"[{SIXTH}5]:{port}"]
+    near = [f"240.0.0.1:{port}", f"[{IPV6_PREFIX}5]:80", f"[{IPV6_PREFIX}5]:{port}"]
     for node, tried in ((home, [*places, *near]), (other, places)):
         ask = "; ".join(map(POST.format, tried))
         told = inside.run(lab, node, f"tills/other@{node}", ask)
@@ -240,7 +237,7 @@ def test_nobody_else_does(lab: Lab, homes: dict[str, str]) -> None:
     ask = "; ".join(map(POST.format, places))
     assert lab.run(other, ask).split() == [REFUSED] * len(places)
 
-    # The kernel takes callers for a daemon that is held up, and cannot mend the rules.
+    # A stopped daemon cannot restore the rules, but the kernel still accepts connections.
     pid = re.findall(r"pid=(\d+)", lab.run(home, f"ss -Hltnp sport = :{port}"))[0]
     knock = f"curl -s --max-time 1 -w %{{time_connect}} {lan}:{port} || true"
     try:
@@ -253,13 +250,13 @@ def test_nobody_else_does(lab: Lab, homes: dict[str, str]) -> None:
 
 
 @pytest.mark.long
-def test_what_was_signed_before_keeps_its_port(lab: Lab) -> None:
-    """Until it is deployed again; with the line that the plan gives, also then."""
+def test_function_signed_by_an_older_release_keeps_its_port(lab: Lab) -> None:
+    """It closes at the next deploy, unless the line that `plan` suggests is added."""
     ask = POST.format(f"{lab.address('n1')}:8097")
     lab.edgectl("node", "label", "n1", "has=hook")
     lab.edgectl("deploy", lab.manifest("hook", HOOK))
     assert lab.run("hub", ask) == REFUSED
-    subprocess.run([sys.executable, "-c", AS_BEFORE], env=lab.environment, check=True)
+    subprocess.run([sys.executable, "-c", SIGN_AS_OLD_RELEASE], env=lab.environment, check=True)
     wait(lambda: lab.run("hub", ask) == "heard", "the port of the device")
 
     line = 'ports = ["8097:8097"]'

@@ -1,4 +1,4 @@
-"""The guard ends a real container in time, whatever became of the daemon."""
+"""The lease guard kills a real container on time, even if the daemon is dead."""
 
 import os
 import shutil
@@ -20,15 +20,15 @@ from tests.support.podman_box import PodmanBox
 SLOT = Slot("shop/till.1")
 SOON = 1.5
 """Seconds: the shortest lease the guard has to notice."""
-PATIENCE = 60.0
+TIMEOUT = 60.0
 """Seconds for anything to happen on a busy machine."""
 
 # A daemon that starts a guard and is then the test's to kill.
 DAEMON = """
 import sys, time
 from pathlib import Path
-from node.lease.guard import Leases
-Leases(Path(sys.argv[1])).ensure(time.clock_gettime(time.CLOCK_BOOTTIME))
+from node.lease.guard import LeaseGuard
+LeaseGuard(Path(sys.argv[1])).ensure_running(time.clock_gettime(time.CLOCK_BOOTTIME))
 print("started", flush=True)
 time.sleep(600)
 """
@@ -40,8 +40,8 @@ def now() -> float:
 
 
 def until(fact: Callable[[], bool]) -> float:
-    """When it came true; fails after a while."""
-    end = now() + PATIENCE
+    """Wait for a condition and return the time at which it held."""
+    end = now() + TIMEOUT
     while not fact():
         assert now() < end, "it took too long"
         time.sleep(0.005)
@@ -76,20 +76,20 @@ class Container:
         return not self.processes
 
 
-def send_away(leases: LeaseGuard) -> None:
-    """Let a guard leave: its folder is gone. It may write one last time meanwhile."""
+def stop_guard(leases: LeaseGuard) -> None:
+    """Stop a guard by removing its folder. It may write once more meanwhile."""
     gone = leases.folder.rename(leases.folder.with_name("gone"))
     shutil.rmtree(gone, ignore_errors=True)
 
 
 @pytest.fixture
 def leases(tmp_path: Path) -> Iterator[LeaseGuard]:
-    """A folder of leases with its guard, who leaves with it."""
+    """A lease folder with a running guard."""
     made = LeaseGuard(tmp_path)
     made.ensure_running(now())
     until(lambda: made.is_guarded(now()))
     yield made
-    send_away(made)
+    stop_guard(made)
 
 
 @pytest.fixture
@@ -111,7 +111,7 @@ def ends_on_time(container: Container, deadline: float) -> bool:
     return until(lambda: container.is_gone) >= deadline - 0.05
 
 
-def test_a_lease_that_nobody_renews_ends_its_container(leases, container):
+def test_expired_lease_kills_the_container(leases, container):
     """All its processes, at the deadline and not before."""
     deadline = now() + SOON
     guard(leases, deadline, container.pidfile, container.id)
@@ -120,7 +120,6 @@ def test_a_lease_that_nobody_renews_ends_its_container(leases, container):
 
 
 def test_a_container_lives_while_its_lease_is_renewed(leases, container):
-    """And ends by the last renewal."""
     for _ in range(5):
         deadline = now() + SOON
         guard(leases, deadline, container.pidfile, container.id)
@@ -129,7 +128,7 @@ def test_a_container_lives_while_its_lease_is_renewed(leases, container):
     assert ends_on_time(container, deadline)
 
 
-def test_what_is_started_under_a_stale_lease_ends_too(leases, container, box):
+def test_kills_a_container_started_under_an_expired_lease(leases, container, box):
     """A daemon that woke from a long sleep may be about to start it."""
     guard(leases, now(), container.pidfile, container.id)
     until(lambda: container.is_gone)
@@ -145,21 +144,20 @@ def is_exited(box: PodmanBox, container: Container) -> bool:
     return box.podman(*words).strip() == "exited"
 
 
-def test_a_lost_pid_file_saves_nobody(leases, container, tmp_path):
-    """Then every process of the device is asked whose it is."""
+def test_kills_the_container_without_a_pid_file(leases, container, tmp_path):
+    """The guard then checks the cgroup of every process."""
     guard(leases, now(), tmp_path / "nowhere", container.id)
     until(lambda: container.is_gone)
 
 
-def test_a_line_that_cannot_be_read_counts_as_over(leases, container):
-    """Nobody can tell that it is not."""
+def test_unreadable_lease_counts_as_expired(leases, container):
     path = leases.folder / "shop:till.1.lease"
     path.write_text(f"garbage {container.pidfile} {container.id}\n")
     until(lambda: container.is_gone)
 
 
 def test_a_stale_pid_file_kills_no_foreign_container(leases, container, tmp_path):
-    """Its number was given to another container's process."""
+    """The PID was reused by another container."""
     (tmp_path / "pidfile").write_text(str(container.pid))
     guard(leases, now(), tmp_path / "pidfile", "f" * 64)
     time.sleep(SOON)
@@ -185,10 +183,10 @@ def test_the_guard_works_without_its_daemon(container, tmp_path, number):
     finally:
         daemon.kill()
         daemon.communicate()
-    send_away(leases)
+    stop_guard(leases)
 
 
-async def test_podman_says_where_the_pid_file_is(device, container):
+async def test_runtime_returns_the_pid_file(device, container):
     """The daemon asks between create and start."""
     assert await device.runtime.id_and_pid_file(container.id) == (container.id, container.pidfile)
     assert int(container.pidfile.read_text()) == container.pid

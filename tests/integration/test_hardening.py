@@ -1,4 +1,4 @@
-"""What Podman was told is what the kernel enforces: by /proc and the control groups."""
+"""Container hardening and limits as the kernel enforces them, read from /proc and cgroups."""
 
 import os
 import shutil
@@ -35,7 +35,7 @@ def _at(folder: Path, name: str) -> str:
     return (folder / name).read_text().strip()
 
 
-async def test_a_container_is_hardened_unless_the_operator_said_less(device, web):
+async def test_containers_are_hardened_by_default(device, web):
     """No capability, no new privileges, the default seccomp filter: by /proc."""
     pid = workload_pid(await device.running(replica(web)))
     status = status_of(pid)
@@ -44,8 +44,7 @@ async def test_a_container_is_hardened_unless_the_operator_said_less(device, web
     assert (status["NoNewPrivs"], status["Seccomp"]) == ("1", "2")
 
 
-async def test_the_kernel_holds_the_limits_of_the_manifest(device, web):
-    """Memory, processor and process count, read from the control groups."""
+async def test_kernel_enforces_resource_limits(device, web):
     limits = Resources(memory=32 * MIB, cpus=0.25, pids=17)
     pid = (await device.running(replica(web, resources=limits))).pid
     memory = cgroup_value(pid, "memory", "memory.limit_in_bytes", "memory.max")
@@ -54,8 +53,8 @@ async def test_the_kernel_holds_the_limits_of_the_manifest(device, web):
     assert cgroup_value(pid, "cpu", "cpu.cfs_quota_us", "cpu.max").split()[0] == "25000"
 
 
-async def test_what_writes_more_than_it_may_is_made_anew(device, web):
-    """Its files go with it; a named volume is not counted, nor does it go."""
+async def test_recreates_a_container_over_its_storage_limit(device, web):
+    """Named volumes are neither counted nor removed."""
     words = "head -c 3m /dev/zero | tee /files/kept > /var/log; exec sleep 1000"
     wanted = replica(
         web,
@@ -80,14 +79,12 @@ async def test_what_writes_more_than_it_may_is_made_anew(device, web):
     assert (await device.running(wanted)).id != first.id
 
 
-async def test_processes_are_limited_even_where_nobody_asked(device, web):
-    """A fork bomb stops somewhere."""
+async def test_process_limit_applies_by_default(device, web):
     pid = (await device.running(replica(web))).pid
     assert cgroup_value(pid, "pids", "pids.max", "pids.max") == "256"
 
 
-async def test_what_the_operator_gives_back_is_given_back(device, web):
-    """One capability, privileges, no seccomp: each by its own signed field."""
+async def test_security_settings_relax_the_defaults(device, web):
     weak = Security(capabilities=("NET_RAW",), privileges=True, seccomp=False)
     pid = workload_pid(await device.running(replica(web, security=weak)))
     status = status_of(pid)
@@ -102,8 +99,7 @@ async def test_a_published_port_80_is_bound_without_any_capability(device, web):
     await until(lambda: device.box.answers(8080))
 
 
-async def test_a_container_knows_its_place(device, web):
-    """Slot, revision and fence are in its environment; its host name is its own."""
+async def test_container_gets_its_identity_in_the_environment(device, web):
     wanted = replica(web, env={"A": "b", "EDGE_NODE": "forged"})
     container = await device.running(wanted)
     said = device.box.podman("exec", container.id, "env").splitlines()
@@ -120,7 +116,6 @@ async def test_an_init_reaps_zombies_and_passes_signals_on(device, web):
 
 
 async def test_the_host_network_is_used_only_when_asked(device, web):
-    """Then the container is in the device's own namespace."""
     container = await device.running(replica(web, network="host", command=SLEEP))
     inside = str(Path(f"/proc/{container.pid}/ns/net").readlink())
     device_net = device.box.run_inside("readlink", "/proc/self/ns/net").strip()
@@ -145,7 +140,7 @@ async def test_a_read_only_root_is_read_only(device, web):
 
 
 async def test_volumes_outlive_their_containers(device, web, tmp_path):
-    """A named one belongs to its deployment, a path to the device."""
+    """Named volumes belong to the deployment, host paths to the device."""
     volumes = (
         Volume(source="files", target="/data"),
         Volume(source=str(tmp_path), target="/host", read_only=True),
@@ -167,8 +162,7 @@ async def test_logs_are_bounded(device, web):
     assert 0 < Path(path.strip()).stat().st_size <= 1.1 * log_config.DEFAULT_LOG.size
 
 
-async def test_a_container_has_what_its_manifest_gives_it(device, web):
-    """Memory that is a folder or shared, limits, groups, its name: by the kernel."""
+async def test_applies_tmpfs_shm_ulimits_groups_and_hostname(device, web):
     container = await device.running(
         replica(
             web,
@@ -226,8 +220,8 @@ def stick():
     shutil.rmtree(folder)
 
 
-async def test_a_plain_user_opens_a_device_by_the_name_that_was_written(device, web, stick):
-    """And gets the right one when it was plugged in again as another."""
+async def test_non_root_user_opens_a_device_by_its_symlink(device, web, stick):
+    """The container is recreated when the link points to another device."""
     script = f": > /dev/radio && : > {stick} && exec sleep 1234"
     asked = (f"{stick}:/dev/radio", str(stick))
     command = ("sh", "-c", script)

@@ -1,6 +1,6 @@
-"""Who sees what of a device, on real parts: one narrow operator beside secrets of all.
+"""Remote access and host access on a real device, with a scoped operator (bob).
 
-One lab for the module; the tests tell one story, in order.
+The tests share one lab and run in order.
 """
 
 import base64
@@ -40,7 +40,7 @@ from tests.support.labs import Lab, wait
 from tests.support.needles import is_inside
 
 SECRET = "correct-horse-battery-staple-2214"
-SPOKEN = "between-you-and-me-and-nobody-else-4412"
+PLAINTEXT = "between-you-and-me-and-nobody-else-4412"
 TILL = """
 name = "till"
 
@@ -83,62 +83,61 @@ def bob(fleet) -> Lab:
     known = msgspec.json.decode(contexts.read_bytes())
     known["contexts"][fleet.name]["insecure_registries"] = [fleet.registry]
     contexts.write_bytes(msgspec.json.encode(known))
-    fleet.edgectl(*addition(made), "--site", "lab", "--scope", "bobs")
+    fleet.edgectl(*operator_add_args(made), "--site", "lab", "--scope", "bobs")
     return made
 
 
-def addition(machine: Lab) -> list[str]:
-    """Return the words by which root lets a machine's operator sign."""
+def operator_add_args(machine: Lab) -> list[str]:
+    """Return the arguments of the command that adds a machine's operator."""
     if not (machine.folder / "added").exists():
         words = ("key", "make", "--name", "bob", "--no-passphrase")
         (machine.folder / "added").write_text(machine.edgectl(*words).stdout)
     return (machine.folder / "added").read_text().split()[1:]
 
 
-def opened_secrets(fleet: Lab) -> str:
+def secrets_folder(fleet: Lab) -> str:
     """Return where the device keeps the plain text of its secrets."""
     return f"/run/tutti/{fleet.name}/n1/node/secrets"
 
 
-def looking(machine: Lab, source: str) -> str:
+def mount_manifest(machine: Lab, source: str) -> str:
     """Write a manifest that mounts a folder of the device; return its path."""
     return machine.manifest("peek", f'{PEEK}volumes = ["{source}:/look:ro"]\n')
 
 
-def test_who_listens_would_find_a_word_in_a_log():
-    """What is sent unsealed is packed; so the search below has to unpack."""
-    piece = LogChunk(source="x", packed=messages.compress(f"1 {SPOKEN}\n".encode()))
-    assert is_inside(SPOKEN.encode(), b"a frame:" + messages.encode(piece))
-    assert is_inside(SPOKEN.encode(), base64.b64encode(messages.encode(piece)))
+def test_plaintext_search_helper_finds_compressed_logs():
+    """Unencrypted logs are compressed, so the next test's search must decompress."""
+    piece = LogChunk(source="x", packed=messages.compress(f"1 {PLAINTEXT}\n".encode()))
+    assert is_inside(PLAINTEXT.encode(), b"a frame:" + messages.encode(piece))
+    assert is_inside(PLAINTEXT.encode(), base64.b64encode(messages.encode(piece)))
     assert not is_inside(b"something else", messages.encode(piece))
 
 
-def test_nobody_reads_along_when_operators_reach_in(fleet, tmp_path):
-    """Logs, files and commands; whoever owns the broker sees that, and none of it."""
+def test_logs_files_and_exec_are_encrypted_at_the_broker(fleet, tmp_path):
     there, back = tmp_path / "odd 'name' ü; $(id)", tmp_path / "back"
-    there.write_text(SPOKEN)
-    fleet.say("n1", "till", SPOKEN)
+    there.write_text(PLAINTEXT)
+    fleet.say("n1", "till", PLAINTEXT)
     with reach.overheard(fleet) as capture:
         logged = fleet.edgectl("logs", "till", "--tail", "1").stdout
         fleet.edgectl("cp", str(there), "till:/tmp")
-        told = f"cat /tmp/odd*; cat >&2; echo {SPOKEN}; exit 7"
+        told = f"cat /tmp/odd*; cat >&2; echo {PLAINTEXT}; exit 7"
         words = ("exec", "-i", "till", "--", "sh", "-c", told)
-        done = fleet.edgectl(*words, given=SPOKEN * 9000, code=7)
+        done = fleet.edgectl(*words, given=PLAINTEXT * 9000, code=7)
         fleet.edgectl("cp", "till:/tmp", str(back))
-    assert logged == f"{SPOKEN}\n"
-    assert done.stdout == f"{SPOKEN}{SPOKEN}\n"
-    assert done.stderr == SPOKEN * 9000
-    assert (back / there.name).read_text() == SPOKEN
+    assert logged == f"{PLAINTEXT}\n"
+    assert done.stdout == f"{PLAINTEXT}{PLAINTEXT}\n"
+    assert done.stderr == PLAINTEXT * 9000
+    assert (back / there.name).read_text() == PLAINTEXT
     seen = [line.split(" ") for line in capture.read_text().splitlines()]
     for way in ("call", "answer"):
         sizes = [len(said) // 2 for topic, said in seen if topic.endswith(f"/{way}")]
-        assert sum(sizes) > len(SPOKEN * 9000)
-    assert not [topic for topic, said in seen if is_inside(SPOKEN.encode(), bytes.fromhex(said))]
+        assert sum(sizes) > len(PLAINTEXT * 9000)
+    assert not [topic for topic, said in seen if is_inside(PLAINTEXT.encode(), bytes.fromhex(said))]
 
 
 @pytest.mark.long
-def test_a_command_that_got_lost_is_missed(fleet, monkeypatch):
-    """Who waited for its end would wait for ever."""
+def test_lost_call_is_detected(fleet, monkeypatch):
+    """Otherwise the caller would wait forever."""
     monkeypatch.setenv("EDGE_HOME", fleet.environment["EDGE_HOME"])
     with open_fleet() as opened:
         out, back = opened.new_hub_client(), opened.new_hub_client()
@@ -150,8 +149,8 @@ def test_a_command_that_got_lost_is_missed(fleet, monkeypatch):
             stream.take(labs.PATIENCE)
 
 
-def test_a_narrow_operator_reaches_into_nothing_of_others(fleet, bob):
-    """Or he would read the secret that he cannot be sealed."""
+def test_scoped_operator_cannot_access_other_deployments(fleet, bob):
+    """That would expose secrets outside the operator's scope."""
     asked = (("exec", "till", "--", "true"), ("cp", "till:/run/secrets", "x"))
     for words in (*asked, ("logs", "till")):
         assert "beyond the scope" in bob.edgectl(*words, code=4).stderr
@@ -171,7 +170,7 @@ run = { called = true }
 
 
 @pytest.mark.long
-def test_a_volume_is_its_owners_from_before_a_first_run_to_after_the_end(fleet, bob):
+def test_owner_manages_a_volume_before_and_after_its_deployment(fleet, bob):
     """Filled, used, saved and removed, with no container that runs."""
     (bob.folder / "in").mkdir(0o700)
     (bob.folder / "in/list").write_text("one\n")
@@ -192,8 +191,8 @@ def test_a_volume_is_its_owners_from_before_a_first_run_to_after_the_end(fleet, 
 
 
 @pytest.mark.long
-def test_a_narrow_operator_reaches_no_volume_of_others(fleet, bob):
-    """And nobody sees those that are no deployment's."""
+def test_scoped_operator_cannot_access_other_volumes(fleet, bob):
+    """Volumes that belong to no deployment are hidden from everyone."""
     fleet.run("n1", "podman volume create tutti-till_old; podman volume create my-a_b")
     _, line = fleet.edgectl("volumes").stdout.splitlines()
     assert {"till/old", "n1", "unused"} <= {*line.split()}
@@ -202,8 +201,7 @@ def test_a_narrow_operator_reaches_no_volume_of_others(fleet, bob):
     bob.edgectl("cp", "added", "volume/till/old@n1:/", code=4)
 
 
-def test_a_terminal_in_a_container(fleet):
-    """With its size, its keys and its exit code."""
+def test_interactive_exec_passes_size_keys_and_exit_code(fleet):
     with reach.terminal(fleet, "exec", "-it", "till", "--", "sh") as shell:
         shell.hear("# ")
         shell.type("stty size; sleep 999\n")
@@ -214,8 +212,7 @@ def test_a_terminal_in_a_container(fleet):
         assert shell.code() == 5
 
 
-def test_a_port_of_a_container_is_here_and_a_restart_keeps_it(fleet):
-    """Nothing is opened on the device."""
+def test_port_forward_works_and_restart_keeps_the_container(fleet):
     before = fleet.containers("n1", "till")
     with reach.forwarded(fleet, "till", "0:80") as url:
         assert reach.fetch(url)
@@ -266,9 +263,8 @@ def failing(fleet):
 
 @pytest.mark.long
 @pytest.mark.usefixtures("failing")
-def test_a_bundle_has_what_the_device_says_itself(fleet):
-    """Its status, its decisions and its Podman; neither secrets nor log lines."""
-    fleet.say("n1", "till", SPOKEN)
+def test_support_bundle_has_device_state_but_no_secrets_or_logs(fleet):
+    fleet.say("n1", "till", PLAINTEXT)
 
     def whole() -> dict[str, bytes] | None:
         """Return the files, once a busy Podman answered in time."""
@@ -280,7 +276,7 @@ def test_a_bundle_has_what_the_device_says_itself(fleet):
         is_whole = b'"containers"' in found["devices.json"]
         return found if is_whole else None
 
-    files = wait(whole, "all that n1 can tell")
+    files = wait(whole, "a complete bundle from n1")
     told = json.loads(files["devices.json"])["n1"]
     assert told["status"]["name"] == "n1"
     assert "called" in {each["kind"] for each in told["events"]}
@@ -288,31 +284,30 @@ def test_a_bundle_has_what_the_device_says_itself(fleet):
     assert "running" in {each["State"] for each in told["podman"]["containers"]}
     everything = b"".join(files.values()).decode()
     assert SECRET not in everything
-    assert SPOKEN not in everything
+    assert PLAINTEXT not in everything
     assert re.findall(r"MARKER-\w+", everything) == []
     units = json.loads(files["rollouts.json"])["leaky"]["units"]
     assert any("exit code 1" in each["reason"] for each in units)
     assert not any(each["last_lines"] for each in units)
 
 
-def test_a_narrow_operator_is_told_before_anything_is_signed(fleet, bob):
-    """Which field of which workload, and who can change it."""
+def test_host_mount_beyond_the_scope_is_rejected_before_signing(fleet, bob):
     for command in (("plan",), ("deploy", "--yes")):
-        said = bob.edgectl(*command, looking(bob, opened_secrets(fleet)), code=4).stderr
-        assert f"workload.peek.volumes asks for '{opened_secrets(fleet)}'" in said
+        said = bob.edgectl(*command, mount_manifest(bob, secrets_folder(fleet)), code=4).stderr
+        assert f"workload.peek.volumes asks for '{secrets_folder(fleet)}'" in said
         assert "edgectl operator add NAME … --host" in said
     assert "peek" not in [row["name"] for row in fleet.rows("get", "deployments")]
 
 
-def test_what_is_signed_past_edgectl_is_refused_by_hub_and_device(fleet, bob, monkeypatch):
-    """A key and the library are enough to sign; the hub may be on his side, too."""
+def test_hub_and_device_reject_a_host_mount_beyond_the_scope(fleet, bob, monkeypatch):
+    """An operator can sign without edgectl, and the hub may be compromised too."""
     bob.edgectl("deploy", bob.manifest("peek", PEEK), "--yes")
     monkeypatch.setenv("EDGE_HOME", bob.environment["EDGE_HOME"])
     with open_fleet() as opened:
         opened.sync_trust()
         opened.fetch("deployment/")
         signed = opened.ledger.deployments["peek"]
-        volumes = (Volume(source=opened_secrets(fleet), target="/look"),)
+        volumes = (Volume(source=secrets_folder(fleet), target="/look"),)
         workload = msgspec.structs.replace(signed.workloads[0], volumes=volumes)
         data = opened.sign(
             msgspec.structs.replace(signed, version=signed.version + 1, workloads=(workload,))
@@ -421,21 +416,21 @@ def test_the_device_denies_probes_beyond_the_scope(fleet, bob):
 
 
 @pytest.mark.long
-def test_root_may_let_him_reach_the_device(fleet, bob):
-    """It asks, because older versions cannot read that; his own folder is fine then."""
-    wider = (*addition(bob), "--site", "lab", "--scope", "bobs", "--host")
+def test_root_can_grant_host_access(fleet, bob):
+    """It needs confirmation, because older releases cannot read the grant."""
+    wider = (*operator_add_args(bob), "--site", "lab", "--scope", "bobs", "--host")
     assert "--yes" in fleet.edgectl(*wider, code=1).stderr
     fleet.edgectl(*wider, "--yes")
-    bob.edgectl("deploy", looking(bob, "/usr"), "--yes")
+    bob.edgectl("deploy", mount_manifest(bob, "/usr"), "--yes")
     fleet.edgectl("delete", "peek")
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("who", ["bob", "fleet"])
-def test_a_device_gives_its_own_folders_to_nobody(fleet, bob, who):
-    """Only it knows where they are; the deploy ends with its reason."""
+def test_device_refuses_to_mount_its_own_folders(fleet, bob, who):
+    """Only the device knows where they are."""
     machine = {"bob": bob, "fleet": fleet}[who]
-    words = ("deploy", looking(machine, opened_secrets(fleet)), "--yes")
+    words = ("deploy", mount_manifest(machine, secrets_folder(fleet)), "--yes")
     said = machine.edgectl(*words, code=6).stderr
     assert "no container may mount Tutti's or Podman's own folders" in said
     assert fleet.containers("n1", "peek") == []
@@ -443,11 +438,11 @@ def test_a_device_gives_its_own_folders_to_nobody(fleet, bob, who):
 
 
 @pytest.mark.long
-def test_a_monitor_sees_the_whole_device_and_no_secret(fleet):
+def test_mounting_the_host_root_exposes_no_secrets(fleet):
     """Neither in the vault, nor in Podman's folders, nor through other processes."""
-    fleet.edgectl("deploy", looking(fleet, "/"), "--yes")
+    fleet.edgectl("deploy", mount_manifest(fleet, "/"), "--yes")
     (container,) = fleet.containers("n1", "peek")
-    fleet.run("n1", f"grep -rq {SECRET} {opened_secrets(fleet)}")
+    fleet.run("n1", f"grep -rq {SECRET} {secrets_folder(fleet)}")
     state = fleet.machine("n1")
     places = [f"/run/tutti/{fleet.name}", f"{state}/state", f"{state}/containers"]
     looks = " ".join(f"/look{each}" for each in (*places, "/proc"))
@@ -458,7 +453,7 @@ def test_a_monitor_sees_the_whole_device_and_no_secret(fleet):
 
 
 @pytest.mark.long
-def test_who_follows_a_log_hears_on_after_a_restart(fleet):
+def test_following_logs_continues_after_a_restart(fleet):
     """Nothing is lost, and nothing comes twice."""
     words = [sys.executable, "-m", "edge.ctl.main", "logs", "-f", "till"]
     following = subprocess.Popen(
@@ -476,15 +471,15 @@ def test_who_follows_a_log_hears_on_after_a_restart(fleet):
 
 
 @pytest.mark.long
-def test_it_is_seen_how_busy_the_device_is(fleet):
-    """And its replicas; late in the story, so that it has told its figures."""
+def test_top_shows_device_and_replica_metrics(fleet):
+    """Runs late in the file, so that the device has already sent metrics."""
 
     def told(*name: str) -> bool:
         (row,) = fleet.rows("top", *name, "--sort", "memory")
         return row["node"] == "n1" and bool(row["mem_used_bytes"] and row["at"])
 
-    wait(told, "figures of the device", within=180)  # it tells them each minute
-    wait(lambda: told("till"), "figures of till", within=180)
+    wait(told, "metrics of the device", within=180)  # metrics are sent every minute
+    wait(lambda: told("till"), "metrics of till", within=180)
     assert "n1" in fleet.edgectl("top", "-l", "site=lab", "-o", "wide").stdout
     workloads = {row["workload"] for row in fleet.rows("top", "n1")}
     assert workloads - {"front", "web"} == {"till"}  # those two are of `private`

@@ -1,4 +1,4 @@
-"""A real hub: HTTPS, SQLite, its own Mosquitto; power cuts, thieves and forgers."""
+"""A real hub with HTTPS, SQLite and Mosquitto: crashes, revocation and forged documents."""
 
 import asyncio
 import os
@@ -31,17 +31,17 @@ N1, N2 = Device("n1"), Device("n2")
 
 
 @pytest.fixture
-def fresh(tmp_path) -> Iterator[RealHub]:
+def unadopted(tmp_path) -> Iterator[RealHub]:
     """A hub that belongs to nobody."""
     with real_hub.real_hub(tmp_path) as hub:
         yield hub
 
 
 @pytest.fixture
-def hub(fresh) -> RealHub:
+def hub(unadopted) -> RealHub:
     """A hub that was adopted, and an operator who is logged in."""
-    fresh.adopt()
-    return fresh
+    unadopted.adopt()
+    return unadopted
 
 
 def reason(posted) -> str:
@@ -55,23 +55,21 @@ def replicas(hub: RealHub) -> list[tuple[str, str, bool]]:
     return [(row["node"], row["state"], row["healthy"]) for row in rows]
 
 
-def test_a_hub_is_adopted_once_and_by_its_code(fresh):
-    """Whoever has another code, or comes second, gets nothing."""
-    assert fresh.offer("wrong")[0] == 403
-    assert fresh.ask("GET", "/v1/hub")[1]["adopted"] is False
-    assert fresh.offer(fresh.code)[0] == 200
-    assert fresh.ask("GET", "/v1/hub")[1]["adopted"] is True
+def test_hub_is_adopted_once_and_only_with_its_code(unadopted):
+    assert unadopted.offer("wrong")[0] == 403
+    assert unadopted.ask("GET", "/v1/hub")[1]["adopted"] is False
+    assert unadopted.offer(unadopted.code)[0] == 200
+    assert unadopted.ask("GET", "/v1/hub")[1]["adopted"] is True
     thief = documents.sign(
         builders.trusted(root=documents.KeySet(keys=(STRANGER.public,))), STRANGER
     )
-    assert fresh.post(thief, Tutti_Adoption=fresh.code)[0] == 403
+    assert unadopted.post(thief, Tutti_Adoption=unadopted.code)[0] == 403
 
 
 @pytest.mark.long
-def test_the_fingerprint_is_of_the_certificate_it_shows(fresh):
-    """What `edgectl hub adopt` compares."""
-    shown = tls.peer_certificate("127.0.0.1", fresh.site.port, timeout=PATIENCE)
-    assert tls.fingerprint(shown) == fresh.fingerprint
+def test_fingerprint_matches_the_served_certificate(unadopted):
+    shown = tls.peer_certificate("127.0.0.1", unadopted.site.port, timeout=PATIENCE)
+    assert tls.fingerprint(shown) == unadopted.fingerprint
 
 
 async def test_a_deploy_reaches_a_device_and_its_report_comes_back(hub):
@@ -93,7 +91,7 @@ async def test_a_deploy_reaches_a_device_and_its_report_comes_back(hub):
 
 
 @pytest.mark.long
-async def test_devices_hear_of_a_deploy_before_it_is_signed(hub):
+async def test_devices_are_notified_before_a_deploy_is_signed(hub):
     """So Podman's service has started when the work arrives."""
     certificate = hub.enrol(N1)
     async with probe(hub, N1, certificate) as device:
@@ -105,8 +103,7 @@ async def test_devices_hear_of_a_deploy_before_it_is_signed(hub):
             continue
 
 
-async def test_a_secret_reaches_its_device_before_what_needs_it(hub):
-    """Sealed; the hub passes it on without being able to read it."""
+async def test_secret_reaches_its_device_before_the_assignment(hub):
     certificate = hub.enrol(N1)
     hub.accept(builders.node(N1, issued_at=time.time()))
     secret = documents.Secret(
@@ -127,7 +124,7 @@ async def test_a_secret_reaches_its_device_before_what_needs_it(hub):
 
 
 async def test_a_revoked_device_is_cut_off(hub):
-    """Its connection, its return, its documents; its neighbour notices nothing."""
+    """It is disconnected and cannot return; other devices are unaffected."""
     first, second = hub.enrol(N1), hub.enrol(N2)
     async with probe(hub, N1, first) as thief, probe(hub, N2, second) as neighbour:
         await thief.report()
@@ -161,8 +158,7 @@ async def test_a_revocation_is_in_force_after_a_crash(hub):
 
 
 @pytest.mark.long
-async def test_a_wiped_broker_is_whole_again(hub):
-    """Killed, its database deleted: devices and hub come back by themselves."""
+async def test_recovers_from_a_wiped_broker(hub):
     certificate = hub.enrol(N1)
     async with probe(hub, N1, certificate) as device:
         await device.report()
@@ -174,8 +170,7 @@ async def test_a_wiped_broker_is_whole_again(hub):
         assert (await device.assigned()).seq == 1
 
 
-async def test_a_killed_hub_goes_on_where_it_was(hub):
-    """Nothing is signed twice, nothing is forgotten, nobody has to do anything."""
+async def test_killed_hub_resumes_without_signing_twice(hub):
     certificate = hub.enrol(N1)
     async with probe(hub, N1, certificate) as device:
         await device.report()
@@ -193,8 +188,7 @@ async def test_a_killed_hub_goes_on_where_it_was(hub):
         assert (await device.assigned()).seq == before.seq + 1
 
 
-def test_a_join_token_is_good_for_what_the_operator_signed(hub):
-    """Closed, used up, signed by nobody, of another fleet: each has its name."""
+def test_rejects_invalid_join_tokens_with_distinct_reasons(hub):
     past = {"opens_at": time.time() - 2 * DAY, "closes_at": time.time() - DAY}
     hub.accept(real_hub.voucher(identity="old", **past))
     hub.accept(real_hub.voucher(identity="one", uses=1))
@@ -209,12 +203,11 @@ def test_a_join_token_is_good_for_what_the_operator_signed(hub):
     assert refusal(fleet="other") == "wrong-fleet"
     forged = documents.sign(builders.member(N2), STRANGER, N2.sign)
     assert reason(hub.post(forged)) == "not-authorised"
-    assert hub.enrol(N1, voucher="one")  # who is in already may ask again
+    assert hub.enrol(N1, voucher="one")  # a member may enrol again
 
 
 @pytest.mark.long
-def test_a_name_belongs_to_who_had_it_first(hub):
-    """Even with a good token."""
+def test_rejects_a_device_name_that_is_taken(hub):
     hub.enrol(N1)
     impostor = builders.member(N2, name="n1")
     join = builders.signing_key("join v1")
@@ -223,8 +216,7 @@ def test_a_name_belongs_to_who_had_it_first(hub):
 
 
 @pytest.mark.long
-async def test_a_copied_key_is_an_alarm(hub):
-    """Two machines with one disk."""
+async def test_copied_key_raises_an_alarm(hub):
     certificate = hub.enrol(N1)
     async with probe(hub, N1, certificate) as device:
         await device.report()
@@ -261,7 +253,7 @@ async def test_a_dashboard_sees_telemetry_and_nothing_else(hub):
                 topic = topics.telemetry_system(FLEET, NodeName("n1"))
                 await device.broker.publish(topic, b'{"cpu_percent":1}')
                 seen |= await arriving(view)
-    # What everyone may read, it may: the trust is public.
+    # The trust document is public.
     told = {topic for topic in seen if "/fleet/" not in topic}
     assert told == {topic}
 
@@ -280,15 +272,15 @@ async def arriving(broker: MqttClient) -> set[str]:
 
 
 @pytest.fixture
-def apart(tmp_path) -> Iterator[RealHub]:
-    """A hub that uses another's broker, which is not there yet."""
+def external_hub(tmp_path) -> Iterator[RealHub]:
+    """A hub configured for an external broker that is not running yet."""
     with real_hub.real_hub(tmp_path, broker="another") as hub:
         hub.adopt()
         yield hub
 
 
 @contextmanager
-def another_broker(hub: RealHub) -> Iterator[subprocess.Popen[bytes]]:
+def external_broker(hub: RealHub) -> Iterator[subprocess.Popen[bytes]]:
     """A Mosquitto somebody else runs, with the files the hub wrote for it."""
     folder = hub.site.folder / "elsewhere"
     (folder / mosquitto_config.STATE_FOLDER).mkdir(parents=True)
@@ -305,17 +297,20 @@ def another_broker(hub: RealHub) -> Iterator[subprocess.Popen[bytes]]:
 
 
 @pytest.mark.long
-async def test_anothers_broker_serves_as_well(apart):
-    """Deploy, report, and a thief is cut off although nobody gave it the list."""
-    certificate, second = apart.enrol(N1), apart.enrol(N2)
-    with another_broker(apart):
-        async with probe(apart, N1, certificate) as thief, probe(apart, N2, second) as neighbour:
+async def test_works_with_an_external_broker(external_hub):
+    """A revoked device is evicted even though the broker lacks the revocation list."""
+    certificate, second = external_hub.enrol(N1), external_hub.enrol(N2)
+    with external_broker(external_hub):
+        async with (
+            probe(external_hub, N1, certificate) as thief,
+            probe(external_hub, N2, second) as neighbour,
+        ):
             await thief.report()
-            apart.until("n1 reports", lambda: nodes(apart)["n1"] == "ready")
-            apart.accept(deployment())
+            external_hub.until("n1 reports", lambda: nodes(external_hub)["n1"] == "ready")
+            external_hub.accept(deployment())
             assert (await thief.assigned()).seq == 1
             gone = builders.revocation(issued_at=time.time(), devices=(N1.id,))
-            await asyncio.to_thread(apart.accept, gone)
+            await asyncio.to_thread(external_hub.accept, gone)
             for _ in range(2):  # it comes back, and speaks, and is cut off again
                 await thief.until(Disconnected)
                 await thief.until(Connected)
@@ -323,8 +318,7 @@ async def test_anothers_broker_serves_as_well(apart):
             await neighbour.report()
 
 
-def test_sigterm_ends_it_at_once(hub):
-    """Whoever waits for an answer gets one, most of a minute before it is due."""
+def test_sigterm_ends_long_polls_and_exits_promptly(hub):
     path = "/v1/events?after=1000000&wait=60"
     waiting = threading.Thread(target=lambda: hub.ask("GET", path))
     waiting.start()
@@ -339,33 +333,32 @@ def test_sigterm_ends_it_at_once(hub):
 
 
 @pytest.mark.long
-def test_a_hub_started_by_hand_has_room_for_connections(fresh):
-    """A shell allows 1,024 files: one address could keep the hub from opening any."""
-    fresh.site.stop()
+def test_raises_its_open_file_limit(unadopted):
+    """With a shell's limit of 1,024, one client address could use up all descriptors."""
+    unadopted.site.stop()
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (1024, before[1]))
     try:
-        fresh.site.start()
+        unadopted.site.start()
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
-    now, _ = resource.prlimit(fresh.site.process.pid, resource.RLIMIT_NOFILE)
+    now, _ = resource.prlimit(unadopted.site.process.pid, resource.RLIMIT_NOFILE)
     assert now > 2 * ConnectionLimits().address_max
 
 
 @pytest.mark.long
-def test_a_second_hub_on_the_same_folder_is_refused(fresh):
+def test_a_second_hub_on_the_same_folder_is_refused(unadopted):
     """And so is a second init."""
-    assert run(fresh, "run")[0] == 1
-    assert "running already" in run(fresh, "run")[1]
-    assert "there is one already" in run(fresh, "init")[1]
+    assert run(unadopted, "run")[0] == 1
+    assert "running already" in run(unadopted, "run")[1]
+    assert "there is one already" in run(unadopted, "init")[1]
 
 
-def test_a_damaged_database_is_told_and_nothing_is_touched(fresh):
-    """The broker is not started, the file is as it was."""
-    fresh.site.stop()
-    database = fresh.state / "hub.db"
+def test_refuses_a_damaged_database_and_leaves_it_unchanged(unadopted):
+    unadopted.site.stop()
+    database = unadopted.state / "hub.db"
     database.write_bytes(b"x" * 8192)
-    code, said = run(fresh, "run")
+    code, said = run(unadopted, "run")
     assert code == 1
     assert "is damaged" in said
     assert "restore a backup" in said
@@ -374,10 +367,9 @@ def test_a_damaged_database_is_told_and_nothing_is_touched(fresh):
 
 
 @pytest.mark.long
-def test_a_port_that_is_taken_is_named(fresh):
-    """Not a traceback."""
-    other = fresh.site.folder / "other"
-    port = str(fresh.site.port)
+def test_reports_a_port_in_use_without_a_traceback(unadopted):
+    other = unadopted.site.folder / "other"
+    port = str(unadopted.site.port)
     words = [sys.executable, "-m", "hub.cli"]
     place = ("--state", str(other), "--listen", f"127.0.0.1:{port}")
     subprocess.run([*words, "init", *place], cwd=ROOT, check=True, capture_output=True)

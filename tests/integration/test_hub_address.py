@@ -1,4 +1,4 @@
-"""Where a new hub says that it is, on a machine with networks of many kinds."""
+"""The address that a new hub advertises on a machine with several networks."""
 
 import json
 import os
@@ -32,7 +32,7 @@ ip route add default via 192.168.1.1
 INSIDE = r"""
 hostname "$1"; mount --bind "$2" /etc/resolv.conf; shift 2; exec "$@"
 """
-# Longer than any test may take: who waits for a silent server never passes.
+# The timeout exceeds any test's, so code that waits for a silent DNS server fails.
 RESOLVER = """
 nameserver 127.0.0.1
 search lan
@@ -58,12 +58,12 @@ with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
 # A daemon whose hub has a name, and which is to end while nobody answers.
 CONNECT = """
 import asyncio, random
-from edge.mqtt.client import Broker, Settings
+from edge.mqtt.client import MqttClient, MqttSettings
 
 async def main():
     turns = 0
-    settings = Settings(host="hub.silent", port=8883, client_id="n1", answer_within=1)
-    async with Broker(settings, rng=random.Random(1)) as broker:
+    settings = MqttSettings(host="hub.silent", port=8883, client_id="n1", response_timeout=1)
+    async with MqttClient(settings, rng=random.Random(1)) as broker:
         event = asyncio.ensure_future(anext(broker))
         while not event.done():
             turns += 1
@@ -80,21 +80,21 @@ def machine() -> Iterator[None]:
     """A machine with a LAN, and with two of Docker's networks."""
     subprocess.run(["ip", "netns", "add", MACHINE], check=True)
     try:
-        subprocess.run([*entered(), "sh", "-ec", NETWORK], check=True)
+        subprocess.run([*nsenter_prefix(), "sh", "-ec", NETWORK], check=True)
         yield
     finally:
         subprocess.run(["ip", "netns", "delete", MACHINE], check=True)
 
 
-def entered() -> tuple[str, ...]:
+def nsenter_prefix() -> tuple[str, ...]:
     """What runs a program on the machine."""
     return ("nsenter", f"--net=/run/netns/{MACHINE}")
 
 
 @contextmanager
 def name_server(address: str) -> Iterator[None]:
-    """One on the machine, which says where hub.lan is."""
-    command = [*entered(), sys.executable, "-c", NAMES, address]
+    """Run a DNS server that resolves hub.lan."""
+    command = [*nsenter_prefix(), sys.executable, "-c", NAMES, address]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as server:
         try:
             assert server.stdout
@@ -104,19 +104,19 @@ def name_server(address: str) -> Iterator[None]:
             server.kill()
 
 
-def typed(folder: Path, *words: str, name: str = "hub") -> list[str]:
+def command_line(folder: Path, *words: str, name: str = "hub") -> list[str]:
     """The command line of a program of ours on the machine, which has this name."""
     resolver = folder / "resolv.conf"
     resolver.write_text(RESOLVER)
     unshared = ("unshare", "--mount", "--uts", "sh", "-ec", INSIDE, "sh")
     program = str(Path(sys.executable).with_name(words[0]))
-    return [*entered(), *unshared, name, str(resolver), program, *words[1:]]
+    return [*nsenter_prefix(), *unshared, name, str(resolver), program, *words[1:]]
 
 
-def told(folder: Path, *words: str, name: str = "hub") -> Any:
-    """What a program of ours says, as JSON."""
+def run_json(folder: Path, *words: str, name: str = "hub") -> Any:
+    """Run a Tutti program and return its JSON output."""
     made = subprocess.run(
-        [*typed(folder, *words, name=name), "-o", "json"],
+        [*command_line(folder, *words, name=name), "-o", "json"],
         cwd=ROOT,
         check=True,
         stdout=subprocess.PIPE,
@@ -125,26 +125,26 @@ def told(folder: Path, *words: str, name: str = "hub") -> Any:
     return json.loads(made.stdout)
 
 
-def offered(folder: Path, *flags: str, name: str = "hub") -> tuple[str, str]:
+def advertised_urls(folder: Path, *flags: str, name: str = "hub") -> tuple[str, str]:
     """Where `edge-hub init` says that hub and broker are."""
     state = ("--state", str(folder))
-    word = told(folder.parent, "edge-hub", "init", *state, *flags, name=name)
+    word = run_json(folder.parent, "edge-hub", "init", *state, *flags, name=name)
     return word["url"], word["broker"]
 
 
-def test_a_new_hub_offers_its_name_or_the_address_of_its_lan(tmp_path):
+def test_advertises_its_dns_name_or_its_lan_address(tmp_path):
     """A name server that says nothing costs a few seconds."""
     home = (f"https://{HOME}:8443", f"mqtts://{HOME}:8883")
     with name_server(HOME):
         named = ("https://hub.lan:8443", "mqtts://hub.lan:8883")
-        assert offered(tmp_path / "1") == named
-        assert offered(tmp_path / "2", name="other") == home  # the server is silent
+        assert advertised_urls(tmp_path / "1") == named
+        assert advertised_urls(tmp_path / "2", name="other") == home  # the server is silent
 
 
-def test_a_silent_name_server_holds_up_no_daemon(tmp_path):
-    """Its loop turns meanwhile, as leases need it to, and its end comes at once."""
+def test_silent_dns_server_does_not_block_the_daemon(tmp_path):
+    """Leases need the event loop to keep running."""
     with name_server(HOME):
-        command = typed(tmp_path, "python", "-c", CONNECT)
+        command = command_line(tmp_path, "python", "-c", CONNECT)
         said = subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.PIPE)
     reason, turns = said.stdout.decode().splitlines()
     assert reason == "cannot resolve hub.silent: the DNS server does not respond"
@@ -155,8 +155,8 @@ def test_a_silent_name_server_holds_up_no_daemon(tmp_path):
 def running(folder: Path, *flags: str) -> Iterator[str]:
     """A hub on the machine; gives its fingerprint and code."""
     state = ("--state", str(folder / "hub"))
-    word = told(folder, "edge-hub", "init", *state, *flags)
-    command = typed(folder, "edge-hub", "run", *state)
+    word = run_json(folder, "edge-hub", "init", *state, *flags)
+    command = command_line(folder, "edge-hub", "run", *state)
     with subprocess.Popen(command, cwd=ROOT, stderr=subprocess.PIPE) as hub:
         try:
             assert hub.stderr
@@ -166,21 +166,21 @@ def running(folder: Path, *flags: str) -> Iterator[str]:
             hub.terminate()
 
 
-def reached(host: str) -> bool:
+def is_reachable(host: str) -> bool:
     """Whether the API answers there."""
     ask = ("curl", "--silent", "--insecure", f"https://{host}:8443/v1/hub")
-    answer = subprocess.run([*entered(), *ask], check=True, stdout=subprocess.PIPE)
+    answer = subprocess.run([*nsenter_prefix(), *ask], check=True, stdout=subprocess.PIPE)
     return b'"broker"' in answer.stdout
 
 
-def test_a_hub_is_adopted_by_a_name_that_it_did_not_know(tmp_path):
-    """Root signs what the operator typed, and the hub's certificate takes it up."""
+def test_hub_is_adopted_under_a_new_dns_name(tmp_path):
+    """Root signs the URL that the operator typed, and the certificate gains that name."""
     with name_server(HOME), running(tmp_path, "--url", "https://172.17.0.1:8443") as it:
-        assert reached(HOME)
-        assert reached("[2001:db8::5]")
-        told(tmp_path, "edgectl", "fleet", "init", "shop", "--no-passphrase")
+        assert is_reachable(HOME)
+        assert is_reachable("[2001:db8::5]")
+        run_json(tmp_path, "edgectl", "fleet", "init", "shop", "--no-passphrase")
         adopt = ("hub", "adopt", "https://hub.lan:8443", "--fingerprint", it)
-        signed = told(tmp_path, "edgectl", *adopt)
+        signed = run_json(tmp_path, "edgectl", *adopt)
         assert signed["url"] == "https://hub.lan:8443"
         assert signed["broker"] == "mqtts://hub.lan:8883"
-        assert told(tmp_path, "edgectl", "get", "nodes") == []
+        assert run_json(tmp_path, "edgectl", "get", "nodes") == []

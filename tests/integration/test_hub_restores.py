@@ -1,4 +1,4 @@
-"""A hub that was restored, moved or begun anew: devices follow by themselves."""
+"""Devices follow a hub that was restored, moved or reinitialised."""
 
 import os
 import subprocess
@@ -37,19 +37,19 @@ def hub(tmp_path) -> Iterator[RealHub]:
         yield made
 
 
-async def test_a_hub_of_yesterday_asks_devices_for_what_it_lost(hub):
-    """As the page says: nobody deploys again, no number is signed twice."""
+async def test_restored_hub_recovers_lost_documents_from_devices(hub):
+    """No deploy is repeated and no sequence number is reused."""
     certificate = hub.enrol(N1)
     async with probe(hub, N1, certificate) as device:
         await device.report()
         hub.until("n1 reports", lambda: nodes(hub) == {"n1": "ready"})
         hub.accept(deployment())
         first = await device.assigned()
-        follow(hub, 0)
+        run_documented_steps(hub, 0)
         newer = deployment(version=2)
         hub.accept(newer)
         second = await device.assigned()
-        follow(hub, 1)
+        run_documented_steps(hub, 1)
         hub.log_in()
         await device.until(Connected)
         await device.report(held=(held(newer), held(second)))
@@ -65,8 +65,8 @@ async def test_a_hub_of_yesterday_asks_devices_for_what_it_lost(hub):
         assert third.replicas == (builders.place("web/web.1", 3),)
 
 
-def follow(hub: RealHub, number: int) -> None:
-    """Type a recipe of the manual for backups; its systemd is the test."""
+def run_documented_steps(hub: RealHub, number: int) -> None:
+    """Run a backup procedure from the manual, with the test acting as systemd."""
     systemd = {"stop": hub.site.stop, "start": hub.site.start}
     for line in recipes.lines("Backup and restore", number):
         if line.startswith("systemctl "):
@@ -81,7 +81,7 @@ def follow(hub: RealHub, number: int) -> None:
 
 @pytest.mark.long
 async def test_devices_follow_a_hub_that_moved(hub, tmp_path):
-    """As the page says: the old machine hands them on to the new one."""
+    """The old machine forwards connections to the new one, as documented."""
     certificate = hub.enrol(N1)
     there, old, new = "127.0.0.2", hub.site, tmp_path / "new"
     new.mkdir()
@@ -116,18 +116,18 @@ async def test_devices_follow_a_hub_that_moved(hub, tmp_path):
 
 
 @pytest.mark.long
-def test_a_device_comes_back_to_a_hub_that_was_begun_anew(hub, tmp_path):
-    """Its token has closed; root's word and its own certificate are enough."""
+def test_device_rejoins_a_reinitialised_hub(hub, tmp_path):
+    """Its token has expired; the trust document and its certificate are enough."""
     past = {"opens_at": time.time() - 2 * DAY, "closes_at": time.time() + 1}
     closing = real_hub.voucher(identity="old", **past)
     hub.accept(closing)
     member = builders.member(N1, voucher="old")
     certificate = hub.enrol(N1, voucher="old")
-    device = on_disk(tmp_path / "n1", hub.fetch_trust, signed(closing), signed(member))
+    device = on_disk(tmp_path / "n1", hub.trust, signed(closing), signed(member))
     device.certificate.write_bytes(certificate)
     time.sleep(1)
     with real_hub.real_hub(tmp_path / "anew") as anew:
-        assert anew.offer(anew.code, hub.fetch_trust)[0] == 200
+        assert anew.offer(anew.code, hub.trust)[0] == 200
         learned: list[bytes] = []
         enrol.renew(device, anew.site.url, learned)
         assert learned == [anew.trust]
@@ -142,7 +142,7 @@ def test_a_device_comes_back_to_a_hub_that_was_begun_anew(hub, tmp_path):
 
 
 def on_disk(folder: Path, *envelopes: bytes) -> devices.Device:
-    """N1 as it stands on its disk, with what it believes."""
+    """Return N1 with these documents stored and trusted."""
     ledger, store = (builders.empty_ledger(me=N1.id, counts_uses=False), StateStore(folder))
     for data in envelopes:
         verdict = judge(data, ledger, time.time())
@@ -154,7 +154,7 @@ def on_disk(folder: Path, *envelopes: bytes) -> devices.Device:
 
 
 def asks_for(hub: RealHub) -> str:
-    """What the hub says it lost."""
+    """Return what the hub reports as missing."""
     return str(hub.ask("GET", "/v1/hub")[1]["asks_for"])
 
 

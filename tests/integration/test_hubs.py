@@ -1,4 +1,4 @@
-"""Two hubs at one PostgreSQL; test_hubs_lab.py has them with devices and cables."""
+"""Leader election between two hubs on one PostgreSQL. test_hubs_lab.py adds devices."""
 
 import signal
 import socket
@@ -18,7 +18,7 @@ def roles(hub: RealHub) -> list[tuple[int, str, int]]:
     return [(int(e["address"].split(":")[1]), e["role"], e["term"]) for e in rows]
 
 
-def test_leaders_die_and_nothing_that_they_accepted_is_lost(tmp_path, postgresql):
+def test_leader_failures_lose_no_accepted_documents(tmp_path, postgresql):
     """Two are killed; one freezes, and ends itself when it wakes; one is stopped."""
     with two_hubs.pair(tmp_path, postgresql.fresh()) as (a, b):
         b.until("the leader sees the follower", lambda: len(roles(b)) == 2)
@@ -42,8 +42,8 @@ def test_leaders_die_and_nothing_that_they_accepted_is_lost(tmp_path, postgresql
         assert "Traceback" not in said, said
 
 
-def test_a_hub_hands_nobody_on_to_its_last_life(tmp_path, postgresql):
-    """Whose connection may still hold the lock: each offer would be a new caller."""
+def test_hub_does_not_forward_to_its_own_previous_process(tmp_path, postgresql):
+    """Its old connection may still hold the lock, and forwarding would loop."""
     url = postgresql.fresh()
     with real_hub.real_hub(tmp_path) as hub:
         hub.adopt()
@@ -57,6 +57,6 @@ def test_a_hub_hands_nobody_on_to_its_last_life(tmp_path, postgresql):
             hub.until("it follows", lambda: "following" in log.read_text())
             files = Path(f"/proc/{hub.site.process.pid}/fd")
             with socket.create_connection(("127.0.0.1", hub.site.port)):
-                time.sleep(0.5)  # what must not happen took thousands by then
+                time.sleep(0.5)  # the loop opened thousands of connections in this time
                 assert len(list(files.iterdir())) < 50
         hub.log_in()

@@ -1,4 +1,4 @@
-"""Who dies, what stops: the table of docs/hubs.md, on machines with cables."""
+"""Failures of hubs, brokers and the database in a lab: the table in docs/hubs.md."""
 
 import json
 import os
@@ -30,7 +30,7 @@ RIGHTS = """SELECT DISTINCT usename, usesuper,
     EXISTS (SELECT FROM pg_auth_members WHERE member = usesysid)
     FROM pg_stat_activity JOIN pg_user USING (usename, usesysid)
     WHERE application_name LIKE 'edge-hub %'"""
-"""Who the hubs are, and whether that is a superuser or has the rights of any role."""
+"""The hubs' database user, and whether it is a superuser or a member of any role."""
 FILLER = """INSERT INTO events (at, happened_at, kind, subject, text)
     VALUES (0, 0, 'filler', '', '')"""
 WRITTEN = {
@@ -64,7 +64,7 @@ def up(tmp_path_factory) -> Iterator[HubsLab]:
 
 @pytest.fixture
 def fleet(up: HubsLab) -> Iterator[HubsLab]:
-    """Whatever happens to servers touches no container."""
+    """The lab, with a check that no server fault restarts a container."""
     up.both()
     before = up.containers("steady")
     yield up
@@ -96,7 +96,7 @@ def without_database(fleet: HubsLab) -> Iterator[None]:
 
 
 @contextmanager
-def without_room(fleet: HubsLab, *tables: str) -> Iterator[None]:
+def full_disk(fleet: HubsLab, *tables: str) -> Iterator[None]:
     """Have tables on a full disk, and no room for a row in the pages they have.
 
     A tenth of each page is used. A report is too large to share that; events are
@@ -126,18 +126,17 @@ def without_room(fleet: HubsLab, *tables: str) -> Iterator[None]:
 
 
 def refusal(fleet: HubsLab, machine: str, command: str) -> str:
-    """What a command says that has to fail."""
+    """Return the error output of a command that must fail."""
     words = ("lab", "exec", machine, "--", "timeout", "60", *command.split())
     return fleet.lab.edgectl(*words, code=1).stderr
 
 
-def test_hubs_are_plain_owners_of_their_database(fleet: HubsLab) -> None:
-    """So is the follower that has to see a frozen leader, and end its connection."""
+def test_hubs_need_no_database_privileges(fleet: HubsLab) -> None:
+    """A plain owner can see a frozen leader and terminate its connection."""
     assert postgres.ask(fleet.database, RIGHTS) == [("tutti", False, False)]
 
 
-def test_people_are_told_who_leads(fleet: HubsLab) -> None:
-    """On a hub's machine, and from afar."""
+def test_status_doctor_and_events_show_the_leader(fleet: HubsLab) -> None:
     rows = json.loads(fleet.lab.run("hub2", "edge-hub status -o json"))["hubs"]
     assert [each["role"] for each in rows] == ["leader", "follower"]
     for words in ("doctor", "events"):
@@ -146,8 +145,7 @@ def test_people_are_told_who_leads(fleet: HubsLab) -> None:
         assert f"{rows[1]['address']} follows" in said
 
 
-def test_the_dashboard_says_who_leads(fleet: HubsLab) -> None:
-    """A page that is open learns of the next leader by itself."""
+def test_dashboard_shows_leader_changes_live(fleet: HubsLab) -> None:
     leader, follower = fleet.both()
     first, second = (f"{fleet.address(each)}:8443" for each in (leader, follower))
     with browser.visitor(fleet.lab) as visitor:
@@ -160,8 +158,8 @@ def test_the_dashboard_says_who_leads(fleet: HubsLab) -> None:
 
 
 @pytest.mark.parametrize(("fault", "cure"), [("freeze", "thaw"), ("kill", "boot"), ("cut", "heal")])
-def test_the_follower_goes_on_for_a_lost_leader(fleet: HubsLab, fault, cure) -> None:
-    """One command waits for it; the old one ends, and leaves the broker alone."""
+def test_follower_replaces_a_lost_leader(fleet: HubsLab, fault, cure) -> None:
+    """A deploy waits for the new leader. The old one exits without disturbing the broker."""
     leader, follower = fleet.both()
     old = fleet.pid(leader)
     fleet.lab.lab(fault, leader)
@@ -176,8 +174,7 @@ def test_the_follower_goes_on_for_a_lost_leader(fleet: HubsLab, fault, cure) -> 
 
 
 @pytest.mark.parametrize(("more", "moment"), [("", "accepted"), (STAGED, "wave 1")])
-def test_a_deploy_outlives_its_leader(fleet: HubsLab, more: str, moment: str) -> None:
-    """At once or in waves: the same command follows it to its end."""
+def test_deploy_survives_a_leader_change(fleet: HubsLab, more: str, moment: str) -> None:
     leader, before = fleet.both()[0], max(revisions(fleet))
     words = (sys.executable, "-m", "edge.ctl.main", "deploy", fleet.manifest(more=more))
     with subprocess.Popen(
@@ -195,7 +192,7 @@ def test_a_deploy_outlives_its_leader(fleet: HubsLab, more: str, moment: str) ->
 
 
 def test_a_lost_follower_stops_nothing(fleet: HubsLab) -> None:
-    """Its address is still in the name."""
+    """Its address is still in DNS."""
     leader, follower = fleet.both()
     fleet.lab.lab("kill", follower)
     fleet.deploy()
@@ -226,7 +223,7 @@ def test_a_hub_behind_a_pooler_is_refused(fleet: HubsLab) -> None:
 
 
 def test_a_hub_with_other_keys_is_refused(fleet: HubsLab) -> None:
-    """Whether it is made for the database, moved there, or only told of it."""
+    """Covers `init`, `move-database` and `run`."""
     hubs, db = fleet.both(), fleet.machines.lab.machine("db")
     leading, url = fleet.pid(hubs[0]), postgresql.url(db.state, db.address)
     other = f"--state {fleet.lab.folder}/other --listen :8444"
@@ -241,7 +238,7 @@ def test_a_hub_with_other_keys_is_refused(fleet: HubsLab) -> None:
     assert (fleet.both(), fleet.pid(hubs[0])) == (hubs, leading)
 
 
-def test_a_neighbour_takes_over_while_all_hubs_are_away(fleet: HubsLab) -> None:
+def test_failover_works_while_all_hubs_are_down(fleet: HubsLab) -> None:
     """The hubs come back, learn of it, and move nothing."""
     lab = fleet.lab
 
@@ -256,7 +253,7 @@ def test_a_neighbour_takes_over_while_all_hubs_are_away(fleet: HubsLab) -> None:
     lab.edgectl("deploy", lab.manifest("till", TILL))
     ((lost, _),) = places()
     (other,) = set(NODES) - {lost}
-    wait(lambda: all(map(knows, NODES)), "the site to know whose it is")
+    wait(lambda: all(map(knows, NODES)), "the site plan to reach all devices")
     for each in (*HUBS, lost):
         lab.lab("kill", each)
     taken = wait(lambda: lab.containers(other, "till"), "the takeover")
@@ -271,8 +268,8 @@ def test_a_neighbour_takes_over_while_all_hubs_are_away(fleet: HubsLab) -> None:
 
 
 @pytest.mark.parametrize(("fault", "cure"), [("cut", "heal"), ("kill", "boot")])
-def test_devices_leave_a_silent_broker_machine(fleet: HubsLab, fault, cure) -> None:
-    """Nobody tells them: they find out at their next ping."""
+def test_devices_switch_from_a_silent_broker(fleet: HubsLab, fault, cure) -> None:
+    """They notice only at their next MQTT ping."""
     (lost,) = wait(lambda: fleet.peers("n1", BROKER_PORT), "a broker")
     (other,) = {"broker", "broker2"} - {lost}
     fleet.lab.lab(fault, lost)
@@ -286,8 +283,7 @@ def test_devices_leave_a_silent_broker_machine(fleet: HubsLab, fault, cure) -> N
 
 
 @pytest.mark.parametrize("lost", [["broker"], ["broker2"], ["broker", "broker2"]])
-def test_brokers_end_and_the_next_deploy_arrives(fleet: HubsLab, lost) -> None:
-    """Through the other machine; or through one that begins with nothing."""
+def test_deploys_work_after_broker_crashes(fleet: HubsLab, lost) -> None:
     for each in lost:
         os.kill(fleet.machines.pid_of(each, "ejabberd"), signal.SIGKILL)
     for each in lost[1:]:
@@ -297,8 +293,7 @@ def test_brokers_end_and_the_next_deploy_arrives(fleet: HubsLab, lost) -> None:
     fleet.lab.lab("up", "--no-dashboard")
 
 
-def test_a_read_only_database_refuses_changes_and_no_more(fleet: HubsLab) -> None:
-    """The leader stays, and shows the fleet."""
+def test_read_only_database_blocks_only_writes(fleet: HubsLab) -> None:
     hubs, before = fleet.both(), revisions(fleet)
     change = "ALTER SYSTEM SET default_transaction_read_only = "
     postgres.ask(fleet.database, f"{change}on", "SELECT pg_reload_conf()")
@@ -310,12 +305,11 @@ def test_a_read_only_database_refuses_changes_and_no_more(fleet: HubsLab) -> Non
     fleet.deploy()
 
 
-def test_a_full_database_refuses_changes_and_no_more(fleet: HubsLab) -> None:
-    """The deploy is refused with the reason, and taken when there is room."""
+def test_full_database_blocks_only_writes(fleet: HubsLab) -> None:
     hubs, before = fleet.both(), revisions(fleet)
     (fleet.lab.folder / "large").write_text(secrets.token_hex(30_000))
     path = fleet.manifest(more='files = { "/www/large" = "large" }')
-    with without_room(fleet, "documents", "events", "reports"):
+    with full_disk(fleet, "documents", "events", "reports"):
         said = fleet.lab.edgectl("deploy", path, code=None).stderr
         shown = revisions(fleet)
     assert "free up space on its disk" in said
@@ -324,8 +318,8 @@ def test_a_full_database_refuses_changes_and_no_more(fleet: HubsLab) -> None:
 
 
 @pytest.mark.parametrize("table", ["events", "reports"])
-def test_what_devices_say_waits_for_room(fleet: HubsLab, table: str) -> None:
-    """A container crashes: the leader shows that at once, and writes it down later."""
+def test_device_reports_are_written_once_the_disk_has_space(fleet: HubsLab, table: str) -> None:
+    """Meanwhile the leader already shows the container crash."""
     fleet.deploy()
     hubs, (container,) = fleet.both(), fleet.lab.containers("n1", "web")
 
@@ -336,19 +330,19 @@ def test_what_devices_say_waits_for_room(fleet: HubsLab, table: str) -> None:
     def is_written() -> bool:
         return bool(postgres.ask(fleet.database, f"{WRITTEN[table]} > {crashed_at}"))
 
-    with without_room(fleet, table):
+    with full_disk(fleet, table):
         log, crashed_at = len(fleet.said("db", "postgres")), time.time()
         fleet.lab.run("n1", f"podman kill {container}")
         wait(lambda: sorted(restarts()) == ["0", "1"], "the hub to show it")
         failed = f"STATEMENT:  INSERT INTO {table}"
         wait(lambda: failed in fleet.said("db", "postgres")[log:], "a failed write")
         assert not is_written()
-    wait(is_written, "the hub to write it down")
+    wait(is_written, "the row to be written")
     assert fleet.both() == hubs
 
 
-def test_devices_bring_back_what_a_database_forgot(fleet: HubsLab) -> None:
-    """It starts anew twice; the second time without two deploys and two leaders."""
+def test_devices_restore_what_a_database_rollback_lost(fleet: HubsLab) -> None:
+    """The database restarts twice, the second time from a copy that lacks two deploys."""
     data, copy = fleet.lab.machine("db") / "state/data", fleet.lab.folder / "copy"
     with without_database(fleet):
         shutil.copytree(data, copy)
@@ -364,8 +358,8 @@ def test_devices_bring_back_what_a_database_forgot(fleet: HubsLab) -> None:
     fleet.deploy()
 
 
-def test_the_manual_leads_from_sqlite_to_two_hubs(up: HubsLab) -> None:
-    """And back. It is the last test: the machines get a new fleet, the default one."""
+def test_documented_migration_from_sqlite_to_two_hubs_and_back(up: HubsLab) -> None:
+    """This must be the last test, because it replaces the fleet."""
     operator, lab = Operator(up), up.lab
     operator.clear()
     operator.begin()

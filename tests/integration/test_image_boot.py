@@ -21,14 +21,14 @@ from tests.support import images
 
 LOADER = Path("/usr/lib/systemd/boot/efi/systemd-bootx64.efi")
 WITHIN = 90.0  # seconds, without acceleration, beside other tests
-FAILED = "Error"  # what systemd-boot says of a kernel that is none
+FAILED = "Error"  # systemd-boot prints this for an invalid kernel
 ENTRIES = "loader/entries"
 pytestmark = pytest.mark.long
 
 
 @pytest.fixture
 def image(tmp_path: Path) -> Path:
-    """An image with the real boot loader, and a kernel that is none."""
+    """An image with the real boot loader and an invalid kernel."""
     made = tmp_path / "shop.img"
     parts = replace(images.parts(tmp_path / "parts"), loader=LOADER)
     assemble.assemble(parts, CardContents(join=images.join_text()), made, images.silent)
@@ -65,11 +65,8 @@ def second_slot(version: int) -> bytes:
     return text.replace("version 1", f"version {version}").encode()
 
 
-def test_each_try_is_counted_and_a_lone_slot_is_never_given_up(guest: QemuGuest) -> None:
-    """On the disk, before the kernel starts: a device that hangs has used one up.
-
-    With nothing else to start, a used-up entry is started all the same.
-    """
+def test_counts_boot_attempts_and_keeps_trying_the_only_slot(guest: QemuGuest) -> None:
+    """The attempt is recorded before the kernel starts, so a hang counts too."""
     assert boot(guest) == ["tutti-a+2-1.conf"]
     assert boot(guest) == ["tutti-a+1-2.conf"]
     assert boot(guest) == ["tutti-a+0-3.conf"]
@@ -77,7 +74,7 @@ def test_each_try_is_counted_and_a_lone_slot_is_never_given_up(guest: QemuGuest)
 
 
 def test_a_new_version_in_the_other_slot_is_tried_first(guest: QemuGuest, image: Path) -> None:
-    """The loader of today's images is the one that tomorrow's updates rely on."""
+    """Future updates rely on the loader in today's images."""
     volume = esp(image)
     fat.write_files(volume, {f"{ENTRIES}/tutti-b+3.conf": second_slot(2), "b/vmlinuz": b"B"})
     fat.remove(volume, systemd_boot.ENTRY_PATH)
@@ -87,10 +84,7 @@ def test_a_new_version_in_the_other_slot_is_tried_first(guest: QemuGuest, image:
     assert boot(guest) == ["tutti-a.conf", "tutti-b+2-1.conf"]
 
 
-def test_a_new_version_that_never_came_up_is_left_for_the_old_one(
-    guest: QemuGuest, image: Path
-) -> None:
-    """Nobody has to drive there."""
+def test_falls_back_when_the_new_slot_has_no_attempts_left(guest: QemuGuest, image: Path) -> None:
     volume = esp(image)
     fat.write_files(volume, {f"{ENTRIES}/tutti-b+0-3.conf": second_slot(2), "b/vmlinuz": b"B"})
     assert boot(guest) == ["tutti-a+2-1.conf", "tutti-b+0-3.conf"]

@@ -1,4 +1,4 @@
-"""Images are removed from a real Podman when nobody needs them, and never by force."""
+"""Garbage collection of images on a real Podman, which never forces a removal."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -51,8 +51,7 @@ async def pulled(device: Device, image: Image) -> str:
     return pull.platform.image_id
 
 
-async def test_an_image_that_only_we_know_goes(device, push):
-    """And is seen to be gone; removing it once more is fine."""
+async def test_removes_an_unused_image_idempotently(device, push):
     image = push("alone")
     image_id = await pulled(device, image)
     assert (await device.look(replica(image))).images == {image_id}
@@ -63,8 +62,7 @@ async def test_an_image_that_only_we_know_goes(device, push):
 
 
 @pytest.mark.long
-async def test_an_image_is_fetched_again_after_it_went(device, push):
-    """A version that comes back runs."""
+async def test_pulls_an_image_again_after_removal(device, push):
     image = push("again")
     image_id = await pulled(device, image)
     assert await device.runtime.remove_image(image_id, {image.reference})
@@ -72,8 +70,7 @@ async def test_an_image_is_fetched_again_after_it_went(device, push):
 
 
 @pytest.mark.long
-async def test_an_image_that_came_by_two_of_our_names_goes(device, push):
-    """One copy of it in two repositories."""
+async def test_removes_an_image_pulled_from_two_repositories(device, push):
     image = push("twin")
     image_id = await pulled(device, image)
     box, other = device.box, f"{image.reference}-copy"
@@ -87,8 +84,7 @@ async def test_an_image_that_came_by_two_of_our_names_goes(device, push):
     assert not await device.runtime.has_image(image_id)
 
 
-async def test_an_image_that_somebody_named_stays(device, push):
-    """By a tag, or by fetching it from elsewhere: it is theirs now."""
+async def test_keeps_an_image_that_a_user_tagged(device, push):
     image = push("tagged")
     image_id = await pulled(device, image)
     device.box.podman("tag", image_id, "localhost/mine:1")
@@ -98,8 +94,7 @@ async def test_an_image_that_somebody_named_stays(device, push):
     assert "localhost/mine" in device.box.podman("images")
 
 
-async def test_an_image_that_a_container_uses_stays(device, push):
-    """Ours or foreign, running or not; it is seen with the first look."""
+async def test_keeps_an_image_that_any_container_uses(device, push):
     image = push("used")
     image_id = await pulled(device, image)
     device.box.podman("create", "--name=theirs", image_id, *SLEEP)
@@ -113,8 +108,7 @@ async def test_an_image_that_a_container_uses_stays(device, push):
 
 
 @pytest.mark.long
-async def test_what_was_built_on_ours_works_on(device, push):
-    """Layers that others use are theirs as well."""
+async def test_derived_image_survives_removal_of_its_base(device, push):
     image = push("base")
     image_id = await pulled(device, image)
     box = device.box
@@ -126,8 +120,8 @@ async def test_what_was_built_on_ours_works_on(device, push):
 
 
 @pytest.mark.long
-async def test_what_the_daemon_fetched_goes_an_hour_after_its_last_need(device, push, folder):
-    """Noted before it was fetched, by an earlier start; needed for a while."""
+async def test_removes_a_pulled_image_after_an_hour_unused(device, push, folder):
+    """The pull was recorded before a daemon restart."""
     image, brought = push("ours"), push("brought")
     device.box.podman("pull", "-q", brought.pinned)
     first = collection(device, folder)

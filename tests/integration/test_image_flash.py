@@ -1,7 +1,4 @@
-"""`edgectl image flash` and `configure` by the words a person types, on a real disk.
-
-The disk is a loop device: the kernel treats it as one, mounts and all.
-"""
+"""`edgectl image flash` and `configure` on a loop device."""
 
 import shutil
 import subprocess
@@ -23,7 +20,7 @@ pytestmark = pytest.mark.long
 GIB = 1024**3
 
 
-def attached(path: Path, size: int, sector: int = gpt.SECTOR_BYTES) -> str:
+def attach_loop_device(path: Path, size: int, sector: int = gpt.SECTOR_BYTES) -> str:
     """Make a file a block device; the caller detaches it."""
     with path.open("xb") as file:
         file.truncate(size)
@@ -34,23 +31,23 @@ def attached(path: Path, size: int, sector: int = gpt.SECTOR_BYTES) -> str:
 @pytest.fixture
 def device(tmp_path: Path) -> Iterator[str]:
     """An empty disk of 2 GiB."""
-    name = attached(tmp_path / "disk", 2 * GIB)
+    name = attach_loop_device(tmp_path / "disk", 2 * GIB)
     yield name
     tools.run_command("losetup", "--detach", name)
 
 
 @pytest.fixture(scope="module")
-def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def raw_image(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A small image."""
     folder = tmp_path_factory.mktemp("image")
     return images.image(folder, images.join_text(closes_at=4e9))[0]
 
 
 @pytest.fixture(scope="module")
-def packed(made: Path) -> Path:
-    """The same, packed."""
-    path = made.with_name("shop.img.zst")
-    compression.compress(made, path, images.silent)
+def packed(raw_image: Path) -> Path:
+    """The small image, compressed."""
+    path = raw_image.with_name("shop.img.zst")
+    compression.compress(raw_image, path, images.silent)
     return path
 
 
@@ -72,13 +69,12 @@ def edgectl(folder: Path, *words: str, given: str = "") -> subprocess.CompletedP
     )
 
 
-def test_an_image_gets_on_a_disk_after_two_questions(
-    tmp_path: Path, device: str, made: Path, image: Path
+def test_flashes_an_image_after_two_confirmations(
+    tmp_path: Path, device: str, raw_image: Path, image: Path
 ) -> None:
-    """What the kernel reads from it is the image, byte by byte."""
     done = edgectl(tmp_path, "flash", str(image), device, given=f"y\n{device}\n")
     assert done.returncode == 0, done.stderr
-    raw = made.read_bytes()
+    raw = raw_image.read_bytes()
     with Path(device).open("rb") as file:
         assert file.read(len(raw)) == raw
     found = gpt.parse(tools.run_command("sfdisk", "--json", device))
@@ -88,10 +84,7 @@ def test_an_image_gets_on_a_disk_after_two_questions(
     assert "TUTTI" in again.stderr
 
 
-def test_another_name_at_the_second_question_ends_it(
-    tmp_path: Path, device: str, image: Path
-) -> None:
-    """The disk is as it was."""
+def test_wrong_device_name_at_confirmation_aborts(tmp_path: Path, device: str, image: Path) -> None:
     done = edgectl(tmp_path, "flash", str(image), device, given="y\n/dev/sda\n")
     assert done.returncode == 1
     assert f"/dev/sda is not {device}" in done.stderr
@@ -99,8 +92,8 @@ def test_another_name_at_the_second_question_ends_it(
         assert file.read(GIB // 1024) == bytes(GIB // 1024)
 
 
-def test_a_script_names_the_device_twice(tmp_path: Path, device: str, image: Path) -> None:
-    """A variable that is empty, or of yesterday, erases nothing."""
+def test_yes_erase_must_repeat_the_device_name(tmp_path: Path, device: str, image: Path) -> None:
+    """An empty or stale shell variable must not erase a disk."""
     words = ("flash", str(image), device, "--yes-erase")
     assert edgectl(tmp_path, *words, "/dev/sda").returncode == 2
     done = edgectl(tmp_path, *words, device)
@@ -125,7 +118,7 @@ def test_a_mounted_disk_is_refused(tmp_path: Path, device: str, image: Path) -> 
 
 def test_a_disk_that_is_too_small_is_refused(tmp_path: Path, image: Path) -> None:
     """The image would fit, but not what the device writes."""
-    small = attached(tmp_path / "small", GIB)
+    small = attach_loop_device(tmp_path / "small", GIB)
     try:
         done = edgectl(tmp_path, "flash", str(image), small, "--yes-erase", small)
     finally:
@@ -136,7 +129,7 @@ def test_a_disk_that_is_too_small_is_refused(tmp_path: Path, image: Path) -> Non
 
 def test_a_disk_with_larger_sectors_is_refused(tmp_path: Path, image: Path) -> None:
     """As some NVMe disks have them: no firmware would find the partitions."""
-    large = attached(tmp_path / "large", 2 * GIB, 4096)
+    large = attach_loop_device(tmp_path / "large", 2 * GIB, 4096)
     try:
         done = edgectl(tmp_path, "flash", str(image), large, "--yes-erase", large)
     finally:
@@ -145,8 +138,7 @@ def test_a_disk_with_larger_sectors_is_refused(tmp_path: Path, image: Path) -> N
     assert "its sectors have 4096 bytes" in done.stderr
 
 
-def test_a_join_file_is_put_on_a_packed_image(tmp_path: Path, image: Path) -> None:
-    """And the checksum beside it is that of the new file."""
+def test_configure_updates_the_join_file_and_checksum(tmp_path: Path, image: Path) -> None:
     other = tmp_path / "other.toml"
     other.write_text(images.join_text("other", closes_at=4e9))
     image.with_name("shop.img.zst.sha256").write_text("of yesterday")
@@ -166,6 +158,5 @@ def test_a_join_file_is_put_on_a_packed_image(tmp_path: Path, image: Path) -> No
     assert join.hubs == ("https://10.0.0.7:8443",)
 
 
-def test_configure_wants_to_know_what(tmp_path: Path, image: Path) -> None:
-    """Nothing named is a slip."""
+def test_configure_needs_at_least_one_option(tmp_path: Path, image: Path) -> None:
     assert edgectl(tmp_path, "configure", str(image)).returncode == 2

@@ -1,7 +1,6 @@
-"""One command makes a machine a hub or a device, a second run repairs, a third undoes.
+"""`install` and `uninstall` of hubs and devices.
 
-In a root file system over this machine's, with real Debian packages, Podman and
-systemctl.
+They run in an overlay of this machine's root, with real Debian packages, Podman and systemctl.
 """
 
 import json
@@ -38,8 +37,7 @@ def node(root: Root, *words: str, code: int = 0) -> str:
     return root.run("/opt/tutti/bin/edge-node", *words, code=code)
 
 
-def test_a_machine_becomes_a_hub(root: Root) -> None:
-    """Said first, then done; its last words are what the operator types."""
+def test_installs_a_hub_as_the_dry_run_describes(root: Root) -> None:
     before = root.changed()
     told = json.loads(hub(root, "install", "--dry-run", "-o", "json"))["steps"]
     assert root.changed() == before
@@ -50,16 +48,15 @@ def test_a_machine_becomes_a_hub(root: Root) -> None:
     assert {f"{WANTS}/edge-hub.service", "/usr/local/bin/edge-hub"} <= root.changed()
 
 
-def test_an_environment_that_is_roots_alone_is_refused(root: Root) -> None:
-    """The hub has a user of its own; a strict umask leaves it nothing to start."""
+def test_rejects_an_environment_only_root_can_read(root: Root) -> None:
+    """The hub runs as its own user, which a strict umask would lock out."""
     root.run("chmod", "700", "/opt/tutti")
     said = hub(root, "install", code=1)
     assert "/opt/tutti is not world-readable; run `chmod -R go+rX /opt/tutti`" in said
     root.run("sh", "-c", "chmod -R go+rX /opt/tutti")
 
 
-def test_a_second_run_repairs_and_changes_nothing_else(root: Root) -> None:
-    """A power cut may leave out any of it; keys are never made anew."""
+def test_second_install_repairs_and_keeps_the_keys(root: Root) -> None:
     key = json.loads(hub(root, "status", "-o", "json"))["key"]
     assert hub(root, "install", "--dry-run") == "nothing to do\n"
     root.run("rm", f"{UNITS}/edge-hub.service", "/usr/local/bin/edge-hub")
@@ -69,8 +66,7 @@ def test_a_second_run_repairs_and_changes_nothing_else(root: Root) -> None:
     assert json.loads(hub(root, "status", "-o", "json"))["key"] == key
 
 
-def test_uninstall_takes_back_all_but_what_is_told_otherwise(root: Root) -> None:
-    """Keys are lost only to somebody who said so."""
+def test_uninstall_keeps_the_keys_unless_purged(root: Root) -> None:
     hub(root, "uninstall")
     assert not {each for each in root.changed() if "edge-hub" in each}
     assert hub(root, "status")
@@ -79,7 +75,7 @@ def test_uninstall_takes_back_all_but_what_is_told_otherwise(root: Root) -> None
     hub(root, "status", code=3)
 
 
-def test_a_machine_becomes_a_device(root: Root) -> None:
+def test_installs_a_device(root: Root) -> None:
     """Podman starts a container first; the join file is copied for the daemon only."""
     assert "edgectl token create" in node(root, "install", code=1)
     root.write(JOIN, joinfile.render(a_join()))
@@ -98,16 +94,15 @@ def test_a_machine_becomes_a_device(root: Root) -> None:
     assert "write" not in node(root, "install", "--join", JOIN)
 
 
-def test_a_firewall_that_cuts_containers_off_is_named(root: Root) -> None:
-    """Its rules are somebody else's: they stay as they are."""
+def test_reports_a_blocking_firewall_without_changing_it(root: Root) -> None:
     drop = "chain forward { type filter hook forward priority 0; policy drop; }"
     root.run("nft", f"table ip wall {{ {drop}; }}")
     assert "nft insert rule ip wall forward ip saddr" in node(root, "install")
     root.run("nft", "delete table ip wall")
 
 
-def test_a_machine_without_iptables_is_told_so(root: Root) -> None:
-    """Podman only suggests it, and then no container with a network starts."""
+def test_reports_missing_iptables(root: Root) -> None:
+    """Podman's package only suggests it, but containers with a network need it."""
     root.run("sh", "-c", "mv /usr/sbin/iptables /usr/sbin/iptables.away")
     told = node(root, "install", "--dry-run")
     assert "install the Debian packages iptables" in told
@@ -115,8 +110,7 @@ def test_a_machine_without_iptables_is_told_so(root: Root) -> None:
     root.run("sh", "-c", "mv /usr/sbin/iptables.away /usr/sbin/iptables")
 
 
-def test_a_podman_that_starts_nothing_stops_it(root: Root) -> None:
-    """A device that looks ready and runs nothing costs a day."""
+def test_install_fails_if_podman_cannot_start_containers(root: Root) -> None:
     path = "/etc/containers/containers.conf.d/99-broken.conf"
     root.write(path, '[engine]\nruntime = "no-such-runtime"\n')
     said = node(root, "install", code=1)
@@ -131,7 +125,7 @@ def test_a_podman_that_starts_nothing_stops_it(root: Root) -> None:
         ("socket", socket.SOCK_DGRAM, "cannot open a socket"),
     ],
 )
-def test_a_container_that_cannot_work_stops_it(
+def test_install_fails_if_containers_cannot_signal_or_open_sockets(
     root: Root, call: str, value: int, problem: str
 ) -> None:
     """Seccomp denies the call here; `./dev debian-test` has the real AppArmor."""
@@ -148,8 +142,7 @@ def test_a_container_that_cannot_work_stops_it(
     assert root.run("podman", "ps", "--all", "--quiet") == ""
 
 
-def test_a_device_is_one_no_more(root: Root) -> None:
-    """Podman stays as others use it."""
+def test_purge_removes_the_device_but_keeps_podman(root: Root) -> None:
     node(root, "uninstall", "--purge", "--yes")
     left = {each for each in root.changed() if "edge-" in each or "tutti" in each}
     assert left <= {"/etc/tutti/node.toml"}

@@ -23,7 +23,7 @@ def switch() -> Iterator[None]:
 
 
 def test_a_fleet_needs_no_ipv4(tmp_path):
-    """One device is told where the hub is, the other asks its LAN."""
+    """One device has the hub's address; the other finds it by mDNS."""
     fleet, state = Fleet(tmp_path), ("--state", str(tmp_path / "hub"))
     url = f"https://[{ADDRESSES[HUB]}]:8443"
     made = fleet.ask(HUB, "edge-hub", "init", *state)

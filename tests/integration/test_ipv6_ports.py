@@ -15,7 +15,7 @@ from tests.support.podman_device import replica
 
 NEIGHBOUR = f"tutti-v6-{os.getpid()}"
 ADDRESS = "2001:db8::5"
-FORGETFUL = "/proc/sys/net/ipv6/conf/lan0/accept_ra"
+ACCEPT_RA = "/proc/sys/net/ipv6/conf/lan0/accept_ra"
 HEALTH = Health(http="http://:80/", timeout=60.0)
 PORTS = (Port(host=8080, container=80),)
 NO_NAT = """#!/bin/sh
@@ -35,7 +35,7 @@ def lan(box) -> Iterator[None]:
             own = ("address", "add", f"{address}/64", "dev", "lan0", "nodad")
             subprocess.run([*ip, "-6", *own], check=True)
             subprocess.run([*ip, "link", "set", "lan0", "up"], check=True)
-        box.run_inside("sh", "-c", f"echo 2 > {FORGETFUL}")
+        box.run_inside("sh", "-c", f"echo 2 > {ACCEPT_RA}")
         yield
     finally:
         subprocess.run(["ip", "netns", "delete", NEIGHBOUR], check=True)
@@ -55,8 +55,8 @@ def networks(box, container) -> str:
 
 
 @pytest.mark.long
-def test_a_lan_with_ipv6_alone_reaches_a_published_port(box, device, web, lan):
-    """And where the kernel cannot do that, the container runs all the same."""
+def test_published_port_is_reachable_over_ipv6(box, device, web, lan):
+    """Without IPv6 NAT in the kernel, the container still runs."""
     wanted = replica(web, ports=PORTS)
     newer = replica(web, ports=PORTS, volumes=(Volume("v", "/v"),))
     probed = replica(web, ports=PORTS, health=HEALTH).workload

@@ -1,4 +1,4 @@
-"""The lab's faults do what they say, to whom they say, and end without a trace."""
+"""Fault injection in the lab: each fault affects only its target and heals completely."""
 
 import http.client
 import json
@@ -26,11 +26,11 @@ pytestmark = pytest.mark.long
 
 NAME = "faulttest"
 SUBNET = "10.91.24.0/24"
-PROGRAM = "edge-node"  # the program `freeze` looks for; here something that counts
+PROGRAM = "edge-node"  # the name that `freeze` looks for; here it is a counter loop
 
 
-class Line:
-    """A datagram socket on each machine, and what gets from one to the other."""
+class UdpProbe:
+    """A UDP socket on each machine, to test connectivity and latency."""
 
     def __init__(self, substrate: LabController, names: tuple[str, ...]) -> None:
         self.stack = ExitStack()
@@ -97,9 +97,9 @@ def fleet(lab: LabLayout) -> Iterator[LabFleet]:
 
 
 @pytest.fixture
-def line(fleet) -> Iterator[Line]:
+def line(fleet) -> Iterator[UdpProbe]:
     """Sockets on all three, which reach each other."""
-    line = Line(fleet.substrate, ("n1", "n2", "n3"))
+    line = UdpProbe(fleet.substrate, ("n1", "n2", "n3"))
     with line.stack:
         for one, other in (("n1", "n2"), ("n2", "n3"), ("n3", "n1")):
             assert line.passes(one, other)
@@ -108,8 +108,7 @@ def line(fleet) -> Iterator[Line]:
 
 
 @pytest.mark.parametrize(("way", "passing"), [("in", "n1"), ("out", "n2")])
-def test_a_one_way_line_passes_one_way(fleet, line, way, passing):
-    """The worst of radio links: each side believes something else."""
+def test_one_way_fault_drops_one_direction(fleet, line, way, passing):
     fleet.faults.one_way("n1", way)
     other = {"n1": "n2", "n2": "n1"}[passing]
     assert line.took(passing, other) is not None
@@ -120,7 +119,7 @@ def test_a_one_way_line_passes_one_way(fleet, line, way, passing):
     assert line.passes(other, passing)
 
 
-def test_a_partition_divides_its_groups_and_nobody_else(fleet, line):
+def test_partition_separates_only_its_groups(fleet, line):
     """Machines of one group, and those in none, reach each other."""
     fleet.faults.partition((("n1", "n2"), ("n3",)))
     assert line.passes("n1", "n2")
@@ -134,14 +133,12 @@ def test_a_partition_divides_its_groups_and_nobody_else(fleet, line):
     assert line.passes("n1", "n2")
 
 
-def test_a_machine_stands_in_one_group(fleet):
-    """Anything else says nothing clear."""
+def test_rejects_a_machine_in_two_partition_groups(fleet):
     with pytest.raises(LabError, match="a group is empty or repeats a machine"):
         fleet.faults.partition((("n1", "n2"), ("n2", "n3")))
 
 
-def test_a_delayed_line_is_late_by_its_span_each_way(fleet, line):
-    """Every frame by a time of its own; others are as quick as before."""
+def test_delay_applies_with_jitter_in_both_directions(fleet, line):
     fleet.faults.delay("n1", 0.05, 0.15)
     assert fleet.active_faults()["n1"] == ("50 to 150 ms delay",)
     wait_for_relay(line)
@@ -151,19 +148,19 @@ def test_a_delayed_line_is_late_by_its_span_each_way(fleet, line):
         assert max(times) > 0.06
         assert sorted(times)[10] < 0.25
         assert max(times) - min(times) > 0.02
-    assert quickest(line, "n2", "n3") < 0.03
+    assert min_latency(line, "n2", "n3") < 0.03
     fleet.heal("n1")
     assert line.passes("n1", "n2")
-    assert quickest(line, "n1", "n2") < 0.03
+    assert min_latency(line, "n1", "n2") < 0.03
 
 
-def quickest(line: Line, one: str, other: str) -> float:
-    """The least time of some: a busy machine delays the others."""
+def min_latency(line: UdpProbe, one: str, other: str) -> float:
+    """Return the lowest of several latencies, because a busy machine inflates the rest."""
     return min(line.took(one, other) for _ in range(20))
 
 
-def wait_for_relay(line: Line) -> None:
-    """Until frames pass again; it takes a Python's start."""
+def wait_for_relay(line: UdpProbe) -> None:
+    """Wait until the delay proxy has started and forwards frames."""
     end = time.monotonic() + 5
     while line.took("n1", "n2") is None:
         assert time.monotonic() < end, "the relay does not carry"
@@ -171,8 +168,8 @@ def wait_for_relay(line: Line) -> None:
     line.drain()
 
 
-def test_streams_pass_a_relay_whole(fleet, line, lab):
-    """Checksums and segments that the kernel had put off are still done."""
+def test_tcp_streams_pass_the_delay_proxy_intact(fleet, line, lab):
+    """Offloaded checksums and segmentation must still be done."""
     fleet.faults.delay("n1", 0.001, 0.002)
     wait_for_relay(line)
     with served(fleet, "n1") as size:
@@ -204,8 +201,7 @@ def served(fleet: LabFleet, name: str) -> Iterator[int]:
         fleet.substrate.stop_process(name, "server")
 
 
-def test_cable_and_loss_work_on_a_delayed_line(fleet, line, lab):
-    """Faults add up; the machine sees its carrier go as ever."""
+def test_cut_and_loss_combine_with_delay(fleet, line, lab):
     fleet.faults.delay("n1", 0.001, 0.002)
     wait_for_relay(line)
     fleet.substrate.cut("n1")
@@ -221,8 +217,7 @@ def test_cable_and_loss_work_on_a_delayed_line(fleet, line, lab):
     assert line.passes("n1", "n2")
 
 
-def test_a_delay_goes_with_the_power(fleet, lab):
-    """And leaves no cable behind."""
+def test_power_off_removes_the_delay_and_its_interfaces(fleet, lab):
     fleet.faults.delay("n3", 0.01, 0.01)
     fleet.substrate.kill("n3")
     assert {x for x in switch.link_states(lab) if x.startswith("n3")} == set()
@@ -230,8 +225,7 @@ def test_a_delay_goes_with_the_power(fleet, lab):
     assert fleet.active_faults()["n3"] == ()
 
 
-def test_a_frozen_program_stands_still_until_it_is_thawed(fleet, lab):
-    """A hang: the process is there and does nothing."""
+def test_freeze_stops_a_program_until_thawed(fleet, lab):
     counting = "while :; do date +%N; sleep 0.02; done"
     fleet.substrate.start("n1", PROGRAM, ("sh", "-c", counting), {})
     log = fleet.substrate.log_path("n1", PROGRAM)
@@ -246,14 +240,12 @@ def test_a_frozen_program_stands_still_until_it_is_thawed(fleet, lab):
     assert log.stat().st_size > size
 
 
-def test_only_a_program_that_runs_is_frozen(fleet):
-    """Otherwise the fault would be believed and not be there."""
+def test_freeze_rejects_a_program_that_is_not_running(fleet):
     with pytest.raises(LabError, match="cannot find edge-node on n2: not running"):
         fleet.freeze("n2")
 
 
-def test_a_hog_is_busy_until_it_is_ended(fleet, lab):
-    """And takes its loops along."""
+def test_cpu_hog_runs_until_healed(fleet, lab):
     fleet.faults.hog("n2", 2, 60)
     assert fleet.active_faults()["n2"] == ("CPU hog is running",)
     inside = network_of(lab)
@@ -266,8 +258,8 @@ def test_a_hog_is_busy_until_it_is_ended(fleet, lab):
     assert loops(inside) == []
 
 
-def test_nobody_stays_in_a_machine_that_lost_its_power(fleet, lab):
-    """A supervisor outside starts its program there again the moment it ends."""
+def test_power_off_defeats_an_outside_supervisor(fleet, lab):
+    """The supervisor restarts its program in the namespace as soon as it exits."""
     enter = f"nsenter --net={lab.broker.namespace_path} sleep 4321.7"
     supervisor = subprocess.Popen(["sh", "-c", f"while :; do {enter}; done"])
     try:
@@ -303,8 +295,7 @@ def loops(inside: tuple[int, int]) -> list[int]:
     return [p for p in pids if belongs(p) and processes.command_line(p)[-1:] == [busy]]
 
 
-def test_the_commands_say_what_is_wrong(fleet, lab):
-    """`status` is where a person finds out."""
+def test_status_lists_active_faults(fleet, lab):
     environment = {**python_environment(), "EDGE_LAB_HOME": str(lab.home)}
     words = (sys.executable, "-m", "edge.ctl.main", "lab")
     for verb in (("oneway", "n1", "out"), ("delay", "n2", "10ms-20ms")):

@@ -1,4 +1,4 @@
-"""A guest on the lab's switch gets the address that its MAC stands for."""
+"""VM guests on the lab's switch get a fixed DHCP address for their MAC."""
 
 import subprocess
 from collections.abc import Iterator
@@ -31,8 +31,8 @@ def lab(tmp_path: Path) -> Iterator[LabController]:
             LabController(state.recover(NAME, tmp_path)).down()
 
 
-def ask(lab: LabController, mac: str) -> str:
-    """Ask for an address from the node's namespace by a cable with this MAC."""
+def request_lease(lab: LabController, mac: str) -> str:
+    """Request a DHCP lease from n1's namespace through a veth with this MAC."""
     inside = lab.lab.machine("n1").namespace
     switch.ip_batch(
         f"link add name {CLIENT} type veth peer name {CLIENT} netns {inside}",
@@ -53,11 +53,11 @@ def ask(lab: LabController, mac: str) -> str:
 
 
 def test_guest_gets_the_address_of_its_mac(lab: LabController) -> None:
-    """A second start of `attach` finds everything done; what is gone comes back."""
+    """`attach` and `detach` are idempotent."""
     cable = guests.attach(lab.lab, 2)
     assert guests.attach(lab.lab, 2) == cable
     assert switch.link_states(lab.lab)[cable.tap]
-    assert ask(lab, cable.mac) == f"{cable.address}/24 via {lab.lab.host_address}"
+    assert request_lease(lab, cable.mac) == f"{cable.address}/24 via {lab.lab.host_address}"
     server = processes.load_record(lab.lab.process_dir / "dhcp")
     assert server is not None
     guests.set_link(lab.lab, 2, up=False)
@@ -69,8 +69,7 @@ def test_guest_gets_the_address_of_its_mac(lab: LabController) -> None:
     assert not processes.is_alive(server)
 
 
-def test_guest_of_a_lab_that_is_not_up_says_so(tmp_path: Path) -> None:
-    """There is no switch to plug it in; nor is there room for a hundred."""
+def test_attach_rejects_a_stopped_lab_and_too_many_guests(tmp_path: Path) -> None:
     places = layout.parse_nodes(1, None)
     made = layout.plan_lab("absent", "10.254.21.0/24", places, tmp_path)
     with pytest.raises(LabError, match="absent is not up"):

@@ -1,6 +1,6 @@
-"""A site on real parts whose hub and broker are away: the tests tell one story.
+"""Gossip and failover in a real site without hub and broker.
 
-Each test leaves three devices that see each other.
+The tests run in order. Each leaves three devices that see each other.
 """
 
 import json
@@ -38,7 +38,7 @@ health = { http = "http://:80/", every = "1s" }
 NODES = ("n1", "n2", "n3")
 SLOTS = {"shop/shop.1": 8081, "shop/till.1": 8082}
 LEASE = 5.0
-DEAF = """
+BLOCK_MDNS = """
 nft add table inet deaf
 nft add chain inet deaf input '{ type filter hook input priority 0; }'
 nft add chain inet deaf output '{ type filter hook output priority 0; }'
@@ -58,7 +58,7 @@ def fleet(tmp_path_factory):
 
 
 def settled(lab: Lab) -> bool:
-    """Whether all see each other, and one answers for each slot: the same for all."""
+    """Return whether all devices see each other and agree on each slot's only holder."""
     if not sites.see_each_other(lab, NODES):
         return False
     known = [sites.slots(lab, node) for node in NODES]
@@ -69,8 +69,8 @@ def settled(lab: Lab) -> bool:
     )
 
 
-def told(lab: Lab) -> str:
-    """What each device believes, for a failing test."""
+def site_views(lab: Lab) -> str:
+    """Return each device's view of the site, for a failure message."""
     shown = (json.dumps(sites.status(lab, node).get("site_view")) for node in NODES)
     return "\n".join(["", *shown])
 
@@ -100,25 +100,25 @@ def heal(lab: Lab) -> None:
 
 
 def settle(lab: Lab) -> None:
-    """Until there is one of each, and all know where."""
+    """Wait until each slot has one replica and all devices agree on its holder."""
     try:
-        wait(lambda: settled(lab), "the site is whole")
+        wait(lambda: settled(lab), "the site to settle")
     except AssertionError as error:
-        raise AssertionError(f"{error}{told(lab)}{lab.logs()}") from error
+        raise AssertionError(f"{error}{site_views(lab)}{lab.logs()}") from error
 
 
 def alive(lab: Lab, node: str) -> list[str]:
-    """Whom a device sees."""
+    """Return the neighbours that a device sees as alive."""
     return [name for name, state in sites.peers(lab, node).items() if state == "alive"]
 
 
 def other_address(lab: Lab, node: str) -> str:
-    """One that nobody has."""
+    """Return an unused address."""
     return f"{lab.prefix}.{90 + int(node[1:])}"
 
 
 def readdress(lab: Lab, node: str, old: str, new: str) -> None:
-    """Give a device another address, as DHCP would, which tells all of it by ARP."""
+    """Change a device's address as DHCP would, and flush the ARP caches."""
     cable = f"$(ip -o -4 addr show to {old} | awk '{{ print $2 }}')"
     change = f"ip addr del {old}/24 dev $c && ip addr add {new}/24 dev $c"
     lab.run(node, f"c={cable}; {change}")
@@ -128,24 +128,25 @@ def readdress(lab: Lab, node: str, old: str, new: str) -> None:
 
 
 def move(lab: Lab, old: dict[str, str], new: dict[str, str]) -> None:
-    """Give all devices other addresses while the switch is off, until all see all."""
+    """Change all addresses while the devices are disconnected, and wait for them to meet."""
     for node in NODES:
         lab.lab("cut", node)
-    wait(lambda: not any(alive(lab, node) for node in NODES), "all lost all")
+    wait(
+        lambda: not any(alive(lab, node) for node in NODES), "all devices to lose their neighbours"
+    )
     for node in NODES:
         readdress(lab, node, old[node], new[node])
     for node in NODES:
         lab.lab("heal", node)
-    wait(lambda: sites.see_each_other(lab, NODES), "all see all", within=40)
+    wait(lambda: sites.see_each_other(lab, NODES), "all devices to see each other", within=40)
 
 
-def test_a_daemon_that_starts_again_moves_nothing(fleet):
-    """Containers run on, and stay whose they are."""
+def test_daemon_restart_moves_nothing(fleet):
     before = holders(fleet)
     terms = slot_terms(fleet)
     pid = sites.status(fleet, before["shop/shop.1"])["pid"]
     fleet.run(before["shop/shop.1"], f"kill {pid}")
-    # Started while the old one still ends, it would be taken for running.
+    # `lab start` does nothing while the old daemon is still exiting.
     wait(lambda: not Path(f"/proc/{pid}").exists(), "the old daemon's end")
     fleet.lab("start", before["shop/shop.1"])
     wait(lambda: sites.status(fleet, before["shop/shop.1"])["pid"] != pid, "a new daemon")
@@ -155,8 +156,7 @@ def test_a_daemon_that_starts_again_moves_nothing(fleet):
 
 
 @pytest.mark.parametrize("slot", SLOTS)
-def test_both_kinds_answer_elsewhere_without_hub_and_broker(fleet, slot):
-    """The device that ran it has lost its power; back again, there is one copy."""
+def test_available_and_strict_replicas_fail_over_without_hub_and_broker(fleet, slot):
     cut(fleet)
     lost = holders(fleet)[slot]
     rest = [node for node in NODES if node != lost]
@@ -170,23 +170,22 @@ def test_both_kinds_answer_elsewhere_without_hub_and_broker(fleet, slot):
     holders(fleet)
 
 
-def test_they_find_each_other_without_multicast(fleet):
-    """The plan on disk says where they were."""
+def test_devices_find_each_other_without_multicast(fleet):
+    """The stored site plan has their addresses."""
     cut(fleet)
     for node in NODES:
-        fleet.run(node, DEAF)
+        fleet.run(node, BLOCK_MDNS)
         fleet.lab("kill", node)
     for node in NODES:
         fleet.lab("boot", node)
-        fleet.run(node, DEAF)
-    wait(lambda: sites.see_each_other(fleet, NODES), "all see all", within=30)
+        fleet.run(node, BLOCK_MDNS)
+    wait(lambda: sites.see_each_other(fleet, NODES), "all devices to see each other", within=30)
     for node in NODES:
         fleet.run(node, "nft delete table inet deaf")
     heal(fleet)
 
 
-def test_they_find_each_other_at_addresses_nobody_knew(fleet):
-    """The switch was off, then DHCP gave each device another one; mDNS finds them."""
+def test_mdns_finds_devices_after_all_addresses_change(fleet):
     cut(fleet)
     usual = {node: fleet.address(node) for node in NODES}
     others = {node: other_address(fleet, node) for node in NODES}
@@ -195,8 +194,7 @@ def test_they_find_each_other_at_addresses_nobody_knew(fleet):
     heal(fleet)
 
 
-def test_a_cold_start_at_each_others_addresses(fleet):
-    """All that disks remember leads to somebody else; mDNS finds them all the same."""
+def test_mdns_finds_devices_that_start_with_swapped_addresses(fleet):
     cut(fleet)
     before, terms = holders(fleet), slot_terms(fleet)
     pids = {node: sites.status(fleet, node)["pid"] for node in NODES}
@@ -212,7 +210,7 @@ def test_a_cold_start_at_each_others_addresses(fleet):
     for node, pid in pids.items():
         new = lambda n=node, p=pid: sites.status(fleet, n).get("pid", p) != p  # noqa: E731
         wait(new, "a new daemon")
-    wait(lambda: sites.see_each_other(fleet, NODES), "all see all", within=40)
+    wait(lambda: sites.see_each_other(fleet, NODES), "all devices to see each other", within=40)
     print(f"all see all after {time.monotonic() - began:.1f} s")
     assert len(sites.answering(fleet, NODES, SLOTS["shop/till.1"])) <= 1
     for node in NODES:  # while they swap back, no two hold the same address
@@ -227,8 +225,8 @@ def test_a_cold_start_at_each_others_addresses(fleet):
     assert all(now[slot] > terms[slot] for slot in elsewhere)
 
 
-def test_a_device_that_leaves_hands_over(fleet):
-    """Nothing that moves runs there afterwards; a restart ends its leaving."""
+def test_leave_hands_replicas_over_to_neighbours(fleet):
+    """A restart makes the device available again."""
     before = holders(fleet)
     leaver = before["shop/shop.1"]
     fleet.run(leaver, "edge-node leave --within 30")
@@ -240,7 +238,7 @@ def test_a_device_that_leaves_hands_over(fleet):
     assert leaver not in holders(fleet).values()
     pid = sites.status(fleet, leaver)["pid"]
     fleet.run(leaver, f"kill {pid}")
-    # Started while the old one still ends, it would be taken for running.
+    # `lab start` does nothing while the old daemon is still exiting.
     wait(lambda: not Path(f"/proc/{pid}").exists(), "the old daemon's end")
     fleet.lab("start", leaver)
     settle(fleet)

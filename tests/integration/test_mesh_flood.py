@@ -1,7 +1,6 @@
-"""An enemy on a site's LAN who sends as much as he can: nobody dies of it.
+"""The mesh under a flood of forged and replayed datagrams and mDNS answers.
 
-He forges and replays the mesh's datagrams, and answers for everybody by mDNS, from the
-host's own cable into the lab. Hub and broker are away: the site has nobody else to ask.
+The traffic comes from the host's interface to the lab. Hub and broker are disconnected.
 """
 
 import random
@@ -70,7 +69,7 @@ def fleet(tmp_path_factory):
     """Three devices that see each other, and something that could move."""
     with labs.lab(tmp_path_factory.mktemp("flood"), "--nodes", "3") as lab:
         lab.edgectl("deploy", lab.manifest("shop", SHOP), "--yes")
-        wait(lambda: sites.see_each_other(lab, NODES), "all see all")
+        wait(lambda: sites.see_each_other(lab, NODES), "all devices to see each other")
         wait(lambda: all(terms(lab, each) for each in NODES), "all know the plan")
         lab.lab("cut", "hub")
         lab.lab("cut", "broker")
@@ -88,8 +87,8 @@ def devices(lab: Lab) -> dict[str, str]:
     return {node: str(sites.status(lab, node)["device"]) for node in NODES}
 
 
-def told(lab: Lab, node: str) -> list[tuple[str, str]]:
-    """What of a device's log must not happen."""
+def failover_events(lab: Lab, node: str) -> list[tuple[str, str]]:
+    """Return the device's events that these tests must not cause."""
     log = sites.events(lab, node)
     found = ((each["kind"], each["subject"]) for each in log)
     return [each for each in found if each[0] in UNWANTED]
@@ -118,7 +117,7 @@ def forged(seen: list[bytes], rng: random.Random) -> bytes:
             return data
 
 
-def lie(who: str, rng: random.Random) -> list[bytes]:
+def forged_records(who: str, rng: random.Random) -> list[bytes]:
     """Records that put a device somewhere else, or say that it went."""
     name, host = f"{who}.{browser.SERVICE_TYPE}", f"{who}.local."
     ttl = rng.choice((0, 120, 2**31 - 1))
@@ -157,7 +156,7 @@ def attacking(once: Callable[[], None], rate: float) -> Iterator[list[int]]:
 
 
 @contextmanager
-def cable(lab: Lab) -> Iterator[socket.socket]:
+def lan_socket(lab: Lab) -> Iterator[socket.socket]:
     """The enemy's socket, on the lab's LAN."""
     own = f"{lab.prefix}.1"
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as made:
@@ -167,14 +166,14 @@ def cable(lab: Lab) -> Iterator[socket.socket]:
 
 
 def payload(lab: Lab, node: str) -> int:
-    """Bytes a device has said to its neighbours since it was counted."""
+    """Return the UDP payload bytes that a device has sent since counting began."""
     listed = lab.run(node, "nft list table inet quiet")
     found = re.search(r"packets (\d+) bytes (\d+)", listed)
     assert found
     return int(found[2]) - HEADERS * int(found[1])
 
 
-def test_a_quiet_site_costs_little(fleet):
+def test_idle_site_stays_within_traffic_and_memory_budgets(fleet):
     """Less than a kilobyte a second, and no process beside edge-node and its guard."""
     for node in NODES:
         fleet.run(node, COUNT)
@@ -189,37 +188,35 @@ def test_a_quiet_site_costs_little(fleet):
         assert usage.memory(ours | guard).alone < MEMORY_MAX
 
 
-def test_a_flood_of_datagrams_kills_nobody(fleet):
-    """At one device, in its neighbours' names; the events are counted."""
-    before = {node: (told(fleet, node), terms(fleet, node)) for node in NODES}
+def test_datagram_flood_causes_no_failover(fleet):
+    before = {node: (failover_events(fleet, node), terms(fleet, node)) for node in NODES}
     seen, rng = sniffed(fleet, "n1"), random.Random(1)
-    with cable(fleet) as out:
+    with lan_socket(fleet) as out:
         target = (fleet.address("n1"), PORT)
         send = lambda: out.sendto(forged(seen, rng), target)  # noqa: E731
         with attacking(send, DATAGRAMS) as count:
             time.sleep(FOR)
     assert count[0] > FOR * DATAGRAMS / 2
     assert sites.see_each_other(fleet, NODES)
-    assert before == {node: (told(fleet, node), terms(fleet, node)) for node in NODES}
+    assert before == {node: (failover_events(fleet, node), terms(fleet, node)) for node in NODES}
 
 
-def test_a_flood_of_names_hides_nobody(fleet):
-    """While one is looked for, he answers for it, and for those who look."""
+def test_mdns_flood_does_not_hide_a_returning_device(fleet):
     ids, rng = devices(fleet), random.Random(2)
     idle = [node for node in NODES if not fleet.fetch(node, port=8081)]
     gone, *rest = (idle[0], *(node for node in NODES if node != idle[0]))
     fleet.run(gone, f"kill {sites.status(fleet, gone)['pid']}")
     wait(lambda: all(sites.peers(fleet, n)[gone] == "dead" for n in rest), "it is gone")
-    before = {node: (told(fleet, node), terms(fleet, node)) for node in rest}
-    with cable(fleet) as out:
+    before = {node: (failover_events(fleet, node), terms(fleet, node)) for node in rest}
+    with lan_socket(fleet) as out:
         names = list(ids.values())
         send = lambda: [  # noqa: E731
-            out.sendto(each, GROUP) for each in lie(rng.choice(names), rng)
+            out.sendto(each, GROUP) for each in forged_records(rng.choice(names), rng)
         ]
         with attacking(send, RECORDS / 3) as count:
             time.sleep(FOR)
-            assert before == {n: (told(fleet, n), terms(fleet, n)) for n in rest}
+            assert before == {n: (failover_events(fleet, n), terms(fleet, n)) for n in rest}
             fleet.lab("start", gone)
             wait(lambda: sites.see_each_other(fleet, NODES), "it is back", within=30)
     assert count[0] > FOR * RECORDS / 6
-    assert before == {node: (told(fleet, node), terms(fleet, node)) for node in rest}
+    assert before == {node: (failover_events(fleet, node), terms(fleet, node)) for node in rest}

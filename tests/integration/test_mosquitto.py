@@ -1,4 +1,4 @@
-"""The hub's broker, for real: who may do what, and what happens when it dies."""
+"""The hub's own Mosquitto: access control, supervision and crash recovery."""
 
 import asyncio
 import os
@@ -41,8 +41,7 @@ def site(tmp_path) -> BrokerSite:
     return BrokerSite(tmp_path)
 
 
-async def test_a_device_reads_what_the_hub_keeps_for_it(site):
-    """Retained, over mutual TLS, with Ed25519 keys."""
+async def test_device_reads_its_retained_messages_over_mutual_tls(site):
     async with running(site.mosquitto()), online(site.settings(site.hub())) as hub:
         assert await hub.publish(f"{ROOT}/nodes/n1/desired", b"plan", retain=True)
         n1 = site.settings(site.device("n1"))
@@ -67,7 +66,7 @@ MAY_NOT_WRITE += ["fleet/trust", "fleet/beacon", "nodes/n2/mesh/n2", "nodes/n1",
 
 
 async def test_a_device_writes_its_own_topics_and_no_others(site):
-    """The broker says which: MQTT 5 answers "not authorized"."""
+    """With MQTT 5, the broker answers "not authorized"."""
     async with running(site.mosquitto()), online(site.settings(site.device("n1"))) as n1:
         for leaf in (*(f"nodes/n1/{own}" for own in MAY_WRITE), "nodes/n2/mesh/n1"):
             assert await n1.publish(f"{ROOT}/{leaf}", b""), leaf
@@ -78,7 +77,7 @@ async def test_a_device_writes_its_own_topics_and_no_others(site):
         assert n1.counters["refused"] == len(MAY_NOT_WRITE) + 1
 
 
-def on_the_wire(port: int) -> int:
+def connection_bytes(port: int) -> int:
     """Return the bytes of a client's connection in both directions, headers included.
 
     TCP/IP has 52 of them around each packet.
@@ -90,21 +89,21 @@ def on_the_wire(port: int) -> int:
     return int(found["bytes_sent"]) + int(found["bytes_received"]) + 52 * packets
 
 
-async def test_telemetry_costs_what_its_budget_counts(site):
-    """Or a month on a metered line costs more than was promised."""
+async def test_telemetry_traffic_matches_its_budget(site):
+    """Otherwise a metered link costs more than documented."""
     payload, leaf, times = b"x" * 300, "telemetry/system", 50
     async with running(site.mosquitto()):
         settings = site.settings(site.device("n1"))
         async with online(settings) as n1:
-            before = on_the_wire(settings.port)
+            before = connection_bytes(settings.port)
             for _ in range(times):
                 assert await n1.publish(f"{ROOT}/nodes/n1/{leaf}", payload)
-            spent = (on_the_wire(settings.port) - before) / times
+            spent = (connection_bytes(settings.port) - before) / times
     assert spent == pytest.approx(budget.wire_size(leaf, payload), rel=0.15)
 
 
-async def test_a_device_leaves_a_handful_of_messages_with_the_broker(site):
-    """However many topics it invents: what is retained costs the broker memory."""
+async def test_device_can_retain_only_a_fixed_set_of_topics(site):
+    """Retained messages use the broker's memory."""
     invented = [f"telemetry/{number}" for number in range(200)]
     invented += [f"stream/{number}" for number in range(200)]
     async with running(site.mosquitto()), online(site.settings(site.device("n1"))) as n1:
@@ -116,7 +115,7 @@ async def test_a_device_leaves_a_handful_of_messages_with_the_broker(site):
             assert await silence(hub)
 
 
-async def test_a_device_that_subscribes_to_everything_hears_its_own(site):
+async def test_wildcard_subscription_delivers_only_own_topics(site):
     """A forbidden subscription is granted and stays silent."""
     own = ["desired", "plan", "secrets", "wanted", "mesh/n2"]
     async with (
@@ -134,8 +133,8 @@ async def test_a_device_that_subscribes_to_everything_hears_its_own(site):
         assert await silence(n1)
 
 
-async def test_a_dashboard_reads_telemetry_and_writes_nothing_anyone_reads(site):
-    """One certificate for each dashboard: two of them do not close each other."""
+async def test_viewer_reads_only_telemetry_and_cannot_write(site):
+    """Each viewer has its own certificate, so two do not disconnect each other."""
     async with (
         running(site.mosquitto(viewers=["wall", "grafana"])),
         online(site.settings(site.device("n1"))) as n1,
@@ -154,7 +153,7 @@ async def test_a_dashboard_reads_telemetry_and_writes_nothing_anyone_reads(site)
         assert await silence(wall)
 
 
-async def test_a_dashboard_nobody_named_reads_nothing(site):
+async def test_unlisted_viewer_reads_nothing(site):
     """A certificate alone is not enough: the hub lists its dashboards."""
     topic = f"{ROOT}/nodes/n1/status"
     async with (
@@ -170,7 +169,7 @@ async def test_a_dashboard_nobody_named_reads_nothing(site):
 
 
 async def test_a_device_cannot_take_the_session_of_another(site):
-    """Whatever client id it asks for, it is its certificate's name."""
+    """The broker replaces the client ID with the certificate's name."""
     async with (
         running(site.mosquitto()),
         online(site.settings(site.device("n1")), f"{ROOT}/nodes/n1/desired") as n1,
@@ -185,7 +184,7 @@ async def test_a_device_cannot_take_the_session_of_another(site):
         assert n1.is_connected
 
 
-async def test_two_machines_with_one_key_close_each_other(site):
+async def test_two_clients_with_one_key_disconnect_each_other(site):
     """Mosquitto 2.0 does not say why; the hub learns it from their reports."""
     person = site.device("n1")
     async with (
@@ -199,7 +198,7 @@ async def test_two_machines_with_one_key_close_each_other(site):
 
 
 async def test_a_certificate_of_another_ca_is_refused(site, tmp_path):
-    """The handshake ends; the client hears a refusal, not silence."""
+    """The client reports a refusal, not a timeout."""
     foreign = BrokerSite(tmp_path / "foreign").device("n1")
     intruder = site.device("n1")
     intruder.tls = tls.client_context(site.ca_pem)
@@ -211,7 +210,7 @@ async def test_a_certificate_of_another_ca_is_refused(site, tmp_path):
 
 
 async def refusal(site: BrokerSite, person) -> Disconnected:
-    """How a connection that must not succeed ends."""
+    """Return the disconnect event of a connection that must fail."""
     async with MqttClient(site.settings(person), rng=Random(1)) as broker:
         async for event in broker:
             assert not isinstance(event, Connected)
@@ -220,8 +219,7 @@ async def refusal(site: BrokerSite, person) -> Disconnected:
     raise AssertionError("nothing happened")
 
 
-async def test_a_killed_broker_is_back_and_messages_flow(site):
-    """Nobody has to do anything: supervisor and clients see to it."""
+async def test_killed_broker_restarts_and_clients_reconnect(site):
     topic = f"{ROOT}/nodes/n1/desired"
     async with (
         running(site.mosquitto()) as broker,
@@ -239,7 +237,7 @@ async def test_a_killed_broker_is_back_and_messages_flow(site):
         assert broker.starts == 3
 
 
-async def test_what_was_saved_survives_a_kill(site):
+async def test_saved_messages_survive_a_kill(site):
     """`save` costs one write instead of one for every message."""
     topic = f"{ROOT}/nodes/n1/desired"
     async with running(site.mosquitto()) as broker:
@@ -268,8 +266,8 @@ async def test_a_database_that_does_not_load_is_moved_aside(site, content):
         assert (state / "mosquitto.db.corrupt-1").read_bytes() == spoilt
 
 
-async def test_only_the_newest_spoilt_databases_are_kept(site):
-    """A machine with a bad disk must not fill it with evidence."""
+async def test_keeps_only_the_newest_corrupt_databases(site):
+    """They must not fill a faulty disk."""
     state = site.folder / "broker" / "state"
     for number in range(1, 6):
         async with running(site.mosquitto()):
@@ -289,8 +287,7 @@ async def revoke(site: BrokerSite, broker, person) -> None:
     await mosquitto.evict(HOST, site.port, person.name, tls=context)
 
 
-async def test_a_revoked_device_is_cut_off_and_stays_out(site):
-    """Its connection closes, its return is refused, everybody else stays."""
+async def test_revoked_device_is_disconnected_and_refused(site):
     person, other = site.device("n1"), site.device("n2")
     async with (
         running(site.mosquitto()) as broker,
@@ -310,7 +307,6 @@ async def test_a_revoked_device_is_cut_off_and_stays_out(site):
 
 
 async def test_the_will_of_an_evicted_device_is_published(site):
-    """Dashboards see it go."""
     person = site.device("n1")
     status = f"{ROOT}/nodes/n1/status"
     gone = LastWill(topic=status, payload=b"offline")
@@ -331,8 +327,7 @@ async def test_an_eviction_from_a_broker_that_is_down_is_unreachable(site):
         await mosquitto.evict(HOST, site.port, "n1", tls=context)
 
 
-async def test_an_eviction_with_a_revoked_certificate_says_so(site):
-    """Never mistaken for done."""
+async def test_eviction_with_a_revoked_certificate_fails(site):
     person = site.device("n1")
     site.revoked.append(person.serial)
     async with running(site.mosquitto()):
@@ -343,26 +338,25 @@ async def test_an_eviction_with_a_revoked_certificate_says_so(site):
 async def test_a_renewed_server_certificate_is_shown_without_a_restart(site):
     """SIGHUP is enough for the broker's own certificate."""
     async with running(site.mosquitto()) as broker:
-        pid, before = broker.pid, shown(site)
+        pid, before = broker.pid, served_certificate(site)
         await broker.reload(site.material())
-        assert shown(site) != before
+        assert served_certificate(site) != before
         assert broker.pid == pid
 
 
-def shown(site: BrokerSite) -> bytes:
+def served_certificate(site: BrokerSite) -> bytes:
     """The certificate the broker shows now."""
     return tls.peer_certificate(HOST, site.port, timeout=PATIENCE)
 
 
-async def test_a_missing_program_is_told_and_not_tried_for_ever(site):
-    """The operator hears what to install."""
+async def test_missing_broker_program_is_a_config_error(site):
     with pytest.raises(ConfigError, match="no such program on this machine"):
         await site.mosquitto(command=("no-such-broker",)).run()
 
 
 @pytest.mark.parametrize("folder", ["tmp_path", "public_folder"])
-async def test_an_ended_hub_takes_its_broker_along(folder, request):
-    """Even SIGKILL: the kernel ends the child, root's or another account's."""
+async def test_broker_exits_with_the_hub(folder, request):
+    """The kernel ends it even after SIGKILL, whichever user it runs as."""
     hub = await asyncio.create_subprocess_exec(
         *(sys.executable, "-c", HUB, str(request.getfixturevalue(folder))),
         stdout=asyncio.subprocess.PIPE,
@@ -398,28 +392,28 @@ def running_state(pid: int) -> str:
         return ""
 
 
-async def test_a_broker_left_behind_is_ended_by_the_next_hub(site):
-    """By number and start time, so that nobody else's process is."""
+async def test_new_hub_stops_an_orphaned_broker(site):
+    """It is identified by PID and start time, so no other process is hit."""
     left = await asyncio.create_subprocess_exec("sleep", "1000")
     child_process.write_pid_file(site.folder / "broker" / "pid", left.pid)
     async with running(site.mosquitto()):
         assert await left.wait() == -signal.SIGTERM
 
 
-async def test_the_broker_is_not_root(site, public_folder):
-    """It becomes its own account, where that can reach the folder."""
+async def test_broker_drops_root(site, public_folder):
+    """This requires that its own user can reach the folder."""
     site.folder = public_folder
     async with running(site.mosquitto()) as broker:
         state, key = (site.folder / "broker" / name for name in ("state", "server.key"))
         assert broker.pid is not None
         assert account_of(broker.pid) == state.stat().st_uid != 0
         assert (key.stat().st_uid, key.stat().st_mode & 0o777) == (0, 0o640)
-        before = shown(site)
+        before = served_certificate(site)
         await broker.reload(site.material())
-        assert shown(site) != before
+        assert served_certificate(site) != before
 
 
-async def test_in_a_private_folder_it_stays_root(site):
+async def test_broker_stays_root_in_a_private_folder(site):
     """The test's own folder is closed to others, as /root is."""
     async with running(site.mosquitto()) as broker:
         assert broker.pid is not None

@@ -1,4 +1,4 @@
-"""Containers call each other by name, and nobody else does: a real lab."""
+"""Service discovery, network policy and published ports in a real lab."""
 
 import json
 import shlex
@@ -53,7 +53,7 @@ every = "*"
 image = "REGISTRY/web:1"
 serves = [80, 81]
 """
-ODD = """
+MALFORMED_DNS = """
 import os, socket
 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
     asking.connect(("240.0.0.1", 53))
@@ -83,7 +83,7 @@ every = "*"
 """
 IPV4, TUNNEL = b"\x08\x00", 8446
 REFUSED = "refused"
-SIXTH = "2001:db8::5"
+IPV6_ADDRESS = "2001:db8::5"
 DB = "web 1 on db-1"
 
 
@@ -100,7 +100,7 @@ class Fleet:
         return inside.run(self.lab, node, container, command)
 
     def asked(self, node: str, workload: str, url: str, within: int = 20) -> str:
-        """What a workload's copy is answered; `REFUSED` where it is told so at once."""
+        """Return the response that a replica gets, or `REFUSED` if the connection is refused."""
         ask = f"curl --silent --globoff --max-time {within} {url}"
         told = f"{ask} || {{ [ $? != 7 ] || echo {REFUSED}; }}"
         return self.inside(node, f"{workload}@{node}", told).split("\n")[0]
@@ -118,15 +118,15 @@ def fleet(lab_pool) -> Iterator[Fleet]:
         yield made
 
 
-def test_who_may_calls_by_name(fleet):
-    """Its own deployment, and another one where both said so; on both devices."""
+def test_allowed_callers_reach_a_service_by_name(fleet):
+    """Allowed are its own deployment, and others with matching `calls` and `accepts`."""
     for node in (fleet.near, fleet.far):
         for caller in ("shop/web", "shop/watch", "reports/daily"):
             assert fleet.asked(node, caller, "http://db/") == DB
     assert fleet.asked(fleet.far, "shop/web", "http://db.shop.internal/") == DB
 
 
-def test_nobody_else_does(fleet):
+def test_other_callers_are_refused(fleet):
     """By name, by the service's address, by the container's own, over IPv6."""
     lab = fleet.lab
     address = fleet.inside(fleet.far, f"shop/web@{fleet.far}", "getent hosts db")
@@ -144,8 +144,8 @@ def test_nobody_else_does(fleet):
             assert fleet.asked(node, "reports/weekly", f"http://{shown}/") == REFUSED
 
 
-def test_between_devices_everything_is_sealed(fleet):
-    """Whoever listens on the LAN hears WireGuard, and what neighbours say."""
+def test_traffic_between_devices_is_encrypted(fleet):
+    """Only WireGuard and gossip appear on the LAN."""
 
     def call() -> None:
         for _ in range(5):
@@ -164,8 +164,7 @@ def test_between_devices_everything_is_sealed(fleet):
 
 
 @pytest.mark.long
-def test_who_asks_dns_alone_is_told_the_same(fleet):
-    """Address and port of what it may call, and of nothing else."""
+def test_dns_answers_only_for_allowed_services(fleet):
     ask = "timeout 5 busybox nslookup -type={} {} || echo none"
     for node in (fleet.near, fleet.far):
         for caller in ("shop/web", "reports/daily"):
@@ -181,8 +180,7 @@ def test_who_asks_dns_alone_is_told_the_same(fleet):
         assert "241." not in found
 
 
-def test_people_see_who_calls_whom(fleet):
-    """And a script can ask whether somebody can."""
+def test_net_and_net_why_show_the_policy(fleet):
     lab = fleet.lab
     (db,) = json.loads(lab.edgectl("net", "db", "-o", "json").stdout)
     assert (db["service"], db["healthy"], db["nodes"]) == ("shop/db", 1, [fleet.near])
@@ -193,8 +191,8 @@ def test_people_see_who_calls_whom(fleet):
 
 
 @pytest.mark.long
-def test_people_try_a_call(fleet):
-    """As the container would make it: its device's own programs are not let in."""
+def test_net_ping_connects_from_the_container(fleet):
+    """The device's own programs are refused."""
     lab = fleet.lab
     (page,) = (e["node"] for e in lab.rows("ps") if e["replica"] == "page.1")
     called = ("net", "ping", "reports/daily", "page", "-o", "json")
@@ -214,29 +212,27 @@ def test_people_try_a_call(fleet):
     assert "✓ connection" in lab.edgectl("net", "why", "reports/daily", "db").stdout
 
 
-def test_people_see_the_tunnel(fleet):
-    """Both ends of it, and that something passed."""
+def test_net_links_shows_both_tunnel_ends(fleet):
     rows = json.loads(fleet.lab.edgectl("net", "links", "-o", "json").stdout)
     assert [(row["node"], row["peer"]) for row in rows] == [("n1", "n2"), ("n2", "n1")]
     assert all(row["received"] and row["heard_ago"] is not None for row in rows)
 
 
-def test_a_port_answers_where_the_manifest_says(fleet):
-    """On the LAN over both families, on the device, and from containers."""
+def test_published_port_listens_on_the_declared_addresses(fleet):
     lab, answer = fleet.lab, "web 1 on web-n1"
     assert lab.fetch("n1") == answer
     assert lab.fetch("n1", port=8081) == ""
     ask = "curl --silent --globoff --max-time 20"
-    lab.run("n1", f"ip address add {SIXTH}/64 dev eth0 nodad")
-    for place in ("localhost:8080", "127.0.0.1:8081", f"[{SIXTH}]:8080"):
+    lab.run("n1", f"ip address add {IPV6_ADDRESS}/64 dev eth0 nodad")
+    for place in ("localhost:8080", "127.0.0.1:8081", f"[{IPV6_ADDRESS}]:8080"):
         assert lab.run("n1", f"{ask} 'http://{place}/'") == answer
     outside = f"http://{lab.address('n1')}:8080/"
     for caller in ("reports/weekly", "shop/web"):
         assert fleet.asked("n1", caller, outside) == answer
 
 
-def test_every_device_answers_on_a_port_of_the_site(fleet):
-    """Also the one without a replica; what it listens on itself stays its own."""
+def test_site_port_answers_on_every_device(fleet):
+    """This includes devices without a replica."""
     lab, far = fleet.lab, fleet.far
     assert lab.fetch(fleet.near, port=8082) == DB
     assert lab.fetch(far, port=8082) == DB
@@ -245,8 +241,7 @@ def test_every_device_answers_on_a_port_of_the_site(fleet):
 
 
 @pytest.mark.long
-def test_the_network_is_told_where_ports_are(fleet):
-    """Once an operator wants it; every device of the site will do."""
+def test_site_dns_announces_published_ports_to_the_lan(fleet):
     lab = fleet.lab
     ask = f"busybox nslookup -type={{}} {{}} {lab.address(fleet.far)} || true"
     address, service = "db.shop.internal", "_8082._tcp.db.shop.internal"
@@ -262,8 +257,8 @@ def test_the_network_is_told_where_ports_are(fleet):
     lab.edgectl("site", "dns", "lab", "--off")
 
 
-def test_emptied_rules_are_back_at_once(fleet):
-    """Debian's own service does that whenever it is started."""
+def test_flushed_nftables_rules_are_restored(fleet):
+    """Debian's nftables service flushes them whenever it starts."""
     lab = fleet.lab
     lab.run(fleet.near, "for _ in 1 2 3 4 5; do nft flush ruleset; sleep 0.05; done")
     wait(lambda: lab.fetch(fleet.near), "the port answers again")
@@ -272,7 +267,7 @@ def test_emptied_rules_are_back_at_once(fleet):
     assert fleet.asked(fleet.near, "reports/weekly", f"http://{own}/") == REFUSED
 
 
-SLIPPING = """
+CONNECT_DURING_FLUSH = """
 import pathlib, socket, sys, time
 while True:  # until nobody is there to refuse it
     try:
@@ -294,11 +289,10 @@ except OSError:
 """
 
 
-def test_who_slipped_through_is_thrown_out(fleet):
-    """A connection that was made while there were no rules does not outlast that."""
+def test_connections_made_during_a_flush_are_closed(fleet):
     lab, near = fleet.lab, fleet.near
     script = lab.folder / "slipping.py"
-    script.write_text(SLIPPING)
+    script.write_text(CONNECT_DURING_FLUSH)
     own = fleet.inside(near, "shop/db.1", "hostname -I").split()
     assert len(own) == 2  # of IPv4 and of IPv6
     with ThreadPoolExecutor(2) as pool:
@@ -315,8 +309,7 @@ def test_who_slipped_through_is_thrown_out(fleet):
 
 
 @pytest.mark.long
-def test_an_answer_that_was_begun_is_finished(fleet):
-    """Whoever asked before a new version came hears the end of it."""
+def test_update_lets_requests_in_flight_finish(fleet):
     lab = fleet.lab
     lab.edgectl("deploy", lab.manifest("slow", SLOW.format(turn=1)))
     ask = "timeout 12 busybox nc db 80 </dev/null || echo none"
@@ -329,8 +322,7 @@ def test_an_answer_that_was_begun_is_finished(fleet):
 
 
 @pytest.mark.long
-def test_who_gives_itself_an_address_of_others_is_not_heard(fleet):
-    """It has the rights of nobody else."""
+def test_spoofed_source_address_is_dropped(fleet):
     near = fleet.near
     web = fleet.inside(near, f"shop/web@{near}", "hostname -I").split()[0]
     db = fleet.inside(near, f"shop/web@{near}", "getent hosts db").split()[0]
@@ -341,17 +333,16 @@ def test_who_gives_itself_an_address_of_others_is_not_heard(fleet):
 
 
 @pytest.mark.long
-def test_odd_questions_end_no_dns_server(fleet):
-    """Neither nonsense, nor much of it, nor an answer that nobody asked for."""
+def test_dns_server_survives_malformed_queries(fleet):
     script = fleet.lab.folder / "odd.py"
-    script.write_text(ODD)
+    script.write_text(MALFORMED_DNS)
     place = f"shop/web@{fleet.far}"
     fleet.inside(fleet.far, place, f"{shlex.quote(sys.executable)} {script}")
     ask = "timeout 5 busybox nslookup -type=a db.shop.internal || echo none"
     assert "241." in fleet.inside(fleet.far, place, ask)
 
 
-WATCHING = """
+MONITOR = """
 import subprocess, threading, time
 def follow(name, words):
     words = ["timeout", "8", *words]
@@ -365,11 +356,10 @@ for each in watched.items():
 
 
 @pytest.mark.long
-def test_a_container_starts_behind_its_rules(fleet):
-    """What it may do stands before its cable does."""
+def test_rules_are_installed_before_the_veth_is_created(fleet):
     lab, text = fleet.lab, 'name = "late"\n[workload.w]\nimage = "REGISTRY/web:1"\n'
     script = lab.folder / "watching.py"
-    script.write_text(WATCHING)
+    script.write_text(MONITOR)
     with ThreadPoolExecutor(1) as pool:
         watching = pool.submit(lab.run, "n1", f"{shlex.quote(sys.executable)} {script}")
         time.sleep(1)
@@ -383,14 +373,13 @@ def test_a_container_starts_behind_its_rules(fleet):
     lab.edgectl("delete", "late")
 
 
-def test_closed_connections_make_room_soon(fleet):
-    """The kernel's own two minutes fill its table where many are short."""
+def test_conntrack_time_wait_is_shortened(fleet):
+    """The default of two minutes fills the table when many connections are short."""
     where = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait"
     assert fleet.lab.run("n1", f"cat {where}") == "30"
 
 
-def test_a_cable_that_somebody_removed_is_back(fleet):
-    """With a start of its container."""
+def test_deleted_veth_is_recreated(fleet):
     lab, near = fleet.lab, fleet.near
     own = fleet.inside(near, "shop/db.1", "hostname -I").split()[0]
     lab.run(near, f"ip link delete tt{own.rpartition('.')[2]}")
@@ -398,7 +387,7 @@ def test_a_cable_that_somebody_removed_is_back(fleet):
     wait(lambda: fleet.asked(fleet.far, "shop/web", "http://db/") == DB, "neighbours")
 
 
-def test_a_restart_of_the_daemon_cuts_nobody(fleet):
+def test_daemon_restart_keeps_connectivity(fleet):
     """The table stays, and so do tunnels and containers."""
     lab, near = fleet.lab, fleet.near
     pids = lab.run(near, "podman ps --format '{{.Pid}}' | sort")
@@ -412,7 +401,7 @@ def test_a_restart_of_the_daemon_cuts_nobody(fleet):
 
 
 def test_callers_follow_a_takeover(fleet):
-    """With hub and broker away; the name stays, and so does its address."""
+    """Hub and broker are down; the service keeps its name and address."""
     for each in ("hub", "broker"):
         fleet.lab.lab("cut", each)
     fleet.lab.lab("kill", fleet.near)

@@ -1,4 +1,4 @@
-"""A program of today on what a newer release left: a sentence, and nothing changes."""
+"""Programs refuse state that a newer release wrote, and leave it unchanged."""
 
 import os
 import sqlite3
@@ -28,7 +28,7 @@ def content(folder: Path) -> dict[Path, bytes]:
 
 
 def refused(program: str, folder: Path, *words: str) -> str:
-    """What a program says that must end with 1 and leave the folder alone."""
+    """Return the error of a program that must exit with 1 and not change the folder."""
     before = content(folder)
     done = run(program, folder, *words)
     assert done.returncode == 1, done.stderr
@@ -47,7 +47,7 @@ def newer(tmp_path: Path) -> Path:
 
 
 def test_the_hub_leaves_a_newer_database_alone(tmp_path: Path) -> None:
-    """Also its certificates, which it issues anew at a start."""
+    """This includes its certificates, which a normal start reissues."""
     state = tmp_path / "hub"
     place = ("--state", str(state), "--url", "https://127.0.0.1:1")
     assert run(programs.HUB, state, "init", *place).returncode == 0

@@ -1,4 +1,4 @@
-"""mDNS among devices, each in a network namespace, with liars on the same LAN."""
+"""Discovery of neighbours by mDNS, including forged answers on the same LAN."""
 
 import os
 import subprocess
@@ -17,7 +17,7 @@ ADDRESSES = {ONE: "10.231.78.1", OTHER: "10.231.78.2"}
 FIRST, SECOND = "d-" + "1" * 24, "d-" + "2" * 24
 SECOND_AT = f"{SECOND} 10.231.78.2 8445"
 
-LIE = """
+FORGER = """
 import random, socket, sys, time
 from zeroconf import DNSAddress, DNSOutgoing, DNSPointer, DNSService, DNSText, const
 
@@ -59,7 +59,7 @@ def ip(*words: str) -> None:
 
 @pytest.fixture(scope="module", autouse=True)
 def cable() -> Iterator[None]:
-    """Two machines with one cable between them."""
+    """Two namespaces joined by a veth pair."""
     for namespace in ADDRESSES:
         ip("netns", "add", namespace)
     try:
@@ -75,8 +75,8 @@ def cable() -> Iterator[None]:
             ip("netns", "delete", namespace)
 
 
-class Looking:
-    """One lookout process, and what it printed so far."""
+class MdnsBrowser:
+    """An mDNS browser process and its output so far."""
 
     def __init__(self, namespace: str, device: str) -> None:
         enter = ["nsenter", f"--net=/run/netns/{namespace}", sys.executable]
@@ -96,7 +96,7 @@ class Looking:
             self.lines.put(line.strip())
 
     def ask(self, *devices: str) -> None:
-        """Say who is missing."""
+        """Set the devices to search for."""
         assert self.process.stdin
         self.process.stdin.write(" ".join(devices) + "\n")
         self.process.stdin.flush()
@@ -126,9 +126,9 @@ class Looking:
 
 
 @contextmanager
-def looking(namespace: str, device: str) -> Iterator[Looking]:
-    """A lookout that is gone afterwards."""
-    made = Looking(namespace, device)
+def mdns_browser(namespace: str, device: str) -> Iterator[MdnsBrowser]:
+    """Run an mDNS browser for the duration of the block."""
+    made = MdnsBrowser(namespace, device)
     try:
         yield made
     finally:
@@ -138,9 +138,9 @@ def looking(namespace: str, device: str) -> Iterator[Looking]:
             pass
 
 
-def test_two_that_miss_each_other_meet():
-    """Each asks and answers; with its input each ends, and says goodbye."""
-    with looking(ONE, FIRST) as one, looking(OTHER, SECOND) as other:
+def test_two_devices_find_each_other():
+    """The browser exits when its stdin is closed."""
+    with mdns_browser(ONE, FIRST) as one, mdns_browser(OTHER, SECOND) as other:
         one.ask(SECOND)
         other.ask(FIRST)
         assert one.next(10) == SECOND_AT
@@ -149,21 +149,19 @@ def test_two_that_miss_each_other_meet():
         assert one.process.returncode == 0
 
 
-def test_who_misses_nobody_is_not_asked_for():
-    """Names that were not asked for are never printed."""
-    with looking(ONE, FIRST) as one, looking(OTHER, SECOND):
+def test_reports_only_requested_devices():
+    with mdns_browser(ONE, FIRST) as one, mdns_browser(OTHER, SECOND):
         one.ask("d-" + "3" * 24)
         assert one.next(4) == ""
 
 
-def test_two_that_share_ipv6_alone_meet():
-    """Each family there is has its turn."""
+def test_finds_a_device_on_an_ipv6_only_lan():
     for namespace, address in ((ONE, "fd00:78::1"), (OTHER, "fd00:78::2")):
         ip("-n", namespace, "-4", "address", "flush", "dev", "eth0")
         added = ("address", "add", f"{address}/64", "dev", "eth0", "nodad")
         ip("-n", namespace, *added)
     try:
-        with looking(ONE, FIRST) as one, looking(OTHER, SECOND) as other:
+        with mdns_browser(ONE, FIRST) as one, mdns_browser(OTHER, SECOND) as other:
             one.ask(SECOND)
             other.ask(FIRST)
             assert one.next(10) == f"{SECOND} fd00:78::2 8445"
@@ -174,21 +172,20 @@ def test_two_that_share_ipv6_alone_meet():
             ip("-n", namespace, "address", "add", f"{address}/24", "dev", "eth0")
 
 
-def test_a_newcomer_is_found_later():
-    """The look goes on."""
-    with looking(ONE, FIRST) as one:
+def test_finds_a_device_that_starts_later():
+    with mdns_browser(ONE, FIRST) as one:
         one.ask(SECOND)
         assert one.next(3) == ""
-        with looking(OTHER, SECOND):
+        with mdns_browser(OTHER, SECOND):
             assert one.next(20) == SECOND_AT
 
 
-def test_liars_cost_little_and_only_say_where():
+def test_forged_answers_use_bounded_memory_and_output():
     """Foreign TXT, our own name, goodbyes, years of TTL: 48,000 records a minute."""
-    lie = ["nsenter", f"--net=/run/netns/{OTHER}", sys.executable, "-c", LIE]
+    lie = ["nsenter", f"--net=/run/netns/{OTHER}", sys.executable, "-c", FORGER]
     liar = subprocess.Popen([*lie, "15", FIRST, SECOND], cwd=ROOT)
     try:
-        with looking(ONE, FIRST) as one, looking(OTHER, SECOND):
+        with mdns_browser(ONE, FIRST) as one, mdns_browser(OTHER, SECOND):
             one.ask(SECOND)
             liar.wait(30)
             said = one.all()
@@ -197,7 +194,7 @@ def test_liars_cost_little_and_only_say_where():
             assert one.process.poll() is None
             assert one.memory() < 64 * 1024 * 1024
             one.ask(SECOND, "d-" + "3" * 24)
-            # What a liar said before may come first: a hint is only a place to try.
+            # Forged addresses may come first; an address is only a hint.
             assert any(one.next(90) == SECOND_AT for _ in range(100))
             one.end()
     finally:
@@ -205,16 +202,15 @@ def test_liars_cost_little_and_only_say_where():
         liar.wait()
 
 
-def test_no_network_is_no_error():
-    """It waits for one."""
+def test_waits_for_the_network_to_come_up():
     ip("-n", ONE, "link", "set", "eth0", "down")
     try:
-        with looking(ONE, FIRST) as one:
+        with mdns_browser(ONE, FIRST) as one:
             one.ask(SECOND)
             assert one.next(3) == ""
             assert one.process.poll() is None
             ip("-n", ONE, "link", "set", "eth0", "up")
-            with looking(OTHER, SECOND):
+            with mdns_browser(OTHER, SECOND):
                 assert one.next(20) == SECOND_AT
     finally:
         ip("-n", ONE, "link", "set", "eth0", "up")

@@ -1,7 +1,6 @@
-"""The pictures of docs/images, taken of a live fleet: `./dev pictures` puts them there.
+"""Screenshots of a live fleet, which `./dev pictures` saves to docs/images.
 
-Store 7 is made of real devices, so that one of them can be lost. Those of the other
-stores are there and say that they run what they were given.
+Store 7 has real devices, so that one can fail. The other stores have fake devices.
 """
 
 import os
@@ -55,7 +54,7 @@ sites = ["store-7"]
 failover = "MODE"
 """
 REAL = ("till-2", "till-1", "till-3", "camera-1", "display-1")
-"""Store 7. What may move begins on the first: it is a till before the others are."""
+"""Store 7. Movable replicas start on the first device, which is labelled before the others."""
 LOST = f"store-7-{REAL[0]}"
 STORE = ("camera-1", "display-1", "till-1", "till-2")
 CROWD = {
@@ -89,8 +88,8 @@ def fleet(tmp_path_factory):
         for site, devices in CROWD.items():
             join(lab, crowd, site, devices)
         for each in crowd.puppets.values():
-            each.mood = well
-        crowd.puppets[BROKEN].mood = ill
+            each.mood = healthy_status
+        crowd.puppets[BROKEN].mood = failing_status
         deploy(lab, "tills", TILLS)
         deploy(lab, "counter", EVERY, WORKLOAD="reader", ROLE="camera")
         deploy(lab, "doors", EVERY, WORKLOAD="gate", ROLE="gate")
@@ -142,20 +141,20 @@ def ready(lab: Lab) -> set[str]:
     return {e["name"] for e in lab.rows("get", "nodes") if e["state"] == "ready"}
 
 
-def well(place: ReplicaPlace) -> dict[str, Any]:
+def healthy_status(place: ReplicaPlace) -> dict[str, Any]:
     """Let the first wave prove a version, and half of the others."""
     proved = place.slot.endswith("till-1") or "@store-1-" in place.slot
     return {**puppets.well(place), "proved": proved}
 
 
-def ill(place: ReplicaPlace) -> dict[str, Any]:
+def failing_status(place: ReplicaPlace) -> dict[str, Any]:
     """A screen is not plugged in."""
     why = "cannot open /dev/dri/card0"
     return {"state": "backing-off", "healthy": False, "restarts": 9, "reason": why}
 
 
 def deploy(lab: Lab, name: str, text: str, **words: str) -> None:
-    """Hand a manifest in; nobody waits for the one that is ill."""
+    """Deploy a manifest without waiting for the failing device."""
     for each, value in {"NAME": name, **words}.items():
         text = text.replace(each, value)
     path = lab.manifest(name, text)
@@ -164,8 +163,8 @@ def deploy(lab: Lab, name: str, text: str, **words: str) -> None:
 
 @pytest.mark.long
 @pytest.mark.timeout(1200)
-def test_pictures_are_taken(fleet):
-    """Each page on a desk and on a phone, by day and by night."""
+def test_takes_screenshots(fleet):
+    """Each page at desktop and phone size, in the light and the dark theme."""
     folder = Path(os.environ.get("TUTTI_PICTURES") or fleet.folder)
     deploy(fleet, "tills", TILLS, **NEWER)
     fleet.lab("kill", "n1")

@@ -1,7 +1,6 @@
-"""A fleet whose programs came by pip, each with the extra of its machine alone.
+"""Installation with pip as in docs/install.md, with one extra per role.
 
-From a wheel and from a clone's address, by the lines of docs/install.md, on a machine
-that has nothing of this checkout on its path.
+It uses a wheel or a git URL, on a machine that has nothing of this checkout on its path.
 """
 
 import json
@@ -72,17 +71,17 @@ def clone(folder: Path) -> Path:
     return made
 
 
-def found(pattern: str, text: str = PAGE) -> str:
-    """Return the one place of a text that looks like this."""
+def find_one(pattern: str, text: str = PAGE) -> str:
+    """Return the only match of a pattern."""
     (only,) = re.findall(pattern, text, re.MULTILINE)
     return str(only)
 
 
-def lines(origin: str) -> dict[str, str]:
+def install_commands(origin: str) -> dict[str, str]:
     """Return what the page has people type, by the extra that they install."""
     if origin == "wheel":
-        return {each: found(rf"^/.*whl\[{each}\]'") for each in HOMES}
-    line = found(r"^/opt/tutti/bin/pip install .*git\+file.*")
+        return {each: find_one(rf"^/.*whl\[{each}\]'") for each in HOMES}
+    line = find_one(r"^/opt/tutti/bin/pip install .*git\+file.*")
     return {each: line.replace("[node]", f"[{each}]") for each in HOMES}
 
 
@@ -99,8 +98,8 @@ def root(
         else:
             made.run("mkdir", "-p", "/path/to")
             made.copy(clone(folder), "/path/to/clone")
-        begin = found(r"^python3 -m venv .*\n.*--upgrade pip$")
-        for extra, line in lines(request.param).items():
+        begin = find_one(r"^python3 -m venv .*\n.*--upgrade pip$")
+        for extra, line in install_commands(request.param).items():
             script = f"cd /root\n{begin}\n{line}".replace("/opt/tutti", HOMES[extra])
             made.run("sh", "-exc", script, is_online=True)
 
@@ -114,7 +113,7 @@ def services(root: Root) -> Iterator[ExitStack]:
     with ExitStack() as running:
         root.write("/root/registry.yml", STORAGE)
         serve(root, running, "docker-registry", "serve", "/root/registry.yml")
-        wait(lambda: answer(root, f"http://{REGISTRY}/v2/") == "200", "a registry")
+        wait(lambda: http_status(root, f"http://{REGISTRY}/v2/") == "200", "a registry")
         root.run("sh", "-c", WEB.replace("REGISTRY", REGISTRY))
         yield running
 
@@ -130,7 +129,7 @@ def serve(root: Root, running: ExitStack, *words: str) -> None:
     running.callback(end)
 
 
-def answer(root: Root, url: str) -> str:
+def http_status(root: Root, url: str) -> str:
     """Return the status that a web server answers with."""
     script = 'curl -ks -o /dev/null -w "%{http_code}" "$0" || true'
     return root.run("sh", "-c", script, url)
@@ -142,16 +141,16 @@ def states(root: Root) -> list[str]:
     return [each["state"] for each in rows]
 
 
-def test_what_is_printed_makes_a_fleet(root: Root, services: ExitStack) -> None:
+def test_printed_commands_set_up_a_fleet(root: Root, services: ExitStack) -> None:
     """One command on the hub, one on the operator's machine, one line on the device."""
     said = root.run(HUB, "install", "--url", URL)
     serve(root, services, HUB, "run")
-    wait(lambda: answer(root, f"{URL}/v1/hub") == "200", "the hub")
-    line = found(r"edgectl (fleet init .*)", said)
+    wait(lambda: http_status(root, f"{URL}/v1/hub") == "200", "the hub")
+    line = find_one(r"edgectl (fleet init .*)", said)
     words = line.replace("NAME", "shop").replace("SITE", "market").split()
     said = root.run(EDGECTL, *words, "--no-passphrase")
     assert "requires edge-node to be installed" in said
-    said = root.run("sh", "-c", found(r"^echo .*", said))
+    said = root.run("sh", "-c", find_one(r"^echo .*", said))
     assert "check that Podman can start a container" in said
     socket = "unix:///run/podman/podman.sock"
     root.run("mkdir", "-p", "/run/podman")
@@ -161,18 +160,17 @@ def test_what_is_printed_makes_a_fleet(root: Root, services: ExitStack) -> None:
     root.write("/root/web.toml", MANIFEST)
     root.run(EDGECTL, "registry", "login", REGISTRY, "--plain-http")
     root.run(EDGECTL, "deploy", "--yes", "/root/web.toml")
-    assert answer(root, "http://127.0.0.1:8080/") == "200"
+    assert http_status(root, "http://127.0.0.1:8080/") == "200"
 
 
-def test_recipes_of_images_came_along(root: Root) -> None:
+def test_image_recipes_are_packaged(root: Root) -> None:
     """No clone is needed to build an image."""
     listed = json.loads(root.run(EDGECTL, "image", "list", "-o", "json"))
     wanted = {path.parent.name for path in ROOT.glob("firmware-images/*/recipe.toml")}
     assert {each["name"] for each in listed} == wanted
 
 
-def test_the_operators_extra_is_enough_for_the_operator(root: Root) -> None:
-    """Only a lab runs hubs and devices; playing them needs neither."""
+def test_cli_extra_is_enough_for_all_commands_and_simulation(root: Root) -> None:
     for name in COMMANDS:
         root.run(EDGECTL, name, "--help")
     root.write("/root/web.toml", MANIFEST)
@@ -180,13 +178,12 @@ def test_the_operators_extra_is_enough_for_the_operator(root: Root) -> None:
     assert "n1" in root.run(EDGECTL, *play)
 
 
-def test_what_a_lab_lacks_is_said_and_helps(root: Root) -> None:
-    """Before anything is made; the advice works as it is printed."""
+def test_lab_up_suggests_a_working_install_command(root: Root) -> None:
     said = root.run(EDGECTL, "lab", "up", code=1)
-    advice = found(r"/opt/cli/bin/python3? -m pip install '.*'", said)
+    advice = find_one(r"/opt/cli/bin/python3? -m pip install '.*'", said)
     assert root.run(EDGECTL, "lab", "status", code=3)
     root.run("sh", "-c", advice, is_online=True)
-    # A person's own modules have nothing to do with ours.
+    # Modules in the working directory must not shadow Tutti's.
     for name in ("edge", "hub", "node", "json"):
         root.write(f"/root/work/{name}.py", "raise SystemExit('not mine')")
     try:

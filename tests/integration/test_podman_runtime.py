@@ -1,4 +1,4 @@
-"""The node's hands on a real Podman: looks, images, probes, and its failures."""
+"""The container runtime on a real Podman: observation, images, probes and failures."""
 
 import asyncio
 import gc
@@ -25,7 +25,7 @@ from tests.support.replicas import a_replica
 
 
 async def test_a_missing_host_path_fails_before_the_old_one_stops(device, web):
-    """What cannot be created must not cost what runs."""
+    """A failed creation must not stop the running container."""
     old = await device.running(replica(web))
     broken = (Volume(source="/no/such/folder", target="/x"),)
     workload = Workload(name="web", image=web, volumes=broken)
@@ -55,8 +55,7 @@ async def test_foreign_containers_are_counted_and_left_alone(device, web):
     assert (await device.look()).foreign == 2
 
 
-async def test_a_look_touches_nothing_that_runs(device, web):
-    """A second daemon adopts what the first one started."""
+async def test_new_daemon_adopts_running_containers(device, web):
     wanted = replica(web, command=SLEEP)
     first = await device.running(wanted)
     second = Device(device.box)
@@ -72,7 +71,7 @@ async def test_a_command_probe_runs_inside(device, web):
 
 
 async def test_the_last_lines_of_both_streams_are_read(device, web):
-    """Of a container that ended, too: that is when they are wanted."""
+    """This also works after the container has exited."""
     script = "for i in $(seq 50); do echo line $i; done; echo boom >&2; exit 3"
     wanted = replica(web, command=("sh", "-c", script), failover="strict")
     await device.runtime.create(wanted)
@@ -83,8 +82,7 @@ async def test_the_last_lines_of_both_streams_are_read(device, web):
     assert set(log.decode().splitlines()) == {"line 49", "line 50", "boom"}
 
 
-async def test_a_command_that_hangs_is_not_piled_up(device, web):
-    """The next probe says so instead of starting another."""
+async def test_hung_exec_blocks_further_execs(device, web):
     container = await device.running(replica(web, command=SLEEP))
     with pytest.raises(Unreachable, match="timed out"):
         await device.runtime.execute(container.id, ["sleep", "60"], within=0.5)
@@ -92,8 +90,8 @@ async def test_a_command_that_hangs_is_not_piled_up(device, web):
         await device.runtime.execute(container.id, ["true"], within=5)
 
 
-async def test_the_service_leaves_when_it_is_not_needed(device, web):
-    """No connection is kept: idle, the device holds no 40 MB service."""
+async def test_podman_service_exits_when_idle(device, web):
+    """No connection stays open, so an idle device saves the service's 40 MB."""
     await device.settle(replica(web))
     assert device.box.is_serving
     await until(lambda: not device.box.is_serving)
@@ -101,8 +99,7 @@ async def test_the_service_leaves_when_it_is_not_needed(device, web):
 
 # podman-py leaves its socket open when nobody answers.
 @pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning")
-async def test_nobody_at_the_socket_is_a_temporary_failure(tmp_path):
-    """With the address and what to check."""
+async def test_missing_podman_socket_is_a_temporary_failure(tmp_path):
     logs = LogLocations(str(tmp_path / "disk"), str(tmp_path / "memory"))
     host = HostConfig(fleet="f", node="n", architecture="amd64", secrets="/x", logs=logs)
     runtime = PodmanRuntime(f"unix://{tmp_path}/podman.sock", host)
@@ -112,7 +109,6 @@ async def test_nobody_at_the_socket_is_a_temporary_failure(tmp_path):
 
 
 async def test_a_container_that_is_gone_may_be_stopped_and_removed(device):
-    """Somebody else was quicker: that is what was wanted."""
     gone = "f" * 64
     await device.runtime.stop(gone, is_immediate=True)
     await device.runtime.remove(gone)
@@ -139,8 +135,8 @@ async def test_a_pulled_image_is_the_signed_one_and_runs(device, pushed):
     assert container.image_id == pushed.platforms[0].image_id
 
 
-async def test_what_was_signed_for_a_device_comes_whatever_podman_would_choose(device, pushed):
-    """It asks the processor: that of a Pi Zero says 7, and runs what is for v6."""
+async def test_pulls_the_signed_platform_regardless_of_podman_choice(device, pushed):
+    """Podman asks the CPU, and a Pi Zero reports v7 but runs v6 images."""
     box, name = device.box, f"{pushed.reference.partition('/')[0]}/list"
     digest_file = box.folder / "index"
     box.podman("manifest", "create", "localhost/list")
@@ -158,7 +154,6 @@ async def test_what_was_signed_for_a_device_comes_whatever_podman_would_choose(d
 
 
 async def test_an_image_that_differs_is_refused_and_removed(device, pushed):
-    """The registry answered with what nobody signed for this machine."""
     device.box.podman("rmi", "--force", pushed.platforms[0].image_id)
     other = msgspec.structs.replace(pushed.platforms[0], image_id="sha256:" + "e" * 64)
     with pytest.raises(TrustError, match="was signed") as caught:
@@ -167,15 +162,15 @@ async def test_an_image_that_differs_is_refused_and_removed(device, pushed):
     assert pushed.digest not in device.box.podman("images", "--digests")
 
 
-async def test_a_registry_that_is_away_is_a_temporary_failure(device, pushed):
-    """Podman's answer is 200; its last line tells."""
+async def test_unreachable_registry_is_a_temporary_failure(device, pushed):
+    """Podman answers 200 and reports the error in its last line."""
     away = msgspec.structs.replace(pushed, reference="127.0.0.1:5999/pulled")
     with pytest.raises(RuntimeFailure, match="refused"):
         await device.runtime.pull(away, away.platforms[0])
 
 
 async def test_an_image_that_vanished_is_noticed(device, web):
-    """Somebody pruned: the failed creation makes the next look ask again."""
+    """After a prune, the failed creation invalidates the image cache."""
     wanted = replica(signed(device.box.make_image("localhost/brief:1", "ENV B=1")))
     image_id = wanted.workload.image.digest
     assert image_id in (await device.look(wanted)).images
@@ -185,7 +180,7 @@ async def test_an_image_that_vanished_is_noticed(device, web):
     assert (await device.look(wanted)).images == frozenset()
 
 
-async def test_the_store_is_where_images_are(device):
+async def test_image_folder_is_the_podman_store(device):
     """Disk space is measured there."""
     assert await device.runtime.image_folder() == device.box.folder / "root"
 
@@ -200,8 +195,8 @@ async def test_two_creations_of_one_name_make_one_container(device, web):
     assert len((await device.look(wanted)).containers) == 1
 
 
-async def test_a_container_starts_again_when_what_it_covers_is_gone(device, web):
-    """Folders in /run are gone after a power cut; a monitor must not be."""
+async def test_recreates_a_container_whose_masked_folder_is_gone(device, web):
+    """A power cut empties /run, and a container that mounts the host must still start."""
     shown, own = device.box.folder / "shown", device.box.folder / "shown/own"
     own.mkdir(parents=True)
     (own / "key").write_text("secret")
@@ -220,8 +215,8 @@ async def test_a_container_starts_again_when_what_it_covers_is_gone(device, web)
     assert second.id != first.id
 
 
-async def test_a_creation_that_a_power_cut_ended_is_done_anew(device, web):
-    """Podman wrote the container's files, and not yet that it has one."""
+async def test_retries_a_creation_interrupted_by_a_power_cut(device, web):
+    """Podman wrote the container's files but not its database entry."""
     (database,) = device.box.folder.glob("root/libpod/*.db")
     before = database.read_bytes()
     wanted = replica(web, command=SLEEP)
@@ -233,8 +228,7 @@ async def test_a_creation_that_a_power_cut_ended_is_done_anew(device, web):
     assert (await device.running(wanted)).id != lost.id
 
 
-async def test_figures_of_a_container_come_from_the_kernel(device, web):
-    """Whichever control groups this machine has; Podman is not asked."""
+async def test_container_metrics_come_from_cgroups(device, web):
     container = await device.running(replica(web))
     workloads = WorkloadSampler(cores=1)
     workloads.read([container], ReplicaHealthStats(), 1.0)
@@ -243,8 +237,7 @@ async def test_figures_of_a_container_come_from_the_kernel(device, web):
     assert {"cpu_percent", "net_rx_bytes", "net_tx_bytes"} <= found.keys()
 
 
-async def test_a_workload_publishes_through_a_socket_of_its_own(device, web):
-    """It sees the folder wherever its daemon was started from."""
+async def test_workload_publishes_custom_metrics_through_its_socket(device, web):
     workload = Workload(name="web", image=web, telemetry=True)
     container = await device.running(a_replica(workload=workload))
     endpoint = CustomMetricsServer(Path(device.host.metrics_folder))

@@ -1,4 +1,4 @@
-"""Images come from registries as people have them: slow, broken off, full, private."""
+"""Image pulls from slow, interrupted, rate-limited and private registries."""
 
 import os
 import subprocess
@@ -38,7 +38,7 @@ PLAIN = RegistryAccess(is_plain=True)
 
 @pytest.fixture(scope="module")
 def log(box) -> Iterator[Path]:
-    """What a front of the registry was asked; it runs as long as this file."""
+    """The request log of a registry proxy that runs for the whole file."""
     box.start_registry()
     log = box.folder / "front.log"
     log.touch()
@@ -92,8 +92,8 @@ def pushed(box, log) -> Image:
 
 
 @pytest.fixture
-def fetching(device, box) -> ImagePuller:
-    """How the device fetches; an operator said that the registry has no TLS."""
+def puller(device, box) -> ImagePuller:
+    """The device's image puller, with plain HTTP allowed."""
     command = ("nsenter", f"--net=/run/netns/{device.box.name}", "--", *COMMAND)
     return ImagePuller(
         runtime=device.runtime,
@@ -110,7 +110,7 @@ def pull(image: Image, fault: str) -> Pull:
     return Pull(image=there, platform=image.platforms[0], reason="x")
 
 
-async def fetched(device: Device, fetching: ImagePuller, wanted: Pull) -> str:
+async def pull_and_run(device: Device, fetching: ImagePuller, wanted: Pull) -> str:
     """Fetch an image, see it run, remove it; return the names it had."""
     await fetching.pull_image(wanted)
     names = device.box.podman("images", "--format={{.Repository}}:{{.Tag}}")
@@ -132,10 +132,9 @@ def sent(log: Path, kind: str) -> list[int]:
     return [int(size) for _, path, size in lines if f"/{kind}/" in path]
 
 
-async def test_registry_that_breaks_off_in_every_layer(device, fetching, pushed, log):
-    """Reading goes on where it stopped: no byte comes twice."""
+async def test_interrupted_layers_resume_without_repeating_bytes(device, puller, pushed, log):
     sent(log, "")
-    names = await fetched(device, fetching, pull(pushed, "breaks"))
+    names = await pull_and_run(device, puller, pull(pushed, "breaks"))
     digest = pushed.platforms[0].manifest.partition(":")[2]
     assert f"{FRONT}/breaks/own:1-{digest[:12]}\n" in names
     assert "tutti/" not in names
@@ -145,54 +144,49 @@ async def test_registry_that_breaks_off_in_every_layer(device, fetching, pushed,
 
 
 @pytest.mark.long
-async def test_registry_that_sends_drops(device, fetching, pushed, log):
-    """However long it takes; Podman and we wait while something comes."""
-    await fetched(device, fetching, pull(pushed, "drips"))
+async def test_slow_download_does_not_time_out(device, puller, pushed, log):
+    await pull_and_run(device, puller, pull(pushed, "drips"))
     assert sent(log, "blobs")
 
 
-async def test_registry_that_wants_a_login(fetching, pushed):
-    """Without one, the reason says what to type; with one, the image comes."""
+async def test_private_registry_needs_a_login(puller, pushed):
     wanted = pull(pushed, "private")
     with pytest.raises(EdgeError, match=f"edgectl registry login {FRONT}"):
-        await fetching.pull_image(wanted)
+        await puller.pull_image(wanted)
     login = RegistryAccess(username="shop", password="till", is_plain=True)
-    fetching.access = lambda _: login
-    await fetching.check_pullable(wanted)
+    puller.access = lambda _: login
+    await puller.check_pullable(wanted)
 
 
-async def test_registry_without_tls_that_nobody_allowed(fetching, pushed):
-    """Podman refuses it as well; the reason says what to type."""
-    fetching.access = lambda _: None
+async def test_plain_http_registry_needs_permission(puller, pushed):
+    puller.access = lambda _: None
     with pytest.raises(EdgeError, match=f"login {FRONT} --plain-http"):
-        await fetching.pull_image(pull(pushed, "plain"))
+        await puller.pull_image(pull(pushed, "plain"))
 
 
-async def test_registry_that_wants_to_be_left_alone(fetching, pushed, log):
-    """For six hours: it is asked once, and people read when it is asked again."""
+async def test_rate_limited_registry_is_asked_once_and_reports_retry_time(puller, pushed, log):
     sent(log, "")
     with pytest.raises(EdgeError, match="try again in 6 h") as caught:
-        await fetching.pull_image(pull(pushed, "busy"))
+        await puller.pull_image(pull(pushed, "busy"))
     assert caught.value.retry_after == 21600
     assert len(log.read_text().splitlines()) == 1
 
 
-async def test_image_without_room_is_refused_before_a_layer_comes(fetching, pushed, log):
-    """The promised space stays free, and what it takes is known from then on."""
+async def test_rejects_an_image_too_large_for_the_disk_before_downloading(puller, pushed, log):
     sent(log, "")
     wanted, image_id = pull(pushed, "plain"), pushed.platforms[0].image_id
     tight = free(DISK_RESERVE + 1 * MIB)
-    fetching.free_space = lambda: tight
+    puller.free_space = lambda: tight
     with pytest.raises(RuntimeFailure, match="reserved"):
-        await fetching.pull_image(wanted)
+        await puller.pull_image(wanted)
     assert sum(sent(log, "blobs")) < 100
-    assert fetching.needed[image_id] > 1 * MIB
+    assert puller.needed[image_id] > 1 * MIB
 
 
-async def test_registry_behind_a_proxy(device, fetching, pushed, log):
-    """Debian's tinyproxy, with a password: for `edgectl`, and for what devices fetch.
+async def test_registry_behind_a_proxy(device, puller, pushed, log):
+    """Uses tinyproxy with a password, for `edgectl` and for devices.
 
-    Nobody but the proxy knows where the registry is.
+    Only the proxy can resolve the registry's name.
     """
     box, name = device.box, "registry.shop.example"
     ca, pem = own_authority(box.folder, name)
@@ -213,19 +207,18 @@ async def test_registry_behind_a_proxy(device, fetching, pushed, log):
         assert len(proxy.asked()) == 2
         words = [f"{key}={value}" for key, value in said.items()]
         inside = ("nsenter", f"--net=/run/netns/{box.name}", "--", "env", *words)
-        fetching.proxy = RegistryProxyProcess(lambda: None, (*inside, *COMMAND))
-        fetching.access = lambda _: access
-        await fetched(device, fetching, wanted)
+        puller.proxy = RegistryProxyProcess(lambda: None, (*inside, *COMMAND))
+        puller.access = lambda _: access
+        await pull_and_run(device, puller, wanted)
         assert set(proxy.asked()[2:]) == {f"CONNECT {host}"}
 
 
-async def test_image_of_which_only_the_manifest_was_signed(device, fetching, pushed, log):
-    """Its ID is read there; where only Podman knows the way, Podman says it."""
+async def test_resolves_the_image_id_when_only_the_manifest_was_signed(device, puller, pushed, log):
     known = pushed.platforms[0]
     later = platforms.unresolved_platform(known.architecture, known.manifest)
     sent(log, "")
     wanted = replace(pull(pushed, "plain"), platform=later)
-    assert await fetching.resolve_image_id(wanted) == known.image_id
+    assert await puller.resolve_image_id(wanted) == known.image_id
     assert sum(sent(log, "blobs")) == 0
     name = f"127.0.0.1:{registry_front.BEHIND}/own"
     there = msgspec.structs.replace(pushed, reference=name)
@@ -233,8 +226,8 @@ async def test_image_of_which_only_the_manifest_was_signed(device, fetching, pus
     device.box.podman("rmi", "--force", known.image_id)
 
 
-async def test_damaged_image_is_fetched_anew(device, fetching, pushed, folder):
-    """Files that a power cut left empty; what others brought stays, and is named."""
+async def test_damaged_image_is_pulled_again(device, puller, pushed, folder):
+    """A power cut left a file empty. An image that others use is reported, not removed."""
     wanted, told = pull(pushed, "plain"), list[str]()
     image_id, box = wanted.platform.image_id, device.box
     made = ImageCollector(
@@ -245,14 +238,14 @@ async def test_damaged_image_is_fetched_anew(device, fetching, pushed, folder):
     )
     mending = ImageRepairer(
         runtime=device.runtime,
-        puller=fetching,
+        puller=puller,
         pulled=made.pulled,
         folder=folder,
         emit_event=lambda _kind, _about, text: told.append(text),
         clock=time.time,
     )
     await made.record_pull(wanted)
-    await fetching.pull_image(wanted)
+    await puller.pull_image(wanted)
     container = await device.running(replica(wanted.image))
     assert not await mending.repair(wanted, 0.0)
     (noise,) = box.folder.glob("root/overlay/*/diff/noise")
@@ -263,6 +256,6 @@ async def test_damaged_image_is_fetched_anew(device, fetching, pushed, folder):
     box.podman("rmi", "localhost/theirs:1")
     assert await mending.repair(wanted, 0.0)
     assert not await device.runtime.has_image(image_id)
-    await fetching.pull_image(wanted)
+    await puller.pull_image(wanted)
     (noise,) = box.folder.glob("root/overlay/*/diff/noise")
     assert noise.stat().st_size == 300_000

@@ -104,7 +104,7 @@ def restore(site: Site, *options: str) -> str:
     return output
 
 
-async def test_certificates_end_with_their_operator_or_by_command(site):
+async def test_certificates_are_revoked_with_their_operator_or_by_command(site):
     """Open connections are closed, and the client cannot reconnect."""
     anna = add_operator(site, "anna")
     scoped = add_operator(site, "bob", "--site", "lab")

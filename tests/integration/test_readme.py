@@ -1,4 +1,4 @@
-"""The lab of the README, word for word, beside whatever labs this machine has."""
+"""The README's lab commands, run verbatim in their own namespaces."""
 
 import os
 import shlex
@@ -8,8 +8,8 @@ from pathlib import Path
 from tests.support.labs import ROOT
 from tests.test_pages import BLOCK
 
-# All of its own: the README's lab has the default name and addresses. Whoever ends the
-# test ends the lab with it.
+# The README's lab has the default name and addresses, so it needs its own namespaces. Killing the
+# test also removes the lab.
 UNSHARE = ("unshare", "--mount", "--net", "--pid", "--mount-proc", "--kill-child")
 ALONE = """
 mount -t tmpfs none /run
@@ -19,8 +19,7 @@ exec sh -exc "$1"
 """
 
 
-def test_the_lab_of_the_readme_can_be_typed_as_it_stands(tmp_path: Path) -> None:
-    """The first thing a new user types by hand."""
+def test_readme_lab_commands_work_verbatim(tmp_path: Path) -> None:
     found = {text for _, text in BLOCK.findall((ROOT / "README.md").read_text())}
     (commands,) = (text for text in found if "lab up" in text)
     (manifest,) = (text for text in found if text.startswith('name = "web"'))

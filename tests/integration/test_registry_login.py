@@ -1,6 +1,6 @@
-"""One login for a fleet: a real registry with a password and a CA of its own.
+"""Fleet-wide registry logins, against a registry with a password and a private CA.
 
-What devices do with it is in `test_pulls`; these are puppets, which open what they get.
+The devices are fakes. test_pulls.py covers how real devices use a login.
 """
 
 import base64
@@ -19,7 +19,7 @@ LOGIN = ("--username", NAME, "--password-stdin")
 
 
 class Shop:
-    """A fleet of one site, and a registry that lets nobody in."""
+    """A fleet of one site, and a registry that requires a login."""
 
     def __init__(self, site, guarded, stage):
         self.site, self.guarded, self.stage = site, guarded, stage
@@ -37,7 +37,7 @@ class Shop:
         return str(path)
 
     def held(self, name, place=""):
-        """What a device can log in with, None for nothing."""
+        """Return the login that a device has, or None."""
         secret = access.secret_name(place or self.host)
         content = self.stage.puppets[name].secrets.get(secret)
         return content and access.decode(content)
@@ -76,21 +76,20 @@ def shop(tmp_path_factory):
         yield made
 
 
-def test_a_private_image_names_the_command(shop):
-    """At the line of the manifest that has it."""
+def test_private_image_error_suggests_the_login_command(shop):
     said = shop.ec("plan", shop.manifest(), code=1).stderr
     assert "till.toml:3: workload.w.image" in said
     assert f"`edgectl registry login {shop.host} --ca FILE`" in said
 
 
 def test_a_login_is_tried_before_it_is_sealed(shop):
-    """A typing error would reach the whole fleet."""
+    """A typo would otherwise reach the whole fleet."""
     ca = ("--ca", str(shop.site.folder / "ca.pem"))
     words = ("registry", "login", shop.host, *LOGIN)
     assert "--ca FILE" in shop.ec(*words, given=b"secret\n", code=4).stderr
     said = shop.ec(*words, *ca, given=b"wrong\n", code=4).stderr
     assert "credentials rejected" in said
-    windows = shop.site.folder / "ca.cer"  # it exports them so, and marks texts
+    windows = shop.site.folder / "ca.cer"  # Windows exports DER, and writes text with a BOM
     pem = (shop.site.folder / "ca.pem").read_text()
     windows.write_bytes(ssl.PEM_cert_to_DER_cert(pem))
     marked = "secret\r\n".encode("utf-8-sig")
@@ -99,8 +98,8 @@ def test_a_login_is_tried_before_it_is_sealed(shop):
     assert shop.held("n1") is None
 
 
-def test_a_deploy_hands_it_to_the_devices_that_need_it(shop):
-    """And edgectl uses it itself, where this machine has no other."""
+def test_deploy_sends_the_login_to_the_devices_that_need_it(shop):
+    """`edgectl` also uses it if this machine has no login of its own."""
     said = shop.ec("deploy", shop.manifest()).stderr
     assert f"sealed the login for {shop.host} for 1 device" in said
     shop.site.until("n1 has it", lambda: shop.held("n1"))
@@ -110,16 +109,14 @@ def test_a_deploy_hands_it_to_the_devices_that_need_it(shop):
     assert "sealed" not in shop.ec("deploy", shop.manifest()).stderr
 
 
-def test_a_disk_is_pushed_with_it(shop):
-    """Where this machine has no login of its own."""
+def test_disk_push_uses_the_fleet_login(shop):
     disk = shop.site.folder / "os.img"
     disk.write_bytes(bytes(510) + b"\x55\xaa")
     said = shop.ec("image", "disk", str(disk), f"{shop.host}/os:1").stdout
     assert said.startswith(f"{shop.host}/os:1@sha256:")
 
 
-def test_it_is_listed_among_registries_alone(shop):
-    """It is no secret of a deployment."""
+def test_login_is_listed_as_a_registry_and_not_as_a_secret(shop):
     assert shop.rows("secret", "list") == []
     (row,) = shop.rows("registry", "list")
     expected = {"registry": shop.host, "username": NAME, "own_ca": True}
@@ -127,8 +124,7 @@ def test_it_is_listed_among_registries_alone(shop):
     assert row == {**expected, "nodes": ["n1"]}
 
 
-def test_hub_and_disks_hold_no_password(shop):
-    """Only what is sealed leaves this machine."""
+def test_password_is_not_stored_in_plain_text(shop):
     folders = (shop.site.state, shop.site.home)
     files = [each for folder in folders for each in folder.rglob("*") if each.is_file()]
     plain = (b'"password":"secret"', base64.b64encode(b"till:secret"))
@@ -136,16 +132,14 @@ def test_hub_and_disks_hold_no_password(shop):
     assert not [each for each in files if any(w in each.read_bytes() for w in plain)]
 
 
-def test_a_newcomer_gets_it_by_sync(shop):
-    """Nobody types it again."""
+def test_sync_sends_the_login_to_a_new_device(shop):
     shop.stage.join("n2", shop.join)
     said = shop.ec("secret", "sync", "--yes").stderr
     assert f"sealed the login for {shop.host} for 1 device" in said
     shop.site.until("n2 has it", lambda: shop.held("n2"))
 
 
-def test_again_renews_it_everywhere(shop):
-    """The registry's own CA stays."""
+def test_second_login_rotates_the_password_and_keeps_the_ca(shop):
     hashed = "$2b$04$fNmaYS1v3NCV76w2OzKlB.eSZ8yfjBUHw1DYhmSEC6rkxWrZhOMKG"
     registries.change_password(shop.guarded.folder, hashed)
     advice = [each["advice"] for each in doctor(shop)]
@@ -159,8 +153,8 @@ def test_again_renews_it_everywhere(shop):
     assert shop.held("n2").ca
 
 
-def test_a_folder_of_it_may_have_another_login(shop):
-    """It is reached as the registry is."""
+def test_repository_path_can_have_its_own_login(shop):
+    """It inherits the registry's CA."""
     place = f"{shop.host}/till"
     said = shop.ec("registry", "login", place, *LOGIN, given=b"renewed").stderr
     assert f"sealed the login for {place} for 2 devices" in said
@@ -171,8 +165,7 @@ def test_a_folder_of_it_may_have_another_login(shop):
     shop.ec("registry", "logout", place)
 
 
-def test_the_logins_of_this_machine_are_used(shop):
-    """As `podman login` or `docker login` left them."""
+def test_local_podman_and_docker_logins_are_used(shop):
     auth = base64.b64encode(f"{NAME}:renewed".encode()).decode()
     ca = shop.site.folder / "containers/certs.d" / shop.host
     ca.mkdir(parents=True)
@@ -193,40 +186,38 @@ def test_a_logout_reaches_every_device(shop):
     assert "no login there" in said
 
 
-AWAY = "127.0.0.1:1"
-"""A registry at which nobody answers."""
+UNREACHABLE = "127.0.0.1:1"
 
 
 def test_a_mirror_is_asked_first(shop):
-    """By edgectl, and by the devices: the manifest names the registry as ever."""
+    """Both edgectl and devices use it; the manifest still names the registry."""
     ca = ("--ca", str(shop.site.folder / "ca.pem"))
-    said = shop.ec("registry", "mirror", AWAY, shop.host, code=4).stderr
+    said = shop.ec("registry", "mirror", UNREACHABLE, shop.host, code=4).stderr
     assert f"run `edgectl registry login {shop.host} --ca FILE` first" in said
     shop.ec("registry", "login", shop.host, *LOGIN, *ca, given=b"renewed")
-    shop.ec("registry", "mirror", AWAY, shop.host)
+    shop.ec("registry", "mirror", UNREACHABLE, shop.host)
     path = shop.site.folder / "far.toml"
-    image = f'image = "{AWAY}/till:1"'
+    image = f'image = "{UNREACHABLE}/till:1"'
     path.write_text(f'name = "far"\n[workload.w]\n{image}\nevery = "*"\n')
     said = shop.ec("deploy", str(path)).stderr
-    assert f"sealed the mirror of {AWAY} for 2 devices" in said
-    shop.site.until("n2 has it", lambda: shop.held("n2", AWAY))
-    found = shop.held("n2", AWAY).mirror
+    assert f"sealed the mirror of {UNREACHABLE} for 2 devices" in said
+    shop.site.until("n2 has it", lambda: shop.held("n2", UNREACHABLE))
+    found = shop.held("n2", UNREACHABLE).mirror
     assert (found.registry, found.password) == (shop.host, "renewed")
-    (row,) = (e for e in shop.rows("registry", "list") if e["registry"] == AWAY)
+    (row,) = (e for e in shop.rows("registry", "list") if e["registry"] == UNREACHABLE)
     assert (row["mirror"], row["nodes"]) == (shop.host, ["n1", "n2"])
 
 
-def test_a_new_login_for_a_mirror_reaches_whoever_asks_it(shop):
-    """And a mirror is taken back as it was given."""
+def test_mirror_login_can_be_rotated_and_removed(shop):
     registries.change_password(shop.guarded.folder, registries.HASH)
     shop.ec("registry", "login", shop.host, *LOGIN, given=b"secret")
 
     def is_new():
-        return shop.held("n1", AWAY).mirror.password == "secret"
+        return shop.held("n1", UNREACHABLE).mirror.password == "secret"
 
     shop.site.until("n1 has the new one", is_new)
-    shop.ec("registry", "mirror", AWAY, "--remove")
-    over = RegistryAccess(registry=AWAY)
-    shop.site.until("n1 has none", lambda: shop.held("n1", AWAY) == over)
+    shop.ec("registry", "mirror", UNREACHABLE, "--remove")
+    over = RegistryAccess(registry=UNREACHABLE)
+    shop.site.until("n1 has none", lambda: shop.held("n1", UNREACHABLE) == over)
     path = str(shop.site.folder / "far.toml")
     assert "cannot reach registry" in shop.ec("plan", path, code=1).stderr

@@ -1,7 +1,6 @@
-"""Rollouts over a real fleet: a canary first, then all; a bad version on one device.
+"""Canary rollouts on a real fleet.
 
-One lab for the module. Each test releases the next version, and leaves every device
-well at a good one.
+The tests share one lab. Each deploys a new revision and leaves all devices healthy.
 """
 
 from typing import Any
@@ -47,7 +46,7 @@ def fleet(tmp_path_factory):
 
 
 def stage(lab: Lab) -> dict[str, Any]:
-    """How the hub says the rollout stands, nothing while it is away."""
+    """Return the rollout status, which is empty while the hub is down."""
     return rollouts.stage(lab, "web")
 
 
@@ -67,12 +66,11 @@ def versions(lab: Lab) -> list[int]:
 
 
 def tried(lab: Lab, version: int) -> list[str]:
-    """Which devices ever put a version on trial."""
+    """Return the devices that ever started a revision's bake time."""
     return rollouts.tried(lab, NODES, version)
 
 
-def test_a_good_version_goes_to_the_canary_and_then_to_all(fleet):
-    """And the hub tells it wave by wave."""
+def test_good_revision_reaches_the_canary_and_then_all(fleet):
     release(fleet, "web", rollout=LIMITS, env={"ROUND": "2"}, health=GOOD)
     wait(lambda: is_in(fleet, 2, "done"), "the rollout to be done")
     assert versions(fleet) == [2, 2, 2]
@@ -80,8 +78,7 @@ def test_a_good_version_goes_to_the_canary_and_then_to_all(fleet):
     assert said.index("wave 1 of 2 started") < said.index("wave 2 of 2 started")
 
 
-def test_a_bad_version_fails_on_the_canary_only(fleet):
-    """Everything ends healthy in the version before, and it is said why."""
+def test_bad_revision_fails_on_the_canary_only(fleet):
     release(fleet, "web", rollout=LIMITS, back=2, **BAD)
     wait(lambda: is_in(fleet, 3, "failed"), "the rollout to fail")
     wait(lambda: versions(fleet) == [2, 2, 2], "all to be well in version 2")
@@ -90,8 +87,7 @@ def test_a_bad_version_fails_on_the_canary_only(fleet):
     assert "web/web@n2 failed at revision 3 on n2: unhealthy" in found["reason"]
 
 
-def test_a_hub_that_is_killed_in_the_middle_goes_on_where_it_was(fleet):
-    """Right after the canary began, and again when everybody is changing."""
+def test_rollout_resumes_after_hub_crashes(fleet):
     release(fleet, "web", rollout=LIMITS, back=2, env={"ROUND": "4"}, health=GOOD)
     wait(lambda: tried(fleet, 4), "the canary to begin")
     fleet.lab("kill", "hub")
@@ -103,7 +99,7 @@ def test_a_hub_that_is_killed_in_the_middle_goes_on_where_it_was(fleet):
     assert versions(fleet) == [4, 4, 4]
 
 
-def test_a_bad_version_is_taken_back_though_the_hub_is_killed(fleet):
+def test_canary_rolls_back_while_the_hub_is_down(fleet):
     """The canary goes back alone; the hub finds the failure when it is back."""
     release(fleet, "web", rollout=LIMITS, back=4, **BAD)
     wait(lambda: tried(fleet, 5), "the canary to begin")
@@ -115,8 +111,7 @@ def test_a_bad_version_is_taken_back_though_the_hub_is_killed(fleet):
     assert tried(fleet, 5) == ["n2"]
 
 
-def test_an_abort_takes_a_version_back_from_who_has_it(fleet):
-    """Signed by the operator; the others never see it."""
+def test_abort_rolls_back_the_canary(fleet):
     slow = {**LIMITS, "healthy_for": 20.0}
     release(fleet, "web", rollout=slow, back=4, env={"ROUND": "6"}, health=GOOD)
     wait(lambda: healthy(fleet, "n2") == 6, "the canary to be up")

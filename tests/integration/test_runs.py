@@ -1,4 +1,4 @@
-"""Work that ends: once for each version, by the clock, and when called."""
+"""Jobs: once per revision, on a schedule and on demand."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -19,7 +19,7 @@ image = "REGISTRY/web:1"
 
 @pytest.fixture(scope="module")
 def lab(lab_pool) -> Iterator[Lab]:
-    """Three devices, which vote on what must not run twice."""
+    """Three devices, which are the voters for strict jobs."""
     with lab_pool.lease(__file__, nodes=3) as made:
         yield made
 
@@ -30,8 +30,7 @@ def job(lab: Lab, name: str, program: str, more: str = "run = {}") -> str:
     return lab.manifest(name, JOB.replace("NAME", name) + command + more)
 
 
-def test_a_migration_runs_once_for_each_version(lab: Lab) -> None:
-    """The deploy waits for its end, and it is not repeated."""
+def test_job_runs_once_per_revision(lab: Lab) -> None:
     program = 'echo "$EDGE_RUN $EDGE_ATTEMPT"; busybox sleep 1'
     lab.edgectl("deploy", job(lab, "migrate", program))
     (row,) = lab.rows("ps", "migrate")
@@ -46,8 +45,7 @@ def test_a_migration_runs_once_for_each_version(lab: Lab) -> None:
     lab.edgectl("delete", "migrate")
 
 
-def test_a_job_that_fails_is_tried_as_often_as_it_may(lab: Lab) -> None:
-    """And no more; the deploy ends with its reason."""
+def test_failing_job_is_retried_up_to_its_limit(lab: Lab) -> None:
     program = 'echo "try $EDGE_ATTEMPT" | busybox tee -a /data/tries; exit 3'
     more = 'run = { retries = 1 }\nvolumes = ["data:/data"]'
     path = job(lab, "fails", program, more)
@@ -61,7 +59,7 @@ def test_a_job_that_fails_is_tried_as_often_as_it_may(lab: Lab) -> None:
 
 @pytest.mark.long
 def test_a_job_that_floods_its_output_is_stopped_while_it_writes(lab: Lab) -> None:
-    """It would never end by itself, and what it wrote is gone."""
+    """It would never exit by itself. Its output is deleted."""
     flood = "busybox dd if=/dev/zero of=/run/edge/out/flood.bin bs=1M count=100"
     path = job(lab, "flood", f"trap '' TERM; {flood}; busybox sleep 1000")
     said = lab.edgectl("deploy", "--timeout", "60s", path, code=6).stderr
@@ -71,8 +69,8 @@ def test_a_job_that_floods_its_output_is_stopped_while_it_writes(lab: Lab) -> No
 
 
 @pytest.mark.long
-def test_a_job_runs_by_the_clock(lab: Lab) -> None:
-    """A deploy waits for its image only, and every minute is one run."""
+def test_scheduled_job_runs_every_minute(lab: Lab) -> None:
+    """The deploy waits only for the image."""
     path = job(lab, "clock", 'echo "$EDGE_RUN"', 'run = { at = "* * * * *" }')
     lab.edgectl("deploy", path)
 
@@ -87,8 +85,7 @@ def test_a_job_runs_by_the_clock(lab: Lab) -> None:
     lab.edgectl("delete", "clock")
 
 
-def test_a_job_runs_when_it_is_called(lab: Lab) -> None:
-    """Its lines and its end come to whoever called."""
+def test_run_command_returns_job_output_and_exit_status(lab: Lab) -> None:
     program = "echo out; echo err >&2; exit $(busybox cat /data/code || echo 0)"
     more = 'run = { called = true }\nvolumes = ["data:/data"]'
     lab.edgectl("deploy", job(lab, "called", program, more))
@@ -96,13 +93,13 @@ def test_a_job_runs_when_it_is_called(lab: Lab) -> None:
     assert said.stdout == "out\n"
     assert "err\n" in said.stderr
     assert "called/called@" in said.stderr
-    wait(lambda: lab.rows("runs", "called"), "the run to be told")
+    wait(lambda: lab.rows("runs", "called"), "the run to be reported")
     (row,) = lab.rows("runs", "called")
     assert (row["outcome"], row["attempts"], row["code"]) == ("done", 1, 0)
     lab.edgectl("deploy", job(lab, "called", "echo no; exit 4", more))
     said = lab.edgectl("run", "called", code=6)
     assert "exited with 4" in said.stderr
-    wait(lambda: lab.rows("runs", "called", "--failed"), "the failure to be told")
+    wait(lambda: lab.rows("runs", "called", "--failed"), "the failure to be reported")
     assert "failed" in lab.edgectl("runs").stdout
     lab.edgectl("delete", "called")
 
@@ -137,7 +134,7 @@ run = {}
 
 @pytest.mark.long
 def test_a_workflow_survives_a_power_cut_in_its_second_step(lab: Lab) -> None:
-    """The first one is not repeated, and what it made reaches the last."""
+    """The first step is not repeated, and its output reaches the last."""
     lab.edgectl("deploy", lab.manifest("evening", EVENING))
     lab.edgectl("run", "evening/collect", "--on", "n1")
 
@@ -162,8 +159,7 @@ def test_a_workflow_survives_a_power_cut_in_its_second_step(lab: Lab) -> None:
 
 
 @pytest.mark.long
-def test_a_shop_rests_outside_of_its_hours(lab: Lab) -> None:
-    """Its container is stopped, and goes on when they begin."""
+def test_workload_is_stopped_outside_its_hours(lab: Lab) -> None:
     hour = (datetime.now(UTC).hour + 12) % 24
     later = f'hours = {{ opens = "0 {hour} * * *", lasts = "1h" }}'
     always = 'hours = { opens = "* * * * *", lasts = "1m" }'
@@ -177,8 +173,8 @@ def test_a_shop_rests_outside_of_its_hours(lab: Lab) -> None:
 
 
 @pytest.mark.long
-def test_a_strict_job_is_not_begun_again_elsewhere(lab: Lab) -> None:
-    """Whoever has it next heard from the voters that it was."""
+def test_strict_job_is_not_restarted_after_failover(lab: Lab) -> None:
+    """The voters tell the new holder that it had already started."""
     lab.edgectl("site", "voters", "lab", "--set", ",".join(NODES))
     more = 'run = {}\nfailover = "strict"\nlease = "4s"'
     path = job(lab, "pay", "busybox sleep 1000", more)
@@ -198,8 +194,8 @@ def test_a_strict_job_is_not_begun_again_elsewhere(lab: Lab) -> None:
 
 
 @pytest.mark.long
-def test_a_lost_device_takes_no_work_along_that_was_done(lab: Lab) -> None:
-    """Its neighbours heard so. What was under way one starts again, without a hub."""
+def test_failover_restarts_only_unfinished_jobs(lab: Lab) -> None:
+    """Neighbours learn of finished jobs by gossip, so no hub is needed."""
     lab.edgectl("deploy", job(lab, "done", "busybox sleep 2"))
     long = job(lab, "busy", "busybox sleep 1000")
     lab.edgectl("deploy", "--timeout", "1s", long, code=7)
@@ -223,4 +219,4 @@ def test_a_lost_device_takes_no_work_along_that_was_done(lab: Lab) -> None:
             assert [e["state"] for e in told if e["slot"] == slot] == ["done"]
             assert not lab.containers(new, "done")
         lab.lab("boot", lost)
-        wait(lambda: sites.see_each_other(lab, NODES), "all to be there")
+        wait(lambda: sites.see_each_other(lab, NODES), "all devices to see each other")

@@ -1,4 +1,4 @@
-"""Messages of a real Mosquitto on their way to becoming runs."""
+"""MQTT triggers of functions, with a real Mosquitto."""
 
 import asyncio
 import shutil
@@ -18,7 +18,7 @@ from tests.support.broker_site import HOST, eventually, free_port
 
 @pytest.fixture
 def port() -> Iterator[int]:
-    """That of a broker which only this machine reaches."""
+    """The port of a loopback-only broker."""
     port = free_port()
     program = shutil.which("mosquitto") or "/usr/sbin/mosquitto"
     with subprocess.Popen([program, "-p", str(port)]) as broker:
@@ -28,7 +28,7 @@ def port() -> Iterator[int]:
 
 @asynccontextmanager
 async def listening(port: int, inbox: FunctionInbox) -> AsyncIterator[list[str]]:
-    """Listen for a function; yield what is said to be in its way."""
+    """Run a function's MQTT trigger and yield the problems that it reports."""
     said: list[str] = []
     ear = MqttTrigger(
         client_id="web/web.1 on n1",
@@ -52,8 +52,7 @@ async def publish(port: int, payload: bytes) -> None:
     await asyncio.to_thread(subprocess.run, words, input=payload, check=True)
 
 
-async def test_a_message_that_is_too_large_waits_for_its_run(port, tmp_path):
-    """And is in nobody's way."""
+async def test_oversized_message_is_queued_without_blocking_the_trigger(port, tmp_path):
     inbox = FunctionInbox(tmp_path / "inbox")
     async with listening(port, inbox) as said:
         await publish(port, bytes(MESSAGE_MAX + 1000))
@@ -61,7 +60,7 @@ async def test_a_message_that_is_too_large_waits_for_its_run(port, tmp_path):
         assert not said[-1]
 
 
-async def test_what_the_broker_kept_is_for_the_same_deployment_only(port, tmp_path):
+async def test_broker_session_is_not_reused_after_deletion(port, tmp_path):
     """A restart loses nothing; after a deletion nothing old is run."""
     async with listening(port, FunctionInbox(tmp_path / "inbox")):
         pass

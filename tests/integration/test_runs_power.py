@@ -1,9 +1,8 @@
-"""Jobs and workflows through real power cuts; needs root.
+"""Jobs and workflows under power cuts. Needs root.
 
-A process runs a workflow again and again, its records on an ext4 that loses its power.
-What it has started and finished is noted outside of that disk. After each cut, another
-device goes on with what is left. Each step hands on files, which nobody syncs but the
-daemon.
+A process repeats a workflow, with its records on an ext4 whose power is cut. Its starts and
+completions are logged outside that disk. After each cut, a second device resumes from the disk.
+Only the daemon syncs the steps' output files.
 """
 
 import asyncio
@@ -28,7 +27,7 @@ from node.containers.replica import Replica
 from node.device import checksum
 from node.reconcile import outcome
 from node.runs import record
-from tests.integration.test_files_power import Machine, machine, stand_still
+from tests.integration.test_files_power import Machine, machine, pause_process
 from tests.node.reconcile.test_job_step import JobDevice
 from tests.support import seeds
 from tests.support.replicas import a_replica, a_workload, exited
@@ -68,8 +67,8 @@ def check(handed: str, run: str) -> None:
         assert path.read_text() == text, f"{path} is not what was written"
 
 
-class Living(JobDevice):
-    """A device whose programs end as they like; ``note`` says so to somebody else."""
+class RandomJobDevice(JobDevice):
+    """A device whose jobs exit at random; ``note`` logs its progress."""
 
     def __init__(self, folder: Path, rng: Random, note) -> None:
         super().__init__(folder)
@@ -126,7 +125,7 @@ def live(arguments: list[str]) -> None:
             last.append(text)
             os.write(told, f"{text}\n".encode())
 
-    device, version = Living(Path(folder), Random(seed), note), 1
+    device, version = RandomJobDevice(Path(folder), Random(seed), note), 1
     while True:
         note(f"version {version}")
         version += device.advance(version)
@@ -157,11 +156,11 @@ def cut_often(machine: Machine, folder: Path, cuts: int) -> int:
         for _ in range(cuts):
             time.sleep(rng.uniform(0, LONGEST_LIFE))
             assert process.poll() is None, "the device failed"
-            stand_still(process)
+            pause_process(process)
             lines = notes.read_text().splitlines()
             with machine.booted() as disk:
                 outputs += read_all(disk)
-                broken += go_on(disk, lines, rng)
+                broken += resume_after_cut(disk, lines, rng)
             process.send_signal(signal.SIGCONT)
     print(f"{cuts} cuts, {broken} in the middle of work, {outputs} outputs read")
     assert outputs
@@ -184,14 +183,14 @@ def read_all(disk: Path) -> int:
     return len(done)
 
 
-def go_on(disk: Path, lines: list[str], rng: Random) -> bool:
+def resume_after_cut(disk: Path, lines: list[str], rng: Random) -> bool:
     """Live on after a cut; return whether something was interrupted by it."""
     before = [line.partition(" ") for line in lines]
     starts = Counter(name for kind, _, name in before if kind == "started")
     done = {name for kind, _, name in before if kind == "done"}
     version = next(int(name) for kind, _, name in reversed(before) if kind == "version")
     again: list[str] = []
-    device = Living(disk, rng, again.append)
+    device = RandomJobDevice(disk, rng, again.append)
     device.runs.boot = "the next"
     device.now += 10 * LATER
     for _ in range(40):
@@ -206,12 +205,11 @@ def go_on(disk: Path, lines: list[str], rng: Random) -> bool:
     return bool(more)
 
 
-def test_no_cut_makes_a_job_run_too_often(machine, tmp_path):
-    """Nor repeats a step that was done, nor leaves a record or an output unreadable."""
+def test_power_cuts_never_repeat_finished_steps_or_exceed_retries(machine, tmp_path):
+    """Records and outputs also stay readable."""
     assert cut_often(machine, tmp_path, 30)
 
 
 @pytest.mark.long
-def test_two_hundred_cuts_change_nothing(machine, tmp_path):
-    """The same, for longer."""
+def test_jobs_survive_two_hundred_power_cuts(machine, tmp_path):
     assert cut_often(machine, tmp_path, 200)

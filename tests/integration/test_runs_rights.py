@@ -1,6 +1,6 @@
-"""What jobs of any user hand on, with no more than the daemon's rights; needs root.
+"""Access to the outputs of non-root jobs with only the daemon's capabilities. Needs root.
 
-A lab's devices have all of root's, and another umask: here they are the unit's own.
+Lab devices have full root and another umask; these tests use the systemd unit's settings.
 """
 
 import os
@@ -15,11 +15,11 @@ from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
 
 ROOT = Path(__file__).parents[2]
 USER = 1000
-KNOWN = """
+PRELUDE = """
 from node.containers.config import run_files
-from node.containers.replica import Attempt, Message
+from node.containers.replica import JobAttempt, TriggerMessage
 from tests.support.replicas import a_replica
-job = a_replica(attempt=Attempt(run="web/web@r1", number=1), message=Message(
+job = a_replica(attempt=JobAttempt(run="web/web@r1", number=1), message=TriggerMessage(
     topic="", payload=b"hello"))
 out = root + "/web/r1/web"
 """
@@ -32,7 +32,7 @@ def as_daemon(root: Path, program: str) -> str:
     kept = said["CapabilityBoundingSet"].lower().replace("cap_", ",+").replace(" ", "")
     words = ("setpriv", f"--bounding-set=-all{kept}", "--inh-caps=-all", sys.executable)
     return subprocess.run(
-        (*words, "-c", f"root = {str(root)!r}{KNOWN}{program}"),
+        (*words, "-c", f"root = {str(root)!r}{PRELUDE}{program}"),
         cwd=ROOT,
         umask=int(said["UMask"], 8),
         check=True,
@@ -43,7 +43,7 @@ def as_daemon(root: Path, program: str) -> str:
 
 @pytest.fixture
 def out(tmp_path) -> Path:
-    """What a job left: folders of all modes, and a link to what is not its own."""
+    """A job's output: folders of various modes, and a link to another user's folder."""
     as_daemon(tmp_path, "run_files.prepare(root, job)")
     out = tmp_path / "web/r1/web"
     (tmp_path / "others").mkdir()
@@ -61,10 +61,10 @@ def out(tmp_path) -> Path:
     return out
 
 
-def test_a_private_folder_is_counted_and_stays_the_jobs(tmp_path, out):
+def test_measures_a_private_output_folder_without_changing_it(tmp_path, out):
     """The job still runs, and goes on writing there."""
     os.truncate(out / "700/file", 5 * 2**30)
-    assert int(as_daemon(tmp_path, "print(run_files.size(out))")) > MAX_OUTPUT_BYTES
+    assert int(as_daemon(tmp_path, "print(run_files.folder_size(out))")) > MAX_OUTPUT_BYTES
     found = (out / "700").stat()
     assert (found.st_uid, found.st_mode & 0o7777) == (USER, 0o700)
 
@@ -72,21 +72,19 @@ def test_a_private_folder_is_counted_and_stays_the_jobs(tmp_path, out):
 @pytest.mark.parametrize(
     "program",
     [
-        "from node.runs.outputs import Outputs; Outputs().discard(out, 1)",
-        "run_files.keep_only(root, 'web', [])",
+        "from node.runs.outputs import JobOutputs; JobOutputs().discard(out, 1)",
+        "run_files.prune(root, 'web', [])",
         "run_files.prepare(root, job)",
     ],
 )
-def test_all_that_a_job_left_is_removed(tmp_path, out, program):
-    """And nothing is touched where its links lead."""
+def test_removes_all_job_output_without_following_links(tmp_path, out, program):
     as_daemon(tmp_path, program)
     assert not list(out.glob("*"))
     assert (tmp_path / "others/file").exists()
     assert (tmp_path / "others").stat().st_uid == USER + 1
 
 
-def test_a_function_of_any_user_reads_its_message_and_is_heard(tmp_path, out):
-    """Whatever the umask of either side."""
+def test_non_root_function_reads_its_message_and_returns_an_answer(tmp_path, out):
     assert out.with_name("web.in").stat().st_mode & 0o005 == 0o005
-    program = "print(run_files.answer(root, 'web', 'web/web@r1', 'web'))"
+    program = "print(run_files.read_response(root, 'web', 'web/web@r1', 'web'))"
     assert as_daemon(tmp_path, program) == "b'HELLO'"

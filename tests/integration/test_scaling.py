@@ -1,4 +1,4 @@
-"""Replicas follow a real load, by what devices measure."""
+"""Autoscaling under a real CPU load."""
 
 import pytest
 
@@ -23,7 +23,7 @@ healthy_for = "1s"
 
 @pytest.mark.long
 def test_a_busy_replica_gets_a_second_one(tmp_path) -> None:
-    """Also after a rollout; and the next version begins with two."""
+    """This also works after a rollout, and the next revision starts with two replicas."""
     with labs.lab(tmp_path, "--nodes", "2") as lab:
 
         def deploy(number: str) -> None:

@@ -53,8 +53,8 @@ async def test_a_container_cannot_write_its_secrets(device, web):
     assert code != 0
 
 
-async def test_a_value_is_nowhere_but_in_the_vault(device, web):
-    """Not in what Podman shows or stores, nor in any process's words."""
+async def test_secret_value_is_only_in_the_vault(device, web):
+    """It is not in Podman's output or storage, nor in process arguments."""
     container = await device.running(with_secrets(web, {"token": "/run/secrets/token"}))
     value = VALUES["token"]
     assert value not in device.box.podman("inspect", container.id).encode()
@@ -73,8 +73,7 @@ def stored(box: PodmanBox) -> list[Path]:
     return [*root, *layers, box.folder / "run", box.folder / "tmp"]
 
 
-async def test_a_variable_is_in_the_program_and_nowhere_else(device, box):
-    """Whoever the image becomes, and whatever it starts; a probe has it as well."""
+async def test_secret_variable_reaches_only_the_program_and_its_probe(device, box):
     changes = ("USER web", f"ENTRYPOINT {words(('sh', '-c'))}", 'CMD ["sleep 1h"]')
     image = signed(box.make_image("localhost/entry:1", *changes))
     workload = Workload(name="web", image=image, secrets={"token": "$TOKEN"})
@@ -89,7 +88,7 @@ async def test_a_variable_is_in_the_program_and_nowhere_else(device, box):
     assert await Prober(device.runtime).probe(container, asked) == ""
 
 
-async def test_another_value_of_a_variable_makes_another_container(device, web):
+async def test_changed_secret_variable_recreates_the_container(device, web):
     """A program reads its variables once."""
     before = await device.running(with_secrets(web, {"token": "$TOKEN"}))
     after = await device.running(with_secrets(web, {"token": "$TOKEN"}, "q"))
@@ -235,8 +234,7 @@ async def test_a_folder_that_hides_nothing_is_rotated_atomically(device, web):
     assert device.box.podman("exec", container.id, "cat", "/keys/token") == "new"
 
 
-async def test_a_wiped_replica_leaves_no_secret(device, web):
-    """It goes with the container."""
+async def test_removing_a_replica_removes_its_secrets(device, web):
     await device.settle(with_secrets(web, {"token": "/run/secrets/token"}))
     await device.settle()
     assert list(device.vault.root.iterdir()) == []

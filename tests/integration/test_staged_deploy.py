@@ -1,7 +1,7 @@
-"""`edgectl deploy` with a `[rollout]` on real parts: good and bad versions, and faults.
+"""`edgectl deploy` with a `[rollout]` in a lab: good and bad revisions, and faults.
 
-One lab tells one story. Each test deploys the next version and leaves all devices well
-at a good one; `Story` knows which that is.
+The tests share one lab. Each deploys a new revision and leaves all devices healthy on a good one,
+which `Scenario` tracks.
 """
 
 import time
@@ -39,7 +39,7 @@ on_failure = "rollback"
 
 
 @dataclass
-class Story:
+class Scenario:
     """The lab, and what it should run."""
 
     lab: Lab
@@ -55,7 +55,7 @@ class Story:
 
     @property
     def tried(self) -> list[str]:
-        """Which devices ever had the newest version on trial."""
+        """The devices that ever started the newest revision's bake time."""
         return rollouts.tried(self.lab, NODES, self.newest)
 
     @property
@@ -75,17 +75,17 @@ class Story:
 
 
 @pytest.fixture(scope="module")
-def story(lab_pool):
+def scenario(lab_pool):
     """Three devices that run version 1."""
     with lab_pool.lease(__file__, nodes=3) as lab:
-        story = Story(lab, newest=0)
+        story = Scenario(lab, newest=0)
         lab.edgectl("deploy", story.manifest("1", rollout=""), "--yes")
         story.settle()
         yield story
 
 
-def good(story: Story, when: Callable[[], object], fault: Callable[[], None]) -> None:
-    """Deploy a good version, do something to it in the middle; it gets everywhere."""
+def deploy_good(story: Scenario, when: Callable[[], object], fault: Callable[[], None]) -> None:
+    """Deploy a good revision, inject a fault midway, and expect it on all devices."""
     with rollouts.deploying(story.lab, story.manifest("2")) as deploy:
         wait(when, "the phase to come")
         fault()
@@ -95,10 +95,10 @@ def good(story: Story, when: Callable[[], object], fault: Callable[[], None]) ->
     story.settle()
 
 
-def bad(story: Story, when: Callable[[], object], fault: Callable[[], None]) -> str:
-    """Deploy a bad version, do something in the middle; one device had it, briefly.
+def deploy_bad(story: Scenario, when: Callable[[], object], fault: Callable[[], None]) -> str:
+    """Deploy a bad revision, inject a fault midway, and return the deploy's messages.
 
-    Returns what was said.
+    Exactly one device must have tried it.
     """
     with rollouts.deploying(story.lab, story.manifest("bad")) as deploy:
         wait(when, "the phase to come")
@@ -110,111 +110,105 @@ def bad(story: Story, when: Callable[[], object], fault: Callable[[], None]) -> 
     return done.stderr
 
 
-def nothing() -> None:
+def no_fault() -> None:
     """No fault."""
 
 
-def test_a_good_version_reaches_all_and_a_bad_one_is_taken_back(story):
-    """Exit 0, then 6: it failed on exactly one device, and deploy says why.
-
-    Under constant load no request fails, and one device at most is away.
-    """
-    addresses = [story.lab.address(node) for node in NODES]
+def test_good_revision_reaches_all_and_bad_revision_rolls_back(scenario):
+    """Under constant load no request fails, and at most one device is unavailable."""
+    addresses = [scenario.lab.address(node) for node in NODES]
     with clients.load(addresses) as load:
-        good(story, lambda: True, nothing)
-        assert sorted(story.tried) == list(NODES)
-        said = bad(story, lambda: True, nothing)
+        deploy_good(scenario, lambda: True, no_fault)
+        assert sorted(scenario.tried) == list(NODES)
+        said = deploy_bad(scenario, lambda: True, no_fault)
     assert load.answered > 500
     assert (load.failed, load.most_refused) == (0, 1)
     assert "unhealthy: answered 500" in said
     assert "    web bad: cannot find my table" in said
-    assert f"rolled back to revision {story.good}" in said
+    assert f"rolled back to revision {scenario.good}" in said
 
 
 @pytest.mark.long
-def test_what_was_taken_back_may_be_tried_again(story):
-    """The same manifest is the next version: the registry may have been to blame."""
-    path = story.manifest("bad")
-    story.lab.edgectl("deploy", path, "--yes", code=6)
-    story.newest += 1
-    said = story.lab.edgectl("deploy", path, "--yes", code=6).stderr
-    assert f"web: revision {story.newest} accepted" in said
-    story.settle()
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("phase", PHASES)
-def test_the_hub_is_killed_in_the_middle_of_a_good_version(story, phase):
-    """Deploy goes on watching, and so does the hub."""
-    good(story, phases(story)[phase], lambda: restart(story.lab, "hub"))
-
-
-@pytest.mark.long
-def test_the_hub_is_killed_in_the_middle_of_a_bad_version(story):
-    """The canary goes back alone; the verdict is reached when it is back."""
-    bad(story, lambda: story.tried, lambda: restart(story.lab, "hub"))
-
-
-@pytest.mark.long
-def test_the_hub_is_killed_when_it_goes_back(story):
-    """Right after the failure was reported."""
-    bad(story, lambda: gone_back(story), lambda: restart(story.lab, "hub"))
+def test_rolled_back_manifest_can_be_deployed_again(scenario):
+    """The registry may have caused the failure."""
+    path = scenario.manifest("bad")
+    scenario.lab.edgectl("deploy", path, "--yes", code=6)
+    scenario.newest += 1
+    said = scenario.lab.edgectl("deploy", path, "--yes", code=6).stderr
+    assert f"web: revision {scenario.newest} accepted" in said
+    scenario.settle()
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("phase", PHASES)
-def test_a_device_loses_its_power_in_the_middle_of_a_good_version(story, phase):
-    """The one that changes: it starts again in its new version, and proves it."""
-    when = phases(story)[phase]
-    good(story, when, lambda: power_cut(story, story.tried))
+def test_good_rollout_survives_a_hub_crash(scenario, phase):
+    deploy_good(scenario, phases(scenario)[phase], lambda: restart(scenario.lab, "hub"))
 
 
 @pytest.mark.long
-def test_a_device_loses_its_power_with_a_bad_version(story):
-    """It goes back after its boot."""
-    bad(story, lambda: story.tried, lambda: power_cut(story, story.tried))
+def test_bad_rollout_survives_a_hub_crash(scenario):
+    deploy_bad(scenario, lambda: scenario.tried, lambda: restart(scenario.lab, "hub"))
 
 
 @pytest.mark.long
-def test_a_device_loses_its_power_while_it_goes_back(story):
-    """It finishes after its boot."""
-    bad(story, lambda: gone_back(story), lambda: power_cut(story, story.tried))
+def test_rollback_survives_a_hub_crash(scenario):
+    deploy_bad(scenario, lambda: has_rolled_back(scenario), lambda: restart(scenario.lab, "hub"))
 
 
 @pytest.mark.long
-def test_a_canary_that_is_cut_off_goes_back_alone(story):
-    """No hub and no broker: one device had it, and says so when they are back."""
-    lab = story.lab
+@pytest.mark.parametrize("phase", PHASES)
+def test_good_rollout_survives_a_device_power_cut(scenario, phase):
+    when = phases(scenario)[phase]
+    deploy_good(scenario, when, lambda: power_cut(scenario, scenario.tried))
+
+
+@pytest.mark.long
+def test_bad_revision_rolls_back_after_a_power_cut(scenario):
+    deploy_bad(scenario, lambda: scenario.tried, lambda: power_cut(scenario, scenario.tried))
+
+
+@pytest.mark.long
+def test_rollback_finishes_after_a_power_cut(scenario):
+    deploy_bad(
+        scenario, lambda: has_rolled_back(scenario), lambda: power_cut(scenario, scenario.tried)
+    )
+
+
+@pytest.mark.long
+def test_disconnected_canary_rolls_back_by_itself(scenario):
+    lab = scenario.lab
 
     def cut_off() -> None:
         for machine in ("hub", "broker"):
             lab.lab("cut", machine)
-        canary = story.tried[0]
-        wait(lambda: gone_back(story), "the canary to give it up alone")
-        wait(lambda: story.on(canary) == story.good, "it to be well without a hub")
+        canary = scenario.tried[0]
+        wait(lambda: has_rolled_back(scenario), "the canary to roll back")
+        wait(
+            lambda: scenario.on(canary) == scenario.good, "the canary to be healthy without the hub"
+        )
         lab.lab("heal")
 
-    bad(story, lambda: story.tried, cut_off)
+    deploy_bad(scenario, lambda: scenario.tried, cut_off)
 
 
 @pytest.mark.long
-def test_a_resume_goes_on_without_the_canary_that_failed(story):
-    """The next wave believes the operator's word, and pauses at its own failure."""
+def test_resume_skips_the_failed_canary(scenario):
+    """The next wave accepts the signed resume, and pauses at its own failure."""
     limits = ROLLOUT.replace('"rollback"', '"pause"')
-    said = story.lab.edgectl("deploy", story.manifest("bad", limits), "--yes", code=6)
+    said = scenario.lab.edgectl("deploy", scenario.manifest("bad", limits), "--yes", code=6)
     assert "`edgectl rollout resume web` skips the failed devices" in said.stderr
-    assert len(story.tried) == 1
-    said = story.lab.edgectl("rollout", "resume", "web", "--yes")
+    assert len(scenario.tried) == 1
+    said = scenario.lab.edgectl("rollout", "resume", "web", "--yes")
     assert "continue to wave 2 of 2 without health proofs" in said.stderr
-    wait(lambda: len(story.tried) == 2, "one device of the next wave to try it")
-    wait(lambda: rollouts.is_in(story.lab, "web", story.newest, "paused"), "a pause")
-    assert len(story.tried) == 2
-    story.lab.edgectl("rollout", "abort", "web", "--yes")
-    story.settle()
+    wait(lambda: len(scenario.tried) == 2, "one device of the next wave to try it")
+    wait(lambda: rollouts.is_in(scenario.lab, "web", scenario.newest, "paused"), "a pause")
+    assert len(scenario.tried) == 2
+    scenario.lab.edgectl("rollout", "abort", "web", "--yes")
+    scenario.settle()
 
 
-def phases(story: Story) -> dict[str, Callable[[], bool]]:
-    """Return what tells that a good version has come so far."""
+def phases(story: Scenario) -> dict[str, Callable[[], bool]]:
+    """Return a condition for each phase of a good rollout."""
     return {
         "canary": lambda: len(story.tried) >= 1,
         "rest": lambda: len(story.tried) >= 2,
@@ -222,8 +216,7 @@ def phases(story: Story) -> dict[str, Callable[[], bool]]:
     }
 
 
-def gone_back(story: Story) -> bool:
-    """Whether a device gave the newest version up."""
+def has_rolled_back(story: Scenario) -> bool:
     tried = story.tried
     return bool(tried) and rollouts.has_gone_back(story.lab, tried[0], story.newest)
 
@@ -235,7 +228,7 @@ def restart(lab: Lab, machine: str) -> None:
     lab.lab("boot", machine)
 
 
-def power_cut(story: Story, tried: list[str]) -> None:
+def power_cut(story: Scenario, tried: list[str]) -> None:
     """Cut the power of the device that was the last to change, and give it back."""
     newest = rollouts.last_to_try(story.lab, tried, story.newest)
     restart(story.lab, newest)

@@ -1,7 +1,7 @@
-"""`node.device.store` through real power cuts; needs root.
+"""The device's state store under power cuts. Needs root.
 
-A device's disk is cut while documents, counters and the share are written: what boots
-afterwards is the device before the step or after it, whole, never damaged.
+The power is cut while documents, counters and the assignment are written. After the boot, the state
+is that before or after the step, and never damaged.
 """
 
 import signal
@@ -16,7 +16,7 @@ from random import Random
 from edge import trust
 from node.device.store import StateStore
 from tests.integration import test_files_power
-from tests.integration.test_files_power import stand_still, told
+from tests.integration.test_files_power import pause_process, record_progress
 from tests.support import builders as a
 from tests.support import seeds
 
@@ -46,11 +46,11 @@ def live(folder: Path, count: Path) -> None:
     while True:
         number += 1
         keep(store, ledger, a.signed(a.deployment("web", number)))
-        told(count, 2 * number)
+        record_progress(count, 2 * number)
         places = [a.place("web/web.1", number)]
         store.write_assigned(places)
         store.prune(ledger, places)
-        told(count, 2 * number + 1)
+        record_progress(count, 2 * number + 1)
 
 
 def keep(store: StateStore, ledger: trust.Ledger, data: bytes) -> None:
@@ -79,15 +79,14 @@ def living(folder: Path, count: Path) -> Iterator[subprocess.Popen[bytes]]:
         process.wait()
 
 
-def test_a_cut_anywhere_leaves_the_device_before_or_after_a_step(machine, tmp_path):
-    """Its newest revision, its share, and the revision that the share names."""
+def test_power_cut_leaves_the_state_before_or_after_a_step(machine, tmp_path):
     seed = seeds.seed()
     print(f"seed {seed}")
     rng = Random(seed)
     with living(machine.disk / "state", tmp_path / "count") as process:
         for _ in range(CUTS):
             time.sleep(rng.uniform(0, LONGEST_LIFE))
-            stand_still(process)
+            pause_process(process)
             done = int((tmp_path / "count").read_bytes())
             with machine.booted() as disk:
                 check(StateStore(disk / "state"), done)
@@ -95,7 +94,7 @@ def test_a_cut_anywhere_leaves_the_device_before_or_after_a_step(machine, tmp_pa
 
 
 def check(store: StateStore, done: int) -> None:
-    """Hold a device that boots to what it had been told."""
+    """Check the stored state against the last step that finished."""
     store.remove_temp_files()
     ledger = a.empty_ledger(me=N1.id, counts_uses=False)
     store.load(ledger)

@@ -1,4 +1,4 @@
-"""Containers of two sites call each other: both behind routers, the relay between."""
+"""Calls between two sites behind NAT routers, through the hub's UDP relay."""
 
 from collections.abc import Iterator
 
@@ -55,30 +55,28 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
         yield made
 
 
-def asked(lab: Lab, node: str, workload: str, url: str) -> str:
-    """What a copy of a workload of reports is answered."""
+def response(lab: Lab, node: str, workload: str, url: str) -> str:
+    """Return the response that a replica of reports gets."""
     ask = f"curl -s -m 5 {url} || true"
     return inside.run(lab, node, f"reports/{workload}@{node}", ask).split("\n")[0]
 
 
 def test_a_service_is_called_from_another_site(lab: Lab) -> None:
-    """By its name, from the device that has the way there and from its neighbour."""
+    """It works from the site gateway and from its neighbours."""
     for node in (*B, *A):
-        wait(lambda n=node: asked(lab, n, "daily", "http://db/") == DB, f"{node}: db")
+        wait(lambda n=node: response(lab, n, "daily", "http://db/") == DB, f"{node}: db")
 
 
-def test_people_see_the_tunnel(lab: Lab) -> None:
-    """That it is there, and that both sites hear each other."""
+def test_events_report_the_site_link(lab: Lab) -> None:
     for word in ("linked to site b via the relay", "relay link to site b is up"):
         wait(lambda w=word: w in lab.edgectl("events", "-l", "site=a").stdout, word)
 
 
-def test_between_the_sites_everything_is_sealed(lab: Lab) -> None:
-    """Whoever listens on the way finds no word of it, and neither does the relay."""
+def test_traffic_between_sites_is_encrypted(lab: Lab) -> None:
 
     def call() -> None:
         for _ in range(5):
-            assert asked(lab, "n5", "daily", "http://db/") == DB
+            assert response(lab, "n5", "daily", "http://db/") == DB
 
     heard = b"".join(hearing.frames(lab, "hub", call))
     assert RELAY.to_bytes(2) in heard
@@ -86,42 +84,40 @@ def test_between_the_sites_everything_is_sealed(lab: Lab) -> None:
     assert b"web 1 on" not in heard
 
 
-def test_large_answers_come_through_a_narrow_line(lab: Lab) -> None:
-    """Phone networks and tunnels of providers have less room for a packet."""
+def test_large_responses_pass_a_small_mtu(lab: Lab) -> None:
+    """Mobile networks and provider tunnels have a smaller MTU."""
     (node,) = [row["node"] for row in lab.rows("ps") if row["replica"] == "db.1"]
     copy = "/bin/busybox cp /bin/busybox /www/large"
     lab.run(node, f"podman exec tutti-shop_db.1_r1 {copy}")
     lab.run("n4", "ip link set eth0 mtu 1360")
     try:
         told = "--output /dev/null --write-out '%{size_download}' http://db/large"
-        assert int(asked(lab, "n4", "daily", told)) > 500_000
+        assert int(response(lab, "n4", "daily", told)) > 500_000
     finally:
         lab.run("n4", "ip link set eth0 mtu 1500")
 
 
-def test_what_is_not_opened_stays_closed(lab: Lab) -> None:
-    """By name and by address, for other workloads and other services."""
+def test_services_without_fleet_reach_or_permission_stay_closed(lab: Lab) -> None:
     hosts = lab.machine("n4") / "state" / "network" / "tutti-reports_daily_n4_r1"
     lines = (hosts / "hosts").read_text().splitlines()
     address = next(line.split()[0] for line in lines if line.endswith("\tdb"))
     for node in B:
-        assert asked(lab, node, "weekly", f"http://{address}/") == ""
-        assert asked(lab, node, "daily", "http://cache/") == ""
+        assert response(lab, node, "weekly", f"http://{address}/") == ""
+        assert response(lab, node, "daily", "http://cache/") == ""
 
 
 @pytest.mark.long
-def test_a_relay_that_ended_is_back(lab: Lab) -> None:
-    """It has forgotten who is where, and hears it from those who go on talking."""
+def test_relay_is_restarted_and_relearns_its_peers(lab: Lab) -> None:
     ours = f"$(ip netns pids {lab.name}-hub)"
     find = f"for p in {ours}; do grep -q hub[.]relay /proc/$p/cmdline && echo $p; done"
     (before,) = lab.run("hub", f"{find}; true").split()
     lab.run("hub", f"kill {before}")
-    wait(lambda: asked(lab, "n5", "daily", "http://db/") == DB, "db through a new one")
+    wait(lambda: response(lab, "n5", "daily", "http://db/") == DB, "db through a new one")
     assert lab.run("hub", f"{find}; true") not in {"", before}
 
 
 @pytest.mark.long
-def test_a_neighbour_takes_the_way_of_a_lost_device(lab: Lab) -> None:
-    """The hub sees the loss, and tells both sites who meets there now."""
+def test_neighbour_replaces_a_lost_site_gateway(lab: Lab) -> None:
+    """The hub notices the loss and sends both sites the new gateway."""
     lab.lab("kill", "n4")
-    wait(lambda: asked(lab, "n5", "daily", "http://db/") == DB, "db by another way", within=180)
+    wait(lambda: response(lab, "n5", "daily", "http://db/") == DB, "db by another way", within=180)

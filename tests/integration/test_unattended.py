@@ -1,4 +1,4 @@
-"""`edge-node run --unattended` with a real hub: nobody helps but a card."""
+"""`edge-node run --unattended` with a real hub and a join file on an SD card."""
 
 import json
 import signal
@@ -22,7 +22,7 @@ WATCHDOG = 6_000_000  # microseconds; systemd's own unit
 
 
 class Device:
-    """A device beside a lab's, whose init system and card we are."""
+    """An extra device on a lab's LAN; the test plays its init system and SD card."""
 
     def __init__(self, made: Lab, folder: Path) -> None:
         """Make its folders, an empty card, and the socket its init listens on."""
@@ -73,14 +73,14 @@ class Device:
         return self.init.recv(4096).decode()
 
     def note(self) -> dict[str, Any]:
-        """Return what its console is told."""
+        """Return the enrolment status that the console shows."""
         try:
             return json.loads((self.run / "enrolment.json").read_text())
         except (OSError, ValueError):
             return {}
 
     def wait_for(self, text: str) -> None:
-        """Wait until its console is told something."""
+        """Wait until the enrolment status contains a text."""
         wait(lambda: text in self.note().get("text", ""), text)
 
     def serves(self) -> bool:
@@ -104,13 +104,12 @@ def device(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Device]:
 
 
 @pytest.fixture(scope="module")
-def good(device: Device) -> str:
+def valid_join(device: Device) -> str:
     """Return the text of a join file that two devices may use."""
     return device.lab.edgectl("token", "create", "--site", "shop", "--uses", "2").stdout
 
 
-def test_without_a_join_file_it_waits_and_lives(device: Device) -> None:
-    """Its init hears that it is up, and goes on hearing of it."""
+def test_waits_for_a_join_file_and_feeds_the_watchdog(device: Device) -> None:
     device.start()
     assert device.heard() == "READY=1"
     device.wait_for("no join file on the card")
@@ -119,17 +118,15 @@ def test_without_a_join_file_it_waits_and_lives(device: Device) -> None:
     assert device.process.poll() is None
 
 
-def test_a_damaged_join_file_is_said(device: Device) -> None:
-    """The reason is the parser's own."""
+def test_reports_a_damaged_join_file(device: Device) -> None:
     device.join.write_text("fleet = ")
     device.wait_for("it is damaged")
     assert device.note()["state"] == "waiting"
     assert device.join.exists()
 
 
-def test_a_good_one_makes_it_a_member(device: Device, good: str) -> None:
-    """Without a hand; the file is removed, the daemon serves and says that it lives."""
-    device.join.write_text(good)
+def test_enrols_with_a_valid_join_file_and_removes_it(device: Device, valid_join: str) -> None:
+    device.join.write_text(valid_join)
     wait(device.serves, "it serves")
     assert NAME in device.names()
     assert not device.join.exists()
@@ -137,8 +134,7 @@ def test_a_good_one_makes_it_a_member(device: Device, good: str) -> None:
     assert "WATCHDOG=1" in heard[-1]
 
 
-def test_another_fleet_s_card_changes_nothing(device: Device) -> None:
-    """It stays what it is, and the file, which is not ours, stays where it is."""
+def test_ignores_a_join_file_of_another_fleet(device: Device) -> None:
     device.stop()
     device.join.write_text(images.join_text("other"))
     device.start()
@@ -147,8 +143,8 @@ def test_another_fleet_s_card_changes_nothing(device: Device) -> None:
     device.join.unlink()
 
 
-def test_damaged_keys_are_kept_and_a_new_device_joins(device: Device, good: str) -> None:
-    """Only when a card allows it, and under another name."""
+def test_damaged_keys_are_kept_and_a_new_device_joins(device: Device, valid_join: str) -> None:
+    """This needs a join file on the card, and the device gets a new name."""
     device.stop()
     for path in (device.folder / "state").glob("keys*"):
         path.write_bytes(b"\0" * path.stat().st_size)
@@ -157,6 +153,6 @@ def test_damaged_keys_are_kept_and_a_new_device_joins(device: Device, good: str)
     assert not device.serves()
     kept = device.folder / "state" / "aside" / "1"
     assert (kept / "keys.json").exists()
-    device.join.write_text(good)
+    device.join.write_text(valid_join)
     wait(device.serves, "it serves")
     assert {NAME, f"{NAME}-2"} <= device.names()

@@ -1,4 +1,4 @@
-"""A device's end of a real broker: it tells the hub what the hub can read."""
+"""The device's uplink on a real broker, and schema negotiation with the hub."""
 
 import asyncio
 import json
@@ -43,19 +43,19 @@ NOTICES = {
 DOCUMENTS = envelope.bundle([])
 
 
-def lasting(folder):
-    """A broker whose certificates hold by the clock of the device's documents, too."""
+def long_lived_site(folder):
+    """Return a broker site whose certificates are also valid at the documents' time."""
     site = BrokerSite(folder)
     end = max(time.time(), builders.NOW) + DAY
     site.window = replace(site.window, not_after=end)
     return site
 
 
-async def test_a_report_says_what_the_hub_reads(tmp_path, monkeypatch):
-    """The first release publishes no number, and refuses a report with more in it."""
+async def test_report_uses_the_schema_that_the_hub_announces(tmp_path, monkeypatch):
+    """The first release announces no schema, and rejects reports with unknown fields."""
     monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(ReplicaStatus, "restarts"), 2)
     status = builders.status("web/web.1", restarts=4)
-    site = lasting(tmp_path)
+    site = long_lived_site(tmp_path)
 
     async def told() -> int:
         """How many restarts the hub hears of next."""
@@ -68,7 +68,7 @@ async def test_a_report_says_what_the_hub_reads(tmp_path, monkeypatch):
         online(site.settings(site.hub()), REPORT) as hub,
         linked(site) as link,
     ):
-        # The broker is on this machine: neighbours are told where they reach it.
+        # The broker is on loopback, so the link must report an address that neighbours can use.
         assert link.address in (
             addresses.external_addresses(netlink.read_network_state()) or (HOST,)
         )
@@ -80,8 +80,8 @@ async def test_a_report_says_what_the_hub_reads(tmp_path, monkeypatch):
             assert await told() == restarts
 
 
-async def takeover_told(link, hub) -> dict[str, object]:
-    """The next event, from a device that sends when its link asks, as daemons do."""
+async def next_event(link, hub) -> dict[str, object]:
+    """Send events when the link asks, as the daemon does; return the next one at the hub."""
     while link.agent.journal.unsent():
         await asyncio.wait_for(link.report_due.wait(), PATIENCE)
         link.report_due.clear()
@@ -91,9 +91,9 @@ async def takeover_told(link, hub) -> dict[str, object]:
 
 
 @pytest.mark.parametrize("way", NOTICES)
-async def test_events_keep_their_parts_for_a_hub_that_speaks_late(tmp_path, way):
+async def test_events_wait_for_a_late_schema_notice(tmp_path, way):
     """A daemon that has just started and connected knows nothing of its hub."""
-    site = lasting(tmp_path)
+    site = long_lived_site(tmp_path)
     async with (
         running(site.mosquitto()),
         online(site.settings(site.hub()), EVENT) as hub,
@@ -103,12 +103,12 @@ async def test_events_keep_their_parts_for_a_hub_that_speaks_late(tmp_path, way)
         await link.announce_online()
         assert link.agent.journal.unsent()
         await hub.publish(*NOTICES[way], retain=True)
-        assert (await takeover_told(link, hub))["peer"] == "n2"
+        assert (await next_event(link, hub))["peer"] == "n2"
 
 
-async def test_a_hub_that_does_not_say_what_it_reads_is_told_no_parts(tmp_path):
-    """Each connection shows that anew: hubs are upgraded while devices run."""
-    site = lasting(tmp_path)
+async def test_events_omit_new_fields_without_a_schema_notice(tmp_path):
+    """Each connection negotiates again, because hubs are upgraded while devices run."""
+    site = long_lived_site(tmp_path)
     async with (
         running(site.mosquitto()),
         online(site.settings(site.hub()), EVENT) as hub,
@@ -117,7 +117,7 @@ async def test_a_hub_that_does_not_say_what_it_reads_is_told_no_parts(tmp_path):
         link.notice_timeout = 0.1
         link.agent.emit_event("takeover", "web/web.1", "n2 is dead", peer="n2", term=2)
         await hub.publish(topics.trust(FLEET), DOCUMENTS, retain=True)
-        told = await takeover_told(link, hub)
+        told = await next_event(link, hub)
         assert told.keys() == {"at", "kind", "subject", "text"}
 
         link.notice_timeout = PATIENCE
@@ -127,12 +127,11 @@ async def test_a_hub_that_does_not_say_what_it_reads_is_told_no_parts(tmp_path):
         link.agent.emit_event("takeover", "web/web.2", "n3 is dead", peer="n3", term=2)
         await link.announce_online()
         await hub.publish(READS, NOTICE, retain=True)
-        assert (await takeover_told(link, hub))["peer"] == "n3"
+        assert (await next_event(link, hub))["peer"] == "n3"
 
 
-async def test_work_that_is_only_announced_wakes_podman(tmp_path):
-    """While an operator's program still reads and signs."""
-    site, woken = lasting(tmp_path), asyncio.Event()
+async def test_deploy_announcement_wakes_podman(tmp_path):
+    site, woken = long_lived_site(tmp_path), asyncio.Event()
     async with (
         running(site.mosquitto()),
         online(site.settings(site.hub()), REPORT) as hub,
@@ -144,8 +143,8 @@ async def test_work_that_is_only_announced_wakes_podman(tmp_path):
 
 
 async def test_a_device_that_stops_does_not_wait_for_a_silent_broker(tmp_path):
-    """Or a restart just after the line was cut would take half a minute."""
-    site = lasting(tmp_path)
+    """Otherwise a restart just after a lost connection would take half a minute."""
+    site = long_lived_site(tmp_path)
     async with running(site.mosquitto()) as mosquitto, linked(site) as link:
         os.kill(mosquitto.pid, signal.SIGSTOP)
         try:

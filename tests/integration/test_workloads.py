@@ -1,7 +1,4 @@
-"""Containers as people write them, on one real device: what fails, and what is given.
-
-One lab for the module.
-"""
+"""Workload settings and failure messages on one real device."""
 
 import os
 import stat
@@ -68,8 +65,7 @@ FAILS = {
 
 
 @pytest.mark.long
-def test_a_first_deploy_that_fails_says_why(lab):
-    """With 6, the true reason and the last lines, long before the time is up."""
+def test_failed_first_deploy_reports_reason_and_log_early(lab):
     for name, (more, reason, line) in FAILS.items():
         path = manifest(lab, name, more)
         said = lab.edgectl("deploy", "--timeout", "300s", path, code=6).stderr
@@ -80,8 +76,8 @@ def test_a_first_deploy_that_fails_says_why(lab):
 
 
 @pytest.mark.long
-def test_an_image_signed_before_the_first_device_of_its_kind_runs(lab, monkeypatch):
-    """Nobody deploys anew for it, and it is there again after a power cut."""
+def test_image_with_an_unresolved_platform_runs_and_survives_a_power_cut(lab, monkeypatch):
+    """It was signed before the fleet had a device of this architecture."""
     monkeypatch.setenv("EDGE_HOME", lab.environment["EDGE_HOME"])
     lab.edgectl("deploy", manifest(lab, "later", ""))
     names = {"": manifests.reference(f"{lab.registry}/web:2")}
@@ -130,8 +126,8 @@ def port() -> Iterator[Path]:
 
 
 @pytest.mark.long
-def test_what_is_plugged_in_can_be_used_soon(lab, port):
-    """And not when its device has something else to report, in ten minutes or a day."""
+def test_plugged_in_hardware_is_reported_promptly(lab, port):
+    """The next regular report could be ten minutes or a day away."""
     path = manifest(lab, "gps", f'devices = ["{port}:/dev/gps"]')
     assert f"has no {port}" in lab.edgectl("deploy", path, code=6).stderr
     os.mknod(port, stat.S_IFCHR | 0o600, os.makedev(1, 3))  # as good as any: null
@@ -140,8 +136,7 @@ def test_what_is_plugged_in_can_be_used_soon(lab, port):
     lab.edgectl("delete", "gps")
 
 
-def test_a_device_has_its_own_values(lab: Lab) -> None:
-    """In files and variables; another value makes another container."""
+def test_device_labels_fill_files_and_variables(lab: Lab) -> None:
     (lab.folder / "app.conf").write_text("table = @{table}\nsite = @{site}\n")
     more = """
 env = { TABLE = "table @{table}" }
@@ -173,8 +168,7 @@ reload = "HUP"
 """
 
 
-def test_a_program_reads_its_files_again(lab: Lab) -> None:
-    """The same container goes on, with what is new in the same file."""
+def test_reload_signal_updates_files_in_the_same_container(lab: Lab) -> None:
     conf, path = lab.folder / "app.conf", manifest(lab, "reads", READS)
     conf.write_text("first, and longer\n")
     lab.edgectl("deploy", path)

@@ -14,7 +14,7 @@ from tests.support import labs, sites
 from tests.support.labs import Lab, wait
 
 GROUPS = (
-    ("test_functions", "test_networking", "test_passage"),
+    ("test_functions", "test_networking", "test_hub_proxy"),
     ("test_apply", "test_data"),
     ("test_runs", "test_failover"),
     ("test_staged_deploy", "test_browser"),

@@ -1,7 +1,7 @@
-"""What goes wrong on a device: clock, certificate, disk, damage, tokens, copied keys.
+"""Device faults: wrong clocks, full disks, damaged files, bad tokens and copied keys.
 
-One lab for the module. Its own daemons on n2 and n3 are ended: devices started by hand,
-with clocks and disks of their own, take their place.
+The tests share one lab. Its daemons on n2 and n3 are stopped and replaced by manually started
+daemons with their own clocks and disks.
 """
 
 import base64
@@ -36,9 +36,9 @@ health = { http = "http://:80/healthz", every = "1s" }
 PORTS = {"n1": 8080, "shy": 8081, "full": 8082, "old": 8083, "card": 8084}
 BROKEN = "till-b"
 """The device that the manual replaces."""
-SHORT = 0.00007
-"""Days a certificate lives in these tests: six seconds."""
-USUAL = 90.0
+SHORT_CERTIFICATE_DAYS = 0.00007
+"""Six seconds."""
+USUAL_CERTIFICATE_DAYS = 90.0
 NOT_ALLOWED = 4
 
 
@@ -67,13 +67,13 @@ def token(lab: Lab, *words: str) -> Path:
     return path
 
 
-def runs(lab: Lab, name: str, revision: int) -> bool:
+def is_healthy_at(lab: Lab, name: str, revision: int) -> bool:
     """Whether a device's deployment is healthy at a revision."""
     rows = [row for row in lab.rows_or_none("ps") if row["deployment"] == name]
     return [(row["revision"], row["healthy"]) for row in rows] == [(revision, True)]
 
 
-def life(lab: Lab, node: str, name: str) -> str:
+def container_and_pid(lab: Lab, node: str, name: str) -> str:
     """Return id and pid of the one container of a deployment."""
     form = f"--format '{{{{.ID}}}} {{{{.Pid}}}}' --filter label=tutti.deployment={name}"
     return lab.run(node, f"podman ps --no-trunc {form}")
@@ -96,35 +96,33 @@ def rng() -> Random:
     return Random(seed)
 
 
-def refused(fleet: Lab, name: str, join: Path) -> tuple[int, str]:
-    """Start a device that will not be let in; return its exit code and last words."""
+def failed_join(fleet: Lab, name: str, join: Path) -> tuple[int, str]:
+    """Start a device that will be rejected; return its exit code and output."""
     with hands.hand(fleet, "n2", name, join) as device:
         device.start()
         return device.code(), device.said
 
 
-def test_an_expired_token_lets_nobody_in(fleet):
-    """Exit code 4 and a sentence."""
+def test_rejects_an_expired_token(fleet):
     join = token(fleet, "--expires", "1s")
     time.sleep(1.1)
-    code, said = refused(fleet, "late", join)
+    code, said = failed_join(fleet, "late", join)
     assert code == NOT_ALLOWED
     assert "the join token is expired or not yet valid" in said
 
 
-def test_a_used_up_token_lets_nobody_in(fleet):
-    """One device joined by it; the second is told."""
+def test_rejects_a_used_up_token(fleet):
     join = token(fleet, "--uses", "1")
     with hands.hand(fleet, "n2", BROKEN, join) as device:
         device.start()
         wait(device.is_ready, "the first device to join")
-    code, said = refused(fleet, "second", join)
+    code, said = failed_join(fleet, "second", join)
     assert code == NOT_ALLOWED
     assert "the join token was limited to 1 device" in said
 
 
-def test_a_broken_device_is_replaced_by_the_manual(fleet):
-    """The new one has its name, site and labels, and is trusted like any other."""
+def test_replaces_a_broken_device_as_documented(fleet):
+    """The replacement has the same name, site and labels."""
     fleet.edgectl("node", "label", BROKEN, "shelf=3")
     heading = "Replace a device"
     (revoke,), after = recipes.lines(heading), recipes.lines(heading, 1)
@@ -141,20 +139,19 @@ def test_a_broken_device_is_replaced_by_the_manual(fleet):
     fleet.edgectl("node", "revoke", BROKEN, "--yes")
 
 
-def test_a_forged_token_is_refused_before_anything_is_sent(fleet):
-    """A voucher an operator signed, and somebody's own seed."""
+def test_rejects_a_forged_token_before_contacting_the_hub(fleet):
+    """The voucher is validly signed, but the seed does not match it."""
     join = token(fleet)
     seed = 'seed = "' + builders.sealing.to_text(bytes(32)) + '"'
     lines = join.read_text().splitlines()
     join.write_text("\n".join(seed if x.startswith("seed") else x for x in lines))
-    code, said = refused(fleet, "forger", join)
+    code, said = failed_join(fleet, "forger", join)
     assert code == 1
     assert "its voucher belongs to another seed; create a new one" in said
     assert not (fleet.machine("n2") / "forger" / "keys.json").exists()
 
 
-def test_another_fleets_token_is_refused(fleet):
-    """The hub at the address is not the one whose root the join file names."""
+def test_rejects_a_token_of_another_fleet(fleet):
     text = joinfile.render(
         joinfile.JoinFile(
             fleet=builders.FLEET,
@@ -166,21 +163,19 @@ def test_another_fleets_token_is_refused(fleet):
     )
     join = fleet.folder / "join-foreign.toml"
     join.write_text(text)
-    code, said = refused(fleet, "stray", join)
+    code, said = failed_join(fleet, "stray", join)
     assert code == NOT_ALLOWED
     assert f"cannot trust https://{fleet.prefix}.2:8443" in said
     assert f"'{fleet.name}'" in said
 
 
-def test_a_name_belongs_to_its_first_key(fleet):
-    """A valid token does not make a second n1."""
-    code, said = refused(fleet, "n1", token(fleet))
+def test_rejects_a_second_device_with_the_same_name(fleet):
+    code, said = failed_join(fleet, "n1", token(fleet))
     assert code == NOT_ALLOWED
     assert "the name 'n1' belongs to d-" in said
 
 
-def test_a_second_fleet_init_changes_nothing(fleet):
-    """The root key of a fleet is not made twice."""
+def test_second_fleet_init_keeps_the_root_key(fleet):
     home = fleet.folder / "home"
     before = {path: path.read_bytes() for path in home.rglob("*") if path.is_file()}
     done = fleet.edgectl("fleet", "init", fleet.name, "--no-passphrase", code=1)
@@ -188,8 +183,8 @@ def test_a_second_fleet_init_changes_nothing(fleet):
     assert before == {path: path.read_bytes() for path in home.rglob("*") if path.is_file()}
 
 
-def test_an_interrupted_enrolment_resumes_as_the_same_device(fleet, rng):
-    """Kill -9 anywhere in the first start; one member comes of it."""
+def test_interrupted_enrolment_resumes_as_the_same_device(fleet, rng):
+    """The first start is killed at random points; exactly one member results."""
     with hands.hand(fleet, "n2", "torn", token(fleet)) as device:
         seen = set()
         for _ in range(8):
@@ -201,15 +196,15 @@ def test_an_interrupted_enrolment_resumes_as_the_same_device(fleet, rng):
         device.start()
         wait(device.is_ready, "the device to join at last")
         assert seen <= {(device.state / "keys.json").read_bytes()}
-        # One that it writes just now is no leftover.
+        # The daemon may be writing a file right now, so wait.
         wait(lambda: not list(device.state.rglob("*.part")), "no torn file to be left")
         rows = fleet.rows("get", "nodes")
         assert [row["name"] for row in rows].count("torn") == 1
     fleet.edgectl("node", "revoke", "torn", "--yes")
 
 
-def test_a_join_file_goes_once_the_device_is_in(fleet):
-    """Also when the power went before it could; without it, a member goes on."""
+def test_join_file_is_removed_after_enrolment(fleet):
+    """Also if a power cut left it behind. An enrolled device starts without one."""
     with hands.hand(fleet, "n2", "tidy", token(fleet)) as device:
         text = device.join.read_text()
         for given in (text, text, None):
@@ -224,8 +219,7 @@ def test_a_join_file_goes_once_the_device_is_in(fleet):
     fleet.edgectl("node", "revoke", "tidy", "--yes")
 
 
-def test_an_unapproved_device_runs_nothing(fleet):
-    """Pending, with the reason; approved, it runs what waited for it."""
+def test_unapproved_device_runs_nothing_until_approved(fleet):
     join = token(fleet, "--approve", "--label", "device=shy")
     with hands.hand(fleet, "n2", "shy", join) as device:
         device.start()
@@ -235,13 +229,12 @@ def test_an_unapproved_device_runs_nothing(fleet):
         assert "not approved" in done.stderr
         assert not fleet.containers("n2", "shy")
         fleet.edgectl("node", "approve", "shy")
-        wait(lambda: runs(fleet, "shy", 1), "the approved device to run its work")
+        wait(lambda: is_healthy_at(fleet, "shy", 1), "the approved device to run its work")
         fleet.edgectl("delete", "shy")
     fleet.edgectl("node", "revoke", "shy", "--yes")
 
 
-def test_a_copied_device_raises_an_alarm(fleet):
-    """The same key on two machines shows itself in events and doctor."""
+def test_cloned_device_raises_an_alarm(fleet):
     with (
         hands.hand(fleet, "n2", "twin", token(fleet)) as true,
         hands.hand(fleet, "n3", "twin", true.join) as copy,
@@ -257,8 +250,8 @@ def test_a_copied_device_raises_an_alarm(fleet):
     fleet.edgectl("node", "revoke", "twin", "--yes")
 
 
-def test_a_card_of_yesterday_is_believed_again(fleet):
-    """Its reports go on where the fleet knows them: no deploy waits for it in vain."""
+def test_device_restored_from_an_old_disk_image_is_accepted(fleet):
+    """Its report counter catches up, so deploys do not wait for it in vain."""
     join = token(fleet, "--label", "device=card")
     with hands.hand(fleet, "n2", "card", join) as device:
         device.start()
@@ -277,30 +270,30 @@ def test_a_card_of_yesterday_is_believed_again(fleet):
     fleet.edgectl("delete", "card")
 
 
-def test_a_full_disk_delays_a_deploy_and_stops_nothing(fleet):
-    """The old revision serves, also after a reboot; with room it catches up."""
+def test_full_disk_delays_a_deploy_and_stops_nothing(fleet):
+    """The old revision serves, also after a restart, until space is freed."""
     join = token(fleet, "--label", "device=full")
     with hands.hand(fleet, "n2", "full", join) as device, hands.small_disk(device) as ballast:
         device.start()
         wait(device.is_ready, "the device to join")
         fleet.edgectl("deploy", manifest(fleet, "full"), "--yes")
-        before, held = life(fleet, "n2", "full"), documents(device)
+        before, held = container_and_pid(fleet, "n2", "full"), documents(device)
         hands.fill(ballast)
         words = ("deploy", manifest(fleet, "full", "web:2"), "--yes")
         fleet.edgectl(*words, "--timeout", "1s", code=7)
         wait(
             lambda: "No space left on device; free" in fleet.edgectl("events").stdout,
-            "the device to say what is wrong",
+            "the device to report the full disk",
         )
-        assert (life(fleet, "n2", "full"), documents(device)) == (before, held)
+        assert (container_and_pid(fleet, "n2", "full"), documents(device)) == (before, held)
         device.end(signal.SIGKILL)
         fleet.run("n2", f"podman kill {before.split()[0]}")
         device.start()
         serves = lambda: fleet.fetch("n2", port=PORTS["full"])  # noqa: E731 - a name
         assert wait(serves, "a start on a full disk").startswith("web 1")
         ballast.unlink()
-        wait(lambda: runs(fleet, "full", 2), "the device to catch up")
-        # One that it writes just now is no leftover.
+        wait(lambda: is_healthy_at(fleet, "full", 2), "the device to catch up")
+        # The daemon may be writing a file right now, so wait.
         wait(lambda: not list(device.state.rglob("*.part")), "no torn file to be left")
     fleet.edgectl("node", "revoke", "full", "--yes")
     fleet.edgectl("delete", "full")
@@ -315,17 +308,17 @@ def damage(fleet: Lab, rng: Random, *names: str) -> None:
     """Flip a bit in files of n1 while its daemon is down."""
     hands.end_daemon(fleet, "n1")
     state = fleet.machine("n1") / "state"
-    mine = own(fleet, state)
+    mine = device_and_voucher_ids(fleet, state)
     for name in names:
         (path,) = state.glob(name.format(**mine))
         flip(path, rng)
     fleet.lab("start", "n1")
 
 
-def own(fleet: Lab, state: Path) -> dict[str, str]:
-    """Return n1's device id and its voucher: it holds its neighbours' words as well.
+def device_and_voucher_ids(fleet: Lab, state: Path) -> dict[str, str]:
+    """Return the IDs of n1 and its voucher, because it also stores its neighbours' documents.
 
-    Its member document must still be whole.
+    Its member document must be undamaged.
     """
     (device,) = (row["id"] for row in fleet.rows("get", "nodes") if row["name"] == "n1")
     (member,) = (state / "documents").glob(f"member+{device}*.json")
@@ -334,7 +327,7 @@ def own(fleet: Lab, state: Path) -> dict[str, str]:
     return {"device": device, "voucher": payload["voucher"]}
 
 
-def told(fleet: Lab, kind: str) -> list[str]:
+def device_events(fleet: Lab, kind: str) -> list[str]:
     """Return subject and text of n1's own events of a kind."""
     shown = fleet.run("n1", "edge-node events -n 1000 -o json")
     found = [each for each in json.loads(shown) if each["kind"] == kind]
@@ -350,26 +343,25 @@ DAMAGED = {
 }
 
 
-def test_damaged_files_heal(fleet, rng):
-    """Set aside, mended or made anew, whatever bit it was; no container notices."""
-    before = life(fleet, "n1", "n1")
+def test_repairs_damaged_files_without_restarting_containers(fleet, rng):
+    before = container_and_pid(fleet, "n1", "n1")
     damage(fleet, rng, *DAMAGED, "certificate.pem")
-    wait(lambda: len(told(fleet, "damaged")) == len(DAMAGED), "the damage to be told")
-    shown = "\n".join(told(fleet, "damaged"))
+    wait(lambda: len(device_events(fleet, "damaged")) == len(DAMAGED), "the damage to be reported")
+    shown = "\n".join(device_events(fleet, "damaged"))
     for each in ("moved to damaged/", "restored from its copy"):
         assert shown.count(each) == list(DAMAGED.values()).count(each)
     wait(lambda: "deployment+n1.1.json" in documents_of(fleet), "what was set aside")
     damage(fleet, rng, "share.json", "heads.json")
     more = len(DAMAGED) + len(("share", "heads"))
-    wait(lambda: len(told(fleet, "damaged")) == more, "the damage to be told")
+    wait(lambda: len(device_events(fleet, "damaged")) == more, "the damage to be reported")
     restarted_at = time.time()
     fleet.edgectl("node", "label", "n1", "healed=yes")
-    wait(lambda: heard(fleet, "n1") > restarted_at, "the device to be heard again")
-    assert life(fleet, "n1", "n1") == before
+    wait(lambda: last_seen(fleet, "n1") > restarted_at, "the device to report again")
+    assert container_and_pid(fleet, "n1", "n1") == before
 
 
-def heard(fleet: Lab, name: str) -> float:
-    """Return when the hub heard of a device last."""
+def last_seen(fleet: Lab, name: str) -> float:
+    """Return when the hub last saw a device."""
     rows = fleet.rows_or_none("get", "nodes")
     return max((row["last_seen"] for row in rows if row["name"] == name), default=0.0)
 
@@ -380,9 +372,9 @@ def documents_of(fleet: Lab) -> set[str]:
     return {path.name for path in folder.iterdir()}
 
 
-def test_damaged_keys_are_refused(fleet, rng):
-    """Another bit would be another device: it says so and ends; containers run on."""
-    before = life(fleet, "n1", "n1")
+def test_daemon_exits_on_damaged_keys_and_containers_keep_running(fleet, rng):
+    """A changed key would make it another device."""
+    before = container_and_pid(fleet, "n1", "n1")
     hands.end_daemon(fleet, "n1")
     path = fleet.machine("n1") / "state" / "keys.json"
     whole = flip(path, rng)
@@ -390,13 +382,13 @@ def test_damaged_keys_are_refused(fleet, rng):
     try:
         fleet.lab("start", "n1")
         said = "the file is damaged; restore it, or move the state folder aside"
-        wait(lambda: said in log.read_text(), "the daemon to say what is wrong")
+        wait(lambda: said in log.read_text(), "the daemon to log the error")
     finally:
         path.write_bytes(whole)
     wait(lambda: not alive(fleet), "the daemon to end")
     fleet.lab("start", "n1")
     wait(lambda: alive(fleet), "the daemon to start")
-    assert life(fleet, "n1", "n1") == before
+    assert container_and_pid(fleet, "n1", "n1") == before
 
 
 def alive(fleet: Lab) -> bool:
@@ -405,8 +397,7 @@ def alive(fleet: Lab) -> bool:
 
 
 @pytest.mark.parametrize("place", [0, 4096])
-def test_a_damaged_database_is_refused(fleet, place):
-    """The hub says which file, and what to do; restored, it goes on."""
+def test_hub_refuses_a_damaged_database_until_restored(fleet, place):
     hands.end_daemon(fleet, "hub", "edge-hub")
     folder = fleet.machine("hub") / "state"
     path = folder / "hub.db"
@@ -431,7 +422,7 @@ def test_a_damaged_database_is_refused(fleet, place):
 
 
 def restart_hub(fleet: Lab, *, certificate_days: float) -> None:
-    """Start the hub again, and its broker, with another life for certificates."""
+    """Restart the hub and its broker with another certificate lifetime."""
     hands.end_daemon(fleet, "hub", "edge-hub")
     path = fleet.machine("hub") / "state" / "hub.toml"
     lines = path.read_text().splitlines()
@@ -442,9 +433,9 @@ def restart_hub(fleet: Lab, *, certificate_days: float) -> None:
     wait(lambda: fleet.rows_or_none("get", "nodes"), "the hub to answer again")
 
 
-def test_a_device_without_a_clock(fleet, tmp_path):
-    """1970: it joins, runs, renews an ended certificate; 2100 and back: it plays on."""
-    restart_hub(fleet, certificate_days=SHORT)
+def test_device_works_with_a_wrong_clock(fleet, tmp_path):
+    """In 1970 it joins and renews its certificate; in 2100 it keeps its containers."""
+    restart_hub(fleet, certificate_days=SHORT_CERTIFICATE_DAYS)
     clock = Clock(tmp_path / "clock")
     clock.set("@1970-01-02 00:00:00")
     join = token(fleet, "--label", "device=old")
@@ -455,28 +446,28 @@ def test_a_device_without_a_clock(fleet, tmp_path):
         fleet.edgectl("deploy", manifest(fleet, "old"), "--yes")
         (row,) = [row for row in fleet.rows("ps") if row["deployment"] == "old"]
         assert row["since"] > issued_at - 3600
-        before = life(fleet, "n2", "old")
-        renew_when_ended(fleet, device, issued_at, first)
+        before = container_and_pid(fleet, "n2", "old")
+        renew_expired_certificate(fleet, device, issued_at, first)
         clock.set("@2100-01-02 00:00:00")
         fleet.edgectl(
             *("deploy", manifest(fleet, "old", "web:2"), "--yes"), *("--timeout", "2s"), code=7
         )
         wait(
             lambda: any("it is 2100-" in each for each in device.events("refused")),
-            "the device to say that the operator's key ended long ago",
+            "the device to reject the operator key as expired",
         )
-        assert life(fleet, "n2", "old") == before
+        assert container_and_pid(fleet, "n2", "old") == before
         clock.set("+0")
-        wait(lambda: runs(fleet, "old", 2), "the device to catch up")
+        wait(lambda: is_healthy_at(fleet, "old", 2), "the device to catch up")
 
 
-def renew_when_ended(fleet: Lab, device: Hand, issued_at: float, first: bytes) -> None:
+def renew_expired_certificate(fleet: Lab, device: Hand, issued_at: float, first: bytes) -> None:
     """Have the device connect with a certificate that ended."""
-    before = life(fleet, "n2", "old")
-    ends_at = issued_at + SHORT * 24 * 3600
+    before = container_and_pid(fleet, "n2", "old")
+    ends_at = issued_at + SHORT_CERTIFICATE_DAYS * 24 * 3600
     time.sleep(max(0.0, ends_at + 1 - time.time()))
     restarted_at = time.time()
-    restart_hub(fleet, certificate_days=USUAL)
+    restart_hub(fleet, certificate_days=USUAL_CERTIFICATE_DAYS)
     wait(lambda: device.certificate != first, "a new certificate")
-    wait(lambda: heard(fleet, "old") > restarted_at, "the device to be connected again")
-    assert life(fleet, "n2", "old") == before
+    wait(lambda: last_seen(fleet, "old") > restarted_at, "the device to be connected again")
+    assert container_and_pid(fleet, "n2", "old") == before

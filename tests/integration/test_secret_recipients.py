@@ -1,7 +1,6 @@
-"""Who gets secrets, with real keys, a real hub and puppets for devices.
+"""Which devices get secrets, with a real hub and fake devices.
 
-A leaked join file, an operator who left, a narrow one who labels devices or takes a
-name: none of them leads to a secret, and an honest operator is told what to do.
+Neither a leaked join file nor a removed or scoped operator leads to a secret.
 """
 
 import pytest
@@ -70,8 +69,8 @@ def shop(tmp_path_factory):
         yield made
 
 
-def test_a_first_approval_is_a_persons_word(shop):
-    """Without a terminal it needs --yes, and the value is not lost meanwhile."""
+def test_first_approval_needs_confirmation(shop):
+    """Without a terminal it needs --yes; the secret's value is kept meanwhile."""
     shop.ec("deploy", shop.manifest("till", "card"), code=6)
     done = shop.ec(*SET, given=b"1", code=1)
     id_of_n1 = shop.stage.puppets["n1"].id
@@ -82,8 +81,8 @@ def test_a_first_approval_is_a_persons_word(shop):
     shop.site.until("n1 holds it", lambda: shop.held("n1")["n1"] == {"till/card": b"1"})
 
 
-def test_whoever_holds_a_leaked_join_file_gets_no_secret(shop):
-    """The next rotation names the stranger, and gives it nothing."""
+def test_leaked_join_file_gives_no_secret(shop):
+    """The next rotation lists the unknown device and skips it."""
     shop.stage.join("leaked", shop.join)
     done = shop.ec(*SET, given=b"2", code=1)
     stranger = shop.stage.puppets["leaked"]
@@ -96,7 +95,7 @@ def test_whoever_holds_a_leaked_join_file_gets_no_secret(shop):
 
 
 @pytest.mark.long
-def test_a_narrow_operators_label_stops_no_rotation(shop):
+def test_label_by_a_scoped_operator_does_not_block_rotation(shop):
     """The approval keeps its own scope, whoever changes labels."""
     bob = shop.operator("bob", "--site", "lab", "--scope", "bobs")
     bob.edgectl("node", "label", "n1", "shelf=3")
@@ -106,8 +105,8 @@ def test_a_narrow_operators_label_stops_no_rotation(shop):
 
 
 @pytest.mark.long
-def test_whoever_takes_a_name_gets_no_secret_that_waited_for_it(shop):
-    """It was set for the whole fleet; a person who means bob sets it again."""
+def test_claiming_a_deployment_name_gives_no_existing_secret(shop):
+    """The secret has fleet scope, so it must be set again for the scoped deployment."""
     words = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
     shop.ec(*words, given=b"fleet")
     bob = hubs.Site(
@@ -127,8 +126,7 @@ def test_whoever_takes_a_name_gets_no_secret_that_waited_for_it(shop):
 
 
 @pytest.mark.long
-def test_a_narrow_operators_plan_refuses_what_its_deploy_would(shop):
-    """Before anything is asked or sealed, and with the line that is missing."""
+def test_plan_and_deploy_reject_the_same_scope_violations(shop):
     gus = shop.operator("gus", "--site", "lab", "--label", "shelf=3", "--scope", "guss")
     for command in ("plan", "deploy"):
         said = gus.edgectl(command, shop.manifest("wide"), code=4).stderr
@@ -138,8 +136,8 @@ def test_a_narrow_operators_plan_refuses_what_its_deploy_would(shop):
 
 
 @pytest.mark.long
-def test_a_removed_operators_token_lets_nobody_in(shop):
-    """Members stay, newcomers do not come, and what is left is named."""
+def test_token_of_a_removed_operator_is_void(shop):
+    """Existing members stay, and the command lists the tokens to revoke."""
     anna = shop.operator("anna")
     words = ("token", "create", "--site", "lab", "--uses", "5")
     join = anna.edgectl(*words).stdout
@@ -155,8 +153,7 @@ def test_a_removed_operators_token_lets_nobody_in(shop):
 
 
 @pytest.mark.long
-def test_what_only_the_hub_knows_can_be_revoked(shop):
-    """A token that this machine never saw before its signer was removed."""
+def test_revokes_a_void_token_that_this_machine_never_saw(shop):
     eve = shop.operator("eve")
     join = eve.edgectl("token", "create", "--site", "lab", "--uses", "5").stdout
     shop.stage.join("n4", join)
@@ -171,8 +168,8 @@ def test_what_only_the_hub_knows_can_be_revoked(shop):
 
 
 @pytest.mark.long
-def test_what_a_removed_operator_deployed_can_be_deployed_anew(shop):
-    """Devices that come later believe it then; what runs is not touched."""
+def test_redeploy_signs_a_removed_operators_deployment_again(shop):
+    """Devices that join later can then verify it."""
     dora = shop.operator("dora")
     manifest = shop.manifest("radio")
     words = ("deploy", manifest, "--yes")
@@ -187,8 +184,8 @@ def test_what_a_removed_operator_deployed_can_be_deployed_anew(shop):
 
 
 @pytest.mark.long
-def test_what_a_removed_operator_set_can_be_set_anew(shop):
-    """At the first try, although nobody else ever saw the number it had."""
+def test_secret_of_a_removed_operator_can_be_set_again(shop):
+    """It works at once, although no other operator saw its version."""
     finn = shop.operator("finn")
     words = ("secret", "set", "kiosk/pin", "--from-file", "-", "--yes")
     finn.edgectl(*words, given=b"1")
@@ -197,8 +194,7 @@ def test_what_a_removed_operator_set_can_be_set_anew(shop):
 
 
 @pytest.mark.long
-def test_what_only_a_removed_operator_approved_is_approved_anew(shop):
-    """By name, for whoever came too long ago to be approved with the others."""
+def test_device_approved_by_a_removed_operator_can_be_approved_again(shop):
     ivan = shop.operator("ivan")
     shop.stage.join("n6", shop.join)
     ivan.edgectl("node", "approve", "n6")
@@ -209,7 +205,7 @@ def test_what_only_a_removed_operator_approved_is_approved_anew(shop):
 
 
 @pytest.mark.long
-def test_a_narrow_operator_is_not_told_of_others_secrets(shop):
+def test_scoped_operator_is_not_warned_about_other_secrets(shop):
     """It could not seal them."""
     gina = shop.operator("gina", "--site", "lab")
     shop.stage.join("n7", shop.join)
@@ -219,8 +215,8 @@ def test_a_narrow_operator_is_not_told_of_others_secrets(shop):
 
 
 @pytest.mark.long
-def test_who_removes_itself_is_told_what_it_cannot_end(shop):
-    """Nobody signs here from now on. What was asked for is not done."""
+def test_removing_oneself_cannot_revoke_tokens(shop):
+    """The operator can no longer sign, so the command fails and says what remains."""
     hugo = shop.operator("hugo")
     done = shop.ec("operator", "remove", "operator", "--revoke-tokens", code=1)
     assert "operator may no longer sign" in done.stderr
@@ -231,7 +227,7 @@ def test_who_removes_itself_is_told_what_it_cannot_end(shop):
 
 @pytest.mark.long
 def test_root_removes_operators_without_being_one(shop):
-    """Its own operator was removed just now; a key may be stolen all the same."""
+    """Its own operator was just removed, but it must still be able to remove a stolen key."""
     done = shop.ec("operator", "remove", "gina")
     assert "cannot list what it signed" in done.stderr
     assert "gina may no longer sign" in done.stderr

@@ -1,4 +1,4 @@
-"""What the hub shows of devices it does not hear itself, on real parts: one story."""
+"""Device states that the hub learns indirectly, from neighbours."""
 
 import json
 from typing import Any
@@ -20,9 +20,9 @@ nft add rule inet nohub output tcp dport 8883 drop
 
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory):
-    """Three devices that see each other, n3 without a way to the broker in the end."""
+    """Three devices that see each other."""
     with labs.lab(tmp_path_factory.mktemp("hearsay"), "--nodes", "3") as lab:
-        wait(lambda: sites.see_each_other(lab, NODES), "everybody sees everybody")
+        wait(lambda: sites.see_each_other(lab, NODES), "all devices to see each other")
         yield lab
 
 
@@ -33,20 +33,18 @@ def rows(lab: Lab) -> dict[str, dict[str, Any]]:
 
 
 def states(lab: Lab) -> list[str]:
-    """One word for each device."""
     return [row["state"] for _, row in sorted(rows(lab).items())]
 
 
-def test_a_device_without_a_way_to_the_hub_is_relayed_by_its_neighbours(fleet):
-    """Its signs of life arrive, and nothing else of it."""
-    wait(lambda: states(fleet) == ["ready"] * 3, "all are heard")
+def test_neighbours_relay_heartbeats_of_a_device_cut_off_from_the_hub(fleet):
+    wait(lambda: states(fleet) == ["ready"] * 3, "all devices to be ready")
     fleet.run("n3", NO_HUB)
     known = {"cut from hub", "relayed"}
-    wait(lambda: states(fleet)[2] in known, "neighbours say that it is alive")
-    wait(lambda: states(fleet)[2] == "relayed", "they pass on its signs of life")
+    wait(lambda: states(fleet)[2] in known, "neighbours to report it alive")
+    wait(lambda: states(fleet)[2] == "relayed", "neighbours to relay its heartbeats")
 
 
-def test_a_device_that_is_off_is_dead(fleet):
-    """Its neighbours say so; the hub would have waited for its last will only."""
+def test_neighbours_report_a_powered_off_device_as_dead(fleet):
+    """Without them, the hub would have to wait for the MQTT last will."""
     fleet.lab("kill", "n3")
-    wait(lambda: states(fleet) == ["ready", "ready", "dead"], "neighbours say so")
+    wait(lambda: states(fleet) == ["ready", "ready", "dead"], "neighbours to report it dead")

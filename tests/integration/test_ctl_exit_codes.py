@@ -1,6 +1,6 @@
-"""How edgectl ends when more than one thing is wrong: scripts go by the number.
+"""Exit codes of edgectl when several things fail at once, because scripts rely on them.
 
-A real hub; the registry speaks no TLS, or sends its answer drop by drop.
+The hub is real. The fake registry either lacks TLS or answers very slowly.
 """
 
 import os
@@ -16,9 +16,9 @@ import pytest
 from edge import joinfile
 from tests.support import hubs
 
-OFTEN = 6
-"""A race is lost now and then: in four of five runs, while it was there."""
-PATIENCE = 60.0
+REPEATS = 6
+"""The race that these tests guard against failed in four of five runs."""
+TIMEOUT = 60.0
 
 
 @pytest.fixture(scope="module")
@@ -69,13 +69,12 @@ def refuse(connection):
 
 
 def test_ctrl_c_does_not_wait_for_a_registry(site):
-    """It may send its answer for as long as it likes."""
     asked, ended = threading.Event(), threading.Event()
 
     def drip(connection):
         connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 9999\r\n\r\n")
         asked.set()
-        ended.wait(PATIENCE)
+        ended.wait(TIMEOUT)
 
     with registry("127.0.0.1", drip) as name:
         process = subprocess.Popen(
@@ -84,15 +83,15 @@ def test_ctrl_c_does_not_wait_for_a_registry(site):
             cwd=hubs.ROOT,
             stderr=subprocess.PIPE,
         )
-        assert asked.wait(PATIENCE)
+        assert asked.wait(TIMEOUT)
         process.send_signal(signal.SIGINT)
-        _, said = process.communicate(timeout=PATIENCE / 2)
+        _, said = process.communicate(timeout=TIMEOUT / 2)
         ended.set()
     assert process.returncode == 130, said
 
 
-def test_a_join_file_takes_nobody_s_place(site):
-    """And no token is made whose key would be lost."""
+def test_token_create_does_not_overwrite_a_join_file(site):
+    """No token is created either, because its key would be lost."""
     path = site.folder / "join.toml"
     words = ("token", "create", "--site", "a", "--file", str(path))
     assert site.edgectl(*words).stdout == ""
@@ -115,36 +114,34 @@ def test_a_join_file_takes_nobody_s_place(site):
         ("rollout", "undo", "web"),
     ],
 )
-def test_without_a_key_nobody_is_allowed(site, words):
-    """4, and what helps."""
+def test_missing_key_exits_with_4_and_advice(site, words):
     key = site.home / "contexts/shop/operator.key"
-    with away(key), away(key.with_name("session.json")):
+    with hidden(key), hidden(key.with_name("session.json")):
         assert "edgectl key make" in site.edgectl(*words, code=4).stderr
 
 
 @pytest.mark.parametrize("word", ["plan", "deploy"])
-def test_a_registry_without_tls_does_not_hide_why_it_ended(site, word):
-    """The thread that asks it is still inside OpenSSL then."""
+def test_registry_without_tls_does_not_mask_a_missing_key(site, word):
+    """The lookup thread is still inside OpenSSL when edgectl exits."""
     key = site.home / "contexts/shop/operator.key"
     with registry("127.0.0.2", refuse) as name:
         path = manifest(site, name)
-        with away(key), away(key.with_name("session.json")):
-            for _ in range(OFTEN):
+        with hidden(key), hidden(key.with_name("session.json")):
+            for _ in range(REPEATS):
                 site.edgectl(word, path, code=4)
 
 
 @pytest.mark.parametrize("word", ["plan", "deploy"])
-def test_nor_that_the_hub_is_down(site, word):
-    """5, each time."""
+def test_registry_without_tls_does_not_mask_a_hub_outage(site, word):
     site.stop()
     with registry("127.0.0.2", refuse) as name:
         path = manifest(site, name)
-        for _ in range(OFTEN):
+        for _ in range(REPEATS):
             site.edgectl(word, path, code=5)
 
 
 @contextmanager
-def away(path):
+def hidden(path):
     """Have a file gone for a while."""
     aside = path.with_name(f"{path.name}.aside")
     if path.exists():

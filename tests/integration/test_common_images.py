@@ -1,6 +1,6 @@
-"""The lines of docs/images.md, each tried: a start, a lost process, a second start.
+"""Each workload of docs/images.md: a start, a kill and a second start.
 
-On stand-ins (tests/support/stand_ins.py), without the hardware that some ask for.
+They run on stub images, without the hardware that some ask for.
 """
 
 import asyncio
@@ -33,10 +33,10 @@ persistence true
 persistence_location /mosquitto/data/
 """
 VALUES = {"password": b"correct horse", "conf": CONF}
-PATIENCE = 900.0
+TIMEOUT = 900.0
 """Seconds; a new database writes and syncs a thousand files."""
 QUICK = {"postgres", "syncthing"}
-"""Tried in every run: one that becomes a user, one that insists on being process 1."""
+"""Tested in every run: one image that switches user, and one that must be PID 1."""
 
 
 def examples() -> dict[str, Workload]:
@@ -101,7 +101,7 @@ async def start_again(device: Device, replica: Replica) -> None:
 
 async def until_works(device: Device, replica: Replica) -> None:
     """Wait for it, and show its last lines if that is in vain."""
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while not await works(device, replica):
         container = await device.one(replica)
         log = await device.runtime.log(container.id, lines=20)
@@ -117,15 +117,14 @@ def slow(names: Iterable[str]) -> list[object]:
     ]
 
 
-def test_there_is_a_stand_in_for_each():
-    """Or a line of the page is only a guess."""
+def test_every_documented_image_has_a_stub():
     assert LINES.keys() == stand_ins.HABITS.keys()
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", slow(LINES))
-async def test_an_image_with_such_habits_survives_a_power_cut(device, box, name):
-    """Its second start finds what the first one made."""
+async def test_stub_image_survives_a_power_cut(device, box, name):
+    """The second start finds the files of the first."""
     await comes_back(device, wanted(name, stand_ins.small(box, name)))
 
 
@@ -138,7 +137,7 @@ def base(box):
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("name", sorted(stand_ins.WHOLE))
-async def test_the_program_itself_survives_a_power_cut(device, box, base, name):
+async def test_real_program_survives_a_power_cut(device, box, base, name):
     """Debian's, started as the official image starts it."""
     await comes_back(device, wanted(name, stand_ins.whole(box, base, name)))
 
@@ -154,8 +153,8 @@ async def test_the_program_itself_survives_a_power_cut(device, box, base, name):
         ("nginx", {"tmpfs": (), "security": Security(read_only=True)}, "`tmpfs`"),
     ],
 )
-async def test_without_its_line_the_reason_is_known(device, box, name, changes, words):
-    """`edgectl deploy` says what helps. A `strict` one is not repaired."""
+async def test_missing_setting_gives_a_hint_that_names_it(device, box, name, changes, words):
+    """The replica is `strict`, so that Podman does not restart it."""
     image = stand_ins.small(box, name)
     replica = wanted(name, image, failover="strict", **changes)
     await start(device, replica)
@@ -166,8 +165,8 @@ BECOMES = ("CHOWN", "FOWNER", "SETGID", "SETUID")
 
 
 @pytest.mark.long
-async def test_a_script_without_dac_override_works_once(device, box):
-    """Then root may not look into what the user closed."""
+async def test_script_without_dac_override_fails_on_second_start(device, box):
+    """Root can no longer enter the folder that now belongs to the user."""
     security = Security(capabilities=BECOMES)
     image = stand_ins.small(box, "mariadb", secret="")
     replica = wanted("mariadb", image, user="", security=security, failover="strict")
@@ -178,8 +177,8 @@ async def test_a_script_without_dac_override_works_once(device, box):
 
 
 @pytest.mark.long
-async def test_a_device_opens_for_the_user_that_is_named(device, box, stick):
-    """Not for one that the start script becomes: that has its own groups."""
+async def test_device_access_follows_the_configured_user(device, box, stick):
+    """A user that the start script switches to has other groups."""
     name = "mariadb"
     program = ": > /dev/radio\n" + stand_ins.SERVES
     image = stand_ins.small(box, name, program=program, secret="")
@@ -195,7 +194,7 @@ async def test_a_device_opens_for_the_user_that_is_named(device, box, stick):
 
 async def until_advised(device: Device, replica: Replica, words: str) -> None:
     """Wait for the last lines of a program whose advice has these words."""
-    container, end = container_spec.container_name(replica), time.monotonic() + PATIENCE
+    container, end = container_spec.container_name(replica), time.monotonic() + TIMEOUT
     lines: list[str] = []
     while not any(words in each for each in hints_from_log(lines)):
         assert time.monotonic() < end, lines

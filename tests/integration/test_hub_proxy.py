@@ -1,4 +1,4 @@
-"""A device without a way to its hub: a neighbour passes it on, in a real lab."""
+"""The hub proxy: a neighbour forwards traffic for a device that cannot reach the hub."""
 
 from collections.abc import Iterator
 
@@ -15,7 +15,7 @@ image = "REGISTRY/web:1"
 every = "*"
 ports = ["8080:80"]
 """
-NO_WAY = """
+BLOCK_HUB = """
 table inet nowhere {{
     chain out {{
         type filter hook output priority 0; policy accept;
@@ -23,8 +23,8 @@ table inet nowhere {{
     }}
 }}
 """
-WITHIN = 180.0
-"""Seconds: half a minute until the connection is known to be gone, and the tries."""
+TIMEOUT = 180.0
+"""Seconds: half a minute to detect the dead connection, plus retries."""
 
 
 @pytest.fixture(scope="module")
@@ -32,29 +32,27 @@ def lab(lab_pool) -> Iterator[Lab]:
     """Two devices; n2 reaches neither hub nor broker."""
     with lab_pool.lease(__file__, nodes=2) as made:
         places = ", ".join(f"{made.prefix}.{number}" for number in (2, 3))
-        rules = NO_WAY.format(places=places)
+        rules = BLOCK_HUB.format(places=places)
         made.run("n2", f"nft -f - <<'X'\n{rules}\nX")
         yield made
 
 
 def state(lab: Lab, name: str) -> str:
-    """How the hub calls a device."""
     found = (row["state"] for row in lab.rows("get", "nodes") if row["name"] == name)
     return next(found, "")
 
 
-def test_a_device_is_passed_on(lab: Lab) -> None:
-    """It reports, and gets new work."""
-    wait(lambda: state(lab, "n2") != "ready", "n2 to be missed", within=WITHIN)
-    wait(lambda: state(lab, "n2") == "ready", "n2 to be back", within=WITHIN)
+def test_device_reports_and_deploys_through_a_neighbour(lab: Lab) -> None:
+    wait(lambda: state(lab, "n2") != "ready", "n2 to be missed", within=TIMEOUT)
+    wait(lambda: state(lab, "n2") == "ready", "n2 to be back", within=TIMEOUT)
     assert "through a neighbour" in lab.run("n2", "edge-node status")
     lab.edgectl("deploy", lab.manifest("web", WEB))
     assert lab.fetch("n2") == "web 1 on web-n2"
 
 
 @pytest.mark.long
-def test_a_newcomer_is_passed_on(lab: Lab) -> None:
-    """Whoever adds it names a neighbour as its hub."""
+def test_new_device_enrols_through_a_neighbour(lab: Lab) -> None:
+    """The token names the neighbour as its hub."""
     hands.end_daemon(lab, "n2")
     door = f"https://{lab.address('n1')}:8445"
     made = lab.edgectl("token", "create", "--site", "lab", "--hub", door).stdout
@@ -62,4 +60,4 @@ def test_a_newcomer_is_passed_on(lab: Lab) -> None:
     join.write_text(made)
     with hands.hand(lab, "n2", "late", join) as device:
         device.start()
-        wait(device.is_ready, "it to join", within=WITHIN)
+        wait(device.is_ready, "it to join", within=TIMEOUT)

@@ -1,4 +1,4 @@
-"""An `edgectl` that stands by does what was typed, as if it had begun with it."""
+"""The command server runs a command exactly as a new edgectl process would."""
 
 import os
 import pty
@@ -22,14 +22,14 @@ from tests.support.hubs import PATIENCE
 from tests.support.labs import ROOT, wait
 
 SEEDS = a.seed("sign operator") + a.seed("open operator")
-LOADED = """
+VIA_SERVER = """
 import sys
 from edge.ctl.command_server import client
 client.run(sys.argv[1:])
 print("begins anew")
 """
-WITHOUT = "from edge.ctl.startup import run_command; run_command()"
-ANEW = "begins anew\n"
+DIRECT = "from edge.ctl.startup import run_command; run_command()"
+FELL_BACK = "begins anew\n"
 PASSWORD = "only-for-the-unlocking-shell"
 CTRL_C, CTRL_Z = b"\3", b"\x1a"
 
@@ -49,39 +49,36 @@ def home(monkeypatch, tmp_path):
         wait(lambda path=path: not path.exists(), f"the end of {path.name}")
 
 
-def typed(program, *words, **options):
-    """Run a command, by the one that stands by or anew."""
+def run_command(program, *words, **options):
+    """Run a command through the command server or directly."""
     command = [sys.executable, "-c", program, *words]
     return subprocess.run(command, check=False, capture_output=True, text=True, **options)
 
 
-def test_a_command_ends_as_it_would_without(home):
-    """Its code, its words, and its files by the folder where it was typed."""
+def test_exit_code_and_output_match_a_direct_run(home):
     (home / "here").mkdir()
     (home / "here" / "shop.toml").write_text("name = 1\n")
     for words in (("ps",), ("plan", "shop.toml"), ("get", "--help"), ("ps", "--no")):
-        quick, slow = (typed(e, *words, cwd=home / "here") for e in (LOADED, WITHOUT))
+        quick, slow = (run_command(e, *words, cwd=home / "here") for e in (VIA_SERVER, DIRECT))
         told = (slow.returncode, slow.stdout, slow.stderr)
         assert (quick.returncode, quick.stdout, quick.stderr) == told
 
 
-def test_a_closed_stream_begins_anew(home):
-    """A job of cron may have none."""
-    command = f"exec {shlex.quote(sys.executable)} -c '{LOADED}' ps 2>&-"
+def test_closed_stderr_falls_back_to_own_process(home):
+    """A cron job may have no stderr."""
+    command = f"exec {shlex.quote(sys.executable)} -c '{VIA_SERVER}' ps 2>&-"
     shell = ["sh", "-c", command]
     done = subprocess.run(shell, check=False, capture_output=True, text=True)
-    assert (done.returncode, done.stdout) == (0, ANEW)
+    assert (done.returncode, done.stdout) == (0, FELL_BACK)
 
 
-def test_it_heeds_what_is_typed_before_a_command(home):
-    """Variables are those of whoever typed it."""
+def test_uses_the_environment_of_the_caller(home):
     chosen = {**os.environ, "EDGE_CONTEXT": "elsewhere"}
-    assert "elsewhere" in typed(LOADED, "ps", env=chosen).stderr
+    assert "elsewhere" in run_command(VIA_SERVER, "ps", env=chosen).stderr
 
 
 @pytest.mark.parametrize("said", [bytes([signal.SIGINT]), b""], ids=["Ctrl-C", "gone"])
-def test_who_stops_a_command_stops_it(said):
-    """As if it were the command itself."""
+def test_forwards_interrupts_and_disconnects_to_the_command(said):
     here, there = socket.socketpair()
     with here, there, subprocess.Popen(["sleep", "60"]) as command:
         here.sendall(said)
@@ -96,13 +93,13 @@ def state(pid: int) -> str:
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
 
 
-class Person:
+class TerminalUser:
     """Somebody who types one command at a terminal, and reads what it says."""
 
     def __init__(self, *words):
         self.pid, self.terminal = pty.fork()
         if not self.pid:
-            os.execl(sys.executable, sys.executable, "-c", LOADED, *words)  # noqa: S606
+            os.execl(sys.executable, sys.executable, "-c", VIA_SERVER, *words)  # noqa: S606
         self.seen = b""
 
     def reads(self, words):
@@ -125,7 +122,7 @@ class Person:
 
 
 @pytest.mark.long
-def test_a_person_at_a_terminal_sees_no_difference(home):
+def test_terminal_interaction_works_through_the_server(home):
     """Questions, a hidden passphrase, Ctrl-Z and `fg`, Ctrl-C."""
     phrase = home / "phrase"
     phrase.write_text("correct horse battery")
@@ -141,7 +138,7 @@ def test_a_person_at_a_terminal_sees_no_difference(home):
         manifest.write_text(f'name = "web"\n[workload.w]\nimage = "{image}"\n')
         site.edgectl("deploy", str(manifest), "--allow-unplaced", code=None)
 
-        person = Person("delete", "web")
+        person = TerminalUser("delete", "web")
         person.reads("Delete web? [y/N]: ")
         person.types(CTRL_Z)
         wait(lambda: state(person.pid) == "T", "Ctrl-Z")
@@ -151,7 +148,7 @@ def test_a_person_at_a_terminal_sees_no_difference(home):
         assert person.ended() == ExitCode.INTERRUPTED
         assert b"stopped" in person.seen
 
-        person = Person("delete", "web")
+        person = TerminalUser("delete", "web")
         person.reads("Delete web? [y/N]: ")
         person.types(b"y\n")
         person.reads("Passphrase of the operator key")
@@ -162,24 +159,24 @@ def test_a_person_at_a_terminal_sees_no_difference(home):
         assert site.rows("get", "deployments") == []
 
 
-def test_whatever_is_unlike_begins_anew(home):
-    """Other settings of Python, a shell's own files, other commands, no key."""
+def test_incompatible_calls_fall_back_to_own_process(home):
+    """Other Python settings, a shell's /dev/fd paths, unsupported commands, or no server."""
     other = {**os.environ, "PYTHONUTF8": "1"}
-    assert typed(LOADED, "ps", env=other).stdout == ANEW
-    assert typed(LOADED, "plan", "/dev/fd/63").stdout == ANEW
-    assert typed(LOADED, "exec", "web").stdout == ANEW
+    assert run_command(VIA_SERVER, "ps", env=other).stdout == FELL_BACK
+    assert run_command(VIA_SERVER, "plan", "/dev/fd/63").stdout == FELL_BACK
+    assert run_command(VIA_SERVER, "exec", "web").stdout == FELL_BACK
     agent.lock()
     server.stop()
-    assert typed(LOADED, "ps").stdout == ANEW
+    assert run_command(VIA_SERVER, "ps").stdout == FELL_BACK
 
 
 @pytest.mark.parametrize("prefix", ["ulimit -S -n 99; exec", "exec nice"])
 def test_a_caller_with_other_limits_runs_in_its_own_process(home, prefix):
     """The command server would run the command without them."""
-    shell = ["sh", "-c", f"{prefix} {sys.executable} -c '{LOADED}' ps"]
+    shell = ["sh", "-c", f"{prefix} {sys.executable} -c '{VIA_SERVER}' ps"]
     done = subprocess.run(shell, check=False, capture_output=True, text=True)
-    assert done.stdout == ANEW
-    assert typed(LOADED, "ps").stdout != ANEW
+    assert done.stdout == FELL_BACK
+    assert run_command(VIA_SERVER, "ps").stdout != FELL_BACK
 
 
 def test_background_processes_do_not_keep_the_shells_variables(home):

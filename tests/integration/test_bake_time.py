@@ -1,7 +1,6 @@
-"""A bad version on a real device: it goes back by itself, hub or no hub.
+"""Bake time on a real device: a failed revision rolls back, with or without the hub.
 
-One lab for the module. Each test releases a version of its own, and leaves the device
-well at a good one.
+The tests share one lab. Each deploys a new revision and leaves the device healthy.
 """
 
 import shlex
@@ -68,40 +67,40 @@ def device(tmp_path_factory):
 
 
 def shown(lab: Lab, slot: str) -> dict[str, Any]:
-    """Return how the device says a slot is doing."""
+    """Return the device's status of a replica slot."""
     found = sites.status(lab, "n1").get("replicas", ())
     return next((each for each in found if each["slot"] == slot), {})
 
 
-def runs(lab: Lab, slot: str) -> int:
+def healthy_revision(lab: Lab, slot: str) -> int:
     """Return the version that is healthy in a slot, 0 for none."""
     replica = shown(lab, slot)
     return replica.get("version", 0) if replica.get("healthy") else 0
 
 
 def is_on_trial(lab: Lab, slot: str, version: int) -> bool:
-    """Whether the device watches a version whose container has begun."""
+    """Return whether a revision's container has started and is in its bake time."""
     watched = sites.status(lab, "n1").get("trials", ())
     named = any(each["slot"] == slot for each in watched)
     begun = shown(lab, slot).get("state") not in {None, "pulling", "waiting"}
     return named and begun and shown(lab, slot)["version"] == version
 
 
-def bad(lab: Lab, slot: str, version: int) -> dict[str, Any]:
-    """Return what the device says of a version that failed in a slot."""
+def failure_of(lab: Lab, slot: str, version: int) -> dict[str, Any]:
+    """Return the device's record of a failed revision."""
     found = sites.status(lab, "n1").get("bad", ())
     named = [each for each in found if each["slot"] == slot]
     return next((each for each in named if each["version"] == version), {})
 
 
-def lives(lab: Lab, deployment: str) -> list[str]:
+def running_containers(lab: Lab, deployment: str) -> list[str]:
     """Return revision, id and pid of every container of a deployment that runs."""
     form = '{{index .Labels "tutti.revision"}} {{.ID}} {{.Pid}}'
     filters = f"--filter label=tutti.deployment={deployment}"
     return lab.run("n1", f"podman ps --format '{form}' {filters}").splitlines()
 
 
-def kinds(lab: Lab, slot: str) -> list[str]:
+def rollout_events(lab: Lab, slot: str) -> list[str]:
     """Return what happened to a slot, of what belongs to rollouts."""
     words = {"trial", "proved", "bad", "went back"}
     found = sites.events(lab, "n1")
@@ -119,38 +118,36 @@ def reported(lab: Lab) -> Report:
 
 
 def failures(lab: Lab, version: int) -> list[Any]:
-    """Return what the hub was told of a bad version."""
+    """Return the failures of a revision that the hub has received."""
     return [each for each in reported(lab).failures if each.version == version]
 
 
-def test_a_device_goes_back_by_itself_with_the_hub_gone(device):
-    """One version runs at the end, and the hub is told why when it is back."""
+def test_device_rolls_back_without_the_hub_and_reports_later(device):
     release(device, "web", rollout=SHORT, **BROKEN)
-    wait(lambda: is_on_trial(device, "web/web.1", 2), "version 2 to be on trial")
+    wait(lambda: is_on_trial(device, "web/web.1", 2), "revision 2 to start its bake time")
     device.lab("kill", "hub")
-    wait(lambda: runs(device, "web/web.1") == 1, "version 1 to run again")
-    wait(lambda: len(lives(device, "web")) == 1, "one container to be left")
-    assert lives(device, "web")[0].startswith("1 ")
+    wait(lambda: healthy_revision(device, "web/web.1") == 1, "version 1 to run again")
+    wait(lambda: len(running_containers(device, "web")) == 1, "one container to be left")
+    assert running_containers(device, "web")[0].startswith("1 ")
     assert device.fetch("n1")
-    assert kinds(device, "web/web.1") == ["trial", "bad", "went back"]
+    assert rollout_events(device, "web/web.1") == ["trial", "bad", "went back"]
     said = device.run("n1", "edge-node status")
     assert "failed  web/web.1 revision 2: unhealthy: answered 404" in said
     assert "        | this version does not work" in said
     device.lab("boot", "hub")
-    wait(lambda: failures(device, 2), "the hub to hear why")
+    wait(lambda: failures(device, 2), "the failure to reach the hub")
     (failure,) = failures(device, 2)
     assert failure.reason.startswith("unhealthy: answered 404")
     assert failure.sealed_log is not None, "its last lines are for the operators"
     assert b"does not work" not in msgspec.json.encode(failure)
 
 
-def test_what_starts_first_never_stopped(device):
-    """Without ports to share, the old container does not even notice."""
-    before = lives(device, "quiet")
+def test_start_first_failure_leaves_the_old_container_running(device):
+    before = running_containers(device, "quiet")
     release(device, "quiet", rollout=SHORT, **BROKEN)
-    wait(lambda: bad(device, "quiet/quiet.1", 2), "version 2 to fail")
-    wait(lambda: lives(device, "quiet") == before, "the old one to be left alone")
-    assert wait(lambda: runs(device, "quiet/quiet.1") == 1, "it to be healthy")
+    wait(lambda: failure_of(device, "quiet/quiet.1", 2), "version 2 to fail")
+    wait(lambda: running_containers(device, "quiet") == before, "the old one to be left alone")
+    assert wait(lambda: healthy_revision(device, "quiet/quiet.1") == 1, "it to be healthy")
 
 
 ANSWERS = """
@@ -184,83 +181,77 @@ def answering(lab: Lab, container: str, which: str) -> "Future[float]":
     return found
 
 
-def test_what_starts_first_refuses_nobody(device):
-    """The old container answers until the new one has for a while."""
-    (before,) = [each.split()[1] for each in lives(device, "quiet")]
+def test_start_first_update_has_no_gap_in_service(device):
+    (before,) = [each.split()[1] for each in running_containers(device, "quiet")]
     old = answering(device, before, "last")
     release(device, "quiet", rollout=SLOWER, **LATE)
-    both = wait(lambda: (found := lives(device, "quiet"))[1:] and found, "both to run")
+    both = wait(lambda: (found := running_containers(device, "quiet"))[1:] and found, "both to run")
     after = next(each.split()[1] for each in both if before not in each)
     began = answering(device, after, "first").result()
     device.run("n1", f"podman exec {after} sh -c ': >/tmp/ok'")  # now healthy
     ended = old.result()
     assert 0 < began < ended
     print(f"both answered for {ended - began:.2f} s")
-    assert wait(lambda: runs(device, "quiet/quiet.1") == 3, "the new one to be healthy")
+    assert wait(lambda: healthy_revision(device, "quiet/quiet.1") == 3, "the new one to be healthy")
 
 
-def test_a_power_cut_in_the_middle_of_a_trial_leaves_one_version(device):
-    """The trial goes on after the boot, and the device goes back when it is over."""
+def test_bake_time_resumes_after_a_power_cut(device):
     release(device, "web", rollout=SHORT, **HANGS)
-    wait(lambda: is_on_trial(device, "web/web.1", 3), "version 3 to be on trial")
+    wait(lambda: is_on_trial(device, "web/web.1", 3), "revision 3 to start its bake time")
     device.lab("kill", "n1")
     device.lab("boot", "n1")
     wait(lambda: is_on_trial(device, "web/web.1", 3), "version 3 to be watched again")
-    assert len(lives(device, "web")) <= 1
-    wait(lambda: runs(device, "web/web.1") == 1, "version 1 to run again")
-    wait(lambda: len(lives(device, "web")) == 1, "one container to be left")
-    assert bad(device, "web/web.1", 3)["reason"].startswith("not healthy within 8 s")
+    assert len(running_containers(device, "web")) <= 1
+    wait(lambda: healthy_revision(device, "web/web.1") == 1, "version 1 to run again")
+    wait(lambda: len(running_containers(device, "web")) == 1, "one container to be left")
+    assert failure_of(device, "web/web.1", 3)["reason"].startswith("not healthy within 8 s")
 
 
-def test_a_power_cut_after_going_back_tries_nothing_again(device):
-    """The verdict is on the disk."""
+def test_failed_revision_is_not_retried_after_a_power_cut(device):
     device.lab("kill", "n1")
     device.lab("boot", "n1")
-    wait(lambda: runs(device, "web/web.1") == 1, "version 1 to run")
-    assert bad(device, "web/web.1", 3)
-    assert [each.split()[0] for each in lives(device, "web")] == ["1"]
-    assert "trial" not in kinds(device, "web/web.1")[-1:]
+    wait(lambda: healthy_revision(device, "web/web.1") == 1, "version 1 to run")
+    assert failure_of(device, "web/web.1", 3)
+    assert [each.split()[0] for each in running_containers(device, "web")] == ["1"]
+    assert "trial" not in rollout_events(device, "web/web.1")[-1:]
 
 
 @pytest.mark.parametrize(("after", "version"), [(0.1, 4), (0.5, 5)])
-def test_a_power_cut_in_the_middle_of_a_switch_leaves_one_version(device, after, version):
-    """While it is received, created, stopped, started or given up."""
+def test_power_cut_during_an_update_leaves_one_revision(device, after, version):
     release(device, "web", rollout=SHORT, **BROKEN)
     time.sleep(after)
     device.lab("kill", "n1")
     device.lab("boot", "n1")
-    wait(lambda: bad(device, "web/web.1", version), "the new version to fail")
-    wait(lambda: runs(device, "web/web.1") == 1, "version 1 to run again")
-    wait(lambda: len(lives(device, "web")) == 1, "one container to be left")
-    assert lives(device, "web")[0].startswith("1 ")
+    wait(lambda: failure_of(device, "web/web.1", version), "the new version to fail")
+    wait(lambda: healthy_revision(device, "web/web.1") == 1, "version 1 to run again")
+    wait(lambda: len(running_containers(device, "web")) == 1, "one container to be left")
+    assert running_containers(device, "web")[0].startswith("1 ")
 
 
-def test_a_good_version_proves_itself_and_ends_the_failure(device):
-    """It is reported so, and what failed before is no longer told."""
+def test_good_revision_passes_its_bake_time_and_clears_the_failure(device):
     good = {"http": "http://:80/healthz", "every": 0.2, "fail_after": 3}
     command = ["httpd", "-f", "-p", "80", "-h", "/www"]
     for name, slot, version in (("web", "web/web.1", 6), ("quiet", "quiet/quiet.1", 4)):
         fields = {"command": command, "health": good, "env": {"ROUND": "good"}}
         release(device, name, rollout=SHORT, **fields)
-        wait(lambda at=slot, v=version: runs(device, at) == v, f"{name} to be healthy")
+        wait(lambda at=slot, v=version: healthy_revision(device, at) == v, f"{name} to be healthy")
 
     def is_proved() -> bool:
         """Whether the hub knows both."""
         said = reported(device)
         return not said.failures and all(each.proved for each in said.replicas)
 
-    wait(is_proved, "both to prove themselves")
-    assert len(lives(device, "quiet")) == len(lives(device, "web")) == 1
+    wait(is_proved, "both to pass their bake time")
+    assert len(running_containers(device, "quiet")) == len(running_containers(device, "web")) == 1
 
 
-def test_a_version_that_changes_only_its_check_is_judged_by_it(device):
-    """The container stays the same; it is asked in the new way, and then in the old."""
-    before = lives(device, "web")
+def test_changed_health_check_is_applied_to_the_same_container(device):
+    before = running_containers(device, "web")
     check = {"http": "http://:80/nowhere", "every": 0.2, "fail_after": 3}
     release(device, "web", rollout=SHORT, back=6, health=check)
-    failed = wait(lambda: bad(device, "web/web.1", 7), "version 7 to fail")
+    failed = wait(lambda: failure_of(device, "web/web.1", 7), "version 7 to fail")
     assert failed["reason"].startswith("unhealthy: answered 404")
-    wait(lambda: runs(device, "web/web.1") == 6, "version 6 to be healthy")
-    assert [each.split()[1] for each in lives(device, "web")] == [
+    wait(lambda: healthy_revision(device, "web/web.1") == 6, "version 6 to be healthy")
+    assert [each.split()[1] for each in running_containers(device, "web")] == [
         each.split()[1] for each in before
     ]

@@ -1,6 +1,6 @@
-"""docs/images.md as people use it: each manifest word for word, on a lab.
+"""Each manifest of docs/images.md, deployed verbatim on a lab.
 
-The lab's registry answers for the real ones, as a mirror does, with the stand-ins.
+The lab's registry mirrors the real registries with stub images.
 """
 
 import re
@@ -9,7 +9,7 @@ import pytest
 
 from edge import manifest
 from edge.registry import access
-from tests.integration.test_usual_images import PAGE, VALUES
+from tests.integration.test_common_images import PAGE, VALUES
 from tests.support import labs, stand_ins
 from tests.support.labs import Lab
 from tests.support.podman_box import Builder
@@ -58,8 +58,8 @@ def lab(tmp_path_factory):
 
 
 @pytest.mark.parametrize("name", sorted(MANIFESTS))
-def test_the_manifest_of_the_page_is_deployed_as_it_is(lab, name):
-    """What runs is called what people wrote."""
+def test_documented_manifest_deploys_unchanged(lab, name):
+    """The image keeps the name that the manifest gives it."""
     path = lab.manifest(name, MANIFESTS[name])
     lab.edgectl("deploy", path, "--yes", "--timeout", "10m")
     (row,) = lab.rows("ps")

@@ -1,7 +1,6 @@
-"""A lab of real namespaces, stores and containers does what a rack of devices does.
+"""The lab's machines: network namespaces, Podman stores, faults and teardown.
 
-One lab of two nodes for the whole file, in the order of the file: up, run, faults,
-power loss, down. Tests that need their own lab make one.
+The tests share one lab of two nodes and run in order.
 """
 
 import http.client
@@ -31,9 +30,9 @@ from tests.support.lab_sockets import socket_in
 
 pytestmark = pytest.mark.long
 
-SO_RCVBUFFORCE = 33  # asm-generic/socket.h: what root asks for, it gets
+SO_RCVBUFFORCE = 33  # asm-generic/socket.h: lets root exceed the buffer limit
 NAME = "subtest"
-PATIENCE = 60.0  # seconds for anything real to happen
+TIMEOUT = 60.0  # seconds for anything real to happen
 SUBNET = "10.91.21.0/24"
 PUBLISHED = 8080
 RUN = ("run", "--detach", f"--publish={PUBLISHED}:80")
@@ -55,7 +54,7 @@ def names_in(folder: Path) -> frozenset[str]:
     return frozenset(path.name for path in folder.glob("*"))
 
 
-def mine(names: frozenset[str]) -> frozenset[str]:
+def of_this_lab(names: frozenset[str]) -> frozenset[str]:
     """Those of this lab: others may come and go on the same host."""
     return frozenset(name for name in names if NAME in name)
 
@@ -64,10 +63,10 @@ def traces(home: Path) -> Traces:
     """Everything on the host that has this lab's name, or lies in its home."""
     mounts = Path("/proc/self/mountinfo").read_text().splitlines()
     return Traces(
-        namespaces=mine(names_in(Path("/run/netns"))),
-        links=mine(names_in(Path("/sys/class/net"))),
+        namespaces=of_this_lab(names_in(Path("/run/netns"))),
+        links=of_this_lab(names_in(Path("/sys/class/net"))),
         mounts=frozenset(line for line in mounts if NAME in line or str(home) in line),
-        folders=names_in(home) | mine(names_in(layout.RUN_DIR)),
+        folders=names_in(home) | of_this_lab(names_in(layout.RUN_DIR)),
         commands=frozenset(
             line
             for pid in names_in(Path("/proc"))
@@ -84,7 +83,7 @@ def command_line(pid: str) -> str:
         return ""
 
 
-def groups_of(containers: frozenset[str]) -> list[str]:
+def cgroups_of(containers: frozenset[str]) -> list[str]:
     """The cgroups named after these containers."""
     return [
         path
@@ -95,7 +94,7 @@ def groups_of(containers: frozenset[str]) -> list[str]:
 
 def eventually(fact: Callable[[], bool]) -> bool:
     """Whether it comes true, on a busy machine too."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not fact():
         if time.monotonic() > deadline:
             return False
@@ -103,8 +102,8 @@ def eventually(fact: Callable[[], bool]) -> bool:
     return True
 
 
-class Tried:
-    """A lab under test, with verbs a person at its keyboard would use."""
+class LabDriver:
+    """A lab under test, with helpers that run commands in it."""
 
     def __init__(self, lab: LabLayout) -> None:
         self.lab = lab
@@ -158,11 +157,11 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def lab(home: Path) -> Iterator[Tried]:
+def lab(home: Path) -> Iterator[LabDriver]:
     """One lab of two sites, up for the whole file; `down` must leave nothing."""
     before = traces(home)
     places = layout.parse_nodes(None, "a:1,b:1")
-    tried = Tried(layout.plan_lab(NAME, SUBNET, places, home))
+    tried = LabDriver(layout.plan_lab(NAME, SUBNET, places, home))
     tried.substrate.up()
     try:
         tried.podman("n1", *RUN, "--name=web", tried.image("1"))
@@ -173,43 +172,38 @@ def lab(home: Path) -> Iterator[Tried]:
     assert traces(home) == before
 
 
-def test_a_node_answers_from_another(lab: Tried) -> None:
-    """Version and the container's own host name, through bridge and published port."""
+def test_published_port_answers_from_another_node(lab: LabDriver) -> None:
     host = lab.podman("n1", "inspect", "--format={{.Config.Hostname}}", "web")
     assert lab.get("n2", "n1") == (200, f"web 1 on {host}")
 
 
-def test_a_second_version_says_so(lab: Tried) -> None:
-    """An update can be seen from outside."""
+def test_second_image_reports_its_version(lab: LabDriver) -> None:
     assert lab.get("n1", "n2")[1].startswith("web 2 on ")
 
 
-def test_a_healthy_version_is_healthy(lab: Tried) -> None:
-    """What a probe asks."""
+def test_healthy_image_passes_its_health_check(lab: LabDriver) -> None:
     assert lab.get("n2", "n1", "/healthz") == (200, "ok")
 
 
-def test_hub_and_broker_reach_the_nodes(lab: Tried) -> None:
+def test_hub_and_broker_reach_the_nodes(lab: LabDriver) -> None:
     """They are machines like the others."""
     assert lab.answers("hub", "n1")
     assert lab.answers("broker", "n1")
 
 
-def test_a_host_firewall_that_forwards_nothing_is_no_obstacle(lab: Tried) -> None:
+def test_host_firewall_does_not_affect_the_switch(lab: LabDriver) -> None:
     """The switch has rules of its own, and they are empty."""
     enter = ("nsenter", f"--net=/run/netns/{lab.lab.lan}")
     rules = subprocess.run((*enter, "iptables", "-S", "FORWARD"), capture_output=True, check=True)
     assert rules.stdout == b"-P FORWARD ACCEPT\n"
 
 
-def test_stores_are_each_machine_s_own(lab: Tried) -> None:
-    """An image on one device is not on the other."""
+def test_each_machine_has_its_own_image_store(lab: LabDriver) -> None:
     listed = ("images", "--format={{.Tag}}")
     assert (lab.podman("n1", *listed), lab.podman("n2", *listed)) == ("1", "2")
 
 
-def test_nothing_of_podman_is_shared_through_the_host(lab: Tried) -> None:
-    """Locks, networks and the runtime's state lie in the machine's folders."""
+def test_podman_state_stays_in_the_machine_folder(lab: LabDriver) -> None:
     told = json.loads(lab.podman("n1", "info", "--format=json"))
     machine = lab.lab.machine("n1")
     assert told["store"]["graphRoot"] == str(machine.store)
@@ -218,7 +212,7 @@ def test_nothing_of_podman_is_shared_through_the_host(lab: Tried) -> None:
     assert (machine.tmpdir / "locks").exists()
 
 
-def test_the_ready_made_images_end_on_sigterm(lab: Tried) -> None:
+def test_the_ready_made_images_end_on_sigterm(lab: LabDriver) -> None:
     """By themselves: nobody waits ten seconds for SIGKILL."""
     lab.podman("n1", "run", "--detach", "--name=stopped", lab.image("1"))
     lab.podman("n1", "stop", "--time=10", "stopped")
@@ -226,8 +220,7 @@ def test_the_ready_made_images_end_on_sigterm(lab: Tried) -> None:
     assert code == "0"
 
 
-def test_the_ill_image_answers_500(lab: Tried) -> None:
-    """What a rollout must notice; the rest of it works."""
+def test_bad_image_fails_its_health_check(lab: LabDriver) -> None:
     lab.podman("n2", "stop", "--time=1", "web")
     lab.podman("n2", *RUN, "--name=ill", lab.image("bad"))
     assert eventually(lambda: lab.get("n1", "n2", "/healthz")[0] == 500)
@@ -236,7 +229,7 @@ def test_the_ill_image_answers_500(lab: Tried) -> None:
     lab.podman("n2", "start", "web")
 
 
-def test_the_user_image_serves_port_80_without_rights(lab: Tried) -> None:
+def test_user_image_serves_port_80_without_capabilities(lab: LabDriver) -> None:
     """All capabilities dropped, uid 1000, one sysctl of its own namespace."""
     low = "--sysctl=net.ipv4.ip_unprivileged_port_start=0"
     options = ("--detach", "--cap-drop=all", low, "--name=user")
@@ -249,7 +242,7 @@ def test_the_user_image_serves_port_80_without_rights(lab: Tried) -> None:
     lab.podman("n1", "rm", "--force", "--time=5", "user")
 
 
-def test_a_crashed_container_can_be_started_again(lab: Tried) -> None:
+def test_a_crashed_container_can_be_started_again(lab: LabDriver) -> None:
     """The clean-up of conmon must look where the runtime keeps its state."""
     pid = int(lab.podman("n1", "inspect", "--format={{.State.Pid}}", "web"))
     os.kill(pid, signal.SIGKILL)
@@ -259,8 +252,7 @@ def test_a_crashed_container_can_be_started_again(lab: Tried) -> None:
     assert eventually(lambda: lab.answers("n2", "n1"))
 
 
-def test_podman_answers_on_its_socket_and_leaves_when_idle(lab: Tried) -> None:
-    """No service stays running; the socket stays."""
+def test_podman_is_socket_activated_and_exits_when_idle(lab: LabDriver) -> None:
     assert b"OK" in lab.ping("n2")
     serving = processes.with_arguments("podman", "service", f"--root={lab.lab.nodes[1].store}")
     running = [pid for pid in lab.inside("n2") if serving(pid)]
@@ -269,7 +261,7 @@ def test_podman_answers_on_its_socket_and_leaves_when_idle(lab: Tried) -> None:
     assert b"OK" in lab.ping("n2")
 
 
-def test_an_image_is_built_from_a_folder(lab: Tried, tmp_path: Path) -> None:
+def test_an_image_is_built_from_a_folder(lab: LabDriver, tmp_path: Path) -> None:
     """Pushed to the registry, pulled by digest."""
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "sh").write_bytes(Path("/bin/busybox").read_bytes())
@@ -280,7 +272,7 @@ def test_an_image_is_built_from_a_folder(lab: Tried, tmp_path: Path) -> None:
     assert images.build(lab.lab, tmp_path, "own/tool:8", told) == reference
 
 
-def test_a_cut_machine_is_silent_until_it_is_healed(lab: Tried) -> None:
+def test_a_cut_machine_is_silent_until_it_is_healed(lab: LabDriver) -> None:
     """No refusal, no answer; its own processes run on."""
     lab.substrate.cut("n1")
     assert lab.get("n2", "n1")[0] == 0
@@ -289,7 +281,7 @@ def test_a_cut_machine_is_silent_until_it_is_healed(lab: Tried) -> None:
     assert eventually(lambda: lab.answers("n2", "n1"))
 
 
-def test_a_cut_machine_sees_its_carrier_go(lab: Tried) -> None:
+def test_a_cut_machine_sees_its_carrier_go(lab: LabDriver) -> None:
     """As when the cable is pulled."""
     show = ("ip", "-n", lab.lab.machine("n2").namespace, "link", "show", "dev", "eth0")
     lab.substrate.cut("n2")
@@ -299,7 +291,7 @@ def test_a_cut_machine_sees_its_carrier_go(lab: Tried) -> None:
 
 
 @pytest.mark.parametrize("sender", ["n1", "n2"])
-def test_loss_takes_its_share_each_way(lab: Tried, sender: str) -> None:
+def test_packet_loss_applies_in_both_directions(lab: LabDriver, sender: str) -> None:
     """1000 datagrams at 20 %: between 130 and 270 missing is 5.5 sigma."""
     lab.substrate.set_loss("n1", 20)
     receiver = {"n1": "n2", "n2": "n1"}[sender]
@@ -312,7 +304,7 @@ def test_loss_takes_its_share_each_way(lab: Tried, sender: str) -> None:
     assert datagrams_through(lab, sender, receiver, 100) == 100
 
 
-def datagrams_through(lab: Tried, sender: str, receiver: str, count: int) -> int:
+def datagrams_through(lab: LabDriver, sender: str, receiver: str, count: int) -> int:
     """Send datagrams from one machine to another and count what arrives."""
     with socket_in(lab.substrate, receiver) as inbox, socket_in(lab.substrate, sender) as outbox:
         inbox.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 1 << 22)
@@ -335,8 +327,7 @@ def numbers(inbox: socket.socket) -> Iterator[int]:
             return
 
 
-def test_the_whole_of_it_can_be_lost(lab: Tried) -> None:
-    """100 % is a share too, and shown with the others."""
+def test_total_packet_loss_blocks_all_traffic(lab: LabDriver) -> None:
     lab.substrate.set_loss("n1", 100)
     losses = {one.machine.name: one.loss for one in lab.substrate.statuses()}
     silent = lab.get("n2", "n1")[0]
@@ -344,8 +335,7 @@ def test_the_whole_of_it_can_be_lost(lab: Tried) -> None:
     assert (losses["n1"], losses["n2"], silent) == (100.0, 0.0, 0)
 
 
-def test_a_process_runs_on_its_machine_until_it_is_ended(lab: Tried) -> None:
-    """As the daemons do that others start here."""
+def test_starts_and_stops_a_process_on_a_machine(lab: LabDriver) -> None:
     show = ("sh", "-c", "ip -brief address show dev eth0; exec sleep 60")
     pid = lab.substrate.start("hub", "shown", show, {})
     log = lab.substrate.log_path("hub", "shown")
@@ -355,8 +345,8 @@ def test_a_process_runs_on_its_machine_until_it_is_ended(lab: Tried) -> None:
     assert lab.substrate.pid_of("hub", "shown") is None
 
 
-def test_power_loss_takes_what_podman_had_just_begun(lab: Tried) -> None:
-    """A container's namespace that hangs on nothing yet is only held by its maker."""
+def test_power_loss_removes_a_half_created_namespace(lab: LabDriver) -> None:
+    """Only the creating process holds a new container's namespace."""
     begun = f"netns-{NAME}"
     make = f"ip netns add {begun}; exec sleep 600 </run/netns/{begun}"
     lab.substrate.start("n1", "begun", ("sh", "-c", make), {})
@@ -369,8 +359,7 @@ def test_power_loss_takes_what_podman_had_just_begun(lab: Tried) -> None:
     assert not path.exists()
 
 
-def test_power_loss_takes_everything_of_the_machine(lab: Tried) -> None:
-    """No answer, and no process, mount, namespace or cgroup of it left."""
+def test_power_loss_removes_processes_mounts_and_cgroups(lab: LabDriver) -> None:
     machine = lab.lab.machine("n1")
     lab.substrate.start("n1", "daemon", ("sleep", "600"), {})
     assert b"OK" in lab.ping("n1")
@@ -378,24 +367,24 @@ def test_power_loss_takes_everything_of_the_machine(lab: Tried) -> None:
     namespaces = switch.container_namespaces(machine)
     assert containers
     assert namespaces
-    assert groups_of(containers)
+    assert cgroups_of(containers)
     lab.substrate.kill("n1")
     assert lab.get("n2", "n1")[0] == 0
     assert [pid for pid in pids if processes.identify(pid)] == []
     assert power.list_mounts(machine.folder, machine.run) == []
     assert names_in(Path("/run/netns")).isdisjoint({*namespaces, machine.namespace})
-    assert groups_of(containers) == []
+    assert cgroups_of(containers) == []
     assert not machine.run.exists()
     assert lab.substrate.pid_of("n1", "daemon") is None
 
 
-def test_a_machine_without_power_cannot_be_reached(lab: Tried) -> None:
+def test_a_machine_without_power_cannot_be_reached(lab: LabDriver) -> None:
     """The message says what to do."""
     with pytest.raises(LabError, match="cannot reach n1: it is powered off; boot it"):
         lab.substrate.command_prefix("n1")
 
 
-def test_what_ran_before_power_loss_can_be_started_after_it(lab: Tried) -> None:
+def test_containers_can_start_again_after_power_loss(lab: LabDriver) -> None:
     """Same address, same published port, same content; Podman's socket is back."""
     lab.substrate.boot("n1")
     lab.podman("n1", "start", "web")
@@ -403,15 +392,13 @@ def test_what_ran_before_power_loss_can_be_started_after_it(lab: Tried) -> None:
     assert b"OK" in lab.ping("n1")
 
 
-def test_a_machine_with_power_is_not_booted(lab: Tried) -> None:
-    """It would lose what it runs."""
+def test_boot_rejects_a_running_machine(lab: LabDriver) -> None:
     with pytest.raises(LabError, match="cannot boot n1: it is already on"):
         lab.substrate.boot("n1")
 
 
 @pytest.mark.parametrize("name", ["hub", "broker"])
-def test_hub_and_broker_lose_power_and_return(lab: Tried, name: str) -> None:
-    """Without a store they are no exception."""
+def test_hub_and_broker_lose_power_and_return(lab: LabDriver, name: str) -> None:
     lab.substrate.kill(name)
     powered = {one.machine.name: one.powered for one in lab.substrate.statuses()}
     lab.substrate.boot(name)
@@ -419,7 +406,7 @@ def test_hub_and_broker_lose_power_and_return(lab: Tried, name: str) -> None:
     assert lab.answers(name, "n1")
 
 
-def test_the_lab_heals_when_its_own_processes_were_killed(lab: Tried) -> None:
+def test_the_lab_heals_when_its_own_processes_were_killed(lab: LabDriver) -> None:
     """A second `up` brings back registry and sockets, and touches no container."""
     for name in ("registry", "sockets"):
         own = processes.load_record(lab.lab.process_dir / name)
@@ -437,8 +424,7 @@ def test_the_lab_heals_when_its_own_processes_were_killed(lab: Tried) -> None:
     assert set(tags) >= {"1", "2", "bad", "user"}
 
 
-def test_another_lab_stands_beside_it(lab: Tried, home: Path) -> None:
-    """Own name, own subnet; taking it down leaves the first alone."""
+def test_two_labs_run_side_by_side(lab: LabDriver, home: Path) -> None:
     places = layout.parse_nodes(1, None)
     second = LabController(layout.plan_lab("subtestb", "10.91.22.0/24", places, home))
     second.up()
@@ -449,8 +435,7 @@ def test_another_lab_stands_beside_it(lab: Tried, home: Path) -> None:
     assert lab.answers("n2", "n1")
 
 
-def test_a_subnet_in_use_is_refused_and_nothing_is_left(lab: Tried, home: Path) -> None:
-    """Half a lab would be worse than none."""
+def test_a_subnet_in_use_is_refused_and_nothing_is_left(lab: LabDriver, home: Path) -> None:
     places = layout.parse_nodes(1, None)
     with pytest.raises(LabError, match=f"cannot use {SUBNET} for lab subtestc"):
         LabController(layout.plan_lab("subtestc", SUBNET, places, home)).up()
@@ -458,23 +443,22 @@ def test_a_subnet_in_use_is_refused_and_nothing_is_left(lab: Tried, home: Path) 
     assert lab.answers("n2", "n1")
 
 
-def test_a_lab_of_the_same_name_elsewhere_is_refused(lab: Tried, tmp_path: Path) -> None:
-    """And the first one is not taken for a failed attempt of it."""
+def test_a_lab_of_the_same_name_elsewhere_is_refused(lab: LabDriver, tmp_path: Path) -> None:
+    """The refusal must not tear down the existing lab."""
     other = layout.plan_lab(NAME, "10.91.23.0/24", lab.lab.node_specs, tmp_path)
     with pytest.raises(LabError, match=f"it belongs to {lab.lab.folder}"):
         LabController(other).up()
     assert lab.answers("n2", "n1")
 
 
-def test_a_lab_of_another_shape_is_refused(lab: Tried, home: Path) -> None:
-    """`up` with other nodes means another lab."""
+def test_rejects_up_with_a_different_layout(lab: LabDriver, home: Path) -> None:
     places = layout.parse_nodes(3, None)
     with pytest.raises(LabError, match=f"cannot bring up lab {NAME}: the name is taken"):
         LabController(layout.plan_lab(NAME, SUBNET, places, home)).up()
 
 
-def test_a_lab_with_a_damaged_record_is_taken_down_by_name(lab: Tried) -> None:
-    """The last test: whether nothing is left is checked where the lab was made."""
+def test_a_lab_with_a_damaged_record_is_taken_down_by_name(lab: LabDriver) -> None:
+    """This must be the last test; the `lab` fixture checks that nothing is left."""
     lab.lab.record_file.write_bytes(b"\0")
     for path in lab.lab.process_dir.iterdir():
         path.write_bytes(b"")

@@ -1,4 +1,4 @@
-"""Virtual machines on real parts, from Debian's packages to the power button."""
+"""Virtual machine workloads on a real device, with Debian's QEMU."""
 
 import subprocess
 from collections.abc import Iterator
@@ -66,11 +66,10 @@ def test_a_guest_boots_answers_at_its_console_and_powers_off(lab: Lab) -> None:
     shown = lab.manifest("shown", lab.edgectl("show", "shout").stdout)
     lab.edgectl("diff", "--exit-code", shown)
     lab.edgectl("delete", "shout")
-    wait(lambda: not lab.run("n1", "podman ps -aq"), "its end, unkilled", within=45)
+    wait(lambda: not lab.run("n1", "podman ps -aq"), "a clean shutdown", within=45)
 
 
-def test_images_that_are_no_machine_are_refused_at_their_line(lab: Lab) -> None:
-    """Before anything is signed."""
+def test_rejects_unsuitable_disk_and_qemu_images(lab: Lab) -> None:
     path = lab.manifest("none", SHOUTER.replace("shouter:1", "web:1"))
     said = lab.edgectl("plan", path, code=None).stderr
     assert "none.toml:3" in said
@@ -80,8 +79,8 @@ def test_images_that_are_no_machine_are_refused_at_their_line(lab: Lab) -> None:
     assert f"edgectl image qemu {lab.registry}/other:1" in said
 
 
-def test_the_till_keeps_its_sales_through_a_power_cut_without_the_hub(lab: Lab) -> None:
-    """The manual's example; its secret is on no disk meanwhile."""
+def test_vm_keeps_its_data_through_an_offline_power_cut(lab: Lab) -> None:
+    """Uses the manual's example. Its secret is never written to disk."""
     guests.open_till(lab)
     links = "ln -s /run/secrets/card /etc/till.conf /data"
     type_in(lab, "till", f"{links}; echo 42 >/data/sales; sync; echo y >/data/synced")

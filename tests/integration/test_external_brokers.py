@@ -1,4 +1,4 @@
-"""A real hub at brokers that are not its own: Mosquitto, and a cluster of ejabberds."""
+"""A real hub with external brokers: Mosquitto and an ejabberd cluster."""
 
 import json
 import signal
@@ -39,18 +39,18 @@ def alone(tmp_path) -> Iterator[Machines]:
         yield machines
 
 
-def reached(hub: RealHub) -> closing[HTTPSConnection]:
+def https_connection(hub: RealHub) -> closing[HTTPSConnection]:
     """A connection that waits as long as an answer takes."""
     context = tls.client_context(hub.ca)
     return closing(HTTPSConnection("127.0.0.1", hub.site.port, context=context))
 
 
-def checked(hub: RealHub, *levels: str) -> dict[str, str]:
-    """What the questions find on these levels; asking is news to nobody."""
+def broker_checks(hub: RealHub, *levels: str) -> dict[str, str]:
+    """Run the broker checks and return results of these levels. They must log nothing."""
     hub.until("the hub is connected", lambda: is_connected(hub))
     log = hub.site.folder / "hub.log"
     before = log.read_text()
-    with reached(hub) as web:
+    with https_connection(hub) as web:
         signed = {"Authorization": f"Bearer {hub.token}"}
         web.request("POST", "/v1/broker/checks", headers=signed)
         found = json.load(web.getresponse())["checks"]
@@ -61,7 +61,7 @@ def checked(hub: RealHub, *levels: str) -> dict[str, str]:
 
 
 def is_connected(hub: RealHub) -> bool:
-    """Whether the hub's last word about its broker is a good one."""
+    """Return whether the hub's last broker event is `connected`."""
     events = hub.ask("GET", "/v1/events")[1]["events"]
     return [e["kind"] for e in events if e["subject"] == "broker"][-1:] == ["connected"]
 
@@ -74,7 +74,7 @@ async def asked_to_report(device: Probe) -> None:
             return
 
 
-async def is_heard(device: Probe) -> None:
+async def report_and_wait(device: Probe) -> None:
     """Report when asked, and wait until the hub has it."""
     await asked_to_report(device)
     await device.report()
@@ -83,12 +83,12 @@ async def is_heard(device: Probe) -> None:
 
 
 @pytest.mark.long
-async def test_a_cluster_serves_at_either_machine_and_without_one(cluster):
-    """The second keeps nothing of what the hub published at the first."""
+async def test_cluster_serves_on_either_node_and_survives_losing_one(cluster):
+    """The second node does not retain what the hub published on the first."""
     hub = cluster.hub
     certificate = hub.enrol(N1)
     async with device_at(hub, FIRST, N1, certificate) as early:
-        await is_heard(early)
+        await report_and_wait(early)
         hub.accept(deployment())
         await early.assigned()
     async with device_at(hub, SECOND, N1, certificate) as late:
@@ -102,8 +102,7 @@ async def test_a_cluster_serves_at_either_machine_and_without_one(cluster):
 
 
 @pytest.mark.long
-async def test_machines_find_each_other_after_any_end(cluster):
-    """One killed, then both; then one is frozen until the other has given it up."""
+async def test_cluster_recovers_from_kills_and_a_freeze(cluster):
     hub = cluster.hub
     for count, lost in enumerate(((FIRST,), (FIRST, SECOND))):
         for address in lost:
@@ -119,15 +118,14 @@ async def test_machines_find_each_other_after_any_end(cluster):
 
 
 async def both_serve(hub: RealHub, name: str) -> None:
-    """A new device at each machine hears the hub, and is heard."""
+    """Check that a new device on each broker node exchanges messages with the hub."""
     for address in (FIRST, SECOND):
         device = Device(f"{name}-{address[-1]}")
         async with device_at(hub, address, device, hub.enrol(device)) as new:
-            await is_heard(new)
+            await report_and_wait(new)
 
 
 def test_doctor_finds_nothing_wrong_with_the_hubs_own_broker(tmp_path):
-    """As a person types it."""
     with hubs.site(tmp_path) as site:
         shown = site.init()
         site.start()
@@ -140,9 +138,9 @@ def test_doctor_finds_nothing_wrong_with_the_hubs_own_broker(tmp_path):
 
 
 @pytest.mark.long
-def test_the_cluster_passes_and_its_ways_are_named(cluster):
-    """Neither of them is a fault: the hub makes up for both."""
-    found = checked(cluster.hub, "ok")
+def test_cluster_passes_the_checks_with_its_quirks_noted(cluster):
+    """The hub compensates for both quirks."""
+    found = broker_checks(cluster.hub, "ok")
     assert list(found) == list(MESSAGES)
     assert "ignores case" in found["capitals"]
     assert "not on every machine" in found["retained"]
@@ -150,9 +148,9 @@ def test_the_cluster_passes_and_its_ways_are_named(cluster):
 
 @pytest.mark.long
 def test_each_missing_setting_is_found(alone):
-    """With what the hub writes, none is."""
+    """The configuration that the hub writes passes all checks."""
     alone.mosquitto(FIRST)
-    assert checked(alone.hub, "warning", "problem") == {}
+    assert broker_checks(alone.hub, "warning", "problem") == {}
     alone.kill(FIRST)
     alone.hub.until("the hub misses it", lambda: not is_connected(alone.hub))
     gone = ("acl_file", "require_certificate", "use_identity_as_username")
@@ -164,26 +162,25 @@ def test_each_missing_setting_is_found(alone):
         max_queued_messages="10",
         max_queued_bytes="",
     )
-    assert set(checked(alone.hub, "warning", "problem")) == {
+    assert set(broker_checks(alone.hub, "warning", "problem")) == {
         *("no-certificate", "other-topics", "forged-report", "client-id"),
         *("capitals", "large-message", "retained", "queue"),
     }
 
 
 @pytest.mark.long
-def test_two_brokers_under_one_name_are_no_cluster(tmp_path):
-    """What could not be tried is not called well."""
+def test_two_unclustered_brokers_fail_the_checks(tmp_path):
     with brokers.hub_of(tmp_path, FIRST, SECOND) as hub, Machines(hub) as machines:
         machines.mosquitto(FIRST)
         hub.until("the hub is connected", lambda: is_connected(hub))
         machines.mosquitto(SECOND)
         wrong = {"own-topics", "report", "second-machine", "other-topics"}
-        assert wrong <= set(checked(hub, "warning", "problem"))
+        assert wrong <= set(broker_checks(hub, "warning", "problem"))
 
 
 @pytest.mark.long
-def test_a_broker_without_mqtt_5_is_refused_with_those_that_have_it(alone):
-    """NATS is one."""
+def test_rejects_a_broker_without_mqtt_5(alone):
+    """NATS is such a broker."""
     hub, folder = alone.hub, brokers.written(alone.hub, "mosquitto")
     (folder / "nats.conf").write_text(
         f'server_name: old, listen: "{FIRST}:{hubs.free_port()}"\n'
@@ -236,17 +233,17 @@ async def test_a_revoked_viewer_is_evicted_and_refused_once_the_list_is_loaded(a
 
 def crl(hub: RealHub) -> bytes:
     """The revocation list, as anybody gets it."""
-    with reached(hub) as web:
+    with https_connection(hub) as web:
         web.request("GET", "/v1/crl")
         return web.getresponse().read()
 
 
 @pytest.mark.long
 async def test_a_device_whose_answer_was_lost_is_asked_again(alone):
-    """No connection ends when a queue is full."""
+    """A full broker queue drops messages without closing the connection."""
     alone.mosquitto(FIRST)
     alone.hub.until("the hub is connected", lambda: is_connected(alone.hub))
     async with device_at(alone.hub, FIRST, N1, alone.hub.enrol(N1)) as device:
         for _ in range(2):
             assert isinstance((await device.desired())[0], Trust)
-        await is_heard(device)
+        await report_and_wait(device)
