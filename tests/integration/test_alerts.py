@@ -53,6 +53,6 @@ def test_lost_device_alerts_once_by_edgectl_mqtt_and_webhook(tmp_path):
         lab.lab("boot", lost)
         wait(lambda: has_no_alerts(lab), "the alert to end", within=ALERT_TIMEOUT)
         wait(lambda: len(receiver.posted) > 1, "the second webhook call", within=ALERT_TIMEOUT)
-        said = [json.loads(body) for _, body in receiver.posted]
-        assert [each["type"] for each in said] == ["alert.began", "alert.ended"]
-        assert {each["data"]["id"] for each in said} == {alert["id"]}
+        bodies = [json.loads(body) for _, body in receiver.posted]
+        assert [each["type"] for each in bodies] == ["alert.began", "alert.ended"]
+        assert {each["data"]["id"] for each in bodies} == {alert["id"]}

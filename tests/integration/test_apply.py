@@ -36,19 +36,19 @@ labels = { table = "2" }
 @pytest.fixture(scope="module")
 def lab(lab_pool) -> Iterator[Lab]:
     """Two devices without a label."""
-    with lab_pool.lease(__file__, nodes=2) as made:
-        yield made
+    with lab_pool.lease(__file__, nodes=2) as lab:
+        yield lab
 
 
 @pytest.fixture(scope="module")
 def folder(lab: Lab) -> Path:
     """The folder of manifests, as checked out from git."""
-    made = lab.folder / "shops"
-    made.mkdir()
+    path = lab.folder / "shops"
+    path.mkdir()
     for name, text in (("web", WEB), ("clock", CLOCK), ("fleet", FLEET)):
-        told = text.replace("REGISTRY", lab.registry).replace("NAME", lab.name)
-        (made / f"{name}.toml").write_text(told)
-    return made
+        content = text.replace("REGISTRY", lab.registry).replace("NAME", lab.name)
+        (path / f"{name}.toml").write_text(content)
+    return path
 
 
 def versions(lab: Lab) -> dict[str, int]:
@@ -57,8 +57,8 @@ def versions(lab: Lab) -> dict[str, int]:
 
 
 def test_applies_labels_and_manifests_and_is_idempotent(lab: Lab, folder: Path) -> None:
-    said = lab.edgectl("apply", str(folder), "--exit-code", code=1).stderr
-    assert "not approved yet" in said
+    output = lab.edgectl("apply", str(folder), "--exit-code", code=1).stderr
+    assert "not approved yet" in output
     lab.edgectl("apply", str(folder), "--yes", "--exit-code", code=2)
     assert versions(lab) == {"clock": 1, "web": 1}
     for node, table in (("n1", "1"), ("n2", "2")):
@@ -84,9 +84,9 @@ def test_invalid_manifest_blocks_the_whole_apply(lab: Lab, folder: Path) -> None
     web.write_text(before.replace("env =", "init = false\nenv ="))
     for name in ("a", "b"):
         (folder / f"{name}.toml").write_text("name = 1\n")
-    said = lab.edgectl("apply", str(folder), "--yes", code=1).stderr
-    assert "a.toml:1" in said
-    assert "b.toml:1" in said
+    output = lab.edgectl("apply", str(folder), "--yes", code=1).stderr
+    assert "a.toml:1" in output
+    assert "b.toml:1" in output
     (folder / "a.toml").unlink()
     (folder / "b.toml").write_text(web.read_text())
     assert "'web' is already" in lab.edgectl("apply", str(folder), code=1).stderr
@@ -102,43 +102,43 @@ def test_prune_deletes_removed_manifests_after_confirmation(lab: Lab, folder: Pa
     kept = clock.read_text()
     clock.unlink()
     lab.edgectl("apply", str(folder), "--yes")
-    said = lab.edgectl("apply", str(folder), "--prune", code=1).stderr
-    assert "cannot delete clock unconfirmed" in said
+    output = lab.edgectl("apply", str(folder), "--prune", code=1).stderr
+    assert "cannot delete clock unconfirmed" in output
     assert versions(lab).keys() == {"clock", "own", "web"}
     (folder / "clock.yaml").write_text("- clock: {image: a.b/c}")
-    said = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
-    assert "cannot delete clock: clock.yaml exists" in said
+    output = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
+    assert "cannot delete clock: clock.yaml exists" in output
     (folder / "clock.yaml").unlink()
     lab.edgectl("apply", str(folder), "--yes", "--prune")
     assert versions(lab).keys() == {"own", "web"}
     clock.write_text(kept)
     (lab.folder / "empty").mkdir()
-    said = lab.edgectl("apply", str(lab.folder / "empty"), "--prune", code=1).stderr
-    assert "no manifest in it" in said
+    output = lab.edgectl("apply", str(lab.folder / "empty"), "--prune", code=1).stderr
+    assert "no manifest in it" in output
     assert versions(lab).keys() == {"own", "web"}
 
 
 def test_rejects_a_folder_for_another_fleet(lab: Lab, folder: Path) -> None:
     fleet = folder / "fleet.toml"
     fleet.write_text(fleet.read_text().replace(lab.name, "elsewhere"))
-    said = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
-    assert "it is for 'elsewhere'" in said
-    said = lab.edgectl("deploy", str(folder / "web.toml"), code=1).stderr
-    assert "it is for 'elsewhere'" in said
+    output = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
+    assert "it is for 'elsewhere'" in output
+    output = lab.edgectl("deploy", str(folder / "web.toml"), code=1).stderr
+    assert "it is for 'elsewhere'" in output
 
 
 def test_wrong_folder_cannot_prune_or_replace_another_set(lab: Lab) -> None:
     """Neither a copied fleet.toml nor a shared deployment name is enough."""
-    before, made = versions(lab), lab.folder / "wrong"
-    made.mkdir()
+    before, path = versions(lab), lab.folder / "wrong"
+    path.mkdir()
     lab.manifest("wrong/fleet", 'set = "shops"')
     lab.manifest("wrong/a", CLOCK)
-    said = lab.edgectl("apply", "wrong", "--yes", "--prune", code=1).stderr
-    assert "cannot prune all of set 'shops'" in said
+    output = lab.edgectl("apply", "wrong", "--yes", "--prune", code=1).stderr
+    assert "cannot prune all of set 'shops'" in output
     lab.manifest("wrong/fleet", 'set = "tests"')
     lab.manifest("wrong/a", WEB)
-    said = lab.edgectl("apply", "wrong", "--yes", code=1).stderr
-    assert "web belongs to set 'shops'" in said
+    output = lab.edgectl("apply", "wrong", "--yes", code=1).stderr
+    assert "web belongs to set 'shops'" in output
     assert versions(lab) == before
     lab.edgectl("apply", "wrong", "--adopt")
     assert versions(lab)["web"] == before["web"] + 1
@@ -154,12 +154,12 @@ failover = "strict"
 
 
 def test_two_strict_manifests_share_one_voter_list(lab: Lab) -> None:
-    made = lab.folder / "strict"
-    made.mkdir()
+    path = lab.folder / "strict"
+    path.mkdir()
     for name in ("one", "two"):
-        told = STRICT.replace("REGISTRY", lab.registry).replace("NAME", name)
-        (made / f"{name}.toml").write_text(told)
-    lab.edgectl("apply", str(made), "--yes")
+        content = STRICT.replace("REGISTRY", lab.registry).replace("NAME", name)
+        (path / f"{name}.toml").write_text(content)
+    lab.edgectl("apply", str(path), "--yes")
     assert {"one", "two"} <= versions(lab).keys()
 
 
@@ -169,8 +169,8 @@ def test_fleet_file_sets_the_voters(lab: Lab) -> None:
     assert "cannot make 'n9' a" in lab.edgectl("apply", "strict", code=1).stderr
     for voter, before, version in (("n1", "n1, n2", 2), ("n2", "n1", 4)):
         lab.manifest("strict/fleet", f'[site.lab]\nvoters = ["{voter}"]')
-        said = lab.edgectl("diff", "strict", "--exit-code", code=2).stdout
-        assert f"site/lab: voters {before} → {voter}" in said
+        output = lab.edgectl("diff", "strict", "--exit-code", code=2).stdout
+        assert f"site/lab: voters {before} → {voter}" in output
         lab.edgectl("apply", "strict", "--exit-code", code=2)
         now = lab.rows("site", "voters", "lab")
         assert (now["voters"], now["version"]) == ([voter], version)
@@ -180,11 +180,11 @@ def test_fleet_file_sets_the_voters(lab: Lab) -> None:
 def test_rejects_files_outside_the_manifest_folder(lab: Lab) -> None:
     """Anyone who can write to the folder could otherwise obtain the operator's keys."""
     (lab.folder / "secret").write_text("key")
-    made = lab.folder / "takes"
-    made.mkdir()
-    (made / "link").symlink_to(lab.folder / "secret")
+    path = lab.folder / "takes"
+    path.mkdir()
+    (path / "link").symlink_to(lab.folder / "secret")
     for name in ("../secret", str(lab.folder / "secret"), "link"):
         text = CLOCK + f'files = {{ "/a/b" = "{name}" }}\n'
-        (made / "clock.toml").write_text(text.replace("REGISTRY", lab.registry))
-        said = lab.edgectl("apply", str(made), "--yes", code=1).stderr
-        assert "not in the folder of the manifest" in said
+        (path / "clock.toml").write_text(text.replace("REGISTRY", lab.registry))
+        output = lab.edgectl("apply", str(path), "--yes", code=1).stderr
+        assert "not in the folder of the manifest" in output

@@ -68,8 +68,8 @@ def device(tmp_path_factory):
 
 def shown(lab: Lab, slot: str) -> dict[str, Any]:
     """Return the device's status of a replica slot."""
-    found = sites.status(lab, "n1").get("replicas", ())
-    return next((each for each in found if each["slot"] == slot), {})
+    replicas = sites.status(lab, "n1").get("replicas", ())
+    return next((each for each in replicas if each["slot"] == slot), {})
 
 
 def healthy_revision(lab: Lab, slot: str) -> int:
@@ -88,8 +88,8 @@ def is_on_trial(lab: Lab, slot: str, version: int) -> bool:
 
 def failure_of(lab: Lab, slot: str, version: int) -> dict[str, Any]:
     """Return the device's record of a failed revision."""
-    found = sites.status(lab, "n1").get("bad", ())
-    named = [each for each in found if each["slot"] == slot]
+    failed = sites.status(lab, "n1").get("bad", ())
+    named = [each for each in failed if each["slot"] == slot]
     return next((each for each in named if each["version"] == version), {})
 
 
@@ -103,8 +103,8 @@ def running_containers(lab: Lab, deployment: str) -> list[str]:
 def rollout_events(lab: Lab, slot: str) -> list[str]:
     """Return what happened to a slot, of what belongs to rollouts."""
     words = {"trial", "proved", "bad", "went back"}
-    found = sites.events(lab, "n1")
-    return [e["kind"] for e in found if e["kind"] in words and e["subject"] == slot]
+    events = sites.events(lab, "n1")
+    return [e["kind"] for e in events if e["kind"] in words and e["subject"] == slot]
 
 
 def reported(lab: Lab) -> Report:
@@ -131,9 +131,9 @@ def test_device_rolls_back_without_the_hub_and_reports_later(device):
     assert running_containers(device, "web")[0].startswith("1 ")
     assert device.fetch("n1")
     assert rollout_events(device, "web/web.1") == ["trial", "bad", "went back"]
-    said = device.run("n1", "edge-node status")
-    assert "failed  web/web.1 revision 2: unhealthy: answered 404" in said
-    assert "        | this version does not work" in said
+    output = device.run("n1", "edge-node status")
+    assert "failed  web/web.1 revision 2: unhealthy: answered 404" in output
+    assert "        | this version does not work" in output
     device.lab("boot", "hub")
     wait(lambda: failures(device, 2), "the failure to reach the hub")
     (failure,) = failures(device, 2)
@@ -176,9 +176,9 @@ def answering(lab: Lab, container: str, which: str) -> "Future[float]":
     script.write_text(ANSWERS)
     words = f"{shlex.quote(sys.executable)} {script} {address} {which}"
     pool = ThreadPoolExecutor(max_workers=1)
-    found = pool.submit(lambda: float(lab.run("n1", words)))
+    future = pool.submit(lambda: float(lab.run("n1", words)))
     pool.shutdown(wait=False)
-    return found
+    return future
 
 
 def test_start_first_update_has_no_gap_in_service(device):
@@ -238,8 +238,8 @@ def test_good_revision_passes_its_bake_time_and_clears_the_failure(device):
 
     def is_proved() -> bool:
         """Whether the hub knows both."""
-        said = reported(device)
-        return not said.failures and all(each.proved for each in said.replicas)
+        report = reported(device)
+        return not report.failures and all(each.proved for each in report.replicas)
 
     wait(is_proved, "both to pass their bake time")
     assert len(running_containers(device, "quiet")) == len(running_containers(device, "web")) == 1

@@ -92,9 +92,9 @@ def test_both_sets_serve_until_promotion(device):
     """The old set is removed after `keep_for`."""
     before = running_containers(device, "web")
     green = device.manifest("web", WEB.replace("8080:80", "8081:80") + ROLLOUT)
-    said = device.edgectl("deploy", green, "--yes").stderr
-    assert "revision 2 runs beside revision 1" in said
-    assert "`edgectl rollout promote web` switches to it" in said
+    output = device.edgectl("deploy", green, "--yes").stderr
+    assert "revision 2 runs beside revision 1" in output
+    assert "`edgectl rollout promote web` switches to it" in output
     wait_for_both_sets(device, "1", "2")
     assert "ready for `edgectl rollout promote`" in watch_until_ready(device)
     assert before[0] in running_containers(device, "web")
@@ -112,8 +112,8 @@ def test_both_sets_serve_until_promotion(device):
 def test_undo_starts_the_old_content_as_a_new_set(device):
     """Revision 3 equals revision 1. It runs beside revision 2 and is not promoted."""
     before = running_containers(device, "web")
-    said = device.edgectl("rollout", "undo", "web", "--yes").stderr
-    assert "revision 3 runs beside revision 2" in said
+    output = device.edgectl("rollout", "undo", "web", "--yes").stderr
+    assert "revision 3 runs beside revision 2" in output
     wait_for_both_sets(device, "2", "3")
     rollout_command(device, "abort")
     wait(lambda: running_containers(device, "web") == before, "the new set to be removed")
@@ -189,8 +189,8 @@ def test_rejects_a_port_of_the_serving_set_before_signing(device):
     """Revision 9 was never promoted, so revision 7 is the serving one."""
     text = WEB.replace("web:1", "web:2") + '[rollout]\nstrategy = "blue-green"\n'
     path = device.manifest("clash", text)
-    said = device.edgectl("plan", path, code=ExitCode.FAILURE).stderr
-    assert f"{path}:6: workload.web.ports: cannot run beside revision 7" in said
+    output = device.edgectl("plan", path, code=ExitCode.FAILURE).stderr
+    assert f"{path}:6: workload.web.ports: cannot run beside revision 7" in output
     other = device.manifest("beside", text.replace("8080:80", "8081:80"))
     shown = device.edgectl("plan", other).stdout
     assert "old replicas run until promotion and 10m after it" in shown
@@ -203,9 +203,9 @@ def test_abort_after_promotion_returns_to_the_retained_set(device):
     deploy_green(device, GREEN, back=7, keep_for=600.0, env={"ROUND": "10"})
     wait_for_both_sets(device, "7", "10")
     watch_until_ready(device)
-    heard = promotion_count(device)
+    promotions = promotion_count(device)
     rollout_command(device, "promote")
-    wait(lambda: promotion_count(device) > heard, "the device to receive the promotion")
+    wait(lambda: promotion_count(device) > promotions, "the device to receive the promotion")
     rollout_command(device, "abort")
     wait(lambda: running_containers(device, "web") == before, "the old one to be left alone")
     assert serves(device, BLUE)

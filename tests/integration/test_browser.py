@@ -71,9 +71,9 @@ def fleet(lab_pool):
 @pytest.fixture(scope="module")
 def visitor(fleet):
     """A browser logged in by link. Teardown checks that it saw no errors."""
-    with browser.visitor(fleet, "broker") as found:
-        yield found
-        assert found.wrong == []
+    with browser.visitor(fleet, "broker") as visitor:
+        yield visitor
+        assert visitor.wrong == []
 
 
 def dead_device(lab: Lab) -> str:
@@ -132,14 +132,14 @@ def test_site_page_shows_measured_failover_times_live(fleet, visitor):
     expect(page.get_by_role("heading", level=1)).to_contain_text(f"without {holder}")
     steps = page.locator("#loss .steps li")
     expect(steps.filter(has_text="prices.1 answers on")).to_be_visible()
-    said = fleet.edgectl("events", "--since", "1h", "-o", "json").stdout
-    told = [json.loads(line) for line in said.splitlines()]
-    (served,) = (e for e in told if e["kind"] == "served" and e["peer"] == holder)
+    output = fleet.edgectl("events", "--since", "1h", "-o", "json").stdout
+    events = [json.loads(line) for line in output.splitlines()]
+    (served,) = (e for e in events if e["kind"] == "served" and e["peer"] == holder)
     assert 0 < served["dead_after"] < served["served_after"]
     expect(steps.filter(has_text=f"+{served['served_after']:.1f} s")).to_be_visible()
-    deaths = [e for e in told if e["kind"] == "dead" and e["peer"] == holder]
-    said = "|".join(re.escape(f"+{each['dead_after']:.1f} s") for each in deaths)
-    expect(steps.filter(has_text=re.compile(said)).first).to_be_visible()
+    deaths = [e for e in events if e["kind"] == "dead" and e["peer"] == holder]
+    output = "|".join(re.escape(f"+{each['dead_after']:.1f} s") for each in deaths)
+    expect(steps.filter(has_text=re.compile(output)).first).to_be_visible()
 
 
 @pytest.mark.long
@@ -158,8 +158,8 @@ def test_pages_have_no_accessibility_violations(fleet, visitor, size, theme):
     reports = []
     for path in PAGES:
         page.goto(path)
-        found = Axe().run(page)
-        reports += [f"{path}: {found.generate_report()}"] * bool(found.violations_count)
+        result = Axe().run(page)
+        reports += [f"{path}: {result.generate_report()}"] * bool(result.violations_count)
     assert not reports, "\n".join(reports)
 
 

@@ -93,10 +93,10 @@ def ask(box, container):
 def tar_chunks(name, content):
     """Return a file as `edgectl cp` sends it, in pieces."""
     held = io.BytesIO()
-    with tarfile.open(fileobj=held, mode="w") as made:
+    with tarfile.open(fileobj=held, mode="w") as archive:
         member = tarfile.TarInfo(name)
         member.size = len(content)
-        made.addfile(member, io.BytesIO(content))
+        archive.addfile(member, io.BytesIO(content))
     whole = held.getvalue()
     return [whole[at : at + 16384] for at in range(0, len(whole), 16384)]
 
@@ -105,21 +105,21 @@ async def test_exec_returns_stdout_stderr_and_exit_code(ask):
     script = "cat; echo wrong >&2; exit 7"
     body = ExecRequest(slot=SLOT, command=("sh", "-c", script), has_input=True)
     typed = [exec_stream.STDIN + BIG[at : at + 8192] for at in range(0, len(BIG), 8192)]
-    found = await ask(exec_handler.serve, body, *typed)
-    assert found.data_of(exec_stream.STDOUT) == BIG
-    assert found.data_of(exec_stream.STDERR) == b"wrong\n"
-    assert found.received[-1] == exec_stream.encode_exit_code(7)
+    stream = await ask(exec_handler.serve, body, *typed)
+    assert stream.data_of(exec_stream.STDOUT) == BIG
+    assert stream.data_of(exec_stream.STDERR) == b"wrong\n"
+    assert stream.received[-1] == exec_stream.encode_exit_code(7)
 
 
 async def test_exec_without_stdin_finishes(ask):
-    found = await ask(exec_handler.serve, ExecRequest(slot=SLOT, command=("id", "-u")))
-    assert found.received == [exec_stream.STDOUT + b"0\n", exec_stream.encode_exit_code(0)]
+    stream = await ask(exec_handler.serve, ExecRequest(slot=SLOT, command=("id", "-u")))
+    assert stream.received == [exec_stream.STDOUT + b"0\n", exec_stream.encode_exit_code(0)]
 
 
 async def test_exec_of_a_missing_program_exits_with_127(ask):
-    found = await ask(exec_handler.serve, ExecRequest(slot=SLOT, command=("nonsense",)))
-    assert b"nonsense" in found.data_of(exec_stream.STDERR)
-    assert found.received[-1] == exec_stream.encode_exit_code(127)
+    stream = await ask(exec_handler.serve, ExecRequest(slot=SLOT, command=("nonsense",)))
+    assert b"nonsense" in stream.data_of(exec_stream.STDERR)
+    assert stream.received[-1] == exec_stream.encode_exit_code(127)
 
 
 WIDER = 'until [ "$(stty size)" = "40 120" ]; do sleep 0.05; done'
@@ -135,10 +135,10 @@ async def test_exec_terminal_follows_resizes(ask):
     )
     wider = exec_stream.encode_resize(TerminalSize(columns=120, rows=40))
     drawn = (wider,) * 3  # a window that is being resized sends its size repeatedly
-    found = await ask(exec_handler.serve, body, *drawn)
-    said = found.data_of(exec_stream.STDOUT)
-    assert b"40 120\r\n" in said
-    assert b"vt100" in said
+    stream = await ask(exec_handler.serve, body, *drawn)
+    output = stream.data_of(exec_stream.STDOUT)
+    assert b"40 120\r\n" in output
+    assert b"vt100" in output
 
 
 async def test_resize_waits_until_podman_starts_the_command(box, container):
@@ -161,8 +161,8 @@ async def test_resize_waits_until_podman_starts_the_command(box, container):
 
 async def test_copies_files_in_and_out_without_leftovers(ask, box):
     body = CopyInRequest(slot=SLOT, path="/tmp")
-    found = await ask(copy_handler.copy_in, body, *tar_chunks(NAME, BIG))
-    assert msgspec.json.decode(found.received[0], type=CopyTarget).is_folder
+    stream = await ask(copy_handler.copy_in, body, *tar_chunks(NAME, BIG))
+    assert msgspec.json.decode(stream.received[0], type=CopyTarget).is_folder
     back = await ask(copy_handler.copy_out, CopyOutRequest(slot=SLOT, path=f"/tmp/{NAME}"))
     with tarfile.open(fileobj=io.BytesIO(b"".join(back.received))) as archive:
         assert archive.extractfile(archive.getmembers()[0]).read() == BIG
@@ -193,8 +193,8 @@ def in_volume(path):
 def volume(box):
     """The folder of a volume that only its owner may read."""
     box.podman("volume", "create", "tutti-old_data")
-    said = box.podman("volume", "inspect", "-f", "{{.Mountpoint}}", "tutti-old_data")
-    folder = Path(said.strip())
+    output = box.podman("volume", "inspect", "-f", "{{.Mountpoint}}", "tutti-old_data")
+    folder = Path(output.strip())
     os.chown(folder, 70, 71)
     folder.chmod(0o700)
     return folder

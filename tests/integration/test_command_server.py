@@ -60,8 +60,8 @@ def test_exit_code_and_output_match_a_direct_run(home):
     (home / "here" / "shop.toml").write_text("name = 1\n")
     for words in (("ps",), ("plan", "shop.toml"), ("get", "--help"), ("ps", "--no")):
         quick, slow = (run_command(e, *words, cwd=home / "here") for e in (VIA_SERVER, DIRECT))
-        told = (slow.returncode, slow.stdout, slow.stderr)
-        assert (quick.returncode, quick.stdout, quick.stderr) == told
+        expected = (slow.returncode, slow.stdout, slow.stderr)
+        assert (quick.returncode, quick.stdout, quick.stderr) == expected
 
 
 def test_closed_stderr_falls_back_to_own_process(home):
@@ -89,12 +89,12 @@ def test_forwards_interrupts_and_disconnects_to_the_command(said):
 
 
 def state(pid: int) -> str:
-    """Return what the kernel says a process does: T for one that is stopped."""
+    """Return a process's state letter, which is T when it is stopped."""
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
 
 
 class TerminalUser:
-    """Somebody who types one command at a terminal, and reads what it says."""
+    """A user who runs one command on a pseudo-terminal."""
 
     def __init__(self, *words):
         self.pid, self.terminal = pty.fork()
@@ -113,10 +113,10 @@ class TerminalUser:
         os.write(self.terminal, keys)
 
     def ended(self):
-        """Return the exit code; whatever is left to read was said before."""
+        """Read the remaining output and return the exit code."""
         with suppress(OSError):  # Linux: nobody has the other end any more
-            while said := os.read(self.terminal, 4096):
-                self.seen += said
+            while chunk := os.read(self.terminal, 4096):
+                self.seen += chunk
         os.close(self.terminal)
         return os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
 

@@ -21,10 +21,10 @@ SECRETS = {"password": "db/password", "conf": "mqtt/conf"}
 
 def texts() -> dict[str, str]:
     """The manifests of the page, by workload; no lab has the hardware."""
-    found = re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)
+    blocks = re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)
     return {
         draft.name: HARDWARE.sub("", text)
-        for text in found
+        for text in blocks
         for draft in manifest.parse(text).workloads
     }
 
@@ -35,9 +35,9 @@ MANIFESTS = texts()
 def push(lab: Lab, builder: Builder, name: str, text: str) -> None:
     """Have the lab's registry answer for an image with its stand-in."""
     (image,) = manifest.images(manifest.parse(text))
-    said = manifest.reference(image)
-    path = access.repository(said.registry, said.repository)
-    target = f"{lab.registry}/{said.registry}/{path}:{said.tag}"
+    reference = manifest.reference(image)
+    path = access.repository(reference.registry, reference.repository)
+    target = f"{lab.registry}/{reference.registry}/{path}:{reference.tag}"
     builder.podman("push", "-q", stand_ins.small(builder, name), target)
 
 
@@ -66,6 +66,6 @@ def test_documented_manifest_deploys_unchanged(lab, name):
     assert (row["node"], row["healthy"]) == ("n1", True)
     (image,) = manifest.images(manifest.parse(MANIFESTS[name]))
     repository, _, tag = image.rpartition(":")
-    there = lab.run("n1", "podman images --format='{{.Repository}}:{{.Tag}}'")
-    assert f"{repository}:{tag}-" in there
+    listed = lab.run("n1", "podman images --format='{{.Repository}}:{{.Tag}}'")
+    assert f"{repository}:{tag}-" in listed
     lab.edgectl("delete", row["deployment"], "--yes")

@@ -42,8 +42,8 @@ QUICK = {"postgres", "syncthing"}
 def examples() -> dict[str, Workload]:
     """Every workload of the page, by name."""
     texts = re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)
-    found = [draft for text in texts for draft in manifest.parse(text).workloads]
-    return {draft.name: draft.template for draft in found}
+    drafts = [draft for text in texts for draft in manifest.parse(text).workloads]
+    return {draft.name: draft.template for draft in drafts}
 
 
 LINES = examples()

@@ -196,8 +196,8 @@ def test_first_placement_of_data_needs_confirmation(lab):
     file = lab.folder / "notes.yaml"
     text = "services: {web: {image: 'alpine:3.20', volumes: ['data:/data']}}"
     file.write_text(text)
-    said = lab.edgectl("deploy", str(file), code=1).stderr
-    (node,) = re.findall(r"would keep its data on (n\d)", said)
+    output = lab.edgectl("deploy", str(file), code=1).stderr
+    (node,) = re.findall(r"would keep its data on (n\d)", output)
     assert f"keep its data on {node}" in lab.edgectl("deploy", str(file), "--yes").stderr
     file.write_text(text.replace("image:", "init: true, image:"))
     lab.edgectl("deploy", str(file))
@@ -213,8 +213,8 @@ def wait_for_hardware(lab: Lab, *words: str) -> None:
     """Wait until the hub knows the plugged-in hardware that a file needs."""
 
     def is_known() -> bool:
-        said = lab.edgectl("plan", *words, code=None)
-        return "has no" not in said.stdout + said.stderr
+        result = lab.edgectl("plan", *words, code=None)
+        return "has no" not in result.stdout + result.stderr
 
     wait(is_known, "the hardware to be known", every=1)
 
@@ -238,8 +238,8 @@ def test_home_example_runs_on_the_chosen_device(lab):
 def test_runs_with_a_usb_device_bind_mount_and_host_network(lab):
     hardware.seen(lab, "/run/udev/stick").write_text("known")
     wait_for_hardware(lab, "mine/house.yaml", "--on", "n1")
-    said = deploy(lab, "mine/house.yaml", "--on", "n1")
-    assert "home: it will run unprivileged" in said
+    output = deploy(lab, "mine/house.yaml", "--on", "n1")
+    assert "home: it will run unprivileged" in output
     for port in (1883, 8080, 8123, 1880):
         assert wait(lambda p=port: lab.fetch("n1", port=p), str(port)) == str(port)
     assert can_read_device(lab, "house/radio", "/dev/ttyACM0")
@@ -248,8 +248,8 @@ def test_runs_with_a_usb_device_bind_mount_and_host_network(lab):
 
 @pytest.mark.long
 def test_runs_a_camera_and_a_job_from_a_profile(lab):
-    said = deploy(lab, "mine/camera.yaml", "--on", "n2", "--profile", "manual")
-    assert "`build` is ignored" in said
+    output = deploy(lab, "mine/camera.yaml", "--on", "n2", "--profile", "manual")
+    assert "`build` is ignored" in output
     assert placements(lab, "shop") == dict.fromkeys(("camera", "names", "backup"), "n2")
     assert all(can_read_device(lab, "shop/camera", each) for each in CAMERA)
     exec_in(lab, "shop/camera", "hostname > /media/first")
@@ -269,8 +269,8 @@ def test_home_example_runs_without_hub_and_broker(lab):
     """
 
     def on(service: str, command: str) -> str:
-        found = f"$(podman ps -q --filter name=home_{service})"
-        return lab.run("n2", f"podman exec {found} {command} || true")
+        container = f"$(podman ps -q --filter name=home_{service})"
+        return lab.run("n2", f"podman exec {container} {command} || true")
 
     lab.cut_hub_and_broker()
     lab.run("n2", "podman kill $(podman ps -q --filter name=home_radio)")

@@ -36,7 +36,7 @@ class Scenario:
         return str(path)
 
     def device(self, name):
-        """Return a puppet."""
+        """Return a fake device."""
         return self.stage.puppets[name]
 
 
@@ -135,9 +135,9 @@ def test_unchanged_manifest_creates_no_revision(scenario):
 
 def test_diff_lists_changed_fields(scenario):
     manifest = scenario.manifest("web", "web:2", replicas=3)
-    found = scenario.rows("diff", manifest)
-    (part,) = found["parts"]
-    assert (part["name"], part["kind"], found["version"]) == ("w", "changed", 2)
+    diff = scenario.rows("diff", manifest)
+    (part,) = diff["parts"]
+    assert (part["name"], part["kind"], diff["version"]) == ("w", "changed", 2)
     (field,) = part["fields"]
     assert field["path"] == "image"
     assert field["before"].startswith("web:1 (")
@@ -254,9 +254,9 @@ def test_reports_a_secret_that_is_not_set(scenario):
         "sensor", every='"role=sensor"', secrets='{ token = "/run/secrets/token" }'
     )
     assert scenario.rows("plan", manifest)["secrets"] == ["secret sensor/token was never set"]
-    said = scenario.ec("deploy", manifest, code=6).stderr
+    output = scenario.ec("deploy", manifest, code=6).stderr
     step = "`edgectl secret set sensor/token --from-file FILE`"
-    assert f"waiting for secret sensor/token: run {step}" in said
+    assert f"waiting for secret sensor/token: run {step}" in output
 
 
 def test_a_secret_reaches_the_devices_that_need_it(scenario):
@@ -300,9 +300,9 @@ def test_secret_is_not_stored_in_plain_text(scenario):
 
 def test_drain_moves_replicas_off_a_device(scenario):
     scenario.ec("deploy", scenario.manifest("web", replicas=2))
-    said = scenario.ec("node", "drain", "n1", "--wait").stderr
-    assert "on n1 stays until its replacement is healthy" in said
-    assert "n1: drained" in said
+    output = scenario.ec("node", "drain", "n1", "--wait").stderr
+    assert "on n1 stays until its replacement is healthy" in output
+    assert "n1: drained" in output
 
     def is_left():
         rows = scenario.rows("ps", "web")
@@ -315,9 +315,9 @@ def test_drain_moves_replicas_off_a_device(scenario):
 
 def test_plan_explains_failover(scenario):
     manifest = scenario.manifest("far", failover='"available"')
-    (said,) = scenario.rows("plan", manifest)["prospects"]
-    assert "fails over to" in said
-    assert "needs 2 of 3 devices connected" in said
+    (prospect,) = scenario.rows("plan", manifest)["prospects"]
+    assert "fails over to" in prospect
+    assert "needs 2 of 3 devices connected" in prospect
 
 
 def test_strict_deployment_sets_the_site_voters(scenario):
@@ -352,9 +352,9 @@ def test_voters_change_one_at_a_time(scenario):
 
 
 def test_doctor_finds_nothing_wrong(scenario):
-    found = scenario.rows("doctor")
-    assert [each for each in found if each["level"] == "problem"] == []
-    assert {"key", "broker", "devices"} <= {each["subject"] for each in found}
+    findings = scenario.rows("doctor")
+    assert [each for each in findings if each["level"] == "problem"] == []
+    assert {"key", "broker", "devices"} <= {each["subject"] for each in findings}
 
 
 def test_mqtt_certificate_writes_three_files_with_a_private_key(scenario):
@@ -376,10 +376,10 @@ def test_another_operator_deploys_from_another_machine(scenario):
     )
     words = ("--fleet", "shop", "--hub", scenario.site.url, "--root", root)
     other.edgectl("context", "add", "shop", *words)
-    made = other.edgectl("key", "make", "--name", "anna", "--no-passphrase").stdout
-    assert made.startswith("edgectl operator add anna ")
+    command = other.edgectl("key", "make", "--name", "anna", "--no-passphrase").stdout
+    assert command.startswith("edgectl operator add anna ")
     assert "no operator" in other.edgectl("ps", code=4).stderr
-    scenario.ec(*made.split()[1:])
+    scenario.ec(*command.split()[1:])
     other.edgectl("deploy", scenario.manifest("web", "web:2", replicas=2))
     (web,) = [row for row in scenario.rows("get", "deployments") if row["name"] == "web"]
     assert web["version"] == scenario.rows("plan", scenario.manifest("web"))["version"] - 1
@@ -438,9 +438,9 @@ def test_unreachable_hub_exits_with_5(scenario):
     scenario.site.stop()
     for words in (("ps",), ("get", "nodes"), ("token", "create", "--site", "x")):
         assert "cannot reach https://127.0.0.1" in scenario.ec(*words, code=5).stderr
-    (found,) = [
+    (finding,) = [
         each
         for each in json.loads(scenario.ec("doctor", "-o", "json", code=1).stdout)
         if each["level"] == "problem"
     ]
-    assert found["subject"] == "hub"
+    assert finding["subject"] == "hub"

@@ -45,23 +45,23 @@ def test_finds_no_keys_without_an_agent(home):
 
 def test_agent_signs_valid_documents_and_opens_secrets(home):
     agent.add_key("operator", SEEDS, 60.0)
-    found = agent.find_key(KEY)
-    assert found is not None
+    key = agent.find_key(KEY)
+    assert key is not None
     ledger = a.ledger_of([a.signed(a.trusted())])
-    document = a.signed(a.deployment(), found.signer)
+    document = a.signed(a.deployment(), key.signer)
     assert isinstance(trust.judge(document, ledger, a.NOW), trust.Accepted)
     box = sealing.seal(a.OPERATOR_SEAL.public, b"hunter2")
-    assert found.opener.open(box) == b"hunter2"
+    assert key.opener.open(box) == b"hunter2"
     assert home
 
 
 def test_signs_only_tutti_documents(home):
     """Other programs of the same user must not use the key to log in elsewhere."""
     agent.add_key("operator", SEEDS, 60.0)
-    found = agent.find_key(KEY)
-    assert found is not None
+    key = agent.find_key(KEY)
+    assert key is not None
     with pytest.raises(ConfigError, match="not a Tutti document"):
-        found.signer.sign(b"ssh")
+        key.signer.sign(b"ssh")
     assert home
 
 
@@ -138,8 +138,8 @@ def test_unlocks_an_encrypted_key_for_the_agent(home):
     os.environ[keys.PASSPHRASE_VARIABLE] = str(phrase)
     try:
         keys.write(home / "operator.key", keys.generate("operator", "anna", PASSPHRASE))
-        found, seeds = keys.unlock_operator(home / "operator.key")
+        key, seeds = keys.unlock_operator(home / "operator.key")
     finally:
         del os.environ[keys.PASSPHRASE_VARIABLE]
-    agent.add_key(found.name, seeds, 60.0)
-    assert agent.find_key(found.public) is not None
+    agent.add_key(key.name, seeds, 60.0)
+    assert agent.find_key(key.public) is not None

@@ -24,12 +24,12 @@ TIMEOUT = 60.0
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     """A hub that was adopted, and its operator."""
-    with hubs.site(tmp_path_factory.mktemp("ends")) as made:
-        made.edgectl("fleet", "init", "shop", "--no-passphrase")
-        proof = made.init()
-        made.start()
-        made.edgectl("hub", "adopt", made.url, "--fingerprint", proof)
-        yield made
+    with hubs.site(tmp_path_factory.mktemp("ends")) as site:
+        site.edgectl("fleet", "init", "shop", "--no-passphrase")
+        proof = site.init()
+        site.start()
+        site.edgectl("hub", "adopt", site.url, "--fingerprint", proof)
+        yield site
 
 
 @contextmanager
@@ -85,9 +85,9 @@ def test_ctrl_c_does_not_wait_for_a_registry(site):
         )
         assert asked.wait(TIMEOUT)
         process.send_signal(signal.SIGINT)
-        _, said = process.communicate(timeout=TIMEOUT / 2)
+        _, output = process.communicate(timeout=TIMEOUT / 2)
         ended.set()
-    assert process.returncode == 130, said
+    assert process.returncode == 130, output
 
 
 def test_token_create_does_not_overwrite_a_join_file(site):

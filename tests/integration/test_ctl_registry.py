@@ -14,15 +14,15 @@ from tests.support import registries as real
 @pytest.fixture(scope="module")
 def hub(tmp_path_factory):
     """Debian's docker-registry with a few images."""
-    with real.registry(tmp_path_factory.mktemp("registry")) as found:
-        yield found
+    with real.registry(tmp_path_factory.mktemp("registry")) as registry:
+        yield registry
 
 
 @pytest.fixture
 def resolver(tmp_path):
     """A machine without logins."""
-    said = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    return ImageResolver(tmp_path / "manifests", environment=said)
+    environment = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
+    return ImageResolver(tmp_path / "manifests", environment=environment)
 
 
 @pytest.fixture
@@ -31,10 +31,10 @@ def resolve(resolver):
 
     def resolve(registry, name, wanted=DEFAULT_ARCHITECTURES):
         names = {name: manifest.reference(f"{registry}/{name}")}
-        found = resolver.resolve_images(names, lambda: wanted).result()[name]
-        if isinstance(found, ManifestError):
-            raise found
-        return found
+        image = resolver.resolve_images(names, lambda: wanted).result()[name]
+        if isinstance(image, ManifestError):
+            raise image
+        return image
 
     return resolve
 
@@ -96,18 +96,17 @@ def test_non_loopback_registry_requires_tls(hub, resolve):
 def test_resolves_several_images_with_separate_errors(hub, resolver):
     hub.image("web", "1")
     names = [f"{hub.name}/web:1", f"{hub.name}/nope:1"]
-    found = resolver.resolve_images({name: manifest.reference(name) for name in names}).result()
-    assert not isinstance(found[names[0]], ManifestError)
-    assert isinstance(found[names[1]], ManifestError)
+    images = resolver.resolve_images({name: manifest.reference(name) for name in names}).result()
+    assert not isinstance(images[names[0]], ManifestError)
+    assert isinstance(images[names[1]], ManifestError)
 
 
 def test_layers_have_sizes(hub, resolver, resolve):
-    """What a device fetches of one architecture."""
     hub.index("sized", "1", "amd64", "arm64")
     image = resolve(hub.name, "sized:1")
     wanted = [(image.reference, each.manifest) for each in image.platforms]
-    found = resolver.layer_sizes(wanted, {})
-    sizes = [sum((found[digest] or {}).values()) for _, digest in wanted]
+    layers = resolver.layer_sizes(wanted, {})
+    sizes = [sum((layers[digest] or {}).values()) for _, digest in wanted]
     assert sizes == [len(b"sized 1-amd64 amd64"), len(b"sized 1-arm64 arm64")]
 
 

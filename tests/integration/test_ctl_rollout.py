@@ -65,7 +65,7 @@ class Scenario:
             before = opened.ledger.deployments["web"]
             head = opened.ledger.head("deployment/web")
             (workload,) = before.workloads
-            made = msgspec.structs.replace(
+            deployment = msgspec.structs.replace(
                 before,
                 version=before.version + 1,
                 issued_at=opened.now(),
@@ -74,8 +74,8 @@ class Scenario:
                 rollout=LIMITS,
                 fallback=before.version,
             )
-            opened.submit(made)
-        return made.version
+            opened.submit(deployment)
+        return deployment.version
 
     def status(self):
         """Return the rollout as edgectl shows it."""
@@ -83,16 +83,16 @@ class Scenario:
 
     def watching(self):
         """Watch the rollout that is under way, from its first line on."""
-        made = subprocess.Popen(
+        process = subprocess.Popen(
             [sys.executable, "-m", "edge.ctl.main", "rollout", "watch", "web"],
             env={**os.environ, "EDGE_HOME": str(self.site.home)},
             cwd=hubs.ROOT,
             stderr=subprocess.PIPE,
             text=True,
         )
-        assert made.stderr is not None
-        assert "rolling out" in made.stderr.readline()
-        return made
+        assert process.stderr is not None
+        assert "rolling out" in process.stderr.readline()
+        return process
 
     def until(self, fact, is_so):
         """Wait until the rollout status meets a condition."""
@@ -126,10 +126,10 @@ def scenario(tmp_path_factory):
             "three devices are ready",
             lambda: [row["state"] for row in site.rows("get", "nodes")] == ["ready"] * 3,
         )
-        made = Scenario(site, registry, stage)
-        made.ec("deploy", made.manifest("1"))
+        scenario = Scenario(site, registry, stage)
+        scenario.ec("deploy", scenario.manifest("1"))
         before = os.environ.get("EDGE_HOME")
-        yield made
+        yield scenario
         os.environ.pop("EDGE_HOME", None)
         if before is not None:
             os.environ["EDGE_HOME"] = before
@@ -191,18 +191,18 @@ def test_new_operator_verifies_old_revisions_by_the_parent_chain(scenario):
     root = scenario.rows("fleet", "show")["root"]
     words = ("--fleet", "shop", "--hub", scenario.site.url, "--root", root)
     other.edgectl("context", "add", "shop", *words)
-    made = other.edgectl("key", "make", "--name", "anna", "--no-passphrase").stdout
-    scenario.ec(*made.split()[1:])
+    command = other.edgectl("key", "make", "--name", "anna", "--no-passphrase").stdout
+    scenario.ec(*command.split()[1:])
     other.edgectl("rollout", "undo", "web", "--to", "1")
     assert set(scenario.versions().values()) == {5}
 
 
 def test_status_shows_waves_and_devices(scenario):
     scenario.sign(6)
-    scenario.until("n1 runs it", lambda found: found["units"][0]["version"] == 6)
-    found = scenario.status()
-    assert (found["phase"], found["wave"], found["waves"]) == ("rolling", 1, 2)
-    assert [unit["wave"] for unit in found["units"]] == [1, 2, 2]
+    scenario.until("n1 runs it", lambda status: status["units"][0]["version"] == 6)
+    status = scenario.status()
+    assert (status["phase"], status["wave"], status["waves"]) == ("rolling", 1, 2)
+    assert [unit["wave"] for unit in status["units"]] == [1, 2, 2]
     text = scenario.ec("rollout", "status", "web").stdout
     assert text.startswith("web: revision 6 (canary, replacing 5) rolling out, wave 1")
     assert "wave 1 of 2: 0 of 1 verified, 1 updating" in text
@@ -224,9 +224,9 @@ def test_pause_and_resume(scenario):
 def test_interrupting_watch_does_not_cancel_the_rollout(scenario):
     watching = scenario.watching()
     watching.send_signal(signal.SIGINT)
-    _, said = watching.communicate(timeout=hubs.PATIENCE)
+    _, output = watching.communicate(timeout=hubs.PATIENCE)
     assert watching.returncode == 130
-    assert "revision 6 of web continues: `edgectl rollout watch web`" in said
+    assert "revision 6 of web continues: `edgectl rollout watch web`" in output
     assert scenario.status()["phase"] == "rolling"
 
 
@@ -283,9 +283,9 @@ def test_watch_exits_with_8_when_superseded(scenario):
     watching = scenario.watching()
     scenario.until("n1 runs it", lambda found: found["units"][0]["version"] == 10)
     scenario.sign(11)
-    _, said = watching.communicate(timeout=hubs.PATIENCE)
+    _, output = watching.communicate(timeout=hubs.PATIENCE)
     assert watching.returncode == 8
-    assert "revision 11 was deployed" in said
+    assert "revision 11 was deployed" in output
 
 
 def test_maintenance_window_is_shown_and_can_be_ended(scenario):

@@ -14,14 +14,14 @@ from tests.support import hubs, programs, puppets
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     """A hub with one device."""
-    with hubs.site(tmp_path_factory.mktemp("dashboard")) as made, puppets.stage() as all_:
-        made.edgectl("fleet", "init", "shop", "--no-passphrase")
-        proof = made.init()
-        made.start()
-        made.edgectl("hub", "adopt", made.url, "--fingerprint", proof)
-        join = made.edgectl("token", "create", "--site", "store-7").stdout
-        all_.join("till-1", join)
-        yield made
+    with hubs.site(tmp_path_factory.mktemp("dashboard")) as site, puppets.stage() as devices:
+        site.edgectl("fleet", "init", "shop", "--no-passphrase")
+        proof = site.init()
+        site.start()
+        site.edgectl("hub", "adopt", site.url, "--fingerprint", proof)
+        join = site.edgectl("token", "create", "--site", "store-7").stdout
+        devices.join("till-1", join)
+        yield site
 
 
 def test_login_link_works_once_and_sets_a_cookie(site):
@@ -35,8 +35,8 @@ def test_login_link_works_once_and_sets_a_cookie(site):
         assert b"Continue to the dashboard" in browser.open(link).read()
         address = link.rpartition("/enter/")[0]
         assert b"till-1" in browser.open(f"{address}/").read()
-        with browser.open(f"{address}/live/") as told:
-            assert told.readline() == b"event: part\n"
+        with browser.open(f"{address}/live/") as stream:
+            assert stream.readline() == b"event: part\n"
         for refused in (link, f"{address}/"):
             with pytest.raises(HTTPError, match="403") as caught:
                 build_opener().open(refused)
@@ -45,6 +45,6 @@ def test_login_link_works_once_and_sets_a_cookie(site):
 
 
 def test_wall_link_needs_the_dashboard_setting(site):
-    said = site.edgectl("dashboard", "--wall", code=1).stderr
-    assert "set `dashboard`" in said
+    output = site.edgectl("dashboard", "--wall", code=1).stderr
+    assert "set `dashboard`" in output
     assert site.rows("dashboard", "links") == []

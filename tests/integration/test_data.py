@@ -89,9 +89,9 @@ class Database:
 @pytest.fixture(scope="module")
 def lab(lab_pool) -> Iterator[Lab]:
     """Two devices, and the image in their registry."""
-    with lab_pool.lease(__file__, nodes=2) as made:
-        postgres_image.push(made)
-        yield made
+    with lab_pool.lease(__file__, nodes=2) as lab:
+        postgres_image.push(lab)
+        yield lab
 
 
 @pytest.fixture(scope="module")
@@ -148,7 +148,6 @@ def test_rows_survive_scaling_to_zero_and_back(lab: Lab, shared: Database) -> No
 
 
 def test_the_volume_is_listed_copied_and_not_removable(lab: Lab, shared: Database):
-    """As a named volume is."""
     (volume,) = shared.volumes()
     assert (volume["state"], volume["used_by"]) == ("in-use", ["db/postgres.1"])
     assert volume["size"] > 0

@@ -61,9 +61,9 @@ def manifest(lab: Lab, name: str, image: str = "web:1") -> str:
 
 def token(lab: Lab, *words: str) -> Path:
     """Make a join file."""
-    made = lab.edgectl("token", "create", "--site", "lab", *words).stdout
+    text = lab.edgectl("token", "create", "--site", "lab", *words).stdout
     path = lab.folder / f"join-{len(list(lab.folder.glob('join-*')))}.toml"
-    path.write_text(made)
+    path.write_text(text)
     return path
 
 
@@ -106,9 +106,9 @@ def failed_join(fleet: Lab, name: str, join: Path) -> tuple[int, str]:
 def test_rejects_an_expired_token(fleet):
     join = token(fleet, "--expires", "1s")
     time.sleep(1.1)
-    code, said = failed_join(fleet, "late", join)
+    code, output = failed_join(fleet, "late", join)
     assert code == NOT_ALLOWED
-    assert "the join token is expired or not yet valid" in said
+    assert "the join token is expired or not yet valid" in output
 
 
 def test_rejects_a_used_up_token(fleet):
@@ -116,9 +116,9 @@ def test_rejects_a_used_up_token(fleet):
     with hands.hand(fleet, "n2", BROKEN, join) as device:
         device.start()
         wait(device.is_ready, "the first device to join")
-    code, said = failed_join(fleet, "second", join)
+    code, output = failed_join(fleet, "second", join)
     assert code == NOT_ALLOWED
-    assert "the join token was limited to 1 device" in said
+    assert "the join token was limited to 1 device" in output
 
 
 def test_replaces_a_broken_device_as_documented(fleet):
@@ -145,9 +145,9 @@ def test_rejects_a_forged_token_before_contacting_the_hub(fleet):
     seed = 'seed = "' + builders.sealing.to_text(bytes(32)) + '"'
     lines = join.read_text().splitlines()
     join.write_text("\n".join(seed if x.startswith("seed") else x for x in lines))
-    code, said = failed_join(fleet, "forger", join)
+    code, output = failed_join(fleet, "forger", join)
     assert code == 1
-    assert "its voucher belongs to another seed; create a new one" in said
+    assert "its voucher belongs to another seed; create a new one" in output
     assert not (fleet.machine("n2") / "forger" / "keys.json").exists()
 
 
@@ -163,16 +163,16 @@ def test_rejects_a_token_of_another_fleet(fleet):
     )
     join = fleet.folder / "join-foreign.toml"
     join.write_text(text)
-    code, said = failed_join(fleet, "stray", join)
+    code, output = failed_join(fleet, "stray", join)
     assert code == NOT_ALLOWED
-    assert f"cannot trust https://{fleet.prefix}.2:8443" in said
-    assert f"'{fleet.name}'" in said
+    assert f"cannot trust https://{fleet.prefix}.2:8443" in output
+    assert f"'{fleet.name}'" in output
 
 
 def test_rejects_a_second_device_with_the_same_name(fleet):
-    code, said = failed_join(fleet, "n1", token(fleet))
+    code, output = failed_join(fleet, "n1", token(fleet))
     assert code == NOT_ALLOWED
-    assert "the name 'n1' belongs to d-" in said
+    assert "the name 'n1' belongs to d-" in output
 
 
 def test_second_fleet_init_keeps_the_root_key(fleet):
@@ -330,8 +330,8 @@ def device_and_voucher_ids(fleet: Lab, state: Path) -> dict[str, str]:
 def device_events(fleet: Lab, kind: str) -> list[str]:
     """Return subject and text of n1's own events of a kind."""
     shown = fleet.run("n1", "edge-node events -n 1000 -o json")
-    found = [each for each in json.loads(shown) if each["kind"] == kind]
-    return [f"{each['subject']}: {each['text']}" for each in found]
+    events = [each for each in json.loads(shown) if each["kind"] == kind]
+    return [f"{each['subject']}: {each['text']}" for each in events]
 
 
 DAMAGED = {
@@ -381,8 +381,8 @@ def test_daemon_exits_on_damaged_keys_and_containers_keep_running(fleet, rng):
     log = fleet.state / "logs" / "n1.edge-node.log"
     try:
         fleet.lab("start", "n1")
-        said = "the file is damaged; restore it, or move the state folder aside"
-        wait(lambda: said in log.read_text(), "the daemon to log the error")
+        message = "the file is damaged; restore it, or move the state folder aside"
+        wait(lambda: message in log.read_text(), "the daemon to log the error")
     finally:
         path.write_bytes(whole)
     wait(lambda: not alive(fleet), "the daemon to end")

@@ -58,45 +58,45 @@ class Machine:
 
     def commands(self) -> list[str]:
         """The commands that are there; each has to work."""
-        found = [each for each in COMMANDS if (self.folder / "tutti/bin" / each).exists()]
-        for name in found:
+        installed = [each for each in COMMANDS if (self.folder / "tutti/bin" / each).exists()]
+        for name in installed:
             subprocess.run(
                 [self.folder / "tutti/bin" / name, "--help"],
                 env={**os.environ, "PYTHONPATH": sysconfig.get_path("purelib")},
                 check=True,
             )
-        return found
+        return installed
 
 
 def block(page: str, words: str) -> str:
     """The commands of a page that have these words in them."""
-    (found,) = (text for _, text in BLOCK.findall(page) if words in text)
-    return str(found)
+    (commands,) = (text for _, text in BLOCK.findall(page) if words in text)
+    return str(commands)
 
 
 @pytest.fixture(scope="module")
 def wheels(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with both wheels."""
-    old, made = (tmp_path_factory.mktemp(name) for name in ("old", "wheels"))
+    old, output_folder = (tmp_path_factory.mktemp(name) for name in ("old", "wheels"))
     git = ("git", "-c", "safe.directory=*", "-C", ROOT)
     packed = subprocess.run([*git, "archive", FIRST_RELEASE], capture_output=True, check=True)
     subprocess.run(["tar", "x", "-C", old], input=packed.stdout, check=True)
     for checkout in (old, ROOT):
-        build = (sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", made)
+        build = (sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", output_folder)
         subprocess.run(build, cwd=checkout, check=True)
-    return made
+    return output_folder
 
 
 @pytest.fixture
 def machine(wheels: Path, tmp_path: Path) -> Machine:
     """A machine with the first release, installed as its own page says."""
-    made = Machine(shutil.copytree(wheels, tmp_path / "opt"))
+    machine = Machine(shutil.copytree(wheels, tmp_path / "opt"))
     git = ("git", "-c", "safe.directory=*", "-C", ROOT)
     page = subprocess.run(
         [*git, "show", f"{FIRST_RELEASE}:{PAGE}"], capture_output=True, text=True, check=True
     )
-    made.type(block(page.stdout, "-m venv"))
-    return made
+    machine.type(block(page.stdout, "-m venv"))
+    return machine
 
 
 def test_documented_commands_replace_the_first_release(machine: Machine) -> None:

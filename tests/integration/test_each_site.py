@@ -53,16 +53,16 @@ BROKER_PORT, TILL_PORT, DB_PORT, WEB_PORT = 8080, 8081, 8082, 8083
 def lab(tmp_path_factory) -> Iterator[Lab]:
     """Three devices at one site, two at the other one."""
     folder = tmp_path_factory.mktemp("each")
-    with labs.lab(folder, "--nodes", "5", "--site", "a:3,b:2") as made:
+    with labs.lab(folder, "--nodes", "5", "--site", "a:3,b:2") as lab:
         for name, text in (("iot", IOT), ("shop", SHOP)):
-            made.edgectl("deploy", made.manifest(name, text), "--yes")
-        yield made
+            lab.edgectl("deploy", lab.manifest(name, text), "--yes")
+        yield lab
 
 
 def sole_responder(lab: Lab, site: tuple[str, ...], port: int) -> str:
     """The one device of a site that answers on a port."""
-    found = wait(lambda: len(now := answering(lab, site, port)) == 1 and now, "one")
-    return str(found[0])
+    responders = wait(lambda: len(now := answering(lab, site, port)) == 1 and now, "one")
+    return str(responders[0])
 
 
 def test_each_site_has_one_replica(lab: Lab) -> None:
@@ -118,8 +118,8 @@ def test_hub_learns_of_the_failover_and_drains_within_the_site(lab: Lab) -> None
 
     def held() -> str:
         rows = lab.rows_or_none("ps")
-        found = (r["node"] for r in rows if r["replica"] == "broker~a" and r["healthy"])
-        return next(found, "")
+        holders = (r["node"] for r in rows if r["replica"] == "broker~a" and r["healthy"])
+        return next(holders, "")
 
     wait(lambda: held() == holder, "the hub to learn of the failover")
     lab.edgectl("node", "drain", holder)
@@ -139,8 +139,8 @@ def test_on_option_pins_a_deployment_to_a_device(lab: Lab) -> None:
         "site b is back at the broker",
     )
     lab.edgectl("deploy", file, "--on", free, "--yes")
-    found = {r["replica"]: r["node"] for r in lab.rows("ps", "solo")}
-    assert found == {"db.1": free, "web.1": free}
+    placements = {r["replica"]: r["node"] for r in lab.rows("ps", "solo")}
+    assert placements == {"db.1": free, "web.1": free}
     (other,) = set(B) - {free}
     lab.edgectl("deploy", file, "--on", other, "--yes")
     assert {r["node"] for r in lab.rows("ps", "solo")} == {other}

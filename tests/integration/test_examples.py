@@ -39,7 +39,7 @@ TWO, DAY = 2 * 3600, 24 * 3600
 
 @dataclass(frozen=True)
 class Outage:
-    """What was known when hub and broker were cut."""
+    """The state at the time when hub and broker were disconnected."""
 
     began_at: float
     notes: str
@@ -51,7 +51,7 @@ class Outage:
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory) -> Iterator[Lab]:
     """Two devices, and what the examples name in the lab's registry."""
-    with labs.lab(tmp_path_factory.mktemp("examples"), "--nodes", "2") as made:
+    with labs.lab(tmp_path_factory.mktemp("examples"), "--nodes", "2") as lab:
         box = tmp_path_factory.mktemp("busybox")
         (box / "bin").mkdir()
         fill(box, "busybox", "dash")
@@ -61,13 +61,13 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
         (box / "bin/sh").symlink_to(shutil.which("dash"))
         (box / "bin/gzip").write_text(SLOW_GZIP)
         (box / "bin/gzip").chmod(0o755)
-        made.lab("image", str(box), BUSYBOX, "--command=sh")
+        lab.lab("image", str(box), BUSYBOX, "--command=sh")
         broker = tmp_path_factory.mktemp("mosquitto")
         fill(broker, "mosquitto")
         (broker / "broker.conf").rename(broker / "mosquitto-no-auth.conf")
-        made.lab("image", str(broker), MOSQUITTO, "--command=/usr/sbin/mosquitto")
-        made.edgectl("node", "approve", *NODES)  # only approved devices get the lab's mirror
-        yield made
+        lab.lab("image", str(broker), MOSQUITTO, "--command=/usr/sbin/mosquitto")
+        lab.edgectl("node", "approve", *NODES)  # only approved devices get the lab's mirror
+        yield lab
 
 
 @pytest.fixture(scope="module")
@@ -78,8 +78,8 @@ def outage(lab: Lab) -> Outage:
     lab.edgectl("run", "evening/count", "--on", "n2")
     assert "day" in lab.edgectl("run", "notes/backup").stdout
     second = (EXAMPLES / "shop.toml").read_text().replace(OLD, NEW)
-    said = lab.edgectl("deploy", "--timeout", "2m", lab.manifest("shop", second)).stderr
-    assert "`edgectl rollout promote shop` switches to it" in said
+    output = lab.edgectl("deploy", "--timeout", "2m", lab.manifest("shop", second)).stderr
+    assert "`edgectl rollout promote shop` switches to it" in output
     assert "next 02:00" in lab.edgectl("ps", "notes").stdout
     homes = {row["workload"]: row["node"] for row in lab.rows("ps")}
     press = homes["broker"]
@@ -103,8 +103,8 @@ def running(lab: Lab, node: str, name: str) -> list[str]:
 
 def log(lab: Lab, node: str, name: str, since: float = 1) -> str:
     """Return what a workload wrote, as its device has it."""
-    found = f"$(podman ps -aq --filter name={name})"
-    return lab.run(node, f"podman logs --since {since:f} {found} 2>&1 || true")
+    container = f"$(podman ps -aq --filter name={name})"
+    return lab.run(node, f"podman logs --since {since:f} {container} 2>&1 || true")
 
 
 def finished_runs(lab: Lab, node: str, job: str) -> list[str]:
@@ -224,14 +224,14 @@ def test_runs_and_logs_reach_the_hub_after_the_outage(lab: Lab) -> None:
 
 @pytest.mark.usefixtures("healed")
 def test_run_on_the_wrong_device_suggests_a_working_command(lab: Lab) -> None:
-    said = lab.edgectl("run", "notes/backup", "--on", "n3", code=3).stderr
-    advice = said.split("`")[1].split()[1:]
+    output = lab.edgectl("run", "notes/backup", "--on", "n3", code=3).stderr
+    advice = output.split("`")[1].split()[1:]
     assert "backup" in {row["workload"] for row in lab.rows(*advice)}
 
 
 @pytest.mark.usefixtures("healed")
 def test_the_shop_switches_when_it_is_promoted(lab: Lab) -> None:
-    """And the new set goes on answering when hub and broker are cut again."""
+    """The new set keeps serving when hub and broker are disconnected again."""
     assert shop_responses(lab) == {OLD}
     lab.edgectl("rollout", "promote", "shop", "--yes")
     wait(lambda: shop_responses(lab) == {NEW}, "the new set to answer")

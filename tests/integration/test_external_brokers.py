@@ -53,11 +53,11 @@ def broker_checks(hub: RealHub, *levels: str) -> dict[str, str]:
     with https_connection(hub) as web:
         signed = {"Authorization": f"Bearer {hub.token}"}
         web.request("POST", "/v1/broker/checks", headers=signed)
-        found = json.load(web.getresponse())["checks"]
-    assert [each["name"] for each in found] == list(MESSAGES)
+        checks = json.load(web.getresponse())["checks"]
+    assert [each["name"] for each in checks] == list(MESSAGES)
     assert log.read_text() == before
     assert hub.ask("GET", "/v1/counters")[1]["counters"] == {}
-    return {each["name"]: each["text"] for each in found if each["level"] in levels}
+    return {each["name"]: each["text"] for each in checks if each["level"] in levels}
 
 
 def is_connected(hub: RealHub) -> bool:
@@ -133,17 +133,17 @@ def test_doctor_finds_nothing_wrong_with_the_hubs_own_broker(tmp_path):
         site.edgectl("hub", "adopt", site.url, "--fingerprint", shown)
         log = tmp_path / "hub.log"
         site.until("it is connected", lambda: "\nconnected to" in log.read_text())
-        found = [e for e in site.rows("doctor", "--broker") if e["subject"] == "broker"]
-        assert [each["level"] for each in found] == ["ok"] * (1 + len(MESSAGES)), found
+        findings = [e for e in site.rows("doctor", "--broker") if e["subject"] == "broker"]
+        assert [each["level"] for each in findings] == ["ok"] * (1 + len(MESSAGES)), findings
 
 
 @pytest.mark.long
 def test_cluster_passes_the_checks_with_its_quirks_noted(cluster):
     """The hub compensates for both quirks."""
-    found = broker_checks(cluster.hub, "ok")
-    assert list(found) == list(MESSAGES)
-    assert "ignores case" in found["capitals"]
-    assert "not on every machine" in found["retained"]
+    checks = broker_checks(cluster.hub, "ok")
+    assert list(checks) == list(MESSAGES)
+    assert "ignores case" in checks["capitals"]
+    assert "not on every machine" in checks["retained"]
 
 
 @pytest.mark.long
@@ -190,9 +190,9 @@ def test_rejects_a_broker_without_mqtt_5(alone):
     )
     alone.start(FIRST, "/usr/sbin/nats-server", "-c", str(folder / "nats.conf"))
     hub.until("it says so", lambda: MQTT5_REQUIRED_MESSAGE in str(hub.ask("GET", "/v1/events")))
-    (found,) = hub.ask("POST", "/v1/broker/checks")[1]["checks"]
-    assert found["level"] == "problem"
-    assert MQTT5_REQUIRED_MESSAGE in found["text"]
+    (check,) = hub.ask("POST", "/v1/broker/checks")[1]["checks"]
+    assert check["level"] == "problem"
+    assert MQTT5_REQUIRED_MESSAGE in check["text"]
 
 
 async def test_a_broker_that_fetched_the_list_refuses_a_revoked_device(alone):

@@ -63,7 +63,7 @@ def site_view(lab: Lab, node: str) -> dict[str, Any]:
 
 
 def peers(lab: Lab, node: str) -> dict[str, str]:
-    """How a device sees its neighbours."""
+    """Return the state of each neighbour as a device sees it."""
     return {each["name"]: each["state"] for each in site_view(lab, node)["peers"]}
 
 
@@ -79,8 +79,8 @@ def answering(lab: Lab, port: int) -> list[str]:
 
 def sole_responder(lab: Lab, port: int) -> str:
     """The one device that answers on a port, once it is the only one."""
-    found = wait(lambda: len(now := answering(lab, port)) == 1 and now, f"one answers {port}")
-    return str(found[0])
+    responders = wait(lambda: len(now := answering(lab, port)) == 1 and now, f"one answers {port}")
+    return str(responders[0])
 
 
 def events(lab: Lab, node: str) -> list[str]:
@@ -142,8 +142,8 @@ def test_hub_adopts_the_result_of_a_failover(fleet):
 
     def shown() -> tuple[str, ...]:
         rows = fleet.rows_or_none("ps")
-        found = {r["deployment"]: r["node"] for r in rows if r["state"] == "running"}
-        return (found.get("shop", ""), found.get("recorder", ""))
+        placements = {r["deployment"]: r["node"] for r in rows if r["state"] == "running"}
+        return (placements.get("shop", ""), placements.get("recorder", ""))
 
     wait(lambda: shown() == before, f"the hub sees them on {before}")
     time.sleep(5)
@@ -153,16 +153,16 @@ def test_hub_adopts_the_result_of_a_failover(fleet):
 def test_failover_times_appear_in_events_and_why(fleet):
 
     def served() -> list[dict[str, Any]]:
-        said = fleet.edgectl("events", "--since", "1h", "-o", "json").stdout
-        told = [json.loads(line) for line in said.splitlines()]
-        return [each for each in told if each["kind"] == "served"]
+        output = fleet.edgectl("events", "--since", "1h", "-o", "json").stdout
+        logged = [json.loads(line) for line in output.splitlines()]
+        return [each for each in logged if each["kind"] == "served"]
 
-    for found in wait(served, "the failover events to reach the hub"):
-        assert found["peer"] != found["node"]
-        assert 0 < found["dead_after"] <= found["taken_after"] <= found["served_after"]
-        assert found["happened_at"] <= found["at"]
-    told = json.loads(fleet.edgectl("why", "shop", "-o", "json").stdout)
-    steps = next(each["steps"] for each in told if each["now"].startswith("healthy"))
+    for event in wait(served, "the failover events to reach the hub"):
+        assert event["peer"] != event["node"]
+        assert 0 < event["dead_after"] <= event["taken_after"] <= event["served_after"]
+        assert event["happened_at"] <= event["at"]
+    explanations = json.loads(fleet.edgectl("why", "shop", "-o", "json").stdout)
+    steps = next(each["steps"] for each in explanations if each["now"].startswith("healthy"))
     kinds = [each["text"].split()[0].rstrip(":") for each in steps]
     assert kinds.index("accepted") < kinds.index("dead") < kinds.index("takeover")
 

@@ -154,18 +154,18 @@ def test_power_cut_leaves_the_old_or_the_new_content(machine, tmp_path):
             pause_process(process)
             done = int((tmp_path / "count").read_bytes())
             with machine.booted() as disk:
-                found = files.read(disk / "file", at_most=AT_MOST)
-            assert found in {content(done), content(done + 1)}, (done, found[:12])
+                stored = files.read(disk / "file", at_most=AT_MOST)
+            assert stored in {content(done), content(done + 1)}, (done, stored[:12])
             process.send_signal(signal.SIGCONT)
 
 
 def test_removes_temporary_files_left_by_a_power_cut(machine, tmp_path):
-    found: list[Path] = []
+    leftovers: list[Path] = []
     with writing(machine.disk / "file", tmp_path / "count") as process:
-        while not found:
+        while not leftovers:
             pause_process(process)
             with machine.booted() as disk:
-                found = list(disk.glob(f".*{files.TEMPORARY_SUFFIX}"))
+                leftovers = list(disk.glob(f".*{files.TEMPORARY_SUFFIX}"))
                 files.remove_temporary(disk)
                 assert list(disk.glob(f".*{files.TEMPORARY_SUFFIX}")) == []
                 assert files.read(disk / "file", at_most=AT_MOST) is not None

@@ -32,5 +32,5 @@ def test_suggested_command_unblocks_forwarding():
         text=True,
         check=False,
     )
-    said = done.stdout.splitlines()
-    assert said == ["none", "inet filter forward", "none"], done.stderr
+    lines = done.stdout.splitlines()
+    assert lines == ["none", "inet filter forward", "none"], done.stderr

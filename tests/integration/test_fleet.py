@@ -69,13 +69,13 @@ def fleet(tmp_path_factory):
 def pids(lab: Lab, program: str, machine: str) -> list[int]:
     """Return the processes of a program that the lab started on a machine."""
     home = str(lab.machine(machine))
-    found = []
+    matches = []
     for pid in processes():
         words = content(Path("/proc", pid, "cmdline")).split(b"\0")
         line = b" ".join(words).decode(errors="replace")
         if program in line and home in line:
-            found.append(int(pid))
-    return found
+            matches.append(int(pid))
+    return matches
 
 
 def status_of(lab: Lab, container: str, node: str) -> dict[str, str]:
@@ -93,9 +93,9 @@ def test_devices_enrol_by_themselves(fleet):
     assert [row["address"] for row in rows] == [fleet.address(n) for n in NODES]
     keys = ["name", "id", "site", "labels", "state", "address", "revisions", "last_seen"]
     assert list(rows[0]) == keys
-    told = json.loads(fleet.edgectl("describe", "node", "n1", "-o", "json").stdout)
-    assert told["node"]["version"] == __version__
-    assert secret_files.SECRET_FILES_FEATURE in told["node"]["features"]
+    description = json.loads(fleet.edgectl("describe", "node", "n1", "-o", "json").stdout)
+    assert description["node"]["version"] == __version__
+    assert secret_files.SECRET_FILES_FEATURE in description["node"]["features"]
 
 
 def test_unknown_lab_machine_exits_with_3(fleet):
@@ -129,7 +129,7 @@ def test_watch_works_for_a_deployment_without_waves(fleet):
 
 @pytest.mark.long
 def test_a_private_image_runs(fleet, tmp_path):
-    """With one login for the fleet, at a registry with a CA of its own."""
+    """The fleet has one login for a registry with a private CA."""
     host = f"{fleet.prefix}.1"
     ca, pem = odd_registry.own_authority(tmp_path, host)
     (tmp_path / "ca.pem").write_text(ca)
@@ -152,11 +152,11 @@ def test_lists_support_label_filters_wide_output_and_yaml(fleet):
     assert fleet.rows("ps", "-l", "role=till") == []
     shown = yaml.safe_load(fleet.edgectl("ps", "-o", "yaml").stdout)
     assert [row["replica"] for row in shown] == ["web.1", "web.2", "web.3"]
-    told = fleet.edgectl("describe", "deployment", "web").stdout
-    assert "signed" in told
-    assert "by operator" in told
-    assert "  ports = [8080:80]" in told
-    assert "web/web.3" in told
+    description = fleet.edgectl("describe", "deployment", "web").stdout
+    assert "signed" in description
+    assert "by operator" in description
+    assert "  ports = [8080:80]" in description
+    assert "web/web.3" in description
     assert "cannot find" in fleet.edgectl("describe", "deployment", "x", code=3).stderr
     (web,) = fleet.rows("get", "deployments")
     assert (web["healthy"], web["replicas"]) == (3, 3)
@@ -188,8 +188,8 @@ def test_logs_are_merged_in_order_and_stripped_of_escape_codes(fleet):
 
     # edgectl does not wait for a device that takes more than two seconds to answer.
     wait(lambda: shown() == ["n2", "n3", "n1"], "the last lines in order")
-    told = fleet.edgectl("-o", "json", "logs", "n2", "--tail", "1").stdout.splitlines()
-    own, web = sorted(map(json.loads, told), key=lambda line: line["replica"])
+    records = fleet.edgectl("-o", "json", "logs", "n2", "--tail", "1").stdout.splitlines()
+    own, web = sorted(map(json.loads, records), key=lambda line: line["replica"])
     assert (own["node"], own["deployment"]) == ("n2", "")
     assert (web["deployment"], web["text"]) == ("web", "\x1b[31mn2\x1b[0m")
 
@@ -208,7 +208,7 @@ def test_delete_asks_for_confirmation_on_a_terminal(fleet):
     os.close(terminal)
     os.close(person)
     assert done.returncode == 130
-    assert b"web 1 ends: 3 replicas on n1, n2, n3" in done.stderr
+    assert b"deleting web (revision 1) stops 3 replicas on n1, n2, n3" in done.stderr
     assert len(fleet.rows("ps", "web")) == 3
 
 
@@ -222,7 +222,6 @@ def test_containers_are_hardened(fleet):
 
 
 def test_limits_reach_the_kernel(fleet):
-    """32 MiB of memory, as the cgroup says."""
     (container,) = fleet.containers("n1", "web")
     pid = fleet.run("n1", f"podman inspect -f '{{{{.State.Pid}}}}' {container}")
     groups = Path(f"/proc/{pid}/cgroup").read_text().splitlines()
@@ -301,7 +300,7 @@ def test_a_crash_is_repaired(fleet):
 
 
 def test_drift_is_repaired(fleet):
-    """A container somebody removed is made again."""
+    """A manually removed container is recreated."""
     (container,) = fleet.containers("n3", "web")
     fleet.run("n3", f"podman rm -f {container}")
     wait(lambda: fleet.fetch("n3"), "n3 to answer again")
@@ -342,8 +341,8 @@ def test_home_assistant_finds_every_device(fleet):
 
     def found():
         shown = fleet.run("n1", f"{listen} -t 'homeassistant/#' -C 3")
-        said = [json.loads(line) for line in shown.splitlines()]
-        return {each["device"]["name"]: each["components"] for each in said}
+        configs = [json.loads(line) for line in shown.splitlines()]
+        return {each["device"]["name"]: each["components"] for each in configs}
 
     wait(lambda: found().keys() == set(NODES), "every device to be found")
     topic = found()["n1"]["update"]["state_topic"]

@@ -98,13 +98,13 @@ REFUSED = "7"
 @pytest.fixture(scope="module")
 def lab(lab_pool, tmp_path_factory) -> Iterator[Lab]:
     """Two devices, and an image of Debian's Mosquitto."""
-    with lab_pool.lease(__file__, nodes=2) as made:
+    with lab_pool.lease(__file__, nodes=2) as lab:
         root = tmp_path_factory.mktemp("mosquitto")
         fill(root, "mosquitto", "mosquitto_pub")
         words = ("/usr/sbin/mosquitto", "-c", "/broker.conf")
         command = [f"--command={word}" for word in words]
-        made.lab("image", str(root), "mosquitto:1", *command)
-        yield made
+        lab.lab("image", str(root), "mosquitto:1", *command)
+        yield lab
 
 
 def fill(root: Path, *programs: str) -> None:
@@ -114,8 +114,8 @@ def fill(root: Path, *programs: str) -> None:
     for name in programs:
         program = shutil.which(name) or f"/usr/sbin/{name}"
         asked = ["ldd", program]  # fails where there is none: a static program
-        said = subprocess.run(asked, check=False, capture_output=True, text=True).stdout
-        for path in (program, *re.findall(r"(/\S+) \(0x", said)):
+        output = subprocess.run(asked, check=False, capture_output=True, text=True).stdout
+        for path in (program, *re.findall(r"(/\S+) \(0x", output)):
             target = root / path.lstrip("/")
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(path, target)
@@ -170,9 +170,9 @@ def test_function_cannot_subscribe_to_a_broker_it_may_not_call(lab: Lab) -> None
 @pytest.fixture(scope="module")
 def homes(lab: Lab) -> dict[str, str]:
     """The devices of two functions: one with a LAN port and one without."""
-    told = lab.edgectl("deploy", lab.manifest("echo", ECHO)).stderr
-    assert "echo is open to the LAN" in told
-    assert "own is closed to the LAN" in told
+    output = lab.edgectl("deploy", lab.manifest("echo", ECHO)).stderr
+    assert "echo is open to the LAN" in output
+    assert "own is closed to the LAN" in output
     lab.edgectl("deploy", lab.manifest("tills", TILLS))
     return {row["workload"]: row["node"] for row in lab.rows("ps", "echo")}
 
@@ -180,19 +180,19 @@ def homes(lab: Lab) -> dict[str, str]:
 def test_http_post_returns_the_output_or_the_failed_run(lab: Lab, homes: dict[str, str]) -> None:
     home = homes["echo"]
     url = f"http://{lab.address(home)}:8096/"
-    said = lab.run(home, f"curl -sS --data-binary hello {url}")
-    assert said == "HELLO"
-    said = lab.run(home, f"curl -sS --data-binary fail {url}")
-    assert "echo/echo@m2 failed: ended with exit code 3" in said
-    said = lab.run(home, f"curl -sS --data-binary later '{url}?later'")
-    assert said == "echo/echo@m3"
+    response = lab.run(home, f"curl -sS --data-binary hello {url}")
+    assert response == "HELLO"
+    response = lab.run(home, f"curl -sS --data-binary fail {url}")
+    assert "echo/echo@m2 failed: ended with exit code 3" in response
+    response = lab.run(home, f"curl -sS --data-binary later '{url}?later'")
+    assert response == "echo/echo@m3"
     wait(lambda: len(lab.rows("runs", "echo")) == 3, "all three runs to be reported")
     (lab.folder / "hello").write_text("hello")
     assert "echo/echo@m4" in lab.edgectl("run", "echo/echo", "--in", "hello").stderr
-    told = lab.edgectl("run", "--again", "echo/echo@m2", code=6).stderr
-    assert "ended with exit code 3" in told  # its message was "fail"
-    told = lab.edgectl("run", "--again", "echo/echo@m1", code=1).stderr
-    assert "its message is no longer stored" in told
+    output = lab.edgectl("run", "--again", "echo/echo@m2", code=6).stderr
+    assert "ended with exit code 3" in output  # its message was "fail"
+    output = lab.edgectl("run", "--again", "echo/echo@m1", code=1).stderr
+    assert "its message is no longer stored" in output
 
 
 def test_lan_reaches_only_the_published_port(lab: Lab, homes: dict[str, str]) -> None:
@@ -224,16 +224,16 @@ def test_other_callers_are_refused(lab: Lab, homes: dict[str, str]) -> None:
     other, lan = "n2" if home == "n1" else "n1", lab.address(home)
     (row,) = lab.rows("net", "echo/own")
     led = lab.run(home, "nft list map inet tutti replicas")
-    found = re.search(rf"{row['address']} [^:]*: (\S+) \. (\d+)", led)
-    assert found, led
-    tunnel, port = found.groups()
+    match = re.search(rf"{row['address']} [^:]*: (\S+) \. (\d+)", led)
+    assert match, led
+    tunnel, port = match.groups()
     lab.run(home, f"ip address add {IPV6_PREFIX}5/64 dev eth0 nodad")
     places = [f"{row['address']}:80", f"{tunnel}:{port}", f"{lan}:80", f"{lan}:{port}"]
     near = [f"240.0.0.1:{port}", f"[{IPV6_PREFIX}5]:80", f"[{IPV6_PREFIX}5]:{port}"]
     for node, tried in ((home, [*places, *near]), (other, places)):
         ask = "; ".join(map(POST.format, tried))
-        told = inside.run(lab, node, f"tills/other@{node}", ask)
-        assert told.split() == [REFUSED] * len(tried)
+        output = inside.run(lab, node, f"tills/other@{node}", ask)
+        assert output.split() == [REFUSED] * len(tried)
     ask = "; ".join(map(POST.format, places))
     assert lab.run(other, ask).split() == [REFUSED] * len(places)
 
@@ -260,8 +260,8 @@ def test_function_signed_by_an_older_release_keeps_its_port(lab: Lab) -> None:
     wait(lambda: lab.run("hub", ask) == "heard", "the port of the device")
 
     line = 'ports = ["8097:8097"]'
-    told = lab.edgectl("plan", lab.manifest("hook", HOOK)).stdout
-    assert f"hook is no longer open to the LAN: to open it, add {line}" in told
+    output = lab.edgectl("plan", lab.manifest("hook", HOOK)).stdout
+    assert f"hook is no longer open to the LAN: to open it, add {line}" in output
     lab.edgectl("deploy", lab.manifest("hook", HOOK + line))
     wait(lambda: lab.run("hub", ask) == "heard", "the port of the manifest")
     lab.edgectl("deploy", lab.manifest("hook", HOOK))

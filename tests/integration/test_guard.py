@@ -60,7 +60,7 @@ class Container:
     @property
     def processes(self) -> list[int]:
         """Every process in the container's control group."""
-        found = []
+        pids = []
         for path in Path("/proc").glob("[0-9]*"):
             try:
                 groups = (path / "cgroup").read_text()
@@ -68,8 +68,8 @@ class Container:
             except OSError:
                 continue
             if f"libpod-{self.id}" in groups and state != "Z":
-                found.append(int(path.name))
-        return found
+                pids.append(int(path.name))
+        return pids
 
     @property
     def is_gone(self) -> bool:
@@ -85,16 +85,16 @@ def stop_guard(leases: LeaseGuard) -> None:
 @pytest.fixture
 def leases(tmp_path: Path) -> Iterator[LeaseGuard]:
     """A lease folder with a running guard."""
-    made = LeaseGuard(tmp_path)
-    made.ensure_running(now())
-    until(lambda: made.is_guarded(now()))
-    yield made
-    stop_guard(made)
+    leases = LeaseGuard(tmp_path)
+    leases.ensure_running(now())
+    until(lambda: leases.is_guarded(now()))
+    yield leases
+    stop_guard(leases)
 
 
 @pytest.fixture
 def container(box, web) -> Iterator[Container]:
-    """One that runs, with two processes and its init."""
+    """A running container with an init and two processes."""
     yield Container(box)
     box.podman("rm", "--all", "--force", "--time=0")
 

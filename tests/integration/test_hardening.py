@@ -102,8 +102,8 @@ async def test_a_published_port_80_is_bound_without_any_capability(device, web):
 async def test_container_gets_its_identity_in_the_environment(device, web):
     wanted = replica(web, env={"A": "b", "EDGE_NODE": "forged"})
     container = await device.running(wanted)
-    said = device.box.podman("exec", container.id, "env").splitlines()
-    assert {"EDGE_SLOT=web/web.1", "EDGE_NODE=n1", "EDGE_FENCE=1", "A=b"} <= {*said}
+    variables = device.box.podman("exec", container.id, "env").splitlines()
+    assert {"EDGE_SLOT=web/web.1", "EDGE_NODE=n1", "EDGE_FENCE=1", "A=b"} <= {*variables}
     assert device.box.podman("exec", container.id, "hostname").strip() == "web-1"
 
 
@@ -184,11 +184,11 @@ async def test_applies_tmpfs_shm_ulimits_groups_and_hostname(device, web):
     def inside(*words: str) -> str:
         return device.box.podman("exec", container.id, *words).strip()
 
-    found = {line.split()[2]: line for line in inside("mount").splitlines()}
-    assert "size=1024k" in found["/cache"]
-    assert "noexec" not in found["/cache"]
-    assert "noexec" in found["/var/spool/x"]
-    assert "size=131072k" in found["/dev/shm"]
+    mounts = {line.split()[2]: line for line in inside("mount").splitlines()}
+    assert "size=1024k" in mounts["/cache"]
+    assert "noexec" not in mounts["/cache"]
+    assert "noexec" in mounts["/var/spool/x"]
+    assert "size=131072k" in mounts["/dev/shm"]
     modes = inside("stat", "-c", "%a", "/cache", "/var/spool/x", "/run").split()
     assert modes == ["1777", "750", "1777"]
     assert inside("hostname") == "camera"

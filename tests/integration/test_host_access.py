@@ -74,17 +74,17 @@ def fleet(lab_pool):
 @pytest.fixture(scope="module")
 def bob(fleet) -> Lab:
     """The machine of an operator who may deploy to this site only."""
-    made = dataclasses.replace(fleet, folder=fleet.folder / "bob")
-    made.folder.mkdir()
+    machine = dataclasses.replace(fleet, folder=fleet.folder / "bob")
+    machine.folder.mkdir()
     shown = fleet.rows("fleet", "show")
     hub = ("--hub", shown["hub"], "--root", shown["root"])
-    made.edgectl("context", "add", fleet.name, "--fleet", shown["fleet"], *hub)
-    contexts = made.folder / "home/contexts.json"
+    machine.edgectl("context", "add", fleet.name, "--fleet", shown["fleet"], *hub)
+    contexts = machine.folder / "home/contexts.json"
     known = msgspec.json.decode(contexts.read_bytes())
     known["contexts"][fleet.name]["insecure_registries"] = [fleet.registry]
     contexts.write_bytes(msgspec.json.encode(known))
-    fleet.edgectl(*operator_add_args(made), "--site", "lab", "--scope", "bobs")
-    return made
+    fleet.edgectl(*operator_add_args(machine), "--site", "lab", "--scope", "bobs")
+    return machine
 
 
 def operator_add_args(machine: Lab) -> list[str]:
@@ -114,25 +114,27 @@ def test_plaintext_search_helper_finds_compressed_logs():
 
 
 def test_logs_files_and_exec_are_encrypted_at_the_broker(fleet, tmp_path):
-    there, back = tmp_path / "odd 'name' ü; $(id)", tmp_path / "back"
-    there.write_text(PLAINTEXT)
+    source, back = tmp_path / "odd 'name' ü; $(id)", tmp_path / "back"
+    source.write_text(PLAINTEXT)
     fleet.say("n1", "till", PLAINTEXT)
     with reach.overheard(fleet) as capture:
         logged = fleet.edgectl("logs", "till", "--tail", "1").stdout
-        fleet.edgectl("cp", str(there), "till:/tmp")
-        told = f"cat /tmp/odd*; cat >&2; echo {PLAINTEXT}; exit 7"
-        words = ("exec", "-i", "till", "--", "sh", "-c", told)
+        fleet.edgectl("cp", str(source), "till:/tmp")
+        script = f"cat /tmp/odd*; cat >&2; echo {PLAINTEXT}; exit 7"
+        words = ("exec", "-i", "till", "--", "sh", "-c", script)
         done = fleet.edgectl(*words, given=PLAINTEXT * 9000, code=7)
         fleet.edgectl("cp", "till:/tmp", str(back))
     assert logged == f"{PLAINTEXT}\n"
     assert done.stdout == f"{PLAINTEXT}{PLAINTEXT}\n"
     assert done.stderr == PLAINTEXT * 9000
-    assert (back / there.name).read_text() == PLAINTEXT
+    assert (back / source.name).read_text() == PLAINTEXT
     seen = [line.split(" ") for line in capture.read_text().splitlines()]
     for way in ("call", "answer"):
-        sizes = [len(said) // 2 for topic, said in seen if topic.endswith(f"/{way}")]
+        sizes = [len(payload) // 2 for topic, payload in seen if topic.endswith(f"/{way}")]
         assert sum(sizes) > len(PLAINTEXT * 9000)
-    assert not [topic for topic, said in seen if is_inside(PLAINTEXT.encode(), bytes.fromhex(said))]
+    assert not [
+        topic for topic, payload in seen if is_inside(PLAINTEXT.encode(), bytes.fromhex(payload))
+    ]
 
 
 @pytest.mark.long
@@ -272,16 +274,16 @@ def test_support_bundle_has_device_state_but_no_secrets_or_logs(fleet):
         path.unlink(missing_ok=True)
         fleet.edgectl("bundle", "support", "--file", str(path))
         with tarfile.open(path) as archive:
-            found = {Path(e.name).name: archive.extractfile(e).read() for e in archive}
-        is_whole = b'"containers"' in found["devices.json"]
-        return found if is_whole else None
+            members = {Path(e.name).name: archive.extractfile(e).read() for e in archive}
+        is_whole = b'"containers"' in members["devices.json"]
+        return members if is_whole else None
 
     files = wait(whole, "a complete bundle from n1")
-    told = json.loads(files["devices.json"])["n1"]
-    assert told["status"]["name"] == "n1"
-    assert "called" in {each["kind"] for each in told["events"]}
-    assert told["podman"]["info"]["version"]["Version"]
-    assert "running" in {each["State"] for each in told["podman"]["containers"]}
+    device = json.loads(files["devices.json"])["n1"]
+    assert device["status"]["name"] == "n1"
+    assert "called" in {each["kind"] for each in device["events"]}
+    assert device["podman"]["info"]["version"]["Version"]
+    assert "running" in {each["State"] for each in device["podman"]["containers"]}
     everything = b"".join(files.values()).decode()
     assert SECRET not in everything
     assert PLAINTEXT not in everything
@@ -293,9 +295,9 @@ def test_support_bundle_has_device_state_but_no_secrets_or_logs(fleet):
 
 def test_host_mount_beyond_the_scope_is_rejected_before_signing(fleet, bob):
     for command in (("plan",), ("deploy", "--yes")):
-        said = bob.edgectl(*command, mount_manifest(bob, secrets_folder(fleet)), code=4).stderr
-        assert f"workload.peek.volumes asks for '{secrets_folder(fleet)}'" in said
-        assert "edgectl operator add NAME … --host" in said
+        output = bob.edgectl(*command, mount_manifest(bob, secrets_folder(fleet)), code=4).stderr
+        assert f"workload.peek.volumes asks for '{secrets_folder(fleet)}'" in output
+        assert "edgectl operator add NAME … --host" in output
     assert "peek" not in [row["name"] for row in fleet.rows("get", "deployments")]
 
 
@@ -391,7 +393,7 @@ def test_port_forward_does_not_fall_back_to_the_devices_loopback(bob):
     ids=["probe", "topic", "site port"],
 )
 def test_edgectl_refuses_connections_beyond_the_scope(bob, key, lines):
-    """The error names what is in the way."""
+    """The error names the offending key."""
     assert key in bob.edgectl("plan", bob.manifest("peek", PEEK + lines), code=4).stderr
 
 
@@ -431,8 +433,8 @@ def test_device_refuses_to_mount_its_own_folders(fleet, bob, who):
     """Only the device knows where they are."""
     machine = {"bob": bob, "fleet": fleet}[who]
     words = ("deploy", mount_manifest(machine, secrets_folder(fleet)), "--yes")
-    said = machine.edgectl(*words, code=6).stderr
-    assert "no container may mount Tutti's or Podman's own folders" in said
+    output = machine.edgectl(*words, code=6).stderr
+    assert "no container may mount Tutti's or Podman's own folders" in output
     assert fleet.containers("n1", "peek") == []
     fleet.edgectl("delete", "peek")
 
@@ -460,11 +462,11 @@ def test_following_logs_continues_after_a_restart(fleet):
         words, env=fleet.environment, cwd=labs.ROOT, stdout=subprocess.PIPE
     )
     fleet.say("n1", "till", "before")
-    heard = iter(following.stdout.readline, b"")
-    assert b"before\n" in heard
+    lines = iter(following.stdout.readline, b"")
+    assert b"before\n" in lines
     fleet.edgectl("restart", "till")
     fleet.say("n1", "till", "after")
-    assert next(heard) == b"after\n"
+    assert next(lines) == b"after\n"
     following.send_signal(signal.SIGINT)
     assert following.wait() == 130
     following.stdout.close()

@@ -32,7 +32,6 @@ N1, N2 = Device("n1"), Device("n2")
 
 @pytest.fixture
 def unadopted(tmp_path) -> Iterator[RealHub]:
-    """A hub that belongs to nobody."""
     with real_hub.real_hub(tmp_path) as hub:
         yield hub
 
@@ -73,7 +72,6 @@ def test_fingerprint_matches_the_served_certificate(unadopted):
 
 
 async def test_a_deploy_reaches_a_device_and_its_report_comes_back(hub):
-    """The whole way: HTTPS, database, MQTT, and back."""
     certificate = hub.enrol(N1)
     async with probe(hub, N1, certificate) as device:
         await device.report()
@@ -92,7 +90,7 @@ async def test_a_deploy_reaches_a_device_and_its_report_comes_back(hub):
 
 @pytest.mark.long
 async def test_devices_are_notified_before_a_deploy_is_signed(hub):
-    """So Podman's service has started when the work arrives."""
+    """Devices can then start Podman's service before the assignment arrives."""
     certificate = hub.enrol(N1)
     async with probe(hub, N1, certificate) as device:
         await device.report()
@@ -227,13 +225,12 @@ async def test_copied_key_raises_an_alarm(hub):
 
 
 def alarm(hub: RealHub) -> str:
-    """What is wrong with n1."""
+    """Return n1's alarm text."""
     return hub.ask("GET", "/v1/nodes")[1]["nodes"][0]["alarm"]
 
 
 @pytest.mark.long
 async def test_a_dashboard_sees_telemetry_and_nothing_else(hub):
-    """By a certificate an operator asked for."""
     wall, seed = Device("wall"), Device("wall").tls
     request = CertificateRequest(fleet=FLEET, subject="view.wall", key=seed.public, serial=1)
     _, (result,) = hub.post(documents.sign(request, OPERATOR))
@@ -254,8 +251,8 @@ async def test_a_dashboard_sees_telemetry_and_nothing_else(hub):
                 await device.broker.publish(topic, b'{"cpu_percent":1}')
                 seen |= await arriving(view)
     # The trust document is public.
-    told = {topic for topic in seen if "/fleet/" not in topic}
-    assert told == {topic}
+    private = {topic for topic in seen if "/fleet/" not in topic}
+    assert private == {topic}
 
 
 async def arriving(broker: MqttClient) -> set[str]:
@@ -281,14 +278,14 @@ def external_hub(tmp_path) -> Iterator[RealHub]:
 
 @contextmanager
 def external_broker(hub: RealHub) -> Iterator[subprocess.Popen[bytes]]:
-    """A Mosquitto somebody else runs, with the files the hub wrote for it."""
+    """Run an external Mosquitto with the files that the hub wrote for it."""
     folder = hub.site.folder / "elsewhere"
     (folder / mosquitto_config.STATE_FOLDER).mkdir(parents=True)
     assert run(hub, "broker", str(folder), "127.0.0.1", "localhost")[0] == 0
-    told = mosquitto_config.BrokerSettings(
+    settings = mosquitto_config.BrokerSettings(
         folder=str(folder), port=hub.site.broker_port, keeps_root=True
     )
-    (folder / "mosquitto.conf").write_text(mosquitto_config.render_config(told))
+    (folder / "mosquitto.conf").write_text(mosquitto_config.render_config(settings))
     with subprocess.Popen(
         ["mosquitto", "-c", str(folder / "mosquitto.conf")], stderr=subprocess.DEVNULL
     ) as process:
@@ -348,7 +345,7 @@ def test_raises_its_open_file_limit(unadopted):
 
 @pytest.mark.long
 def test_a_second_hub_on_the_same_folder_is_refused(unadopted):
-    """And so is a second init."""
+    """A second `init` is refused too."""
     assert run(unadopted, "run")[0] == 1
     assert "running already" in run(unadopted, "run")[1]
     assert "there is one already" in run(unadopted, "init")[1]
@@ -358,11 +355,11 @@ def test_refuses_a_damaged_database_and_leaves_it_unchanged(unadopted):
     unadopted.site.stop()
     database = unadopted.state / "hub.db"
     database.write_bytes(b"x" * 8192)
-    code, said = run(unadopted, "run")
+    code, output = run(unadopted, "run")
     assert code == 1
-    assert "is damaged" in said
-    assert "restore a backup" in said
-    assert "Traceback" not in said
+    assert "is damaged" in output
+    assert "restore a backup" in output
+    assert "Traceback" not in output
     assert database.read_bytes() == b"x" * 8192
 
 

@@ -87,7 +87,6 @@ def machine() -> Iterator[None]:
 
 
 def nsenter_prefix() -> tuple[str, ...]:
-    """What runs a program on the machine."""
     return ("nsenter", f"--net=/run/netns/{MACHINE}")
 
 
@@ -115,25 +114,25 @@ def command_line(folder: Path, *words: str, name: str = "hub") -> list[str]:
 
 def run_json(folder: Path, *words: str, name: str = "hub") -> Any:
     """Run a Tutti program and return its JSON output."""
-    made = subprocess.run(
+    result = subprocess.run(
         [*command_line(folder, *words, name=name), "-o", "json"],
         cwd=ROOT,
         check=True,
         stdout=subprocess.PIPE,
         env={**os.environ, "EDGE_HOME": str(folder / "home")},
     )
-    return json.loads(made.stdout)
+    return json.loads(result.stdout)
 
 
 def advertised_urls(folder: Path, *flags: str, name: str = "hub") -> tuple[str, str]:
-    """Where `edge-hub init` says that hub and broker are."""
+    """Return the hub and broker URLs that `edge-hub init` prints."""
     state = ("--state", str(folder))
     word = run_json(folder.parent, "edge-hub", "init", *state, *flags, name=name)
     return word["url"], word["broker"]
 
 
 def test_advertises_its_dns_name_or_its_lan_address(tmp_path):
-    """A name server that says nothing costs a few seconds."""
+    """An unresponsive DNS server delays it by only a few seconds."""
     home = (f"https://{HOME}:8443", f"mqtts://{HOME}:8883")
     with name_server(HOME):
         named = ("https://hub.lan:8443", "mqtts://hub.lan:8883")
@@ -145,8 +144,8 @@ def test_silent_dns_server_does_not_block_the_daemon(tmp_path):
     """Leases need the event loop to keep running."""
     with name_server(HOME):
         command = command_line(tmp_path, "python", "-c", CONNECT)
-        said = subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.PIPE)
-    reason, turns = said.stdout.decode().splitlines()
+        result = subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.PIPE)
+    reason, turns = result.stdout.decode().splitlines()
     assert reason == "cannot resolve hub.silent: the DNS server does not respond"
     assert int(turns) > 5
 

@@ -30,16 +30,16 @@ TIMEOUT = 180.0
 @pytest.fixture(scope="module")
 def lab(lab_pool) -> Iterator[Lab]:
     """Two devices; n2 reaches neither hub nor broker."""
-    with lab_pool.lease(__file__, nodes=2) as made:
-        places = ", ".join(f"{made.prefix}.{number}" for number in (2, 3))
+    with lab_pool.lease(__file__, nodes=2) as lab:
+        places = ", ".join(f"{lab.prefix}.{number}" for number in (2, 3))
         rules = BLOCK_HUB.format(places=places)
-        made.run("n2", f"nft -f - <<'X'\n{rules}\nX")
-        yield made
+        lab.run("n2", f"nft -f - <<'X'\n{rules}\nX")
+        yield lab
 
 
 def state(lab: Lab, name: str) -> str:
-    found = (row["state"] for row in lab.rows("get", "nodes") if row["name"] == name)
-    return next(found, "")
+    states = (row["state"] for row in lab.rows("get", "nodes") if row["name"] == name)
+    return next(states, "")
 
 
 def test_device_reports_and_deploys_through_a_neighbour(lab: Lab) -> None:
@@ -55,9 +55,9 @@ def test_new_device_enrols_through_a_neighbour(lab: Lab) -> None:
     """The token names the neighbour as its hub."""
     hands.end_daemon(lab, "n2")
     door = f"https://{lab.address('n1')}:8445"
-    made = lab.edgectl("token", "create", "--site", "lab", "--hub", door).stdout
+    text = lab.edgectl("token", "create", "--site", "lab", "--hub", door).stdout
     join = lab.folder / "join.toml"
-    join.write_text(made)
+    join.write_text(text)
     with hands.hand(lab, "n2", "late", join) as device:
         device.start()
         wait(device.is_ready, "it to join", within=TIMEOUT)

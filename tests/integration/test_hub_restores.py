@@ -32,9 +32,9 @@ N1 = Device("n1")
 @pytest.fixture
 def hub(tmp_path) -> Iterator[RealHub]:
     """A hub that was adopted, and an operator who is logged in."""
-    with real_hub.real_hub(tmp_path) as made:
-        made.adopt()
-        yield made
+    with real_hub.real_hub(tmp_path) as hub:
+        hub.adopt()
+        yield hub
 
 
 async def test_restored_hub_recovers_lost_documents_from_devices(hub):
@@ -75,21 +75,21 @@ def run_documented_steps(hub: RealHub, number: int) -> None:
         here = line.replace("/var/lib/private/tutti-hub", str(hub.state))
         here = here.replace("/root/", f"{hub.site.folder}/")
         path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-        told = {**os.environ, "PATH": path, "EDGE_HUB_STATE": str(hub.state)}
-        subprocess.run(["sh", "-exc", here], env=told, cwd=ROOT, check=True)
+        environment = {**os.environ, "PATH": path, "EDGE_HUB_STATE": str(hub.state)}
+        subprocess.run(["sh", "-exc", here], env=environment, cwd=ROOT, check=True)
 
 
 @pytest.mark.long
 async def test_devices_follow_a_hub_that_moved(hub, tmp_path):
     """The old machine forwards connections to the new one, as documented."""
     certificate = hub.enrol(N1)
-    there, old, new = "127.0.0.2", hub.site, tmp_path / "new"
+    new_address, old, new = "127.0.0.2", hub.site, tmp_path / "new"
     new.mkdir()
 
     def words(line: str) -> list[str]:
-        """What follows ``edge-hub`` in a line of the recipe, for these machines."""
+        """Return the arguments of a documented command, adapted to this test."""
         here = line.replace("/root", str(tmp_path)).replace("8443", str(old.port))
-        return here.replace("10.0.0.7", there).split()[1:]
+        return here.replace("10.0.0.7", new_address).split()[1:]
 
     _, backup, restore, _, pass_on, _ = recipes.lines("Move the hub")
     async with probe(hub, N1, certificate) as device:
@@ -97,9 +97,9 @@ async def test_devices_follow_a_hub_that_moved(hub, tmp_path):
         hub.until("n1 reports", lambda: nodes(hub) == {"n1": "ready"})
         hub.site.stop()
         assert run(hub, *words(backup))[0] == 0
-        listen = ["--listen", f"{there}:{old.port}"]
-        listen += ["--broker-listen", f"{there}:{old.broker_port}"]
-        moved = replace(hub, site=hubs.Site(new, old.port, old.broker_port, host=there))
+        listen = ["--listen", f"{new_address}:{old.port}"]
+        listen += ["--broker-listen", f"{new_address}:{old.broker_port}"]
+        moved = replace(hub, site=hubs.Site(new, old.port, old.broker_port, host=new_address))
         assert run(moved, *words(restore), *listen)[0] == 0
         moved.site.start()
         passing = (sys.executable, "-m", "hub.cli", *words(pass_on))
@@ -159,7 +159,7 @@ def asks_for(hub: RealHub) -> str:
 
 
 def held(document: Document) -> Held:
-    """What a device lists of a document."""
+    """Return a document's entry in a device's report."""
     return Held(
         stream=document.stream, version=document.counter[-1], digest=builders.digest(document)
     )

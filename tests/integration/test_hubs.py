@@ -38,8 +38,8 @@ def test_leader_failures_lose_no_accepted_documents(tmp_path, postgresql):
         assert (b.site.process.returncode, roles(a)[0][0]) == (0, a.site.port)
         assert a.ask("GET", "/v1/deployments/first")[1]["version"] == 1
     for each in (a, b):
-        said = (each.site.folder / "hub.log").read_text()
-        assert "Traceback" not in said, said
+        output = (each.site.folder / "hub.log").read_text()
+        assert "Traceback" not in output, output
 
 
 def test_hub_does_not_forward_to_its_own_previous_process(tmp_path, postgresql):

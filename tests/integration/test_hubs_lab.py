@@ -55,11 +55,11 @@ healthy_for = "3s"
 
 @pytest.fixture(scope="module")
 def up(tmp_path_factory) -> Iterator[HubsLab]:
-    """With one deployment that is never changed."""
-    with hubs_lab(tmp_path_factory.mktemp("hubs")) as made:
-        made.deploy("steady")
-        made.deploy()
-        yield made
+    """The lab, with one deployment that never changes."""
+    with hubs_lab(tmp_path_factory.mktemp("hubs")) as fleet:
+        fleet.deploy("steady")
+        fleet.deploy()
+        yield fleet
 
 
 @pytest.fixture
@@ -73,13 +73,12 @@ def fleet(up: HubsLab) -> Iterator[HubsLab]:
 
 
 def assert_no_traceback(fleet: HubsLab) -> None:
-    """Of any hub, at any time."""
     for each in HUBS:
         assert "Traceback" not in fleet.said(each), fleet.said(each)
 
 
 def revisions(fleet: HubsLab) -> list[int]:
-    """What the hub says is healthy of web."""
+    """Return the revision of each healthy replica of web."""
     return [e["revision"] for e in fleet.lab.rows_or_none("ps", "web") if e["healthy"]]
 
 
@@ -140,9 +139,9 @@ def test_status_doctor_and_events_show_the_leader(fleet: HubsLab) -> None:
     rows = json.loads(fleet.lab.run("hub2", "edge-hub status -o json"))["hubs"]
     assert [each["role"] for each in rows] == ["leader", "follower"]
     for words in ("doctor", "events"):
-        said = fleet.lab.edgectl(words).stdout
-        assert f"{rows[0]['address']} leads in term {rows[0]['term']}" in said
-        assert f"{rows[1]['address']} follows" in said
+        output = fleet.lab.edgectl(words).stdout
+        assert f"{rows[0]['address']} leads in term {rows[0]['term']}" in output
+        assert f"{rows[1]['address']} follows" in output
 
 
 def test_dashboard_shows_leader_changes_live(fleet: HubsLab) -> None:
@@ -186,8 +185,8 @@ def test_deploy_survives_a_leader_change(fleet: HubsLab, more: str, moment: str)
     ) as deploying:
         assert any(moment in line for line in deploying.stdout)
         os.kill(fleet.pid(leader), signal.SIGKILL)
-        said = deploying.stdout.read()
-    assert deploying.returncode == 0, said
+        output = deploying.stdout.read()
+    assert deploying.returncode == 0, output
     wait(lambda: revisions(fleet) == [before + 1] * len(NODES), "the new version")
 
 
@@ -214,9 +213,9 @@ def test_a_hub_behind_a_pooler_is_refused(fleet: HubsLab) -> None:
     url = postgresql.url(db.state, db.address, POOLER_PORT)
     wait(lambda: postgres.answers(url), "the pooler")
     fleet.machines.stop_process(hubs[1], "edge-hub")
-    said = refusal(fleet, hubs[1], f"edge-hub run --database {url}")
-    assert "pooler is in between" in said
-    assert "use PostgreSQL's own port" in said
+    output = refusal(fleet, hubs[1], f"edge-hub run --database {url}")
+    assert "pooler is in between" in output
+    assert "use PostgreSQL's own port" in output
     fleet.deploy()
     fleet.machines.stop_process("db", "pooler")
     assert (fleet.both(), fleet.pid(hubs[0])) == (hubs, leading)
@@ -227,13 +226,13 @@ def test_a_hub_with_other_keys_is_refused(fleet: HubsLab) -> None:
     hubs, db = fleet.both(), fleet.machines.lab.machine("db")
     leading, url = fleet.pid(hubs[0]), postgresql.url(db.state, db.address)
     other = f"--state {fleet.lab.folder}/other --listen :8444"
-    said = refusal(fleet, hubs[1], f"edge-hub init {other} --database {url}")
-    assert "it holds a hub already" in said
+    output = refusal(fleet, hubs[1], f"edge-hub init {other} --database {url}")
+    assert "it holds a hub already" in output
     fleet.lab.run(hubs[1], f"edge-hub init {other}")
-    said = refusal(fleet, hubs[1], f"edge-hub move-database {url} {other}")
-    assert "another hub is its leader" in said
-    said = refusal(fleet, hubs[1], f"edge-hub run {other} --database {url}")
-    assert "it belongs to a hub with other keys" in said
+    output = refusal(fleet, hubs[1], f"edge-hub move-database {url} {other}")
+    assert "another hub is its leader" in output
+    output = refusal(fleet, hubs[1], f"edge-hub run {other} --database {url}")
+    assert "it belongs to a hub with other keys" in output
     fleet.deploy()
     assert (fleet.both(), fleet.pid(hubs[0])) == (hubs, leading)
 
@@ -297,10 +296,10 @@ def test_read_only_database_blocks_only_writes(fleet: HubsLab) -> None:
     hubs, before = fleet.both(), revisions(fleet)
     change = "ALTER SYSTEM SET default_transaction_read_only = "
     postgres.ask(fleet.database, f"{change}on", "SELECT pg_reload_conf()")
-    said = fleet.lab.edgectl("deploy", fleet.manifest(), code=None).stderr
+    output = fleet.lab.edgectl("deploy", fleet.manifest(), code=None).stderr
     shown = revisions(fleet)
     postgres.ask(fleet.database, f"{change}off", "SELECT pg_reload_conf()")
-    assert "make it writable" in said
+    assert "make it writable" in output
     assert (shown, fleet.both()) == (before, hubs)
     fleet.deploy()
 
@@ -310,9 +309,9 @@ def test_full_database_blocks_only_writes(fleet: HubsLab) -> None:
     (fleet.lab.folder / "large").write_text(secrets.token_hex(30_000))
     path = fleet.manifest(more='files = { "/www/large" = "large" }')
     with full_disk(fleet, "documents", "events", "reports"):
-        said = fleet.lab.edgectl("deploy", path, code=None).stderr
+        output = fleet.lab.edgectl("deploy", path, code=None).stderr
         shown = revisions(fleet)
-    assert "free up space on its disk" in said
+    assert "free up space on its disk" in output
     assert (shown, fleet.both()) == (before, hubs)
     fleet.lab.edgectl("deploy", path)
 

@@ -29,19 +29,19 @@ pytestmark = pytest.mark.long
 @pytest.fixture
 def image(tmp_path: Path) -> Path:
     """An image with the real boot loader and an invalid kernel."""
-    made = tmp_path / "shop.img"
+    path = tmp_path / "shop.img"
     parts = replace(images.parts(tmp_path / "parts"), loader=LOADER)
-    assemble.assemble(parts, CardContents(join=images.join_text()), made, images.silent)
-    return made
+    assemble.assemble(parts, CardContents(join=images.join_text()), path, images.silent)
+    return path
 
 
 @pytest.fixture
 def guest(tmp_path: Path, image: Path) -> Iterator[QemuGuest]:
     """A device that was never switched on."""
     hardware = VmHardware(architecture="amd64", serial="S1", mac="52:54:00:00:00:01")
-    made = QemuGuest(image, tmp_path / "n1", hardware)
-    yield made
-    made.kill()
+    guest = QemuGuest(image, tmp_path / "n1", hardware)
+    yield guest
+    guest.kill()
 
 
 def esp(image: Path) -> FatVolume:
@@ -60,7 +60,7 @@ def boot(guest: QemuGuest) -> list[str]:
 
 
 def second_slot(version: int) -> bytes:
-    """What an update will write for slot B."""
+    """Return the boot entry that an update writes for slot B."""
     text = systemd_boot.render_entry("Tutti", "ro").replace("/a/", "/b/")
     return text.replace("version 1", f"version {version}").encode()
 

@@ -24,7 +24,7 @@ ROOM = FreeSpace(disk_free=8192 * MIB, memory_total=1, memory_available=1)
 
 @pytest.fixture(scope="module")
 def push(box) -> Push:
-    """Return a way to put a new image into the registry, and only there."""
+    """A function that pushes a new image and removes the local copy."""
     registry = box.start_registry()
 
     def pushed(name: str) -> Image:
@@ -146,11 +146,11 @@ async def test_removes_a_pulled_image_after_an_hour_unused(device, push, folder)
 
 def collection(device: Device, folder: Path) -> ImageCollector:
     """Return what a start of the daemon knows of its images."""
-    made = ImageCollector(
+    collector = ImageCollector(
         agent=agent(folder),
         runtime=device.runtime,
         pulled=PulledImages(folder),
         architecture=facts.architecture(),
     )
-    made.load()
-    return made
+    collector.load()
+    return collector

@@ -77,8 +77,8 @@ def test_flashes_an_image_after_two_confirmations(
     raw = raw_image.read_bytes()
     with Path(device).open("rb") as file:
         assert file.read(len(raw)) == raw
-    found = gpt.parse(tools.run_command("sfdisk", "--json", device))
-    assert [each.name for each in found.partitions][1] == "TUTTI"
+    table = gpt.parse(tools.run_command("sfdisk", "--json", device))
+    assert [each.name for each in table.partitions][1] == "TUTTI"
     again = edgectl(tmp_path, "flash", str(image), device, given="n\n")
     assert again.returncode == 130
     assert "TUTTI" in again.stderr
@@ -101,7 +101,6 @@ def test_yes_erase_must_repeat_the_device_name(tmp_path: Path, device: str, imag
 
 
 def test_a_mounted_disk_is_refused(tmp_path: Path, device: str, image: Path) -> None:
-    """By what lsblk says, before anything is asked."""
     tools.run_command("mkfs.ext4", "-q", device)
     place = tmp_path / "mnt"
     place.mkdir()
@@ -128,7 +127,7 @@ def test_a_disk_that_is_too_small_is_refused(tmp_path: Path, image: Path) -> Non
 
 
 def test_a_disk_with_larger_sectors_is_refused(tmp_path: Path, image: Path) -> None:
-    """As some NVMe disks have them: no firmware would find the partitions."""
+    """Some NVMe disks have them, and firmware would not find the partitions."""
     large = attach_loop_device(tmp_path / "large", 2 * GIB, 4096)
     try:
         done = edgectl(tmp_path, "flash", str(image), large, "--yes-erase", large)

@@ -175,9 +175,9 @@ async def test_start_first_gets_a_fresh_volume_and_a_rollback_the_old(device, im
 async def test_blue_and_green_keep_their_own_data_through_a_rotation(device, image):
     """Blue's container is from an earlier, identical revision."""
     secrets = {"token": "$TOKEN"}
-    made = replace(db(image, secrets=secrets), secrets="one")
-    await started(device, made, "blue")
-    blue = replace(made, version=2, is_blue=True)
+    original = replace(db(image, secrets=secrets), secrets="one")
+    await started(device, original, "blue")
+    blue = replace(original, version=2, is_blue=True)
     green = replace(db(image, 3, secrets=secrets), secrets="one")
     await device.settle(blue, green)
     assert read(device, green) == ""

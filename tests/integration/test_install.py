@@ -23,8 +23,8 @@ JOIN = "/root/join.toml"
 @pytest.fixture(scope="module")
 def root(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Root]:
     """Return one root file system for the tests of this file, in their order."""
-    with bare_root(tmp_path_factory.mktemp("root"), link_checkout) as made:
-        yield made
+    with bare_root(tmp_path_factory.mktemp("root"), link_checkout) as root:
+        yield root
 
 
 def hub(root: Root, *words: str, code: int = 0) -> str:
@@ -39,20 +39,20 @@ def node(root: Root, *words: str, code: int = 0) -> str:
 
 def test_installs_a_hub_as_the_dry_run_describes(root: Root) -> None:
     before = root.changed()
-    told = json.loads(hub(root, "install", "--dry-run", "-o", "json"))["steps"]
+    steps = json.loads(hub(root, "install", "--dry-run", "-o", "json"))["steps"]
     assert root.changed() == before
-    assert f"write {UNITS}/edge-hub.service" in told
-    said = hub(root, "install", "--url", "https://hub.example:8443")
-    assert all(each in said for each in told)
-    assert "edgectl hub adopt https://hub.example:8443 --fingerprint" in said
+    assert f"write {UNITS}/edge-hub.service" in steps
+    output = hub(root, "install", "--url", "https://hub.example:8443")
+    assert all(each in output for each in steps)
+    assert "edgectl hub adopt https://hub.example:8443 --fingerprint" in output
     assert {f"{WANTS}/edge-hub.service", "/usr/local/bin/edge-hub"} <= root.changed()
 
 
 def test_rejects_an_environment_only_root_can_read(root: Root) -> None:
     """The hub runs as its own user, which a strict umask would lock out."""
     root.run("chmod", "700", "/opt/tutti")
-    said = hub(root, "install", code=1)
-    assert "/opt/tutti is not world-readable; run `chmod -R go+rX /opt/tutti`" in said
+    output = hub(root, "install", code=1)
+    assert "/opt/tutti is not world-readable; run `chmod -R go+rX /opt/tutti`" in output
     root.run("sh", "-c", "chmod -R go+rX /opt/tutti")
 
 
@@ -60,8 +60,8 @@ def test_second_install_repairs_and_keeps_the_keys(root: Root) -> None:
     key = json.loads(hub(root, "status", "-o", "json"))["key"]
     assert hub(root, "install", "--dry-run") == "nothing to do\n"
     root.run("rm", f"{UNITS}/edge-hub.service", "/usr/local/bin/edge-hub")
-    said = hub(root, "install")
-    assert f"write {UNITS}/edge-hub.service" in said
+    output = hub(root, "install")
+    assert f"write {UNITS}/edge-hub.service" in output
     assert hub(root, "install", "--dry-run") == "nothing to do\n"
     assert json.loads(hub(root, "status", "-o", "json"))["key"] == key
 
@@ -80,12 +80,12 @@ def test_installs_a_device(root: Root) -> None:
     assert "edgectl token create" in node(root, "install", code=1)
     root.write(JOIN, joinfile.render(a_join()))
     before = root.changed()
-    told = json.loads(node(root, "install", "--join", JOIN, "--dry-run", "-o", "json"))
+    dry_run = json.loads(node(root, "install", "--join", JOIN, "--dry-run", "-o", "json"))
     assert root.changed() == before
-    said = node(root, "install", "--join", JOIN, "--name", "till-1")
-    assert all(each in said for each in told["steps"])
-    found = root.changed()
-    assert {f"{WANTS}/edge-node.service", f"{WANTS}/edge-guard.service"} <= found
+    output = node(root, "install", "--join", JOIN, "--name", "till-1")
+    assert all(each in output for each in dry_run["steps"])
+    changed = root.changed()
+    assert {f"{WANTS}/edge-node.service", f"{WANTS}/edge-guard.service"} <= changed
     assert root.run("stat", "-c", "%a", "/etc/tutti/join.toml") == "600\n"
     assert root.run("cat", "/etc/tutti/node.toml") == 'name = "till-1"\n'
     root.run("test", "!", "-e", JOIN)
@@ -104,8 +104,8 @@ def test_reports_a_blocking_firewall_without_changing_it(root: Root) -> None:
 def test_reports_missing_iptables(root: Root) -> None:
     """Podman's package only suggests it, but containers with a network need it."""
     root.run("sh", "-c", "mv /usr/sbin/iptables /usr/sbin/iptables.away")
-    told = node(root, "install", "--dry-run")
-    assert "install the Debian packages iptables" in told
+    output = node(root, "install", "--dry-run")
+    assert "install the Debian packages iptables" in output
     assert "--yes" in node(root, "install", code=1)
     root.run("sh", "-c", "mv /usr/sbin/iptables.away /usr/sbin/iptables")
 
@@ -113,8 +113,8 @@ def test_reports_missing_iptables(root: Root) -> None:
 def test_install_fails_if_podman_cannot_start_containers(root: Root) -> None:
     path = "/etc/containers/containers.conf.d/99-broken.conf"
     root.write(path, '[engine]\nruntime = "no-such-runtime"\n')
-    said = node(root, "install", code=1)
-    assert "cannot start a container on this machine" in said
+    output = node(root, "install", code=1)
+    assert "cannot start a container on this machine" in output
     root.run("rm", path)
 
 

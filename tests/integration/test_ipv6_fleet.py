@@ -26,13 +26,13 @@ def test_a_fleet_needs_no_ipv4(tmp_path):
     """One device has the hub's address; the other finds it by mDNS."""
     fleet, state = Fleet(tmp_path), ("--state", str(tmp_path / "hub"))
     url = f"https://[{ADDRESSES[HUB]}]:8443"
-    made = fleet.ask(HUB, "edge-hub", "init", *state)
-    assert made["url"] == url
+    hub_info = fleet.ask(HUB, "edge-hub", "init", *state)
+    assert hub_info["url"] == url
     with ExitStack() as daemons:
         daemons.enter_context(fleet.running(HUB, "edge-hub", "run", *state))
         wait(lambda: fleet.listens(HUB), "the hub listens")
         fleet.ask(HUB, "edgectl", "fleet", "init", "shop", "--no-passphrase")
-        adopt = ("hub", "adopt", url, "--fingerprint", made["fingerprint"])
+        adopt = ("hub", "adopt", url, "--fingerprint", hub_info["fingerprint"])
         fleet.ask(HUB, "edgectl", *adopt)
         token = ("token", "create", "--site", "home", "--uses", "2", "--expires", "1h")
         join = fleet.said(HUB, "edgectl", *token)

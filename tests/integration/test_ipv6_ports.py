@@ -25,7 +25,7 @@ case $1 in --version) echo "ip6tables v1.8.9 (nf_tables)";; *) exit 3;; esac
 
 @pytest.fixture
 def lan(box) -> Iterator[None]:
-    """A cable to a neighbour, without IPv4."""
+    """An IPv6-only veth link to a neighbour."""
     subprocess.run(["ip", "netns", "add", NEIGHBOUR], check=True)
     try:
         ends = ("type", "veth", "peer", "name", "lan0", "netns", NEIGHBOUR)

@@ -59,7 +59,7 @@ class UdpProbe:
         return any(self.took(source, target) is not None for _ in range(4))
 
     def drain(self) -> None:
-        """Forget what is still on its way."""
+        """Discard datagrams that are still in flight."""
         for end in self.ends.values():
             with suppress(TimeoutError):
                 while True:
@@ -70,10 +70,10 @@ class UdpProbe:
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabLayout]:
     """Three machines for the whole file."""
     home = tmp_path_factory.mktemp("labs")
-    made = layout.plan_lab(NAME, SUBNET, layout.parse_nodes(3, None), home)
-    LabController(made).up()
+    lab = layout.plan_lab(NAME, SUBNET, layout.parse_nodes(3, None), home)
+    LabController(lab).up()
     try:
-        yield made
+        yield lab
     finally:
         LabController(state.recover(NAME, home)).down()
     assert [x for x in Path("/proc").glob("[0-9]*") if mentions_relay(x)] == []
@@ -89,11 +89,11 @@ def mentions_relay(process: Path) -> bool:
 @pytest.fixture
 def fleet(lab: LabLayout) -> Iterator[LabFleet]:
     """The lab's programs; every fault is ended behind the test."""
-    made = LabFleet(LabController(lab), lambda _: None)
-    yield made
-    made.heal(None)
-    made.substrate.stop_process("n1", PROGRAM)
-    assert not any(made.active_faults().values())
+    fleet = LabFleet(LabController(lab), lambda _: None)
+    yield fleet
+    fleet.heal(None)
+    fleet.substrate.stop_process("n1", PROGRAM)
+    assert not any(fleet.active_faults().values())
 
 
 @pytest.fixture
@@ -275,16 +275,16 @@ def test_power_off_defeats_an_outside_supervisor(fleet, lab):
 
 
 def sleepers() -> list[int]:
-    """What the supervisor started, wherever it is."""
+    """Return the PIDs that the supervisor started, in any namespace."""
     pids = [int(path.name) for path in Path("/proc").glob("[0-9]*")]
     return [p for p in pids if processes.command_line(p) == ["sleep", "4321.7"]]
 
 
 def network_of(lab: LabLayout) -> tuple[int, int]:
     """The network namespace of n2."""
-    found = processes.namespace_id(lab.machine("n2").namespace_path)
-    assert found is not None
-    return found
+    namespace = processes.namespace_id(lab.machine("n2").namespace_path)
+    assert namespace is not None
+    return namespace
 
 
 def loops(inside: tuple[int, int]) -> list[int]:
@@ -311,7 +311,7 @@ def test_status_lists_active_faults(fleet, lab):
 
 
 def run(words: tuple[str, ...], environment: dict[str, str]) -> str:
-    """What a command prints."""
+    """Run a command and return its output."""
     done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout

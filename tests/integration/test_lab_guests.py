@@ -23,10 +23,10 @@ def lab(tmp_path: Path) -> Iterator[LabController]:
     """A lab of one node; `down` takes guests and their DHCP with it."""
     with subnet() as octet:
         places = layout.parse_nodes(1, None)
-        made = layout.plan_lab(NAME, f"10.{octet}.21.0/24", places, tmp_path)
+        plan = layout.plan_lab(NAME, f"10.{octet}.21.0/24", places, tmp_path)
         try:
-            LabController(made).up()
-            yield LabController(made)
+            LabController(plan).up()
+            yield LabController(plan)
         finally:
             LabController(state.recover(NAME, tmp_path)).down()
 
@@ -42,10 +42,10 @@ def request_lease(lab: LabController, mac: str) -> str:
     switch.ip_batch(
         f"link set dev {CLIENT} address {mac}", f"link set dev {CLIENT} up", namespace=inside
     )
-    told = lab.lab.run / "told.sh"
-    told.write_text('#!/bin/sh\n[ "$1" != bound ] || echo "$ip/$mask via $router"\n')
-    told.chmod(0o755)
-    words = ("busybox", "udhcpc", "-i", CLIENT, "-n", "-q", "-f", "-s", str(told))
+    hook = lab.lab.run / "told.sh"
+    hook.write_text('#!/bin/sh\n[ "$1" != bound ] || echo "$ip/$mask via $router"\n')
+    hook.chmod(0o755)
+    words = ("busybox", "udhcpc", "-i", CLIENT, "-n", "-q", "-f", "-s", str(hook))
     asked = (*lab.command_prefix("n1"), *words)
     done = subprocess.run(asked, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
@@ -71,8 +71,8 @@ def test_guest_gets_the_address_of_its_mac(lab: LabController) -> None:
 
 def test_attach_rejects_a_stopped_lab_and_too_many_guests(tmp_path: Path) -> None:
     places = layout.parse_nodes(1, None)
-    made = layout.plan_lab("absent", "10.254.21.0/24", places, tmp_path)
+    plan = layout.plan_lab("absent", "10.254.21.0/24", places, tmp_path)
     with pytest.raises(LabError, match="absent is not up"):
-        guests.attach(made, 1)
+        guests.attach(plan, 1)
     with pytest.raises(LabError, match="1 to 24"):
-        guests.plan_port(made, 100)
+        guests.plan_port(plan, 100)

@@ -40,7 +40,7 @@ RUN = ("run", "--detach", f"--publish={PUBLISHED}:80")
 
 @dataclass(frozen=True, kw_only=True)
 class Traces:
-    """What a lab leaves on the host while it is up."""
+    """The resources that a running lab has on the host."""
 
     namespaces: frozenset[str]
     links: frozenset[str]
@@ -152,7 +152,6 @@ class LabDriver:
 
 @pytest.fixture(scope="module")
 def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Where this file keeps its labs."""
     return tmp_path_factory.mktemp("labs")
 
 
@@ -204,16 +203,15 @@ def test_each_machine_has_its_own_image_store(lab: LabDriver) -> None:
 
 
 def test_podman_state_stays_in_the_machine_folder(lab: LabDriver) -> None:
-    told = json.loads(lab.podman("n1", "info", "--format=json"))
+    info = json.loads(lab.podman("n1", "info", "--format=json"))
     machine = lab.lab.machine("n1")
-    assert told["store"]["graphRoot"] == str(machine.store)
-    assert told["store"]["runRoot"] == str(machine.runroot)
-    assert told["host"]["ociRuntime"]["path"] == str(machine.runtime)
+    assert info["store"]["graphRoot"] == str(machine.store)
+    assert info["store"]["runRoot"] == str(machine.runroot)
+    assert info["host"]["ociRuntime"]["path"] == str(machine.runtime)
     assert (machine.tmpdir / "locks").exists()
 
 
 def test_the_ready_made_images_end_on_sigterm(lab: LabDriver) -> None:
-    """By themselves: nobody waits ten seconds for SIGKILL."""
     lab.podman("n1", "run", "--detach", "--name=stopped", lab.image("1"))
     lab.podman("n1", "stop", "--time=10", "stopped")
     code = lab.podman("n1", "inspect", "--format={{.State.ExitCode}}", "stopped")
@@ -266,10 +264,10 @@ def test_an_image_is_built_from_a_folder(lab: LabDriver, tmp_path: Path) -> None
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "sh").write_bytes(Path("/bin/busybox").read_bytes())
     (tmp_path / "bin" / "sh").chmod(0o755)
-    told = LabImageConfig(command=("/bin/sh", "-c", "echo $WORD"), environment={"WORD": "hi"})
-    reference = images.build(lab.lab, tmp_path, "own/tool:7", told)
+    config = LabImageConfig(command=("/bin/sh", "-c", "echo $WORD"), environment={"WORD": "hi"})
+    reference = images.build(lab.lab, tmp_path, "own/tool:7", config)
     assert lab.podman("n1", "run", "--rm", "--quiet", reference) == "hi"
-    assert images.build(lab.lab, tmp_path, "own/tool:8", told) == reference
+    assert images.build(lab.lab, tmp_path, "own/tool:8", config) == reference
 
 
 def test_a_cut_machine_is_silent_until_it_is_healed(lab: LabDriver) -> None:
@@ -282,7 +280,6 @@ def test_a_cut_machine_is_silent_until_it_is_healed(lab: LabDriver) -> None:
 
 
 def test_a_cut_machine_sees_its_carrier_go(lab: LabDriver) -> None:
-    """As when the cable is pulled."""
     show = ("ip", "-n", lab.lab.machine("n2").namespace, "link", "show", "dev", "eth0")
     lab.substrate.cut("n2")
     seen = subprocess.run(show, capture_output=True, check=True).stdout
@@ -319,7 +316,7 @@ def datagrams_through(lab: LabDriver, sender: str, receiver: str, count: int) ->
 
 
 def numbers(inbox: socket.socket) -> Iterator[int]:
-    """What arrives until it is quiet."""
+    """Yield the received numbers until the socket times out."""
     while True:
         try:
             yield int.from_bytes(inbox.recv(4))
@@ -379,7 +376,6 @@ def test_power_loss_removes_processes_mounts_and_cgroups(lab: LabDriver) -> None
 
 
 def test_a_machine_without_power_cannot_be_reached(lab: LabDriver) -> None:
-    """The message says what to do."""
     with pytest.raises(LabError, match="cannot reach n1: it is powered off; boot it"):
         lab.substrate.command_prefix("n1")
 

@@ -77,9 +77,9 @@ def site_views(lab: Lab) -> str:
 
 def holders(lab: Lab) -> dict[str, str]:
     """Slot → the one device that answers for it."""
-    found = {slot: sites.answering(lab, NODES, port) for slot, port in SLOTS.items()}
-    assert all(len(each) == 1 for each in found.values()), found
-    return {slot: each[0] for slot, each in found.items()}
+    responders = {slot: sites.answering(lab, NODES, port) for slot, port in SLOTS.items()}
+    assert all(len(each) == 1 for each in responders.values()), responders
+    return {slot: each[0] for slot, each in responders.items()}
 
 
 def slot_terms(lab: Lab) -> dict[str, int]:

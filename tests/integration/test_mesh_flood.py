@@ -77,9 +77,9 @@ def fleet(tmp_path_factory):
 
 
 def terms(lab: Lab, node: str) -> dict[str, tuple[str, int]]:
-    """Who holds what in which term, as a device knows it."""
-    found = sites.slots(lab, node)
-    return {slot: (each["holder"], each["term"]) for slot, each in found.items()}
+    """Return holder and term of each slot, as a device sees them."""
+    slots = sites.slots(lab, node)
+    return {slot: (each["holder"], each["term"]) for slot, each in slots.items()}
 
 
 def devices(lab: Lab) -> dict[str, str]:
@@ -90,16 +90,16 @@ def devices(lab: Lab) -> dict[str, str]:
 def failover_events(lab: Lab, node: str) -> list[tuple[str, str]]:
     """Return the device's events that these tests must not cause."""
     log = sites.events(lab, node)
-    found = ((each["kind"], each["subject"]) for each in log)
-    return [each for each in found if each[0] in UNWANTED]
+    events = ((each["kind"], each["subject"]) for each in log)
+    return [each for each in events if each[0] in UNWANTED]
 
 
 def sniffed(lab: Lab, node: str) -> list[bytes]:
-    """Genuine datagrams, seen on a device's cable."""
+    """Capture genuine gossip datagrams on a device's interface."""
     lines = lab.run(node, f"python3 -c '{SNIFF}' 3").split()
-    found = [bytes.fromhex(line) for line in lines]
-    assert len(found) > 10
-    return found
+    datagrams = [bytes.fromhex(line) for line in lines]
+    assert len(datagrams) > 10
+    return datagrams
 
 
 def forged(seen: list[bytes], rng: random.Random) -> bytes:
@@ -118,11 +118,11 @@ def forged(seen: list[bytes], rng: random.Random) -> bytes:
 
 
 def forged_records(who: str, rng: random.Random) -> list[bytes]:
-    """Records that put a device somewhere else, or say that it went."""
+    """Return mDNS records that give a device a false address, or withdraw it."""
     name, host = f"{who}.{browser.SERVICE_TYPE}", f"{who}.local."
     ttl = rng.choice((0, 120, 2**31 - 1))
-    said = (b"fleet=" + rng.choice((b"shop", b"x" * 200)), b"device=" + who.encode())
-    text = b"".join(bytes([len(each)]) + each for each in (*said, b"v=1", b"y" * 250))
+    fields = (b"fleet=" + rng.choice((b"shop", b"x" * 200)), b"device=" + who.encode())
+    text = b"".join(bytes([len(each)]) + each for each in (*fields, b"v=1", b"y" * 250))
     answer = DNSOutgoing(ANSWER)
     for record in (
         DNSService(name, SRV, OURS, ttl, 0, 0, PORT, host),
@@ -159,18 +159,18 @@ def attacking(once: Callable[[], None], rate: float) -> Iterator[list[int]]:
 def lan_socket(lab: Lab) -> Iterator[socket.socket]:
     """The enemy's socket, on the lab's LAN."""
     own = f"{lab.prefix}.1"
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as made:
-        made.bind((own, 0))
-        made.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(own))
-        yield made
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+        sender.bind((own, 0))
+        sender.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(own))
+        yield sender
 
 
 def payload(lab: Lab, node: str) -> int:
     """Return the UDP payload bytes that a device has sent since counting began."""
     listed = lab.run(node, "nft list table inet quiet")
-    found = re.search(r"packets (\d+) bytes (\d+)", listed)
-    assert found
-    return int(found[2]) - HEADERS * int(found[1])
+    match = re.search(r"packets (\d+) bytes (\d+)", listed)
+    assert match
+    return int(match[2]) - HEADERS * int(match[1])
 
 
 def test_idle_site_stays_within_traffic_and_memory_budgets(fleet):
@@ -180,8 +180,8 @@ def test_idle_site_stays_within_traffic_and_memory_budgets(fleet):
     began, before = time.monotonic(), {node: payload(fleet, node) for node in NODES}
     time.sleep(QUIET_FOR)
     for node in NODES:
-        said = payload(fleet, node) - before[node]
-        assert said / (time.monotonic() - began) < PAYLOAD_MAX
+        sent_bytes = payload(fleet, node) - before[node]
+        assert sent_bytes / (time.monotonic() - began) < PAYLOAD_MAX
         assert usage.named("netmesh.mdns.browser", sites.status(fleet, node)["device"]) == (set())
         ours = {sites.status(fleet, node)["pid"]}
         guard = usage.named("guard.sh", f"/run/tutti/{fleet.name}/{node}/")

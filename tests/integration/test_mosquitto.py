@@ -84,9 +84,9 @@ def connection_bytes(port: int) -> int:
     """
     words = ["ss", "--tcp", "--info", "--no-header", "dport", "=", f":{port}"]
     shown = subprocess.run(words, check=True, capture_output=True, text=True).stdout
-    found = dict(re.findall(r"(\w+):(\d+)", shown))
-    packets = int(found["segs_out"]) + int(found["segs_in"])
-    return int(found["bytes_sent"]) + int(found["bytes_received"]) + 52 * packets
+    counters = dict(re.findall(r"(\w+):(\d+)", shown))
+    packets = int(counters["segs_out"]) + int(counters["segs_in"])
+    return int(counters["bytes_sent"]) + int(counters["bytes_received"]) + 52 * packets
 
 
 async def test_telemetry_traffic_matches_its_budget(site):
@@ -127,9 +127,9 @@ async def test_wildcard_subscription_delivers_only_own_topics(site):
             for leaf in (*own, "report", "status"):
                 assert await hub.publish(f"{ROOT}/nodes/{node}/{leaf}", b"")
         assert await hub.publish(f"{ROOT}/fleet/trust", b"")
-        heard = {topic for topic, _ in await messages(n1, 6)}
+        received = {topic for topic, _ in await messages(n1, 6)}
         allowed = (*(f"nodes/n1/{leaf}" for leaf in own), "fleet/trust")
-        assert heard == {f"{ROOT}/{leaf}" for leaf in allowed}
+        assert received == {f"{ROOT}/{leaf}" for leaf in allowed}
         assert await silence(n1)
 
 
@@ -279,7 +279,7 @@ async def test_keeps_only_the_newest_corrupt_databases(site):
 
 
 async def revoke(site: BrokerSite, broker, person) -> None:
-    """What the hub does when an operator revoked a device."""
+    """Revoke and evict a device as the hub does."""
     site.revoked.append(person.serial)
     await broker.reload(site.material())
     evicting = authority.issue_eviction(site.ca, person.name, time.time())

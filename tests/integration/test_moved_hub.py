@@ -50,7 +50,7 @@ class Hub:
 
     @property
     def state(self) -> tuple[str, str]:
-        """Where it keeps everything."""
+        """The option that selects its state folder."""
         return ("--state", str(self.fleet.folder / self.machine))
 
     def start(self) -> None:
@@ -70,7 +70,7 @@ def manual_args(fleet: Fleet, line: str) -> list[str]:
 
 
 def device_states(fleet: Fleet, hub: str) -> dict[str, str]:
-    """How the hub sees its devices; they have no Podman here."""
+    """Return each device's state on the hub. The devices have no Podman here."""
     nodes = fleet.ask(hub, "edgectl", "get", "nodes")
     return {each["name"]: each["state"] for each in nodes}
 
@@ -128,10 +128,10 @@ def test_devices_that_were_off_find_a_hub_that_moved(fleet):
 
 def create_fleet(fleet: Fleet, hub: Hub) -> str:
     """Begin a fleet; return a join file for its devices."""
-    made = fleet.ask(OLD, "edge-hub", "init", *hub.state)
+    hub_info = fleet.ask(OLD, "edge-hub", "init", *hub.state)
     hub.start()
     fleet.ask(OLD, "edgectl", "fleet", "init", "shop", "--no-passphrase")
-    adopt = ("hub", "adopt", made["url"], "--fingerprint", made["fingerprint"])
+    adopt = ("hub", "adopt", hub_info["url"], "--fingerprint", hub_info["fingerprint"])
     fleet.ask(OLD, "edgectl", *adopt)
     token = ("token", "create", "--site", "home", "--uses", "3", "--expires", "1h")
     return fleet.said(OLD, "edgectl", *token)

@@ -102,8 +102,8 @@ class Fleet:
     def asked(self, node: str, workload: str, url: str, within: int = 20) -> str:
         """Return the response that a replica gets, or `REFUSED` if the connection is refused."""
         ask = f"curl --silent --globoff --max-time {within} {url}"
-        told = f"{ask} || {{ [ $? != 7 ] || echo {REFUSED}; }}"
-        return self.inside(node, f"{workload}@{node}", told).split("\n")[0]
+        script = f"{ask} || {{ [ $? != 7 ] || echo {REFUSED}; }}"
+        return self.inside(node, f"{workload}@{node}", script).split("\n")[0]
 
 
 @pytest.fixture(scope="module")
@@ -113,9 +113,9 @@ def fleet(lab_pool) -> Iterator[Fleet]:
         for name, text in (("shop", SHOP), ("reports", REPORTS)):
             lab.edgectl("deploy", lab.manifest(name, text))
         (near,) = [e["node"] for e in lab.rows("ps") if e["replica"] == "db.1"]
-        made = Fleet(lab, near, "n2" if near == "n1" else "n1")
-        wait(lambda: made.asked(made.far, "shop/web", "http://db/") == DB, "a tunnel")
-        yield made
+        fleet = Fleet(lab, near, "n2" if near == "n1" else "n1")
+        wait(lambda: fleet.asked(fleet.far, "shop/web", "http://db/") == DB, "a tunnel")
+        yield fleet
 
 
 def test_allowed_callers_reach_a_service_by_name(fleet):
@@ -127,13 +127,13 @@ def test_allowed_callers_reach_a_service_by_name(fleet):
 
 
 def test_other_callers_are_refused(fleet):
-    """By name, by the service's address, by the container's own, over IPv6."""
+    """Tries the name, the service address and the container's IPv4 and IPv6 addresses."""
     lab = fleet.lab
     address = fleet.inside(fleet.far, f"shop/web@{fleet.far}", "getent hosts db")
     own = fleet.inside(fleet.near, "shop/db.1", "hostname -I").split()
     routes = lab.run(fleet.far, "ip -4 route get 240.0.1.1; ip -4 route get 240.0.2.1")
-    (there,) = [e for e in ("240.0.1", "240.0.2") if f"local {e}.1" not in routes]
-    outside = f"{there}.{own[0].rpartition('.')[2]}"
+    (remote_subnet,) = [e for e in ("240.0.1", "240.0.2") if f"local {e}.1" not in routes]
+    outside = f"{remote_subnet}.{own[0].rpartition('.')[2]}"
     for node in (fleet.near, fleet.far):
         caller = f"reports/weekly@{node}"
         assert fleet.inside(node, caller, "getent hosts db || echo none") == "none"
@@ -170,14 +170,14 @@ def test_dns_answers_only_for_allowed_services(fleet):
         for caller in ("shop/web", "reports/daily"):
             place = f"{caller}@{node}"
             address = fleet.inside(node, place, "getent hosts db").split()[0]
-            found = fleet.inside(node, place, ask.format("a", "db.shop.internal"))
-            assert address in found
+            answer = fleet.inside(node, place, ask.format("a", "db.shop.internal"))
+            assert address in answer
             service = "_80._tcp.db.shop.internal"
-            found = fleet.inside(node, place, ask.format("srv", service))
-            assert "80 db.shop.internal" in found
+            answer = fleet.inside(node, place, ask.format("srv", service))
+            assert "80 db.shop.internal" in answer
         weekly = f"reports/weekly@{node}"
-        found = fleet.inside(node, weekly, ask.format("a", "db.shop.internal"))
-        assert "241." not in found
+        answer = fleet.inside(node, weekly, ask.format("a", "db.shop.internal"))
+        assert "241." not in answer
 
 
 def test_net_and_net_why_show_the_policy(fleet):
@@ -186,8 +186,8 @@ def test_net_and_net_why_show_the_policy(fleet):
     assert (db["service"], db["healthy"], db["nodes"]) == ("shop/db", 1, [fleet.near])
     assert db["callers"] == ["shop/*", "reports/daily"]
     lab.edgectl("net", "why", "reports/daily", "db")
-    said = lab.edgectl("net", "why", "weekly", "shop/db", code=1).stdout
-    assert 'add calls = ["shop/db"] to [workload.weekly] of reports' in said
+    output = lab.edgectl("net", "why", "weekly", "shop/db", code=1).stdout
+    assert 'add calls = ["shop/db"] to [workload.weekly] of reports' in output
 
 
 @pytest.mark.long
@@ -196,19 +196,19 @@ def test_net_ping_connects_from_the_container(fleet):
     lab = fleet.lab
     (page,) = (e["node"] for e in lab.rows("ps") if e["replica"] == "page.1")
     called = ("net", "ping", "reports/daily", "page", "-o", "json")
-    found = json.loads(lab.edgectl(*called, code=1).stdout)
-    assert {(e["node"], e["to_node"], e["port"]) for e in found} == {
+    results = json.loads(lab.edgectl(*called, code=1).stdout)
+    assert {(e["node"], e["to_node"], e["port"]) for e in results} == {
         (node, page, port) for node in ("n1", "n2") for port in (80, 81)
     }
-    for each in found:
+    for each in results:
         assert (each["seconds"] is None) == (each["port"] == 81)
         assert each["problem"] == ("refused" if each["port"] == 81 else "")
     (other,) = {"n1", "n2"} - {page}
     (service,) = json.loads(lab.edgectl("net", "page", "-o", "json").stdout)
     ask = f"curl --silent --max-time 5 http://{service['address']}/ || echo $?"
     assert lab.run(other, ask).strip() == "7"
-    said = lab.edgectl("net", "why", "reports/daily", "page", code=1).stdout
-    assert "✗ connection" in said
+    output = lab.edgectl("net", "why", "reports/daily", "page", code=1).stdout
+    assert "✗ connection" in output
     assert "✓ connection" in lab.edgectl("net", "why", "reports/daily", "db").stdout
 
 
@@ -249,8 +249,8 @@ def test_site_dns_announces_published_ports_to_the_lan(fleet):
     both = (lab.address("n1"), lab.address("n2"))
 
     def told() -> bool:
-        found = lab.run("hub", ask.format("a", address)).partition("Name:")[2]
-        return all(each in found for each in both)
+        answer = lab.run("hub", ask.format("a", address)).partition("Name:")[2]
+        return all(each in answer for each in both)
 
     wait(told, "both devices")
     assert f"8082 {address}" in lab.run("hub", ask.format("srv", service))
@@ -365,10 +365,10 @@ def test_rules_are_installed_before_the_veth_is_created(fleet):
         time.sleep(1)
         lab.edgectl("deploy", lab.manifest("late", f'{text}every = "*"\n'))
         own = fleet.inside("n1", "late/w@n1", "hostname -I").split()[0]
-        told = [line.split(maxsplit=2) for line in watching.result().splitlines()]
+        events = [line.split(maxsplit=2) for line in watching.result().splitlines()]
     cable = f"tt{own.rpartition('.')[2]}"
-    rules = [float(at) for at, kind, said in told if kind == "rule" and own in said]
-    cables = [float(at) for at, kind, said in told if kind == "cable" and cable in said]
+    rules = [float(at) for at, kind, text in events if kind == "rule" and own in text]
+    cables = [float(at) for at, kind, text in events if kind == "cable" and cable in text]
     assert min(rules) < min(cables)
     lab.edgectl("delete", "late")
 

@@ -55,16 +55,16 @@ def test_the_hub_leaves_a_newer_database_alone(tmp_path: Path) -> None:
     with closing(sqlite3.connect(state / SQLITE_FILE)) as raw, raw:
         raw.execute("UPDATE alembic_version SET version_num = '0099'")
     for command in ("run", "status"):
-        said = refused(programs.HUB, state, command, "--state", str(state))
-        assert f"cannot use {state / SQLITE_FILE}: it has format 0099" in said
+        output = refused(programs.HUB, state, command, "--state", str(state))
+        assert f"cannot use {state / SQLITE_FILE}: it has format 0099" in output
 
 
 def test_a_device_leaves_a_newer_state_folder_alone(newer: Path) -> None:
     """It is not damaged, so nothing is set aside either."""
     place = ("--state", str(newer), "--run", str(newer.parent / "run"))
     for command in ("run", "renew"):
-        said = refused(NODE, newer, command, *place)
-        assert f"cannot use {newer}: it has format 7, this edge-node reads 1" in said
+        output = refused(NODE, newer, command, *place)
+        assert f"cannot use {newer}: it has format 7, this edge-node reads 1" in output
 
 
 @pytest.mark.parametrize(
@@ -72,5 +72,5 @@ def test_a_device_leaves_a_newer_state_folder_alone(newer: Path) -> None:
 )
 def test_edgectl_leaves_a_newer_home_alone(newer: Path, words: tuple[str, ...]) -> None:
     """The operator's keys are in it."""
-    said = refused(programs.EDGECTL, newer, *words)
-    assert f"cannot use {newer}: it has format 7, this edgectl reads 1" in said
+    output = refused(programs.EDGECTL, newer, *words)
+    assert f"cannot use {newer}: it has format 7, this edgectl reads 1" in output

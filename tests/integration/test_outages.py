@@ -311,8 +311,8 @@ def manual_args(lab: Lab, line: str) -> tuple[str, ...]:
 
 def event_kinds(lab: Lab) -> set[str]:
     """Return the kinds of events that the hub keeps."""
-    said = lab.edgectl("events", "-o", "json", code=None).stdout
-    return {json.loads(line)["kind"] for line in said.splitlines()}
+    output = lab.edgectl("events", "-o", "json", code=None).stdout
+    return {json.loads(line)["kind"] for line in output.splitlines()}
 
 
 def test_fleet_is_healthy_after_all_outages(fleet):

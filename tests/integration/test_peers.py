@@ -109,7 +109,7 @@ class MdnsBrowser:
             return ""
 
     def all(self) -> list[str]:
-        """What was printed meanwhile."""
+        """Return the lines printed so far."""
         return [self.lines.get() for _ in range(self.lines.qsize())]
 
     def memory(self) -> int:
@@ -128,13 +128,13 @@ class MdnsBrowser:
 @contextmanager
 def mdns_browser(namespace: str, device: str) -> Iterator[MdnsBrowser]:
     """Run an mDNS browser for the duration of the block."""
-    made = MdnsBrowser(namespace, device)
+    browser = MdnsBrowser(namespace, device)
     try:
-        yield made
+        yield browser
     finally:
-        made.process.kill()
-        made.reading.join()
-        with made.process:  # closes its pipes
+        browser.process.kill()
+        browser.reading.join()
+        with browser.process:  # closes its pipes
             pass
 
 
@@ -188,9 +188,9 @@ def test_forged_answers_use_bounded_memory_and_output():
         with mdns_browser(ONE, FIRST) as one, mdns_browser(OTHER, SECOND):
             one.ask(SECOND)
             liar.wait(30)
-            said = one.all()
-            assert len(said) < 100
-            assert all(line.split()[0] == SECOND for line in said)
+            lines = one.all()
+            assert len(lines) < 100
+            assert all(line.split()[0] == SECOND for line in lines)
             assert one.process.poll() is None
             assert one.memory() < 64 * 1024 * 1024
             one.ask(SECOND, "d-" + "3" * 24)

@@ -118,10 +118,10 @@ def open_store_7(lab: Lab, stack: ExitStack) -> None:
 
 
 def join(lab: Lab, crowd: puppets.Stage, site: str, devices: tuple[str, ...], *words: str) -> None:
-    """Open a site whose devices do as they are told."""
-    for role, found in groupby(devices, role_of):
+    """Add a site of fake devices."""
+    for role, names in groupby(devices, role_of):
         text = token(lab, site, "--label", f"role={role}", *words)
-        for each in found:
+        for each in names:
             crowd.join(f"{site}-{each}", text)
 
 

@@ -60,15 +60,15 @@ def wheel(folder: Path) -> Path:
 
 def clone(folder: Path) -> Path:
     """Return a clone of this checkout, as it is and not as it was committed."""
-    made = folder / "clone"
+    repository = folder / "clone"
     for path in FILES:
-        place = made / path.relative_to(ROOT)
+        place = repository / path.relative_to(ROOT)
         place.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(path, place)
     me = ("-c", "user.name=me", "-c", "user.email=me@localhost")
     for words in (("init", "-q"), ("add", "-A"), (*me, "commit", "-qm", "all")):
-        subprocess.run(["git", *words], cwd=made, check=True)
-    return made
+        subprocess.run(["git", *words], cwd=repository, check=True)
+    return repository
 
 
 def find_one(pattern: str, text: str = PAGE) -> str:
@@ -143,15 +143,15 @@ def states(root: Root) -> list[str]:
 
 def test_printed_commands_set_up_a_fleet(root: Root, services: ExitStack) -> None:
     """One command on the hub, one on the operator's machine, one line on the device."""
-    said = root.run(HUB, "install", "--url", URL)
+    output = root.run(HUB, "install", "--url", URL)
     serve(root, services, HUB, "run")
     wait(lambda: http_status(root, f"{URL}/v1/hub") == "200", "the hub")
-    line = find_one(r"edgectl (fleet init .*)", said)
+    line = find_one(r"edgectl (fleet init .*)", output)
     words = line.replace("NAME", "shop").replace("SITE", "market").split()
-    said = root.run(EDGECTL, *words, "--no-passphrase")
-    assert "requires edge-node to be installed" in said
-    said = root.run("sh", "-c", find_one(r"^echo .*", said))
-    assert "check that Podman can start a container" in said
+    output = root.run(EDGECTL, *words, "--no-passphrase")
+    assert "requires edge-node to be installed" in output
+    output = root.run("sh", "-c", find_one(r"^echo .*", output))
+    assert "check that Podman can start a container" in output
     socket = "unix:///run/podman/podman.sock"
     root.run("mkdir", "-p", "/run/podman")
     serve(root, services, "podman", "system", "service", "--time=0", socket)
@@ -179,8 +179,8 @@ def test_cli_extra_is_enough_for_all_commands_and_simulation(root: Root) -> None
 
 
 def test_lab_up_suggests_a_working_install_command(root: Root) -> None:
-    said = root.run(EDGECTL, "lab", "up", code=1)
-    advice = find_one(r"/opt/cli/bin/python3? -m pip install '.*'", said)
+    output = root.run(EDGECTL, "lab", "up", code=1)
+    advice = find_one(r"/opt/cli/bin/python3? -m pip install '.*'", output)
     assert root.run(EDGECTL, "lab", "status", code=3)
     root.run("sh", "-c", advice, is_online=True)
     # Modules in the working directory must not shadow Tutti's.

@@ -64,7 +64,6 @@ async def test_new_daemon_adopts_running_containers(device, web):
 
 
 async def test_a_command_probe_runs_inside(device, web):
-    """Its exit code comes back."""
     container = await device.running(replica(web, command=SLEEP))
     code = await device.runtime.execute(container.id, ["sh", "-c", "exit 3"], within=5)
     assert code == 3
@@ -128,7 +127,6 @@ def pushed(box) -> Image:
 
 
 async def test_a_pulled_image_is_the_signed_one_and_runs(device, pushed):
-    """By its digest; the container is made from its ID."""
     plan = await device.plan(replica(pushed))
     assert [type(action) for action in plan.actions] == [Pull]
     container = await device.running(replica(pushed))
@@ -232,9 +230,9 @@ async def test_container_metrics_come_from_cgroups(device, web):
     container = await device.running(replica(web))
     workloads = WorkloadSampler(cores=1)
     workloads.read([container], ReplicaHealthStats(), 1.0)
-    found = workloads.read([container], ReplicaHealthStats(), 2.0)["web/web"]
-    assert found["mem_used_bytes"] > 0
-    assert {"cpu_percent", "net_rx_bytes", "net_tx_bytes"} <= found.keys()
+    metrics = workloads.read([container], ReplicaHealthStats(), 2.0)["web/web"]
+    assert metrics["mem_used_bytes"] > 0
+    assert {"cpu_percent", "net_rx_bytes", "net_tx_bytes"} <= metrics.keys()
 
 
 async def test_workload_publishes_custom_metrics_through_its_socket(device, web):

@@ -68,27 +68,27 @@ def pushed(box, log) -> Image:
     name = "localhost/own:1"
     noise = box.folder / "noise"
     noise.write_bytes(os.urandom(300_000))
-    made = box.podman("create", box.make_image("localhost/base:1"), "/init").strip()
+    container = box.podman("create", box.make_image("localhost/base:1"), "/init").strip()
     root = box.folder / "own.tar"
     # Other files leave images with the plain root here; nobody has this one.
-    box.podman("cp", str(noise), f"{made}:/own")
-    box.podman("export", "-o", str(root), made)
-    box.podman("rm", made)
+    box.podman("cp", str(noise), f"{container}:/own")
+    box.podman("export", "-o", str(root), container)
+    box.podman("rm", container)
     change = "CMD " + words(SLEEP)
     base = box.podman("import", "-q", "--change", change, str(root), "localhost/base:1")
-    made = box.podman("create", base.strip()).strip()
-    box.podman("cp", str(noise), f"{made}:/noise")
-    image_id = box.podman("commit", "-q", made, name).strip()
-    box.podman("rm", made)
+    container = box.podman("create", base.strip()).strip()
+    box.podman("cp", str(noise), f"{container}:/noise")
+    image_id = box.podman("commit", "-q", container, name).strip()
+    box.podman("rm", container)
     digest = box.folder / "own.digest"
     target = f"127.0.0.1:{registry_front.BEHIND}/own:1"
     box.podman("push", "-q", f"--digestfile={digest}", image_id, target)
     box.podman("rmi", "--force", name)  # of the base, what it shares is here
-    found = digest.read_text().strip()
+    manifest_digest = digest.read_text().strip()
     platform = PlatformImage(
-        architecture=facts.architecture(), manifest=found, image_id=f"sha256:{image_id}"
+        architecture=facts.architecture(), manifest=manifest_digest, image_id=f"sha256:{image_id}"
     )
-    return Image(reference="", digest=found, platforms=(platform,), tag="1")
+    return Image(reference="", digest=manifest_digest, platforms=(platform,), tag="1")
 
 
 @pytest.fixture
@@ -106,8 +106,8 @@ def puller(device, box) -> ImagePuller:
 
 def pull(image: Image, fault: str) -> Pull:
     """Return the order to fetch it from a registry with that fault."""
-    there = msgspec.structs.replace(image, reference=f"{FRONT}/{fault}/own")
-    return Pull(image=there, platform=image.platforms[0], reason="x")
+    proxied = msgspec.structs.replace(image, reference=f"{FRONT}/{fault}/own")
+    return Pull(image=proxied, platform=image.platforms[0], reason="x")
 
 
 async def pull_and_run(device: Device, fetching: ImagePuller, wanted: Pull) -> str:
@@ -192,20 +192,20 @@ async def test_registry_behind_a_proxy(device, puller, pushed, log):
     ca, pem = own_authority(box.folder, name)
     access = RegistryAccess(ca=ca)
     host = f"{name}:{registry_front.PORT + 1}"
-    there = msgspec.structs.replace(pushed, reference=f"{host}/plain/own")
-    wanted = Pull(image=there, platform=pushed.platforms[0], reason="x")
+    proxied = msgspec.structs.replace(pushed, reference=f"{host}/plain/own")
+    wanted = Pull(image=proxied, platform=pushed.platforms[0], reason="x")
     with office(box, name) as proxy, front(box, log, str(pem)):
-        said = {"HTTPS_PROXY": proxy.url, "HTTP_PROXY": proxy.url}
+        environment = {"HTTPS_PROXY": proxy.url, "HTTP_PROXY": proxy.url}
 
         def ask(registry: str, access: RegistryAccess) -> str:
-            with RegistryClient(registry, access, said) as client:
+            with RegistryClient(registry, access, environment) as client:
                 return client.digest("plain/own", "1")
 
         assert box.call_inside(lambda: ask(host, access)) == pushed.digest
         plain = f"{name}:{registry_front.PORT}"
         assert box.call_inside(lambda: ask(plain, PLAIN)) == pushed.digest
         assert len(proxy.asked()) == 2
-        words = [f"{key}={value}" for key, value in said.items()]
+        words = [f"{key}={value}" for key, value in environment.items()]
         inside = ("nsenter", f"--net=/run/netns/{box.name}", "--", "env", *words)
         puller.proxy = RegistryProxyProcess(lambda: None, (*inside, *COMMAND))
         puller.access = lambda _: access
@@ -221,16 +221,16 @@ async def test_resolves_the_image_id_when_only_the_manifest_was_signed(device, p
     assert await puller.resolve_image_id(wanted) == known.image_id
     assert sum(sent(log, "blobs")) == 0
     name = f"127.0.0.1:{registry_front.BEHIND}/own"
-    there = msgspec.structs.replace(pushed, reference=name)
-    assert await device.runtime.pull(there, later) == known.image_id
+    direct = msgspec.structs.replace(pushed, reference=name)
+    assert await device.runtime.pull(direct, later) == known.image_id
     device.box.podman("rmi", "--force", known.image_id)
 
 
 async def test_damaged_image_is_pulled_again(device, puller, pushed, folder):
     """A power cut left a file empty. An image that others use is reported, not removed."""
-    wanted, told = pull(pushed, "plain"), list[str]()
+    wanted, events = pull(pushed, "plain"), list[str]()
     image_id, box = wanted.platform.image_id, device.box
-    made = ImageCollector(
+    collector = ImageCollector(
         agent=agent(folder),
         runtime=device.runtime,
         pulled=PulledImages(folder),
@@ -239,12 +239,12 @@ async def test_damaged_image_is_pulled_again(device, puller, pushed, folder):
     mending = ImageRepairer(
         runtime=device.runtime,
         puller=puller,
-        pulled=made.pulled,
+        pulled=collector.pulled,
         folder=folder,
-        emit_event=lambda _kind, _about, text: told.append(text),
+        emit_event=lambda _kind, _about, text: events.append(text),
         clock=time.time,
     )
-    await made.record_pull(wanted)
+    await collector.record_pull(wanted)
     await puller.pull_image(wanted)
     container = await device.running(replica(wanted.image))
     assert not await mending.repair(wanted, 0.0)
@@ -252,7 +252,7 @@ async def test_damaged_image_is_pulled_again(device, puller, pushed, folder):
     os.truncate(noise, 0)
     box.podman("commit", "-q", container.id, "localhost/theirs:1")
     assert not await mending.repair(wanted, 0.0)
-    assert "podman rmi --force" in told[-1]
+    assert "podman rmi --force" in events[-1]
     box.podman("rmi", "localhost/theirs:1")
     assert await mending.repair(wanted, 0.0)
     assert not await device.runtime.has_image(image_id)

@@ -20,9 +20,9 @@ exec sh -exc "$1"
 
 
 def test_readme_lab_commands_work_verbatim(tmp_path: Path) -> None:
-    found = {text for _, text in BLOCK.findall((ROOT / "README.md").read_text())}
-    (commands,) = (text for text in found if "lab up" in text)
-    (manifest,) = (text for text in found if text.startswith('name = "web"'))
+    blocks = {text for _, text in BLOCK.findall((ROOT / "README.md").read_text())}
+    (commands,) = (text for text in blocks if "lab up" in text)
+    (manifest,) = (text for text in blocks if text.startswith('name = "web"'))
     (tmp_path / "web.toml").write_text(manifest)
     dev = shlex.quote(str(ROOT / "dev"))
     (tmp_path / "dev").write_text(f'#!/bin/sh\nexec {dev} "$@"\n')

@@ -105,19 +105,19 @@ def test_download_resumes_after_a_power_cut(lab):
     lab.lab("kill", "n1")
     whole, before = max(requested_sizes(lab)), len(requested_sizes(lab))
     lab.lab("boot", "n1")
-    said = lab.edgectl("deploy", path, "--yes", "--timeout", "10m").stderr
-    assert "slow: revision 1" in said
+    output = lab.edgectl("deploy", path, "--yes", "--timeout", "10m").stderr
+    assert "slow: revision 1" in output
     assert min(requested_sizes(lab)[before:]) < whole - 1_000_000
 
 
 def requested_sizes(lab):
-    """How many bytes of the slow layer were asked for, each time."""
+    """Return the size of each request for the slow layer."""
     lines = (lab.folder / "front.log").read_text().splitlines()
-    found = [int(each.split()[2]) for each in lines if "/drips/slow/blobs/" in each]
-    return [each for each in found if each > 10_000]
+    sizes = [int(each.split()[2]) for each in lines if "/drips/slow/blobs/" in each]
+    return [each for each in sizes if each > 10_000]
 
 
 def test_rate_limit_is_reported_with_its_retry_time(lab):
-    said = deploy(lab, "busy", "busy", code=None)
-    assert "You have reached your pull rate limit" in said
-    assert "6 h" in said
+    output = deploy(lab, "busy", "busy", code=None)
+    assert "You have reached your pull rate limit" in output
+    assert "6 h" in output

@@ -44,7 +44,7 @@ class Shop:
 
 
 def doctor(shop):
-    """What is wrong with the fleet."""
+    """Return the findings of `edgectl doctor`."""
     return json.loads(shop.ec("doctor", "-o", "json", code=1).stdout)
 
 
@@ -64,22 +64,22 @@ def shop(tmp_path_factory):
         site.extra = {"XDG_RUNTIME_DIR": str(folder), "DOCKER_CONFIG": str(folder)}
         site.extra |= {"XDG_CONFIG_HOME": str(folder)}
         registry.image("till", "1")
-        made = Shop(site, guarded, stage)
-        made.ec("fleet", "init", "shop", "--no-passphrase")
+        shop = Shop(site, guarded, stage)
+        shop.ec("fleet", "init", "shop", "--no-passphrase")
         proof = site.init()
         site.start()
-        made.ec("hub", "adopt", site.url, "--fingerprint", proof)
+        shop.ec("hub", "adopt", site.url, "--fingerprint", proof)
         words = ("token", "create", "--site", "lab", "--uses", "5")
-        made.join = made.ec(*words).stdout
-        stage.join("n1", made.join)
-        made.ec("node", "approve", "n1")
-        yield made
+        shop.join = shop.ec(*words).stdout
+        stage.join("n1", shop.join)
+        shop.ec("node", "approve", "n1")
+        yield shop
 
 
 def test_private_image_error_suggests_the_login_command(shop):
-    said = shop.ec("plan", shop.manifest(), code=1).stderr
-    assert "till.toml:3: workload.w.image" in said
-    assert f"`edgectl registry login {shop.host} --ca FILE`" in said
+    output = shop.ec("plan", shop.manifest(), code=1).stderr
+    assert "till.toml:3: workload.w.image" in output
+    assert f"`edgectl registry login {shop.host} --ca FILE`" in output
 
 
 def test_a_login_is_tried_before_it_is_sealed(shop):
@@ -87,33 +87,33 @@ def test_a_login_is_tried_before_it_is_sealed(shop):
     ca = ("--ca", str(shop.site.folder / "ca.pem"))
     words = ("registry", "login", shop.host, *LOGIN)
     assert "--ca FILE" in shop.ec(*words, given=b"secret\n", code=4).stderr
-    said = shop.ec(*words, *ca, given=b"wrong\n", code=4).stderr
-    assert "credentials rejected" in said
+    output = shop.ec(*words, *ca, given=b"wrong\n", code=4).stderr
+    assert "credentials rejected" in output
     windows = shop.site.folder / "ca.cer"  # Windows exports DER, and writes text with a BOM
     pem = (shop.site.folder / "ca.pem").read_text()
     windows.write_bytes(ssl.PEM_cert_to_DER_cert(pem))
     marked = "secret\r\n".encode("utf-8-sig")
-    said = shop.ec(*words, "--ca", str(windows), given=marked).stderr
-    assert f"no deployment uses {shop.host} yet" in said
+    output = shop.ec(*words, "--ca", str(windows), given=marked).stderr
+    assert f"no deployment uses {shop.host} yet" in output
     assert shop.held("n1") is None
 
 
 def test_deploy_sends_the_login_to_the_devices_that_need_it(shop):
     """`edgectl` also uses it if this machine has no login of its own."""
-    said = shop.ec("deploy", shop.manifest()).stderr
-    assert f"sealed the login for {shop.host} for 1 device" in said
+    output = shop.ec("deploy", shop.manifest()).stderr
+    assert f"sealed the login for {shop.host} for 1 device" in output
     shop.site.until("n1 has it", lambda: shop.held("n1"))
-    found = shop.held("n1")
-    assert (found.username, found.password) == (NAME, PASSWORD)
-    assert found.ca == (shop.site.folder / "ca.pem").read_text()
+    login = shop.held("n1")
+    assert (login.username, login.password) == (NAME, PASSWORD)
+    assert login.ca == (shop.site.folder / "ca.pem").read_text()
     assert "sealed" not in shop.ec("deploy", shop.manifest()).stderr
 
 
 def test_disk_push_uses_the_fleet_login(shop):
     disk = shop.site.folder / "os.img"
     disk.write_bytes(bytes(510) + b"\x55\xaa")
-    said = shop.ec("image", "disk", str(disk), f"{shop.host}/os:1").stdout
-    assert said.startswith(f"{shop.host}/os:1@sha256:")
+    output = shop.ec("image", "disk", str(disk), f"{shop.host}/os:1").stdout
+    assert output.startswith(f"{shop.host}/os:1@sha256:")
 
 
 def test_login_is_listed_as_a_registry_and_not_as_a_secret(shop):
@@ -134,8 +134,8 @@ def test_password_is_not_stored_in_plain_text(shop):
 
 def test_sync_sends_the_login_to_a_new_device(shop):
     shop.stage.join("n2", shop.join)
-    said = shop.ec("secret", "sync", "--yes").stderr
-    assert f"sealed the login for {shop.host} for 1 device" in said
+    output = shop.ec("secret", "sync", "--yes").stderr
+    assert f"sealed the login for {shop.host} for 1 device" in output
     shop.site.until("n2 has it", lambda: shop.held("n2"))
 
 
@@ -156,8 +156,8 @@ def test_second_login_rotates_the_password_and_keeps_the_ca(shop):
 def test_repository_path_can_have_its_own_login(shop):
     """It inherits the registry's CA."""
     place = f"{shop.host}/till"
-    said = shop.ec("registry", "login", place, *LOGIN, given=b"renewed").stderr
-    assert f"sealed the login for {place} for 2 devices" in said
+    output = shop.ec("registry", "login", place, *LOGIN, given=b"renewed").stderr
+    assert f"sealed the login for {place} for 2 devices" in output
     known = {each["registry"] for each in shop.rows("registry", "list")}
     assert known == {shop.host, place}
     shop.site.until("n1 has it", lambda: shop.held("n1", place))
@@ -182,8 +182,8 @@ def test_a_logout_reaches_every_device(shop):
     shop.site.until("n1 has none", lambda: shop.held("n1") == over)
     shop.site.until("n2 has none", lambda: shop.held("n2") == over)
     assert shop.rows("registry", "list") == []
-    said = shop.ec("registry", "logout", shop.host, code=3).stderr
-    assert "no login there" in said
+    output = shop.ec("registry", "logout", shop.host, code=3).stderr
+    assert "no login there" in output
 
 
 UNREACHABLE = "127.0.0.1:1"
@@ -192,18 +192,18 @@ UNREACHABLE = "127.0.0.1:1"
 def test_a_mirror_is_asked_first(shop):
     """Both edgectl and devices use it; the manifest still names the registry."""
     ca = ("--ca", str(shop.site.folder / "ca.pem"))
-    said = shop.ec("registry", "mirror", UNREACHABLE, shop.host, code=4).stderr
-    assert f"run `edgectl registry login {shop.host} --ca FILE` first" in said
+    output = shop.ec("registry", "mirror", UNREACHABLE, shop.host, code=4).stderr
+    assert f"run `edgectl registry login {shop.host} --ca FILE` first" in output
     shop.ec("registry", "login", shop.host, *LOGIN, *ca, given=b"renewed")
     shop.ec("registry", "mirror", UNREACHABLE, shop.host)
     path = shop.site.folder / "far.toml"
     image = f'image = "{UNREACHABLE}/till:1"'
     path.write_text(f'name = "far"\n[workload.w]\n{image}\nevery = "*"\n')
-    said = shop.ec("deploy", str(path)).stderr
-    assert f"sealed the mirror of {UNREACHABLE} for 2 devices" in said
+    output = shop.ec("deploy", str(path)).stderr
+    assert f"sealed the mirror of {UNREACHABLE} for 2 devices" in output
     shop.site.until("n2 has it", lambda: shop.held("n2", UNREACHABLE))
-    found = shop.held("n2", UNREACHABLE).mirror
-    assert (found.registry, found.password) == (shop.host, "renewed")
+    mirror = shop.held("n2", UNREACHABLE).mirror
+    assert (mirror.registry, mirror.password) == (shop.host, "renewed")
     (row,) = (e for e in shop.rows("registry", "list") if e["registry"] == UNREACHABLE)
     assert (row["mirror"], row["nodes"]) == (shop.host, ["n1", "n2"])
 

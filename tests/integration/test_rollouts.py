@@ -61,7 +61,7 @@ def healthy(lab: Lab, node: str) -> int:
 
 
 def versions(lab: Lab) -> list[int]:
-    """What is healthy on each device."""
+    """Return the healthy revision of each device."""
     return rollouts.versions(lab, "web", NODES)
 
 
@@ -74,8 +74,8 @@ def test_good_revision_reaches_the_canary_and_then_all(fleet):
     release(fleet, "web", rollout=LIMITS, env={"ROUND": "2"}, health=GOOD)
     wait(lambda: is_in(fleet, 2, "done"), "the rollout to be done")
     assert versions(fleet) == [2, 2, 2]
-    said = fleet.edgectl("events").stdout
-    assert said.index("wave 1 of 2 started") < said.index("wave 2 of 2 started")
+    output = fleet.edgectl("events").stdout
+    assert output.index("wave 1 of 2 started") < output.index("wave 2 of 2 started")
 
 
 def test_bad_revision_fails_on_the_canary_only(fleet):
@@ -83,8 +83,8 @@ def test_bad_revision_fails_on_the_canary_only(fleet):
     wait(lambda: is_in(fleet, 3, "failed"), "the rollout to fail")
     wait(lambda: versions(fleet) == [2, 2, 2], "all to be well in version 2")
     assert tried(fleet, 3) == ["n2"]
-    found = stage(fleet)
-    assert "web/web@n2 failed at revision 3 on n2: unhealthy" in found["reason"]
+    status = stage(fleet)
+    assert "web/web@n2 failed at revision 3 on n2: unhealthy" in status["reason"]
 
 
 def test_rollout_resumes_after_hub_crashes(fleet):

@@ -20,8 +20,8 @@ image = "REGISTRY/web:1"
 @pytest.fixture(scope="module")
 def lab(lab_pool) -> Iterator[Lab]:
     """Three devices, which are the voters for strict jobs."""
-    with lab_pool.lease(__file__, nodes=3) as made:
-        yield made
+    with lab_pool.lease(__file__, nodes=3) as lab:
+        yield lab
 
 
 def job(lab: Lab, name: str, program: str, more: str = "run = {}") -> str:
@@ -35,8 +35,8 @@ def test_job_runs_once_per_revision(lab: Lab) -> None:
     lab.edgectl("deploy", job(lab, "migrate", program))
     (row,) = lab.rows("ps", "migrate")
     assert (row["state"], row["healthy"]) == ("done", True)
-    said = lab.edgectl("logs", "migrate").stdout
-    assert said.count("migrate/migrate@r1 1") == 1, said
+    output = lab.edgectl("logs", "migrate").stdout
+    assert output.count("migrate/migrate@r1 1") == 1, output
     lab.lab("kill", row["node"])
     lab.lab("boot", row["node"])
     lab.edgectl("deploy", job(lab, "migrate", f"{program}; echo new"))
@@ -49,9 +49,9 @@ def test_failing_job_is_retried_up_to_its_limit(lab: Lab) -> None:
     program = 'echo "try $EDGE_ATTEMPT" | busybox tee -a /data/tries; exit 3'
     more = 'run = { retries = 1 }\nvolumes = ["data:/data"]'
     path = job(lab, "fails", program, more)
-    said = lab.edgectl("deploy", "--timeout", "60s", path, code=6).stderr
-    assert "ended with exit code 3" in said, said
-    assert "try 2" in said, said
+    output = lab.edgectl("deploy", "--timeout", "60s", path, code=6).stderr
+    assert "ended with exit code 3" in output, output
+    assert "try 2" in output, output
     (row,) = lab.rows("ps", "fails")
     assert row["state"] == "failed"
     lab.edgectl("delete", "fails")
@@ -62,8 +62,8 @@ def test_a_job_that_floods_its_output_is_stopped_while_it_writes(lab: Lab) -> No
     """It would never exit by itself. Its output is deleted."""
     flood = "busybox dd if=/dev/zero of=/run/edge/out/flood.bin bs=1M count=100"
     path = job(lab, "flood", f"trap '' TERM; {flood}; busybox sleep 1000")
-    said = lab.edgectl("deploy", "--timeout", "60s", path, code=6).stderr
-    assert "its output exceeds 64 MiB" in said, said
+    output = lab.edgectl("deploy", "--timeout", "60s", path, code=6).stderr
+    assert "its output exceeds 64 MiB" in output, output
     assert not list(lab.state.rglob("flood.bin"))
     lab.edgectl("delete", "flood")
 
@@ -89,16 +89,16 @@ def test_run_command_returns_job_output_and_exit_status(lab: Lab) -> None:
     program = "echo out; echo err >&2; exit $(busybox cat /data/code || echo 0)"
     more = 'run = { called = true }\nvolumes = ["data:/data"]'
     lab.edgectl("deploy", job(lab, "called", program, more))
-    said = lab.edgectl("run", "called")
-    assert said.stdout == "out\n"
-    assert "err\n" in said.stderr
-    assert "called/called@" in said.stderr
+    result = lab.edgectl("run", "called")
+    assert result.stdout == "out\n"
+    assert "err\n" in result.stderr
+    assert "called/called@" in result.stderr
     wait(lambda: lab.rows("runs", "called"), "the run to be reported")
     (row,) = lab.rows("runs", "called")
     assert (row["outcome"], row["attempts"], row["code"]) == ("done", 1, 0)
     lab.edgectl("deploy", job(lab, "called", "echo no; exit 4", more))
-    said = lab.edgectl("run", "called", code=6)
-    assert "exited with 4" in said.stderr
+    result = lab.edgectl("run", "called", code=6)
+    assert "exited with 4" in result.stderr
     wait(lambda: lab.rows("runs", "called", "--failed"), "the failure to be reported")
     assert "failed" in lab.edgectl("runs").stdout
     lab.edgectl("delete", "called")
@@ -215,8 +215,8 @@ def test_failover_restarts_only_unfinished_jobs(lab: Lab) -> None:
         if name == "busy":
             wait(lambda n=new: lab.containers(n, "busy"), "it to be started there")
         else:
-            told = sites.status(lab, new)["replicas"]
-            assert [e["state"] for e in told if e["slot"] == slot] == ["done"]
+            replicas = sites.status(lab, new)["replicas"]
+            assert [e["state"] for e in replicas if e["slot"] == slot] == ["done"]
             assert not lab.containers(new, "done")
         lab.lab("boot", lost)
         wait(lambda: sites.see_each_other(lab, NODES), "all devices to see each other")

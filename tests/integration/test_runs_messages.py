@@ -29,7 +29,7 @@ def port() -> Iterator[int]:
 @asynccontextmanager
 async def listening(port: int, inbox: FunctionInbox) -> AsyncIterator[list[str]]:
     """Run a function's MQTT trigger and yield the problems that it reports."""
-    said: list[str] = []
+    problems: list[str] = []
     ear = MqttTrigger(
         client_id="web/web.1 on n1",
         topic="press",
@@ -37,12 +37,12 @@ async def listening(port: int, inbox: FunctionInbox) -> AsyncIterator[list[str]]
         locate_broker=lambda: BrokerAddress(HOST, port),
         route=EgressPolicy(has_host_access=True).route,
         on_message=lambda: None,
-        on_problem=said.append,
+        on_problem=problems.append,
     )
     async with asyncio.TaskGroup() as group:
         task = group.create_task(ear.run())
-        await eventually(lambda: "" in said)
-        yield said
+        await eventually(lambda: "" in problems)
+        yield problems
         task.cancel()
 
 
@@ -54,10 +54,10 @@ async def publish(port: int, payload: bytes) -> None:
 
 async def test_oversized_message_is_queued_without_blocking_the_trigger(port, tmp_path):
     inbox = FunctionInbox(tmp_path / "inbox")
-    async with listening(port, inbox) as said:
+    async with listening(port, inbox) as problems:
         await publish(port, bytes(MESSAGE_MAX + 1000))
         await eventually(lambda: inbox.is_too_large(1))
-        assert not said[-1]
+        assert not problems[-1]
 
 
 async def test_broker_session_is_not_reused_after_deletion(port, tmp_path):

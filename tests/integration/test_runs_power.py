@@ -117,13 +117,13 @@ class RandomJobDevice(JobDevice):
 def live(arguments: list[str]) -> None:
     """Run version after version until killed: in a process of its own."""
     _, folder, notes, seed = arguments
-    told = os.open(notes, os.O_WRONLY | os.O_APPEND)
+    descriptor = os.open(notes, os.O_WRONLY | os.O_APPEND)
     last: list[str] = []
 
     def note(text: str) -> None:
         if text not in last[-9:]:
             last.append(text)
-            os.write(told, f"{text}\n".encode())
+            os.write(descriptor, f"{text}\n".encode())
 
     device, version = RandomJobDevice(Path(folder), Random(seed), note), 1
     while True:

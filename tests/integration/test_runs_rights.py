@@ -28,13 +28,13 @@ out = root + "/web/r1/web"
 def as_daemon(root: Path, program: str) -> str:
     """Run Python as edge-node.service would; return what it prints."""
     unit = (ROOT / "node/systemd/edge-node.service").read_text()
-    said = dict(re.findall(r"^(\w+)=(.*)$", unit, re.MULTILINE))
-    kept = said["CapabilityBoundingSet"].lower().replace("cap_", ",+").replace(" ", "")
+    settings = dict(re.findall(r"^(\w+)=(.*)$", unit, re.MULTILINE))
+    kept = settings["CapabilityBoundingSet"].lower().replace("cap_", ",+").replace(" ", "")
     words = ("setpriv", f"--bounding-set=-all{kept}", "--inh-caps=-all", sys.executable)
     return subprocess.run(
         (*words, "-c", f"root = {str(root)!r}{PRELUDE}{program}"),
         cwd=ROOT,
-        umask=int(said["UMask"], 8),
+        umask=int(settings["UMask"], 8),
         check=True,
         stdout=subprocess.PIPE,
         text=True,
@@ -65,8 +65,8 @@ def test_measures_a_private_output_folder_without_changing_it(tmp_path, out):
     """The job still runs, and goes on writing there."""
     os.truncate(out / "700/file", 5 * 2**30)
     assert int(as_daemon(tmp_path, "print(run_files.folder_size(out))")) > MAX_OUTPUT_BYTES
-    found = (out / "700").stat()
-    assert (found.st_uid, found.st_mode & 0o7777) == (USER, 0o700)
+    status = (out / "700").stat()
+    assert (status.st_uid, status.st_mode & 0o7777) == (USER, 0o700)
 
 
 @pytest.mark.parametrize(

@@ -36,7 +36,7 @@ def with_secrets(image: Image, secrets: dict[str, str], version: str = "p") -> R
 
 
 async def test_a_new_value_reaches_the_running_container(device, web):
-    """What is mounted is the folder; a rename in it is seen inside."""
+    """The folder is mounted, so the container sees a rename in it."""
     secrets = {"token": "/run/secrets/token"}
     before = await device.running(with_secrets(web, secrets))
     await device.settle(with_secrets(web, secrets, "q"), values={"token": b"new"})
@@ -200,7 +200,7 @@ async def test_a_secret_file_does_not_hide_its_folder(device, web):
 
 
 async def test_readable_secrets_are_read_like_plain_files(device, web):
-    """By a user that the image changes to; other secrets stay with its first user."""
+    """Any user can read them; other secrets stay private to the image's user."""
     secrets = {
         "readable-key": "/tls/key.pem",
         "readable-env": "/.env",
@@ -241,7 +241,6 @@ async def test_removing_a_replica_removes_its_secrets(device, web):
 
 
 async def test_secrets_of_an_unknown_user_are_refused(device, web):
-    """Rather than given to somebody."""
     workload = Workload(name="web", image=web, user="nobody-here", command=SLEEP)
     wanted = a_replica(workload=workload)
     await device.runtime.create(wanted)

@@ -38,8 +38,8 @@ class Shop:
         root = self.rows("fleet", "show")["root"]
         words = ("--fleet", "shop", "--hub", self.site.url, "--root", root)
         other.edgectl("context", "add", "shop", *words)
-        made = other.edgectl("key", "make", "--name", name, "--no-passphrase").stdout
-        self.ec(*made.split()[1:], *limits)
+        command = other.edgectl("key", "make", "--name", name, "--no-passphrase").stdout
+        self.ec(*command.split()[1:], *limits)
         return other
 
     def held(self, *names):
@@ -58,15 +58,15 @@ def shop(tmp_path_factory):
         puppets.stage() as stage,
     ):
         registry.image("web", "1")
-        made = Shop(site, registry, stage)
-        made.ec("fleet", "init", "shop", "--no-passphrase")
+        shop = Shop(site, registry, stage)
+        shop.ec("fleet", "init", "shop", "--no-passphrase")
         proof = site.init()
         site.start()
-        made.ec("hub", "adopt", site.url, "--fingerprint", proof)
+        shop.ec("hub", "adopt", site.url, "--fingerprint", proof)
         words = ("token", "create", "--site", "lab", "--uses", "5")
-        made.join = made.ec(*words).stdout
-        stage.join("n1", made.join)
-        yield made
+        shop.join = shop.ec(*words).stdout
+        stage.join("n1", shop.join)
+        yield shop
 
 
 def test_first_approval_needs_confirmation(shop):
@@ -129,10 +129,10 @@ def test_claiming_a_deployment_name_gives_no_existing_secret(shop):
 def test_plan_and_deploy_reject_the_same_scope_violations(shop):
     gus = shop.operator("gus", "--site", "lab", "--label", "shelf=3", "--scope", "guss")
     for command in ("plan", "deploy"):
-        said = gus.edgectl(command, shop.manifest("wide"), code=4).stderr
-        assert 'limit it with sites = ["lab"] and require = ["shelf=3"]' in said
-        said = gus.edgectl(command, shop.manifest("till", "card"), code=4).stderr
-        assert "deployment/till: it belongs to another scope" in said
+        output = gus.edgectl(command, shop.manifest("wide"), code=4).stderr
+        assert 'limit it with sites = ["lab"] and require = ["shelf=3"]' in output
+        output = gus.edgectl(command, shop.manifest("till", "card"), code=4).stderr
+        assert "deployment/till: it belongs to another scope" in output
 
 
 @pytest.mark.long
@@ -176,9 +176,9 @@ def test_redeploy_signs_a_removed_operators_deployment_again(shop):
     dora.edgectl(*words)
     assert "radio: revision 1 unchanged" in shop.ec(*words).stderr
     shop.ec("operator", "remove", "dora")
-    said = dora.edgectl("doctor", code=1).stdout
-    assert "an operator that root removed" in said
-    assert "ask the holder of the root key" in said
+    output = dora.edgectl("doctor", code=1).stdout
+    assert "an operator that root removed" in output
+    assert "ask the holder of the root key" in output
     assert "radio: revision 2 accepted" in shop.ec(*words).stderr
     assert "radio: revision 2 unchanged" in shop.ec(*words).stderr
 

@@ -60,11 +60,11 @@ class Scenario:
 
     @property
     def versions(self) -> list[int]:
-        """What is healthy on each device."""
+        """The healthy revision of each device."""
         return rollouts.versions(self.lab, "web", NODES)
 
     def on(self, node: str) -> int:
-        """What is healthy on a device."""
+        """Return the healthy revision of a device."""
         return rollouts.healthy(self.lab, "web", node)
 
     def settle(self) -> None:
@@ -120,12 +120,12 @@ def test_good_revision_reaches_all_and_bad_revision_rolls_back(scenario):
     with clients.load(addresses) as load:
         deploy_good(scenario, lambda: True, no_fault)
         assert sorted(scenario.tried) == list(NODES)
-        said = deploy_bad(scenario, lambda: True, no_fault)
+        output = deploy_bad(scenario, lambda: True, no_fault)
     assert load.answered > 500
     assert (load.failed, load.most_refused) == (0, 1)
-    assert "unhealthy: answered 500" in said
-    assert "    web bad: cannot find my table" in said
-    assert f"rolled back to revision {scenario.good}" in said
+    assert "unhealthy: answered 500" in output
+    assert "    web bad: cannot find my table" in output
+    assert f"rolled back to revision {scenario.good}" in output
 
 
 @pytest.mark.long
@@ -134,8 +134,8 @@ def test_rolled_back_manifest_can_be_deployed_again(scenario):
     path = scenario.manifest("bad")
     scenario.lab.edgectl("deploy", path, "--yes", code=6)
     scenario.newest += 1
-    said = scenario.lab.edgectl("deploy", path, "--yes", code=6).stderr
-    assert f"web: revision {scenario.newest} accepted" in said
+    output = scenario.lab.edgectl("deploy", path, "--yes", code=6).stderr
+    assert f"web: revision {scenario.newest} accepted" in output
     scenario.settle()
 
 
@@ -195,11 +195,11 @@ def test_disconnected_canary_rolls_back_by_itself(scenario):
 def test_resume_skips_the_failed_canary(scenario):
     """The next wave accepts the signed resume, and pauses at its own failure."""
     limits = ROLLOUT.replace('"rollback"', '"pause"')
-    said = scenario.lab.edgectl("deploy", scenario.manifest("bad", limits), "--yes", code=6)
-    assert "`edgectl rollout resume web` skips the failed devices" in said.stderr
+    result = scenario.lab.edgectl("deploy", scenario.manifest("bad", limits), "--yes", code=6)
+    assert "`edgectl rollout resume web` skips the failed devices" in result.stderr
     assert len(scenario.tried) == 1
-    said = scenario.lab.edgectl("rollout", "resume", "web", "--yes")
-    assert "continue to wave 2 of 2 without health proofs" in said.stderr
+    result = scenario.lab.edgectl("rollout", "resume", "web", "--yes")
+    assert "continue to wave 2 of 2 without health proofs" in result.stderr
     wait(lambda: len(scenario.tried) == 2, "one device of the next wave to try it")
     wait(lambda: rollouts.is_in(scenario.lab, "web", scenario.newest, "paused"), "a pause")
     assert len(scenario.tried) == 2

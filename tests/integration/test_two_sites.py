@@ -46,13 +46,13 @@ RELAY = RELAY_PORT
 def lab(tmp_path_factory) -> Iterator[Lab]:
     """Three devices at one site, two at the other one."""
     folder = tmp_path_factory.mktemp("sites")
-    with labs.lab(folder, "--nodes", "5", "--site", "a:3,b:2") as made, routers(made, A, B):
+    with labs.lab(folder, "--nodes", "5", "--site", "a:3,b:2") as lab, routers(lab, A, B):
         for name, text in (("shop", SHOP), ("reports", REPORTS)):
-            words = ("deploy", made.manifest(name, text), "--yes")
+            words = ("deploy", lab.manifest(name, text), "--yes")
             wait(  # behind a new router devices are away for a moment
-                lambda w=words: made.edgectl(*w, code=None).returncode == 0, name
+                lambda w=words: lab.edgectl(*w, code=None).returncode == 0, name
             )
-        yield made
+        yield lab
 
 
 def response(lab: Lab, node: str, workload: str, url: str) -> str:
@@ -78,10 +78,10 @@ def test_traffic_between_sites_is_encrypted(lab: Lab) -> None:
         for _ in range(5):
             assert response(lab, "n5", "daily", "http://db/") == DB
 
-    heard = b"".join(hearing.frames(lab, "hub", call))
-    assert RELAY.to_bytes(2) in heard
-    assert b"HTTP/1" not in heard
-    assert b"web 1 on" not in heard
+    captured = b"".join(hearing.frames(lab, "hub", call))
+    assert RELAY.to_bytes(2) in captured
+    assert b"HTTP/1" not in captured
+    assert b"web 1 on" not in captured
 
 
 def test_large_responses_pass_a_small_mtu(lab: Lab) -> None:
@@ -91,8 +91,8 @@ def test_large_responses_pass_a_small_mtu(lab: Lab) -> None:
     lab.run(node, f"podman exec tutti-shop_db.1_r1 {copy}")
     lab.run("n4", "ip link set eth0 mtu 1360")
     try:
-        told = "--output /dev/null --write-out '%{size_download}' http://db/large"
-        assert int(response(lab, "n4", "daily", told)) > 500_000
+        arguments = "--output /dev/null --write-out '%{size_download}' http://db/large"
+        assert int(response(lab, "n4", "daily", arguments)) > 500_000
     finally:
         lab.run("n4", "ip link set eth0 mtu 1500")
 

@@ -41,8 +41,8 @@ class Device:
 
     def start(self) -> None:
         """Start the daemon as the image's unit does."""
-        found = state.recover(self.lab.name, self.lab.folder / "labs").machine("n1")
-        enter = ("nsenter", f"--net=/run/netns/{found.namespace}")
+        machine = state.recover(self.lab.name, self.lab.folder / "labs").machine("n1")
+        enter = ("nsenter", f"--net=/run/netns/{machine.namespace}")
         words = ("-m", "node.cli", "run", "--unattended", "--join", str(self.join))
         folders = ("--state", str(self.folder / "state"), "--run", str(self.run))
         others = ("--name", NAME, "--podman", f"unix://{self.folder}/no.sock")
@@ -88,19 +88,19 @@ class Device:
         return (self.run / "status.json").exists()
 
     def names(self) -> set[str]:
-        """Return who is in the fleet."""
+        """Return the names of the fleet's devices."""
         return {row["name"] for row in self.lab.rows("get", "nodes")}
 
 
 @pytest.fixture(scope="module")
 def device(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Device]:
     """Return a blank device on the LAN of a lab."""
-    with lab(tmp_path_factory.mktemp("unattended"), "--nodes", "1") as made:
-        blank = Device(made, made.folder / NAME)
+    with lab(tmp_path_factory.mktemp("unattended"), "--nodes", "1") as running_lab:
+        blank = Device(running_lab, running_lab.folder / NAME)
         yield blank
         blank.stop()
         blank.init.close()
-        power.unmount(made.folder / NAME)  # where its daemon kept secrets
+        power.unmount(running_lab.folder / NAME)  # where its daemon kept secrets
 
 
 @pytest.fixture(scope="module")
@@ -130,8 +130,8 @@ def test_enrols_with_a_valid_join_file_and_removes_it(device: Device, valid_join
     wait(device.serves, "it serves")
     assert NAME in device.names()
     assert not device.join.exists()
-    heard = [device.heard() for _ in range(3)]
-    assert "WATCHDOG=1" in heard[-1]
+    notifications = [device.heard() for _ in range(3)]
+    assert "WATCHDOG=1" in notifications[-1]
 
 
 def test_ignores_a_join_file_of_another_fleet(device: Device) -> None:

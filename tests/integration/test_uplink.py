@@ -58,7 +58,7 @@ async def test_report_uses_the_schema_that_the_hub_announces(tmp_path, monkeypat
     site = long_lived_site(tmp_path)
 
     async def told() -> int:
-        """How many restarts the hub hears of next."""
+        """Send a report and return the restart count that the hub receives."""
         assert await link.send_report(builders.report(N1, replicas=(status,)))
         ((_, payload),) = await messages(hub, 1)
         return builders.opened(payload)[0].replicas[0].restarts
@@ -117,8 +117,8 @@ async def test_events_omit_new_fields_without_a_schema_notice(tmp_path):
         link.notice_timeout = 0.1
         link.agent.emit_event("takeover", "web/web.1", "n2 is dead", peer="n2", term=2)
         await hub.publish(topics.trust(FLEET), DOCUMENTS, retain=True)
-        told = await next_event(link, hub)
-        assert told.keys() == {"at", "kind", "subject", "text"}
+        event = await next_event(link, hub)
+        assert event.keys() == {"at", "kind", "subject", "text"}
 
         link.notice_timeout = PATIENCE
         link.reconnected.clear()

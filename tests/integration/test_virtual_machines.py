@@ -42,11 +42,11 @@ runcmd:
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory) -> Iterator[Lab]:
     """One device, and QEMU's image in its registry."""
-    with labs.lab(tmp_path_factory.mktemp("machines"), "--nodes", "1") as made:
-        guests.push_qemu(made)
-        disk = str(guests.shouter(made.folder))
-        made.edgectl("image", "disk", disk, f"{made.registry}/shouter:1")
-        yield made
+    with labs.lab(tmp_path_factory.mktemp("machines"), "--nodes", "1") as lab:
+        guests.push_qemu(lab)
+        disk = str(guests.shouter(lab.folder))
+        lab.edgectl("image", "disk", disk, f"{lab.registry}/shouter:1")
+        yield lab
 
 
 def on_flash(lab: Lab, text: str) -> list[str]:
@@ -58,7 +58,7 @@ def on_flash(lab: Lab, text: str) -> list[str]:
 
 
 def test_a_guest_boots_answers_at_its_console_and_powers_off(lab: Lab) -> None:
-    """And what is shown of it is what was deployed."""
+    """`edgectl show` also reproduces the deployed manifest."""
     lab.edgectl("deploy", "--yes", lab.manifest("shout", SHOUTER))
     words = "hello-*there"  # in upper case, dash and star end a line
     wait(lambda: "HELLO" in type_in(lab, "shout", words), "an answer")
@@ -71,12 +71,12 @@ def test_a_guest_boots_answers_at_its_console_and_powers_off(lab: Lab) -> None:
 
 def test_rejects_unsuitable_disk_and_qemu_images(lab: Lab) -> None:
     path = lab.manifest("none", SHOUTER.replace("shouter:1", "web:1"))
-    said = lab.edgectl("plan", path, code=None).stderr
-    assert "none.toml:3" in said
-    assert "has no file under /disk" in said
+    output = lab.edgectl("plan", path, code=None).stderr
+    assert "none.toml:3" in output
+    assert "has no file under /disk" in output
     path = lab.manifest("none", f'{SHOUTER}qemu = "REGISTRY/other:1"')
-    said = lab.edgectl("plan", path, code=None).stderr
-    assert f"edgectl image qemu {lab.registry}/other:1" in said
+    output = lab.edgectl("plan", path, code=None).stderr
+    assert f"edgectl image qemu {lab.registry}/other:1" in output
 
 
 def test_vm_keeps_its_data_through_an_offline_power_cut(lab: Lab) -> None:

@@ -27,8 +27,8 @@ failover = "none"
 @pytest.fixture(scope="module")
 def lab(lab_pool):
     """A device alone."""
-    with lab_pool.lease(__file__, nodes=1) as made:
-        yield made
+    with lab_pool.lease(__file__, nodes=1) as lab:
+        yield lab
 
 
 def manifest(lab: Lab, name: str, more: str) -> str:
@@ -68,9 +68,9 @@ FAILS = {
 def test_failed_first_deploy_reports_reason_and_log_early(lab):
     for name, (more, reason, line) in FAILS.items():
         path = manifest(lab, name, more)
-        said = lab.edgectl("deploy", "--timeout", "300s", path, code=6).stderr
-        assert reason in said.splitlines()[-1], said
-        assert line in said
+        output = lab.edgectl("deploy", "--timeout", "300s", path, code=6).stderr
+        assert reason in output.splitlines()[-1], output
+        assert line in output
         assert reason.rstrip(", ") in lab.edgectl("ps", name).stdout
         lab.edgectl("delete", name)
 
@@ -81,11 +81,11 @@ def test_image_with_an_unresolved_platform_runs_and_survives_a_power_cut(lab, mo
     monkeypatch.setenv("EDGE_HOME", lab.environment["EDGE_HOME"])
     lab.edgectl("deploy", manifest(lab, "later", ""))
     names = {"": manifests.reference(f"{lab.registry}/web:2")}
-    found = (
+    resolved = (
         ImageResolver(lab.folder / "manifests", [lab.registry]).resolve_images(names).result()[""]
     )
-    unread = [platforms.unresolved_platform(e.architecture, e.manifest) for e in found.platforms]
-    image = msgspec.structs.replace(found, platforms=tuple(unread))
+    unread = [platforms.unresolved_platform(e.architecture, e.manifest) for e in resolved.platforms]
+    image = msgspec.structs.replace(resolved, platforms=tuple(unread))
     with open_fleet() as opened:
         opened.sync_trust()
         opened.fetch("deployment/")
@@ -110,14 +110,14 @@ def test_image_with_an_unresolved_platform_runs_and_survives_a_power_cut(lab, mo
     lab.lab("boot", "n1")
     wait(lambda: lab.containers("n1", "later") == [container], "the container")
     text = PLAIN.replace("NAME", "later").replace("web:1", "web:2")
-    said = lab.edgectl("deploy", lab.manifest("later", text)).stderr
-    assert " unchanged" in said
+    output = lab.edgectl("deploy", lab.manifest("later", text)).stderr
+    assert " unchanged" in output
     lab.edgectl("delete", "later")
 
 
 @pytest.fixture
 def port() -> Iterator[Path]:
-    """Where a stick will be when it is plugged in; the machine's real /dev."""
+    """The path of a serial device that is not plugged in yet, in the real /dev."""
     folder = Path(f"/dev/tutti-{os.getpid()}")
     folder.mkdir()
     yield folder / "ttyACM0"
@@ -142,8 +142,8 @@ def test_device_labels_fill_files_and_variables(lab: Lab) -> None:
 env = { TABLE = "table @{table}" }
 files = { "/etc/shop/app.conf" = "app.conf" }
 """
-    said = lab.edgectl("plan", manifest(lab, "values", more), code=None)
-    assert "has no label table" in said.stdout + said.stderr
+    output = lab.edgectl("plan", manifest(lab, "values", more), code=None)
+    assert "has no label table" in output.stdout + output.stderr
     for table in ("12", "13"):
         lab.edgectl("node", "label", "n1", f"table={table}")
         lab.edgectl("deploy", manifest(lab, "values", more))
