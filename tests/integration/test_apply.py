@@ -1,4 +1,4 @@
-"""A folder in git, applied to a fleet again and again, as a pipeline does."""
+"""`edgectl apply` on a folder of manifests, repeatedly, as in a CI pipeline."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -36,30 +36,29 @@ labels = { table = "2" }
 @pytest.fixture(scope="module")
 def lab(lab_pool) -> Iterator[Lab]:
     """Two devices without a label."""
-    with lab_pool.lease(__file__, nodes=2) as made:
-        yield made
+    with lab_pool.lease(__file__, nodes=2) as lab:
+        yield lab
 
 
 @pytest.fixture(scope="module")
 def folder(lab: Lab) -> Path:
-    """What is in git."""
-    made = lab.folder / "shops"
-    made.mkdir()
+    """The folder of manifests, as checked out from git."""
+    path = lab.folder / "shops"
+    path.mkdir()
     for name, text in (("web", WEB), ("clock", CLOCK), ("fleet", FLEET)):
-        told = text.replace("REGISTRY", lab.registry).replace("NAME", lab.name)
-        (made / f"{name}.toml").write_text(told)
-    return made
+        content = text.replace("REGISTRY", lab.registry).replace("NAME", lab.name)
+        (path / f"{name}.toml").write_text(content)
+    return path
 
 
 def versions(lab: Lab) -> dict[str, int]:
-    """Deployments as the hub has them."""
+    """Return the revision of each deployment on the hub."""
     return {row["name"]: row["version"] for row in lab.rows("get", "deployments")}
 
 
-def test_all_of_a_folder_runs(lab: Lab, folder: Path) -> None:
-    """With labels that its own manifests need; a second time there is nothing to do."""
-    said = lab.edgectl("apply", str(folder), "--exit-code", code=1).stderr
-    assert "not approved yet" in said
+def test_applies_labels_and_manifests_and_is_idempotent(lab: Lab, folder: Path) -> None:
+    output = lab.edgectl("apply", str(folder), "--exit-code", code=1).stderr
+    assert "not approved yet" in output
     lab.edgectl("apply", str(folder), "--yes", "--exit-code", code=2)
     assert versions(lab) == {"clock": 1, "web": 1}
     for node, table in (("n1", "1"), ("n2", "2")):
@@ -70,8 +69,7 @@ def test_all_of_a_folder_runs(lab: Lab, folder: Path) -> None:
     assert versions(lab) == {"clock": 1, "web": 1}
 
 
-def test_what_runs_can_be_put_into_a_folder(lab: Lab, folder: Path) -> None:
-    """Which then says nothing new."""
+def test_exported_manifests_match_the_running_deployments(lab: Lab, folder: Path) -> None:
     into = lab.folder / "shown"
     for name in ("web", "clock"):
         lab.edgectl("show", name, "--into", str(into))
@@ -79,16 +77,16 @@ def test_what_runs_can_be_put_into_a_folder(lab: Lab, folder: Path) -> None:
     assert "it already exists" in lab.edgectl("show", "web", "--into", str(into), code=1).stderr
 
 
-def test_one_wrong_file_changes_nothing(lab: Lab, folder: Path) -> None:
-    """Every wrong one is named at once."""
+def test_invalid_manifest_blocks_the_whole_apply(lab: Lab, folder: Path) -> None:
+    """All invalid files are reported at once."""
     web = folder / "web.toml"
     before = web.read_text()
     web.write_text(before.replace("env =", "init = false\nenv ="))
     for name in ("a", "b"):
         (folder / f"{name}.toml").write_text("name = 1\n")
-    said = lab.edgectl("apply", str(folder), "--yes", code=1).stderr
-    assert "a.toml:1" in said
-    assert "b.toml:1" in said
+    output = lab.edgectl("apply", str(folder), "--yes", code=1).stderr
+    assert "a.toml:1" in output
+    assert "b.toml:1" in output
     (folder / "a.toml").unlink()
     (folder / "b.toml").write_text(web.read_text())
     assert "'web' is already" in lab.edgectl("apply", str(folder), code=1).stderr
@@ -97,51 +95,50 @@ def test_one_wrong_file_changes_nothing(lab: Lab, folder: Path) -> None:
     web.write_text(before)
 
 
-def test_what_left_the_folder_ends_if_that_is_wanted(lab: Lab, folder: Path) -> None:
-    """Others' deployments stay, and an empty folder ends nothing."""
+def test_prune_deletes_removed_manifests_after_confirmation(lab: Lab, folder: Path) -> None:
+    """Other deployments stay, and an empty folder deletes nothing."""
     lab.edgectl("deploy", lab.manifest("own", CLOCK.replace('"clock"', '"own"')))
     clock = folder / "clock.toml"
     kept = clock.read_text()
     clock.unlink()
     lab.edgectl("apply", str(folder), "--yes")
-    said = lab.edgectl("apply", str(folder), "--prune", code=1).stderr
-    assert "cannot delete clock unconfirmed" in said
+    output = lab.edgectl("apply", str(folder), "--prune", code=1).stderr
+    assert "cannot delete clock unconfirmed" in output
     assert versions(lab).keys() == {"clock", "own", "web"}
     (folder / "clock.yaml").write_text("- clock: {image: a.b/c}")
-    said = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
-    assert "cannot delete clock: clock.yaml exists" in said
+    output = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
+    assert "cannot delete clock: clock.yaml exists" in output
     (folder / "clock.yaml").unlink()
     lab.edgectl("apply", str(folder), "--yes", "--prune")
     assert versions(lab).keys() == {"own", "web"}
     clock.write_text(kept)
     (lab.folder / "empty").mkdir()
-    said = lab.edgectl("apply", str(lab.folder / "empty"), "--prune", code=1).stderr
-    assert "no manifest in it" in said
+    output = lab.edgectl("apply", str(lab.folder / "empty"), "--prune", code=1).stderr
+    assert "no manifest in it" in output
     assert versions(lab).keys() == {"own", "web"}
 
 
-def test_a_folder_for_another_fleet_is_refused(lab: Lab, folder: Path) -> None:
-    """Before anything of it is looked at."""
+def test_rejects_a_folder_for_another_fleet(lab: Lab, folder: Path) -> None:
     fleet = folder / "fleet.toml"
     fleet.write_text(fleet.read_text().replace(lab.name, "elsewhere"))
-    said = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
-    assert "it is for 'elsewhere'" in said
-    said = lab.edgectl("deploy", str(folder / "web.toml"), code=1).stderr
-    assert "it is for 'elsewhere'" in said
+    output = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
+    assert "it is for 'elsewhere'" in output
+    output = lab.edgectl("deploy", str(folder / "web.toml"), code=1).stderr
+    assert "it is for 'elsewhere'" in output
 
 
-def test_the_wrong_folder_takes_nothing_of_another_one(lab: Lab) -> None:
-    """Neither by a fleet.toml that was copied, nor by a name that both have."""
-    before, made = versions(lab), lab.folder / "wrong"
-    made.mkdir()
+def test_wrong_folder_cannot_prune_or_replace_another_set(lab: Lab) -> None:
+    """Neither a copied fleet.toml nor a shared deployment name is enough."""
+    before, path = versions(lab), lab.folder / "wrong"
+    path.mkdir()
     lab.manifest("wrong/fleet", 'set = "shops"')
     lab.manifest("wrong/a", CLOCK)
-    said = lab.edgectl("apply", "wrong", "--yes", "--prune", code=1).stderr
-    assert "cannot prune all of set 'shops'" in said
+    output = lab.edgectl("apply", "wrong", "--yes", "--prune", code=1).stderr
+    assert "cannot prune all of set 'shops'" in output
     lab.manifest("wrong/fleet", 'set = "tests"')
     lab.manifest("wrong/a", WEB)
-    said = lab.edgectl("apply", "wrong", "--yes", code=1).stderr
-    assert "web belongs to set 'shops'" in said
+    output = lab.edgectl("apply", "wrong", "--yes", code=1).stderr
+    assert "web belongs to set 'shops'" in output
     assert versions(lab) == before
     lab.edgectl("apply", "wrong", "--adopt")
     assert versions(lab)["web"] == before["web"] + 1
@@ -156,39 +153,38 @@ failover = "strict"
 """
 
 
-def test_two_manifests_may_need_the_same_word(lab: Lab) -> None:
-    """Here the first voters of their site: that is signed once."""
-    made = lab.folder / "strict"
-    made.mkdir()
+def test_two_strict_manifests_share_one_voter_list(lab: Lab) -> None:
+    path = lab.folder / "strict"
+    path.mkdir()
     for name in ("one", "two"):
-        told = STRICT.replace("REGISTRY", lab.registry).replace("NAME", name)
-        (made / f"{name}.toml").write_text(told)
-    lab.edgectl("apply", str(made), "--yes")
+        content = STRICT.replace("REGISTRY", lab.registry).replace("NAME", name)
+        (path / f"{name}.toml").write_text(content)
+    lab.edgectl("apply", str(path), "--yes")
     assert {"one", "two"} <= versions(lab).keys()
 
 
-def test_a_folder_names_the_voters(lab: Lab) -> None:
-    """Two changes are two versions, the second once devices know the first."""
+def test_fleet_file_sets_the_voters(lab: Lab) -> None:
+    """Two changes need two versions; the second is signed once devices have the first."""
     lab.manifest("strict/fleet", '[site.lab]\nvoters = ["n9"]')
     assert "cannot make 'n9' a" in lab.edgectl("apply", "strict", code=1).stderr
     for voter, before, version in (("n1", "n1, n2", 2), ("n2", "n1", 4)):
         lab.manifest("strict/fleet", f'[site.lab]\nvoters = ["{voter}"]')
-        said = lab.edgectl("diff", "strict", "--exit-code", code=2).stdout
-        assert f"site/lab: voters {before} → {voter}" in said
+        output = lab.edgectl("diff", "strict", "--exit-code", code=2).stdout
+        assert f"site/lab: voters {before} → {voter}" in output
         lab.edgectl("apply", "strict", "--exit-code", code=2)
         now = lab.rows("site", "voters", "lab")
         assert (now["voters"], now["version"]) == ([voter], version)
     lab.edgectl("plan", "strict", "--exit-code", code=0)
 
 
-def test_a_file_from_elsewhere_is_not_signed(lab: Lab) -> None:
-    """Who may write to the folder could ask for a key of whoever applies it."""
+def test_rejects_files_outside_the_manifest_folder(lab: Lab) -> None:
+    """Anyone who can write to the folder could otherwise obtain the operator's keys."""
     (lab.folder / "secret").write_text("key")
-    made = lab.folder / "takes"
-    made.mkdir()
-    (made / "link").symlink_to(lab.folder / "secret")
+    path = lab.folder / "takes"
+    path.mkdir()
+    (path / "link").symlink_to(lab.folder / "secret")
     for name in ("../secret", str(lab.folder / "secret"), "link"):
         text = CLOCK + f'files = {{ "/a/b" = "{name}" }}\n'
-        (made / "clock.toml").write_text(text.replace("REGISTRY", lab.registry))
-        said = lab.edgectl("apply", str(made), "--yes", code=1).stderr
-        assert "not in the folder of the manifest" in said
+        (path / "clock.toml").write_text(text.replace("REGISTRY", lab.registry))
+        output = lab.edgectl("apply", str(path), "--yes", code=1).stderr
+        assert "not in the folder of the manifest" in output

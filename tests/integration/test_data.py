@@ -66,7 +66,7 @@ class Database:
         return postgres_image.sql(self.lab, self.name, self.password, *statements)
 
     def fill(self) -> None:
-        """Create a table with `PAGE_SIZE`."""
+        """Create a table with `ROWS`."""
         inserts = (f"INSERT INTO stock VALUES ('{each}')" for each in ROWS)  # noqa: S608
         self.sql("CREATE TABLE stock (item text)", *inserts)
 
@@ -89,9 +89,9 @@ class Database:
 @pytest.fixture(scope="module")
 def lab(lab_pool) -> Iterator[Lab]:
     """Two devices, and the image in their registry."""
-    with lab_pool.lease(__file__, nodes=2) as made:
-        postgres_image.push(made)
-        yield made
+    with lab_pool.lease(__file__, nodes=2) as lab:
+        postgres_image.push(lab)
+        yield lab
 
 
 @pytest.fixture(scope="module")
@@ -148,7 +148,6 @@ def test_rows_survive_scaling_to_zero_and_back(lab: Lab, shared: Database) -> No
 
 
 def test_the_volume_is_listed_copied_and_not_removable(lab: Lab, shared: Database):
-    """As a named volume is."""
     (volume,) = shared.volumes()
     assert (volume["state"], volume["used_by"]) == ("in-use", ["db/postgres.1"])
     assert volume["size"] > 0
@@ -183,7 +182,7 @@ def test_rows_survive_a_drain(lab: Lab, shared: Database) -> None:
 
 
 @pytest.mark.long
-def test_leave_data_starts_empty_and_doctor_leads_back(lab: Lab, shared: Database):
+def test_leave_data_starts_empty_and_doctor_shows_how_to_return(lab: Lab, shared: Database):
     node = shared.replica["node"]
     lab.edgectl("node", "drain", node, "--wait", "--leave-data")
     wait(lambda: shared.replica["healthy"], "the empty database")

@@ -1,4 +1,4 @@
-"""Images come from registries as people have them: slow, broken off, full, private."""
+"""Image pulls from slow, interrupted, rate-limited and private registries."""
 
 import os
 import subprocess
@@ -38,7 +38,7 @@ PLAIN = RegistryAccess(is_plain=True)
 
 @pytest.fixture(scope="module")
 def log(box) -> Iterator[Path]:
-    """What a front of the registry was asked; it runs as long as this file."""
+    """The request log of a registry proxy that runs for the whole file."""
     box.start_registry()
     log = box.folder / "front.log"
     log.touch()
@@ -68,32 +68,32 @@ def pushed(box, log) -> Image:
     name = "localhost/own:1"
     noise = box.folder / "noise"
     noise.write_bytes(os.urandom(300_000))
-    made = box.podman("create", box.make_image("localhost/base:1"), "/init").strip()
+    container = box.podman("create", box.make_image("localhost/base:1"), "/init").strip()
     root = box.folder / "own.tar"
     # Other files leave images with the plain root here; nobody has this one.
-    box.podman("cp", str(noise), f"{made}:/own")
-    box.podman("export", "-o", str(root), made)
-    box.podman("rm", made)
+    box.podman("cp", str(noise), f"{container}:/own")
+    box.podman("export", "-o", str(root), container)
+    box.podman("rm", container)
     change = "CMD " + words(SLEEP)
     base = box.podman("import", "-q", "--change", change, str(root), "localhost/base:1")
-    made = box.podman("create", base.strip()).strip()
-    box.podman("cp", str(noise), f"{made}:/noise")
-    image_id = box.podman("commit", "-q", made, name).strip()
-    box.podman("rm", made)
+    container = box.podman("create", base.strip()).strip()
+    box.podman("cp", str(noise), f"{container}:/noise")
+    image_id = box.podman("commit", "-q", container, name).strip()
+    box.podman("rm", container)
     digest = box.folder / "own.digest"
     target = f"127.0.0.1:{registry_front.BEHIND}/own:1"
     box.podman("push", "-q", f"--digestfile={digest}", image_id, target)
     box.podman("rmi", "--force", name)  # of the base, what it shares is here
-    found = digest.read_text().strip()
+    manifest_digest = digest.read_text().strip()
     platform = PlatformImage(
-        architecture=facts.architecture(), manifest=found, image_id=f"sha256:{image_id}"
+        architecture=facts.architecture(), manifest=manifest_digest, image_id=f"sha256:{image_id}"
     )
-    return Image(reference="", digest=found, platforms=(platform,), tag="1")
+    return Image(reference="", digest=manifest_digest, platforms=(platform,), tag="1")
 
 
 @pytest.fixture
-def fetching(device, box) -> ImagePuller:
-    """How the device fetches; an operator said that the registry has no TLS."""
+def puller(device, box) -> ImagePuller:
+    """The device's image puller, with plain HTTP allowed."""
     command = ("nsenter", f"--net=/run/netns/{device.box.name}", "--", *COMMAND)
     return ImagePuller(
         runtime=device.runtime,
@@ -106,11 +106,11 @@ def fetching(device, box) -> ImagePuller:
 
 def pull(image: Image, fault: str) -> Pull:
     """Return the order to fetch it from a registry with that fault."""
-    there = msgspec.structs.replace(image, reference=f"{FRONT}/{fault}/own")
-    return Pull(image=there, platform=image.platforms[0], reason="x")
+    proxied = msgspec.structs.replace(image, reference=f"{FRONT}/{fault}/own")
+    return Pull(image=proxied, platform=image.platforms[0], reason="x")
 
 
-async def fetched(device: Device, fetching: ImagePuller, wanted: Pull) -> str:
+async def pull_and_run(device: Device, fetching: ImagePuller, wanted: Pull) -> str:
     """Fetch an image, see it run, remove it; return the names it had."""
     await fetching.pull_image(wanted)
     names = device.box.podman("images", "--format={{.Repository}}:{{.Tag}}")
@@ -132,10 +132,9 @@ def sent(log: Path, kind: str) -> list[int]:
     return [int(size) for _, path, size in lines if f"/{kind}/" in path]
 
 
-async def test_registry_that_breaks_off_in_every_layer(device, fetching, pushed, log):
-    """Reading goes on where it stopped: no byte comes twice."""
+async def test_interrupted_layers_resume_without_repeating_bytes(device, puller, pushed, log):
     sent(log, "")
-    names = await fetched(device, fetching, pull(pushed, "breaks"))
+    names = await pull_and_run(device, puller, pull(pushed, "breaks"))
     digest = pushed.platforms[0].manifest.partition(":")[2]
     assert f"{FRONT}/breaks/own:1-{digest[:12]}\n" in names
     assert "tutti/" not in names
@@ -145,99 +144,93 @@ async def test_registry_that_breaks_off_in_every_layer(device, fetching, pushed,
 
 
 @pytest.mark.long
-async def test_registry_that_sends_drops(device, fetching, pushed, log):
-    """However long it takes; Podman and we wait while something comes."""
-    await fetched(device, fetching, pull(pushed, "drips"))
+async def test_slow_download_does_not_time_out(device, puller, pushed, log):
+    await pull_and_run(device, puller, pull(pushed, "drips"))
     assert sent(log, "blobs")
 
 
-async def test_registry_that_wants_a_login(fetching, pushed):
-    """Without one, the reason says what to type; with one, the image comes."""
+async def test_private_registry_needs_a_login(puller, pushed):
     wanted = pull(pushed, "private")
     with pytest.raises(EdgeError, match=f"edgectl registry login {FRONT}"):
-        await fetching.pull_image(wanted)
+        await puller.pull_image(wanted)
     login = RegistryAccess(username="shop", password="till", is_plain=True)
-    fetching.access = lambda _: login
-    await fetching.check_pullable(wanted)
+    puller.access = lambda _: login
+    await puller.check_pullable(wanted)
 
 
-async def test_registry_without_tls_that_nobody_allowed(fetching, pushed):
-    """Podman refuses it as well; the reason says what to type."""
-    fetching.access = lambda _: None
+async def test_plain_http_registry_needs_permission(puller, pushed):
+    puller.access = lambda _: None
     with pytest.raises(EdgeError, match=f"login {FRONT} --plain-http"):
-        await fetching.pull_image(pull(pushed, "plain"))
+        await puller.pull_image(pull(pushed, "plain"))
 
 
-async def test_registry_that_wants_to_be_left_alone(fetching, pushed, log):
-    """For six hours: it is asked once, and people read when it is asked again."""
+async def test_rate_limited_registry_is_asked_once_and_reports_retry_time(puller, pushed, log):
     sent(log, "")
     with pytest.raises(EdgeError, match="try again in 6 h") as caught:
-        await fetching.pull_image(pull(pushed, "busy"))
+        await puller.pull_image(pull(pushed, "busy"))
     assert caught.value.retry_after == 21600
     assert len(log.read_text().splitlines()) == 1
 
 
-async def test_image_without_room_is_refused_before_a_layer_comes(fetching, pushed, log):
-    """The promised space stays free, and what it takes is known from then on."""
+async def test_rejects_an_image_too_large_for_the_disk_before_downloading(puller, pushed, log):
     sent(log, "")
     wanted, image_id = pull(pushed, "plain"), pushed.platforms[0].image_id
     tight = free(DISK_RESERVE + 1 * MIB)
-    fetching.free_space = lambda: tight
+    puller.free_space = lambda: tight
     with pytest.raises(RuntimeFailure, match="reserved"):
-        await fetching.pull_image(wanted)
+        await puller.pull_image(wanted)
     assert sum(sent(log, "blobs")) < 100
-    assert fetching.needed[image_id] > 1 * MIB
+    assert puller.needed[image_id] > 1 * MIB
 
 
-async def test_registry_behind_a_proxy(device, fetching, pushed, log):
-    """Debian's tinyproxy, with a password: for `edgectl`, and for what devices fetch.
+async def test_registry_behind_a_proxy(device, puller, pushed, log):
+    """Uses tinyproxy with a password, for `edgectl` and for devices.
 
-    Nobody but the proxy knows where the registry is.
+    Only the proxy can resolve the registry's name.
     """
     box, name = device.box, "registry.shop.example"
     ca, pem = own_authority(box.folder, name)
     access = RegistryAccess(ca=ca)
     host = f"{name}:{registry_front.PORT + 1}"
-    there = msgspec.structs.replace(pushed, reference=f"{host}/plain/own")
-    wanted = Pull(image=there, platform=pushed.platforms[0], reason="x")
+    proxied = msgspec.structs.replace(pushed, reference=f"{host}/plain/own")
+    wanted = Pull(image=proxied, platform=pushed.platforms[0], reason="x")
     with office(box, name) as proxy, front(box, log, str(pem)):
-        said = {"HTTPS_PROXY": proxy.url, "HTTP_PROXY": proxy.url}
+        environment = {"HTTPS_PROXY": proxy.url, "HTTP_PROXY": proxy.url}
 
         def ask(registry: str, access: RegistryAccess) -> str:
-            with RegistryClient(registry, access, said) as client:
+            with RegistryClient(registry, access, environment) as client:
                 return client.digest("plain/own", "1")
 
         assert box.call_inside(lambda: ask(host, access)) == pushed.digest
         plain = f"{name}:{registry_front.PORT}"
         assert box.call_inside(lambda: ask(plain, PLAIN)) == pushed.digest
         assert len(proxy.asked()) == 2
-        words = [f"{key}={value}" for key, value in said.items()]
+        words = [f"{key}={value}" for key, value in environment.items()]
         inside = ("nsenter", f"--net=/run/netns/{box.name}", "--", "env", *words)
-        fetching.proxy = RegistryProxyProcess(lambda: None, (*inside, *COMMAND))
-        fetching.access = lambda _: access
-        await fetched(device, fetching, wanted)
+        puller.proxy = RegistryProxyProcess(lambda: None, (*inside, *COMMAND))
+        puller.access = lambda _: access
+        await pull_and_run(device, puller, wanted)
         assert set(proxy.asked()[2:]) == {f"CONNECT {host}"}
 
 
-async def test_image_of_which_only_the_manifest_was_signed(device, fetching, pushed, log):
-    """Its ID is read there; where only Podman knows the way, Podman says it."""
+async def test_resolves_the_image_id_when_only_the_manifest_was_signed(device, puller, pushed, log):
     known = pushed.platforms[0]
     later = platforms.unresolved_platform(known.architecture, known.manifest)
     sent(log, "")
     wanted = replace(pull(pushed, "plain"), platform=later)
-    assert await fetching.resolve_image_id(wanted) == known.image_id
+    assert await puller.resolve_image_id(wanted) == known.image_id
     assert sum(sent(log, "blobs")) == 0
     name = f"127.0.0.1:{registry_front.BEHIND}/own"
-    there = msgspec.structs.replace(pushed, reference=name)
-    assert await device.runtime.pull(there, later) == known.image_id
+    direct = msgspec.structs.replace(pushed, reference=name)
+    assert await device.runtime.pull(direct, later) == known.image_id
     device.box.podman("rmi", "--force", known.image_id)
 
 
-async def test_damaged_image_is_fetched_anew(device, fetching, pushed, folder):
-    """Files that a power cut left empty; what others brought stays, and is named."""
-    wanted, told = pull(pushed, "plain"), list[str]()
+async def test_damaged_image_is_pulled_again(device, puller, pushed, folder):
+    """A power cut left a file empty. An image that others use is reported, not removed."""
+    wanted, events = pull(pushed, "plain"), list[str]()
     image_id, box = wanted.platform.image_id, device.box
-    made = ImageCollector(
+    collector = ImageCollector(
         agent=agent(folder),
         runtime=device.runtime,
         pulled=PulledImages(folder),
@@ -245,24 +238,24 @@ async def test_damaged_image_is_fetched_anew(device, fetching, pushed, folder):
     )
     mending = ImageRepairer(
         runtime=device.runtime,
-        puller=fetching,
-        pulled=made.pulled,
+        puller=puller,
+        pulled=collector.pulled,
         folder=folder,
-        emit_event=lambda _kind, _about, text: told.append(text),
+        emit_event=lambda _kind, _about, text: events.append(text),
         clock=time.time,
     )
-    await made.record_pull(wanted)
-    await fetching.pull_image(wanted)
+    await collector.record_pull(wanted)
+    await puller.pull_image(wanted)
     container = await device.running(replica(wanted.image))
     assert not await mending.repair(wanted, 0.0)
     (noise,) = box.folder.glob("root/overlay/*/diff/noise")
     os.truncate(noise, 0)
     box.podman("commit", "-q", container.id, "localhost/theirs:1")
     assert not await mending.repair(wanted, 0.0)
-    assert "podman rmi --force" in told[-1]
+    assert "podman rmi --force" in events[-1]
     box.podman("rmi", "localhost/theirs:1")
     assert await mending.repair(wanted, 0.0)
     assert not await device.runtime.has_image(image_id)
-    await fetching.pull_image(wanted)
+    await puller.pull_image(wanted)
     (noise,) = box.folder.glob("root/overlay/*/diff/noise")
     assert noise.stat().st_size == 300_000

@@ -1,6 +1,6 @@
-"""docs/images.md as people use it: each manifest word for word, on a lab.
+"""Each manifest of docs/images.md, deployed verbatim on a lab.
 
-The lab's registry answers for the real ones, as a mirror does, with the stand-ins.
+The lab's registry mirrors the real registries with stub images.
 """
 
 import re
@@ -9,7 +9,7 @@ import pytest
 
 from edge import manifest
 from edge.registry import access
-from tests.integration.test_usual_images import PAGE, VALUES
+from tests.integration.test_common_images import PAGE, VALUES
 from tests.support import labs, stand_ins
 from tests.support.labs import Lab
 from tests.support.podman_box import Builder
@@ -21,10 +21,10 @@ SECRETS = {"password": "db/password", "conf": "mqtt/conf"}
 
 def texts() -> dict[str, str]:
     """The manifests of the page, by workload; no lab has the hardware."""
-    found = re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)
+    blocks = re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)
     return {
         draft.name: HARDWARE.sub("", text)
-        for text in found
+        for text in blocks
         for draft in manifest.parse(text).workloads
     }
 
@@ -35,9 +35,9 @@ MANIFESTS = texts()
 def push(lab: Lab, builder: Builder, name: str, text: str) -> None:
     """Have the lab's registry answer for an image with its stand-in."""
     (image,) = manifest.images(manifest.parse(text))
-    said = manifest.reference(image)
-    path = access.repository(said.registry, said.repository)
-    target = f"{lab.registry}/{said.registry}/{path}:{said.tag}"
+    reference = manifest.reference(image)
+    path = access.repository(reference.registry, reference.repository)
+    target = f"{lab.registry}/{reference.registry}/{path}:{reference.tag}"
     builder.podman("push", "-q", stand_ins.small(builder, name), target)
 
 
@@ -58,14 +58,14 @@ def lab(tmp_path_factory):
 
 
 @pytest.mark.parametrize("name", sorted(MANIFESTS))
-def test_the_manifest_of_the_page_is_deployed_as_it_is(lab, name):
-    """What runs is called what people wrote."""
+def test_documented_manifest_deploys_unchanged(lab, name):
+    """The image keeps the name that the manifest gives it."""
     path = lab.manifest(name, MANIFESTS[name])
     lab.edgectl("deploy", path, "--yes", "--timeout", "10m")
     (row,) = lab.rows("ps")
     assert (row["node"], row["healthy"]) == ("n1", True)
     (image,) = manifest.images(manifest.parse(MANIFESTS[name]))
     repository, _, tag = image.rpartition(":")
-    there = lab.run("n1", "podman images --format='{{.Repository}}:{{.Tag}}'")
-    assert f"{repository}:{tag}-" in there
+    listed = lab.run("n1", "podman images --format='{{.Repository}}:{{.Tag}}'")
+    assert f"{repository}:{tag}-" in listed
     lab.edgectl("delete", row["deployment"], "--yes")

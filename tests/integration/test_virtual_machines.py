@@ -1,4 +1,4 @@
-"""Virtual machines on real parts, from Debian's packages to the power button."""
+"""Virtual machine workloads on a real device, with Debian's QEMU."""
 
 import subprocess
 from collections.abc import Iterator
@@ -42,11 +42,11 @@ runcmd:
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory) -> Iterator[Lab]:
     """One device, and QEMU's image in its registry."""
-    with labs.lab(tmp_path_factory.mktemp("machines"), "--nodes", "1") as made:
-        guests.push_qemu(made)
-        disk = str(guests.shouter(made.folder))
-        made.edgectl("image", "disk", disk, f"{made.registry}/shouter:1")
-        yield made
+    with labs.lab(tmp_path_factory.mktemp("machines"), "--nodes", "1") as lab:
+        guests.push_qemu(lab)
+        disk = str(guests.shouter(lab.folder))
+        lab.edgectl("image", "disk", disk, f"{lab.registry}/shouter:1")
+        yield lab
 
 
 def on_flash(lab: Lab, text: str) -> list[str]:
@@ -58,7 +58,7 @@ def on_flash(lab: Lab, text: str) -> list[str]:
 
 
 def test_a_guest_boots_answers_at_its_console_and_powers_off(lab: Lab) -> None:
-    """And what is shown of it is what was deployed."""
+    """`edgectl show` also reproduces the deployed manifest."""
     lab.edgectl("deploy", "--yes", lab.manifest("shout", SHOUTER))
     words = "hello-*there"  # in upper case, dash and star end a line
     wait(lambda: "HELLO" in type_in(lab, "shout", words), "an answer")
@@ -66,22 +66,21 @@ def test_a_guest_boots_answers_at_its_console_and_powers_off(lab: Lab) -> None:
     shown = lab.manifest("shown", lab.edgectl("show", "shout").stdout)
     lab.edgectl("diff", "--exit-code", shown)
     lab.edgectl("delete", "shout")
-    wait(lambda: not lab.run("n1", "podman ps -aq"), "its end, unkilled", within=45)
+    wait(lambda: not lab.run("n1", "podman ps -aq"), "a clean shutdown", within=45)
 
 
-def test_images_that_are_no_machine_are_refused_at_their_line(lab: Lab) -> None:
-    """Before anything is signed."""
+def test_rejects_unsuitable_disk_and_qemu_images(lab: Lab) -> None:
     path = lab.manifest("none", SHOUTER.replace("shouter:1", "web:1"))
-    said = lab.edgectl("plan", path, code=None).stderr
-    assert "none.toml:3" in said
-    assert "has no file under /disk" in said
+    output = lab.edgectl("plan", path, code=None).stderr
+    assert "none.toml:3" in output
+    assert "has no file under /disk" in output
     path = lab.manifest("none", f'{SHOUTER}qemu = "REGISTRY/other:1"')
-    said = lab.edgectl("plan", path, code=None).stderr
-    assert f"edgectl image qemu {lab.registry}/other:1" in said
+    output = lab.edgectl("plan", path, code=None).stderr
+    assert f"edgectl image qemu {lab.registry}/other:1" in output
 
 
-def test_the_till_keeps_its_sales_through_a_power_cut_without_the_hub(lab: Lab) -> None:
-    """The manual's example; its secret is on no disk meanwhile."""
+def test_vm_keeps_its_data_through_an_offline_power_cut(lab: Lab) -> None:
+    """Uses the manual's example. Its secret is never written to disk."""
     guests.open_till(lab)
     links = "ln -s /run/secrets/card /etc/till.conf /data"
     type_in(lab, "till", f"{links}; echo 42 >/data/sales; sync; echo y >/data/synced")

@@ -1,0 +1,63 @@
+"""The hub proxy: a neighbour forwards traffic for a device that cannot reach the hub."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support import hands
+from tests.support.labs import Lab, wait
+
+WEB = """
+name = "web"
+
+[workload.web]
+image = "REGISTRY/web:1"
+every = "*"
+ports = ["8080:80"]
+"""
+BLOCK_HUB = """
+table inet nowhere {{
+    chain out {{
+        type filter hook output priority 0; policy accept;
+        ip daddr {{ {places} }} drop
+    }}
+}}
+"""
+TIMEOUT = 180.0
+"""Seconds: half a minute to detect the dead connection, plus retries."""
+
+
+@pytest.fixture(scope="module")
+def lab(lab_pool) -> Iterator[Lab]:
+    """Two devices; n2 reaches neither hub nor broker."""
+    with lab_pool.lease(__file__, nodes=2) as lab:
+        places = ", ".join(f"{lab.prefix}.{number}" for number in (2, 3))
+        rules = BLOCK_HUB.format(places=places)
+        lab.run("n2", f"nft -f - <<'X'\n{rules}\nX")
+        yield lab
+
+
+def state(lab: Lab, name: str) -> str:
+    states = (row["state"] for row in lab.rows("get", "nodes") if row["name"] == name)
+    return next(states, "")
+
+
+def test_device_reports_and_deploys_through_a_neighbour(lab: Lab) -> None:
+    wait(lambda: state(lab, "n2") != "ready", "n2 to be missed", within=TIMEOUT)
+    wait(lambda: state(lab, "n2") == "ready", "n2 to be back", within=TIMEOUT)
+    assert "through a neighbour" in lab.run("n2", "edge-node status")
+    lab.edgectl("deploy", lab.manifest("web", WEB))
+    assert lab.fetch("n2") == "web 1 on web-n2"
+
+
+@pytest.mark.long
+def test_new_device_enrols_through_a_neighbour(lab: Lab) -> None:
+    """The token names the neighbour as its hub."""
+    hands.end_daemon(lab, "n2")
+    door = f"https://{lab.address('n1')}:8445"
+    text = lab.edgectl("token", "create", "--site", "lab", "--hub", door).stdout
+    join = lab.folder / "join.toml"
+    join.write_text(text)
+    with hands.hand(lab, "n2", "late", join) as device:
+        device.start()
+        wait(device.is_ready, "it to join", within=TIMEOUT)
