@@ -1,4 +1,4 @@
-"""Ask an ASGI application without a network."""
+"""Send requests to an ASGI application without a network."""
 
 import asyncio
 import json
@@ -11,7 +11,7 @@ Application = Callable[[Any, Any, Any], Awaitable[None]]
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What came back."""
+    """An HTTP response."""
 
     status: int
     body: bytes
@@ -33,10 +33,10 @@ async def ask(
     heard: asyncio.Event | None = None,
     **headers: str,
 ) -> Answer:
-    """Send one request; ``headers`` have underscores for hyphens.
+    """Send one request; names in ``headers`` use underscores for hyphens.
 
-    With ``rest`` the last part of the body comes when that is set; ``heard`` is set
-    with the first part of the answer.
+    The last chunk of the body is held back until the event ``rest`` is set. The event ``heard`` is
+    set when the first chunk of the response arrives.
     """
     path, _, query = path.partition("?")
     scope = {
@@ -57,16 +57,16 @@ async def ask(
     }
     parts = [body[start : start + 65536] for start in range(0, len(body), 65536)]
     sent: list[dict[str, Any]] = []
-    is_asked = asyncio.Event()
+    request_sent = asyncio.Event()
 
     async def receive() -> dict[str, Any]:
-        if is_asked.is_set():
+        if request_sent.is_set():
             await asyncio.Event().wait()  # the client stays until it has its answer
         if rest is not None and len(parts) == 1:
             await rest.wait()
         part = parts.pop(0) if parts else b""
         if not parts:
-            is_asked.set()
+            request_sent.set()
         return {"type": "http.request", "body": part, "more_body": bool(parts)}
 
     async def send(message: dict[str, Any]) -> None:
@@ -75,6 +75,6 @@ async def ask(
             heard.set()
 
     await app(scope, receive, send)
-    found = {name.decode(): value.decode() for name, value in sent[0]["headers"]}
+    response_headers = {name.decode(): value.decode() for name, value in sent[0]["headers"]}
     content = b"".join(each.get("body", b"") for each in sent[1:])
-    return Answer(sent[0]["status"], content, found)
+    return Answer(sent[0]["status"], content, response_headers)

@@ -1,4 +1,4 @@
-"""The real Home Assistant, in a Debian 13 of its own, asked as its pages ask it."""
+"""Runs the real Home Assistant in a Debian 13 chroot, and calls the API of its web UI."""
 
 import json
 import subprocess
@@ -28,7 +28,7 @@ mount -t tmpfs tutti-test "$0/tmp"
 mount --bind "$1" "$0/mnt"
 exec chroot "$0" python3 -m homeassistant --skip-pip --config /mnt
 """
-"""Its mounts are seen by nobody else, and end with it."""
+"""Runs in a private mount namespace, so its mounts disappear when it exits."""
 ENVIRONMENT = {"HOME": "/tmp", "PATH": "/usr/sbin:/usr/bin:/bin", "PYTHONPATH": PROGRAM}
 JSON, FORM = "application/json", "application/x-www-form-urlencoded"
 OWNER = {"name": "Ada", "username": "ada", "password": "correct horse", "language": "en"}
@@ -36,23 +36,23 @@ OWNER = {"name": "Ada", "username": "ada", "password": "correct horse", "languag
 
 @dataclass(frozen=True, slots=True)
 class Assistant:
-    """One that runs; ``token`` is its owner's."""
+    """A running Home Assistant; ``token`` is the owner's access token."""
 
     place: str
     token: str = ""
 
     def ask(self, path: str, body: bytes | None = None, kind: str = JSON) -> Any:
-        """Return what it answers: to a GET, or to a POST with that body."""
+        """Send a GET, or a POST if there is a body; return the JSON response."""
         headers = {"Content-Type": kind, "Authorization": f"Bearer {self.token}"}
         with urlopen(Request(f"http://{self.place}{path}", body, headers), timeout=60) as answer:
             return json.load(answer)
 
-    def post(self, path: str, **said: object) -> Any:
-        """Return what it answers to these fields."""
-        return self.ask(path, json.dumps(said).encode())
+    def post(self, path: str, **fields: object) -> Any:
+        """POST the fields as JSON and return the response."""
+        return self.ask(path, json.dumps(fields).encode())
 
     def upload(self, file: Path) -> str:
-        """Hand it a file, as a form does; return what it calls that."""
+        """Upload a file as a multipart form; return its file ID."""
         mark = uuid.uuid4().hex
         head = f'Content-Disposition: form-data; name="file"; filename="{file.name}"'
         parts = (f"--{mark}\r\n{head}\r\n\r\n", file.read_text(), f"\r\n--{mark}--\r\n")
@@ -60,18 +60,18 @@ class Assistant:
         return self.ask("/api/file_upload", "".join(parts).encode(), kind)["file_id"]
 
     def states(self) -> dict[str, dict[str, Any]]:
-        """Return every entity that it has, by its id."""
+        """Return all entities by ID."""
         return {each["entity_id"]: each for each in self.ask("/api/states")}
 
     def is_up(self) -> bool:
-        """Whether somebody could become its owner."""
+        """Return whether the onboarding API responds."""
         try:
             return bool(self.ask("/api/onboarding"))
         except OSError:
             return False
 
     def owned(self) -> "Assistant":
-        """Make its first user, as its first page does."""
+        """Create the owner account through onboarding; return a logged-in client."""
         client = {"client_id": f"http://{self.place}/"}
         code = self.post("/api/onboarding/users", **OWNER, **client)["auth_code"]
         asked = {"grant_type": "authorization_code", "code": code, **client}
@@ -81,7 +81,7 @@ class Assistant:
 
 @contextmanager
 def assistant(desk: Desk, folder: Path) -> Iterator[Assistant]:
-    """Have a new one run; what it writes is in the folder."""
+    """Run a new instance with its configuration and log in ``folder``."""
     root = fetched.kept("home-assistant", GIVEN, _install)
     folder.mkdir()
     given = (GIVEN / "configuration.yaml").read_text()
@@ -97,7 +97,7 @@ def assistant(desk: Desk, folder: Path) -> Iterator[Assistant]:
 
 
 def _install(root: Path) -> None:
-    """Debian 13 has the Python that it wants."""
+    """Install it on Debian 13, which has the Python version that it needs."""
     debian = ("mmdebstrap", "--variant=minbase", "--include=python3", "trixie")
     subprocess.run([*debian, str(root)], check=True)
     fetch = FETCH.format(root / PROGRAM.strip("/")).split()

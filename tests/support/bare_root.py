@@ -1,7 +1,7 @@
-"""A root file system of its own over this machine's, and Tutti in it.
+"""A throwaway overlay of the host's root file system, with Tutti installed.
 
-Whatever is changed in it is gone afterwards. Its network is its own, too, so that
-containers may be started there. systemd does not run: units are enabled, and wait.
+All changes are discarded afterwards. It has its own network namespace, so containers can be started
+in it. systemd does not run: units are enabled but never started.
 """
 
 import os
@@ -20,7 +20,7 @@ default_ulimits = ["nofile=1024:1024", "nproc=4096:4096"]
 [engine]
 runtime = "runc"
 """
-"""What this machine's kernel and limits ask for, as the lab has it."""
+"""Podman settings that the host's kernel and limits need; the lab uses the same."""
 MAKE = """\
 mount -t tmpfs -o size=2g tutti-test "$0"
 cd "$0"
@@ -39,15 +39,15 @@ PROGRAM = "#!/opt/tutti/bin/python\nfrom {0}.cli import main\nmain()\n"
 
 @dataclass(frozen=True, slots=True)
 class Root:
-    """The root file system, seen by those who are in its namespace."""
+    """The overlay, which is visible only in its mount namespace."""
 
     pid: int
     path: Path
 
     def run(self, *words: str, code: int = 0, is_online: bool = False) -> str:
-        """Run a program in it; return what it printed, on stdout and stderr.
+        """Run a program in the overlay; return its stdout and stderr.
 
-        Only what ``is_online`` has this machine's network.
+        With ``is_online`` it uses the host's network.
         """
         done = subprocess.run(
             self._inside(words, is_online=is_online),
@@ -62,7 +62,7 @@ class Root:
         return done.stdout
 
     def start(self, *words: str) -> subprocess.Popen[bytes]:
-        """Start what a unit would; whoever asked for it ends it."""
+        """Start a daemon in place of systemd; the caller must stop it."""
         return subprocess.Popen(self._inside(words), env=environment())
 
     def _inside(self, words: tuple[str, ...], *, is_online: bool = False) -> list[str]:
@@ -80,14 +80,14 @@ class Root:
         subprocess.run(["cp", "-r", source, place], check=True)
 
     def mount(self, source: Path, target: str) -> None:
-        """Show a folder of this machine in it, read-only."""
+        """Bind-mount a host folder read-only."""
         self.run("mkdir", "-p", target)
         enter = ("nsenter", "--target", str(self.pid), "--mount")
         bind = ("mount", "--bind", "-o", "ro", source, f"{self.path}{target}")
         subprocess.run([*enter, *bind], check=True)
 
     def changed(self) -> set[str]:
-        """Return the files of the system that are other than this machine's."""
+        """Return the system files that differ from the host's."""
         enter = ("nsenter", "--target", str(self.pid), "--mount")
         upper, shape = self.path.parent / "up", ("!", "-type", "d", "-printf", "/%P\\n")
         found = subprocess.run(
@@ -97,7 +97,7 @@ class Root:
 
 
 def environment() -> dict[str, str]:
-    """Return what a person's programs see, with the settings of pip that count here."""
+    """Return a minimal root environment, plus the host's pip settings."""
     return {
         **{key: value for key, value in os.environ.items() if key.startswith("PIP_")},
         "HOME": "/root",
@@ -108,7 +108,7 @@ def environment() -> dict[str, str]:
 
 @contextmanager
 def bare_root(folder: Path, install: Callable[[Root], None]) -> Iterator[Root]:
-    """Give a root file system that is gone afterwards, once ``install`` was there."""
+    """Yield a throwaway root file system after running ``install`` on it."""
     command = ("unshare", "--mount", "--net", "sh", "-ec", MAKE, str(folder))
     with subprocess.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -119,7 +119,7 @@ def bare_root(folder: Path, install: Callable[[Root], None]) -> Iterator[Root]:
         root.write("/etc/containers/containers.conf.d/10-test.conf", PODMAN)
         install(root)
         yield root
-        # The end of its stdin ends the holder, and with it the namespace.
+        # Closing its stdin ends the holder process, and with it the namespace.
 
 
 def link_checkout(root: Root) -> None:

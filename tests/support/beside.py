@@ -1,7 +1,6 @@
-"""A machine beside a lab's devices, for programs that are not ours.
+"""An extra host on a lab's LAN, for running third-party programs.
 
-It has a cable to the lab's switch and no other way out: whatever a program would like
-to tell its makers, or fetch from them, stays here.
+Its only interface is on the lab's switch, so programs cannot send telemetry or download anything.
 """
 
 import subprocess
@@ -14,22 +13,22 @@ from edge.lab.network import switch
 from tests.support.labs import Lab
 
 OCTET = 9
-"""Of its address; the lab leaves that one free."""
+"""Last octet of the host's address; the lab leaves it free."""
 PORT = "desk"
-"""Its end of the cable, in the switch."""
+"""Name of its port on the switch."""
 ENDS_WITHIN = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class Desk:
-    """The machine; this one's files are its files."""
+    """A network namespace that shares the test machine's file system."""
 
     lab: Lab
     address: str
     namespace: str
 
     def run(self, *words: str, code: int = 0) -> str:
-        """Run a program to its end; return what it printed."""
+        """Run a program and return its stdout."""
         done = subprocess.run([*self.enter, *words], capture_output=True, text=True, check=False)
         assert done.returncode == code, f"{words}: {done.stdout}{done.stderr}"
         return done.stdout
@@ -38,7 +37,7 @@ class Desk:
     def running(
         self, *words: str, log: Path, environment: Mapping[str, str] | None = None
     ) -> Iterator[None]:
-        """Have a program run; what it says is in a file."""
+        """Run a program in the background, with its output in ``log``."""
         with (
             log.open("wb") as said,
             subprocess.Popen(
@@ -62,34 +61,34 @@ class Desk:
 
     @property
     def enter(self) -> tuple[str, ...]:
-        """What to put before a command."""
+        """The command prefix that enters the namespace."""
         return ("nsenter", f"--net=/run/netns/{self.namespace}")
 
 
 @contextmanager
 def desk(lab: Lab) -> Iterator[Desk]:
-    """Put the machine there, and take it away in the end."""
-    made = Desk(lab, f"{lab.prefix}.{OCTET}", f"{lab.name}-{PORT}")
-    switch.remove_namespace(made.namespace)  # of a run that was killed
-    switch.ip_batch(f"netns add {made.namespace}")
+    """Attach the host to the lab's switch, and remove it afterwards."""
+    host = Desk(lab, f"{lab.prefix}.{OCTET}", f"{lab.name}-{PORT}")
+    switch.remove_namespace(host.namespace)  # left by a killed run
+    switch.ip_batch(f"netns add {host.namespace}")
     try:
         switch.ip_batch(
-            f"link add name {PORT} type veth peer name eth0 netns {made.namespace}",
+            f"link add name {PORT} type veth peer name eth0 netns {host.namespace}",
             f"link set dev {PORT} master {switch.BRIDGE} up",
             namespace=f"{lab.name}-lan",
         )
         switch.ip_batch(
             "link set dev lo up",
-            f"address add {made.address}/24 dev eth0",
+            f"address add {host.address}/24 dev eth0",
             "link set dev eth0 up",
-            namespace=made.namespace,
+            namespace=host.namespace,
         )
-        yield made
+        yield host
     finally:
-        switch.remove_namespace(made.namespace)
+        switch.remove_namespace(host.namespace)
 
 
 def memory() -> int:
     """Return the bytes of memory that each device of a lab sees: this machine's."""
-    said = Path("/proc/meminfo").read_text().partition("MemTotal:")[2]
-    return int(said.split()[0]) * 1024
+    meminfo = Path("/proc/meminfo").read_text().partition("MemTotal:")[2]
+    return int(meminfo.split()[0]) * 1024

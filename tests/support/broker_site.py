@@ -1,4 +1,4 @@
-"""A CA, a real Mosquitto under the hub's supervisor, and identities to meet it."""
+"""A CA, a real Mosquitto under the hub's supervisor, and client identities for it."""
 
 import asyncio
 import os
@@ -26,14 +26,14 @@ HOST = "127.0.0.1"
 FLEET = FleetName("shop")
 ROOT = f"edge/v1/{FLEET}"
 DAY = 24 * 3600.0
-PATIENCE = 60.0  # seconds for anything real to happen
+PATIENCE = 60.0  # seconds
 
 
 class Person:
-    """Somebody with a key and a certificate."""
+    """A client's key and certificate."""
 
     def __init__(self, certificate: bytes, seed: bytes, ca: bytes) -> None:
-        """Keep both; `tls` is how the person connects."""
+        """Build `tls`, the context that the client connects with."""
         self.certificate = certificate
         self.serial = authority.serial(certificate)
         self.name = common_name(certificate)
@@ -56,7 +56,7 @@ class BrokerSite:
         self._server_key = authority.generate_key()
 
     def material(self, viewers: Iterable[str] = ()) -> BrokerCredentials:
-        """What the broker gets now, the revoked serials included."""
+        """Return the broker's current credentials, including the CRL."""
         certificate = authority.issue_server(self.ca, [HOST], self._server_key, self.window)
         crl = authority.crl(self.ca, self.revoked, time.time(), number=1)
         return BrokerCredentials(
@@ -68,15 +68,15 @@ class BrokerSite:
         )
 
     def device(self, name: str) -> Person:
-        """A device with a key of its own."""
+        """Issue a device identity."""
         return self._person(name, authority.issue_client)
 
     def viewer(self, name: str) -> Person:
-        """A dashboard."""
+        """Issue a read-only viewer identity."""
         return self._person(name, authority.issue_viewer)
 
     def hub(self) -> Person:
-        """The hub as a client of its broker."""
+        """Issue the hub's client identity."""
         return self._person("", lambda ca, _, *rest: authority.issue_hub(ca, *rest))
 
     def mosquitto(self, viewers: Iterable[str] = (), **changed) -> Mosquitto:
@@ -88,7 +88,7 @@ class BrokerSite:
         return Mosquitto(settings, self.material(viewers))
 
     def settings(self, person: Person, **changed) -> MqttSettings:
-        """How a person connects."""
+        """Return the MQTT settings for a client."""
         return MqttSettings(
             host=HOST, port=self.port, tls=person.tls, **{"client_id": person.name, **changed}
         )
@@ -100,7 +100,7 @@ class BrokerSite:
 
 
 def free_port() -> int:
-    """A port nobody listens on now."""
+    """Return an unused TCP port."""
     with socket.create_server((HOST, 0)) as server:
         return int(server.getsockname()[1])
 
@@ -138,7 +138,7 @@ async def online(settings: MqttSettings, *topics: str) -> AsyncIterator[MqttClie
 
 
 async def until(broker: MqttClient, kind: type[MqttEvent]) -> MqttEvent:
-    """The next event of a kind; what comes before is passed over."""
+    """Return the next event of a type, skipping all others."""
     async with asyncio.timeout(PATIENCE):
         async for event in broker:
             if isinstance(event, kind):
@@ -148,15 +148,15 @@ async def until(broker: MqttClient, kind: type[MqttEvent]) -> MqttEvent:
 
 async def messages(broker: MqttClient, count: int) -> list[tuple[str, bytes]]:
     """The next ``count`` messages."""
-    found = []
+    received = []
     for _ in range(count):
         message = await until(broker, MqttMessage)
-        found.append((message.topic, message.payload))
-    return found
+        received.append((message.topic, message.payload))
+    return received
 
 
 async def silence(broker: MqttClient, *, lasting: float = 0.3) -> bool:
-    """Whether no message comes for a while."""
+    """Return whether no message arrives for ``lasting`` seconds."""
     try:
         async with asyncio.timeout(lasting):
             async for event in broker:
@@ -168,7 +168,7 @@ async def silence(broker: MqttClient, *, lasting: float = 0.3) -> bool:
 
 
 async def eventually(condition: Callable[[], bool]) -> None:
-    """Wait until something real has happened."""
+    """Poll until the condition is true."""
     async with asyncio.timeout(PATIENCE):
         while not condition():  # noqa: ASYNC110 - other processes set no events
             await asyncio.sleep(0.02)

@@ -1,4 +1,4 @@
-"""Real brokers that are not the hub's own, on loopback, and a hub that uses them."""
+"""External MQTT brokers on loopback, and a hub that uses them."""
 
 import socket
 import subprocess
@@ -24,15 +24,15 @@ NAME, FIRST, SECOND = "broker.test", "127.0.0.2", "127.0.0.3"
 
 @contextmanager
 def hub_of(folder: Path, *machines: str) -> Iterator[RealHub]:
-    """Give an adopted hub, for which alone `NAME` has these addresses."""
+    """Yield an adopted hub whose private /etc/hosts resolves `NAME` to these addresses."""
     hosts = folder / "hosts"
     hosts.write_text("".join(f"{each} {NAME}\n" for each in machines))
     bind = f'mount --bind {hosts} /etc/hosts && RESOLV_MULTI=on exec "$@"'
     with hubs.site(folder) as site:
         fingerprint, _, code = site.init().partition(":")
-        with (site.state / "hub.toml").open("a") as told:
-            told.write(f'broker = "mqtts://{NAME}:{site.broker_port}"\n')
-            told.write("announce = false\n")
+        with (site.state / "hub.toml").open("a") as config:
+            config.write(f'broker = "mqtts://{NAME}:{site.broker_port}"\n')
+            config.write("announce = false\n")
         site.start("unshare", "--mount", "sh", "-c", bind, "sh")
         hub = RealHub(site=site, fingerprint=fingerprint, code=code)
         hub.adopt()
@@ -40,24 +40,24 @@ def hub_of(folder: Path, *machines: str) -> Iterator[RealHub]:
 
 
 def written(hub: RealHub, product: str) -> Path:
-    """Return the folder that the hub wrote for a product."""
+    """Return the folder with the configuration that the hub generates for a broker product."""
     folder = hub.site.folder / product
     if not folder.exists():
-        code, said = real_hub.run(hub, "broker", str(folder), "--for", product)
-        assert code == 0, said
+        code, output = real_hub.run(hub, "broker", str(folder), "--for", product)
+        assert code == 0, output
     return folder
 
 
 def listens(address: str, port: int) -> bool:
-    """Whether TLS is answered there."""
-    with tls.unverified_context().wrap_socket(socket.socket()) as knocking:
-        knocking.settimeout(hubs.PATIENCE)
-        return knocking.connect_ex((address, port)) == 0
+    """Return whether a TLS handshake succeeds at the address."""
+    with tls.unverified_context().wrap_socket(socket.socket()) as client:
+        client.settimeout(hubs.PATIENCE)
+        return client.connect_ex((address, port)) == 0
 
 
 @dataclass(slots=True)
 class Machines:
-    """Brokers by address; leaving the context ends them."""
+    """Broker processes by address; leaving the context kills them."""
 
     hub: RealHub
     running: dict[str, subprocess.Popen[bytes]] = field(default_factory=dict)
@@ -86,13 +86,13 @@ class Machines:
             self.wait(address)
 
     def mosquitto(self, address: str, **changes: str) -> None:
-        """Start one with the hub's settings, but for ``changes``; "" leaves one out."""
+        """Start Mosquitto with the hub's settings plus ``changes``; an empty value omits one."""
         folder = written(self.hub, "mosquitto")
         lines = filter(None, (folder / "mosquitto.conf").read_text().splitlines())
-        told = {"user": "root"} | dict(e.split(" ", 1) for e in lines) | changes
-        told["listener"] += f" {address}"
+        settings = {"user": "root"} | dict(e.split(" ", 1) for e in lines) | changes
+        settings["listener"] += f" {address}"
         path = folder / f"{address}.conf"
-        path.write_text("".join(f"{k} {v}\n" for k, v in told.items() if v))
+        path.write_text("".join(f"{k} {v}\n" for k, v in settings.items() if v))
         self.start(address, "mosquitto", "-c", str(path))
 
     def start(self, address: str, *argv: str) -> None:
@@ -110,7 +110,7 @@ class Machines:
         self.hub.until(f"{address} listens", is_up)
 
     def kill(self, address: str) -> None:
-        """End a machine without mercy."""
+        """Kill a broker with SIGKILL."""
         process = self.running.pop(address)
         process.kill()
         process.wait()
@@ -120,7 +120,7 @@ class Machines:
 async def device_at(
     hub: RealHub, address: str, device: Device, certificate: bytes
 ) -> AsyncIterator[Probe]:
-    """Give a device that has said at one machine that it is here."""
+    """Yield a device that has published its online status at one broker."""
     way = (address, hub.site.broker_port)
     settings = replace(hub.connection(device, certificate), host=NAME, through=way)
     name = NodeName(device.name)

@@ -1,6 +1,6 @@
-"""Debian's Chromium, without a screen: pages as a person sees them, and its complaints.
+"""Headless Chromium for dashboard tests; records console errors.
 
-Pages are looked at with Inter as the font of the system, wherever the tests run.
+The system font is set to Inter, so that pages render the same everywhere.
 """
 
 import os
@@ -36,14 +36,14 @@ DESK, PHONE = {"width": 1440, "height": 900}, {"width": 390, "height": 844}
 
 @dataclass(slots=True)
 class Visitor:
-    """Who came by the link that `edgectl dashboard` prints; ``wrong`` stays empty."""
+    """A browser logged in by the link from `edgectl dashboard`; ``wrong`` must stay empty."""
 
     browser: Browser
     address: str
     keys: Any
-    """What the link gave: the cookie."""
+    """Browser storage state with the session cookie."""
     wrong: list[str] = field(default_factory=list)
-    """Errors in the console, and requests that leave the hub."""
+    """Console errors, and requests to other origins."""
 
     def look(self, path: str, size: dict[str, int] = DESK, **options: Any) -> Page:
         """Open a page in a window of its own."""
@@ -60,17 +60,17 @@ class Visitor:
         return page
 
     def watch(self, context: BrowserContext) -> None:
-        """Write down what should not be."""
+        """Record console errors and requests to other origins."""
         context.set_default_timeout(PATIENCE * 1000)
-        context.on("console", lambda said: self._hear(said.type, said.text))
-        context.on("weberror", lambda error: self._hear("error", str(error.error)))
-        context.on("request", lambda request: self._follow(request.url))
+        context.on("console", lambda said: self._on_console(said.type, said.text))
+        context.on("weberror", lambda error: self._on_console("error", str(error.error)))
+        context.on("request", lambda request: self._on_request(request.url))
 
-    def _hear(self, kind: str, text: str) -> None:
+    def _on_console(self, kind: str, text: str) -> None:
         if kind in {"error", "warning"}:
             self.wrong.append(f"{kind}: {text}")
 
-    def _follow(self, url: str) -> None:
+    def _on_request(self, url: str) -> None:
         if not url.startswith(f"{self.address}/"):
             self.wrong.append(f"asked {url}")
 
@@ -111,20 +111,20 @@ def visitor(lab: Lab, machine: str = "") -> Iterator[Visitor]:
     with serving, ending(serving), started(lab.folder, prefix) as browser:
         assert serving.stdout
         link = serving.stdout.readline().strip()
-        found = Visitor(browser, link.partition("/enter/")[0], None)
+        session = Visitor(browser, link.partition("/enter/")[0], None)
         context = browser.new_context()
-        found.watch(context)
+        session.watch(context)
         page = context.new_page()
         page.goto(link)
-        page.wait_for_url(f"{found.address}/")
-        found.keys = context.storage_state()
+        page.wait_for_url(f"{session.address}/")
+        session.keys = context.storage_state()
         context.close()
-        yield found
+        yield session
 
 
 @contextmanager
 def ending(process: "subprocess.Popen[str]") -> Iterator[None]:
-    """End a program at the end, whatever happens in between."""
+    """Terminate the process when the block exits."""
     try:
         yield
     finally:
@@ -132,7 +132,7 @@ def ending(process: "subprocess.Popen[str]") -> Iterator[None]:
 
 
 def type_in(lab: Lab, line: str) -> str:
-    """Run a command that a page gives, as it stands; return what is printed."""
+    """Run a command shown on a page verbatim; return its stdout."""
     program, *words = shlex.split(line)
     assert program == "edgectl", line
     return lab.edgectl(*words).stdout

@@ -1,9 +1,9 @@
-"""Build fleets of documents for tests: keys from names, shapes with sane defaults.
+"""Builders for test documents: keys derived from names, and structs with defaults.
 
-Everything follows from names (`signing_key("root")` is the same key in every run), so
-a failing test prints the same bytes twice. A shape is made by a function named like it
-(`deployment("web")`), changed by keyword, and signed by `signed` with whoever signs
-such a thing. `ledger_of` judges envelopes the way every party does.
+Everything is deterministic (`signing_key("root")` is the same key in every run), so failures are
+reproducible. Each struct has a builder of the same name (`deployment("web")`) that takes overrides
+as keywords. `signed` signs a document with its usual signer, and `ledger_of` verifies envelopes as
+the hub and devices do.
 """
 
 import functools
@@ -47,7 +47,7 @@ from edge.trust.device_rules import device_id
 from edge.trust.ledger import root_fingerprint
 
 FLEET = "shop"
-NOW = 1_800_000_000.0  # January 2027; nothing in a test asks the real clock
+NOW = 1_800_000_000.0  # January 2027; tests do not read the real clock
 DAY = 86_400.0
 IMAGE_ID = "sha256:" + "1" * 64
 MANIFEST = "sha256:" + "2" * 64
@@ -125,7 +125,7 @@ def _changed(document: Shape, changes: dict[str, Any]) -> Shape:
 
 
 def operator(name: str = "operator", **changes: Any) -> Operator:
-    """Return an operator whose keys come from the name ("operator" is `OPERATOR_PREFIX`)."""
+    """Return an operator whose keys derive from the name ("operator" is `OPERATOR`)."""
     made = Operator(
         name=name,
         key=signing_key(name).public,
@@ -185,15 +185,15 @@ def deployment(name: str = "web", version: int = 1, **changes: Any) -> Deploymen
 
 
 def tombstone(name: str = "web", version: int = 2, **changes: Any) -> Tombstone:
-    """Return the end of a deployment."""
+    """Return a tombstone, which deletes a deployment."""
     made = Tombstone(fleet=FLEET, name=name, version=version, issued_at=NOW)
     return _changed(made, changes)
 
 
 def voucher(identity: str = "v1", **changes: Any) -> Voucher:
-    """Return a voucher for 100 devices at site ``home``, open for a day around NOW.
+    """Return a voucher for 100 devices at site ``home``, valid for a day either side of NOW.
 
-    Its join key is `signing_key("join " + id)`; "v1" has `JOIN_FILE`.
+    Its join key is `signing_key("join " + id)`; that of "v1" is `JOIN`.
     """
     made = Voucher(
         fleet=FLEET,
@@ -209,7 +209,7 @@ def voucher(identity: str = "v1", **changes: Any) -> Voucher:
 
 
 def member(device: Device, version: int = 1, **changes: Any) -> Member:
-    """Return what a device says of itself, by voucher ``v1``."""
+    """Return a device's member document, enrolled with voucher ``v1``."""
     made = Member(
         fleet=FLEET,
         device=device.id,
@@ -236,12 +236,12 @@ def node(device: Device, version: int = 1, **changes: Any) -> Node:
 
 
 def revocation(version: int = 1, **changes: Any) -> Revocation:
-    """Return a revocation of nobody yet."""
+    """Return an empty revocation list."""
     return _changed(Revocation(fleet=FLEET, version=version, issued_at=NOW), changes)
 
 
 def secret(name: str, device: Device, value: bytes = b"hunter2", version: int = 1) -> Secret:
-    """Return a secret sealed to a device, signed inside by `OPERATOR_PREFIX`."""
+    """Return a secret sealed to a device; `OPERATOR` signs the inner value."""
     inside = SecretValue(
         fleet=FLEET, name=name, version=version, recipient=device.id, value=sealing.to_text(value)
     )
@@ -284,7 +284,7 @@ def status(slot: str, version: int = 1, **changes: Any) -> model.ReplicaStatus:
 
 
 def assignment(device: Device, seq: int = 1, **changes: Any) -> Assignment:
-    """Return the hub's word to a device; no replicas by default."""
+    """Return the hub's assignment for a device; no replicas by default."""
     made = Assignment(
         fleet=FLEET, node=device.name, device=device.id, generation=1, term=1, seq=seq
     )
@@ -292,19 +292,19 @@ def assignment(device: Device, seq: int = 1, **changes: Any) -> Assignment:
 
 
 def beacon(seq: int = 1, **changes: Any) -> Beacon:
-    """Return the hub's word that what it published is fresh."""
+    """Return a hub beacon, which confirms that published documents are fresh."""
     made = Beacon(fleet=FLEET, generation=1, term=1, seq=seq, at=NOW)
     return _changed(made, changes)
 
 
 def control(name: str = "web", version: int = 1, **changes: Any) -> Control:
-    """Return the operator's word on a rollout: pause it, by default."""
+    """Return a rollout control order; pause by default."""
     made = Control(fleet=FLEET, name=name, version=version, target=1, action="pause", issued_at=NOW)
     return _changed(made, changes)
 
 
 def integration(name: str = "prometheus", version: int = 1, **changes: Any) -> Integration:
-    """A program that may read; its token is ``name`` unless ``changes`` say else."""
+    """Return a read-only integration; its token defaults to ``name``."""
     token = f"sha256:{hashlib.sha256(name.encode()).hexdigest()}"
     made = Integration(
         fleet=FLEET, name=name, kind="prometheus", version=version, issued_at=NOW, token=token
@@ -313,7 +313,7 @@ def integration(name: str = "prometheus", version: int = 1, **changes: Any) -> I
 
 
 def rollout(**changes: Any) -> Rollout:
-    """Return a canary: n1 first, then everybody."""
+    """Return a canary rollout: n1 first, then all other devices."""
     made = Rollout(strategy="canary", waves=(Wave(nodes=("n1",)), Wave(share=10_000)))
     return _changed(made, changes)
 
@@ -331,7 +331,7 @@ def voters(*devices: Device, version: int = 1, **changes: Any) -> Voters:
 
 
 def maintenance(version: int = 1, **changes: Any) -> Maintenance:
-    """Return two hours of work at site ``home``."""
+    """Return a two-hour maintenance window for site ``home``."""
     made = Maintenance(fleet=FLEET, site="home", version=version, until=NOW + 7200, issued_at=NOW)
     return _changed(made, changes)
 
@@ -349,26 +349,26 @@ def site_member(device: Device, **changes: Any) -> SiteMember:
 
 
 def plan_slot(slot: str, device: Device, **changes: Any) -> PlanSlot:
-    """Return a movable slot and who holds it."""
+    """Return a movable slot that the device owns."""
     made = PlanSlot(slot=slot, node=device.name, device=device.id, version=1, term=1)
     return _changed(made, changes)
 
 
 def plan(*devices: Device, seq: int = 1, **changes: Any) -> Plan:
-    """Return the hub's word to site ``home``; without slots by default."""
+    """Return the site plan for ``home``; no slots by default."""
     members = tuple(site_member(each) for each in devices)
     made = Plan(fleet=FLEET, site="home", generation=1, term=1, seq=seq, members=members)
     return _changed(made, changes)
 
 
 def facts(**changes: Any) -> model.Facts:
-    """Return what a small board says of itself."""
+    """Return the hardware facts of a small board."""
     made = model.Facts(architecture="amd64", memory=1024 * model.MIB, cpus=4, disk=8192 * model.MIB)
     return _changed(made, changes)
 
 
 def report(device: Device, seq: int = 1, **changes: Any) -> Report:
-    """Return what a device says of itself in its first boot."""
+    """Return a device's report from its first boot."""
     made = Report(
         fleet=FLEET,
         node=device.name,
@@ -395,7 +395,7 @@ def digest(document: Document) -> str:
 
 
 def signed(document: Document, *keys: SigningKey) -> bytes:
-    """Return the envelope, signed by ``keys`` or by whoever signs such a document.
+    """Return the envelope, signed by ``keys`` or by the document's usual signer.
 
     A `Member`, `Report` or `CertificateRequest` is signed by the device of that name.
     """
@@ -453,7 +453,7 @@ def ledger_of(envelopes: Iterable[bytes], **changes: Any) -> trust.Ledger:
 
 
 def opened(data: bytes) -> tuple[Document, str]:
-    """Return the document in an envelope and its digest, without judging it."""
+    """Return the document in an envelope and its digest, without verifying it."""
     sealed = envelope.decode(data)
     return documents.parse(sealed.payload_type, sealed.body), sealed.digest
 

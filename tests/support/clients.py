@@ -1,4 +1,4 @@
-"""A client under constant load: it knows the addresses, and retries the next one."""
+"""A constant HTTP load whose clients fail over to the next address."""
 
 import threading
 import time
@@ -12,20 +12,20 @@ from tests.bench import answers
 PAUSE = 0.01
 """Seconds between two requests of one client."""
 PATIENCE = 2.0
-"""Seconds for one answer: who refuses does so at once, a busy machine is slow."""
+"""Seconds. A refusal is immediate, but a busy machine responds slowly."""
 CLIENTS = 2
 
 
 @dataclass(slots=True)
 class Load:
-    """What became of the requests."""
+    """Request counters."""
 
     addresses: Sequence[str]
     answered: int = 0
     failed: int = 0
     """Requests that no address answered."""
     refused: Counter[str] = field(default_factory=Counter)
-    """Tries that an address did not answer."""
+    """Failed attempts by address."""
     most_refused: int = 0
     """The most addresses that did not answer one request."""
     lock: threading.Lock = field(default_factory=threading.Lock)
@@ -51,7 +51,7 @@ class Load:
 
 @contextmanager
 def load(addresses: Sequence[str]) -> Iterator[Load]:
-    """Ask all the time, each client at another address first, until the block ends."""
+    """Send requests until the block ends; each client starts at a different address."""
     made, ended = Load(addresses), threading.Event()
 
     def client(number: int) -> None:

@@ -1,4 +1,4 @@
-"""Compose files in a folder that is a dictionary."""
+"""Converts Compose files that are held in memory."""
 
 import posixpath
 
@@ -11,7 +11,7 @@ from edge.errors import ManifestError
 
 
 class Folder:
-    """`Beside` of files that a test names."""
+    """An in-memory project folder."""
 
     def __init__(self, files):
         self.files = {name: text.encode() for name, text in files.items()}
@@ -33,16 +33,16 @@ class Folder:
 
 
 def converted(text, files=(), environment=(), **picked):
-    """The manifest for a Compose file, and what is told of it."""
+    """Convert a Compose file; the result has the manifest and the notices."""
     chosen = ComposeOptions(**picked)
-    said = ConversionRequest(
+    request = ConversionRequest(
         file="compose.yaml", name="shop", environment=dict(environment), options=chosen
     )
-    return project.convert(text, said, Folder(dict(files)))
+    return project.convert(text, request, Folder(dict(files)))
 
 
 def service(lines, files=(), **asked):
-    """The table of the one workload of a file, written in a few lines."""
+    """Convert one service, given as YAML lines; return its workload table."""
     body = "".join(f"    {line}\n" for line in lines.split("\n"))
     text = f"services:\n  web:\n    image: example.org/web:1\n{body}"
     found = converted(text, files, **asked)
@@ -51,7 +51,7 @@ def service(lines, files=(), **asked):
 
 
 def parse(found):
-    """What the ordinary parser makes of it."""
+    """Parse the converted manifest with the ordinary parser."""
     try:
         return manifest.parse(toml.format_manifest(found.content), file="compose.yaml")
     except ManifestError as error:
@@ -59,7 +59,7 @@ def parse(found):
 
 
 def remarks(lines, files=(), **asked):
-    """What is told of such a service, in one text."""
+    """Convert one service; return the notices as one text."""
     body = "".join(f"    {line}\n" for line in lines.split("\n"))
     text = f"services:\n  web:\n    image: example.org/web:1\n{body}"
     return "\n".join(converted(text, files, **asked).notices)

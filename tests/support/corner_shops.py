@@ -1,7 +1,7 @@
-"""The invented fleet of the dashboard's design, as a hub knows it: shops and depots.
+"""The hub state of a fictional fleet of shops and depots, for dashboard tests.
 
-Nothing is signed, so that thousands of devices are there at once. By default all is
-well; `troubled` is the afternoon that the design shows.
+Nothing is signed, so thousands of devices can be created quickly. The fleet is healthy by default;
+one variant has every kind of fault.
 """
 
 import hashlib
@@ -38,7 +38,7 @@ KEYS = DeviceKeys(sign="s", seal="s", mesh="m", wireguard="w", tls="t")
 
 
 def at(clock: str) -> float:
-    """Return a moment of the day: ``at("14:02:07")``."""
+    """Return a timestamp on the fleet's day: ``at("14:02:07")``."""
     hours, minutes, seconds = (int(each) for each in f"{clock}:00".split(":")[:3])
     return NOW - NOW % builders.DAY + hours * 3600 + minutes * 60 + seconds
 
@@ -50,7 +50,7 @@ def print_of(name: str) -> str:
 
 @dataclass
 class Shops:
-    """A hub's memory that is filled by saying what there is."""
+    """A builder of hub state."""
 
     now: float = NOW
     events: tuple[Event, ...] = ()
@@ -58,22 +58,22 @@ class Shops:
         default_factory=lambda: HubState(hub="h", ledger=Ledger(fleet=FLEET, anchor=""))
     )
     runs: dict[str, list[ReplicaStatus]] = field(default_factory=dict)
-    """Device → what it says it runs."""
+    """Device → the replicas that it reports."""
     sites: dict[str, list[str]] = field(default_factory=dict)
-    """Site → its devices that hear each other."""
+    """Site → the devices in its mesh."""
     where: dict[str, str] = field(default_factory=dict)
     """Device → its site."""
     lost: dict[str, str] = field(default_factory=dict)
-    """Device → the state that its neighbours say it is in."""
+    """Device → its state according to its neighbours."""
     _seq: int = 0
 
     def add_document(self, document: Document) -> None:
-        """Believe a document that nobody signed."""
+        """Add an unsigned document as if it had been verified."""
         self._seq += 1
         self.state.add_own_document(document, f"sha256:{self._seq:064x}", b"")
 
     def site(self, name: str, devices: Iterable[str] = STORE) -> list[str]:
-        """Open a site, with what belongs on its devices running there."""
+        """Add a site whose devices run the workloads of their roles."""
         names = [f"{name}-{each}" for each in devices]
         for device in names:
             self.join(device, name)
@@ -83,7 +83,7 @@ class Shops:
         return names
 
     def join(self, name: str, site: str, **changes: Any) -> None:
-        """Let a device in."""
+        """Add an approved device."""
         role = name.removeprefix(f"{site}-").partition("-")[0]
         member = Member(
             fleet=FLEET, device=print_of(name), name=name, version=1, voucher="", keys=KEYS
@@ -105,7 +105,7 @@ class Shops:
         self.where[name] = site
 
     def queue(self, name: str, site: str) -> None:
-        """Let a device wait for its approval."""
+        """Add a device that awaits approval."""
         token = Voucher(
             fleet=FLEET,
             id=f"v-{site}",
@@ -131,14 +131,14 @@ class Shops:
         self.add_report(name, at=self.now)
 
     def run(self, name: str, slot: str, **changes: Any) -> None:
-        """Have a device run a replica, as it is wanted; healthy by default."""
+        """Run a replica on a device at the current revision; healthy by default."""
         version = VERSIONS.get(slot.partition("/")[0], 1)
         status = builders.status(slot, **{"version": version, **changes})
         kept = [each for each in self.runs[name] if each.slot != slot]
         self.runs[name] = [*kept, status]
 
     def assign(self, name: str, *gone: str) -> None:
-        """Sign what a device runs now, but for slots that others took over."""
+        """Assign a device the replicas that it runs, except the slots in ``gone``."""
         places = tuple(
             builders.place(each.slot, each.version, term=each.term)
             for each in self.runs[name]
@@ -152,7 +152,7 @@ class Shops:
         )
 
     def add_report(self, name: str, at: float) -> None:
-        """Hear a device say what it runs and whom it hears."""
+        """Record a device's report of its replicas and neighbours."""
         self._seq += 1
         device = self.state.ledger.names[name]
         report = Report(
@@ -169,15 +169,15 @@ class Shops:
         )
         self.state.add_report(report, at, None)
 
-    def expire(self) -> "Shops":
-        """Assign what runs, and hear everybody now."""
+    def settle(self) -> "Shops":
+        """Assign all running replicas, and record a fresh report from every device."""
         for name in self.runs:
             self.assign(name)
             self.add_report(name, self.now)
         return self
 
     def silence(self, name: str, since: float, state: str = "unknown") -> None:
-        """Let the broker say that a device is gone, and neighbours how it is."""
+        """Mark a device offline at the broker; its neighbours report it as ``state``."""
         self.add_report(name, since)
         self.lost[name] = state
         device = self.state.ledger.names[name]
@@ -187,7 +187,7 @@ class Shops:
                 self.add_report(other, self.now)
 
     def relay(self, name: str, since: float) -> None:
-        """Cut a device from the hub; its neighbours pass its signs of life on."""
+        """Disconnect a device from the hub; its neighbours forward its heartbeats."""
         self.silence(name, since, "alive")
         self.state.heartbeats[print_of(name)] = ForwardedHeartbeat(
             sequence=2, text="b", at=self.now
@@ -209,7 +209,7 @@ class Shops:
 
 
 def deployments(shops: Shops) -> None:
-    """Sign what runs in the shops."""
+    """Add the fleet's deployments."""
     for slot, role in EVERY.items():
         name, workload = slot.split("/")
         every = builders.workload(workload, every=f"role={role}")
@@ -226,7 +226,7 @@ def _deploy(shops: Shops, name: str, workload: Any) -> None:
 
 
 def well(stores: int = 8) -> Shops:
-    """Return shops in which everybody plays."""
+    """Return a fleet in which every replica is healthy."""
     shops = Shops()
     for number in range(1, stores + 1):
         shops.site(f"store-{number}")
@@ -235,11 +235,11 @@ def well(stores: int = 8) -> Shops:
     shops.site("depot", DEPOT)
     shops.run("depot-spare-1", f"prices/prices.{stores + 1}")
     deployments(shops)
-    return shops.expire()
+    return shops.settle()
 
 
 def troubled() -> Shops:
-    """Return the afternoon of the design: one of each trouble."""
+    """Return a fleet with one fault of each kind."""
     shops = well()
     lost = at("14:02:07")
     shops.silence("store-7-till-2", lost, "dead")
@@ -263,15 +263,15 @@ def troubled() -> Shops:
 
 
 def happened() -> tuple[Event, ...]:
-    """Return what the hub told on the way there."""
+    """Return the events that led to those faults."""
     site, lost = "store-7", "store-7-till-2"
     ids = count(1)
 
-    def told(clock: float, kind: str, subject: str, text: str, **parts: Any) -> Event:
+    def event(clock: float, kind: str, subject: str, text: str, **parts: Any) -> Event:
         return Event(id=next(ids), at=clock, kind=kind, subject=subject, text=text, **parts)
 
     def at_store(kind: str, node: str, after: float, **parts: Any) -> Event:
-        return told(
+        return event(
             at("14:02:07") + after,
             kind,
             f"{node} {parts.get('slot', lost)}",
@@ -288,9 +288,9 @@ def happened() -> tuple[Event, ...]:
     dead: dict[str, Any] = {"dead_after": 0.9, "text": reason}
     others = [f"{site}-{each}" for each in STORE if each != "till-2"]
     return (
-        told(at("2:14"), "rollout", "signs", "revision 8 failed, all are back at 7"),
-        told(at("9:12:03"), "disconnected", "broker", "connection lost"),
-        told(at("9:16:11"), "connected", "broker", "republishing all retained messages"),
+        event(at("2:14"), "rollout", "signs", "revision 8 failed, all are back at 7"),
+        event(at("9:12:03"), "disconnected", "broker", "connection lost"),
+        event(at("9:16:11"), "connected", "broker", "republishing all retained messages"),
         *(at_store("dead", each, 0.9, **dead) for each in others),
         at_store("takeover", f"{site}-till-3", 0.9, **prices),
         at_store("served", f"{site}-till-3", 1.6, **prices, served_after=1.6),

@@ -1,7 +1,7 @@
-"""Bare Debian machines on a lab's switch: what a person has after installing Debian.
+"""Virtual machines with a fresh Debian installation, on a lab's switch.
 
-They boot Debian's own kernel. Everything that apt will be asked for is in its cache, so
-that no mirror is needed, and none is measured.
+They boot Debian's own kernel. Every package that tests install is already in apt's cache, so no
+mirror is needed and download time is not measured.
 """
 
 import fcntl
@@ -57,17 +57,17 @@ rm -r "$root/var/tmp/wanted"
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """A Debian that was just installed; no machine changes it."""
+    """A read-only base disk with a fresh Debian installation."""
 
     folder: Path
 
     @property
     def key(self) -> Path:
-        """The private key of whoever may log in as root."""
+        """The SSH private key for root."""
         return self.folder / "key"
 
     def boot(self, name: str) -> tuple[str, ...]:
-        """Return what has QEMU start its kernel, on a machine of this name."""
+        """Return the QEMU arguments that boot its kernel with this host name."""
         (kernel,) = self.folder.glob("root/boot/vmlinuz-*")
         (initrd,) = self.folder.glob("root/boot/initrd.img-*")
         line = f"{KERNEL} systemd.hostname={name}"
@@ -76,7 +76,7 @@ class Disk:
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A machine with it, driven as over SSH from a person's laptop."""
+    """A Debian virtual machine, controlled over SSH."""
 
     name: str
     guest: QemuGuest
@@ -84,11 +84,11 @@ class Machine:
     key: Path
 
     def type(self, line: str, given: bytes = b"", code: int = 0) -> str:
-        """Run what a person types as root; return all that it printed."""
+        """Run a shell command as root; return its stdout and stderr."""
         done = self._ssh(line, given)
-        said = done.stdout.decode(errors="replace")
-        assert done.returncode == code, f"{line}: {done.returncode}\n{said}"
-        return said
+        output = done.stdout.decode(errors="replace")
+        assert done.returncode == code, f"{line}: {done.returncode}\n{output}"
+        return output
 
     def put(self, path: Path) -> None:
         """Copy a file into root's home."""
@@ -99,7 +99,7 @@ class Machine:
         self.guest.start()
 
     def wait(self) -> None:
-        """Wait until it is up; then it knows its name, as Debian's installer has it."""
+        """Wait until it has booted, then write /etc/hosts as Debian's installer does."""
 
         def is_up() -> bool:
             return self._ssh("systemctl is-system-running --wait", b"").returncode in {0, 1}
@@ -125,8 +125,8 @@ class Machine:
 def install(folder: Path, suite: str, packages: Path, *more: str) -> Disk:
     """Install Debian on a disk in an empty folder.
 
-    What ours in the folder ``packages`` and Debian's called ``more`` depend on, and
-    recommend, is in apt's cache.
+    apt's cache holds the dependencies and recommendations of the .deb files in ``packages`` and of
+    the Debian packages named in ``more``.
     """
     download = DOWNLOAD.format(
         files=shlex.join(map(str, packages.glob("*_amd64.deb"))), more=shlex.join(more)
@@ -180,35 +180,35 @@ def _bootstrap(folder: Path, suite: str, include: str, more_script: str = "") ->
 
 @contextmanager
 def machines(lab: Lab, disk: Disk, *names: str) -> Iterator[tuple[Machine, ...]]:
-    """Boot machines with that disk; they are cut off in the end, and all is gone."""
-    made = state.recover(lab.name, lab.folder / "labs")
-    found = []
+    """Boot machines from the disk; power them off and delete their data afterwards."""
+    layout = state.recover(lab.name, lab.folder / "labs")
+    booted = []
     for number, name in enumerate(names, 1):
-        cable = guests.attach(made, number)
+        port = guests.attach(layout, number)
         hardware = VmHardware(
             architecture="amd64",
             serial=name,
-            mac=cable.mac,
-            tap=cable.tap,
+            mac=port.mac,
+            tap=port.tap,
             memory=MEMORY,
             accelerators=_accelerators(),
             extra_args=(*disk.boot(name), *PROCESSOR),
         )
         folder = lab.folder / f"guest-{name}"
-        guest = QemuGuest(disk.folder / "disk.img", folder, hardware, cable.command_prefix)
-        found.append(Machine(name, guest, cable.address, disk.key))
+        guest = QemuGuest(disk.folder / "disk.img", folder, hardware, port.command_prefix)
+        booted.append(Machine(name, guest, port.address, disk.key))
     try:
-        for each in found:
-            each.start()
-        for each in found:
-            each.wait()
-        yield tuple(found)
+        for machine in booted:
+            machine.start()
+        for machine in booted:
+            machine.wait()
+        yield tuple(booted)
     finally:
-        for each in found:
-            each.guest.factory_reset()
+        for machine in booted:
+            machine.guest.factory_reset()
 
 
 def _accelerators() -> tuple[str, ...]:
-    """Return KVM where the processor helps: not every /dev/kvm can run Debian."""
+    """Prefer KVM only if the CPU has virtualisation support; /dev/kvm alone is not enough."""
     flags = set(Path("/proc/cpuinfo").read_text().split())
     return ("kvm", "tcg") if flags & {"vmx", "svm"} else ("tcg",)

@@ -1,4 +1,4 @@
-"""A hub without a network: real keys, a real database, a clock that stands still."""
+"""A hub's state writer without a network: real keys, a real database and a fake clock."""
 
 import asyncio
 import functools
@@ -31,7 +31,7 @@ HOSTS = ("localhost", "127.0.0.1")
 
 
 class Clock:
-    """Time that passes when told to."""
+    """A clock that tests advance by hand."""
 
     def __init__(self, now: float = NOW) -> None:
         self.now = now
@@ -41,13 +41,13 @@ class Clock:
 
 
 class Outlet:
-    """A broker that remembers what is retained; ``verdict`` is its answer."""
+    """A fake broker connection that stores messages and returns ``verdict`` for each."""
 
     def __init__(self) -> None:
         self.retained: dict[str, bytes] = {}
         self.sent: list[str] = []
         self.passed: list[tuple[str, bytes]] = []
-        """What was said and not kept."""
+        """Messages published without the retain flag."""
         self.verdict = PublishResult.ACCEPTED
 
     async def publish(
@@ -63,16 +63,16 @@ class Outlet:
         return self.verdict
 
     def held(self, topic: str) -> list[Any]:
-        """The documents a topic holds, opened."""
+        """Return the decoded documents retained on a topic."""
         data = self.retained.get(topic, b"")
         found = envelope.unbundle(data) if data else ()
         return [builders.opened(each)[0] for each in found]
 
 
 def make(folder: Path, **meta: str) -> HubIdentity:
-    """What `edge-hub init` makes; the code is `CODE_KEY` unless ``meta`` says else.
+    """Create the files of `edge-hub init`; the adoption code defaults to `CODE`.
 
-    All hubs of one process have the same CA, and each its own key.
+    All hubs in one process share a CA, but each has its own key.
     """
     for name, (content, mode) in _prepared(**(meta or {adoption.CODE_KEY: CODE})).items():
         (folder / name).write_bytes(content)
@@ -94,14 +94,14 @@ def _prepared(**meta: str) -> dict[str, tuple[bytes, int]]:
 
 @asynccontextmanager
 async def open_desk(folder: Path, clock: Clock | None = None) -> AsyncIterator[StateWriter]:
-    """A desk over the database in a folder, read anew."""
+    """Yield a state writer, freshly loaded from the database in ``folder``."""
     async with DatabaseThread(
         connect.open_database(settings.load({}, {"state": folder}))
-    ) as archive:
+    ) as database:
         me = identity.load(folder)
-        desk = StateWriter(me, archive, clock or Clock(), 90 * DAY)
-        await desk.open()
-        yield desk
+        writer = StateWriter(me, database, clock or Clock(), 90 * DAY)
+        await writer.open()
+        yield writer
 
 
 def trust_for(me: HubIdentity, version: int = 1, **changes: Any) -> Trust:
@@ -111,38 +111,38 @@ def trust_for(me: HubIdentity, version: int = 1, **changes: Any) -> Trust:
     return builders.trusted(version, **fields)
 
 
-async def post(desk: StateWriter, *envelopes: bytes, code: str = "") -> BundleResponse:
-    """Hand documents in, as one bundle."""
-    return await desk.submit(envelope.bundle(envelopes), code)
+async def post(writer: StateWriter, *envelopes: bytes, code: str = "") -> BundleResponse:
+    """Submit documents as one bundle."""
+    return await writer.submit(envelope.bundle(envelopes), code)
 
 
-async def founded(desk: StateWriter, *devices: Device) -> None:
-    """Adopt the hub and let devices in by voucher ``v1``."""
-    answer = await post(desk, signed(trust_for(desk.identity)), code=CODE)
+async def founded(writer: StateWriter, *devices: Device) -> None:
+    """Adopt the hub and enrol the devices with voucher ``v1``."""
+    answer = await post(writer, signed(trust_for(writer.identity)), code=CODE)
     assert answer.status == 200, answer
     members = (signed(builders.member(each)) for each in devices)
-    answer = await post(desk, signed(builders.voucher()), *members)
+    answer = await post(writer, signed(builders.voucher()), *members)
     assert answer.status == 200, answer
 
 
-def report(desk: StateWriter, device: Device, seq: int = 1, **changes: Any) -> None:
-    """Let a device report, live."""
+def report(writer: StateWriter, device: Device, seq: int = 1, **changes: Any) -> None:
+    """Deliver a live (not retained) report from a device."""
     data = signed(builders.report(device, seq, **changes))
     topic = f"edge/v1/{FLEET}/nodes/{device.name}/report"
-    desk.handle_message(MqttMessage(topic=topic, payload=data, retain=False))
+    writer.handle_message(MqttMessage(topic=topic, payload=data, retain=False))
 
 
 def root_fingerprint() -> str:
-    """What `edge-hub init --root` is given."""
+    """Return the value for `edge-hub init --root`."""
     return ledger_root_fingerprint(builders.trusted().root)
 
 
 async def soon(event: asyncio.Event) -> None:
-    """Wait for something that happens at once."""
+    """Wait up to five seconds for an event."""
     async with asyncio.timeout(5):
         await event.wait()
 
 
 def row(document: Document, data: bytes) -> DocumentRow:
-    """A document as the database keeps it, whoever signed it."""
+    """Return a document's database row, without verifying the signature."""
     return records.document_row(document, builders.digest(document), data, NOW)

@@ -1,4 +1,4 @@
-"""Plans for tests: two versions of a deployment meet a fleet of devices by name."""
+"""Builders for deploy plans: two revisions of a deployment and a fleet."""
 
 from typing import Any
 
@@ -14,13 +14,13 @@ from tests.support import builders as a
 
 
 def version(number: int, *workloads: Workload, **changes: Any) -> Deployment:
-    """Return a version of ``web``; without workloads the one of the builders."""
+    """Return a revision of ``web``, with the default workload if none is given."""
     made = workloads or (a.workload("web"),)
     return a.deployment("web", number, workloads=made, **changes)
 
 
 def next_version(*workloads: Workload, **limits: Any) -> Deployment:
-    """Return version 2 under the limits of a rollout, with version 1 as way back."""
+    """Return revision 2 with rollout limits, which rolls back to revision 1."""
     return version(2, *workloads, rollout=a.rollout(**limits), fallback=1)
 
 
@@ -34,22 +34,21 @@ def view(name: str, **changes: Any) -> NodeView:
 def ground(
     before: Deployment | None, after: Deployment, *nodes: NodeView, **changes: Any
 ) -> ImpactInput:
-    """Return what the versions meet."""
     named = {node.name: node for node in nodes}
     return ImpactInput(before=before, after=after, nodes=named, **changes)
 
 
-def planned(found: ImpactInput, places: dict[str, str], where: dict[str, str]) -> DeployPlan:
+def planned(inputs: ImpactInput, places: dict[str, str], where: dict[str, str]) -> DeployPlan:
     """Return the plan; ``where`` is slot → device now, ``places`` afterwards."""
     placed = Placement(places=_named(places))
-    made = plans.make_plan(found.before, found.after, placed, _named(where))
-    return impact.add_impact(made, found)
+    made = plans.make_plan(inputs.before, inputs.after, placed, _named(where))
+    return impact.add_impact(made, inputs)
 
 
-def stays(found: ImpactInput, count: int) -> DeployPlan:
+def stays(inputs: ImpactInput, count: int) -> DeployPlan:
     """Return the plan for ``web.1`` on n1, ``web.2`` on n2 and so on, all in place."""
     places = {f"web/web.{number}": f"n{number}" for number in range(1, count + 1)}
-    return planned(found, places, places)
+    return planned(inputs, places, places)
 
 
 def _named(places: dict[str, str]) -> dict[Slot, NodeName]:

@@ -1,4 +1,4 @@
-"""A runtime that does nothing but write down what it was asked."""
+"""A fake container runtime that only records calls."""
 
 from pathlib import Path
 
@@ -8,7 +8,7 @@ from node.containers.user_ids import UserIds
 
 
 class FakeRuntime:
-    """Implements `Runtime` of the node; answers are attributes, calls are `asked`."""
+    """Implements the node's `Runtime`; results come from attributes, calls go to `asked`."""
 
     def __init__(self) -> None:
         """Answer with one user, the loopback, and success."""

@@ -1,4 +1,4 @@
-"""What tests fetch of others, and keep outside the tree for the next run."""
+"""A cache of third-party downloads, kept outside the checkout between runs."""
 
 import fcntl
 import hashlib
@@ -12,7 +12,7 @@ from pathlib import Path
 def kept(name: str, made_from: Path, make: Callable[[Path], None]) -> Path:
     """Return a folder that ``make`` filled, now or in an earlier run.
 
-    It is made anew when what is in the folder ``made_from`` changes.
+    It is rebuilt when the files in ``made_from`` change.
     """
     home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "tutti")
     home.mkdir(parents=True, exist_ok=True)
@@ -22,11 +22,11 @@ def kept(name: str, made_from: Path, make: Callable[[Path], None]) -> Path:
     with (home / f"{name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # two clones may want it at once
         if not folder.exists():
-            half = home / f"{name}.half"
-            shutil.rmtree(half, ignore_errors=True)
-            half.mkdir()
-            make(half)
-            half.rename(folder)
+            partial = home / f"{name}.half"
+            shutil.rmtree(partial, ignore_errors=True)
+            partial.mkdir()
+            make(partial)
+            partial.rename(folder)
     return folder
 
 

@@ -1,10 +1,10 @@
-"""What devices tell of themselves in numbers."""
+"""Builds metrics messages from devices."""
 
 from edge.telemetry import aggregation
 from edge.telemetry.messages import MetricsMessage
 
 
 def told(values: dict[str, float], at: float, workload: str = "") -> MetricsMessage:
-    """Figures that were measured at one moment."""
-    stretch = aggregation.window_from_sample(values, at, 60.0)
-    return MetricsMessage(workload=workload, window=stretch, is_past=False)
+    """Return a message with a single sample of each value."""
+    window = aggregation.window_from_sample(values, at, 60.0)
+    return MetricsMessage(workload=workload, window=window, is_past=False)

@@ -1,4 +1,4 @@
-"""A shop of blank devices: an image built by edgectl, booted beside a lab's hub."""
+"""Blank virtual devices that boot an image built by edgectl and join a lab's hub."""
 
 import os
 import signal
@@ -24,9 +24,10 @@ RECIPE = os.environ.get("TUTTI_RECIPE", "debian-amd64")
 ARCHITECTURE: Architecture = "arm64" if RECIPE.endswith("arm64") else "amd64"
 SITE = "shop"
 JOINS_WITHIN = 1200.0
-"""Seconds, for a device that is emulated on cores with much else to do.
+"""Seconds, for an emulated device on busy cores.
 
-Alone one takes 60, or 240 where no processor helps to emulate."""
+On an idle machine it takes 60, or 240 without hardware virtualisation.
+"""
 STEP = 2**30
 """Bytes that qemu-io writes at a time; it takes less than two billion."""
 SSH = ("-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null")
@@ -47,25 +48,24 @@ class Shop:
         return self.lab.folder / "key"
 
     def plug_in(self, number: int, *more: str, clock: str = "utc") -> QemuGuest:
-        """Put a blank device on the lab's switch; it is off, and its clock says so.
+        """Attach a blank, powered-off device to the lab's switch, with its RTC at ``clock``.
 
-        Number 1 is the one that `edgectl image run` puts there. ``more`` are words for
-        QEMU.
+        Number 1 uses the same port as `edgectl image run`. ``more`` are extra QEMU arguments.
         """
-        made = state.recover(self.lab.name, self.lab.folder / "labs")
-        cable = guests.attach(made, number)
+        layout = state.recover(self.lab.name, self.lab.folder / "labs")
+        port = guests.attach(layout, number)
         hardware = VmHardware(
             architecture=ARCHITECTURE,
             serial=f"S{number}",
-            mac=cable.mac,
-            tap=cable.tap,
+            mac=port.mac,
+            tap=port.tap,
             clock=clock,
             extra_args=more,
         )
         folder = self.lab.folder / f"guest{number}"
-        guest = QemuGuest(self.image, folder, hardware, cable.command_prefix)
+        guest = QemuGuest(self.image, folder, hardware, port.command_prefix)
         self.guests.append(guest)
-        self.addresses.append(cable.address)
+        self.addresses.append(port.address)
         return guest
 
     def inside(self, number: int, command: str) -> str:
@@ -95,7 +95,7 @@ class Shop:
 
     @contextmanager
     def paused(self, process: str) -> Iterator[None]:
-        """Let one of the lab's processes stand still: it takes calls, says nothing."""
+        """Suspend a lab process with SIGSTOP: it accepts connections but never responds."""
         pid = self._pid(process)
         os.kill(pid, signal.SIGSTOP)
         try:
@@ -112,8 +112,8 @@ class Shop:
     def wipe(self, number: int, label: str) -> None:
         """Cut a device's power, and fill one partition of its disk with zeros."""
         block = f"/sys/class/block/$(basename $(realpath /dev/disk/by-partlabel/{label}))"
-        told = self.inside(number, f"cat {block}/start {block}/size")
-        start, size = (int(each) * 512 for each in told.split())
+        extent = self.inside(number, f"cat {block}/start {block}/size")
+        start, size = (int(each) * 512 for each in extent.split())
         guest = self.guests[number]
         guest.kill()
         for at in range(start, start + size, STEP):
@@ -123,10 +123,10 @@ class Shop:
             subprocess.run([*words, disk], check=True, capture_output=True)
 
     def wait_for_members(self, count: int) -> list[dict[str, Any]]:
-        """Return the members, once there are so many."""
-        told = f"{count} devices are ready"
+        """Wait until ``count`` devices are ready, and return them."""
+        description = f"{count} devices are ready"
         try:
-            wait(lambda: len(members(self.lab)) == count, told, within=JOINS_WITHIN)
+            wait(lambda: len(members(self.lab)) == count, description, within=JOINS_WITHIN)
         except AssertionError as error:
             consoles = "\n".join(guest.console()[-1500:] for guest in self.guests)
             raise AssertionError(f"{error}\n{consoles}") from error
@@ -144,7 +144,7 @@ def members(lab: Lab, site: str = SITE) -> list[dict[str, Any]]:
 
 
 def wait_for_answer(url: str, within: float = JOINS_WITHIN) -> None:
-    """Wait until somebody answers at an address."""
+    """Wait until the URL returns a response."""
     words = ("curl", "-s", "-m", "2", url)
 
     def answers() -> bool:
@@ -155,7 +155,7 @@ def wait_for_answer(url: str, within: float = JOINS_WITHIN) -> None:
 
 @contextmanager
 def by_the_page(lab: Lab) -> Iterator[str]:
-    """Build an image and boot it, all as docs/firmware.md has it; lend its address."""
+    """Build and boot an image with the commands of docs/firmware.md; yield its address."""
     block = PAGE.read_text().split("```")[1]
     token, build, run, *_ = (each.partition(" #")[0] for each in block.splitlines()[1:])
     folder = lab.folder / "page"
@@ -208,7 +208,7 @@ def shop(folder: Path, *, uses: int = 3, network: str = "") -> Iterator[Shop]:
 
 
 def build(made: Lab) -> None:
-    """Build an image that tests can look into: the page's, and an SSH server."""
+    """Build the documented image plus an SSH server, so that tests can inspect it."""
     began_at = time.monotonic()
     made.edgectl(
         *("image", "build", RECIPE, "--join", "join.toml"),

@@ -1,4 +1,4 @@
-"""Fleets in the hub's memory: standings and signals for the pure modules' tests."""
+"""Builders of the hub's in-memory fleet state, for tests of its pure modules."""
 
 from typing import Any
 
@@ -15,7 +15,7 @@ from tests.support.builders import NOW, Device
 
 
 def heard(device: Device, at: float = NOW, **changes: Any) -> ReceivedReport:
-    """Return a device's first report as the hub heard it."""
+    """Return a device's first report as the hub records it."""
     report = builders.report(device, **changes)
     return devices.record_report(report, at, report.facts)
 
@@ -26,21 +26,21 @@ def signals(*devices: Device, **changes: Any) -> DeviceSignals:
 
 
 def standings(ledger: Ledger, *reporting: Device) -> dict[NodeName, DeviceStatus]:
-    """Return the members of a ledger as of NOW, some of them reporting."""
+    """Return the status of each member at NOW; only ``reporting`` have sent a report."""
     return devices.device_statuses(ledger, signals(*reporting), NOW)
 
 
 def shelf_of(*envelopes: bytes) -> DocumentCache:
-    """Return a shelf with every envelope, judged by nobody."""
-    shelf = DocumentCache()
+    """Return a document cache with these envelopes, unverified."""
+    cache = DocumentCache()
     for each in envelopes:
         document, digest = builders.opened(each)
-        shelf.put(document, digest, each)
-    return shelf
+        cache.put(document, digest, each)
+    return cache
 
 
 def desired(*deployments: Deployment, generation: int = 1, **places: str) -> DesiredPlacement:
-    """Return what is wanted; places are spelled ``web_1="n1"`` for ``web/web.1``."""
+    """Return a desired placement; ``web_1="n1"`` puts ``web/web.1`` on n1."""
     return DesiredPlacement(
         deployments={each.name: each for each in deployments},
         places={_slot(short): NodeName(node) for short, node in places.items()},
@@ -49,12 +49,12 @@ def desired(*deployments: Deployment, generation: int = 1, **places: str) -> Des
 
 
 def known(
-    standings: dict[NodeName, DeviceStatus], *last: Assignment, **changes: Any
+    statuses: dict[NodeName, DeviceStatus], *last: Assignment, **changes: Any
 ) -> CurrentPlacement:
-    """Return what the hub remembers: the last assignment of each device."""
+    """Return a current placement from the last assignment of each device."""
     fields: dict[str, Any] = {
         "fleet": builders.FLEET,
-        "statuses": standings,
+        "statuses": statuses,
         "last": {each.device: each for each in last},
         "slot_owners": {},
     }

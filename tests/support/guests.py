@@ -1,4 +1,4 @@
-"""Disks for virtual machines to boot: one sector, a small Linux, a whole Debian."""
+"""Boot disks for virtual machines: a single boot sector, a small Linux, a full Debian."""
 
 import shutil
 import subprocess
@@ -59,7 +59,7 @@ qemu-img convert -O qcow2 raw ../disk
 
 
 def shouter(folder: Path) -> Path:
-    """Return a disk that boots at once, and says in upper case what is typed."""
+    """Return a disk that boots instantly and echoes input in upper case."""
     path = folder / "shouter.img"
     path.write_bytes(SHOUTER.ljust(510, b"\0") + b"\x55\xaa" + bytes(1 << 20))
     return path
@@ -67,18 +67,18 @@ def shouter(folder: Path) -> Path:
 
 def debian() -> Path:
     """Return Debian with cloud-init: qcow2, for UEFI."""
-    return _made("guest-debian", WHOLE)
+    return _build_disk("guest-debian", WHOLE)
 
 
 def push_qemu(lab: Lab) -> None:
-    """Build QEMU's image, beside the disks of a lab."""
+    """Build the QEMU image and push it to the lab's registry."""
     name = f"{lab.registry}/tutti-qemu:1"
     lab.edgectl("image", "qemu", name, "--architecture", "amd64")
 
 
 def open_till(lab: Lab) -> None:
     """Deploy the manual's example as it stands, with a small Linux: raw, for a BIOS."""
-    disk = _made("guest-till", SMALL)
+    disk = _build_disk("guest-till", SMALL)
     lab.edgectl("image", "disk", str(disk), f"{lab.registry}/till-os:4")
     lab.edgectl("node", "approve", "n1")
     lab.edgectl("registry", "mirror", "registry.example:5000", lab.registry)
@@ -94,11 +94,11 @@ def set_card(lab: Lab, deployment: str) -> None:
 
 
 def type_in(lab: Lab, name: str, line: str) -> str:
-    """Type a line at a guest's console; return what it showed then."""
+    """Type a line at a guest's console; return the output."""
     return lab.edgectl("exec", name, given=f"{line}\n").stdout
 
 
-def _made(name: str, script: str) -> Path:
+def _build_disk(name: str, script: str) -> Path:
     def make(folder: Path) -> None:
         subprocess.run(["sh", "-ec", f"exec >&2\n{script}"], cwd=folder, check=True)
         shutil.rmtree(folder / "work")

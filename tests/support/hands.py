@@ -1,6 +1,6 @@
-"""``edge-node`` started by hand on a lab's machine: with another clock, disk or name.
+"""Runs ``edge-node`` manually on a lab machine, with a different clock, disk or name.
 
-Whoever uses it ends the machine's own daemon first: two on one Podman undo each other.
+Stop the machine's own daemon first: two daemons on one Podman undo each other's work.
 """
 
 import json
@@ -25,7 +25,7 @@ ENDS_WITHIN = 10.0
 
 @dataclass(slots=True, kw_only=True)
 class Hand:
-    """One device: its name, its disk, and the process while it runs."""
+    """A manually started device: its name, its state folder and its process."""
 
     lab: Lab
     machine: str
@@ -42,17 +42,17 @@ class Hand:
 
     @property
     def run(self) -> Path:
-        """Its memory."""
+        """Its runtime directory."""
         return Path("/run/tutti") / self.lab.name / self.machine / f"node-{self.name}"
 
     @property
     def log(self) -> Path:
-        """What the daemon says; a new file with each start."""
+        """The daemon's log file, truncated at each start."""
         return self.lab.folder / f"{self.name}.log"
 
     @property
     def said(self) -> str:
-        """Return what the daemon said since its last start."""
+        """The daemon's output since its last start."""
         return self.log.read_text() if self.log.exists() else ""
 
     def words(self, verb: str) -> list[str]:
@@ -63,7 +63,7 @@ class Hand:
         return ["nsenter", inside, *node, *folders]
 
     def start(self) -> None:
-        """Start the daemon; it goes on by itself."""
+        """Start the daemon in the background."""
         socket = Path("/run/tutti") / self.lab.name / self.machine / "podman.sock"
         words = [*self.words("run"), "--name", self.name, "--join", str(self.join)]
         with self.log.open("wb") as log:
@@ -76,7 +76,7 @@ class Hand:
             )
 
     def end(self, number: signal.Signals = signal.SIGTERM) -> int:
-        """End the daemon; return its exit code. One that ended already is fine."""
+        """Stop the daemon if it still runs; return its exit code."""
         if self.process is None:
             return 0
         if self.process.poll() is None:
@@ -99,7 +99,7 @@ class Hand:
         return self.process is not None and self.process.poll() is None
 
     def ask(self, verb: str) -> Any:
-        """Return what ``edge-node VERB -o json`` prints, None while it cannot."""
+        """Return the output of ``edge-node VERB -o json``, or None if it fails."""
         done = subprocess.run(
             [*self.words(verb), "-o", "json"],
             env={**os.environ, "PYTHONPATH": str(ROOT)},
@@ -118,7 +118,7 @@ class Hand:
         return self.state_at_hub() == "ready"
 
     def state_at_hub(self) -> str:
-        """Return what the hub says of it, "" when it knows nothing."""
+        """Return the device's state at the hub, or an empty string if it is unknown there."""
         rows = self.lab.rows("get", "nodes")
         return next((row["state"] for row in rows if row["name"] == self.name), "")
 
@@ -130,9 +130,9 @@ class Hand:
 
 @contextmanager
 def hand(lab: Lab, machine: str, name: str, join: Path, **extra: str) -> Iterator[Hand]:
-    """Lend a device that is not started yet; end it afterwards, whatever happens.
+    """Yield a device that is not started yet, and kill it afterwards.
 
-    It gets its own copy of the join file: once enrolled, it removes it.
+    It gets its own copy of the join file, because it deletes the file after enrolment.
     """
     own = lab.machine(machine) / f"{name}.toml"
     shutil.copyfile(join, own)
@@ -153,12 +153,12 @@ def small_disk(device: Hand) -> Iterator[Path]:
         yield device.state / "ballast"
     finally:
         device.end(signal.SIGKILL)
-        # Its container goes on, and writes its log there.
+        # Lazy, because its container still runs and writes its log there.
         subprocess.run(["umount", "--lazy", str(device.state)], check=True)
 
 
 def fill(ballast: Path) -> None:
-    """Leave no block free."""
+    """Write to the file until the disk is full."""
     with ballast.open("wb", buffering=0) as file:
         try:
             while True:
@@ -169,19 +169,19 @@ def fill(ballast: Path) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """A wall clock to put before a daemon: it can be set while the daemon runs."""
+    """A fake wall clock for a daemon, which can be set while the daemon runs."""
 
     path: Path
 
     def set(self, when: str) -> None:
-        """Set it: ``@1970-01-02 00:00:00`` goes on from there, ``+0`` is the truth."""
+        """Set the time: ``@1970-01-02 00:00:00`` runs on from there; ``+0`` is the real time."""
         fresh = self.path.with_suffix(".new")
         fresh.write_text(when)
         fresh.replace(self.path)
 
     @property
     def environment(self) -> dict[str, str]:
-        """What makes a program believe it; the monotonic clocks stay as they are."""
+        """The variables that make a program use this clock; monotonic clocks are unaffected."""
         return {
             "LD_PRELOAD": faketime(),
             "FAKETIME_TIMESTAMP_FILE": str(self.path),
@@ -191,14 +191,14 @@ class Clock:
 
 
 def faketime() -> str:
-    """Return the library that lies about the time (Debian package libfaketime)."""
+    """Return the path of libfaketime."""
     found = sorted(Path("/usr/lib").glob(f"*/faketime/{FAKETIME}"))
     assert found, "libfaketime is not installed: run ./dev, or apt-get install faketime"
     return str(found[0])
 
 
 def daemon(lab: Lab, machine: str, program: str = "edge-node") -> int:
-    """Return the pid of a machine's own program, as the lab wrote it down."""
+    """Return the PID that the lab recorded for a machine's program."""
     record = lab.state / "processes" / f"{machine}.{program}"
     return int(json.loads(record.read_bytes())["pid"])
 

@@ -1,8 +1,8 @@
-"""A lab whose devices have hardware and folders that this machine has not.
+"""A lab whose devices have hardware and folders that the host lacks.
 
-Machines of a lab share the host's files. This lab runs in a mount namespace with a
-/dev, /run and /srv of its own, so nothing outside sees what is plugged in there, and a
-real stick or camera of the same name is never touched.
+Lab machines share the host's files. This lab runs in a mount namespace with its own /dev, /run and
+/srv, so its device nodes are invisible outside, and a real USB stick or camera of the same name is
+never touched.
 """
 
 import os
@@ -18,7 +18,7 @@ from tests.support import labs
 from tests.support.labs import Lab
 
 ZERO = os.makedev(1, 5)
-"""As good a device as any, and it has something to read."""
+"""/dev/zero, which serves as a readable device."""
 HOLDER = r"""
 # Copies of what other tests have mounted would keep their disks busy.
 findmnt -rno TARGET | grep -E "^($1|/run/tutti|/run/netns)/" | sort -r |
@@ -77,7 +77,7 @@ def lab(folder: Path, *words: str) -> Iterator[Lab]:
 
 
 def seen(lab: Lab, name: str) -> Path:
-    """Return where a path of the lab's devices is found from outside."""
+    """Return the path by which the host reaches a file in the lab's mount namespace."""
     assert lab.mounts is not None
     return lab.mounts.parents[1] / "root" / name.removeprefix("/")
 

@@ -1,4 +1,4 @@
-"""Somebody who listens on a machine's cable, as anybody on the LAN could."""
+"""Captures Ethernet frames on a lab machine, as anyone on the LAN could."""
 
 import subprocess
 import sys
@@ -24,18 +24,18 @@ SECONDS = 4
 
 
 def frames(lab: Lab, machine: str, meanwhile: Callable[[], None]) -> list[bytes]:
-    """Return what passed on a machine's cable while something else was done."""
+    """Return the frames captured on a machine's interface while ``meanwhile`` runs."""
     script = lab.folder / "hearing.py"
     script.write_text(SCRIPT)
     inside = f"--net=/run/netns/{lab.name}-{machine}"
     words = ["nsenter", inside, sys.executable, str(script), str(SECONDS)]
-    with subprocess.Popen(words, stdout=subprocess.PIPE) as hearing:
-        assert hearing.stdout is not None
-        assert hearing.stdout.readline() == b"hears\n"
+    with subprocess.Popen(words, stdout=subprocess.PIPE) as capture:
+        assert capture.stdout is not None
+        assert capture.stdout.readline() == b"hears\n"
         meanwhile()
-        said, found = hearing.stdout.read(), list[bytes]()
-    while said:
-        size = int.from_bytes(said[:4])
-        found.append(said[4 : 4 + size])
-        said = said[4 + size :]
-    return found
+        data, captured = capture.stdout.read(), list[bytes]()
+    while data:
+        size = int.from_bytes(data[:4])
+        captured.append(data[4 : 4 + size])
+        data = data[4 + size :]
+    return captured

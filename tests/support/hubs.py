@@ -1,4 +1,4 @@
-"""A real hub on loopback with its own Mosquitto, and edgectl as a person types it."""
+"""A real hub on loopback with its own Mosquitto, and edgectl to operate it."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from typing import Any
 from tests.support import programs
 
 ROOT = Path(__file__).parents[2]
-PATIENCE = 60.0  # seconds for anything real to happen
+PATIENCE = 60.0  # seconds
 LOOK_EVERY = 0.02
 
 
@@ -29,22 +29,21 @@ class Site:
     broker_port: int
     process: subprocess.Popen[bytes] | None = None
     extra: dict[str, str] = field(default_factory=dict)
-    """More of the environment, for edgectl."""
+    """Extra environment variables for edgectl."""
     host: str = "127.0.0.1"
 
     @property
     def url(self) -> str:
-        """Where the hub is."""
         return f"https://{self.host}:{self.port}"
 
     @property
     def home(self) -> Path:
-        """Where edgectl keeps things."""
+        """The operator's EDGE_HOME."""
         return self.folder / "home"
 
     @property
     def state(self) -> Path:
-        """Where the hub keeps things."""
+        """The hub's state folder."""
         return self.folder / "hub"
 
     def edgectl(
@@ -102,13 +101,13 @@ class Site:
                 return
 
     def stop(self) -> None:
-        """End the hub; a second time is fine."""
+        """Stop the hub if it is running."""
         if self.process is not None and self.process.poll() is None:
             self.process.send_signal(signal.SIGTERM)
             self.process.wait(PATIENCE)
 
     def until(self, fact: str, is_so: Any) -> None:
-        """Wait until something holds."""
+        """Poll until the condition is true; ``fact`` describes it."""
         deadline = time.monotonic() + PATIENCE
         while not is_so():
             assert time.monotonic() < deadline, f"not so: {fact}"
@@ -117,7 +116,7 @@ class Site:
 
 @contextmanager
 def site(folder: Path) -> Iterator[Site]:
-    """Give a hub that runs and belongs to nobody yet, and end it."""
+    """Yield a hub that is not yet initialised or started, and stop it afterwards."""
     made = Site(folder=folder, port=free_port(), broker_port=free_port())
     try:
         yield made
@@ -126,6 +125,6 @@ def site(folder: Path) -> Iterator[Site]:
 
 
 def free_port() -> int:
-    """Return a port nobody listens on."""
+    """Return an unused TCP port."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         return int(free.getsockname()[1])

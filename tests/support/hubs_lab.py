@@ -30,7 +30,7 @@ WHO = """SELECT client_addr,
 
 @dataclass
 class HubsLab:
-    """The lab, and what is asked of it again and again."""
+    """The lab, with helpers for its hubs and database."""
 
     lab: Lab
     machines: LabController
@@ -38,31 +38,30 @@ class HubsLab:
 
     @property
     def database(self) -> str:
-        """Where an administrator finds it."""
+        """The administrator's database URL."""
         machine = self.machines.lab.machine("db")
         return postgresql.url(machine.state, machine.address, user=ADMINISTRATOR)
 
     def address(self, machine: str) -> str:
-        """That of any machine."""
         return self.machines.lab.machine(machine).address
 
     def manifest(self, name: str = "web", more: str = "") -> str:
-        """Write a version that has other containers than the last one."""
+        """Write a manifest whose containers differ from those of the previous one."""
         text = WEB.format(name=name, number=next(self.numbers))
         return self.lab.manifest(name, text + more)
 
     def deploy(self, name: str = "web") -> None:
-        """Deploy one, to its end."""
+        """Deploy a new revision and wait for it."""
         self.lab.edgectl("deploy", self.manifest(name))
 
     def pid(self, hub: str) -> int | None:
-        """The process of a hub, if it has one."""
+        """Return a hub's PID, or None if it is not running."""
         return self.machines.pid_of(hub, "edge-hub")
 
     def both(self) -> list[str]:
         """Start hubs that ended, as systemd would; return leader and follower."""
 
-        def seated() -> list[str]:
+        def leader_and_follower() -> list[str]:
             for each in HUBS:
                 if not self.pid(each):
                     self.lab.lab("start", each)
@@ -71,20 +70,20 @@ class HubsLab:
             return [self._name(str(at)) for at, _ in rows] if is_whole else []
 
         wait(lambda: postgres.answers(self.database), "the database")
-        return wait(seated, "a leader and a follower", every=0.3)
+        return wait(leader_and_follower, "a leader and a follower", every=0.3)
 
     def containers(self, name: str) -> list[list[str]]:
-        """Those of a deployment, on each device."""
+        """Return a deployment's container IDs on each device."""
         return [self.lab.containers(each, name) for each in NODES]
 
     def peers(self, machine: str, port: int) -> list[str]:
-        """The machines to whose port a machine is connected."""
-        said = self.lab.run(machine, f"ss -Htn state established dport = :{port}")
-        found = (line.split()[-1].rpartition(":")[0] for line in said.splitlines())
+        """Return the machines that ``machine`` is connected to on ``port``."""
+        output = self.lab.run(machine, f"ss -Htn state established dport = :{port}")
+        found = (line.split()[-1].rpartition(":")[0] for line in output.splitlines())
         return sorted({self._name(each) for each in found})
 
     def said(self, machine: str, program: str = "edge-hub") -> str:
-        """All that a program wrote to its log."""
+        """Return a program's log."""
         return self.machines.log_path(machine, program).read_text()
 
     def _name(self, address: str) -> str:

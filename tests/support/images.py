@@ -1,4 +1,4 @@
-"""Small parts of an image: real formats, and nothing in them that could boot."""
+"""Tiny firmware image parts in the real formats; they cannot boot."""
 
 import os
 from pathlib import Path
@@ -18,7 +18,7 @@ BLOCK = 1024 * 1024
 
 
 def join_text(fleet: str = "shop", closes_at: float = CLOSES_AT) -> str:
-    """A join file that holds together, of site store-7."""
+    """Return a valid join file for site store-7."""
     voucher = Voucher(
         fleet=fleet,
         id="v1",
@@ -71,7 +71,7 @@ def image(folder: Path, text: str | None = None) -> tuple[Path, PartitionTable]:
 
 def written(image: Path) -> dict[int, bytes]:
     """Offset → the bytes of each block that is not all zeros; holes are not read."""
-    found, at = {}, 0
+    blocks, at = {}, 0
     with image.open("rb") as file:
         end = file.seek(0, os.SEEK_END)
         while at < end:
@@ -82,10 +82,9 @@ def written(image: Path) -> dict[int, bytes]:
             file.seek(at)
             block = file.read(BLOCK)
             if block.strip(b"\0"):
-                found[at] = block
+                blocks[at] = block
             at += BLOCK
-    return found
+    return blocks
 
 
-def silent(_what: str, _share: float) -> None:
-    """Nobody looks at the progress."""
+def silent(_what: str, _share: float) -> None: ...

@@ -1,6 +1,6 @@
-"""Programs of this machine in the network of a container, with the names it has.
+"""Runs host programs in a container's network namespace, with its DNS settings.
 
-Images of tests hold little more than a web server.
+Test images contain little more than a web server.
 """
 
 import shlex
@@ -8,11 +8,11 @@ import shlex
 from tests.support.labs import Lab
 
 FILES = ("hosts", "resolv.conf")
-QUICK = "export RES_OPTIONS='timeout:1 attempts:1'"  # no other server is there
+QUICK = "export RES_OPTIONS='timeout:1 attempts:1'"  # there is no other DNS server
 
 
 def run(lab: Lab, node: str, replica: str, command: str) -> str:
-    """Return what a command says as if ``shop/web.1`` had run it on a device."""
+    """Run a command in the network of a replica such as ``shop/web.1``; return its output."""
     place = replica.replace("@", "_").replace("~", "__")
     name = f"tutti-{place.replace('/', '_')}_r1"
     shape = "{{.State.Pid}}"

@@ -7,7 +7,7 @@ from edge.lab.controller import LabController
 
 
 def socket_in(substrate: LabController, name: str) -> socket.socket:
-    """A datagram socket that belongs to a machine: made there, used here."""
+    """Return a UDP socket created in a machine's network namespace."""
     near, far = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
     make = (
         "import socket, sys\n"

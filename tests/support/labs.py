@@ -1,6 +1,6 @@
-"""A real lab for a test module: its own name, subnet, home and state; always removed.
+"""A real lab for a test module, with its own name, subnet, home and state.
 
-Several test runs may live side by side: a subnet belongs to whoever holds its lock.
+The lab is always removed. Test runs can execute concurrently, because each locks its subnet.
 """
 
 import fcntl
@@ -28,7 +28,7 @@ PATIENCE = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Lab:
-    """One lab that is up, driven by the commands a person would type."""
+    """A running lab, controlled through edgectl."""
 
     name: str
     prefix: str
@@ -52,7 +52,7 @@ class Lab:
 
     @property
     def layout(self) -> LabLayout:
-        """The lab as its own modules know it, for what no command does."""
+        """The lab's internal layout, for operations that no command offers."""
         found = load(self.name, self.state.parent)
         assert found is not None
         return found
@@ -86,7 +86,7 @@ class Lab:
         return self.edgectl("lab", verb, "--name", self.name, *rest).stdout
 
     def cut_hub_and_broker(self) -> None:
-        """Leave the devices to themselves."""
+        """Disconnect the hub and the broker from the devices."""
         for each in ("hub", "broker"):
             self.lab("cut", each)
 
@@ -99,7 +99,7 @@ class Lab:
         return json.loads(self.edgectl(*words, "-o", "json").stdout)
 
     def rows_or_none(self, *words: str) -> list[dict[str, Any]]:
-        """Return what a command prints, nothing while the hub does not answer."""
+        """Like `rows`, but return an empty list if the command fails."""
         done = self.edgectl(*words, "-o", "json", code=None)
         return json.loads(done.stdout) if done.returncode == 0 else []
 
@@ -124,7 +124,7 @@ class Lab:
         return self.run(node, f"podman ps -q --no-trunc {filters}").split()
 
     def say(self, node: str, deployment: str, text: str) -> None:
-        """Have a container write a line, as its program would."""
+        """Write a line to a container's stdout."""
         (container,) = self.containers(node, deployment)
         pid = self.run(node, f"podman inspect -f '{{{{.State.Pid}}}}' {container}")
         Path(f"/proc/{pid}/fd/1").write_text(f"{text}\n")
@@ -139,9 +139,10 @@ class Lab:
 def wait(
     ask: Callable[[], Any], what: str, *, within: float = PATIENCE, every: float = 0.05
 ) -> Any:
-    """Return the first true answer; fail, naming what was awaited, after a while.
+    """Poll until ``ask`` returns a true value, and return it; fail with ``what`` on timeout.
 
-    Half of the time is left to those who are waited for: many a question is a program.
+    It sleeps at least as long as each poll took, because many polls start a program and would
+    otherwise starve the lab of CPU.
     """
     end = time.monotonic() + within
     while (asked_at := time.monotonic()) < end:

@@ -1,7 +1,7 @@
-"""Machines on one switch, each a network namespace, and what people type on them.
+"""Network namespaces on one bridge, and helpers that run commands in them.
 
-A fleet without containers: for hubs that move, LANs of one kind, devices that look for
-somebody. Where containers matter there is `tests.support.labs`.
+A fleet without containers, for tests of hub moves, single-stack LANs and discovery. Use
+`tests.support.labs` where containers matter.
 """
 
 import json
@@ -16,7 +16,7 @@ from typing import Any
 
 ROOT = Path(__file__).parents[2]
 PROGRAMS = Path(sys.executable).parent
-PATIENCE = 180.0  # seconds for anything real to happen
+PATIENCE = 180.0  # seconds
 
 
 def ip(*words: str) -> None:
@@ -26,7 +26,7 @@ def ip(*words: str) -> None:
 
 @contextmanager
 def switch(addresses: Mapping[str, str]) -> Iterator[None]:
-    """Machines with these addresses on one switch, which is the first one's."""
+    """Create machines with these addresses; the bridge is in the first one."""
     hub, *others = addresses
     with ExitStack() as stack:
         for name in addresses:
@@ -46,7 +46,7 @@ def switch(addresses: Mapping[str, str]) -> Iterator[None]:
 
 
 class Fleet:
-    """What people type on the machines."""
+    """Runs Tutti's programs on the machines."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -58,15 +58,15 @@ class Fleet:
         }
 
     def command(self, machine: str, program: str, *words: str) -> list[str]:
-        """A program on one of them."""
+        """Return the command line that runs a program on a machine."""
         return ["nsenter", f"--net=/run/netns/{machine}", program, *words]
 
     def ask(self, machine: str, program: str, *words: str) -> Any:
-        """Its answer, as JSON."""
+        """Run a program with ``-o json`` and return the parsed output."""
         return json.loads(self.said(machine, program, *words, "-o", "json"))
 
     def said(self, machine: str, program: str, *words: str) -> str:
-        """What it prints."""
+        """Run a program and return its stdout."""
         command = self.command(machine, program, *words)
         done = subprocess.run(
             command, env=self.environment, cwd=self.folder, check=True, stdout=subprocess.PIPE
@@ -88,7 +88,7 @@ class Fleet:
         return bool(self.said(machine, "ss", "-ltnH", "sport", "8443"))
 
     def device(self, machine: str, join: str) -> tuple[str, ...]:
-        """How `edge-node` is told its folders; no container is to run on it."""
+        """Return the `edge-node` arguments for a device without Podman."""
         path = self.folder / f"{machine}.toml"
         path.write_text(join)
         folders = ("--state", f"{self.state(machine)}", "--run", self.run(machine))
@@ -100,11 +100,11 @@ class Fleet:
         return self.folder / machine
 
     def run(self, machine: str) -> str:
-        """Where a device leaves its status."""
+        """Return a device's runtime directory."""
         return f"{self.folder}/run-{machine}"
 
     def neighbours(self, machine: str) -> dict[str, str]:
-        """Where a device sees whom alive."""
+        """Return name → address of the peers that a device considers alive."""
         try:
             status = json.loads(Path(self.run(machine), "status.json").read_bytes())
         except FileNotFoundError:
@@ -114,7 +114,7 @@ class Fleet:
 
 
 def wait(happens: Callable[[], bool], what: str) -> None:
-    """Until something is so."""
+    """Poll until the condition is true."""
     end = time.monotonic() + PATIENCE
     while not happens():
         assert time.monotonic() < end, f"waited in vain: {what}"

@@ -1,4 +1,4 @@
-"""A device's real end of a real broker, with make-believe documents around it."""
+"""A device's real connection to a real broker, with test documents."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -22,9 +22,9 @@ N1 = builders.Device("n1")
 
 
 def device(site: BrokerSite, port: int = 0) -> Device:
-    """Return a member of the fleet, with its certificate on its disk.
+    """Return an enrolled device with its certificate on disk.
 
-    ``port`` is where it finds the broker, 0 for where that listens.
+    ``port`` overrides the broker's port.
     """
     here = builders.hub_site(broker=f"mqtts://{HOST}:{port or site.port}")
     trust = builders.trusted(hubs=(here,), ca=site.ca_pem.decode())

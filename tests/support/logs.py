@@ -1,4 +1,4 @@
-"""Logs as a container's monitor writes them, a line a second from 1970 on."""
+"""Builds container logs in conmon's format, with one line per second from the epoch."""
 
 from collections.abc import Iterable
 
@@ -11,11 +11,11 @@ def line(at: float, text: str) -> bytes:
 
 
 def lines(numbers: Iterable[int]) -> bytes:
-    """Return a record for each second, which says its number."""
+    """Return one record per number, used as both its timestamp and its text."""
     return b"".join(line(number, str(number)) for number in numbers)
 
 
 def texts(content: bytes) -> list[str]:
-    """Return what the records say."""
+    """Return the text of each record."""
     found = map(records.parse_record, content.splitlines())
     return [each.text.decode() for each in found if each]

@@ -1,7 +1,7 @@
-"""A site of real membership machines on an invented network, in virtual time.
+"""Real membership state machines on a simulated network, in virtual time.
 
-Losses, delays and cuts come from a seed. Two machines are joined by a line each way;
-`cut` takes lines away. The broker is one more way, lossless, for those it joins.
+Packet loss and delay derive from a seed. Each pair of machines has one link per direction, which
+`cut` removes. The broker is an extra, lossless channel between the machines that are online.
 """
 
 import heapq
@@ -28,7 +28,7 @@ PORT = 8445
 
 
 def address(name: str) -> Address:
-    """Where a machine named n7 is."""
+    """Return the address of a machine with a name such as n7."""
     return (f"10.0.0.{name.removeprefix('n')}", PORT)
 
 
@@ -44,14 +44,13 @@ def entry(device: Device, *, is_placed: bool = True) -> RosterEntry:
 
 
 def roster(devices: Iterable[Device], *, is_placed: bool = True) -> Roster:
-    """The roster of a site of these."""
     entries = (entry(each, is_placed=is_placed) for each in devices)
     return Roster(site="home", members={each.device: each for each in entries})
 
 
 @dataclass
 class Net:
-    """The machines, and everything between them."""
+    """The machines and the network between them."""
 
     count: int = 5
     seed: int = 1
@@ -86,7 +85,7 @@ class Net:
             self.start(name)
 
     def start(self, name: str) -> None:
-        """Start a machine, for the first time or anew."""
+        """Start or restart a machine."""
         device = self.devices[name]
         cipher: Cipher = (
             PairCipher(device.mesh, device.sign) if self.is_sealed else FakeCipher(device.id)
@@ -101,24 +100,24 @@ class Net:
         self.act(name, made.set_roster(places, self.now))
 
     def kill(self, name: str) -> None:
-        """Take a machine's power."""
+        """Power a machine off."""
         del self.machines[name]
 
     def cut(self, *pairs: tuple[str, str]) -> None:
-        """Take lines away, each in one direction."""
+        """Remove links, each in one direction."""
         self.cuts.update(pairs)
 
     def isolate(self, name: str) -> None:
-        """Pull a machine's cable."""
+        """Remove all links to and from a machine."""
         for other in self.devices:
             self.cut((name, other), (other, name))
 
     def heal(self) -> None:
-        """Give all lines back."""
+        """Restore all links."""
         self.cuts.clear()
 
     def say(self, name: str, do: Callable[[Membership], list[MeshEffect]]) -> None:
-        """Let somebody use a machine."""
+        """Call ``do`` on a machine and apply its effects."""
         self.act(name, do(self.machines[name]))
 
     def run(self, seconds: float) -> None:
@@ -130,7 +129,7 @@ class Net:
         self.now = end
 
     def run_until(self, happens: Callable[[], bool], within: float) -> float:
-        """Let time pass until something is so; return how long it took."""
+        """Advance time until the condition is true; return the elapsed seconds."""
         began = self.now
         while not happens():
             assert self.now - began < within, f"not within {within} s"
@@ -142,21 +141,21 @@ class Net:
         return self.machines[of].view(self.now).peers[self.devices[who].id]
 
     def sees(self, of: str, who: str) -> str:
-        """The state one machine holds another to be in."""
+        """Return the state of ``who`` according to ``of``."""
         return self.machines[of].neighbours[self.devices[who].id].state
 
     def is_whole(self) -> bool:
-        """Whether everybody sees everybody alive."""
+        """Return whether all machines consider each other alive."""
         names = list(self.machines)
         return all(self.sees(a, b) == "alive" for a in names for b in names if a != b)
 
     def everybody_sees(self, who: str, state: str) -> bool:
-        """Whether all others hold a machine to be in a state."""
+        """Return whether all other machines see ``who`` in this state."""
         others = (each for each in self.machines if each != who)
         return all(self.sees(each, who) == state for each in others)
 
     def deaths(self) -> list[tuple[float, str, str]]:
-        """Everything anybody took for dead so far: when, who, whom."""
+        """Return every failure detection so far as (time, observer, peer)."""
         return [
             (at, of, who)
             for (of, who), found in self.states.items()
@@ -165,7 +164,7 @@ class Net:
         ]
 
     def act(self, name: str, effects: list[MeshEffect]) -> None:
-        """Do what a machine says, and note what it thinks."""
+        """Apply a machine's effects and record changes in its view."""
         for each in effects:
             if isinstance(each, SendDatagram):
                 self._send(name, each)
@@ -173,17 +172,17 @@ class Net:
                 self._publish(name, each)
             elif isinstance(each, DeliverMessage):
                 self.mail[name].append((self.names[each.device], each.body))
-        self._note(name)
-        self._arm(name)
+        self._record_states(name)
+        self._schedule_wake(name)
 
-    def _note(self, name: str) -> None:
+    def _record_states(self, name: str) -> None:
         known = self._known[name]
         for device, each in self.machines[name].neighbours.items():
             if known.get(device) != each.state:
                 known[device] = each.state
                 self.states[name, self.names[device]].append((self.now, each.state))
 
-    def _arm(self, name: str) -> None:
+    def _schedule_wake(self, name: str) -> None:
         machine = self.machines[name]
         at = max(self.now, machine.deadline, self.stalls.get(name, 0.0))
         if at < self._wakes.get(name, float("inf")):
@@ -200,7 +199,7 @@ class Net:
         if max(machine.deadline, self.stalls.get(name, 0.0)) <= self.now:
             self.act(name, machine.tick(self.now))
         else:
-            self._arm(name)
+            self._schedule_wake(name)
 
     def _send(self, name: str, sent: SendDatagram) -> None:
         if self.tap is not None:

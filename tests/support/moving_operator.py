@@ -1,7 +1,7 @@
-"""Who moves a fleet to PostgreSQL and two hubs, by docs/operations.md alone.
+"""Migrates a fleet to PostgreSQL and two hubs with the commands of docs/operations.md.
 
-The lab has no systemd, no DNS and one file system: this stands in for the first two,
-and puts the lab's paths and addresses into each line.
+The lab has no systemd, no DNS and a single file system. This module emulates the first two, and
+substitutes the lab's paths and addresses into each command.
 """
 
 import json
@@ -25,14 +25,14 @@ STARTS = {"systemctl start edge-hub", "systemctl restart edge-hub", "edge-hub in
 
 @dataclass
 class Operator:
-    """Has a password in mind, and remembers the fingerprint that was shown last."""
+    """Runs the documented commands; holds the database password and the last fingerprint."""
 
     fleet: HubsLab
     password: str = field(default_factory=secrets.token_hex)
     fingerprint: str = ""
 
     def clear(self) -> None:
-        """Leave blank hubs and devices, no brokers, no names, and a bare database."""
+        """Reset the hubs, devices, host names and database, and stop the brokers."""
         machines = self.fleet.machines
         for each in machines.lab.machines:
             if each.name != "db":
@@ -48,7 +48,7 @@ class Operator:
         postgres.ask(server, "DROP DATABASE tutti WITH (FORCE)", "DROP USER tutti")
 
     def begin(self) -> None:
-        """Make a fleet without a choice: SQLite, the hub's Mosquitto, its address."""
+        """Create a fleet with the defaults: SQLite, the hub's Mosquitto and its IP address."""
         lab = self.fleet.lab
         made = json.loads(lab.run("hub", "edge-hub init -o json"))
         self._start("hub")
@@ -62,47 +62,46 @@ class Operator:
         self._wait_for_devices()
 
     def name(self, *hubs: str) -> None:
-        """Have the hub's name stand for these machines."""
+        """Resolve the hub's host name to these machines."""
         layout = self.fleet.machines.lab
         lines = (f"{self.fleet.address(each)} {layout.server_host('hub')}" for each in hubs)
         hosts.set_entries(layout, [each.encode() for each in lines])
 
     def status(self, hub: str) -> dict[str, Any]:
-        """What a hub says of itself."""
         return json.loads(self.fleet.lab.run(hub, "edge-hub status -o json"))
 
     def follow(self, heading: str, *machines: str, number: int = 0) -> None:
-        """Type a recipe, each line on its machine; then see that the fleet is there."""
+        """Run a documented procedure, one line per machine; then wait for the devices."""
         for machine, line in zip(machines, recipes.lines(heading, number), strict=True):
             if line in STOPS:
                 self.fleet.machines.stop_process(machine, "edge-hub")
             if line in STARTS:
                 self._start(machine)
             elif machine == "operator":
-                self.fleet.lab.edgectl(*self._typed("hub", line).split()[1:])
+                self.fleet.lab.edgectl(*self._substitute("hub", line).split()[1:])
             elif line not in STOPS:
-                self._type(machine, line)
+                self._run_line(machine, line)
         self._wait_for_devices()
 
-    def _type(self, machine: str, line: str) -> None:
+    def _run_line(self, machine: str, line: str) -> None:
         answers = {"createuser": f"{self.password}\n" * 2, "cat": f"*:*:*:tutti:{self.password}\n"}
-        shell = ("sh", "-c", self._typed(machine, line))
-        said = self.fleet.lab.edgectl(
+        shell = ("sh", "-c", self._substitute(machine, line))
+        output = self.fleet.lab.edgectl(
             *("lab", "exec", machine, "--", *self._login(machine), *shell),
             given=answers.get(line.split(maxsplit=1)[0]),
         ).stdout
         if line == "edge-hub status":
-            self.fingerprint = said.partition("fingerprint")[2].split()[0]
+            self.fingerprint = output.partition("fingerprint")[2].split()[0]
 
     def _login(self, machine: str) -> tuple[str, ...]:
-        """What makes one the user `postgres` there: the lab's has no Unix socket."""
+        """Return the prefix that logs in as `postgres`; the lab's server has no Unix socket."""
         if machine != "db":
             return ()
         db = self.fleet.machines.lab.machine(machine)
         password = f"PGPASSWORD={(db.state / PASSWORD_FILE).read_text()}"
         return ("env", f"PGHOST={db.address}", f"PGUSER={ADMINISTRATOR}", password)
 
-    def _typed(self, machine: str, line: str) -> str:
+    def _substitute(self, machine: str, line: str) -> str:
         layout, folder = self.fleet.machines.lab, self.fleet.lab.folder
         for theirs, ours in {
             "/root/": f"{folder}/",

@@ -1,4 +1,4 @@
-"""Looks for a word in what lies on disks and in messages, however it was wrapped."""
+"""Searches files and messages for a leaked secret, even if encoded or compressed."""
 
 import base64
 import re
@@ -9,9 +9,9 @@ from pathlib import Path
 
 
 def is_inside(needle: bytes, content: bytes, depth: int = 4) -> bool:
-    """Return whether a value of 30 bytes or more is in some bytes, however wrapped.
+    """Return whether ``content`` contains a value of 30 bytes or more.
 
-    In base64, packed as logs are, or one in the other.
+    Also searches inside base64 and zlib data, nested up to ``depth`` levels.
     """
     if needle in content:
         return True
@@ -27,7 +27,7 @@ def _decoded(content: bytes) -> Iterator[bytes]:
 
 
 def _unpacked(content: bytes) -> Iterator[bytes]:
-    """Yield what zlib packed, as far as it is there."""
+    """Yield the content of each zlib stream, even a truncated one."""
     for begin in re.finditer(rb"\x78[\x01\x5e\x9c\xda]", content):
         with suppress(zlib.error):
             yield zlib.decompressobj().decompress(content[begin.start() :])
@@ -37,5 +37,5 @@ def content(path: Path) -> bytes:
     """Return a file's bytes, none when the running fleet removed it meanwhile."""
     try:
         return path.read_bytes()
-    except OSError:  # also what a process that just ended gives
+    except OSError:  # also raised for /proc files of a process that just exited
         return b""

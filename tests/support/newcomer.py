@@ -1,7 +1,7 @@
-"""Somebody who sets a fleet up from nothing, as the manuals say it; typed and counted.
+"""Sets up a fleet from scratch as the manuals describe, counting commands and time.
 
-`tutti` follows docs/install.md, `swarm` what Docker says, with Debian's own package.
-What only a lab asks for, a registry without TLS, is not counted for either.
+`tutti` follows docs/install.md; `swarm` follows Docker's manual, with Debian's package. Configuring
+the lab's plain-HTTP registry is not counted for either.
 """
 
 import json
@@ -25,7 +25,7 @@ ports = ["{PORT}:80"]
 every = "*"
 """
 SHOWN = 1500
-"""Characters at the end of what a command said."""
+"""Number of trailing characters of a command's output to print."""
 
 
 @dataclass(slots=True)
@@ -36,13 +36,13 @@ class Person:
     seconds: float = 0.0
 
     def type(self, machine: Machine, line: str) -> str:
-        """Type one command, and read what it says."""
+        """Run and count one command; return its output."""
         with self._waiting():
-            said = machine.type(line)
+            output = machine.type(line)
         self.typed.append(line)
-        shown = f"\n{machine.name}# {line[:100]}\n{said[-SHOWN:]}"
+        shown = f"\n{machine.name}# {line[:100]}\n{output[-SHOWN:]}"
         print(shown, file=sys.stderr, flush=True)
-        return said
+        return output
 
     def see(self, machines: Sequence[Machine]) -> None:
         """Wait until all of them answer."""
@@ -62,13 +62,13 @@ def tutti(registry: str, hub: Machine, *devices: Machine) -> Person:
     person = Person()
     hub.type("cat >web.toml", WEB.replace("REGISTRY", registry).encode())
     person.type(hub, "apt-get install -qy ./tutti-hub_*.deb ./tutti-edgectl_*.deb")
-    said = person.type(hub, "edge-hub install")
-    offered = re.search(r"edgectl fleet init .*", said)
-    assert offered, said
+    output = person.type(hub, "edge-hub install")
+    offered = re.search(r"edgectl fleet init .*", output)
+    assert offered, output
     line = offered[0].replace("NAME", "shop").replace("SITE", "store-7")
-    said = person.type(hub, f"{line} --uses {len(devices)} --no-passphrase")
-    join = re.search(r"^echo .*", said, re.MULTILINE)
-    assert join, said
+    output = person.type(hub, f"{line} --uses {len(devices)} --no-passphrase")
+    join = re.search(r"^echo .*", output, re.MULTILINE)
+    assert join, output
     hub.type(f"edgectl registry login {registry} --plain-http --yes")
     for each in devices:
         person.type(each, join[0])
@@ -84,9 +84,9 @@ def swarm(registry: str, manager: Machine, *workers: Machine) -> Person:
         settings = json.dumps({"insecure-registries": [registry]})
         each.type("mkdir /etc/docker; cat >/etc/docker/daemon.json", settings.encode())
         person.type(each, "apt-get install -qy docker.io")
-    said = person.type(manager, "docker swarm init")
-    join = re.search(r"docker swarm join --token .*", said)
-    assert join, said
+    output = person.type(manager, "docker swarm init")
+    join = re.search(r"docker swarm join --token .*", output)
+    assert join, output
     for each in workers:
         person.type(each, join[0])
     where = "--constraint node.role==worker"

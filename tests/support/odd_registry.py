@@ -1,4 +1,4 @@
-"""A registry that answers what a test wrote down: the odd ones, and the broken ones."""
+"""A fake registry with scripted responses, to imitate unusual and broken registries."""
 
 import datetime as dt
 import http.server
@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 @dataclass(slots=True)
 class Asked:
-    """One question, as it came."""
+    """A request as received."""
 
     method: str
     path: str
@@ -28,7 +28,7 @@ class Asked:
 
 @dataclass(slots=True)
 class Said:
-    """One answer; several headers may have one name."""
+    """A response; header names may repeat."""
 
     status: int = 200
     body: bytes = b""
@@ -40,19 +40,19 @@ Rule = Callable[[Asked], Said]
 
 @dataclass(slots=True)
 class Odd:
-    """A server that runs, and what it was asked so far."""
+    """A running server and the requests that it has received."""
 
     name: str
     asked: list[Asked] = field(default_factory=list)
 
     def paths(self) -> list[str]:
-        """What was asked for, in order."""
+        """Return the requested paths in order."""
         return [each.path for each in self.asked]
 
 
 @contextmanager
 def odd(rule: Rule, pem: Path | None = None) -> Iterator[Odd]:
-    """Answer on a free port of loopback; over TLS with a certificate and key."""
+    """Serve on a free loopback port; with ``pem`` (key and certificate), over TLS."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -61,17 +61,17 @@ def odd(rule: Rule, pem: Path | None = None) -> Iterator[Odd]:
         def answer(self) -> None:
             length = int(self.headers.get("Content-Length", "0"))
             body = self.rfile.read(length)
-            asked = Asked(self.command, self.path, self.headers, body)
-            found.asked.append(asked)
-            said = rule(asked)
-            self.send_response(said.status)
-            for name, value in said.headers:
+            request = Asked(self.command, self.path, self.headers, body)
+            registry.asked.append(request)
+            response = rule(request)
+            self.send_response(response.status)
+            for name, value in response.headers:
                 self.send_header(name, value)
-            if not any(name == "Content-Length" for name, _ in said.headers):
-                self.send_header("Content-Length", str(len(said.body)))
+            if not any(name == "Content-Length" for name, _ in response.headers):
+                self.send_header("Content-Length", str(len(response.body)))
             self.end_headers()
             if self.command != "HEAD":
-                self.wfile.write(said.body)
+                self.wfile.write(response.body)
 
         do_GET = do_HEAD = do_POST = answer  # noqa: N815 - the library's names
 
@@ -84,11 +84,11 @@ def odd(rule: Rule, pem: Path | None = None) -> Iterator[Odd]:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(pem)
         server.socket = context.wrap_socket(server.socket, server_side=True)
-    found = Odd(name=f"127.0.0.1:{server.server_port}")
+    registry = Odd(name=f"127.0.0.1:{server.server_port}")
     thread = threading.Thread(target=server.serve_forever, args=(0.05,))
     thread.start()
     try:
-        yield found
+        yield registry
     finally:
         server.shutdown()
         thread.join()
@@ -102,18 +102,18 @@ def own_authority(folder: Path, *names: str) -> tuple[str, Path]:
     own = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Shop CA")])
     day = dt.timedelta(days=1)
 
-    def made(subject: x509.Name, key: Any) -> x509.CertificateBuilder:
+    def builder(subject: x509.Name, key: Any) -> x509.CertificateBuilder:
         begun = x509.CertificateBuilder().subject_name(subject).issuer_name(own)
         begun = begun.public_key(key).serial_number(x509.random_serial_number())
         return begun.not_valid_before(now - day).not_valid_after(now + day)
 
     constraints = x509.BasicConstraints(ca=True, path_length=0)
-    ca = made(own, root.public_key()).add_extension(constraints, critical=True)
+    ca = builder(own, root.public_key()).add_extension(constraints, critical=True)
     authority = ca.sign(root, hashes.SHA256())
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "registry")])
     hosts: list[x509.GeneralName] = [_named("127.0.0.1"), *map(_named, names)]
-    server = made(subject, key.public_key()).add_extension(
+    server = builder(subject, key.public_key()).add_extension(
         x509.SubjectAlternativeName(hosts), critical=False
     )
     path = folder / "server.pem"

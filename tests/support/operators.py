@@ -1,4 +1,4 @@
-"""An operator in front of a hub without a network: logged in, or nobody yet."""
+"""An operator's API client for an in-process hub."""
 
 from edge import documents
 from edge.documents import Session
@@ -10,7 +10,7 @@ from tests.support.asgi import Answer
 
 
 class Operator:
-    """Sends the token of a session while there is one."""
+    """Sends its session token once it has logged in."""
 
     def __init__(self, desk: StateWriter, api: Api) -> None:
         self.desk = desk

@@ -20,7 +20,7 @@ VERSION = "python3 -c 'import sys; print(*sys.version_info[:2], sep=\".\")'"
 
 
 def run(machine: Machine, *files: str) -> str:
-    """Run files of tests there as root; return what pytest said, fail if one failed."""
+    """Run test files on the machine as root; return pytest's output, or fail."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         _fetch(machine.type(VERSION).strip(), folder)

@@ -1,4 +1,4 @@
-"""A device whose containers are only a picture, planned turn by turn."""
+"""Runs the reconcile planner repeatedly against a model of Podman."""
 
 from hypothesis import strategies as st
 
@@ -49,7 +49,7 @@ class Device:
 
 
 def at_once(slot, wanted):
-    """Return how many of a slot may run: two where one is beside the other."""
+    """Return how many containers of a slot may run: two for start-first and blue-green."""
     mine = [each for each in wanted if each.slot == slot]
     return 2 if any(each.starts_first or each.is_blue for each in mine) else 1
 
@@ -79,5 +79,5 @@ def ready(*wanted: Replica) -> Device:
 
 
 def kinds(plan: planner.ReconcilePlan) -> list[type]:
-    """Return what a plan does, by the words."""
+    """Return the types of a plan's actions."""
     return [type(action) for action in plan.actions]

@@ -64,7 +64,7 @@ http: {{addr: "127.0.0.1:5000"}}
 """
 PASSWD = "root:x:0:0:root:/:/bin/sh\nweb:x:1234:2345:web:/:/bin/sh\n"
 GROUP = "root:x:0:\nweb:x:2345:\n"
-# httpd has to be somebody's child: as process 1 it would ignore SIGTERM.
+# httpd needs a parent process: as PID 1 it would ignore SIGTERM.
 SERVE = "mkdir -p /tmp/www; hostname > /tmp/www/index.html; exec httpd -f -p 80 -h /tmp/www"
 
 
@@ -139,10 +139,7 @@ class PodmanBox:
         return self.podman("import", "-q", *words, str(archive), name).strip()
 
     def start_registry(self) -> str:
-        """Start a real registry inside the box; return the name images begin with.
-
-        One for all who ask: a second would find the port taken.
-        """
+        """Start a real registry in the box if none runs yet; return its address."""
         if self._registry is not None:
             return REGISTRY
         config = self.folder / "registry.yml"
@@ -168,7 +165,7 @@ class PodmanBox:
         return False
 
     def listens(self, port: int) -> bool:
-        """Return whether somebody takes connections on the box's loopback."""
+        """Return whether the port accepts connections on the box's loopback."""
         client = self._inside.submit(socket.socket).result()
         with client:
             return client.connect_ex(("127.0.0.1", port)) == 0
@@ -245,9 +242,9 @@ def podman_box(name: str) -> Iterator[PodmanBox]:
 
 
 def run(*words: str, env: dict[str, str] | None = None, ok: tuple[int, ...] = ()) -> str:
-    """Run a program; return its standard output, fail with what it complained.
+    """Run a program and return its stdout; fail with its output.
 
-    ``ok`` are exit codes beside 0 that are answers, not failures.
+    ``ok`` lists non-zero exit codes that are not failures.
     """
     done = subprocess.run(words, env=env, capture_output=True, text=True, check=False)
     if done.returncode not in {0, *ok}:
@@ -280,13 +277,13 @@ def _mounts_below(folder: Path) -> list[str]:
 
 def _processes_of(folder: Path) -> list[int]:
     """Return processes whose command line names the folder: conmon and its kind."""
-    found = []
+    pids = []
     for entry in Path("/proc").iterdir():
         with suppress(OSError):
             is_ours = str(folder).encode() in (entry / "cmdline").read_bytes()
             if entry.name.isdigit() and int(entry.name) != os.getpid() and is_ours:
-                found.append(int(entry.name))
-    return found
+                pids.append(int(entry.name))
+    return pids
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""A small daemon on a real Podman, for tests: it looks, plans and performs."""
+"""A minimal reconcile loop on a real Podman."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -50,20 +50,20 @@ def workload_pid(container: Container) -> int:
     return int(children.read_text().split()[0])
 
 
-PATIENCE = 60.0  # seconds for anything real to happen
+PATIENCE = 60.0  # seconds
 
 
-async def until(said: Callable[[], bool]) -> float:
-    """Return the seconds until ``said`` is true; fail after a while."""
+async def until(condition: Callable[[], bool]) -> float:
+    """Wait until the condition is true; return the elapsed seconds."""
     began = time.monotonic()
-    while not said():
+    while not condition():
         assert time.monotonic() - began < PATIENCE, "it took too long"
         time.sleep(0.005)
     return time.monotonic() - began
 
 
 class Device:
-    """A small daemon: looks, plans, performs, until there is nothing to do."""
+    """Observes, plans and performs actions until the containers have converged."""
 
     def __init__(self, box: PodmanBox) -> None:
         self.box = box
@@ -122,7 +122,7 @@ class Device:
 
 @contextmanager
 def device_on(box: PodmanBox) -> Iterator[Device]:
-    """Yield a node's hands on the box; remove whatever they made."""
+    """Yield a device on the box; remove its containers and secrets afterwards."""
     device = Device(box)
     device.vault.open()
     try:

@@ -1,4 +1,4 @@
-"""A real PostgreSQL on loopback, with a database for each who asks."""
+"""A real PostgreSQL server on loopback, with a fresh database per test."""
 
 import secrets
 import shutil
@@ -22,24 +22,24 @@ HERE = "127.0.0.1"
 
 @dataclass(frozen=True)
 class Server:
-    """One that runs."""
+    """A running server."""
 
     folder: Path
     port: int
 
     def url(self, name: str = "postgres") -> str:
-        """Where an administrator finds a database."""
+        """Return the administrator's URL for a database."""
         return postgresql.url(self.folder, HERE, self.port, name, ADMINISTRATOR)
 
     def fresh(self, more: str = "") -> str:
-        """Make an empty database, and return where its plain owner finds it."""
+        """Create an empty database; return the URL for its unprivileged owner."""
         name = f"d{secrets.token_hex(6)}"
         ask(self.url(), f"CREATE DATABASE {name} OWNER {USER} {more}")
         return postgresql.url(self.folder, HERE, self.port, name)
 
 
 def ask(url: str, *statements: str) -> list[tuple[Any, ...]]:
-    """Do what an administrator would; return the last answer."""
+    """Execute statements; return the rows of the last one."""
     with psycopg.connect(url, autocommit=True, connect_timeout=10) as connection:
         *_, last = (connection.execute(each) for each in statements)
         return last.fetchall() if last.description else []
@@ -55,7 +55,7 @@ def answers(url: str) -> bool:
 
 @contextmanager
 def running(words: tuple[str, ...], log: Path, url: str) -> Iterator[None]:
-    """Run a server until the end, or that of this process."""
+    """Run a server until the block or this process ends."""
     tied = ("setpriv", "--pdeathsig", "QUIT", *words)
     with log.open("ab") as to, subprocess.Popen(tied, stdout=to, stderr=to) as process:
         try:
@@ -68,7 +68,7 @@ def running(words: tuple[str, ...], log: Path, url: str) -> Iterator[None]:
 
 @contextmanager
 def server(folder: Path) -> Iterator[Server]:
-    """Give a new one, and remove it."""
+    """Yield a new server, and delete its data afterwards."""
     made = Server(folder, free_port())
     words = postgresql.server_command(folder, HERE, made.port)
     try:

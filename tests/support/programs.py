@@ -1,9 +1,8 @@
-"""Our programs as a person starts them, minus the time in which they import themselves.
+"""Runs edgectl and edge-hub without paying for their imports each time.
 
-A real command in a process of its own, with its own arguments, files and exit code. But
-it is forked from one that has the modules already: tests type a thousand commands, and
-importing is most of what a short one does. That the programs start from nothing, and
-how long it takes, is held by other tests.
+Each command gets its own process, arguments, streams and exit code, but is forked from a server
+that has already imported the modules. Tests run a thousand commands, and imports dominate a short
+one. Other tests cover cold starts and their duration.
 """
 
 import ctypes
@@ -21,7 +20,7 @@ from edge.ctl.main import COMMANDS
 EDGECTL, HUB = "edge.ctl.main", "hub.cli"
 COMMANDS_OF_EDGECTL = {place.partition(":")[0] for place, _ in COMMANDS.values()}
 LATE = ("alembic.context", "hub.daemon", *sorted(COMMANDS_OF_EDGECTL))
-"""What they import only when they need it."""
+"""Modules that the programs import lazily."""
 STREAMS = (("stdin", os.O_RDONLY, "r"), ("stdout", os.O_WRONLY, "w"), ("stderr", os.O_WRONLY, "w"))
 CLONE_NEWNS = 0x20000  # linux/sched.h
 SERVER = multiprocessing.get_context("forkserver")
@@ -38,18 +37,18 @@ def run(
     within: float | None = None,
     mounts: Path | None = None,
 ) -> subprocess.CompletedProcess[str]:
-    """Run a program in a folder; no terminal is there, so it can ask nobody.
+    """Run a program in a folder, without a terminal, so that it cannot prompt.
 
     ``mounts`` is a mount namespace to run it in.
     """
     with TemporaryDirectory() as name:
-        said = Path(name)
-        (said / "stdin").write_bytes(given)
+        streams = Path(name)
+        (streams / "stdin").write_bytes(given)
         for each in ("stdout", "stderr"):
-            (said / each).touch()
+            (streams / each).touch()
         place = (str(folder), name, dict(environment))
         running = SERVER.Process(
-            target=_become, args=(program, words, *place), kwargs={"mounts": mounts}
+            target=_run_in_child, args=(program, words, *place), kwargs={"mounts": mounts}
         )
         running.start()
         running.join(within)
@@ -58,13 +57,13 @@ def run(
             running.kill()
             running.join()
         running.close()
-        heard = [(said / each).read_text() for each in ("stdout", "stderr")]
+        outputs = [(streams / each).read_text() for each in ("stdout", "stderr")]
         if code is None:
-            raise subprocess.TimeoutExpired(words, within or 0.0, *heard)
-        return subprocess.CompletedProcess(words, code, *heard)
+            raise subprocess.TimeoutExpired(words, within or 0.0, *outputs)
+        return subprocess.CompletedProcess(words, code, *outputs)
 
 
-def _become(
+def _run_in_child(
     program: str,
     words: tuple[str, ...],
     folder: str,

@@ -1,4 +1,4 @@
-"""An HTTP proxy of an office: the way out, for who says who they are."""
+"""A fake HTTP proxy that records requests and their credentials."""
 
 import http.server
 import select
@@ -11,27 +11,27 @@ from dataclasses import dataclass, field
 
 @dataclass(slots=True)
 class Gate:
-    """A proxy that runs."""
+    """A running proxy."""
 
     url: str
     asked: list[tuple[str, str]] = field(default_factory=list)
-    """What it was asked for, and with which login."""
+    """The target and Proxy-Authorization header of each request."""
 
 
 @contextmanager
 def gate() -> Iterator[Gate]:
-    """Run one on loopback; every name leads to this machine."""
+    """Run a proxy on loopback; it connects every host name to 127.0.0.1."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def note(self) -> None:
-            found.asked.append((self.path, self.headers["Proxy-Authorization"]))
+            proxy.asked.append((self.path, self.headers["Proxy-Authorization"]))
 
         def do_CONNECT(self) -> None:
             self.note()
             port = int(self.path.rpartition(":")[2])
             with socket.create_connection(("127.0.0.1", port)) as other:
                 self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
-                _join(self.connection, other)
+                _pipe(self.connection, other)
 
         def do_GET(self) -> None:
             self.note()
@@ -44,19 +44,19 @@ def gate() -> Iterator[Gate]:
 
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     server.daemon_threads = True
-    found = Gate(url=f"http://me:you@127.0.0.1:{server.server_port}")
+    proxy = Gate(url=f"http://me:you@127.0.0.1:{server.server_port}")
     thread = threading.Thread(target=server.serve_forever, args=(0.05,))
     thread.start()
     try:
-        yield found
+        yield proxy
     finally:
         server.shutdown()
         thread.join()
         server.server_close()
 
 
-def _join(one: socket.socket, other: socket.socket) -> None:
-    """Pass on what each says until one has ended."""
+def _pipe(one: socket.socket, other: socket.socket) -> None:
+    """Copy data in both directions until one socket closes."""
     ends = {one: other, other: one}
     while True:
         for each in select.select(list(ends), [], [])[0]:

@@ -1,8 +1,8 @@
-"""Devices without Podman: real keys, documents and MQTT, make-believe containers.
+"""Fake devices: real keys, documents and MQTT, but no containers.
 
-A puppet joins with a join file, takes what the hub publishes for it through the real
-gate (`edge.trust`), and reports at once that every assigned replica is healthy, or
-whatever its `mood` says. It opens its secrets, so a test may look at them.
+A fake device enrols with a join file and verifies the hub's documents with `edge.trust`. It
+immediately reports every assigned replica as healthy, unless a test overrides that. It decrypts its
+secrets so that tests can inspect them.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ from node.settings import UPLINK_PROFILES
 from node.uplink.https import HubApi
 from tests.support import builders as a
 
-PATIENCE = 60.0  # seconds for anything real to happen
+PATIENCE = 60.0  # seconds
 Mood = Callable[[ReplicaPlace], dict[str, Any]]
 
 
@@ -45,12 +45,14 @@ class Puppet:
         self.name = name
         self.mood: Mood = well
         self.has_plan = False
-        """Whether it says that it has its site's plan: then the hub leaves it to its
-        neighbours to take over from it, which no puppet does."""
+        """Whether it reports having the site plan.
+
+        If so, the hub leaves failover to its neighbours, and fake devices never take over.
+        """
         self.secrets: dict[str, bytes] = {}
         self.workloads: tuple[ReplicaPlace, ...] = ()
         self.failures: tuple[Failure, ...] = ()
-        """What it says of versions that were bad here."""
+        """The failed revisions that it reports."""
         self.join = joinfile.parse(join_text)
         self._sign, self._tls = (SigningKey(a.seed(f"{w} {name}")) for w in "st")
         self._seal = OpeningKey(a.seed(f"seal {name}"))
@@ -62,7 +64,7 @@ class Puppet:
         self._broker: MqttClient | None = None
 
     def failed(self, slot: str, version: int, reason: str, log: str) -> Failure:
-        """Return what it says of a version that was bad here."""
+        """Return a report entry for a revision that failed on this device."""
         assert self.ledger.trust is not None
         who = trust.readers(self.ledger.trust, "", time.time())
         return Failure(
@@ -74,11 +76,11 @@ class Puppet:
         )
 
     def enrol(self) -> bytes:
-        """Hand in the member document and return the certificate."""
+        """Submit the member document and return the certificate."""
         url = self.join.hubs[0]
         for data in HubApi(url, tls.unverified_context()).fetch_trust(0):
-            self._take(data)
-        self._take(self.join.voucher)
+            self._receive(data)
+        self._receive(self.join.voucher)
         voucher = joinfile.voucher(self.join)
         mesh = OpeningKey(a.seed(f"mesh {self.name}")).public
         member = Member(
@@ -96,7 +98,7 @@ class Puppet:
             ),
         )
         data = documents.sign(member, SigningKey(self.join.seed), self._sign)
-        self._take(data)
+        self._receive(data)
         return HubApi(url, tls.unverified_context()).submit(data).encode()
 
     async def run(self, certificate: bytes) -> None:
@@ -112,40 +114,40 @@ class Puppet:
             keepalive=UPLINK_PROFILES["lan"].keepalive,
         )
         fleet, node = FleetName(self.join.fleet), NodeName(self.name)
-        beside = {topics.reads(fleet), topics.soon(fleet)}
+        ignored_topics = {topics.reads(fleet), topics.soon(fleet)}
         async with MqttClient(settings, rng=Random(1)) as broker:
             self._broker = broker
             await broker.subscribe(*topics.for_node(fleet, node))
             async for event in broker:
-                if isinstance(event, MqttMessage) and event.topic in beside:
-                    continue  # the first release hears nothing there
+                if isinstance(event, MqttMessage) and event.topic in ignored_topics:
+                    continue  # the first release ignores these topics
                 if isinstance(event, MqttMessage) and event.payload:
                     leaf = event.topic.rpartition("/")[2]
                     self.received[leaf] += len(event.payload)
                     for data in envelope.unbundle(event.payload):
-                        self._take(data)
+                        self._receive(data)
                 if isinstance(event, MqttMessage | Connected):
                     await self.report()
 
     async def report(self) -> None:
-        """Say how it is now, also when nobody asked."""
+        """Publish a report now."""
         assert self._broker is not None
         topic = topics.report(FleetName(self.join.fleet), NodeName(self.name))
         await self._broker.publish(topic, self._report(), retain=True)
 
     async def tell(self, leaf: str, payload: bytes) -> None:
-        """Publish figures under a leaf of `edge.telemetry.messages`."""
+        """Publish metrics under a topic suffix from `edge.telemetry.messages`."""
         assert self._broker is not None
         fleet, node = FleetName(self.join.fleet), NodeName(self.name)
         await self._broker.publish(messages.topic(fleet, node, leaf), payload)
 
     async def say_goodbye(self) -> None:
-        """Say that it is gone, so that the hub need not find out."""
+        """Publish an offline status, so that the hub need not wait for a timeout."""
         assert self._broker is not None
         topic = topics.status(FleetName(self.join.fleet), NodeName(self.name))
         await self._broker.publish(topic, b'{"state":"offline"}', retain=True)
 
-    def _take(self, data: bytes) -> None:
+    def _receive(self, data: bytes) -> None:
         verdict = trust.judge(data, self.ledger, time.time())
         if not isinstance(verdict, Accepted | Known):
             return
@@ -195,7 +197,7 @@ class Puppet:
 
 
 class Stage:
-    """A thread in which puppets play."""
+    """Runs fake devices on an event loop in a thread."""
 
     def __init__(self) -> None:
         self.puppets: dict[str, Puppet] = {}
@@ -204,7 +206,7 @@ class Stage:
         self._tasks: dict[str, Any] = {}
 
     def join(self, name: str, join_text: str) -> Puppet:
-        """Enrol a device and have it play."""
+        """Enrol a device and start it."""
         puppet = Puppet(name, join_text)
         puppet.has_plan = self.has_plans
         certificate = puppet.enrol()
@@ -213,25 +215,25 @@ class Stage:
         return puppet
 
     def report(self, *names: str) -> None:
-        """Have puppets say how they are now."""
+        """Make the devices publish a report."""
         for name in names:
-            said = self.puppets[name].report()
-            asyncio.run_coroutine_threadsafe(said, self._loop).result(PATIENCE)
+            coroutine = self.puppets[name].report()
+            asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(PATIENCE)
 
     def perform(self, act: Coroutine[Any, Any, None]) -> None:
-        """Let something go on beside the puppets, until the end."""
+        """Run a coroutine in the background until the runner stops."""
         name = f"act {len(self._tasks)}"
         self._tasks[name] = asyncio.run_coroutine_threadsafe(act, self._loop)
 
     def lose(self, *names: str) -> None:
-        """Have puppets say goodbye, and say nothing more."""
+        """Take the devices offline cleanly."""
         for name in names:
-            said = self.puppets[name].say_goodbye()
-            asyncio.run_coroutine_threadsafe(said, self._loop).result(PATIENCE)
+            coroutine = self.puppets[name].say_goodbye()
+            asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(PATIENCE)
             self._tasks.pop(name).cancel()
 
     def leave(self) -> None:
-        """End every puppet and the loop; a puppet that broke fails here."""
+        """Stop all devices and the loop; fail if a device has crashed."""
         broken = {name: task for name, task in self._tasks.items() if task.done()}
         self._loop.call_soon_threadsafe(self._loop.stop)
         assert not broken, {name: task.exception() for name, task in broken.items()}
@@ -253,12 +255,12 @@ async def _ended(tasks: set[asyncio.Task[Any]]) -> None:
 
 @contextmanager
 def stage() -> Iterator[Stage]:
-    """Give a stage, and clear it in the end."""
-    made = Stage()
-    thread = threading.Thread(target=made.play, name="puppets")
+    """Yield a runner, and stop it afterwards."""
+    runner = Stage()
+    thread = threading.Thread(target=runner.play, name="puppets")
     thread.start()
     try:
-        yield made
+        yield runner
     finally:
-        made.leave()
+        runner.leave()
         thread.join(PATIENCE)

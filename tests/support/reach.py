@@ -1,4 +1,4 @@
-"""Reach into devices of a lab as people do: with a terminal, a browser, or big ears."""
+"""Access to lab devices by terminal and port forwarding, and capture of broker traffic."""
 
 import fcntl
 import os
@@ -24,9 +24,9 @@ ROWS, COLUMNS = 33, 99
 
 @contextmanager
 def overheard(lab: Lab) -> Iterator[Path]:
-    """Write down all that the broker carries, as who owns it could.
+    """Capture all broker traffic to a file, as the broker's owner could.
 
-    By the certificate of a dashboard, which is then let read everything.
+    It uses a viewer certificate and extends the ACL to let it read every topic.
     """
     files, capture = lab.folder / "wall", lab.folder / "capture"
     lab.edgectl("mqtt", "certificate", "wall", "--folder", str(files))
@@ -42,9 +42,9 @@ def overheard(lab: Lab) -> Iterator[Path]:
         f"mosquitto_sub -h {lab.prefix}.3 -p 8883 --cafile {files}/ca.crt "
         f"--cert {files}/wall.crt --key {files}/wall.key -t '{root}' -F '%t %x'"
     )
-    # The broker reads its rules when it has the time; until then it keeps things back.
-    glance = f"{listen} -W 1 2>&1 || true"
-    wait(lambda: "/desired " in lab.run("n1", glance), "the broker to tell all")
+    # The broker reloads its ACL asynchronously, and filters messages until then.
+    read_briefly = f"{listen} -W 1 2>&1 || true"
+    wait(lambda: "/desired " in lab.run("n1", read_briefly), "the broker to reload its ACL")
     capture.touch()
     listening = lab.run("n1", f"{listen} >{capture} 2>&1 & echo $!")
     try:
@@ -56,7 +56,7 @@ def overheard(lab: Lab) -> Iterator[Path]:
 
 @dataclass(frozen=True, slots=True)
 class Terminal:
-    """A program that somebody types to."""
+    """A program on a pseudo-terminal."""
 
     program: "subprocess.Popen[bytes]"
     screen: int
@@ -65,13 +65,13 @@ class Terminal:
         os.write(self.screen, text.encode())
 
     def hear(self, text: str) -> None:
-        """Read until it says something."""
-        said, end = b"", time.monotonic() + PATIENCE
-        while text.encode() not in said:
+        """Read until the text appears."""
+        output, end = b"", time.monotonic() + PATIENCE
+        while text.encode() not in output:
             left = max(0.0, end - time.monotonic())
             has_more, _, _ = select.select([self.screen], [], [], left)
-            assert has_more, f"it never said {text!r}, but {said!r}"
-            said += os.read(self.screen, 1000)
+            assert has_more, f"it never said {text!r}, but {output!r}"
+            output += os.read(self.screen, 1000)
 
     def code(self) -> int:
         return self.program.wait(PATIENCE)

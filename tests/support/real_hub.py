@@ -1,7 +1,7 @@
-"""A real hub process with its own Mosquitto, an operator and devices made of keys.
+"""A real hub process with its own Mosquitto, an operator, and devices that are only keys.
 
-Documents come from `tests.support.builders`, dated now; they travel over real HTTPS and
-real MQTT. The devices run nothing: they show what a device sees.
+Documents come from `tests.support.builders`, with the current time, and travel over real HTTPS and
+MQTT. The devices run nothing; they expose the messages that they receive.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ from tests.support.builders import DAY, OPERATOR, Device, signed
 from tests.support.hubs import ROOT
 
 FLEET = FleetName(builders.FLEET)
-PATIENCE = 60.0  # seconds for anything real to happen
+PATIENCE = 60.0  # seconds
 
 
 @dataclass(slots=True)
@@ -70,23 +70,23 @@ class RealHub:
             connection.close()
 
     def post(self, *sealed: bytes, **headers: str) -> tuple[int, list[dict[str, Any]]]:
-        """Hand documents in; return the status and the results."""
+        """Submit documents; return the status and the results."""
         body = envelope.bundle(sealed)
         status, answer = self.ask("POST", "/v1/documents", body, **headers)
         return status, answer["results"]
 
     def accept(self, *made: Document) -> list[dict[str, Any]]:
-        """Hand in documents that have to be accepted."""
+        """Submit documents and assert that they are accepted."""
         status, results = self.post(*(signed(each) for each in made))
         assert status == 200, results
         return results
 
     def offer(self, code: str, *before: bytes) -> tuple[int, list[dict[str, Any]]]:
-        """Try to adopt the hub with a code, after what root said ``before``."""
-        _, word = self.ask("GET", "/v1/hub")
-        hub = builders.hub_site(key=word["key"], url=word["url"], broker=word["broker"])
+        """Try to adopt the hub with a code; ``before`` are earlier trust documents."""
+        _, hub_info = self.ask("GET", "/v1/hub")
+        hub = builders.hub_site(key=hub_info["key"], url=hub_info["url"], broker=hub_info["broker"])
         self.trust = signed(
-            builders.trusted(1 + len(before), issued_at=time.time(), hubs=(hub,), ca=word["ca"])
+            builders.trusted(1 + len(before), issued_at=time.time(), hubs=(hub,), ca=hub_info["ca"])
         )
         return self.post(*before, self.trust, Tutti_Adoption=code)
 
@@ -111,7 +111,7 @@ class RealHub:
         self.token = self.ask("POST", "/v1/sessions", sealed)[1]["token"]
 
     def enrol(self, device: Device, **changes: Any) -> bytes:
-        """Let a device in and return its certificate."""
+        """Enrol a device and return its certificate."""
         (result,) = self.accept(builders.member(device, **changes))
         return str(result["certificate"]).encode()
 
@@ -129,13 +129,13 @@ class RealHub:
         return int((self.state / "broker" / "pid").read_text().split()[0])
 
     def wipe_broker(self) -> None:
-        """Kill its Mosquitto without mercy and delete what it had stored."""
+        """Kill its Mosquitto with SIGKILL and delete the broker's database."""
         os.kill(self.broker_pid(), signal.SIGKILL)
         database = mosquitto_config.DATABASE_FILE
         (self.state / "broker" / mosquitto_config.STATE_FOLDER / database).unlink(missing_ok=True)
 
     def until(self, fact: str, is_so: Any) -> None:
-        """Wait until something holds."""
+        """Poll until the condition is true."""
         self.site.until(fact, is_so)
 
 
@@ -147,21 +147,21 @@ def voucher(**changes: Any) -> documents.Voucher:
 
 
 def deployment(name: str = "web", version: int = 1, **changes: Any) -> Document:
-    """A deployment of now."""
+    """Return a deployment issued now."""
     return builders.deployment(name, version, **{"issued_at": time.time(), **changes})
 
 
 @contextmanager
 def real_hub(folder: Path, broker: str = "") -> Iterator[RealHub]:
-    """Give a hub that runs and belongs to nobody, and end it.
+    """Yield a running hub that is not adopted yet, and stop it afterwards.
 
-    With ``broker`` it takes the port for somebody else's.
+    With ``broker``, the hub expects an external broker on its broker port.
     """
     with hubs.site(folder) as site:
         fingerprint, _, code = site.init().partition(":")
         if broker:
-            with (folder / "hub" / "hub.toml").open("a") as told:
-                told.write(f'broker = "mqtts://127.0.0.1:{site.broker_port}"\n')
+            with (folder / "hub" / "hub.toml").open("a") as config:
+                config.write(f'broker = "mqtts://127.0.0.1:{site.broker_port}"\n')
         site.start()
         yield RealHub(site=site, fingerprint=fingerprint, code=code)
 
@@ -191,7 +191,7 @@ class Probe:
         return await self._documents(topics.secrets(FLEET, NodeName(self.device.name)))
 
     async def report(self, **changes: Any) -> None:
-        """Say something of itself."""
+        """Publish a report."""
         self.seq += 1
         data = signed(builders.report(self.device, self.seq, **changes))
         topic = topics.report(FLEET, NodeName(self.device.name))
@@ -206,7 +206,7 @@ class Probe:
                 return list(json.loads(message.payload)["streams"])
 
     async def hand_in(self, *sealed: bytes) -> None:
-        """Answer it."""
+        """Send documents that the hub has requested."""
         topic = topics.documents(FLEET, NodeName(self.device.name))
         assert await self.broker.publish(topic, envelope.bundle(sealed))
 
@@ -245,7 +245,7 @@ def nodes(hub: RealHub) -> dict[str, str]:
 
 
 def run(hub: RealHub, *words: str) -> tuple[int, str]:
-    """Run edge-hub beside; return its exit code and what it said."""
+    """Run an edge-hub command on the hub's state; return its exit code and stderr."""
     done = subprocess.run(
         [sys.executable, "-m", "hub.cli", *words, "--state", str(hub.state)],
         cwd=ROOT,

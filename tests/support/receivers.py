@@ -1,4 +1,4 @@
-"""A server for webhooks, of the test itself."""
+"""A webhook receiver for tests."""
 
 import threading
 from collections.abc import Iterator
@@ -9,7 +9,7 @@ HERE = "127.0.0.1"
 
 
 class Receiver(ThreadingHTTPServer):
-    """Remembers what was posted; answers with ``status`` and ``where``."""
+    """Records POST requests; responds with ``status`` and the Location ``where``."""
 
     daemon_threads = True
 
@@ -37,7 +37,7 @@ class Answering(BaseHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Disable logging."""
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""Recipes of the manual, line by line as a person types them."""
+"""Extracts shell commands from docs/operations.md."""
 
 import re
 
@@ -10,6 +10,6 @@ BLOCK = re.compile(r"^```sh\n(.*?)^```", re.MULTILINE | re.DOTALL)
 
 
 def lines(heading: str, number: int = 0) -> list[str]:
-    """Return the lines of a recipe below a heading of the page, by its number there."""
+    """Return the lines of shell block ``number`` under a heading."""
     found = dict(SECTION.findall(PAGE.read_text()))[heading]
     return [each for each in BLOCK.findall(found)[number].splitlines() if each]

@@ -23,17 +23,16 @@ LAYER = "application/vnd.oci.image.layer.v1.tar+gzip"
 PATIENCE = 60.0
 LOGIN = ("till", "secret")
 HASH = "$2b$04$TiRvhsi6yVRPCjH192MCQefoGU3TGn2.LUES9tIJX3tEo5.9JQB/S"
-"""Of that password, as htpasswd has it."""
+"""The htpasswd hash of that password."""
 
 
 def digest(content: bytes) -> str:
-    """Return what a registry calls these bytes."""
     return f"sha256:{hashlib.sha256(content).hexdigest()}"
 
 
 @dataclass(frozen=True, slots=True)
 class Pushed:
-    """What a test compares an answer with."""
+    """The digests of a pushed image."""
 
     digest: str
     image_id: str
@@ -41,7 +40,7 @@ class Pushed:
 
 @dataclass(slots=True)
 class Registry:
-    """One registry that runs; ``process`` is how a test has it go down."""
+    """A running registry; tests use ``process`` to simulate an outage."""
 
     name: str
     folder: Path
@@ -93,38 +92,38 @@ class Registry:
     def another(self, source: str, target: str) -> None:
         """Push an image (``name:tag``) again, with another name and another ID."""
         name, _, tag = source.partition(":")
-        body = json.loads(self._ask("GET", f"/v2/{name}/manifests/{tag}", None).read())
+        body = json.loads(self._request("GET", f"/v2/{name}/manifests/{tag}", None).read())
         place = f"/v2/{name}/blobs/{body['config']['digest']}"
-        config = json.loads(self._ask("GET", place, None).read())
+        config = json.loads(self._request("GET", place, None).read())
         changed = json.dumps({**config, "author": target}).encode()
         repository, _, new = target.partition(":")
         for each in body["layers"]:
             place = f"/v2/{name}/blobs/{each['digest']}"
-            self._blob(repository, self._ask("GET", place, None).read())
+            self._blob(repository, self._request("GET", place, None).read())
         self._blob(repository, changed)
         kind = body["config"]["mediaType"]
         body["config"] = _descriptor(kind, changed)
         self._manifest(repository, new, body["mediaType"], json.dumps(body).encode())
 
     def stop(self) -> None:
-        """End it; a second time is fine."""
+        """Stop the registry; safe to call twice."""
         self.process.terminate()
         self.process.wait(PATIENCE)
 
     def _blob(self, repository: str, content: bytes) -> None:
-        started = self._ask("POST", f"/v2/{repository}/blobs/uploads/", b"")
+        started = self._request("POST", f"/v2/{repository}/blobs/uploads/", b"")
         location = started.headers["Location"]
         joint = "&" if "?" in location else "?"
-        self._ask("PUT", f"{location}{joint}digest={digest(content)}", content)
+        self._request("PUT", f"{location}{joint}digest={digest(content)}", content)
 
     def _manifest(self, repository: str, tag: str, kind: str, body: bytes) -> None:
-        self._ask("PUT", f"/v2/{repository}/manifests/{tag}", body, kind)
+        self._request("PUT", f"/v2/{repository}/manifests/{tag}", body, kind)
 
     def _size(self, repository: str, wanted: str) -> int:
         path = f"/v2/{repository}/manifests/{wanted}"
-        return int(self._ask("HEAD", path, None).headers["Content-Length"])
+        return int(self._request("HEAD", path, None).headers["Content-Length"])
 
-    def _ask(self, method: str, place: str, body: bytes | None, kind: str = "") -> Any:
+    def _request(self, method: str, place: str, body: bytes | None, kind: str = "") -> Any:
         url = place if place.startswith("http") else f"http://{self.name}{place}"
         headers = {"Content-Type": kind or "application/octet-stream"}
         headers["Accept"] = f"{MANIFEST}, {INDEX}, {DOCKER_MANIFEST}"
@@ -142,9 +141,9 @@ def registry(folder: Path) -> Iterator[Registry]:
 
 @contextmanager
 def guarded(open_one: Registry, pem: Path, host: str = "127.0.0.1") -> Iterator[Registry]:
-    """Run another with the same images, for `LOGIN` alone and over TLS.
+    """Run a second registry with the same images, which requires TLS and `LOGIN`.
 
-    ``pem`` holds its key and certificate. `change_password` lets it know one more user.
+    ``pem`` holds its key and certificate. `change_password` replaces the password.
     """
     change_password(open_one.folder, HASH)
     users = {"realm": "Shop", "path": str(open_one.folder / "users")}

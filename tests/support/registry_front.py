@@ -1,12 +1,11 @@
-"""A front of a real registry that behaves as some do: run as a program in a namespace.
+"""A fault-injecting proxy for a real registry; runs as a program in a namespace.
 
-The first word of a repository says how: ``breaks/web`` breaks off after 64 KiB of each
-answer, ``drips/web`` sends 100 kB/s, ``busy/web`` answers 429, ``private/web`` wants a
-login, ``plain/web`` does nothing of that. Each request becomes a line of the log:
-method, path, and how many bytes of it went out.
+The first component of the repository selects the fault: ``breaks/web`` disconnects after 64 KiB of
+each blob, ``drips/web`` sends 100 kB/s, ``busy/web`` returns 429, ``private/web`` requires a login,
+and ``plain/web`` has no fault. Each request is logged with its method, path and bytes sent.
 
-Arguments: the log, the address of the registry, which is also this front's, and perhaps
-a file with key and certificate: with that it speaks TLS on the next port.
+Arguments: the log file, the address of both the registry and this proxy, and optionally a file with
+a key and certificate, which enables TLS on the next port.
 """
 
 import base64
@@ -26,7 +25,7 @@ LOGIN = "Basic " + base64.b64encode(b"shop:till").decode()
 
 
 class Front(BaseHTTPRequestHandler):
-    """Passes on what is asked, with a fault."""
+    """Forwards a request and injects its fault."""
 
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -61,14 +60,14 @@ class Front(BaseHTTPRequestHandler):
             self.close_connection = True
         with Path(sys.argv[1]).open("a") as log:
             log.write(f"{self.command} {self.path} {sent}\n")
-        with suppress(OSError):  # who asked has read enough
+        with suppress(OSError):  # the client may disconnect early
             for at in range(0, sent, STEP):
                 self.wfile.write(body[at : min(sent, at + STEP)])
                 if fault == "drips":
                     time.sleep(STEP / SLOW)
 
     def log_message(self, *_):
-        """Say nothing."""
+        """Disable logging."""
 
 
 if __name__ == "__main__":

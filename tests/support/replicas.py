@@ -108,7 +108,7 @@ class PodmanModel:
 
     @property
     def sighting(self) -> RuntimeSnapshot:
-        """Return a look at all of it."""
+        """A snapshot of the containers and images."""
         return RuntimeSnapshot(
             containers=tuple(self.containers.values()), images=frozenset(self.images)
         )

@@ -1,8 +1,8 @@
-"""Sign the next version of a deployment by hand: with a rollout, and what differs.
+"""Signs the next revision of a deployment directly, with a rollout and changed fields.
 
-``python -m tests.support.revisions NAME CHANGES`` in a lab's environment; CHANGES is
-JSON: ``workload`` and ``rollout`` hold the fields to replace, ``back`` the version to
-go back to.
+Run ``python -m tests.support.revisions NAME CHANGES`` in a lab's environment. CHANGES is JSON:
+``workload`` and ``rollout`` hold the fields to replace, and ``back`` is the revision to roll back
+to.
 """
 
 import json
@@ -23,7 +23,7 @@ EVERYBODY = Rollout(strategy="all-at-once", waves=(Wave(share=10_000),))
 def release(
     lab: Lab, name: str, *, rollout: dict[str, Any], back: int = 1, **workload: Any
 ) -> None:
-    """Hand in the next version of a deployment, and which one to go back to."""
+    """Submit the next revision of a deployment; ``back`` is its rollback target."""
     changes = json.dumps({"rollout": rollout, "workload": workload, "back": back})
     words = [sys.executable, "-m", "tests.support.revisions", name, changes]
     done = subprocess.run(words, env=lab.environment, capture_output=True, text=True, check=False)
@@ -31,7 +31,7 @@ def release(
 
 
 def revised(before: Deployment, changes: dict[str, Any], at: float) -> Deployment:
-    """Return the next version: of its first workload, some fields are replaced."""
+    """Return the next revision, with fields of its first workload replaced."""
     first, *others = before.workloads
     return msgspec.structs.replace(
         before,
@@ -49,7 +49,7 @@ def _changed(part: Any, fields: dict[str, Any]) -> Any:
 
 
 def main() -> None:
-    """Sign and hand in."""
+    """Sign and submit the revision."""
     name, changes = sys.argv[1:]
     with open_fleet(None) as opened:
         opened.sync_trust()

@@ -1,4 +1,4 @@
-"""How a rollout in a lab stands, as the hub and the devices say it."""
+"""Reads the status of a rollout in a lab from the hub and the devices."""
 
 import subprocess
 from collections.abc import Iterable, Iterator
@@ -11,7 +11,7 @@ from tests.support.labs import Lab
 
 
 def stage(lab: Lab, name: str) -> dict[str, Any]:
-    """How the hub says it stands, nothing while it is away."""
+    """Return the hub's status of a rollout; empty if the hub is unreachable."""
     done = lab.edgectl("rollout", "status", name, "-o", "json", code=None)
     found = lab.rows("rollout", "status", name) if done.returncode == 0 else {}
     return dict(found)
@@ -37,7 +37,7 @@ def versions(lab: Lab, name: str, nodes: Iterable[str]) -> list[int]:
 
 
 def tried(lab: Lab, nodes: Iterable[str], version: int) -> list[str]:
-    """Which devices ever put a version on trial."""
+    """Return the devices that ever started the bake time of a revision."""
     return [
         node
         for node in nodes
@@ -50,9 +50,9 @@ def tried(lab: Lab, nodes: Iterable[str], version: int) -> list[str]:
 
 @contextmanager
 def deploying(lab: Lab, path: str) -> Iterator["Future[subprocess.CompletedProcess[str]]"]:
-    """Run ``edgectl deploy`` while something else happens; whatever its end is.
+    """Run ``edgectl deploy`` in the background, accepting any exit code.
 
-    Where the test fails meanwhile, it tells what deploy said.
+    If the test fails meanwhile, the command's output is attached to the failure.
     """
     with ThreadPoolExecutor(max_workers=1) as pool:
         deploy = pool.submit(lab.edgectl, "deploy", path, "--yes", code=None)
@@ -66,7 +66,7 @@ def deploying(lab: Lab, path: str) -> Iterator["Future[subprocess.CompletedProce
 
 
 def has_gone_back(lab: Lab, node: str, version: int) -> bool:
-    """Whether a device gave a version up."""
+    """Return whether a device rolled back from a revision."""
     return any(
         each["kind"] == "went back" and f"from revision {version} to" in each["text"]
         for each in sites.written(lab, node)
@@ -74,7 +74,7 @@ def has_gone_back(lab: Lab, node: str, version: int) -> bool:
 
 
 def last_to_try(lab: Lab, nodes: Iterable[str], version: int) -> str:
-    """Which device put a version on trial last."""
+    """Return the last device to start the bake time of a revision."""
     began = {
         node: each["at"]
         for node in nodes

@@ -1,8 +1,7 @@
-"""Sites behind routers, as at home and in shops: nobody gets in who was not asked.
+"""Puts sites behind NAT routers that drop unsolicited inbound connections.
 
-The devices of a site get a switch of their own. Between it and the lab's switch is a
-machine that shows all of them as one address, with ports of its own choice. It answers
-for everybody outside (proxy ARP), so no device has to learn that it is there.
+Each site gets its own switch. A router between it and the lab's switch masquerades the devices
+behind one address, with random ports. It uses proxy ARP, so the devices need no route changes.
 """
 
 from collections.abc import Iterator, Sequence
@@ -27,7 +26,7 @@ table ip router {
 }
 """
 FORGET = "ip neigh flush dev eth0; ss --kill state established >/dev/null 2>&1; true"
-"""Has a device look for everybody anew, and connect anew where the kernel can."""
+"""Flushes a device's ARP cache, and resets its connections if the kernel supports that."""
 SETTINGS = (
     *("net.ipv4.ip_forward=1", "net.ipv4.conf.all.rp_filter=0"),
     *("net.ipv4.conf.in.proxy_arp=1", "net.ipv4.neigh.in.proxy_delay=0"),
@@ -39,7 +38,7 @@ def routers(lab: Lab, *sites: Sequence[str]) -> Iterator[None]:
     """Put a router before the devices of each site."""
     names = [f"{lab.name}-router{number}" for number, _ in enumerate(sites)]
     for name in names:
-        network_switch.remove_namespace(name)  # of a run that was killed
+        network_switch.remove_namespace(name)  # left by a killed run
     try:
         for number, (name, nodes) in enumerate(zip(names, sites, strict=True)):
             _build(lab, name, number, nodes)

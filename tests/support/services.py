@@ -11,7 +11,7 @@ from tests.support.replicas import a_workload
 
 SQL = (Serve(port=5432),)
 POSTED, POSTED_BEFORE = Run(http=8095, http_private=True), Run(http=8095)
-"""A function as manifests mean it, and as it was signed with schema number 8."""
+"""A function as current manifests define it, and as signed with schema 8."""
 WORDS = ("db", "web", "daily")
 FLEET = ("shop", "reports", "till")
 PAIRS = [f"{deployment}/{workload}" for deployment in FLEET for workload in WORDS]

@@ -24,7 +24,7 @@ LIMITS = Rollout(
 )
 WEB = builders.workload(every="*")
 SETTLED = 30.0
-"""Seconds after which version 1 runs everywhere."""
+"""Seconds until revision 1 runs everywhere."""
 
 
 class Shop:
@@ -48,9 +48,9 @@ class Shop:
         limits: Rollout | None = LIMITS,
         workloads: tuple[Workload, ...] = (),
     ) -> None:
-        """Sign and hand in a next version, by default of the same workload.
+        """Sign and submit a revision, by default with the same workload.
 
-        Its containers differ by a variable, or devices would keep those that run.
+        An environment variable differs; otherwise devices would keep their running containers.
         """
         env = {"VERSION": str(version)}
         document = Deployment(
@@ -68,8 +68,8 @@ class Shop:
         self.post(document)
 
     def say(self, action: str, version: int, target: int, wave: int = 0) -> None:
-        """Sign and hand in a word on it."""
-        word = builders.control(
+        """Sign and submit a rollout control order."""
+        order = builders.control(
             "web",
             version,
             fleet=fleet.FLEET_NAME,
@@ -78,15 +78,15 @@ class Shop:
             target=target,
             wave=wave,
         )
-        self.post(word)
+        self.post(order)
 
     def post(self, document: Document) -> None:
-        """Hand in what the operator signed."""
+        """Sign a document as the operator and submit it."""
         data = documents.sign(document, fleet.signing_key("operator"))
         assert self.world.hub.submit(data) == ""
 
     def breaks(self, version: int, *names: str, slot: str = "") -> None:
-        """Let a version end by itself, everywhere or on these devices."""
+        """Keep crashing a revision's containers, on all devices or on the named ones."""
         for name, node in self.world.nodes.items():
             for each, held in list(node.containers.running.items()):
                 is_meant = (not names or name in names) and slot in {"", held.slot}
@@ -103,11 +103,11 @@ class Shop:
         }
 
     def count(self, version: int) -> int:
-        """Return how many copies of a version run."""
+        """Return how many devices run a revision."""
         return sum(version in each for each in self.versions().values())
 
     def phase(self) -> str:
-        """Return how the hub sees it."""
+        """Return the rollout's phase at the hub."""
         return self.world.hub.state.rollout_states["web"].step.memory.phase
 
     def units(self) -> tuple[RolloutUnit, ...]:
@@ -126,7 +126,7 @@ class Shop:
         self.world.hub.decide()
 
     def until(self, is_there: Callable[[], bool], within: float = 300.0) -> float:
-        """Let time pass until something is so; return how long it took."""
+        """Advance time until the condition is true; return the elapsed seconds."""
         began = self.world.kernel.now
         while not is_there():
             if self.world.kernel.now >= began + within:
@@ -135,6 +135,6 @@ class Shop:
         return self.world.kernel.now - began
 
     def told(self) -> str:
-        """Return what the hub said of rollouts, a line each."""
-        said = [each for each in self.world.trace.lines if each.kind == "rollout"]
-        return "\n".join(f"{each.at:.1f} {each.text}" for each in said)
+        """Return the hub's rollout events, one per line."""
+        events = [each for each in self.world.trace.lines if each.kind == "rollout"]
+        return "\n".join(f"{each.at:.1f} {each.text}" for each in events)

@@ -1,4 +1,4 @@
-"""What devices of a lab's site say of each other, with no hub asked."""
+"""Reads the state of a lab's site from its devices, without the hub."""
 
 import json
 from collections.abc import Iterable
@@ -10,10 +10,10 @@ from tests.support.labs import Lab
 
 
 def status(lab: Lab, node: str) -> dict[str, Any]:
-    """What a device says of itself, in the file that ``edge-node status`` reads.
+    """Return a device's status from the file that ``edge-node status`` reads.
 
-    Nothing before its daemon left one. Starting the command a hundred times would keep
-    the devices' processors busy.
+    It is empty until the daemon writes the file. Running the command for each poll would cost too
+    much CPU.
     """
     path = Path("/run/tutti") / lab.name / node / "node" / "status.json"
     try:
@@ -29,7 +29,7 @@ def peers(lab: Lab, node: str) -> dict[str, str]:
 
 
 def slots(lab: Lab, node: str) -> dict[str, dict[str, Any]]:
-    """What may move, as a device knows it."""
+    """Return the movable slots as a device sees them."""
     shown = status(lab, node).get("site_view", {}).get("slots", ())
     return {each["slot"]: each for each in shown}
 
@@ -55,7 +55,7 @@ def events(lab: Lab, node: str) -> list[dict[str, Any]]:
 
 
 def written(lab: Lab, node: str) -> list[dict[str, Any]]:
-    """A device's own log, read from its disk: at once, and without its processor."""
+    """Return a device's events from its disk, which is faster than running a command."""
     journal = lab.machine(node) / "state" / EVENTS_FILE
     lines = journal.read_text(errors="replace").splitlines(keepends=True)
     return [json.loads(line) for line in lines if line.endswith("}\n")]

@@ -1,4 +1,4 @@
-"""A hub's memory with a rollout in it, decided step by step, for tests of the hub."""
+"""An in-memory hub with a rollout, which tests advance one decision at a time."""
 
 from typing import Any
 
@@ -24,10 +24,10 @@ LIMITS = Rollout(
 
 
 def version(number: int, *, fallback: int = 0, **changes: Any) -> Deployment:
-    """A version of ``web``, under a rollout if there is a version to go back to."""
-    told = {"workloads": (EVERYWHERE,), "fallback": fallback, **changes}
+    """Return a revision of ``web``; with ``fallback`` it has a rollout."""
+    fields = {"workloads": (EVERYWHERE,), "fallback": fallback, **changes}
     limits = LIMITS if fallback else None
-    return builders.deployment(version=number, **{"rollout": limits, **told})
+    return builders.deployment(version=number, **{"rollout": limits, **fields})
 
 
 class Hub:
@@ -38,7 +38,7 @@ class Hub:
         self.state = HubState(hub=HUB.public, ledger=empty_ledger())
         self._seq = dict.fromkeys(DEVICES, 0)
         for each in enrolled(*DEVICES):
-            self._take(each)
+            self._accept(each)
         for device in DEVICES:
             self.report(device)
         self.take(first or version(1))
@@ -46,18 +46,18 @@ class Hub:
         self.run(1)
 
     def take(self, document: Document) -> None:
-        """Believe what an operator signed."""
-        self._take(signed(document))
+        """Accept a document signed by the operator."""
+        self._accept(signed(document))
 
     def report(self, device: Device, *replicas: ReplicaStatus, **changes: Any) -> None:
-        """Hear a device say how it is doing."""
+        """Record a device's report."""
         self._seq[device] += 1
         report = builders.report(device, self._seq[device], replicas=replicas, **changes)
-        self._take(signed(report))
+        self._accept(signed(report))
         self.state.add_report(report, self.now, None)
 
     def run(self, number: int, *devices: Device, **changes: Any) -> None:
-        """Hear devices say that they run a version of what they are assigned."""
+        """Report that the devices run their assigned replicas at this revision."""
         for device in devices or DEVICES:
             assigned = self.state.assignments.get(device.id)
             places = assigned.replicas if assigned else ()
@@ -67,11 +67,11 @@ class Hub:
             self.report(device, *statuses)
 
     def prove(self, number: int, *devices: Device) -> None:
-        """Hear devices say that a version proved itself there."""
+        """Report that the revision passed its health checks on the devices."""
         self.run(number, *devices, proved=True)
 
     def fail(self, number: int, device: Device, back: int = 1) -> None:
-        """Hear a device say that a version failed there, and it went back."""
+        """Report that the revision failed on a device, which rolled back."""
         (place, *_) = self.state.assignments[device.id].replicas
         failure = Failure(
             slot=place.slot,
@@ -84,11 +84,11 @@ class Hub:
         self.report(device, status, failures=(failure,))
 
     def away(self, device: Device) -> None:
-        """Let the broker say that a device is gone."""
+        """Mark a device offline."""
         self.state.presence[device.id] = Presence(is_online=False, at=self.now)
 
     def here(self, device: Device) -> None:
-        """Let the broker say that a device is back."""
+        """Mark a device online."""
         self.state.presence[device.id] = Presence(is_online=True, at=self.now)
 
     def decide(self, after: float = 1.0) -> SchedulingDecision:
@@ -106,7 +106,7 @@ class Hub:
 
     @property
     def phase(self) -> str:
-        """How it stands."""
+        """The rollout's phase."""
         return self.course.step.memory.phase
 
     def assigned(self) -> dict[str, dict[str, int]]:
@@ -120,14 +120,14 @@ class Hub:
         """The version assigned to each device, of one replica each."""
         return [version for each in self.assigned().values() for version in each.values()]
 
-    def _take(self, data: bytes) -> None:
+    def _accept(self, data: bytes) -> None:
         verdict = judge(data, self.state.ledger, self.now)
         assert isinstance(verdict, Accepted), verdict
         self.state.add_document(verdict)
 
 
 class NewHub(Hub):
-    """One whose devices read all that this release can say."""
+    """A hub whose devices support the newest schema."""
 
     def report(self, device: Device, *replicas: ReplicaStatus, **changes: Any) -> None:
         reads = schemas.encode_capabilities(schemas.newest_schema())
@@ -135,7 +135,7 @@ class NewHub(Hub):
 
 
 def rolling() -> Hub:
-    """Version 2 is on its way, and the canary is to run it."""
+    """Return a hub that has assigned revision 2 to the canary."""
     hub = Hub()
     hub.take(version(2, fallback=1))
     hub.decide()
@@ -143,7 +143,7 @@ def rolling() -> Hub:
 
 
 def opened() -> Hub:
-    """The canary proved version 2, and everybody is to run it."""
+    """Return a hub whose canary passed, so that revision 2 is assigned everywhere."""
     hub = rolling()
     hub.prove(2, N1)
     hub.decide()
@@ -151,7 +151,7 @@ def opened() -> Hub:
 
 
 def failed() -> Hub:
-    """Version 2 failed on n3 after the canary had proved it; n2 runs it well."""
+    """Return a hub where revision 2 passed on the canary, runs on n2 and failed on n3."""
     hub = opened()
     hub.run(2, N2)
     hub.fail(2, N3)

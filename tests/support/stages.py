@@ -1,4 +1,4 @@
-"""Rollouts as a hub shows them: version 2 of ``web`` over 1, on three devices."""
+"""Sample rollout views: revision 2 of ``web`` replaces revision 1 on three devices."""
 
 from typing import Any
 
@@ -22,7 +22,7 @@ def unit(number: int = 1, **changes: Any) -> UnitView:
 
 
 def proved(number: int = 1, **changes: Any) -> UnitView:
-    """Return a replica that proved version 2."""
+    """Return a replica on which revision 2 passed its health checks."""
     return unit(number, **{"version": 2, "wanted": 2, "proved": True, **changes})
 
 
@@ -49,5 +49,5 @@ def stage(*units: UnitView, **changes: Any) -> RolloutView:
 
 
 def word(action: str, target: int = 2) -> ControlRow:
-    """Return an operator's word on version 2."""
+    """Return a control order for revision 2."""
     return ControlRow(version=1, action=action, target=target)

@@ -1,8 +1,7 @@
-"""Images with the habits of usual ones: who they become, what they insist on.
+"""Images that imitate the entrypoints of popular ones: user switching, PID 1 and so on.
 
-There are two of each of the first four. The small one is busybox behind such a start
-script. The whole one is the program itself, from Debian's package, behind the same
-script. Nothing here is the official image, and docs/images.md says so.
+The first four come in two variants with the same start script: a small one with busybox, and a full
+one with the real program from Debian. None is the official image, as docs/images.md states.
 """
 
 import io
@@ -12,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from tests.support.podman_box import PodmanBox, run
 
-# As root it gives its folder to a user and becomes that one; a user it leaves alone.
+# As root, it chowns its data folder and switches user; otherwise it keeps its user.
 BECOMES = """#!/bin/sh
 set -e
 if [ "$(id -u)" = 0 ]; then
@@ -51,9 +50,9 @@ class Habit:
     data: str
     user: str = "root"
     number: int = 0
-    """Of the user; so is the group's."""
+    """The user's UID and GID."""
     folders: tuple[str, ...] = ()
-    """What else belongs to the user."""
+    """Other folders that the user owns."""
     secret: str = ""
     """A file that it reads."""
     start: str = ""
@@ -166,13 +165,13 @@ PACKAGES = "postgresql,mariadb-server,mosquitto,nginx-light"
 
 
 def small(box: PodmanBox, name: str, **changes: str) -> str:
-    """Make the small stand-in; return its image ID."""
+    """Build the busybox variant; return its image ID."""
     base = box.make_image("localhost/base:1")
     return _build(box, base, name, replace(HABITS[name], **changes))
 
 
 def whole(box: PodmanBox, base: str, name: str) -> str:
-    """Make the one with Debian's program; ``base`` is from `debian`."""
+    """Build the variant with Debian's program; ``base`` comes from `debian`."""
     return _build(box, base, name, replace(HABITS[name], program=WHOLE[name]))
 
 
@@ -186,24 +185,24 @@ def debian(box: PodmanBox) -> str:
     return made
 
 
-def _build(box: PodmanBox, base: str, name: str, habit: Habit) -> str:
+def _build(box: PodmanBox, base: str, name: str, profile: Habit) -> str:
     """Add a start script, a user and that one's folders to an image."""
     folder = box.folder / f"build-{name}"
     folder.mkdir(exist_ok=True)
     with tarfile.open(folder / "more.tar", "w") as tar:
-        _add(tar, "entry", habit.text, EXECUTABLE)
+        _add(tar, "entry", profile.text, EXECUTABLE)
         _add(tar, "usr/bin/pg_isready", READY, EXECUTABLE)
         _add(tar, "etc/nginx/usual.conf", NGINX)
-        user, number = habit.user, habit.number
+        user, number = profile.user, profile.number
         root, other = "root:x:0:0::/:/bin/sh", f"{user}:x:{number}:{number}::/:/bin/sh"
         _add(tar, "etc/passwd", f"{root}\n{other}\n")
         _add(tar, "etc/group", f"root:x:0:\n{user}:x:{number}:\n")
-        for path in (habit.data, *habit.folders):
+        for path in (profile.data, *profile.folders):
             entry = tarfile.TarInfo(path.lstrip("/"))
             entry.type, entry.mode = tarfile.DIRTYPE, EXECUTABLE
             entry.uid = entry.gid = number
             tar.addfile(entry)
-    runs_as = habit.runs_as or "root"
+    runs_as = profile.runs_as or "root"
     lines = f'FROM {base}\nADD more.tar /\nUSER {runs_as}\nENTRYPOINT ["/entry"]\n'
     (folder / "Dockerfile").write_text(lines)
     return box.podman("build", "-q", "-t", f"localhost/{name}:1", str(folder)).strip()

@@ -44,8 +44,8 @@ class Fleet:
         self.claims = dict.fromkeys(self.devices, ())
         self.events, self._versions = [], {}
         for each in builders.enrolled(*self.devices.values()):
-            self._take(each)
-        self.expire()
+            self._accept(each)
+        self.settle()
 
     def deploy(self, *workloads, name="notes", **changes):
         """Sign the next revision, and let the hub and the devices act on it."""
@@ -65,14 +65,14 @@ class Fleet:
         """Connect or disconnect a device."""
         presence = Presence(is_online=is_online, at=NOW)
         self.state.presence[self.devices[name].id] = presence
-        self.expire()
+        self.settle()
 
     def take_over(self, slot, name):
         """Have a neighbour report a slot in the next term, as after a failover."""
         version = self.state.ledger.deployments[deployment_of(slot)].version
         term = self.state.slot_owners[slot].term + 1
         self.claims[name] = (builders.status(slot, version, term=term),)
-        self.expire()
+        self.settle()
         self.claims[name] = ()
 
     def crowd(self, name):
@@ -90,7 +90,7 @@ class Fleet:
         """Return the names of the volumes that the hub calls left behind."""
         return [each.name for each in self.state.left_behind]
 
-    def expire(self):
+    def settle(self):
         """Report and decide until nothing changes."""
         for _ in range(5):
             self._report()
@@ -133,10 +133,10 @@ class Fleet:
         return self._versions[stream]
 
     def _sign(self, document):
-        self._take(signed(document))
-        self.expire()
+        self._accept(signed(document))
+        self.settle()
 
-    def _take(self, envelope):
+    def _accept(self, envelope):
         verdict = judge(envelope, self.state.ledger, NOW)
         assert isinstance(verdict, Accepted), verdict
         self.state.add_document(verdict)

@@ -1,11 +1,11 @@
-"""How much work something is, counted and never timed."""
+"""Measures work by counting function calls instead of timing it."""
 
 import sys
 from collections.abc import Callable
 
 
 def taken(work: Callable[[], object]) -> int:
-    """Return how many functions it calls."""
+    """Return the number of function calls that ``work`` makes."""
     count = 0
 
     def note(_frame: object, event: str, _more: object) -> None:

@@ -1,7 +1,7 @@
-"""Hypothesis strategies for shapes: any value the strict decoder takes.
+"""Hypothesis strategies for structs: any value that the strict decoder accepts.
 
-`values(Deployment)` draws from the shape itself, bounds and patterns included, so that
-a law over "every document there can be" grows with the shapes.
+`values(Deployment)` derives from the type, including bounds and patterns, so property tests cover
+new fields automatically.
 """
 
 import functools
@@ -59,19 +59,19 @@ def _bounded(shape: Any, notes: list[Meta]) -> st.SearchStrategy[Any]:
 
 
 class _Limits:
-    """Everything several `Meta` say together."""
+    """The combined constraints of several `Meta` annotations."""
 
     def __init__(self, notes: list[Meta]) -> None:
-        said = {
+        limits = {
             name: getattr(note, name)
             for note in notes
             for name in ("ge", "le", "pattern", "min_length", "max_length")
             if getattr(note, name) is not None
         }
-        self.low, self.high = said.get("ge"), said.get("le")
-        self.pattern = said.get("pattern")
-        self.least = said.get("min_length", 0)
-        self.most = said.get("max_length", WORDS)
+        self.low, self.high = limits.get("ge"), limits.get("le")
+        self.pattern = limits.get("pattern")
+        self.least = limits.get("min_length", 0)
+        self.most = limits.get("max_length", WORDS)
 
     def of(self, shape: Any) -> st.SearchStrategy[Any]:
         """Return a strategy for a simple type inside the limits."""

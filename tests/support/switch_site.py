@@ -1,8 +1,8 @@
-"""A site in virtual time whose devices replace their copies of one deployment.
+"""A site in virtual time whose devices update their replicas of one deployment.
 
-What decides is real: `node.rollout.update_permits`, with what it says encoded and decoded.
-The mesh around it delays, loses, repeats and reorders; partitions and power cuts come
-as asked.
+The logic under test is the real `node.rollout.update_permits`, including message encoding. The
+simulated mesh delays, drops, duplicates and reorders messages. Tests inject partitions and power
+cuts.
 """
 
 import heapq
@@ -23,18 +23,18 @@ from node.rollout.update_permits import LocalReplica, PermitInput, UpdatePermits
 NAME = "web"
 OLD = 1
 SEEN_AFTER = (0.1, 1.5)
-"""Seconds until a device is seen to be away, or back."""
+"""Seconds until peers notice that a device went down or came back."""
 SYNC_EVERY = 1.0
 TURN_EVERY = 1.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Weather:
-    """What the site is like."""
+    """The site's size, limits and network conditions."""
 
     devices: int = 3
     copies: int = 1
-    """Of each device."""
+    """Replicas per device."""
     limit: Limit = DEFAULT_LIMIT
     group_by: str = ""
     patience: float = 1e9
@@ -45,15 +45,15 @@ class Weather:
     takes: tuple[float, float] = (0.5, 8.0)
     """Seconds from a stop until the new version is healthy."""
     sick: frozenset[str] = frozenset()
-    """Devices on which it never is."""
+    """Devices on which the new revision never becomes healthy."""
     rounds: int = 1
-    """How many versions come, one after the other."""
+    """Number of consecutive revisions."""
     begins: float = 0.0
-    """Seconds within which each copy begins to want the next one."""
+    """Seconds within which each replica requests its next update."""
 
 
 class Rumour(NamedTuple):
-    """What one device said under a key; the highest number is the newest."""
+    """One device's gossip entry for a key; the highest number is the newest."""
 
     about: str
     key: str
@@ -69,7 +69,7 @@ class Device:
     copies: dict[Slot, LocalReplica]
     machine: UpdatePermits | None = None
     rumours: dict[tuple[str, str], Rumour] = field(default_factory=dict)
-    """By device and key: all it heard, and what it said."""
+    """Gossip entries by device and key, including its own."""
     peers: dict[str, Peer] = field(default_factory=dict)
     mail: list[tuple[str, budget_messages.BudgetMessage]] = field(default_factory=list)
     stopped: dict[Slot, float] = field(default_factory=dict)
@@ -82,10 +82,10 @@ class Device:
 
 
 class SwitchSite:
-    """Everything, driven by one heap of events."""
+    """The whole site, driven by one event queue."""
 
     def __init__(self, weather: Weather, seed: int) -> None:
-        """Begin with everybody on, together, at the old version."""
+        """Start with all devices connected and at the old revision."""
         self.weather, self.rng = weather, Random(seed)
         self.now = 100.0
         self.worst = 0
@@ -96,7 +96,7 @@ class SwitchSite:
         self._order, self._sequence = count(), count(1)
         names = [f"n{number + 1}" for number in range(weather.devices)]
         self.group = dict.fromkeys(names, 0)
-        self.devices = {name: self._made(name) for name in names}
+        self.devices = {name: self._create_device(name) for name in names}
         entries = {name: RosterEntry(device=name, name=name, mesh="", sign="") for name in names}
         self.roster = Roster(site="s", members=entries)
         for name in names:
@@ -116,7 +116,7 @@ class SwitchSite:
 
     @property
     def is_done(self) -> bool:
-        """Return whether every copy got its turn."""
+        """Whether every replica has finished all its updates."""
         rounds = self.weather.rounds
         return all(
             each == rounds
@@ -152,8 +152,8 @@ class SwitchSite:
                 self.at(self.now + 1, partial(self._heal, name, slot))
             elif copy.version > OLD:
                 self.at(self.now + 2, partial(self._healthy, name, slot))
-        self._turns(name, device.starts)
-        self._syncs(name, device.starts)
+        self._schedule_steps(name, device.starts)
+        self._schedule_syncs(name, device.starts)
 
     def cut(self, name: str) -> None:
         """Take a device's power."""
@@ -168,13 +168,13 @@ class SwitchSite:
             self._notice(other, name)
 
     def part(self, groups: dict[str, int]) -> None:
-        """Let only devices of one group hear each other from now on."""
+        """Partition the site: only devices in the same group can communicate."""
         self.group.update(groups)
         for one in self.devices:
             for other in self.devices:
                 self._notice(one, other)
 
-    def _made(self, name: str) -> Device:
+    def _create_device(self, name: str) -> Device:
         slots = [Slot(f"{NAME}/w{each}.{int(name[1:])}") for each in range(self.weather.copies)]
         return Device(
             name=name,
@@ -190,38 +190,38 @@ class SwitchSite:
             },
         )
 
-    def _hears(self, one: str, other: str) -> bool:
+    def _is_connected(self, one: str, other: str) -> bool:
         is_on = self.devices[one].machine and self.devices[other].machine
         return bool(is_on) and self.group[one] == self.group[other]
 
     def _notice(self, one: str, other: str) -> None:
-        """Let a device see after a while that another one is there, or is not."""
+        """After a detection delay, update how ``one`` sees ``other``."""
 
         def look() -> None:
             device = self.devices[one]
             if device.machine is None:
                 return
             known = device.peers.get(other)
-            state = "alive" if self._hears(one, other) else "dead"
+            state = "alive" if self._is_connected(one, other) else "dead"
             if known is None and state == "dead":
                 return
             if known is None or known.state != state:
                 device.peers[other] = Peer(device=other, name=other, state=state, since=self.now)
-                self._turn(one)
+                self._step(one)
 
         if one != other:
             self.at(self.now + self.rng.uniform(*SEEN_AFTER), look)
 
-    def _turns(self, name: str, start: int) -> None:
+    def _schedule_steps(self, name: str, start: int) -> None:
         def again() -> None:
             if self.devices[name].machine and self.devices[name].starts == start:
-                self._turn(name)
+                self._step(name)
                 self.at(self.now + TURN_EVERY, again)
 
         self.at(self.now + self.rng.uniform(0, TURN_EVERY), again)
 
-    def _syncs(self, name: str, start: int) -> None:
-        """Tell the others all we know, now and then: what got lost is healed."""
+    def _schedule_syncs(self, name: str, start: int) -> None:
+        """Resend all gossip periodically, which repairs lost messages."""
 
         def again() -> None:
             device = self.devices[name]
@@ -232,13 +232,13 @@ class SwitchSite:
 
         self.at(self.now + self.rng.uniform(0, SYNC_EVERY), again)
 
-    def _turn(self, name: str) -> None:
+    def _step(self, name: str) -> None:
         device, machine = self.devices[name], self.devices[name].machine
         if machine is None:
             return
         machine.set_pending(device.wants)
         mail, device.mail = device.mail, []
-        outcome = machine.step(self._around(device), mail, self.now)
+        outcome = machine.step(self._permit_input(device), mail, self.now)
         for key, body in outcome.intents.items():
             held = device.rumours.get((name, key))
             if held is None or held.body != body:
@@ -246,7 +246,7 @@ class SwitchSite:
                 device.rumours[name, key] = rumour
                 self._spread(name, rumour)
         for to, message in outcome.messages:
-            self._tell(name, to, budget_messages.encode_message(message))
+            self._send_message(name, to, budget_messages.encode_message(message))
         if outcome.wake_at is not None:
             self._wake(name, max(outcome.wake_at, self.now + 0.001))
         for slot in sorted(outcome.granted.keys() & device.wants.keys()):
@@ -257,10 +257,10 @@ class SwitchSite:
         if self.now < device.wakes_at <= when:
             return
         device.wakes_at = when
-        self.at(when, lambda: self._turn(name))
+        self.at(when, lambda: self._step(name))
 
     def _stop(self, name: str, slot: Slot) -> None:
-        """Do what was granted."""
+        """Stop a replica that was granted an update permit."""
         device = self.devices[name]
         device.stopped[slot] = self.now
         self._put(device, slot, version=device.wants.pop(slot), serves=0)
@@ -268,11 +268,11 @@ class SwitchSite:
         self.worst = max(self.worst, stopped)
         if name in self.weather.sick:
             late = self.now + self.weather.patience / 2
-            self.at(late, partial(self._go_back, name, slot))
+            self.at(late, partial(self._roll_back, name, slot))
         else:
             takes = self.rng.uniform(*self.weather.takes)
             self.at(self.now + takes, partial(self._healthy, name, slot))
-        self.at(self.now, lambda: self._turn(name))
+        self.at(self.now, lambda: self._step(name))
 
     def _healthy(self, name: str, slot: Slot) -> None:
         device = self.devices[name]
@@ -284,7 +284,7 @@ class SwitchSite:
         self._serve(device, slot, device.copies[slot].version)
         self._finish(name, slot)
 
-    def _go_back(self, name: str, slot: Slot) -> None:
+    def _roll_back(self, name: str, slot: Slot) -> None:
         device = self.devices[name]
         if slot in device.stopped and device.machine is not None:
             del device.stopped[slot]
@@ -294,10 +294,10 @@ class SwitchSite:
     def _finish(self, name: str, slot: Slot) -> None:
         self.devices[name].done[slot] += 1
         self._begin(name, slot)
-        self._turn(name)
+        self._step(name)
 
     def _begin(self, name: str, slot: Slot) -> None:
-        """Let a copy want the next version, if there is one."""
+        """Request the replica's next revision, if there is one."""
         device = self.devices[name]
         if device.done[slot] == self.weather.rounds:
             return
@@ -305,7 +305,7 @@ class SwitchSite:
 
         def want() -> None:
             device.wants[slot] = version
-            self._turn(name)
+            self._step(name)
 
         self.at(self.now + self.rng.uniform(0, self.weather.begins), want)
 
@@ -325,11 +325,11 @@ class SwitchSite:
             can_move=self.weather.can_move,
         )
 
-    def _around(self, device: Device) -> PermitInput:
-        said: dict[str, dict[str, bytes]] = {name: {} for name in self.devices}
+    def _permit_input(self, device: Device) -> PermitInput:
+        gossip: dict[str, dict[str, bytes]] = {name: {} for name in self.devices}
         for each in device.rumours.values():
-            said[each.about][each.key] = each.body
-        del said[device.name]
+            gossip[each.about][each.key] = each.body
+        del gossip[device.name]
         weather = self.weather
         rollout = Rollout(
             strategy="rolling",
@@ -344,12 +344,13 @@ class SwitchSite:
             for slot in (each.copies if weather.can_move else ())
         }
         peers = {
-            name: device.peers.get(name, Peer(device=name, name=name, since=NEVER)) for name in said
+            name: device.peers.get(name, Peer(device=name, name=name, since=NEVER))
+            for name in gossip
         }
         return PermitInput(
             replicas=dict(device.copies),
             roster=self.roster,
-            view=MeshView(at=self.now, peers=peers, gossip=said),
+            view=MeshView(at=self.now, peers=peers, gossip=gossip),
             owners=owners,
             rollouts={NAME: rollout},
         )
@@ -357,21 +358,21 @@ class SwitchSite:
     def _spread(self, name: str, rumour: Rumour) -> None:
         for other in self.devices:
             if other not in {name, rumour.about}:
-                self._send(name, other, partial(self._hear, other, rumour))
+                self._send(name, other, partial(self._receive_gossip, other, rumour))
 
-    def _hear(self, name: str, rumour: Rumour) -> None:
+    def _receive_gossip(self, name: str, rumour: Rumour) -> None:
         device = self.devices[name]
         known = device.rumours.get(rumour[:2])
         if known is None or known.number < rumour.number:
             device.rumours[rumour[:2]] = rumour
-            self._turn(name)
+            self._step(name)
 
-    def _tell(self, name: str, to: str, body: bytes) -> None:
+    def _send_message(self, name: str, to: str, body: bytes) -> None:
         def arrive() -> None:
             message = budget_messages.decode_message(body)
             assert message is not None
             self.devices[to].mail.append((name, message))
-            self._turn(to)
+            self._step(to)
 
         for _ in range(1 + (self.rng.random() < 0.1)):  # some come twice
             self._send(name, to, arrive)
@@ -382,7 +383,7 @@ class SwitchSite:
         delay = self.rng.uniform(0.0005, self.weather.delay)
 
         def deliver() -> None:
-            if self._hears(one, other):
+            if self._is_connected(one, other):
                 arrive()
 
         self.at(self.now + delay, deliver)

@@ -1,4 +1,4 @@
-"""Debian's tinyproxy on a device: the only way out, for who has a password."""
+"""Runs Debian's tinyproxy on a device, with password authentication."""
 
 import subprocess
 import time
@@ -26,13 +26,13 @@ START = 'mount --bind "$1" /etc/hosts && exec tinyproxy -d -c "$2"'
 
 @dataclass(frozen=True, slots=True)
 class Office:
-    """A proxy that runs."""
+    """A running proxy."""
 
     url: str
     log: Path
 
     def asked(self) -> list[str]:
-        """What it was asked for: ``CONNECT registry.example:443``."""
+        """Return the logged requests, such as ``CONNECT registry.example:443``."""
         lines = self.log.read_text().splitlines()
         requests = [line.partition("): ")[2] for line in lines if "Request (" in line]
         return [each.rpartition(" ")[0] for each in requests]
@@ -40,7 +40,7 @@ class Office:
 
 @contextmanager
 def office(box: PodmanBox, *names: str) -> Iterator[Office]:
-    """Run one in a device's network, where these names lead to its loopback."""
+    """Run the proxy in a device's network; it resolves ``names`` to loopback."""
     folder = box.folder / "office"
     folder.mkdir()
     hosts, config, log = (folder / each for each in ("hosts", "conf", "log"))

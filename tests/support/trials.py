@@ -1,4 +1,4 @@
-"""Put documents on trial in one line, and change one thing about them."""
+"""One-line helpers that sign a document and verify it against a ledger."""
 
 import random
 from collections.abc import Iterable
@@ -13,12 +13,12 @@ from tests.support import builders as a
 def judged(
     document: Document, ledger: Ledger, *keys: SigningKey, now: float | None = a.NOW
 ) -> Verdict:
-    """Return the verdict on a document, signed by ``keys`` or by who usually signs."""
+    """Return the verdict on a document signed by ``keys`` or by its usual signer."""
     return trust.judge(a.signed(document, *keys), ledger, now)
 
 
 def reason(document: Document, ledger: Ledger, *keys: SigningKey, now: float | None = a.NOW) -> str:
-    """Return the name a document is refused by, "accepted" or "known"."""
+    """Return the reason for rejecting a document, or else `accepted` or `known`."""
     verdict = judged(document, ledger, *keys, now=now)
     if isinstance(verdict, Refused):
         return verdict.reason
@@ -36,7 +36,7 @@ def took(
 
 
 def settled(ledger: Ledger, envelopes: Iterable[bytes], rng: random.Random | None = None) -> Ledger:
-    """Send everything in any order, again and again, until nothing changes."""
+    """Verify the envelopes repeatedly, shuffled by ``rng``, until the ledger stops changing."""
     everything, heads = list(envelopes), None
     while heads != ledger.heads:
         heads = dict(ledger.heads)

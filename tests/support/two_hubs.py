@@ -1,4 +1,4 @@
-"""Two real hubs on loopback at one PostgreSQL, whose leader dies again and again."""
+"""Two real hubs on loopback that share PostgreSQL, for repeated leader failover."""
 
 import http.client
 import itertools
@@ -30,8 +30,8 @@ def pair(folder: Path, database: str) -> Iterator[tuple[RealHub, RealHub]]:
             (first, "backup", backup),
             (second, "restore", backup, *own),
         ):
-            code, said = real_hub.run(hub, *words)
-            assert code == 0, said
+            code, output = real_hub.run(hub, *words)
+            assert code == 0, output
         for hub in (first, second):
             hub.site.start()
             hub.log_in()
@@ -39,7 +39,7 @@ def pair(folder: Path, database: str) -> Iterator[tuple[RealHub, RealHub]]:
 
 
 def deaths(both: tuple[RealHub, RealHub], count: int, rng: Random) -> Iterator[tuple[int, int]]:
-    """Kill the leader while it takes documents; yield how many it took, and lost."""
+    """Kill the leader during submissions; yield the accepted and lost counts each time."""
     (leader, follower), versions = both, dict.fromkeys(NAMES, 0)
     for _ in range(count):
         asked, taken, process = rng.choice(both), 0, leader.site.process
@@ -56,7 +56,7 @@ def deaths(both: tuple[RealHub, RealHub], count: int, rng: Random) -> Iterator[t
         rows = follower.ask("GET", "/v1/deployments")[1]["deployments"]
         kept = dict.fromkeys(NAMES, 0) | {row["name"]: row["version"] for row in rows}
         yield taken, sum(max(0, versions[name] - kept[name]) for name in NAMES)
-        versions = kept  # one more may be stored that was not answered
+        versions = kept  # a document may have been stored without being acknowledged
         leader.site.start()
         leader.log_in()
         leader, follower = follower, leader

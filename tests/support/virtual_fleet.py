@@ -1,7 +1,7 @@
-"""A fleet in virtual time for the hub's rollouts: devices switch, prove and fail.
+"""A fleet in virtual time for the hub's rollouts: devices update, pass or fail.
 
-Everything follows from a seed. `World.play` steps the hub's side until there is a
-verdict, lets it lose its memory now and then, and notes which laws were broken.
+Everything derives from a seed. A run steps the hub's state machine until the rollout ends,
+occasionally discards its state, and records violated invariants.
 """
 
 from dataclasses import dataclass, field
@@ -47,7 +47,7 @@ class Box:
     proved: bool = False
     bad: bool = False
     is_hurt: bool = False
-    """Whether it serves no more because of the rollout, and was here all the time."""
+    """Whether the rollout made it unavailable while it was online throughout."""
     _shown: tuple[Any, Any] = (None, None)
 
     def act(self, now: float, healthy_for: float) -> None:
@@ -73,7 +73,7 @@ class Box:
 
     @property
     def _chosen(self) -> int:
-        """The version it was told last; what is bad here runs the old one."""
+        """The revision last assigned; after a rollback it runs the old one instead."""
         return NEW if self.bad and self.assigned == NEW else self.runs
 
     def _switch(self, version: int, now: float) -> None:
@@ -109,13 +109,13 @@ class Box:
 
 @dataclass(slots=True)
 class World:
-    """A rollout over boxes; ``problems`` are the laws that were broken."""
+    """A rollout over virtual devices; ``problems`` lists violated invariants."""
 
     rollout: Rollout
     boxes: list[Box]
     rng: Random
     forgets: float = 0.0
-    """How likely the hub loses its memory after a step, a few times at most."""
+    """Probability that the hub loses its state after a step, at most ``losses`` times."""
     losses: int = 5
     leaves: float = 0.0
     """How likely a device goes offline in a tick, for a while."""
@@ -128,14 +128,14 @@ class World:
 
     @property
     def limit(self) -> int:
-        """How many may be hurt at once."""
+        """The number of devices that may be unavailable at once."""
         count = len(self.boxes)
         if self.rollout.strategy == "all-at-once":
             return count
         return max(1, allowed(self.rollout.max_unavailable, count))
 
     def fleet(self) -> RolloutScope:
-        """What a step is made from."""
+        """Return the input for one step."""
         return RolloutScope(
             deployment=NAME,
             version=NEW,
@@ -146,13 +146,13 @@ class World:
         )
 
     def say(self, action: str, wave: int = 0) -> None:
-        """Let the operator speak."""
+        """Issue a control order."""
         version = self.control.version + 1 if self.control else 1
         self.control = builders.control(NAME, version, target=NEW, action=action, wave=wave)
         self.is_aborted = self.is_aborted or action == "abort"
 
     def step(self) -> RolloutStep:
-        """Let the hub look once, and the devices hear of it."""
+        """Run one step at the hub and assign the result to the devices."""
         fleet, before = self.fleet(), self.memory
         stage = state_machine.step(self.rollout, before, fleet, self.now)
         self.steps += 1
@@ -172,10 +172,10 @@ class World:
             if self.leaves and self.rng.random() < self.leaves:
                 box.returns_at = self.now + self.rng.uniform(10, 300)
             box.act(self.now, self.rollout.healthy_for)
-        self._check_harm()
+        self._check_disruption_budget()
 
     def play(self, ticks: int = 5_000) -> RolloutStep:
-        """Go on until there is a verdict, and nothing moves any more."""
+        """Run until the rollout ends."""
         stage = self.step()
         for _ in range(ticks):
             if stage.memory.phase in OVER:
@@ -186,13 +186,13 @@ class World:
         return stage
 
     def settle(self, ticks: int = 200) -> RolloutStep:
-        """Go on for a while after the verdict: everybody comes back."""
+        """Keep running after the rollout ends, so that offline devices return."""
         for _ in range(ticks):
             self.tick()
             stage = self.step()
         return stage
 
-    def _check_harm(self) -> None:
+    def _check_disruption_budget(self) -> None:
         hurt = [box for box in self.boxes if box.is_hurt]
         if len(hurt) > self.limit:
             self.problems.append(f"{len(hurt)} hurt at {self.now}, not {self.limit}")
@@ -265,13 +265,13 @@ def large(seed: int, count: int = 1_000, **changes: object) -> World:
 
 
 def right_verdict(world: World) -> str:
-    """How a rollout that takes everything back has to end."""
+    """Return the expected final phase of a rollout that rolls back on failure."""
     guilty = [box for box in world.boxes if box.bad and not box.is_broken]
     return "failed" if guilty else "done"
 
 
 def small(seed: int) -> World:
-    """A few devices under any limits; some are away, broken or allergic."""
+    """Return a few devices with random limits; some are offline, broken or fail the update."""
     rng = Random(seed)
     names = [f"n{number}" for number in range(rng.randint(1, 12))]
     limits = _any_rollout(rng, names)

@@ -7,7 +7,7 @@ from typing import Any
 
 
 class _Selector(selectors.DefaultSelector):
-    """Waits for nothing: lets the time pass instead."""
+    """Advances the clock instead of blocking."""
 
     def __init__(self) -> None:
         super().__init__()
