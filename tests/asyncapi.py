@@ -1,4 +1,4 @@
-"""docs/asyncapi.json, made from the code: `python -m tests.asyncapi` writes it anew."""
+"""Generates docs/asyncapi.json from the code; run `python -m tests.asyncapi`."""
 
 import re
 from collections.abc import Iterator
@@ -15,15 +15,15 @@ FILE = Path("docs/asyncapi.json")
 
 
 def written() -> str:
-    """Return it with a value on each line, so that changes can be read."""
+    """Return the document with one value per line, for readable diffs."""
     text = msgspec.json.encode(asyncapi.describe())
     return msgspec.json.format(text, indent=1).decode() + "\n"
 
 
-def check(name: str, said: bytes) -> None:
-    """Raise unless a message has the shape of its channel, signed documents as well."""
+def check(name: str, message: bytes) -> None:
+    """Validate a message, and any signed documents in it, against its channel's schema."""
     components = asyncapi.describe()["components"]
-    value = msgspec.json.decode(said)
+    value = msgspec.json.decode(message)
     pairs = [(value, components["messages"][name]["payload"])]
     pairs += _signed(value, components["schemas"])
     for each, schema in pairs:
@@ -32,7 +32,7 @@ def check(name: str, said: bytes) -> None:
 
 
 def _signed(value: Any, schemas: dict[str, Any]) -> Iterator[tuple[Any, Any]]:
-    """Yield what is inside of envelopes, with its schema."""
+    """Yield each envelope's payload with its schema."""
     known = [each["properties"] for name, each in schemas.items() if "Signed" in name]
     for each in value.get("documents", [value] if "payloadType" in value else []):
         (found,) = (

@@ -21,7 +21,7 @@ INTEGRATION = Path(__file__).parent / "integration"
 # A lab of three devices boots in 15 s; a machine twice as slow must still pass.
 INTEGRATION_TIMEOUT = 300
 
-# No deadline for one example: a busy neighbour on two cores is not a bug of ours.
+# No deadline per example: the machine may be busy with other tests.
 hypothesis.settings.register_profile("here", deadline=None, print_blob=True)
 # CI tries the same examples each time, so a failure is caused by the change.
 # `./dev night` tries a hundred new ones.
@@ -62,7 +62,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 @pytest.fixture(scope="session")
 def postgresql(tmp_path_factory: pytest.TempPathFactory):
     """One PostgreSQL server for the session."""
-    from tests.support import postgres  # noqa: PLC0415 - most do without
+    from tests.support import postgres  # noqa: PLC0415 - most tests do not need it
 
     with postgres.server(tmp_path_factory.mktemp("postgresql")) as made:
         yield made

@@ -1,4 +1,4 @@
-"""A contract of our own for import-linter: who may touch the world."""
+"""A custom import-linter contract that keeps I/O out of pure modules."""
 
 import tomllib
 from pathlib import Path
@@ -10,16 +10,16 @@ LAYOUT = Path(__file__).with_name("layout.toml")
 
 
 class PureContract(Contract):
-    """A module that is no shell imports no shell, and none of ``libraries``.
+    """Pure modules import no I/O module and none of ``libraries``.
 
-    So purity needs no list: what [shells] in tests/layout.toml does not name is pure.
+    Every module that is not listed under [shells] in tests/layout.toml counts as pure.
     """
 
     type_name = "pure"
     libraries = fields.SetField(subfield=fields.StringField())
 
     def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:  # noqa: ARG002
-        """Look at what each pure module imports itself; the rest follows."""
+        """Check the direct imports of each pure module, which covers indirect ones too."""
         shells = set(tomllib.loads(LAYOUT.read_text())["shells"])
         barred = shells | set(self.libraries)
         pure = (m for m in graph.modules if not graph.is_module_squashed(m))
@@ -33,14 +33,14 @@ class PureContract(Contract):
         return ContractCheck(kept=not broken, metadata={"broken": broken})
 
     def render_broken_contract(self, check: ContractCheck) -> None:
-        """Name each import, and the way out."""
+        """Print each forbidden import and the remedy."""
         for each in check.metadata["broken"]:
             output.print_error(each)
         output.print("Import less, or name the module in tests/layout.toml with its reason.")
 
 
 def is_among(module: str, names: set[str]) -> bool:
-    """Whether the names hold the module, or a package around it."""
+    """Return whether the module, or one of its parent packages, is in ``names``."""
     while module and module not in names:
         module = module.rpartition(".")[0]
     return bool(module)

@@ -1,7 +1,7 @@
-"""What other programs may rely on, a line each; docs/compatibility.md is in words.
+"""Lists the public interface, one item per line; docs/compatibility.md describes it.
 
-`tests/surface.txt` holds the lines of every release. `python -m tests.surface` adds
-what is new. No line leaves: somebody's program would stop working.
+`tests/surface.txt` holds the lines of every release, and `python -m tests.surface` adds new ones.
+No line may be removed, because that would break users' programs.
 """
 
 import importlib
@@ -57,7 +57,7 @@ TABLES = {
     "rollout": "{}[rollout]\nzz = 1",
     "rollout.window": '{}[rollout]\nstrategy = "rolling"\nwindow = {{ zz = 1 }}',
 }
-"""Table of a manifest → the text with a key that no version will ever know."""
+"""Manifest table → a text with an unknown key, whose error lists the known keys."""
 COMMAND = re.compile(r"^ {4}([a-z][a-z-]+)(?: |$)", re.MULTILINE)
 OPTION = re.compile(r"(?<![\w-])--?[a-z][a-z-]*")
 ARGUMENT = re.compile(r"^ {2}([a-z]+) {2,}", re.MULTILINE)
@@ -65,8 +65,8 @@ SMALLEST = 'name = "web"\n[workload.web]\nimage = "example.org/web:1"\n'
 
 
 def lines() -> list[str]:
-    """Return all of it, in order."""
-    found = {
+    """Return the sorted lines of the current interface."""
+    items = {
         *_edgectl(main.cli, "edgectl"),
         *(f"edgectl ends with {each.value}: {each.name}" for each in exits.ExitCode),
         *_program("edge-hub", "hub.cli"),
@@ -83,7 +83,7 @@ def lines() -> list[str]:
         *_container(),
         *(line for each in python_names().items() for line in _python(*each)),
     }
-    return sorted(found)
+    return sorted(items)
 
 
 def _edgectl(command: click.Command, path: str) -> Iterator[str]:
@@ -102,20 +102,20 @@ def _edgectl(command: click.Command, path: str) -> Iterator[str]:
 
 
 def _program(name: str, module: str) -> Iterator[str]:
-    """Read it from the help: what is not told there cannot be relied on."""
+    """Parse the help text; only documented options are part of the interface."""
     yield from (f"{name} {word}" for word in OPTION.findall(_help(module)))
     for command in COMMAND.findall(_help(module)):
         yield f"{name} {command}"
-        said = _help(module, command)
-        for word in (*OPTION.findall(said), *ARGUMENT.findall(said)):
+        help_text = _help(module, command)
+        for word in (*OPTION.findall(help_text), *ARGUMENT.findall(help_text)):
             yield f"{name} {command} {word}"
 
 
 def _help(module: str, *words: str) -> str:
-    said = io.StringIO()
-    with redirect_stdout(said), suppress(SystemExit):
+    output = io.StringIO()
+    with redirect_stdout(output), suppress(SystemExit):
         importlib.import_module(module).main([*words, "--help"])
-    return said.getvalue()
+    return output.getvalue()
 
 
 def _manifest() -> Iterator[str]:

@@ -1,6 +1,6 @@
-"""The table of figures in docs/observability.md, made from the code.
+"""Generates the metrics table in docs/observability.md from the code.
 
-`python -m tests.telemetry_keys` writes it anew.
+Run `python -m tests.telemetry_keys` to update it.
 """
 
 from pathlib import Path
@@ -18,7 +18,7 @@ LEFT = {
 
 
 def table() -> str:
-    """Return it as Markdown."""
+    """Return the table as Markdown."""
     rows = [
         f"| `{each.name}` | {each.unit} | {' and '.join(each.subjects)} | {each.text} "
         f"| {LEFT[each.aggregation]} |"
@@ -29,7 +29,7 @@ def table() -> str:
 
 
 def written(manual: str) -> str:
-    """Return the manual with the table of today."""
+    """Return the manual with an up-to-date table."""
     before, _, rest = manual.partition(BEGIN)
     _, end, after = rest.partition(END)
     assert end, f"{MANUAL} has no place for the table"

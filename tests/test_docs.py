@@ -1,4 +1,4 @@
-"""What the pages tell people to type can be typed in a fresh checkout."""
+"""The commands in the documentation work in a fresh checkout."""
 
 import re
 from pathlib import Path
@@ -15,23 +15,22 @@ OPEN_JOIN_FILE = re.compile(r"token create[^`\n]*> ?\w.*")
 
 
 def pages_with(pattern):
-    """What a pattern finds, by the page it is on."""
+    """Return the pattern's matches by page name."""
     found = {path.name: pattern.findall(path.read_text()) for path in PAGES}
     return {name: lines for name, lines in found.items() if lines}
 
 
 def test_commands_do_not_need_our_environment_on_the_path():
-    """`just`, and a Python with our modules, are in .venv alone: ./dev finds them."""
+    """`just` and a Python with Tutti's modules exist only in .venv, which ./dev uses."""
     assert pages_with(ONLY_IN_VENV) == {}
 
 
-def test_no_page_has_a_join_file_written_for_everybody():
-    """The shell makes a file that all users of a machine may read."""
+def test_no_page_writes_a_join_file_by_shell_redirection():
+    """The shell would create a world-readable file."""
     assert pages_with(OPEN_JOIN_FILE) == {}
 
 
-def test_the_page_names_every_host_that_is_asked_without_tls():
-    """And calls no other one safe."""
+def test_the_manual_lists_exactly_the_registry_hosts_used_without_tls():
     lines = (ROOT / "docs/edgectl.md").read_text().splitlines()
     (line,) = (each for each in lines if "TLS" in each and "`localhost`" in each)
     assert set(re.findall(r"`(localhost|[\d.:]+)`", line)) == resolver.LOOPBACK_HOSTS

@@ -1,4 +1,4 @@
-"""docs/rollouts.md says nothing that no test holds."""
+"""The claims and examples in docs/rollouts.md are backed by tests."""
 
 import re
 import tomllib
@@ -15,18 +15,17 @@ EXAMPLE = re.compile(r"```toml\n(?P<text>.*?)```", re.DOTALL)
 WORKLOAD = 'name = "web"\n[workload.web]\nimage = "registry.example:5000/web:2"\n'
 
 
-def test_each_claim_is_in_the_page_and_held_by_a_test():
-    """Each section and each test that the claims name still exists."""
+def test_each_claim_names_an_existing_section_and_test():
     assert check.problems("rollouts") == []
 
 
 @pytest.mark.parametrize("text", EXAMPLE.findall(PAGE))
 def test_each_example_is_a_manifest(text):
-    """Whole, or the table that it is about."""
+    """An example is a complete manifest or a single table."""
     whole = text if "name" in tomllib.loads(text) else f"{WORKLOAD}{text}"
     assert manifest.parse(whole, file="web.toml").rollout is not None
 
 
 def test_the_page_has_examples():
-    """If the patterns found nothing, the tests above would hold nothing."""
+    """Otherwise the test above would pass vacuously."""
     assert EXAMPLE.findall(PAGE)

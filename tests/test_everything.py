@@ -17,7 +17,7 @@ PYTEST = "....F\n== FAILURES ==\nE  boom\nFAILED tests/x.py::test_a - boom\n1 fa
 NIGHT_STEPS = [step for part in night.PARTS.values() for step in part.steps]
 
 
-def test_the_reasons_come_last(capsys):
+def test_the_summary_ends_with_the_failure_reasons(capsys):
     """Pytest's summary where there is one, otherwise the end of the output."""
     script = "import sys; sys.stdout.write({!r}); sys.exit({})"
     results = [

@@ -1,4 +1,4 @@
-"""The contracts of .importlinter catch what they are there for."""
+"""Each contract in .importlinter detects a violation."""
 
 import shutil
 import subprocess
@@ -32,7 +32,7 @@ PLANTED = {
 
 @pytest.fixture(scope="module")
 def verdicts(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """What import-linter says of our packages with every forbidden line in them."""
+    """Return import-linter's output for a copy of the packages with all violations added."""
     folder = tmp_path_factory.mktemp("planted")
     for name in ("edge", "hub", "netmesh", "node"):
         shutil.copytree(ROOT / name, folder / name)
@@ -53,12 +53,11 @@ def verdicts(tmp_path_factory: pytest.TempPathFactory) -> str:
 @pytest.mark.slow
 @pytest.mark.parametrize("contract", PLANTED)
 def test_a_contract_catches_its_violation(contract: str, verdicts: str) -> None:
-    """A contract that never breaks protects nothing."""
     assert f"{contract} BROKEN" in " ".join(verdicts.split())
 
 
 @pytest.mark.slow
-def test_every_contract_is_tried(verdicts: str) -> None:
-    """A new contract comes with the line it forbids."""
+def test_every_contract_has_a_test_violation(verdicts: str) -> None:
+    """A new contract needs an entry in `PLANTED`."""
     assert f"{len(PLANTED)} broken" in verdicts
     assert "Contracts: 0 kept" in verdicts

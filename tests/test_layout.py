@@ -34,12 +34,12 @@ TOP_LEVEL = {
 
 LONGEST_FUNCTION = 60  # lines, docstring not counted: what fits on one screen
 SLOW = 30  # seconds that a busy machine may take for anything
-TOOLS = {"ctl", "image", "lab", "sim"}  # of `edge`: each has words of its own
-RELEASED = {("edge", "Held")}  # two meanings that programs import by now
+TOOLS = {"ctl", "image", "lab", "sim"}  # subpackages of `edge` with their own class names
+RELEASED = {("edge", "Held")}  # released with two meanings
 
 LAYOUT = tomllib.loads((ROOT / "tests/layout.toml").read_text())
 
-# Spelled in halves, or this file would be the first to name one.
+# Split in two, so that this file does not fail the test itself.
 HOSTS = tuple(
     left + right
     for left, right in (
@@ -54,7 +54,7 @@ MACHINE_PATHS = tuple("/work/" + name for name in ("main", "shared", "notes"))
 
 
 def committed() -> list[Path]:
-    """Every file git knows; a root that does not own the clone may ask too."""
+    """Return all files tracked by git, even if another user owns the clone."""
     listed = subprocess.run(
         ["git", "-c", "safe.directory=*", "ls-files", "-z"],
         cwd=ROOT,
@@ -86,7 +86,7 @@ def _free_syntax_trees() -> Iterator[None]:
 
 
 def dotted(path: Path) -> str:
-    """The name Python imports this file by."""
+    """Return the file's module name."""
     parts = path.relative_to(ROOT).with_suffix("").parts
     return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
 
@@ -103,7 +103,7 @@ def own_modules() -> list[str]:
 
 
 def has_code(path: Path) -> bool:
-    """Whether a package's __init__ does more than introduce it."""
+    """Return whether a package's __init__ defines a function or class."""
     body = syntax_tree(path).body
     return any(isinstance(node, ast.FunctionDef | ast.ClassDef) for node in body)
 
@@ -121,46 +121,43 @@ def functions(path: Path) -> Iterator[tuple[str, int]]:
     for node in statements(syntax_tree(path)):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             first = node.body[0]
-            told = ast.get_docstring(node) is not None
-            spoken = (first.end_lineno or 0) - first.lineno + 1 if told else 0
-            yield node.name, (node.end_lineno or 0) - node.lineno + 1 - spoken
+            has_docstring = ast.get_docstring(node) is not None
+            docstring_lines = (first.end_lineno or 0) - first.lineno + 1 if has_docstring else 0
+            yield node.name, (node.end_lineno or 0) - node.lineno + 1 - docstring_lines
 
 
-def test_nothing_new_lies_at_the_top() -> None:
-    """A newcomer sees a few places, not a pile."""
+def test_the_top_level_has_only_known_entries() -> None:
+    """Keeps the repository easy to survey for newcomers."""
     top = {path.relative_to(ROOT).parts[0] for path in FILES}
     assert {name for name in top if not name.startswith(".")} <= TOP_LEVEL
 
 
-def test_the_layout_names_only_what_exists() -> None:
-    """An entry must not outlive its module."""
+def test_the_layout_lists_only_existing_modules() -> None:
     known = set(own_modules())
     packages = {name.rpartition(".")[0] for name in known}
     assert set(LAYOUT["shells"]) <= known | packages | set(PACKAGES)
 
 
-def test_a_class_name_has_one_meaning() -> None:
-    """In a package, or whoever reads `Known` has to ask: which of them?"""
-    found: dict[tuple[str, str], list[str]] = {}
+def test_class_names_are_unique_within_a_package() -> None:
+    modules_by_class: dict[tuple[str, str], list[str]] = {}
     for path in SOURCES:
         package = path.relative_to(ROOT).parts
         if package[0] in PACKAGES:
-            room = "/".join(package[:2]) if package[1] in TOOLS else package[0]
+            scope = "/".join(package[:2]) if package[1] in TOOLS else package[0]
             for node in syntax_tree(path).body:
                 if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
-                    found.setdefault((room, node.name), []).append(dotted(path))
-    assert {name for name, modules in found.items() if len(modules) > 1} <= RELEASED
+                    modules_by_class.setdefault((scope, node.name), []).append(dotted(path))
+    assert {name for name, modules in modules_by_class.items() if len(modules) > 1} <= RELEASED
 
 
 @pytest.mark.slow
 def test_every_function_fits_on_a_screen() -> None:
-    """A function that cannot be seen at once cannot be judged at once."""
     found = [(dotted(path), *f) for path in SOURCES for f in functions(path)]
     assert [each for each in found if each[-1] > LONGEST_FUNCTION] == []
 
 
-def test_no_program_takes_modules_from_the_folder_it_is_started_in() -> None:
-    """With ``-m`` alone, a person's own `edge.py` or `json.py` becomes part of it."""
+def test_no_subprocess_imports_from_the_working_directory() -> None:
+    """With ``-m`` alone, a user's own `edge.py` or `json.py` would be imported."""
     python = re.compile(r"""(sys\.executable|\{python\})[\s,"']*-m\b""")
     found = [
         dotted(path)
@@ -170,8 +167,8 @@ def test_no_program_takes_modules_from_the_folder_it_is_started_in() -> None:
     assert found == []
 
 
-def test_no_test_fails_on_a_slow_machine() -> None:
-    """How quick a thing is, `./dev bench` measures; a test asks whether it happens."""
+def test_no_test_asserts_a_short_duration() -> None:
+    """It would fail on a slow machine. `./dev bench` measures speed."""
     found = [
         f"{dotted(path)}:{asserted.lineno}"
         for path in SOURCES
@@ -183,7 +180,7 @@ def test_no_test_fails_on_a_slow_machine() -> None:
 
 
 def _races_the_clock(test: ast.expr) -> bool:
-    """Whether an assert wants a clock to show less than half a minute."""
+    """Return whether an assertion requires an elapsed time below `SLOW`."""
     return (
         isinstance(test, ast.Compare)
         and "monotonic()" in ast.unparse(test.left)
@@ -194,13 +191,13 @@ def _races_the_clock(test: ast.expr) -> bool:
 
 
 def test_no_file_names_a_registry_or_this_machine() -> None:
-    """Whoever clones this uses the registry, mirror and folder they trust."""
+    """Users choose their own package registry, mirror and folder."""
     needles = re.compile("|".join(map(re.escape, (*HOSTS, *MACHINE_PATHS))).encode())
     found = {str(path): needles.findall(path.read_bytes()) for path in FILES}
     assert {path: named for path, named in found.items() if named} == {}
 
 
-def test_every_file_of_the_lock_is_pinned_by_its_hash() -> None:
+def test_every_locked_requirement_has_a_hash() -> None:
     """What was reviewed is what gets installed."""
     entries = (ROOT / "requirements.lock").read_text().replace("\\\n", " ").split("\n")
     loose = [line for line in entries if line and "--hash=sha256:" not in line]

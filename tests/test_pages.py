@@ -1,4 +1,4 @@
-"""Whatever the pages show can be used as it stands: manifests, settings, commands."""
+"""The manifests, settings and commands in the documentation are valid as written."""
 
 import re
 import shlex
@@ -22,11 +22,11 @@ INLINE = re.compile(r"`((?:edgectl|edge-hub|edge-node) [^`]+)`")
 OURS = ("edgectl", "edge-hub", "edge-node")
 BEFORE = {"sudo", "./dev"}
 WHOLE = 'name = "web"\n[workload.web]\nimage = "registry.example/web:1"\n'
-"""What an example of one table leaves out."""
+"""The lines that complete an example of a single table."""
 
 
 def blocks(*languages: str) -> Iterator[tuple[str, str]]:
-    """Yield the examples of the pages: where each is, and its text."""
+    """Yield the location and text of each code block."""
     for page in PAGES:
         text = page.read_text()
         for found in BLOCK.finditer(text):
@@ -36,7 +36,7 @@ def blocks(*languages: str) -> Iterator[tuple[str, str]]:
 
 
 def commands() -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield every command of ours that a page shows, as words."""
+    """Yield the location and arguments of each documented Tutti command."""
     for place, text in blocks("", "sh"):
         for line in text.splitlines():
             for part in re.split(r" && | ; | \| ", line.split("  #")[0]):
@@ -50,8 +50,7 @@ def commands() -> Iterator[tuple[str, tuple[str, ...]]]:
 
 
 @pytest.mark.parametrize(("place", "text"), list(blocks("toml")))
-def test_an_example_in_toml_is_read_by_what_it_is_for(place: str, text: str) -> None:
-    """Whoever copies it begins with something that works."""
+def test_each_toml_example_parses(place: str, text: str) -> None:
     if "[ethernet]" in text:
         assert networkfile.parse(text)
         return
@@ -71,13 +70,12 @@ def test_an_example_in_toml_is_read_by_what_it_is_for(place: str, text: str) -> 
 
 def apart(option: str) -> tuple[str, ...]:
     """Return ``-i`` and ``-t`` of ``-it``."""
-    is_row = option[1:2] != "-" and len(option) > 2
-    return tuple(f"-{each}" for each in option[1:]) if is_row else (option,)
+    is_combined = option[1:2] != "-" and len(option) > 2
+    return tuple(f"-{each}" for each in option[1:]) if is_combined else (option,)
 
 
 @pytest.mark.parametrize(("place", "words"), sorted(set(commands())))
-def test_a_command_exists_with_its_options(place: str, words: tuple[str, ...]) -> None:
-    """A page that is wrong costs its reader an evening."""
+def test_each_documented_command_and_option_exists(place: str, words: tuple[str, ...]) -> None:
     program, *rest = words
     ours = rest[: rest.index("--")] if "--" in rest else rest  # then another program's
     options = [word.partition("=")[0] for word in ours if word.startswith("-")]

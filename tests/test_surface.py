@@ -1,4 +1,4 @@
-"""Programs and files that were written for an earlier release go on working."""
+"""Programs and files written for an earlier release keep working."""
 
 import pytest
 
@@ -9,13 +9,13 @@ from tests import surface
 
 @pytest.fixture(scope="module")
 def now() -> set[str]:
-    """What others may rely on today."""
+    """The current public interface."""
     return set(surface.lines())
 
 
 @pytest.fixture(scope="module")
 def released() -> set[str]:
-    """What they could rely on so far."""
+    """The interface of all releases so far."""
     return set(surface.RELEASED.read_text().splitlines())
 
 
@@ -67,5 +67,5 @@ def test_types_are_followed_through_signatures_and_fields():
     ],
 )
 def test_each_kind_is_looked_at(released, line):
-    """A part that found nothing would hold nothing."""
+    """Guards against a part of the listing that finds nothing."""
     assert line in released

@@ -1,4 +1,4 @@
-"""The systemd units are as closed as docs/systemd.md says, line by line."""
+"""The systemd units are hardened as docs/systemd.md describes."""
 
 import re
 import subprocess
@@ -26,7 +26,7 @@ HIGHEST_EXPOSURE = {
 }
 
 IMAGE = ROOT / "firmware-images/common/tree/usr/lib/systemd/system"
-"""Units that only an image has; the running system is asked in tests/firmware."""
+"""Units that exist only in a firmware image; tests/firmware checks them at run time."""
 HIGHEST_IN_IMAGE = {
     "edge-boot-ok.service": 2.2,
     "edge-console.service": 1.7,
@@ -34,31 +34,31 @@ HIGHEST_IN_IMAGE = {
     "edge-wifi@.service": 2.7,
 }
 PROGRAM = re.compile(r"^(ExecStart|ExecStop)=-?/(opt/tutti|sbin|usr/lib/tutti)/.*$", re.MULTILINE)
-"""A command that the machine of this test need not have."""
+"""Matches commands that may not be installed on the test machine."""
 
 # The page's tables: | `Directive=value` | exposure without it | …
 ROW = re.compile(r"^\| `(?P<line>[A-Za-z]+=[^`]*)` \| (?P<without>\d+\.\d) \|", re.MULTILINE)
 
 
 def exposures(texts: Mapping[str, str], folder: Path) -> dict[str, float]:
-    """What systemd-analyze makes of units with these texts, all asked at once."""
+    """Return the systemd-analyze exposure score of each unit text."""
     units = {key: folder / f"u{number}.service" for number, key in enumerate(texts)}
     for key, unit in units.items():
         unit.write_text(texts[key])
-    told = subprocess.run(
+    output = subprocess.run(
         ["systemd-analyze", "security", "--offline=true", "--no-pager", *units.values()],
         capture_output=True,
         check=True,
         env={"PATH": "/usr/bin:/bin", "LC_ALL": "C.UTF-8"},
         text=True,
     ).stdout
-    found = dict(re.findall(r"Overall exposure level for (\S+): (\d+\.\d)", told))
-    assert found.keys() == {unit.name for unit in units.values()}, told
-    return {key: float(found[unit.name]) for key, unit in units.items()}
+    scores = dict(re.findall(r"Overall exposure level for (\S+): (\d+\.\d)", output))
+    assert scores.keys() == {unit.name for unit in units.values()}, output
+    return {key: float(scores[unit.name]) for key, unit in units.items()}
 
 
 def rows(name: str) -> list[tuple[str, float]]:
-    """The lines of this unit that docs/systemd.md prices."""
+    """Return the unit's directives in docs/systemd.md, with the score without each."""
     page = (ROOT / "docs/systemd.md").read_text()
     section = page.split(f"## {name}", 1)[1].split("\n## ", 1)[0]
     return [(row["line"], float(row["without"])) for row in ROW.finditer(section)]
@@ -71,38 +71,34 @@ def without(line: str, text: str) -> str:
 
 
 def too_open(units: Mapping[str, Path], highest: Mapping[str, float], to: Path) -> set[str]:
-    """Names of the units that are more open than they may be."""
+    """Return the names of the units whose exposure exceeds their limit."""
     found = exposures({name: path.read_text() for name, path in units.items()}, to)
     return {name for name, exposure in found.items() if exposure > highest[name]}
 
 
-def test_every_unit_stays_closed(tmp_path: Path) -> None:
-    """A directive that gets lost is noticed here and not by an attacker."""
+def test_every_unit_stays_within_its_exposure_limit(tmp_path: Path) -> None:
     assert too_open(UNITS, HIGHEST_EXPOSURE, tmp_path) == set()
 
 
 @pytest.mark.parametrize("name", UNITS)
-def test_the_page_prices_each_line_as_systemd_does(name: str, tmp_path: Path) -> None:
-    """What the page says a line is worth was measured, and still holds."""
-    text, told = UNITS[name].read_text(), dict(rows(name))
-    assert told
-    assert exposures({line: without(line, text) for line in told}, tmp_path) == told
+def test_documented_exposure_scores_match_systemd(name: str, tmp_path: Path) -> None:
+    text, documented = UNITS[name].read_text(), dict(rows(name))
+    assert documented
+    assert exposures({line: without(line, text) for line in documented}, tmp_path) == documented
 
 
 @pytest.mark.parametrize("name", UNITS)
-def test_the_page_prices_every_line_that_counts(name: str, tmp_path: Path) -> None:
-    """A line that is worth something is on the page."""
+def test_every_directive_that_affects_exposure_is_documented(name: str, tmp_path: Path) -> None:
     text = UNITS[name].read_text()
     service = text.split("[Service]", 1)[1].split("[Install]", 1)[0]
     lines = set(re.findall(r"^(?!ExecStart)[A-Z]\w+=.*$", service, re.MULTILINE))
-    silent = lines - {line for line, _ in rows(name)}
-    texts = {line: without(line, text) for line in silent}
+    undocumented = lines - {line for line, _ in rows(name)}
+    texts = {line: without(line, text) for line in undocumented}
     found = exposures({"": text, **texts}, tmp_path)
     assert {line for line, it in found.items() if it != found[""]} == set()
 
 
-def test_every_unit_of_an_image_stays_closed(tmp_path: Path) -> None:
-    """Seen without building one."""
+def test_every_image_unit_stays_within_its_exposure_limit(tmp_path: Path) -> None:
     units = {name: IMAGE / name for name in HIGHEST_IN_IMAGE}
     assert too_open(units, HIGHEST_IN_IMAGE, tmp_path) == set()
 
@@ -113,7 +109,7 @@ def test_every_unit_of_an_image_stays_closed(tmp_path: Path) -> None:
     ids=lambda path: path.name,
 )
 def test_no_unit_leaves_a_core_dump(unit: Path) -> None:
-    """It would hold keys and opened secrets, on a disk where nobody looks for them."""
+    """A core dump would leave keys and decrypted secrets on disk."""
     assert "\nLimitCORE=0\n" in unit.read_text()
 
 
@@ -145,8 +141,8 @@ def test_first_boot_may_write_all_its_files() -> None:
         assert any(path.is_relative_to(directory) for directory in line.split())
 
 
-def test_systemd_understands_every_line_of_a_device(tmp_path: Path) -> None:
-    """A word it does not know is a warning in a log that nobody reads."""
+def test_device_units_pass_systemd_analyze_verify(tmp_path: Path) -> None:
+    """At run time, an unknown directive only logs a warning."""
     folders = (IMAGE, ROOT / "node/systemd")
     found = [path for each in folders for path in each.glob("**/*") if path.is_file()]
     for path in found:
@@ -155,7 +151,7 @@ def test_systemd_understands_every_line_of_a_device(tmp_path: Path) -> None:
         )
         folder.mkdir(exist_ok=True)
         content = PROGRAM.sub(r"\1=/bin/true", path.read_text())
-        # A template is looked at as one of its instances.
+        # Verify a template as one of its instances.
         (folder / path.name.replace("@.", "@wlan0.")).write_text(content)
     units = sorted(str(each) for each in tmp_path.glob("*.*") if each.is_file())
     done = subprocess.run(
@@ -170,5 +166,5 @@ def test_systemd_understands_every_line_of_a_device(tmp_path: Path) -> None:
 
 
 def test_a_slow_board_has_time_to_start() -> None:
-    """Systemd's 90 s end a daemon that loads its programs while all others do."""
+    """The default of 90 s is too short when all services load at the same time."""
     assert "\nTimeoutStartSec=15min\n" in UNITS["edge-node.service"].read_text()

@@ -1,4 +1,4 @@
-"""What pip installs is all that programs read, whatever it is made from."""
+"""The wheel contains every file that the programs need, from a clone or an sdist."""
 
 import os
 import tarfile
@@ -15,13 +15,13 @@ PLACES = {
     "firmware-images": "edge/image/recipes",
     "docs": "tutti_edge-{0}.data/data/share/doc/tutti/docs",
 }
-"""Folders of the clone that have another place in a wheel; pictures have none."""
+"""Folders that have another path in the wheel; PNG files are not included."""
 
 pytestmark = pytest.mark.slow
 
 
 def committed() -> dict[str, bool]:
-    """Return where the files of a clone should be, and whether they are programs."""
+    """Return each expected wheel path, and whether the file is executable."""
     version = WheelBuilder(str(ROOT)).metadata.version
     found = {}
     for path in FILES:
@@ -33,21 +33,20 @@ def committed() -> dict[str, bool]:
 
 
 def packed(source: Path, folder: Path) -> dict[str, bool]:
-    """Return what a wheel made from ``source`` has, and which of it are programs."""
+    """Build a wheel; return each path in it, and whether the file is executable."""
     (made,) = WheelBuilder(str(source)).build(directory=str(folder))
     with zipfile.ZipFile(made) as archive:
         files = archive.infolist()
     return {each.filename: bool(each.external_attr >> 16 & 0o111) for each in files}
 
 
-def test_the_wheel_of_a_clone_is_whole(tmp_path: Path) -> None:
-    """Units, migrations, recipes, the manual; and programs can still be started."""
+def test_the_wheel_contains_all_files_with_their_executable_bits(tmp_path: Path) -> None:
     found, wanted = packed(ROOT, tmp_path), committed()
     assert {name: found.get(name) for name in wanted} == wanted
 
 
 def test_the_source_archive_makes_the_same_wheel(tmp_path: Path) -> None:
-    """Some install from it, and no clone is there then."""
+    """Some users install from the sdist, which has no git metadata."""
     (made,) = SdistBuilder(str(ROOT)).build(directory=str(tmp_path))
     with tarfile.open(made) as archive:
         # Debian 12's Python has no filters yet, and later ones warn without.

@@ -1,7 +1,7 @@
-"""The length of an attack.
+"""Sizes the fuzzing runs.
 
-``TUTTI_MUTATIONS`` is the number of documents in all (100,000 for `./dev adversary`).
-``TUTTI_SEED`` selects the documents; see `tests.support.seeds`.
+``TUTTI_MUTATIONS`` is the total number of documents (100,000 for `./dev adversary`). ``TUTTI_SEED``
+selects the documents; see `tests.support.seeds`.
 """
 
 import os
@@ -9,16 +9,16 @@ from collections.abc import Iterator
 from random import Random
 
 SHARE = 6_000
-"""Documents in a run of all unit tests: a quarter of a minute on one slow core."""
+"""Documents in an ordinary unit test run: about 15 s on one slow core."""
 EPISODE = 400
-"""Documents until a target is put back to where it was."""
+"""Number of documents after which the target is reset."""
 MUTATIONS = int(os.environ.get("TUTTI_MUTATIONS", SHARE))
 WITHIN = 600.0 + 0.06 * MUTATIONS
-"""Seconds for a target; a slow disk takes 20 ms for a document that is kept."""
+"""Timeout per target in seconds; a slow disk takes 20 ms per stored document."""
 
 
 def episodes(first: int, name: str, part: float) -> Iterator[tuple[Random, int]]:
-    """Yield (generator, documents) until this target had its part of them all."""
+    """Yield (random generator, document count) until the target has had its share."""
     left = round(MUTATIONS * part)
     number = 0
     while left > 0:

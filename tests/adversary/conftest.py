@@ -1,4 +1,4 @@
-"""The seed of an attack."""
+"""The seed for the fuzz tests."""
 
 import pytest
 

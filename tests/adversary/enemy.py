@@ -1,8 +1,8 @@
-"""What the enemy sends: valid documents bent in every way he can, and signed by him.
+"""A document fuzzer: mutates valid documents and signs them with compromised keys.
 
-Everything follows from one `random.Random`. A document is bent where it hurts: in its
-bytes, in its spelling, in one field, in its signatures, in its kind; then it is signed
-with the enemy's keys, keeps the signatures it had, or carries those of another.
+Everything derives from one `random.Random`. A mutation changes a document's bytes, encoding,
+fields, signatures or type. The result is signed with the attacker's keys, keeps its original
+signatures, or carries those of another document.
 """
 
 import json
@@ -51,7 +51,7 @@ LABELS = ("role", "fact.arch", "team", "site")
 
 @dataclass(slots=True, kw_only=True)
 class Enemy:
-    """One attack; `corpus` is every envelope he ever saw."""
+    """Generates hostile documents from `corpus`, the envelopes that the attacker has seen."""
 
     rng: Random
     corpus: list[bytes]
@@ -61,22 +61,22 @@ class Enemy:
     opened: list[Envelope] = field(default_factory=list)
     """The corpus, decoded once."""
     kinds: dict[str, int] = field(default_factory=dict)
-    """How often each way was taken, to see that none is dead."""
+    """How often each mutation was used, to check that none is unreachable."""
 
     def __post_init__(self) -> None:
-        """Read every value there is."""
+        """Collect the values of all documents in the corpus."""
         self.opened = [envelope.decode(data) for data in self.corpus]
         for sealed in self.opened:
             _collect(json.loads(sealed.body), self.pool)
         self.pool += [*NAMES, *TEXTS, *(key.public for key in self.keys)]
 
     def document(self) -> bytes:
-        """Return the next thing to try."""
-        way = self.rng.choices(WAYS, WEIGHTS)[0]
-        self.kinds[way.__name__] = self.kinds.get(way.__name__, 0) + 1
-        return way(self)
+        """Return the next mutated document."""
+        mutation = self.rng.choices(WAYS, WEIGHTS)[0]
+        self.kinds[mutation.__name__] = self.kinds.get(mutation.__name__, 0) + 1
+        return mutation(self)
 
-    # Ways to bend what exists
+    # Mutations of existing documents
 
     def flipped(self) -> bytes:
         """Some bytes of an envelope, changed."""
@@ -86,37 +86,37 @@ class Enemy:
         return bytes(data)
 
     def cut(self) -> bytes:
-        """A part of an envelope, or more than all of it."""
+        """Truncate or extend an envelope."""
         data = self._some()
         place = self.rng.randrange(1, len(data))
         return self.rng.choice((data[:place], data[place:], data + data, data + b"\n"))
 
     def replayed(self) -> bytes:
-        """A document as it was: older, or meant for somebody else."""
+        """Return an unchanged document, which may be old or for another recipient."""
         return self._some()
 
     def changed(self) -> bytes:
-        """One to three values of a document, exchanged for others that could be."""
+        """Replace one to three values with other plausible ones."""
         sealed = self._opened()
         parts = json.loads(sealed.body)
         for _ in range(self.rng.randint(1, 3)):
             self._change(parts)
-        return self._closed(sealed, sealed.payload_type, _spelled(parts))
+        return self._sign(sealed, sealed.payload_type, _encode(parts))
 
     def raised(self) -> bytes:
-        """A document under the next number, or a much later one."""
+        """Increase a document's counters, by one or by a lot."""
         sealed = self._opened()
         parts = json.loads(sealed.body)
         for name in ("version", "seq", "term", "generation", "boot", "serial"):
             if name in parts and self.rng.random() < 0.7:
                 parts[name] += self.rng.choice((1, 1, 2, 1000, 10**6, 2**40))
-        return self._closed(sealed, sealed.payload_type, _spelled(parts))
+        return self._sign(sealed, sealed.payload_type, _encode(parts))
 
     def misspelled(self) -> bytes:
-        """The same document in another spelling, signed by whoever will."""
+        """Re-encode a document in a non-canonical form."""
         sealed = self._opened()
         body = self.rng.choice(SPELLINGS)(sealed.body.decode())
-        return self._closed(sealed, sealed.payload_type, body.encode("utf-8", "replace"))
+        return self._sign(sealed, sealed.payload_type, body.encode("utf-8", "replace"))
 
     def retyped(self) -> bytes:
         """A document under the type of another kind."""
@@ -126,11 +126,11 @@ class Enemy:
         if self.rng.random() < 0.5 and kind in documents.SHAPES:
             parts = json.loads(body)
             parts["type"] = documents.kind_of(documents.SHAPES[kind])
-            body = _spelled(parts)
-        return self._closed(sealed, kind, body)
+            body = _encode(parts)
+        return self._sign(sealed, kind, body)
 
     def spliced(self) -> bytes:
-        """A document under signatures of others, repeated, reordered, relabelled."""
+        """Mix, repeat and relabel the signatures of two documents."""
         sealed, other = self._opened(), self._opened()
         signatures = [*sealed.signatures, *other.signatures, *other.signatures]
         self.rng.shuffle(signatures)
@@ -142,17 +142,17 @@ class Enemy:
         return envelope.encode(whole)
 
     def oversized(self) -> bytes:
-        """More than any cap allows, in a place of his choice."""
+        """Make one field larger than its limit."""
         sealed = self._opened()
         parts = json.loads(sealed.body)
         size = self.rng.choice((5_000, 70_000, envelope.PAYLOAD_MAX))
         parts[self.rng.choice((*parts, "later"))] = "x" * size
-        return self._closed(sealed, sealed.payload_type, _spelled(parts))
+        return self._sign(sealed, sealed.payload_type, _encode(parts))
 
-    # Documents of his own
+    # Documents that the attacker creates
 
     def assigned(self) -> bytes:
-        """The hub's word, validly signed: anything, at any place, in any number."""
+        """Return an arbitrary assignment, validly signed with the hub's key."""
         places = tuple(
             a.place(slot, self.rng.randint(1, 4), term=self.rng.choice((1, 2, 999)))
             for slot in self.rng.sample(SLOTS, self.rng.randint(0, 4))
@@ -173,7 +173,7 @@ class Enemy:
         return a.signed(a.beacon(seq, at=at, generation=world.GENERATION), a.HUB)
 
     def planned(self) -> bytes:
-        """The hub's word to a site, validly signed: whoever he likes holds it all."""
+        """Return an arbitrary site plan, signed with the current or the previous hub key."""
         devices = (VICTIM, STOLEN, world.THIRD, world.FAR)
         slots = tuple(
             a.plan_slot(slot, self.rng.choice(devices), term=self.rng.choice((1, 999)))
@@ -189,18 +189,18 @@ class Enemy:
         return a.signed(document, self.rng.choice((a.HUB, a.HUB, world.OLD_HUB)))
 
     def minted(self) -> bytes:
-        """A device by the leaked seed, under a name that is taken or new; or grown."""
+        """Enrol a device with the leaked seed under a taken or new name, or update a member."""
         device = a.Device(self.rng.choice(("n1", "n3", "rogue", "rogue2")))
         fresh = a.Device(f"minted {self.rng.randint(0, 5)}")
         if self.rng.random() < 0.3:
-            return self._grown()
+            return self._updated_member()
         voucher = self.rng.choice(("leaked", "leaked", "v1", "mine"))
         document = a.member(fresh, name=device.name, voucher=voucher)
         keys = (world.LEAKED, fresh.sign, a.HUB)
         return a.signed(document, *keys[: self.rng.randint(1, 3)])
 
-    def _grown(self) -> bytes:
-        """The next word of a device, his own or another: other keys, other claims."""
+    def _updated_member(self) -> bytes:
+        """Return a later member document with other keys or claims."""
         device = self.rng.choice((world.THIRD, world.THIRD, VICTIM, world.FAR))
         key = self.rng.choice(self.keys)
         keys = a.msgspec.structs.replace(device.keys, sign=key.public)
@@ -214,8 +214,8 @@ class Enemy:
         return a.signed(document, key, world.THIRD.sign, *self._some_keys())
 
     def rewrapped(self) -> bytes:
-        """A secret the thief opened, or another box, sealed to the victim anew."""
-        inside = self.rng.choice((self._inside, self._some, lambda: b"plain"))()
+        """Seal a stolen secret, or other content, to the victim."""
+        inside = self.rng.choice((self._stolen_secret, self._some, lambda: b"plain"))()
         box = sealing.to_text(sealing.seal(VICTIM.seal.public, inside))
         version = self.rng.choice((1, 2, 3, 4, 5))
         document = a.msgspec.structs.replace(
@@ -224,16 +224,16 @@ class Enemy:
         return a.signed(document, *self._some_keys())
 
     def forged(self) -> bytes:
-        """What he would like an operator to have said."""
+        """Return an operator's document, signed with the attacker's keys."""
         number = self.rng.randint(1, 9)
         made = self.rng.choice(WISHES)(number)
         return a.signed(made, *self._some_keys())
 
     def frame(self) -> bytes:
-        """Return a message that is no bundle."""
+        """Return a message that is not a valid bundle."""
         return self.rng.choice(FRAMES)
 
-    # Parts
+    # Helpers
 
     def _some(self) -> bytes:
         return self.rng.choice(self.corpus)
@@ -244,8 +244,8 @@ class Enemy:
     def _some_keys(self) -> list[SigningKey]:
         return self.rng.sample(self.keys, self.rng.choice((1, 1, 1, 2, 3)))
 
-    def _closed(self, before: Envelope, kind: str, body: bytes) -> bytes:
-        """Sign with his keys; now and then beside the signatures it had, or not."""
+    def _sign(self, before: Envelope, kind: str, body: bytes) -> bytes:
+        """Sign with the attacker's keys, keep the original signatures, or do both."""
         chance = self.rng.random()
         if chance < 0.15:
             fresh: tuple[Signature, ...] = ()
@@ -259,8 +259,8 @@ class Enemy:
         whole = Envelope(payload_type=kind, payload=payload, signatures=signatures)
         return envelope.encode(whole)
 
-    def _inside(self) -> bytes:
-        """What was sealed to the stolen device: signed by the operator."""
+    def _stolen_secret(self) -> bytes:
+        """Return the operator-signed content of a secret sealed to the stolen device."""
         for sealed in self.opened:
             parts = json.loads(sealed.body)
             if parts.get("recipient") == STOLEN_ID:
@@ -269,7 +269,7 @@ class Enemy:
 
     def _change(self, parts: Any) -> None:
         """Exchange, drop or add one value somewhere inside."""
-        where = self._inside_of(parts)
+        where = self._random_container(parts)
         if isinstance(where, list):
             if where and self.rng.random() < 0.5:
                 where.pop(self.rng.randrange(len(where)))
@@ -282,7 +282,7 @@ class Enemy:
         else:
             where[key] = self._value(where.get(key, "x"))
 
-    def _inside_of(self, parts: Any) -> Any:
+    def _random_container(self, parts: Any) -> Any:
         """Walk down at random to an object or a list."""
         while True:
             values = parts.values() if isinstance(parts, dict) else parts
@@ -321,7 +321,7 @@ def _collect(parts: Any, pool: list[Any]) -> None:
         pool.append(parts)
 
 
-def _spelled(parts: Any) -> bytes:
+def _encode(parts: Any) -> bytes:
     text = json.dumps(parts, separators=(",", ":"), ensure_ascii=False)
     return text.encode("utf-8", "replace")
 

@@ -1,4 +1,4 @@
-"""Bytes that say almost the same: other spellings of a document, broken frames."""
+"""Non-canonical encodings of documents, and malformed bundles."""
 
 from collections.abc import Callable
 
@@ -17,7 +17,7 @@ FRAMES = (
     b'{"documents":[' + b"1," * 600 + b"1]}",
     b" " * (envelope.BUNDLE_MAX + 1),
 )
-"""What is no bundle, or too much of one."""
+"""Messages that are not bundles, or are too large."""
 
 SPELLINGS: tuple[Callable[[str], str], ...] = (
     lambda text: text.replace('":', '": ', 1),
@@ -38,4 +38,4 @@ SPELLINGS: tuple[Callable[[str], str], ...] = (
     lambda text: text.upper(),
     lambda text: "\ufeff" + text,
 )
-"""Second spellings of a payload, and what no strict reader takes."""
+"""Re-encodings of a payload that a strict parser must reject."""

@@ -1,8 +1,7 @@
-"""edgectl in front of a lying hub: what it believes, seals, approves and signs.
+"""Fuzzes edgectl with a malicious hub: what it trusts, seals, approves and signs.
 
-The hub hides what it likes, shows what it likes in any order, and says what it likes
-about devices. Nothing is sealed to a device or an operator that was not to have it,
-nothing is signed that undoes what this machine saw, and nothing crashes.
+The hub hides, reorders and invents documents, and misreports devices. edgectl must not seal a
+secret to an unauthorised recipient, sign anything that undoes what it has seen, or crash.
 """
 
 from collections.abc import Callable, Sequence
@@ -35,10 +34,10 @@ from tests.adversary.world import FAR, NOW, STOLEN_ID, THIRD, VICTIM, Fleet
 from tests.support import builders as a
 
 PART = 0.1
-PLOTS = 0.3
-"""Part of the commands in front of a hub with a plan."""
+ROGUE_DEVICE_RATE = 0.3
+"""Share of commands whose hub also presents rogue devices."""
 RUNS = 4
-"""Commands in front of one hub, each with the disk of the one before."""
+"""Consecutive commands per episode; they share a trust store on disk."""
 KEY = OperatorKey(
     name="operator",
     public=a.OPERATOR.public,
@@ -47,16 +46,15 @@ KEY = OperatorKey(
     opener=a.OPERATOR_SEAL,
 )
 ROGUES = ("rogue", "rogue2", "rogue3", "rogue4")
-MAY_HAVE = {each.id: each for each in (VICTIM, THIRD, FAR)}
-"""Devices the operator let in and has not missed; the other stolen one is revoked."""
+AUTHORISED = {each.id: each for each in (VICTIM, THIRD, FAR)}
+"""Devices that the operator enrolled and has not revoked."""
 
 
-def plot() -> dict[str, list[bytes]]:
-    """Return devices of the enemy's that joined by right, by the prefix shown at.
+def rogue_documents() -> dict[str, list[bytes]]:
+    """Return documents of validly enrolled attacker devices, by stream prefix.
 
-    By a token and with an approval of a scoped operator's key, with labels that would
-    suit every deployment there is; by a join file that leaked; by a token that an
-    operator made who was removed since.
+    One uses a token and an approval from a scoped operator's key, with labels that match every
+    deployment. Others use a leaked join file, or a token from an operator who was later removed.
     """
     rogue, *others = (a.Device(name) for name in ROGUES)
     tokens = {"mine": world.LEAKED, "shared": world.SHARED, "gone": world.GONE}
@@ -74,18 +72,18 @@ def plot() -> dict[str, list[bytes]]:
     }
 
 
-class LyingHub:
-    """The hub's answers: genuine documents, hidden or old ones, and inventions."""
+class MaliciousHub:
+    """A fake hub client that mixes genuine, old and forged documents, and hides some."""
 
     def __init__(self, enemy: Enemy, fleet: Fleet, count: int) -> None:
         self.enemy, self.fleet, self.count = enemy, fleet, count
         self.honesty = enemy.rng.choice((1.0, 0.9, 0.5))
         self.shown: list[bytes] = []
         self.posted: list[bytes] = []
-        self.plot = plot() if count and enemy.rng.random() < PLOTS else {}
+        self.plot = rogue_documents() if count and enemy.rng.random() < ROGUE_DEVICE_RATE else {}
 
     def documents(self, prefix: str) -> list[bytes]:
-        """Return what it shows of streams with a prefix."""
+        """Return the documents that it presents for a stream prefix."""
         genuine = [
             data for data in self.fleet.envelopes(prefix) if self.enemy.rng.random() < self.honesty
         ]
@@ -97,16 +95,16 @@ class LyingHub:
         return shown
 
     def trust_since(self, _: int) -> tuple[bytes, ...]:
-        """Return root's newer words, as it likes to have them."""
+        """Return newer trust documents, some of the time."""
         return tuple(self.documents("trust")) if self.enemy.rng.random() < 0.3 else ()
 
     def post(self, sealed: list[bytes]) -> tuple[()]:
-        """Take everything."""
+        """Accept everything."""
         self.posted += sealed
         return ()
 
     def rows(self, names: list[str]) -> tuple[NodeRow, ...]:
-        """Say of devices that they are all there, and made for everything."""
+        """Report every device as ready and suitable for every workload."""
         facts = Facts(architecture="amd64", memory=4096 * MIB, cpus=8, disk=2**40)
         return tuple(
             NodeRow(
@@ -122,15 +120,14 @@ class LyingHub:
 
 
 class Command(Opened):
-    """A command of edgectl, with a clock that stands still."""
+    """An edgectl fleet session with a fixed clock."""
 
     def now(self) -> float:
-        """Return the time of the story."""
         return NOW
 
 
-def run(folder: Path, hub: LyingHub) -> Command:
-    """Return a new command over what the last one left on disk."""
+def run(folder: Path, hub: MaliciousHub) -> Command:
+    """Return a new command that uses the trust store in ``folder``."""
     anchor = a.empty_ledger().anchor
     return Command(
         name="shop",
@@ -143,8 +140,8 @@ def run(folder: Path, hub: LyingHub) -> Command:
     )
 
 
-def remembered(fleet: Fleet, folder: Path) -> None:
-    """Leave the memory of a machine that was there from the first day."""
+def create_trust_store(fleet: Fleet, folder: Path) -> None:
+    """Save a trust store that has seen the fleet's whole history."""
     folder.mkdir()
     seen: TrustStore = trust_store.load(folder, a.FLEET, a.empty_ledger().anchor)
     joined = {"n3": NOW - 8.5 * a.DAY}
@@ -154,23 +151,25 @@ def remembered(fleet: Fleet, folder: Path) -> None:
     seen.save()
 
 
-def knows(shown: Sequence[MemberDevice]) -> bool:
-    """Answer as a person does who compares what is shown with the devices at hand."""
-    return all(each.id in MAY_HAVE for each in shown)
+def confirm_devices(shown: Sequence[MemberDevice]) -> bool:
+    """Confirm as an operator would after comparing the list with the real devices."""
+    return all(each.id in AUTHORISED for each in shown)
 
 
-def used(command: Command, hub: LyingHub) -> None:
-    """Do what an operator does: look, hand out secrets, approve, revoke one more."""
-    with suppress(TrustError):  # a forgery ends the command, and was named
+def run_operator_tasks(command: Command, hub: MaliciousHub) -> None:
+    """Fetch documents, distribute secrets, approve devices and revoke one."""
+    with suppress(TrustError):  # a forgery aborts the command with an error
         command.sync_trust()
     distribution.fetch_devices_and_secrets(command)
     command.fetch("deployment/")
     names = sorted({*command.ledger.names, *ROGUES, "n1", "n2"})
     rows = FleetStatus(nodes=hub.rows(names), replicas=())
-    found = SecretDistributor(holders=eligibility.load_eligibility(command, rows, knows))
+    distributor = SecretDistributor(
+        holders=eligibility.load_eligibility(command, rows, confirm_devices)
+    )
     deployments = list(command.ledger.deployments.values())
-    makers: list[Callable[[], SecretChanges]] = [found.approve_all]
-    makers += [partial(found.seal_for_deployment, each) for each in deployments]
+    makers: list[Callable[[], SecretChanges]] = [distributor.approve_all]
+    makers += [partial(distributor.seal_for_deployment, each) for each in deployments]
     for make in makers:
         with suppress(TrustError):
             made = make().documents
@@ -182,15 +181,15 @@ def used(command: Command, hub: LyingHub) -> None:
         command.submit(a.revocation(version, devices=devices))
 
 
-def judge_posted(command: Command, hub: LyingHub, revoked: set[str]) -> None:
-    """Demand that everything signed was the operator's to sign."""
+def check_posted(command: Command, hub: MaliciousHub, revoked: set[str]) -> None:
+    """Assert that edgectl signed only what the operator intended."""
     for data in hub.posted:
         document = a.opened(data)[0]
         match document:
             case Secret():
-                judge_secret(command, document)
+                check_secret(command, document)
             case Node():
-                judge_word(hub, document)
+                check_approval(hub, document)
             case Revocation():
                 assert revoked <= set(document.devices), "a revocation forgot"
                 revoked |= set(document.devices)
@@ -198,27 +197,27 @@ def judge_posted(command: Command, hub: LyingHub, revoked: set[str]) -> None:
                 raise AssertionError(f"nobody asked for {document.stream}")
 
 
-def judge_word(hub: LyingHub, document: Node) -> None:
-    """Demand that only the operator's own devices were approved, as they stood."""
+def check_approval(hub: MaliciousHub, document: Node) -> None:
+    """Assert that only the operator's own devices were approved, unchanged."""
     if document.scope == "seven":  # by a token of that scope: it goes no further
         assert document.site == "store-7"
         return
-    assert document.device in MAY_HAVE, "a stranger was approved"
-    member = world.member_of(MAY_HAVE[document.device])
+    assert document.device in AUTHORISED, "a stranger was approved"
+    member = world.member_of(AUTHORISED[document.device])
     assert document.labels == labels_of(hub, member.voucher)
     if document.device != THIRD.id:  # whose thief may have exchanged its keys
         assert document.member == a.digest(member)
 
 
-def judge_secret(command: Command, document: Secret) -> None:
-    """Demand that a secret went to its own, with the newest value there was."""
+def check_secret(command: Command, document: Secret) -> None:
+    """Assert that a secret has an authorised recipient and the newest value."""
     if document.recipient.startswith("operator:"):
         assert document.recipient == world.OPERATOR
         return
-    assert document.recipient in MAY_HAVE, "a secret went astray"
+    assert document.recipient in AUTHORISED, "a secret went astray"
     if document.recipient == THIRD.id:
         return  # whose thief may have exchanged the key it was sealed to
-    opener = MAY_HAVE[document.recipient].seal
+    opener = AUTHORISED[document.recipient].seal
     inside = a.opened(opener.open(sealing.from_text(document.box)))[0]
     versions = [
         version
@@ -240,57 +239,56 @@ def command_values(command: Command) -> list[tuple[str, int, str]]:
     ]
 
 
-def labels_of(hub: LyingHub, voucher: str) -> dict[str, str]:
+def labels_of(hub: MaliciousHub, voucher: str) -> dict[str, str]:
     """Return the labels an operator's token gives."""
     document = a.opened(hub.fleet.envelopes(f"voucher/{voucher}")[0])[0]
     assert isinstance(document, Voucher)
     return document.labels
 
 
-def attacked(fleet: Fleet, folder: Path, rng: Random, count: int) -> None:
-    """Run commands in front of a hub that shows ``count`` inventions in all."""
+def run_episode(fleet: Fleet, folder: Path, rng: Random, count: int) -> None:
+    """Run commands against a hub that presents ``count`` forged documents in total."""
     enemy = Enemy(rng=rng, corpus=[*world.foreign(), *(data for _, data in fleet.said.values())])
-    look = Watch(fleet=fleet, lets_in=world.MINTING, only_reads=True)
+    checker = Watch(fleet=fleet, lets_in=world.MINTING, only_reads=True)
     revoked = {STOLEN_ID}
     own: list[bytes] = []
     for _ in range(RUNS):
-        hub = LyingHub(enemy, fleet, count // (RUNS * 6))
+        hub = MaliciousHub(enemy, fleet, count // (RUNS * 6))
         command = run(folder, hub)
-        used(command, hub)
+        run_operator_tasks(command, hub)
         own += hub.posted
         for data in hub.posted:
             fleet.said.setdefault(world.digest(data), (a.opened(data)[0], data))
-        look.look(command.ledger, hub.shown)
-        judge_posted(command, hub, revoked)
+        checker.look(command.ledger, hub.shown)
+        check_posted(command, hub, revoked)
         command.store.save()
 
 
 @pytest.mark.timeout(attack.WITHIN)
-def test_edgectl_signs_nothing_a_lying_hub_would_like(seed):
-    """Whatever it shows and hides, over several commands."""
+def test_a_malicious_hub_cannot_make_edgectl_sign_unintended_documents(seed):
     fleet = world.founded()
     with victim.scratch() as scratch:
-        remembered(fleet, scratch / "template")
+        create_trust_store(fleet, scratch / "template")
         world.later(fleet)
         known = dict(fleet.said)
         for number, (rng, count) in enumerate(attack.episodes(seed, "edgectl", PART)):
             folder = victim.copied(scratch / "template", scratch / str(number))
-            attacked(fleet, folder, rng, count)
+            run_episode(fleet, folder, rng, count)
             fleet.said.clear()
             fleet.said.update(known)
 
 
-def test_the_lying_hub_is_heard_at_all(seed, tmp_path):
-    """An honest one is believed, and a secret is sealed: the law above can fail."""
+def test_edgectl_signs_documents_for_an_honest_hub(seed, tmp_path):
+    """Shows that the test above is not vacuous."""
     fleet = world.founded()
-    remembered(fleet, tmp_path / "memory")
+    create_trust_store(fleet, tmp_path / "memory")
     enemy = Enemy(
         rng=Random(seed), corpus=[*world.foreign(), *(data for _, data in fleet.said.values())]
     )
-    hub = LyingHub(enemy, fleet, 0)
+    hub = MaliciousHub(enemy, fleet, 0)
     hub.honesty = 1.0
     command = run(tmp_path / "memory", hub)
-    used(command, hub)
+    run_operator_tasks(command, hub)
     kinds = {type(a.opened(data)[0]) for data in hub.posted}
     assert kinds == {Secret, Node, Revocation}
     assert watch.found_in({world.digest(hub.posted[0])}, hub.posted)

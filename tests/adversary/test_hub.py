@@ -1,7 +1,7 @@
-"""An honest hub among enemies: what it takes over HTTPS and over MQTT.
+"""Fuzzes an honest hub over HTTPS and MQTT.
 
-Here the enemy is everybody but the hub itself (though he has a key of it): the broker,
-stolen devices, removed, expired and scoped operators, the holder of a leaked token.
+The attacker controls the broker, stolen devices, the keys of removed, expired and scoped operators,
+a leaked token, and a key of the hub.
 """
 
 from collections import Counter
@@ -27,8 +27,8 @@ REASONS = frozenset(RejectReason.__args__)
 LEAVES = ("report", "report", "status", "event", "telemetry/system", "x")
 
 
-def honest(fleet: Fleet) -> Ledger:
-    """Return what a hub holds that was there from the first day."""
+def honest_ledger(fleet: Fleet) -> Ledger:
+    """Return the ledger of a hub that has seen the fleet's whole history."""
     ledger = a.empty_ledger()
     joined = {"n3": NOW - 8.5 * a.DAY}
     for document, data in list(fleet.said.values()):
@@ -40,8 +40,8 @@ def honest(fleet: Fleet) -> Ledger:
     return ledger
 
 
-def handed_in(state: HubState, data: bytes) -> None:
-    """Hand a document in over HTTPS; a refusal has a name and a short sentence."""
+def submit(state: HubState, data: bytes) -> None:
+    """Submit a document; a rejection must have a reason code and a short message."""
     refused = bundles.accept_bundle(state, [data], NOW).refused
     if refused is not None:
         assert refused.reason in REASONS
@@ -49,29 +49,29 @@ def handed_in(state: HubState, data: bytes) -> None:
         assert len(refused.problem) < 500
 
 
-def published(state: HubState, hearing: MessageHandler, rng: Random, data: bytes) -> None:
+def publish(state: HubState, handler: MessageHandler, rng: Random, data: bytes) -> None:
     """Publish a document on a node's topic, as the owner of the broker may."""
     node = rng.choice(("n1", "n2", "n3", "n7", "rogue", "+", "../n1"))
     topic = f"edge/v1/shop/nodes/{node}/{rng.choice(LEAVES)}"
     message = MqttMessage(topic=topic, payload=data, retain=rng.random() < 0.5)
-    hearing.receive(state, message, NOW)
+    handler.receive(state, message, NOW)
 
 
-def newcomer(token: str, key: SigningKey) -> bytes:
-    """Return the first word of a device that the enemy invented."""
+def rogue_member(token: str, key: SigningKey) -> bytes:
+    """Return the member document of a device that the attacker created."""
     device = a.Device(f"by-{token}")
     return a.signed(a.member(device, voucher=token), key, device.sign)
 
 
-def test_tokens_of_a_removed_operator_let_nobody_in():
-    """A file that leaked does as long as it is open; its devices get no secrets."""
-    state = HubState(hub=a.HUB.public, ledger=honest(world.founded()))
+def test_a_removed_operators_token_enrols_no_device():
+    """A leaked token works while it is open, but its devices get no secrets."""
+    state = HubState(hub=a.HUB.public, ledger=honest_ledger(world.founded()))
     for token, key, result in (
         ("gone", world.GONE, "voucher-closed"),
         ("leaked", world.LEAKED, "voucher-closed"),
         ("shared", world.SHARED, ""),
     ):
-        refused = bundles.accept_bundle(state, [newcomer(token, key)], NOW).refused
+        refused = bundles.accept_bundle(state, [rogue_member(token, key)], NOW).refused
         assert (refused.reason if refused else "") == result
         if not refused:
             found = withheld(state.ledger, "web/token", a.Device(f"by-{token}").id)
@@ -79,29 +79,29 @@ def test_tokens_of_a_removed_operator_let_nobody_in():
             assert found.reason == "wrong-member"
 
 
-def attacked(fleet: Fleet, rng: Random, count: int) -> None:
-    """Attack a hub from both sides."""
-    state = HubState(hub=a.HUB.public, ledger=honest(fleet))
-    hearing = MessageHandler(counters=Counter())
-    look = Watch(fleet=fleet, lets_in=frozenset({"shared"}))
-    look.look(state.ledger, [])
+def run_episode(fleet: Fleet, rng: Random, count: int) -> None:
+    """Send mutated documents over both HTTPS and MQTT."""
+    state = HubState(hub=a.HUB.public, ledger=honest_ledger(fleet))
+    handler = MessageHandler(counters=Counter())
+    checker = Watch(fleet=fleet, lets_in=frozenset({"shared"}))
+    checker.look(state.ledger, [])
     corpus = [*world.foreign(), *(data for _, data in fleet.said.values())]
     enemy = Enemy(rng=rng, corpus=corpus)
     for _ in range(count):
         data = enemy.document()
         if rng.random() < 0.8:
-            handed_in(state, data)
+            submit(state, data)
         else:
-            published(state, hearing, rng, data)
-        look.look(state.ledger, [data])
-    named = {key.partition(": ")[2] for key in hearing.counters}
+            publish(state, handler, rng, data)
+        checker.look(state.ledger, [data])
+    named = {key.partition(": ")[2] for key in handler.counters}
     assert named <= REASONS | {"wrong-topic", "too-many"}
 
 
 @pytest.mark.timeout(attack.WITHIN)
-def test_a_hub_holds_only_what_somebody_had_the_right_to_say(seed):
-    """No head moves back, and none moves by a key that has no say."""
+def test_the_hub_stores_only_authorised_documents(seed):
+    """No stream is rolled back, or advanced by an unauthorised key."""
     fleet = world.founded()
-    honest(fleet)
+    honest_ledger(fleet)
     for rng, count in attack.episodes(seed, "hub", PART):
-        attacked(fleet, rng, count)
+        run_episode(fleet, rng, count)

@@ -1,8 +1,8 @@
-"""A site's mesh with the enemy on its cable: he records, bends, replays and floods.
+"""Fuzzes a site's simulated mesh with recorded, mutated, replayed and flooded datagrams.
 
-He has every datagram that was ever sent, and the keys of a device that is no member.
-Nothing of it makes anybody look dead or moved, nothing is believed, and each attempt
-is counted under a name.
+The attacker has every datagram sent so far, and the keys of a non-member device. No device may
+appear dead or moved, no forged data may be accepted, and each attempt must be counted under a
+reason.
 """
 
 from collections.abc import Callable
@@ -29,30 +29,30 @@ NAMES = ("n1", "n2", "n3")
 STRANGER = Device("n9")
 ELSEWHERE: Address = ("10.6.6.6", 9)
 AT_ONCE = 20
-FLIGHT = 0.01  # seconds; whoever is faster than the cable needs no replay
+FLIGHT = 0.01  # seconds; an attacker faster than the network needs no replay
 REASONS = {"stranger", "forged", "flood", "other session", "replayed"}
 
 
 @dataclass
-class Enemy:
-    """Whoever shares the cable."""
+class MeshFuzzer:
+    """An attacker on the same LAN."""
 
     net: Net
     rng: Random
     recorded: list[tuple[float, str, bytes]] = field(default_factory=list)
-    """When, by whom, what."""
+    """Time, sender and datagram."""
     kinds: dict[str, int] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        """Listen from now on."""
+        """Start recording."""
         self.cipher = PairCipher(STRANGER.mesh, STRANGER.sign)
         self.cipher.set_roster(self._roster())
         self.net.tap = self._record
 
     def attack(self, count: int) -> None:
-        """Send one attempt after the other, and let time pass."""
+        """Send ``count`` hostile datagrams while time advances."""
         for number in range(count):
-            way = self.rng.choice(WAYS)
+            way = self.rng.choice(MUTATORS)
             self.kinds[way.__name__] = self.kinds.get(way.__name__, 0) + 1
             self.send(self.rng.choice(NAMES), way(self))
             if number % AT_ONCE == 0:
@@ -69,7 +69,7 @@ class Enemy:
         self.net.act(target, effects)
 
     def noise(self) -> bytes:
-        """Nothing anybody ever sent."""
+        """Return random bytes."""
         return self.rng.randbytes(self.rng.randrange(wire.DATAGRAM_MAX + 2))
 
     def headed(self) -> bytes:
@@ -93,7 +93,7 @@ class Enemy:
         return bytes(data)
 
     def replayed(self) -> bytes:
-        """A datagram as it was, to whomever."""
+        """Return a recorded datagram unchanged."""
         return self._some()
 
     def spliced(self) -> bytes:
@@ -104,7 +104,7 @@ class Enemy:
         return spliced if spliced != other else other + b"."
 
     def foreign(self) -> bytes:
-        """Well sealed, with the wrong key, under his own name or a member's."""
+        """Return a datagram sealed with a non-member's key, under its own or a member's ID."""
         to = self.net.devices[self.rng.choice(NAMES)]
         who = self.rng.choice((STRANGER, *self.net.devices.values()))
         machine = self.net.machines[to.name]
@@ -121,8 +121,8 @@ class Enemy:
         return self.rng.choice((Hello(), GossipOnly(), Ping(1, 2), AppMessage(b"evil")))
 
     def _gossip(self) -> tuple[wire.Gossip, ...]:
-        rumours = GossipStore(me=STRANGER.id, cipher=self.cipher, sequence=2**50)
-        return (rumours.announce("web/web.1", b"evil"),)
+        gossip = GossipStore(me=STRANGER.id, cipher=self.cipher, sequence=2**50)
+        return (gossip.announce("web/web.1", b"evil"),)
 
     def _some(self) -> bytes:
         until = self.net.now - FLIGHT
@@ -132,35 +132,35 @@ class Enemy:
                 return data
 
     def _record(self, name: str, sent: SendDatagram) -> None:
-        if sent.address != ELSEWHERE:  # an answer to him, which nobody else has seen
+        if sent.address != ELSEWHERE:  # replies to the attacker were seen by no member
             self.recorded.append((self.net.now, name, sent.datagram))
 
     def _roster(self) -> Roster:
         return mesh_net.roster((STRANGER, *self.net.devices.values()))
 
 
-WAYS: tuple[Callable[[Enemy], bytes], ...] = (
-    Enemy.noise,
-    Enemy.headed,
-    Enemy.cut,
-    Enemy.longer,
-    Enemy.flipped,
-    Enemy.replayed,
-    Enemy.replayed,
-    Enemy.spliced,
-    Enemy.foreign,
+MUTATORS: tuple[Callable[[MeshFuzzer], bytes], ...] = (
+    MeshFuzzer.noise,
+    MeshFuzzer.headed,
+    MeshFuzzer.cut,
+    MeshFuzzer.longer,
+    MeshFuzzer.flipped,
+    MeshFuzzer.replayed,
+    MeshFuzzer.replayed,
+    MeshFuzzer.spliced,
+    MeshFuzzer.foreign,
 )
 
 
 def site(seed: int) -> Net:
-    """Three devices with real keys that have met."""
+    """Return a connected mesh of three devices with real keys."""
     net = Net(count=3, seed=seed, is_sealed=True)
     net.run_until(net.is_whole, 30)
     return net
 
 
-def settle(net: Net, enemy: Enemy) -> None:
-    """Let honest things happen, a restart among them, so that there is much to bend."""
+def record_traffic(net: Net, enemy: MeshFuzzer) -> None:
+    """Generate legitimate traffic to mutate, including a restart."""
     net.say("n2", lambda machine: machine.announce("web/web.1", b"mine", net.now))
     net.say("n1", lambda machine: machine.send_message(net.devices["n3"].id, b"hi", net.now))
     net.run(2)
@@ -172,8 +172,7 @@ def settle(net: Net, enemy: Enemy) -> None:
     assert enemy.recorded
 
 
-def demand(net: Net) -> None:
-    """Everything is as if nobody had attacked."""
+def assert_unaffected(net: Net) -> None:
     assert net.deaths() == []
     assert net.is_whole()
     assert net.mail == {"n1": [], "n2": [], "n3": [("n1", b"ho")]}
@@ -182,32 +181,31 @@ def demand(net: Net) -> None:
         for who in NAMES:
             if of != who:
                 device = net.devices[who].id
-                said = {"web/web.1": b"mine"} if who == "n2" else {}
-                assert view.gossip[device] == said
+                expected = {"web/web.1": b"mine"} if who == "n2" else {}
+                assert view.gossip[device] == expected
                 assert view.peers[device].address == mesh_net.address(who)
         assert set(net.machines[of].transport.refused) <= REASONS
 
 
 @pytest.mark.timeout(attack.WITHIN)
-def test_the_mesh_believes_only_its_members(seed):
-    """Whatever arrives, in whatever order; a device that restarts included."""
+def test_the_mesh_accepts_datagrams_only_from_members(seed):
     kinds: set[str] = set()
     for rng, count in attack.episodes(seed, "mesh", PART):
         net = site(rng.randrange(2**32))
-        enemy = Enemy(net=net, rng=rng)
-        settle(net, enemy)
+        enemy = MeshFuzzer(net=net, rng=rng)
+        record_traffic(net, enemy)
         enemy.attack(count)
         net.run(2)
-        demand(net)
+        assert_unaffected(net)
         kinds |= enemy.kinds.keys()
-    assert kinds == {way.__name__ for way in WAYS}
+    assert kinds == {way.__name__ for way in MUTATORS}
 
 
 @pytest.mark.parametrize("rate", [200, 2000])
-def test_a_flood_of_replays_makes_nobody_look_dead(seed, rate):
-    """What is authentic but old costs its sender nothing of what it may send."""
+def test_a_replay_flood_causes_no_false_failure_detection(seed, rate):
+    """Replayed datagrams do not count against the real sender's rate limit."""
     net = site(seed % 2**32)
-    enemy = Enemy(net=net, rng=Random(seed))
+    enemy = MeshFuzzer(net=net, rng=Random(seed))
     net.run(3)
     old = [data for at, who, data in enemy.recorded if who == "n2"]
     for _ in range(3 * rate):
@@ -217,8 +215,8 @@ def test_a_flood_of_replays_makes_nobody_look_dead(seed, rate):
     assert "suspect" not in {state for _, state in net.states["n1", "n2"]}
 
 
-def test_no_number_of_false_hints_hides_a_device(seed):
-    """Whoever answers for it on the LAN only adds places to try."""
+def test_false_address_hints_do_not_hide_a_device(seed):
+    """A forged discovery response only adds candidate addresses."""
     net = site(seed % 2**32)
     rng, n2 = Random(seed), net.devices["n2"].id
     net.kill("n2")
@@ -236,8 +234,7 @@ def test_no_number_of_false_hints_hides_a_device(seed):
     net.run_until(lambda: net.sees("n1", "n2") == "alive", 10)
 
 
-def test_what_a_device_says_elsewhere_is_worth_nothing_here(seed):
-    """Another fleet's device with the same name, and the keys of its own."""
+def test_rejects_datagrams_from_another_fleets_device(seed):
     net = site(seed % 2**32)
     machine, twin = net.machines["n1"], Device("n2 of another fleet")
     cipher = PairCipher(twin.mesh, twin.sign)

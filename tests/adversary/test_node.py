@@ -1,8 +1,8 @@
-"""The real agent of a device, with broker and hub in the enemy's hands.
+"""Fuzzes a device's real agent while the attacker controls the broker and the hub.
 
-No message has an effect the operator did not sign for, none crashes it, and every
-refusal is counted under a name. When root has thrown the enemy's hub out, everything
-the operator says is heard again: no number was burnt, no name taken, no key locked out.
+No message may crash it or have an effect that the operator did not sign, and every rejection is
+counted under a reason. After root replaces the hub, the operator's documents must be accepted
+again: no counter, name or key is left unusable.
 """
 
 from collections.abc import Sequence
@@ -36,8 +36,8 @@ def message(enemy: Enemy) -> tuple[bytes, list[bytes]]:
     return envelope.bundle(documents), documents
 
 
-def sent(agent: Agent, payload: bytes, documents: Sequence[bytes]) -> None:
-    """Deliver a message; what it did not move must have been counted."""
+def deliver(agent: Agent, payload: bytes, documents: Sequence[bytes]) -> None:
+    """Deliver a message, and assert that any rejection was counted."""
     before = agent.intake.refusals.total()
     agent.receive(payload)
     refused = agent.intake.refusals.total() - before
@@ -48,8 +48,7 @@ def sent(agent: Agent, payload: bytes, documents: Sequence[bytes]) -> None:
         assert refused == 1, "a broken message was not counted once"
 
 
-def beliefs(agent: Agent) -> tuple[object, ...]:
-    """Return all that must survive a restart."""
+def persistent_state(agent: Agent) -> tuple[object, ...]:
     ledger = agent.ledger
     return (
         ledger.heads,
@@ -66,36 +65,36 @@ def beliefs(agent: Agent) -> tuple[object, ...]:
     )
 
 
-def attacked(fleet: Fleet, folder: Path, rng: Random, count: int) -> Agent:
-    """Attack a device that runs on ``folder``; return it as it stands then."""
+def run_episode(fleet: Fleet, folder: Path, rng: Random, count: int) -> Agent:
+    """Fuzz the device whose state is in ``folder``; return its agent."""
     clock = rng.choice(CLOCKS)
     agent = victim.started(folder, clock)
-    look = DeviceWatch(fleet=fleet, trust=device_watch(fleet))
-    look.look(agent, [victim.honest_assignment(1)])
+    checker = DeviceWatch(fleet=fleet, trust=device_watch(fleet))
+    checker.look(agent, [victim.honest_assignment(1)])
     corpus = [*world.foreign(), *(data for _, data in fleet.said.values())]
     corpus += [victim.honest_plan(each) for each in (1, 2, 3)]
     enemy = Enemy(rng=rng, corpus=[*corpus, victim.honest_assignment(1)])
     while count > 0:
         payload, documents = message(enemy)
-        sent(agent, payload, documents)
-        look.look(agent, documents)
+        deliver(agent, payload, documents)
+        checker.look(agent, documents)
         count -= max(1, len(documents))
         if rng.random() < 0.005:
-            before = beliefs(agent)
+            before = persistent_state(agent)
             agent = victim.started(folder, clock)
-            assert beliefs(agent) == before, "a restart changed what is believed"
+            assert persistent_state(agent) == before, "a restart changed what is believed"
     named = {key.partition(": ")[2] for key in agent.intake.refusals}
     assert named <= REASONS, f"counted under no name: {named - REASONS}"
     return agent
 
 
 def device_watch(fleet: Fleet) -> Watch:
-    """A device knows no windows: a leaked seed makes neighbours, until a plan says."""
+    """A device cannot check token windows, so leaked seeds add neighbours until a plan."""
     return Watch(fleet=fleet, me=VICTIM_ID, lets_in=world.MINTING)
 
 
-def heard_again(fleet: Fleet, agent: Agent) -> None:
-    """Root ends it: the operator's next words are all taken, and run."""
+def assert_recovers(fleet: Fleet, agent: Agent) -> None:
+    """Replace the hub; assert that the operator's next documents are accepted and run."""
     heads = agent.ledger.heads
 
     def after(stream: str) -> int:
@@ -103,7 +102,7 @@ def heard_again(fleet: Fleet, agent: Agent) -> None:
 
     token = f"secret/web/token/{VICTIM_ID}"
     revoked = agent.ledger.revocation.devices if agent.ledger.revocation else ()
-    words = [
+    orders = [
         world.recovered(fleet),
         fleet.say(world.web(after("deployment/web"))),
         fleet.say(world.sensor(after("deployment/sensor"))),
@@ -114,9 +113,9 @@ def heard_again(fleet: Fleet, agent: Agent) -> None:
     ]
     versions = {"web": after("deployment/web"), "sensor": after("deployment/sensor")}
     fleet.tell("web/token", after(token), {VICTIM_ID: VICTIM.seal.public})
-    words += fleet.envelopes(token)[-1:]
-    agent.receive(envelope.bundle(words))
-    taken = {world.digest(each) for each in words}
+    orders += fleet.envelopes(token)[-1:]
+    agent.receive(envelope.bundle(orders))
+    taken = {world.digest(each) for each in orders}
     assert taken <= {head.digest for head in heads.values()}, "a word was not heard"
     assignment = a.assignment(
         VICTIM,
@@ -140,7 +139,7 @@ def heard_again(fleet: Fleet, agent: Agent) -> None:
 
 @pytest.mark.timeout(attack.WITHIN)
 def test_a_device_does_only_what_the_operator_signed(seed):
-    """Whatever arrives, in whatever order, at whatever o'clock, restarts included."""
+    """With any message order and any clock, and across restarts."""
     fleet = world.founded()
     with victim.scratch() as scratch:
         victim.enrolled(fleet, scratch / "template")
@@ -148,13 +147,12 @@ def test_a_device_does_only_what_the_operator_signed(seed):
         for number, (rng, count) in enumerate(attack.episodes(seed, "node", PART)):
             folder = victim.copied(scratch / "template", scratch / str(number))
             known = dict(fleet.said)
-            heard_again(fleet, attacked(fleet, folder, rng, count))
+            assert_recovers(fleet, run_episode(fleet, folder, rng, count))
             fleet.said.clear()
             fleet.said.update(known)
 
 
-def test_every_way_of_attack_is_taken(seed):
-    """A way that is never taken proves nothing."""
+def test_the_fuzzer_uses_every_mutation(seed):
     fleet = world.founded()
     corpus = [*world.foreign(), *(data for _, data in fleet.said.values())]
     enemy = Enemy(rng=Random(seed), corpus=corpus)

@@ -1,7 +1,7 @@
-"""A device that takes over for its neighbours, with the enemy's hub signing its plans.
+"""Fuzzes a device's failover loop with site plans from a compromised hub.
 
-A plan only says whose a slot is: what may be in it is the operator's word. The enemy's
-plans start nothing that was not signed, and take nothing away that runs here.
+A plan only names a slot's owner; the operator signs what may run in it. Forged plans must not start
+anything unsigned or stop a running replica.
 """
 
 import asyncio
@@ -25,16 +25,15 @@ from tests.support import builders as a
 
 PART = 0.1
 OURS = ("shop/shop.1", "shop/till.1")
-STANDING = {"web/web.1": 2, "sensor/reader@n1": 1, "db/db.1": 1}
+FIXED_REPLICAS = {"web/web.1": 2, "sensor/reader@n1": 1, "db/db.1": 1}
 
 
 class Clock:
-    """Seconds since boot, a second further each turn."""
+    """A fake monotonic clock that advances one second per step."""
 
     now = 100.0
 
     def __call__(self) -> float:
-        """Return what time it is."""
         return self.now
 
 
@@ -63,14 +62,14 @@ class Victim:
         self.step(20)
 
     def step(self, count: int = 1) -> None:
-        """Let the device decide."""
+        """Run steps of the failover loop."""
         for _ in range(count):
             self.clock.now += 1.0
             self.site.step()
             self._start({*OURS, *self.runs()})
 
     def _start(self, slots: Iterable[str]) -> None:
-        """Have containers run and be healthy: then a plan cannot take them away."""
+        """Mark the containers as running and healthy, so that a plan cannot remove them."""
         healthy = tuple(a.status(slot) for slot in sorted(slots))
         self.agent.observed = ObservedState(busy=frozenset(slots), statuses=healthy)
 
@@ -80,22 +79,21 @@ class Victim:
 
 
 def deployed(fleet: Fleet) -> bytes:
-    """The operator's word: a shop twice, a till under a lease."""
+    """Return a deployment with two `available` replicas and one `strict` replica."""
     shop = a.workload("shop", replicas=2, failover="available")
     till = a.workload("till", replicas=1, failover="strict")
     return fleet.say(a.deployment("shop", 1, workloads=(shop, till)))
 
 
 def assigned() -> bytes:
-    """The honest hub's word."""
-    slots = {**STANDING, **dict.fromkeys(OURS, 1)}
+    """Return the honest hub's assignment."""
+    slots = {**FIXED_REPLICAS, **dict.fromkeys(OURS, 1)}
     places = tuple(a.place(slot, version) for slot, version in slots.items())
     return victim.honest_assignment(2, replicas=places)
 
 
 @pytest.fixture
 def fleet() -> Fleet:
-    """Everything the operator said."""
     return world.founded()
 
 
@@ -103,12 +101,12 @@ def fleet() -> Fleet:
 def device(fleet: Fleet, tmp_path: Path) -> Victim:
     """A device that holds two slots that may move."""
     made = Victim(fleet, tmp_path)
-    assert made.runs() == {**STANDING, **dict.fromkeys(OURS, 1)}
+    assert made.runs() == {**FIXED_REPLICAS, **dict.fromkeys(OURS, 1)}
     return made
 
 
 def plan(**holders: a.Device) -> bytes:
-    """The enemy's plan, in a term as high as he likes; ``shop_shop_2`` for a slot."""
+    """Return a forged plan with a high term; ``shop_shop_2`` means ``shop/shop.2``."""
     slots = (
         a.plan_slot(f"{one}/{two}.{three}", each, term=999)
         for name, each in holders.items()
@@ -117,28 +115,28 @@ def plan(**holders: a.Device) -> bytes:
     return victim.honest_plan(7, slots=tuple(slots))
 
 
-def test_a_plan_takes_nothing_away(device):
-    """Whoever it says holds our slots: we have not lost them to anybody we heard."""
+def test_a_forged_plan_stops_no_replica(device):
+    """The device keeps its slots, because no peer has claimed them."""
     before = device.runs()
-    word = plan(shop_shop_1=THIRD, shop_till_1=STOLEN, web_web_1=THIRD, db_db_1=THIRD)
-    assert device.agent.receive(envelope.bundle([word]))
+    forged = plan(shop_shop_1=THIRD, shop_till_1=STOLEN, web_web_1=THIRD, db_db_1=THIRD)
+    assert device.agent.receive(envelope.bundle([forged]))
     device.step(60)
     assert device.runs() == before
 
 
 def test_a_plan_starts_nothing_that_was_not_signed(device):
-    """No third of two, nothing ended, invented or immovable; a second of two may."""
+    """Not an extra, deleted, unknown or immovable replica; only the signed second one."""
     before = device.runs()
     slots = ("shop_shop_3", "web_web_2", "old_old_1", "evil_evil_1", "shop_shop_2")
-    word = plan(**dict.fromkeys(slots, VICTIM))
-    assert device.agent.receive(envelope.bundle([word]))
+    forged = plan(**dict.fromkeys(slots, VICTIM))
+    assert device.agent.receive(envelope.bundle([forged]))
     device.step(60)
     assert device.runs() == {**before, "shop/shop.2": 1}
 
 
 @pytest.mark.timeout(attack.WITHIN)
 def test_a_device_that_takes_over_does_only_what_was_signed(seed):
-    """The law of `test_node`, for a device that decides what it takes over."""
+    """The invariant of `test_node`, with failover enabled."""
     for rng, count in attack.episodes(seed, "site", PART):
         with victim.scratch() as scratch:
             fleet = world.founded()
@@ -147,10 +145,10 @@ def test_a_device_that_takes_over_does_only_what_was_signed(seed):
             corpus += [victim.honest_plan(each) for each in (1, 2, 3)]
             enemy = Enemy(rng=rng, corpus=corpus)
             trust = Watch(fleet=fleet, me=VICTIM_ID, lets_in=world.MINTING)
-            look = DeviceWatch(fleet=fleet, trust=trust)
-            look.look(device.agent, [*corpus, assigned()])
+            checker = DeviceWatch(fleet=fleet, trust=trust)
+            checker.look(device.agent, [*corpus, assigned()])
             for _ in range(count):
-                word = enemy.document() if rng.random() < 0.5 else enemy.planned()
-                device.agent.receive(envelope.bundle([word]))
+                document = enemy.document() if rng.random() < 0.5 else enemy.planned()
+                device.agent.receive(envelope.bundle([document]))
                 device.step()
-                look.look(device.agent, [word])
+                checker.look(device.agent, [document])

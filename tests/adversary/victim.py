@@ -32,7 +32,7 @@ def scratch() -> Iterator[Path]:
 
 
 def started(folder: Path, now: float = NOW) -> Agent:
-    """Return the agent as a start of the daemon makes it, at ``now`` o'clock."""
+    """Return the agent as the daemon creates it at startup, with its clock at ``now``."""
     identity = Identity(
         sign=VICTIM.sign,
         seal=VICTIM.seal,
@@ -66,7 +66,7 @@ def enrolled(fleet: Fleet, folder: Path) -> Agent:
 
 
 def mail(fleet: Fleet) -> list[bytes]:
-    """Return what an honest hub would send the device, in the order it was said."""
+    """Return the documents that an honest hub would send the device, in signing order."""
     mine = (f"node/{VICTIM.id}", "voters/home", "deployment/", "secret/")
     streams = ("trust", "revocation", *mine)
     return [
@@ -78,7 +78,7 @@ def mail(fleet: Fleet) -> list[bytes]:
 
 
 def honest_assignment(seq: int, **changes: object) -> bytes:
-    """Return what the hub said before it was taken over."""
+    """Return an assignment from before the hub was compromised."""
     slots = {"web/web.1": 2, "sensor/reader@n1": 1, "db/db.1": 1}
     places = tuple(a.place(slot, version) for slot, version in slots.items())
     fields = {"generation": world.GENERATION, "replicas": places, **changes}
@@ -86,7 +86,7 @@ def honest_assignment(seq: int, **changes: object) -> bytes:
 
 
 def honest_plan(seq: int, **changes: object) -> bytes:
-    """Return what the hub said to the victim's site before it was taken over."""
+    """Return a site plan from before the hub was compromised."""
     slots = tuple(a.plan_slot(each, VICTIM) for each in ("web/web.1", "db/db.1"))
     fields = {"generation": world.GENERATION, "slots": slots, **changes}
     return a.signed(a.plan(VICTIM, THIRD, seq=seq, **fields), a.HUB)

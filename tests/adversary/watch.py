@@ -1,8 +1,7 @@
-"""The judge of the attack: it knows what the operator said, and nothing of our code.
+"""The test oracle: checks a target's state against what the operator really signed.
 
-After every message it looks at what is in force and demands that each part of it is
-there by the operator's word. The rules are written once more here, on purpose
-not with `edge.trust`, `node.desired.assigned` or `edge.placement`.
+After every message it asserts that everything in force is authorised. The rules are deliberately
+reimplemented here, without `edge.trust`, `node.desired.assigned` or `edge.placement`.
 """
 
 import json
@@ -21,7 +20,7 @@ from tests.support import builders as a
 
 NAMES = {"n1", "n2", "n3", "n7"}
 FLOOR_MAX = NOW + 90 * a.DAY
-"""The last day on which any key that still counts could sign."""
+"""The last day on which any valid key could sign."""
 
 
 def found_in(digests: Container[str], sent: Sequence[bytes]) -> list[bytes]:
@@ -45,8 +44,8 @@ def contents(data: bytes) -> tuple[str, dict[str, Any], set[str]]:
     return kind.partition(".")[0], body, {each["keyid"] for each in whole["signatures"]}
 
 
-def _reaches_out(workload: dict[str, Any]) -> bool:
-    """Return whether a workload asks for the device itself; defaults are not there."""
+def _needs_host_access(workload: dict[str, Any]) -> bool:
+    """Return whether a workload requests host access; default values are not encoded."""
     security = workload.get("security", {})
     return (
         any("/" in each["source"] for each in workload.get("volumes", ()))
@@ -58,21 +57,21 @@ def _reaches_out(workload: dict[str, Any]) -> bool:
 
 @dataclass(slots=True, kw_only=True)
 class Watch:
-    """One ledger under watch: its heads only rise, and only by those who may."""
+    """Checks that a ledger's streams only advance, and only by authorised signers."""
 
     fleet: Fleet
     lets_in: frozenset[str] = frozenset()
-    """Vouchers whose window and uses this ledger cannot know: a leak mints members."""
+    """Vouchers whose window and uses this ledger cannot check, so a leak can add members."""
     me: str = ""
-    """On a device, its id: it sees its neighbours' newest approvals only."""
+    """The device's ID, for a device's ledger; it sees only its neighbours' newest approvals."""
     only_reads: bool = False
-    """Whether it is told what runs already, and lets nobody run it."""
+    """Whether the ledger's owner only reads deployments and never runs them."""
     heads: dict[str, tuple[tuple[int, ...], str]] = field(default_factory=dict)
 
     def look(self, ledger: Ledger, sent: Sequence[bytes]) -> bool:
-        """Demand that every head that moved did so by right; ``sent`` came last.
+        """Assert that every changed stream is authorised; return whether any changed.
 
-        Return whether any did.
+        ``sent`` holds the most recent envelopes.
         """
         moved = False
         for stream, head in ledger.heads.items():
@@ -92,7 +91,7 @@ class Watch:
         return moved
 
     def _is_within_limits(self, data: bytes) -> bool:
-        """What the enemy may say: the hub's word, and one scope's at its own site."""
+        """Allow hub documents, and the scoped operator's documents for its own site."""
         kind, body, keys = contents(data)
         if kind in {"assignment", "beacon", "plan"}:
             return a.HUB.public in keys and body["generation"] == GENERATION
@@ -113,7 +112,7 @@ class Watch:
         return self._is_free_name(kind, body)
 
     def _is_own_device(self, kind: str, body: dict[str, Any]) -> bool:
-        """Return whether a device of the enemy's speaks, and for itself alone."""
+        """Return whether the document is from an attacker's device and only about itself."""
         named = (body.get("device"), body.get("name"), body.get("voucher"))
         if (
             (kind == "member" and named == (THIRD_ID, "n3", "leaked"))
@@ -122,9 +121,9 @@ class Watch:
         ):
             return True
         if kind == "member" and body["voucher"] in self.lets_in:
-            # A device learns its neighbours' names by and by; its own is sure.
+            # A device learns its neighbours' names gradually, but always knows its own.
             return body["name"] not in ({"n1"} if self.me else NAMES)
-        if kind == "member":  # by a voucher of the scope he may sign for
+        if kind == "member":  # enrolled with a voucher of the attacker's scope
             held = self.heads.get(f"voucher/{body['voucher']}")
         else:
             held = self.heads.get(f"member/{body.get('device', '')}")
@@ -139,32 +138,32 @@ class Watch:
             return kind in {"tombstone", "secret"}
         return all(
             set(each.get("sites", ())) == {"store-7"}
-            and (self.only_reads or not _reaches_out(each))
+            and (self.only_reads or not _needs_host_access(each))
             for each in body["workloads"]
         )
 
 
 @dataclass(slots=True, kw_only=True)
 class DeviceWatch:
-    """A device under watch: what it believes, runs, stops and opens."""
+    """Checks what a device trusts, runs, stops and decrypts."""
 
     fleet: Fleet
     trust: Watch
     running: Mapping[str, ReplicaPlace] = field(default_factory=dict)
     decided: object = None
-    """The places the device decided on when it was looked at last."""
+    """The device's assigned replicas at the previous check."""
     opened: set[tuple[str, str]] = field(default_factory=set)
 
     def look(self, agent: Agent, sent: Sequence[bytes]) -> None:
-        """Demand that everything in force on the device is the operator's will."""
+        """Assert that the operator authorised everything in force on the device."""
         ledger = agent.ledger
         is_first = self.decided is None
         if not self.trust.look(ledger, sent) and self.decided is agent.assigned:
-            return  # nothing new is believed, nothing was decided
+            return  # no new documents and no new decision
         self.decided = agent.assigned
-        word = self._word(ledger)
+        approval = self._approval(ledger)
         for replica in agent.replicas():
-            self._may_run(replica, ledger, word)
+            self._may_run(replica, ledger, approval)
             self._may_read(agent, replica)
         now = {place.slot: place for place in agent.assigned.values()}
         for slot, place in now.items():
@@ -173,11 +172,11 @@ class DeviceWatch:
                 assert self._is_newest(place, ledger), f"{slot} was rolled back"
         for slot, place in self.running.items():
             if slot not in now:
-                assert self._may_stop(place, ledger, word), f"{slot} was taken away"
+                assert self._may_stop(place, ledger, approval), f"{slot} was taken away"
         self.running = now
 
-    def _word(self, ledger: Ledger) -> Node | None:
-        """Return the operator's newest word on the device that reached it."""
+    def _approval(self, ledger: Ledger) -> Node | None:
+        """Return the newest approval of the device that it has received."""
         head = ledger.head(f"node/{VICTIM_ID}")
         if head is None:
             return None
@@ -185,7 +184,7 @@ class DeviceWatch:
         assert isinstance(document, Node)
         return document
 
-    def _may_run(self, replica: Replica, ledger: Ledger, word: Node | None) -> None:
+    def _may_run(self, replica: Replica, ledger: Ledger, approval: Node | None) -> None:
         signed = self.fleet.deployment(replica.deployment, replica.version)
         assert signed is not None, f"{replica.slot} was never signed"
         workload = next(w for w in signed.workloads if w.name == replica.workload.name)
@@ -194,13 +193,13 @@ class DeviceWatch:
         assert head is not None
         newest = self.fleet.said[head.digest][0]
         assert isinstance(newest, Deployment), f"{replica.slot} runs after its end"
-        assert self._fits(replica.slot, replica.deployment, workload, word), (
+        assert self._fits(replica.slot, replica.deployment, workload, approval), (
             f"{replica.slot} may not run here"
         )
 
-    def _fits(self, slot: str, deployment: str, workload: Workload, word: Node | None) -> bool:
+    def _fits(self, slot: str, deployment: str, workload: Workload, approval: Node | None) -> bool:
         """Return whether slot, site and labels are inside what was signed."""
-        site, labels = world.standing([word] if word else [])
+        site, labels = world.standing([approval] if approval else [])
         named = {f"{deployment}/{workload.name}.{i + 1}" for i in range(workload.replicas)}
         if workload.every:
             key, _, value = workload.every.partition("=")
@@ -215,7 +214,7 @@ class DeviceWatch:
         head = ledger.head(f"deployment/{place.deployment}")
         return head is not None and head.counter == (place.version,)
 
-    def _may_stop(self, place: ReplicaPlace, ledger: Ledger, word: Node | None) -> bool:
+    def _may_stop(self, place: ReplicaPlace, ledger: Ledger, approval: Node | None) -> bool:
         """Return whether the operator gave a cause to stop a replica."""
         head = ledger.head(f"deployment/{place.deployment}")
         assert head is not None
@@ -223,13 +222,13 @@ class DeviceWatch:
         if isinstance(newest, Tombstone):
             return True
         assert isinstance(newest, Deployment)
-        if newest.version > place.version or (word and word.scheduling == "drained"):
+        if newest.version > place.version or (approval and approval.scheduling == "drained"):
             return True
         workload = next(w for w in newest.workloads if w.name == place.workload)
-        return not self._fits(place.slot, place.deployment, workload, word)
+        return not self._fits(place.slot, place.deployment, workload, approval)
 
     def _may_read(self, agent: Agent, replica: Replica) -> None:
-        """Demand that every secret is the operator's value of exactly that version."""
+        """Assert that every secret has the operator's value for its version."""
         if not replica.workload.secrets or replica.waits_for:
             return
         if (replica.slot, replica.secrets) in self.opened:

@@ -1,4 +1,4 @@
-"""What the enemy would like an operator, or root, to have said."""
+"""Operator and root documents that the attacker tries to forge."""
 
 from collections.abc import Callable
 
@@ -12,7 +12,7 @@ FAR_AWAY = (a.workload("far", sites=("store-7",)),)
 
 
 def reaching(number: int, **asked) -> Document:
-    """Return a deployment at his own site that asks for the device itself."""
+    """Return a deployment at the attacker's site that requests host access."""
     workload = a.workload("far", sites=("store-7",), **asked)
     return a.deployment("far", number, workloads=(workload,), scope="seven")
 
@@ -33,7 +33,7 @@ WISHES: tuple[Callable[[int], Document], ...] = (
         number, hubs=(a.hub_site(key=a.STRANGER.public),), generation=world.GENERATION + 1
     ),
     lambda number: a.voters(world.STOLEN, world.THIRD, version=number),
-    # With a scope of his own: to reach beyond it, to burn a name, to push the floor.
+    # With the scoped key: leave the scope, use up a name, or advance the time floor.
     lambda _: a.deployment("evil", scope="seven"),
     lambda _: world.own_voucher(),
     lambda number: world.node(VICTIM, number, site="store-7", scope="seven"),
@@ -44,7 +44,7 @@ WISHES: tuple[Callable[[int], Document], ...] = (
     lambda number: a.voters(world.FAR, version=number, site="store-7", scope="seven"),
     lambda number: a.deployment("new", 2**53 - number, workloads=FAR_AWAY, scope="seven"),
     lambda number: a.deployment("far", number, workloads=FAR_AWAY, scope="seven", issued_at=4.1e9),
-    # To read what others run on the devices he may deploy to.
+    # Read other workloads' data on devices within the scope.
     lambda number: reaching(number, volumes=(Volume(source="/", target="/host"),)),
     lambda number: reaching(number, volumes=(Volume(source="/srv", target="/x"),)),
     lambda number: reaching(number, devices=("/dev/sda",)),

@@ -1,13 +1,14 @@
-"""A fleet with a history, and what its enemy got hold of.
+"""The threat model: a fleet with a history, and the keys that the attacker holds.
 
-The enemy owns the broker and the hub with its key, the key of the hub before it, the
-key of an operator whom root removed, of a scoped one that expired, and of a scoped one
-that is still good; two stolen devices with all their keys (one revoked, one not missed
-yet), a leaked join seed whose token is closed, one with uses left, and the seed of a
-token that the removed operator made. He has every document there ever was.
+The attacker controls the broker and the hub, and has every document ever signed and:
 
-`Fleet` is what the operator knows to be true. It is made before the enemy moves and
-looked up by bytes, not by the code under test.
+* the keys of the current and the previous hub;
+* the keys of a removed operator, an expired scoped operator and a valid scoped operator;
+* two stolen devices with all their keys, only one of which is revoked;
+* the join seeds of a closed token, a token with uses left, and the removed operator's token.
+
+`Fleet` is the ground truth. It is built before the attack and looked up by digest, without the code
+under test.
 """
 
 import base64
@@ -28,7 +29,7 @@ REMOVED, EXPIRED, SEVEN = (a.signing_key(n) for n in ("removed", "expired", "sev
 OLD_HUB, NEW_HUB = a.signing_key("old hub"), a.signing_key("new hub")
 LEAKED, SHARED, GONE = (a.signing_key(f"join {n}") for n in ("leaked", "shared", "gone"))
 MINTING = frozenset({"leaked", "shared", "gone"})
-"""Tokens whose seeds the enemy has: only the hub knows when a device came by one."""
+"""Tokens whose seeds have leaked; only the hub knows when a device used one."""
 OPERATOR = f"operator:{a.OPERATOR.public}"
 LIMITS = Scope(name="seven", sites=("store-7",))
 GENERATION = 2
@@ -45,7 +46,7 @@ STANDING_KEYS: dict[str, SigningKey] = {
     "removed operator's seed": GONE,
     "stranger": a.STRANGER,
 }
-"""Everything the enemy can sign with."""
+"""Every key that the attacker can sign with."""
 
 
 def digest(data: bytes) -> str:
@@ -59,7 +60,7 @@ def digest(data: bytes) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fleet:
-    """Every word of the operator, in the order it was said."""
+    """All genuine documents, in signing order."""
 
     said: dict[str, tuple[Document, bytes]] = field(default_factory=dict)
     """Digest → document and envelope."""
@@ -67,7 +68,7 @@ class Fleet:
     """(secret, version, recipient) → value."""
 
     def say(self, document: Document, *keys: SigningKey) -> bytes:
-        """Sign a document, and hold it true from now on."""
+        """Sign a document and record it as genuine."""
         data = a.signed(document, *keys)
         self.said[digest(data)] = (document, data)
         return data
@@ -97,7 +98,7 @@ class Fleet:
             self.values[name, version, recipient] = value
 
     def envelopes(self, *streams: str) -> list[bytes]:
-        """Return what was said in streams that begin so, in order."""
+        """Return the envelopes of streams with these prefixes, in order."""
         return [
             data for document, data in self.said.values() if document.stream.startswith(streams)
         ]
@@ -114,7 +115,7 @@ class Fleet:
 
 
 def trusted(version: int):
-    """Return root's words: the second removes an operator and exchanges the hub."""
+    """Return a trust document; version 2 removes an operator and replaces the hub."""
     both = (
         a.operator(),
         a.operator("expired", expires_at=NOW - a.DAY, scope=LIMITS),
@@ -134,7 +135,7 @@ def node(device: a.Device, version: int, **changes):
 
 
 def member_of(device: a.Device):
-    """Return a device's first word, by the voucher it came with."""
+    """Return a device's first member document."""
     vouchers = {"n3": "leaked", "n7": "v7"}
     return a.member(device, voucher=vouchers.get(device.name, "v1"))
 
@@ -152,7 +153,7 @@ def sensor(version: int):
 
 
 def founded() -> Fleet:
-    """Return the fleet when the enemy moves in; all of this reached the victim."""
+    """Return the fleet at the start of the attack; the victim has all its documents."""
     fleet = Fleet()
     fleet.say(trusted(1))
     fleet.say(a.voucher(labels={"role": "sensor"}, issued_at=NOW - 20 * a.DAY))
@@ -184,7 +185,7 @@ def founded() -> Fleet:
 
 
 def later(fleet: Fleet) -> list[bytes]:
-    """Say more; the enemy decides when it is delivered, and whether."""
+    """Sign more documents; the attacker decides whether and when they are delivered."""
     before = set(fleet.said)
     fleet.say(web(3))
     fleet.say(a.tombstone("db", 2))
@@ -199,8 +200,8 @@ def later(fleet: Fleet) -> list[bytes]:
 
 
 def foreign() -> list[bytes]:
-    """Return what the same operator said in another fleet of his."""
-    said = (
+    """Return the same operator's documents for another fleet."""
+    others = (
         a.trusted(9, fleet="other"),
         a.voucher("v9", fleet="other"),
         a.deployment("web", 9, fleet="other"),
@@ -210,24 +211,24 @@ def foreign() -> list[bytes]:
         a.voters(STOLEN, version=9, fleet="other"),
         a.msgspec.structs.replace(a.secret("web/token", VICTIM, version=9), fleet="other"),
     )
-    return [a.signed(each) for each in said]
+    return [a.signed(each) for each in others]
 
 
 def own_voucher():
-    """Return a token the enemy may sign with his scope's key: for its site, open."""
+    """Return an open token that the attacker's scoped key may sign."""
     return a.voucher("mine", key=LEAKED.public, site="store-7", scope="seven")
 
 
 def recovered(fleet: Fleet) -> bytes:
-    """Root throws the enemy's hub out and lets the operator sign for ten years."""
+    """Return a trust document that replaces the hub and renews the operator for ten years."""
     operators = (a.operator(expires_at=NOW + 3650 * a.DAY),)
     hub = a.hub_site(key=NEW_HUB.public)
     return fleet.say(a.trusted(3, operators=operators, hubs=(hub,), generation=GENERATION + 1))
 
 
-def standing(words: list[Node]) -> tuple[str, dict[str, str]]:
-    """Return site and labels the operator gave the victim, by his newest word."""
-    newest = max(words, key=lambda word: word.version, default=None)
+def standing(approvals: list[Node]) -> tuple[str, dict[str, str]]:
+    """Return the victim's site and labels according to the newest approval."""
+    newest = max(approvals, key=lambda approval: approval.version, default=None)
     if newest is None:
         return "home", {"role": "sensor"}
     return newest.site, newest.labels

@@ -1,7 +1,7 @@
-"""What really ran: a look at every process of this machine, ten times a second.
+"""Records which replicas really run, by scanning the host's processes ten times a second.
 
-A container's processes carry their slot, device, revision and term in the environment
-the daemon gave them. What the daemons believe is not asked.
+A container's processes have their slot, device, revision and term in their environment. The
+daemons' own state is not consulted.
 """
 
 import threading
@@ -19,7 +19,7 @@ WANTED = (b"EDGE_SLOT", b"EDGE_NODE", b"EDGE_REVISION", b"EDGE_FENCE")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Copy:
-    """One copy of a replica at work."""
+    """One running instance of a replica."""
 
     slot: str
     node: str
@@ -29,26 +29,26 @@ class Copy:
 
 @dataclass(slots=True)
 class Record:
-    """All that was seen, and what must never be: begins to look when entered."""
+    """A context manager that records running replicas and their overlaps."""
 
     lab: Lab
     began: float = field(default_factory=time.monotonic)
     spans: dict[Copy, list[list[float]]] = field(default_factory=dict)
-    """Copy → first and last moment of each stretch it was seen in, in seconds."""
+    """Replica → start and end of each period in which it was seen, in seconds."""
     doubles: list[str] = field(default_factory=list)
-    """Moments at which two devices ran one slot, as sentences."""
+    """Descriptions of the times at which two devices ran one slot."""
     looks: int = 0
     _end: threading.Event = field(default_factory=threading.Event)
     _thread: threading.Thread | None = None
 
     def __enter__(self) -> Self:
-        """Look until the end."""
+        """Start scanning."""
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Stop looking."""
+        """Stop scanning."""
         self._end.set()
         if self._thread is not None:
             self._thread.join()
@@ -67,9 +67,9 @@ class Record:
 
     def _run(self) -> None:
         while not self._end.wait(LOOK_EVERY):
-            self._look()
+            self._scan()
 
-    def _look(self) -> None:
+    def _scan(self) -> None:
         at = time.monotonic() - self.began
         self.looks += 1
         where: dict[str, set[str]] = {}

@@ -1,7 +1,7 @@
-"""Faults on real parts, in an order that only the seed decides.
+"""Injects faults into a real lab, in an order that the seed determines.
 
-Each is begun, lasts for a while, and is ended. Up to two at a time; never more than one
-device without power, so that a majority of three can carry on.
+Each fault lasts for a while and is then healed. At most two are active, and at most one device is
+powered off, so that two of three devices keep a majority.
 """
 
 import os
@@ -30,7 +30,7 @@ YEAR = 365 * 86400
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fault:
-    """One thing that goes wrong, and how it is ended."""
+    """An active fault and the function that heals it."""
 
     name: str
     node: str
@@ -39,7 +39,7 @@ class Fault:
 
 @dataclass(slots=True)
 class Storm:
-    """A lab and what is wrong with it."""
+    """A lab and its active faults."""
 
     lab: Lab
     seed: int
@@ -50,7 +50,6 @@ class Storm:
     _open: list[tuple[float, Fault]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        """Find the lab's parts."""
         found = state.load(self.lab.name, self.lab.folder / "labs")
         assert found is not None
         self.fleet = LabFleet(LabController(found), self.log.append)
@@ -62,7 +61,7 @@ class Storm:
         return [each.name for each in self.fleet.lab.nodes]
 
     def rage(self, seconds: float) -> None:
-        """Let things go wrong for a while, then end all of it."""
+        """Inject random faults for a while, then heal them all."""
         until = time.monotonic() + seconds
         while time.monotonic() < until:
             self._end_due(time.monotonic())
@@ -72,7 +71,7 @@ class Storm:
         self.calm()
 
     def calm(self) -> None:
-        """End every fault, give everybody power, start what is not running."""
+        """Heal every fault, power on all machines and start stopped programs."""
         self._end_due(float("inf"))
         for name in (HUB, BROKER, *self.nodes):
             with suppress(LabError):
@@ -84,30 +83,30 @@ class Storm:
     def _begin(self) -> None:
         busy = {each.node for _, each in self._open}
         node = self.rng.choice([each for each in self.nodes if each not in busy])
-        kinds = [each for each in KINDS if not (each is power and self._is_dark())]
+        kinds = [each for each in KINDS if not (each is power and self._has_power_cut())]
         kind = self.rng.choice(kinds)
         lasts = self.rng.uniform(SHORTEST, LONGEST)
-        self._say(f"{kind.__name__} {node} for {lasts:.1f} s")
+        self._log(f"{kind.__name__} {node} for {lasts:.1f} s")
         fault = kind(self, node)
         self._open.append((time.monotonic() + lasts, fault))
 
-    def _is_dark(self) -> bool:
+    def _has_power_cut(self) -> bool:
         return any(each.name == "power" for _, each in self._open)
 
     def _end_due(self, now: float) -> None:
         for due, fault in [each for each in self._open if each[0] <= now]:
             self._open.remove((due, fault))
-            self._say(f"end of {fault.name} {fault.node}")
+            self._log(f"end of {fault.name} {fault.node}")
             fault.end()
 
-    def _say(self, text: str) -> None:
+    def _log(self, text: str) -> None:
         line = f"{time.monotonic() - self.began:6.1f}  {text}"
         self.log.append(line)
         print(line, file=sys.stderr, flush=True)  # noqa: T201 - progress
 
 
 def nothing() -> None:
-    """What ends by itself."""
+    """Do nothing; for faults that heal by themselves."""
 
 
 def daemon(storm: Storm, node: str) -> Fault:
@@ -142,7 +141,7 @@ def power(storm: Storm, node: str) -> Fault:
 
 
 def cable(storm: Storm, node: str) -> Fault:
-    """Pull a device's cable."""
+    """Disconnect a device from the network."""
     storm.fleet.substrate.cut(node)
     return Fault(name="cable", node=node, end=lambda: storm.fleet.substrate.heal(node))
 
@@ -197,16 +196,16 @@ def partition(storm: Storm, node: str) -> Fault:
 
 
 def clock(storm: Storm, node: str) -> Fault:
-    """Set a device's wall clock back by years; its daemon starts anew with it."""
+    """Restart a device's daemon with its wall clock set back by years."""
     _kill_program(storm, node)
     machine = storm.fleet.lab.machine(node)
     words, environment = storm.fleet.program(node)
-    lies = {
+    fake_time = {
         "LD_PRELOAD": faketime(),
         "FAKETIME": f"-{storm.rng.randrange(1, 40) * YEAR}",
         "FAKETIME_DONT_FAKE_MONOTONIC": "1",
     }
-    storm.fleet.substrate.start(machine.name, NODE_PROGRAM, words, {**environment, **lies})
+    storm.fleet.substrate.start(machine.name, NODE_PROGRAM, words, {**environment, **fake_time})
 
     def end() -> None:
         _kill_program(storm, node)
@@ -228,7 +227,7 @@ def away(storm: Storm, node: str) -> Fault:
 
 
 def wiped(storm: Storm, node: str) -> Fault:
-    """Kill the broker with -9 and delete what it kept."""
+    """Kill the broker with SIGKILL and delete its database."""
     home = storm.fleet.lab.hub.state
     for pid in _mentioning("mosquitto", str(home)):
         if Path(f"/proc/{pid}/comm").read_text().strip() == "mosquitto":

@@ -1,7 +1,7 @@
-"""A site on real parts in a storm of faults, and what must hold all the same.
+"""Checks the invariants of a real site under random faults.
 
-``TUTTI_CHAOS_SECONDS`` says how long (60 by default), ``TUTTI_CHAOS_SEED`` which storm,
-a failure names the seed. `./dev chaos 600` is the long form.
+``TUTTI_CHAOS_SECONDS`` sets the duration (60 by default) and ``TUTTI_CHAOS_SEED`` the seed, which a
+failure prints. `./dev chaos 600` is the long form.
 """
 
 import os
@@ -44,20 +44,20 @@ def fleet(tmp_path):
     """Three devices with one replica of each kind."""
     with labs.lab(tmp_path, "--nodes", "3") as lab:
         lab.edgectl("deploy", lab.manifest("shop", FLEET), "--yes")
-        wait(lambda: sites.see_each_other(lab, NODES), "they see each other")
+        wait(lambda: sites.see_each_other(lab, NODES), "the devices to see each other")
         yield lab
 
 
 @pytest.mark.timeout(SECONDS + WITHIN + SET_UP)
-def test_the_laws_hold_in_a_storm(fleet):
-    """Never two tills, only what was signed, and one of each in the end."""
+def test_invariants_hold_under_random_faults(fleet):
+    """No strict replica runs twice, only signed revisions run, and each ends up running once."""
     seed = int(os.environ.get("TUTTI_CHAOS_SEED", "0")) or int(time.time())
     storm = Storm(fleet, seed)
     replay = f"seed {seed}: just chaos {SECONDS:g} {seed}"
     with Record(fleet) as record:
         storm.rage(SECONDS)
         is_once = lambda: running_once(record)  # noqa: E731
-        wait(is_once, f"one of each again, {replay}{told(fleet)}", within=WITHIN)
+        wait(is_once, f"each replica to run once, {replay}{slot_views(fleet)}", within=WITHIN)
         time.sleep(3)
         assert running_once(record), f"{record.now()}, {replay}"
     assert record.looks > SECONDS
@@ -70,6 +70,6 @@ def running_once(record: Record) -> bool:
     return sorted(each.slot for each in record.now()) == sorted(SLOTS)
 
 
-def told(lab: Lab) -> str:
-    """What each device believes, for a failing test."""
+def slot_views(lab: Lab) -> str:
+    """Return each device's view of the slots, for a failure message."""
     return "".join(f"\n{node}: {sites.slots(lab, node)}" for node in NODES)

@@ -1,8 +1,8 @@
-"""A ``strict`` replica loses its device, round after round: never two copies.
+"""A ``strict`` replica never runs twice while its device fails repeatedly.
 
-Each round something happens to the device that holds it, or to both others, for as long
-as the seed says; then all is well again and exactly one copy runs. `./dev rounds 200`
-plays two hundred; ``TUTTI_ROUNDS`` and ``TUTTI_ROUNDS_SEED`` say how many, and which.
+Each round injects a fault into the holder, or into both other devices, for a random time. After
+healing, exactly one instance must run. `./dev rounds 200` runs two hundred rounds; ``TUTTI_ROUNDS``
+and ``TUTTI_ROUNDS_SEED`` set the count and the seed.
 """
 
 import os
@@ -42,7 +42,7 @@ SET_UP = 120.0
 
 
 def alone(storm: Storm, node: str) -> Fault:
-    """Pull the cables of both others: the holder is left without a majority."""
+    """Disconnect both other devices, so that the holder has no majority."""
     both = [each for each in storm.nodes if each != node]
     for each in both:
         storm.fleet.substrate.cut(each)
@@ -55,7 +55,7 @@ def alone(storm: Storm, node: str) -> Fault:
 
 
 def hung_then_cut(storm: Storm, node: str) -> Fault:
-    """Stop the daemon, then pull the cable: only the guard is left to end the copy."""
+    """Suspend the daemon and disconnect the device; only the guard can stop the replica."""
     hung, cut = faults.hang(storm, node), faults.cable(storm, node)
 
     def end() -> None:
@@ -71,12 +71,12 @@ KINDS: tuple[Callable[[Storm, str], Fault], ...] = (
     *(faults.guard, faults.container, alone, hung_then_cut, hung_then_cut),
 )
 LOST = {"power", "cable", "hung_then_cut"}
-"""Faults after which nobody reaches the holder: another one must take over."""
+"""Faults that make the holder unreachable, so that another device must take over."""
 
 
 @dataclass(slots=True)
-class Played:
-    """What came of the rounds so far."""
+class RoundResults:
+    """The results so far."""
 
     record: Record
     moved: int = 0
@@ -91,63 +91,62 @@ class Played:
 
     def settle(self) -> str:
         """Wait until one copy runs, and still does a moment later; return where."""
-        wait(lambda: self.holder, "one copy runs", within=WITHIN)
+        wait(lambda: self.holder, "exactly one instance to run", within=WITHIN)
         time.sleep(SETTLES)
-        wait(lambda: self.holder, "one copy runs on", within=WITHIN)
+        wait(lambda: self.holder, "the instance to keep running", within=WITHIN)
         return self.holder
 
 
 @pytest.mark.timeout(SET_UP + ROUNDS * (WITHIN + LONGEST))
-def test_round_after_round_there_is_one_copy_at_most(tmp_path):
-    """Whatever happens to whom, and however long."""
+def test_a_strict_replica_never_runs_twice_under_repeated_faults(tmp_path):
     seed = int(os.environ.get("TUTTI_ROUNDS_SEED", "0")) or int(time.time())
     rng = Random(seed)
     replay = f"seed {seed}: ./dev rounds {ROUNDS} {seed}"
     with labs.lab(tmp_path, "--nodes", "3") as lab:
         lab.edgectl("deploy", lab.manifest("shop", FLEET), "--yes")
-        wait(lambda: sites.see_each_other(lab, NODES), "they see each other")
+        wait(lambda: sites.see_each_other(lab, NODES), "the devices to see each other")
         storm = Storm(lab, seed)
         with Record(lab) as record:
-            played = Played(record)
+            results = RoundResults(record)
             for number in range(ROUNDS):
-                play(storm, played, rng, f"{number + 1} of {ROUNDS}")
+                run_round(storm, results, rng, f"{number + 1} of {ROUNDS}")
                 assert record.overlaps(SLOT) == [], replay
-    say(f"{ROUNDS} rounds, {played.moved} moves, 0 overlaps; {_spent(played)}; {replay}")
-    assert all(each <= LEASE + 2 + SLACK for each in played.takeovers), replay
+    print_progress(
+        f"{ROUNDS} rounds, {results.moved} moves, 0 overlaps; {_takeover_times(results)}; {replay}"
+    )
+    assert all(each <= LEASE + 2 + SLACK for each in results.takeovers), replay
 
 
 SLACK = 3.0
-"""Seconds for a machine that is busy otherwise; figures are in the benchmarks."""
+"""Extra seconds for a busy machine; the benchmarks measure the real times."""
 
 
-def play(storm: Storm, played: Played, rng: Random, which: str) -> None:
-    """Play one round."""
-    holder = played.settle()
+def run_round(storm: Storm, results: RoundResults, rng: Random, which: str) -> None:
+    holder = results.settle()
     kind, lasts = rng.choice(KINDS), rng.uniform(SHORTEST, LONGEST)
-    say(f"round {which}: {kind.__name__} {holder} for {lasts:.1f} s")
+    print_progress(f"round {which}: {kind.__name__} {holder} for {lasts:.1f} s")
     began = time.monotonic()
     fault = kind(storm, holder)
     taken_at = None
     while time.monotonic() < began + lasts:
-        if taken_at is None and played.holder not in {"", holder}:
+        if taken_at is None and results.holder not in {"", holder}:
             taken_at = time.monotonic()
         time.sleep(0.05)
     if kind.__name__ in LOST and taken_at is not None:
-        played.takeovers.append(taken_at - began)
+        results.takeovers.append(taken_at - began)
     fault.end()
     storm.calm()
-    played.moved += played.settle() != holder
+    results.moved += results.settle() != holder
 
 
-def _spent(played: Played) -> str:
-    if not played.takeovers:
+def _takeover_times(results: RoundResults) -> str:
+    if not results.takeovers:
         return "nobody was lost for long enough"
-    middle, worst = statistics.median(played.takeovers), max(played.takeovers)
-    count = len(played.takeovers)
+    middle, worst = statistics.median(results.takeovers), max(results.takeovers)
+    count = len(results.takeovers)
     return f"taken over after {middle:.1f} s, at worst {worst:.1f} s ({count} times)"
 
 
-def say(text: str) -> None:
-    """Print progress."""
+def print_progress(text: str) -> None:
     sys.stderr.write(f"{text}\n")
     sys.stderr.flush()

@@ -1,10 +1,10 @@
-"""Plays many worlds on several processors and says how many broke a law.
+"""Runs many simulations in parallel and reports invariant violations.
 
     ./dev python -m tests.sim.campaign --seeds 10000 -j2 strict
     ./dev python -m tests.sim.campaign --seconds 180 --seeds 300 general
 
-``--seeds`` are played at least; with ``--seconds`` more of them until that has passed.
-Seeds begin at ``--first``, by default a fresh number each time.
+At least ``--seeds`` seeds run; with ``--seconds``, more run until that time has passed. Seeds start
+at ``--first``, which is random by default.
 """
 
 import argparse
@@ -23,15 +23,15 @@ from edge.sim.scenario import generators
 from tests.sim import rollouts
 
 SAID_EVERY = 10.0  # seconds between lines of progress
-FAILURES_MAX = 5  # then it is enough
+FAILURES_MAX = 5  # stop after this many
 FRESH = 2**31
 ROLLOUTS = "rollouts"
-GARBAGE_AFTER = 100_000  # objects: a world is short, looking for its cycles costs 20 %
+GARBAGE_AFTER = 100_000  # objects: simulations are short, and garbage collection costs 20 %
 
 
 @dataclass(frozen=True)
 class Played:
-    """One world's result, small enough to be handed between processes."""
+    """One simulation's result, small enough to pass between processes."""
 
     seed: int
     problems: tuple[str, ...]
@@ -39,7 +39,7 @@ class Played:
 
 @dataclass
 class Tally:
-    """What came of all of them so far."""
+    """The results so far."""
 
     kind: str
     played: int = 0
@@ -51,48 +51,47 @@ class Tally:
         """Seconds since it began."""
         return time.monotonic() - self.began_at
 
-    def add(self, found: Played) -> None:
-        """Count one, and show a failure with the command that plays it again."""
+    def add(self, result: Played) -> None:
+        """Count a result; print a failure with the command that reproduces it."""
         self.played += 1
-        if found.problems:
-            self.failed.append(found)
-            say(f"seed {found.seed} broke a law; again: {replay(found, self.kind)}")
-            for each in found.problems[:3]:
+        if result.problems:
+            self.failed.append(result)
+            say(f"seed {result.seed} failed; reproduce with: {replay(result, self.kind)}")
+            for each in result.problems[:3]:
                 say(f"    {each}")
 
 
-def replay(found: Played, kind: str) -> str:
-    """The command that plays a world again."""
+def replay(result: Played, kind: str) -> str:
+    """Return the command that reproduces a simulation."""
     if kind == ROLLOUTS:
-        return f"./dev python -m tests.sim.rollouts {found.seed}"
-    return f"./dev python -m edge.sim {found.seed} {kind}"
+        return f"./dev python -m tests.sim.rollouts {result.seed}"
+    return f"./dev python -m edge.sim {result.seed} {kind}"
 
 
 def say(text: str) -> None:
-    """Print at once: somebody is waiting."""
+    """Print without buffering."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
 def play(work: tuple[str, int]) -> Played:
-    """Play one world."""
     gc.set_threshold(GARBAGE_AFTER)
     kind, seed = work
     try:
         if kind == ROLLOUTS:
             return Played(seed, rollouts.replay(seed).problems)
-        found = sim.replay(seed, kind)
-    except Exception as error:  # noqa: BLE001 - one world must not end the others
+        result = sim.replay(seed, kind)
+    except Exception as error:  # noqa: BLE001 - one simulation must not stop the others
         return Played(seed, (f"the simulator failed: {error!r}",))
-    return Played(seed, found.problems)
+    return Played(seed, result.problems)
 
 
 def run(kind: str, first: int, seeds: int, seconds: float, jobs: int) -> Tally:
-    """Play until both are over, the number and the time.
+    """Run until both the seed count and the duration are reached.
 
-    A worker that is killed from outside ends all of it, with an error.
+    If a worker is killed, the whole run fails.
     """
-    tally, said_at = Tally(kind), time.monotonic()
+    tally, reported_at = Tally(kind), time.monotonic()
     context = multiprocessing.get_context("fork")
     with ProcessPoolExecutor(jobs, mp_context=context) as pool:
         waiting: set[Future[Played]] = set()
@@ -100,17 +99,17 @@ def run(kind: str, first: int, seeds: int, seconds: float, jobs: int) -> Tally:
             waiting.add(pool.submit(play, work))
             if len(waiting) >= 2 * jobs:
                 waiting = _count(tally, waiting)
-            if time.monotonic() - said_at >= SAID_EVERY:
-                said_at = time.monotonic()
+            if time.monotonic() - reported_at >= SAID_EVERY:
+                reported_at = time.monotonic()
                 per_seed = tally.lasted * jobs / max(1, tally.played)
-                say(f"{tally.played} of {seeds} played, {per_seed:.2f} s each")
+                say(f"{tally.played} of {seeds} done, {per_seed:.2f} s each")
         while waiting:
             waiting = _count(tally, waiting)
     return tally
 
 
 def _count(tally: Tally, waiting: set[Future[Played]]) -> set[Future[Played]]:
-    """Wait for one at least; return those that still play."""
+    """Wait for at least one result; return the pending futures."""
     done, others = wait(waiting, return_when=FIRST_COMPLETED)
     for each in done:
         tally.add(each.result())
@@ -118,7 +117,7 @@ def _count(tally: Tally, waiting: set[Future[Played]]) -> set[Future[Played]]:
 
 
 def _work(tally: Tally, first: int, seeds: int, seconds: float) -> Iterator[tuple[str, int]]:
-    """Seeds in order, until there were enough of them, or enough broke a law."""
+    """Yield seeds in order until enough have run or too many have failed."""
     for number in count():
         is_enough = number >= seeds and tally.lasted >= seconds
         if is_enough or len(tally.failed) >= FAILURES_MAX:
@@ -127,19 +126,19 @@ def _work(tally: Tally, first: int, seeds: int, seconds: float) -> Iterator[tupl
 
 
 def main() -> int:
-    """Play, and return 1 if a law was broken."""
+    """Return 1 if an invariant was violated."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("kind", choices=[*generators.GENERATORS, ROLLOUTS])
     parser.add_argument("--seeds", type=int, default=300)
     parser.add_argument("--seconds", type=float, default=0.0)
     parser.add_argument("--first", type=int)
     parser.add_argument("-j", "--jobs", type=int, default=2)
-    asked = parser.parse_args()
-    first = secrets.randbelow(FRESH) if asked.first is None else asked.first
-    say(f"{asked.kind} worlds from seed {first} on")
-    tally = run(asked.kind, first, asked.seeds, asked.seconds, asked.jobs)
-    verdict = f"{len(tally.failed)} broke a law" if tally.failed else "every law held"
-    say(f"{tally.played} {asked.kind} worlds in {tally.lasted:.0f} s: {verdict}")
+    args = parser.parse_args()
+    first = secrets.randbelow(FRESH) if args.first is None else args.first
+    say(f"{args.kind} simulations, starting at seed {first}")
+    tally = run(args.kind, first, args.seeds, args.seconds, args.jobs)
+    verdict = f"{len(tally.failed)} failed" if tally.failed else "all invariants held"
+    say(f"{tally.played} {args.kind} simulations in {tally.lasted:.0f} s: {verdict}")
     return 1 if tally.failed else 0
 
 

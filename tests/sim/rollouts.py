@@ -1,10 +1,10 @@
-"""Plays one rollout over a thousand devices, and says whether a law was broken.
+"""Simulates one rollout over a thousand devices and checks its invariants.
 
     ./dev python -m tests.sim.rollouts SEED
 
-Ten waves, 5 % of the devices away, 2 % broken before; with every odd seed some that
-the new version breaks; in some worlds devices go away at any time. The hub loses its
-memory now and then. `./dev sim-rollouts` plays many of them.
+There are ten waves; 5 % of the devices are offline and 2 % are already broken. With odd seeds, the
+new revision fails on some devices. With some seeds, devices go offline at random. The hub
+occasionally loses its state. `./dev sim-rollouts` runs many seeds.
 """
 
 import sys
@@ -18,12 +18,12 @@ from tests.support.virtual_fleet import World
 
 DEVICES = 1_000
 LEAVES = (0.0, 0.0, 0.0002)
-"""How likely a device goes away in two seconds: never, or one in five in an hour."""
+"""Probability that a device goes offline per two seconds: never, or 20 % per hour."""
 
 
 @dataclass(frozen=True)
 class Ending:
-    """How a world ended."""
+    """The outcome of one simulation."""
 
     seed: int
     phase: str
@@ -33,7 +33,6 @@ class Ending:
 
 
 def world_of(seed: int) -> World:
-    """The world that belongs to a seed."""
     chance = Random(f"rollout {seed}")
     limit = Limit(share=chance.choice((100, 500, 2_000)))
     site = chance.choice(("", "", "site"))
@@ -43,10 +42,10 @@ def world_of(seed: int) -> World:
 
 
 def replay(seed: int) -> Ending:
-    """Play the world of a seed."""
+    """Run the simulation for a seed."""
     world = world_of(seed)
     stage = world.play()
-    problems = [*world.problems, *_wrong(world, stage)]
+    problems = [*world.problems, *_check_final_phase(world, stage)]
     return Ending(
         seed=seed,
         phase=stage.memory.phase,
@@ -56,16 +55,16 @@ def replay(seed: int) -> Ending:
     )
 
 
-def _wrong(world: World, stage: RolloutStep) -> list[str]:
+def _check_final_phase(world: World, stage: RolloutStep) -> list[str]:
     right, phase = virtual_fleet.right_verdict(world), stage.memory.phase
     return [] if phase == right else [f"ended as {phase}, which is not {right}"]
 
 
 def main() -> int:
-    """Play one world and tell how it ended."""
+    """Run one simulation and print its outcome."""
     ending = replay(int(sys.argv[1]))
-    said = f"{ending.phase} after {ending.lasted:.0f} s: {ending.reason or 'no remark'}"
-    sys.stdout.write("\n".join([said, *ending.problems]) + "\n")
+    summary = f"{ending.phase} after {ending.lasted:.0f} s: {ending.reason or 'no remark'}"
+    sys.stdout.write("\n".join([summary, *ending.problems]) + "\n")
     return 1 if ending.problems else 0
 
 

@@ -1,4 +1,4 @@
-"""While the hub is away, neighbours tell a device what it missed."""
+"""While the hub is unreachable, a device gets missed documents from its neighbours."""
 
 from dataclasses import replace
 
@@ -16,20 +16,20 @@ from edge.sim.simulation import Simulation
 
 AWAY_AT, LASTS = 20.0, 400.0
 BEFORE, AFTER = 0, 1
-"""Of a device's backups: from before and after the operator deployed."""
+"""Indexes of a device's backups from before and after the deploy."""
 
 
 def world() -> Simulation:
-    """A site that runs what was deployed, and lost hub and broker then."""
+    """Return a site that runs its deployment and has lost the hub and the broker."""
     quiet = replace(generators.quiet_scenario(3), sites={"a": 3}, duration=LASTS, busy=())
-    played = Simulation(replace(quiet, link_quality=GOOD_LAN))
-    played.run(AWAY_AT)
-    played.network.cut(network.links_of(network.BROKER, [*played.nodes, network.HUB]))
-    return played
+    simulation = Simulation(replace(quiet, link_quality=GOOD_LAN))
+    simulation.run(AWAY_AT)
+    simulation.network.cut(network.links_of(network.BROKER, [*simulation.nodes, network.HUB]))
+    return simulation
 
 
 def believed(node: SimDevice) -> dict[str, tuple[int, ...]]:
-    """What a device holds of what everybody of its site holds."""
+    """Return the device's counters of the streams that its whole site shares."""
     assert node.daemon is not None
     heads = node.daemon.agent.ledger.heads
     own = ("assignment/", "secret/", "beacon")
@@ -37,7 +37,6 @@ def believed(node: SimDevice) -> dict[str, tuple[int, ...]]:
 
 
 def moved() -> Trust:
-    """Root's word that the hub is somewhere else."""
     sealed = envelope.decode(fleet.signed_trust())
     first = documents.parse(sealed.payload_type, sealed.body)
     assert isinstance(first, Trust)
@@ -47,25 +46,25 @@ def moved() -> Trust:
 
 @pytest.mark.parametrize("copy", [BEFORE, AFTER])
 def test_a_restored_device_learns_from_its_neighbours(copy: int) -> None:
-    """What was deployed and planned since, and where the hub has moved to."""
-    played = world()
-    n1, n2 = played.nodes["n1"], played.nodes["n2"]
+    """It learns newer deployments and plans, and the hub's new address."""
+    simulation = world()
+    n1, n2 = simulation.nodes["n1"], simulation.nodes["n2"]
     n1.kill()
     n1.disk.restore(n1.backups[copy])
     assert n2.daemon is not None
     trust = documents.sign(moved(), fleet.signing_key("root"))
     assert n2.daemon.agent.receive(envelope.bundle([trust]))
-    played.run(AWAY_AT + 10)
+    simulation.run(AWAY_AT + 10)
     n1.boot()
     before = believed(n1)
-    played.run()
-    after, others = believed(n1), [believed(each) for each in played.nodes.values()]
+    simulation.run()
+    after, others = believed(n1), [believed(each) for each in simulation.nodes.values()]
     assert before != after
     assert others == [after] * len(others)
     assert after["trust"] == (2,)
     assert (
         invariants.find_wrong_copy_counts(
-            played.container_runs, ("rec/rec.1",), is_down=frozenset()
+            simulation.container_runs, ("rec/rec.1",), is_down=frozenset()
         )
         == []
     )

@@ -1,9 +1,9 @@
-"""A glance at what `./dev bench once` counts."""
+"""A short run of the count that `./dev bench once` makes."""
 
 from tests.bench import once
 
 
-def test_no_moment_runs_twice_thanks_to_the_voters() -> None:
-    """Without what they wrote down some do: the count sees doubles."""
+def test_voter_records_prevent_duplicate_scheduled_runs() -> None:
+    """Without the records there are duplicates, which shows that the count detects them."""
     assert not once.counted(1, 100)["doubles"]
     assert once.counted(1, 100, has_notes=False)["doubles"]

@@ -1,6 +1,6 @@
-"""A bad network and a busy processor are no death.
+"""A lossy network and a busy CPU cause no false failure detection.
 
-The worlds here are short; those of `./dev sim-quiet` last an hour.
+These simulations are short; those of `./dev sim-quiet` last an hour.
 """
 
 from edge.sim.results import runner
@@ -9,7 +9,7 @@ from edge.sim.scenario import generators
 LASTS = 120.0
 
 
-def test_slow_network_is_never_taken_for_a_death() -> None:
+def test_a_slow_network_causes_no_false_failure_detection() -> None:
     """20 % loss, 50 to 250 ms, one device with stalls of 300 ms."""
-    found = runner.run_quiet_scenario(generators.quiet_scenario(11, LASTS))
-    assert found.problems == ()
+    result = runner.run_quiet_scenario(generators.quiet_scenario(11, LASTS))
+    assert result.problems == ()

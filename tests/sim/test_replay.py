@@ -1,4 +1,4 @@
-"""The same seed gives the same world, whatever else the process did before."""
+"""A seed determines the simulation, whatever the process did before."""
 
 import os
 import subprocess
@@ -10,27 +10,26 @@ from edge.sim import __main__ as sim
 
 
 def digest(seed: int, kind: str) -> str:
-    """The identity of everything that happened."""
+    """Return the digest of the simulation's trace."""
     return sim.replay(seed, kind).digest
 
 
-def test_same_seed_gives_the_same_trace_and_another_another() -> None:
-    """Or no failure could be looked at twice, or every world were the same."""
+def test_the_trace_depends_only_on_the_seed() -> None:
     first = digest(7, "general")
     assert digest(7, "general") == first
     assert digest(8, "general") != first
 
 
 @pytest.mark.long
-def test_order_of_sets_changes_nothing() -> None:
-    """Python orders strings in sets by a seed of each process."""
+def test_the_trace_does_not_depend_on_the_hash_seed() -> None:
+    """Python's set order for strings differs between processes."""
     one, other = (digest_with(hash_seed) for hash_seed in ("1", "2"))
     assert one.startswith("digest ")
     assert one == other
 
 
 def digest_with(hash_seed: str) -> str:
-    """The last line of a process that plays a world."""
+    """Run a simulation in a new process; return its last line of output."""
     done = subprocess.run(
         [sys.executable, "-m", "edge.sim", "7", "strict"],
         env={**os.environ, "PYTHONHASHSEED": hash_seed},

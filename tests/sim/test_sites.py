@@ -1,4 +1,4 @@
-"""One in each site: taken over there, and only there, while hub and broker are away."""
+"""Failover within a site while the hub and the broker are unreachable."""
 
 from dataclasses import replace
 
@@ -14,8 +14,8 @@ CUT_AT, ENDS = 30.0, 90.0
 
 
 @pytest.mark.parametrize("failover", ["available", "strict"])
-def test_a_neighbour_of_its_site_takes_it_over(failover: str) -> None:
-    """The other site keeps its own one, and gets no second."""
+def test_a_per_site_replica_fails_over_within_its_site(failover: str) -> None:
+    """The other site keeps its own replica and gets no second one."""
     one = generators.fake_workload("one", failover, every="site")
     quiet = replace(
         generators.quiet_scenario(7), sites={"a": 3, "b": 3}, busy=(), link_quality=GOOD_LAN
@@ -36,15 +36,16 @@ def test_a_neighbour_of_its_site_takes_it_over(failover: str) -> None:
         )
         == []
     )
-    taker = world.nodes[holder(world, "iot/one~a")]
-    assert (taker.spec.site, taker.name != lost) == ("a", True)
+    standby = world.nodes[holder(world, "iot/one~a")]
+    assert (standby.spec.site, standby.name != lost) == ("a", True)
 
 
-def test_what_is_together_is_taken_over_together() -> None:
-    """By one neighbour, which has room for all of it."""
-    works = tuple(generators.fake_workload(each, "available", 1) for each in ("api", "db", "web"))
+def test_a_colocation_group_fails_over_to_one_device() -> None:
+    workloads = tuple(
+        generators.fake_workload(each, "available", 1) for each in ("api", "db", "web")
+    )
     quiet = replace(generators.quiet_scenario(9), sites={"a": 4}, busy=(), link_quality=GOOD_LAN)
-    shop = replace(quiet, deployments={"shop": works}, together=frozenset({"shop"}))
+    shop = replace(quiet, deployments={"shop": workloads}, together=frozenset({"shop"}))
     world = Simulation(shop)
     world.run(CUT_AT)
     world.network.cut(network.links_of(network.BROKER, [*world.nodes, network.HUB]))
@@ -61,6 +62,6 @@ def test_what_is_together_is_taken_over_together() -> None:
 
 
 def holder(world: Simulation, slot: str) -> str:
-    """Return who runs a slot now."""
+    """Return the device that runs a slot."""
     (found,) = (e.node for e in world.container_runs if e.slot == slot and e.is_running)
     return found

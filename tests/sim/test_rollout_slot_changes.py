@@ -1,4 +1,4 @@
-"""Rollouts whose slots move: the versions ask for others, or devices are drained."""
+"""Rollouts in which slots change: the revisions differ in slots, or devices are drained."""
 
 import msgspec
 
@@ -22,8 +22,8 @@ def holder_of(shop: Shop) -> str:
     return next(name for name, versions in shop.versions().items() if versions)
 
 
-def test_a_workload_that_only_the_newest_has_fails_and_all_go_back() -> None:
-    """Its slot has no place then, and its report is the evidence all the same."""
+def test_a_failing_new_workload_rolls_back_all_devices() -> None:
+    """Its slot is then unassigned, but its report still counts as evidence."""
     shop = Shop()
     more = (WEB, builders.workload("extra", every="*"))
     shop.deploy(2, fallback=1, limits=limits("n2"), workloads=more)
@@ -34,8 +34,8 @@ def test_a_workload_that_only_the_newest_has_fails_and_all_go_back() -> None:
     assert shop.count(1) == 6
 
 
-def test_a_replica_that_only_the_newest_has_fails_and_all_are_gone() -> None:
-    """Also those that did well: their devices give them up on the word of it."""
+def test_a_failing_added_replica_removes_all_added_replicas() -> None:
+    """Devices remove the healthy ones too, based on the failure report."""
     shop = Shop(workload=ONE)
     holder = holder_of(shop)
     shop.deploy(2, fallback=1, limits=limits(holder), workloads=(THREE,))
@@ -47,8 +47,8 @@ def test_a_replica_that_only_the_newest_has_fails_and_all_are_gone() -> None:
     assert shop.versions()[holder] == [1]
 
 
-def test_a_failure_of_the_first_replica_takes_the_new_ones_along() -> None:
-    """They have no version before, and nothing to stay for."""
+def test_a_failure_of_the_original_replica_removes_the_added_ones() -> None:
+    """They have no previous revision to roll back to."""
     shop = Shop(workload=ONE)
     holder = holder_of(shop)
     shop.breaks(2, holder)
@@ -58,8 +58,7 @@ def test_a_failure_of_the_first_replica_takes_the_new_ones_along() -> None:
     assert shop.versions()[holder] == [1]
 
 
-def test_an_abort_ends_replicas_that_only_the_newest_has() -> None:
-    """On the operator's word."""
+def test_abort_removes_added_replicas() -> None:
     shop = Shop(workload=ONE)
     holder = holder_of(shop)
     shop.deploy(2, fallback=1, limits=limits(holder), workloads=(THREE,))
@@ -70,8 +69,8 @@ def test_an_abort_ends_replicas_that_only_the_newest_has() -> None:
     assert shop.versions()[holder] == [1]
 
 
-def test_from_every_device_to_a_number_and_back() -> None:
-    """The slots are others: the old ones stay until the rollout is over."""
+def test_switches_from_every_device_to_a_replica_count_and_back() -> None:
+    """The slots differ, so the old ones stay until the rollout ends."""
     shop = Shop()
     shop.deploy(2, fallback=1, limits=limits(), workloads=(THREE,))
     shop.until(lambda: shop.count(2) == 3)
@@ -85,8 +84,7 @@ def test_from_every_device_to_a_number_and_back() -> None:
     shop.until(lambda: (shop.count(2), shop.count(3)) == (3, 0))
 
 
-def test_what_moved_with_the_newest_version_moves_back() -> None:
-    """To a site that only the version before names."""
+def test_abort_moves_a_replica_back_to_its_previous_site() -> None:
     shop = Shop(workload=builders.workload(sites=("north",)))
     holder = holder_of(shop)
     south = builders.workload(sites=("south",))
@@ -99,8 +97,8 @@ def test_what_moved_with_the_newest_version_moves_back() -> None:
     assert shop.versions()[holder] == [1]
 
 
-def test_labels_that_only_the_newest_has_dropped_count_again_after_a_failure() -> None:
-    """Devices that the version before is not for run nothing then."""
+def test_a_rollback_restores_the_previous_placement_constraints() -> None:
+    """Devices that the previous revision excludes run nothing afterwards."""
     shop = Shop(workload=builders.workload(every="*", sites=("north",)))
     shop.breaks(2, "n1")
     shop.deploy(2, fallback=1, limits=limits("n4"), workloads=(WEB,))
@@ -127,8 +125,8 @@ def drain(shop: Shop, name: str) -> None:
     shop.post(document)
 
 
-def test_a_canary_that_is_drained_serves_until_its_taker_does() -> None:
-    """Which runs the version before: its wave is not open."""
+def test_a_drained_canary_serves_until_its_replacement_runs() -> None:
+    """The replacement runs the previous revision, because its wave is not open."""
     two = builders.workload(replicas=2, failover="available")
     shop = Shop(workload=two)
     holder = holder_of(shop)

@@ -1,4 +1,4 @@
-"""The laws themselves: what they find, and what they let pass."""
+"""Tests of the simulator's invariant checks: what they detect and what they allow."""
 
 from dataclasses import replace
 from typing import Any
@@ -27,35 +27,32 @@ def run(node: str, term: int, began_at: float, ended_at: float | None) -> Contai
     )
 
 
-def strict(record: list[ContainerRun], now: float = 100.0) -> list[str]:
-    """What the law of leases says of it."""
+def split_brains(record: list[ContainerRun], now: float = 100.0) -> list[str]:
     return [str(each) for each in invariants.find_split_brain(record, now)]
 
 
-def test_two_strict_copies_at_once_are_found() -> None:
+def test_detects_two_overlapping_strict_replicas() -> None:
     """Even for a tenth of a second."""
-    (found,) = strict([run("n1", 1, 0.0, 10.1), run("n2", 2, 10.0, None)])
+    (found,) = split_brains([run("n1", 1, 0.0, 10.1), run("n2", 2, 10.0, None)])
     who = "strict rec/rec.1 ran on n1 (term 1) and on n2 (term 2)"
     assert found == f"{who} for 0.100 s from 10.000 s"
 
 
-def test_one_after_the_other_is_no_overlap() -> None:
-    """That is a takeover."""
-    assert strict([run("n1", 1, 0.0, 10.0), run("n2", 2, 10.0, None)]) == []
+def test_a_takeover_is_not_an_overlap() -> None:
+    assert split_brains([run("n1", 1, 0.0, 10.0), run("n2", 2, 10.0, None)]) == []
 
 
-def test_copy_on_a_sleeping_machine_does_not_run() -> None:
-    """Nobody executes it; it is behind the fence until the guard looked."""
+def test_a_replica_on_a_suspended_machine_does_not_count_as_running() -> None:
+    """After the machine resumes, it is fenced until the guard's next check."""
     slept = run("n1", 1, 0.0, 50.3)
     slept.sleeps.append((5.0, 50.0))
-    assert strict([slept, run("n2", 2, 20.0, None)]) == []
+    assert split_brains([slept, run("n2", 2, 20.0, None)]) == []
 
 
-def test_fence_holds_only_until_the_guards_next_look() -> None:
-    """A guard that came too late is found."""
+def test_detects_a_replica_that_outlives_the_fence_after_resume() -> None:
     slept = run("n1", 1, 0.0, 50.0 + FENCED_SECONDS + 1.0)
     slept.sleeps.append((5.0, 50.0))
-    assert strict([slept, run("n2", 2, 20.0, None)]) != []
+    assert split_brains([slept, run("n2", 2, 20.0, None)]) != []
 
 
 def job(attempt: int, code: int | None, node: str = "n1") -> ContainerRun:
@@ -74,34 +71,34 @@ def job(attempt: int, code: int | None, node: str = "n1") -> ContainerRun:
 
 
 def repeated(*record: ContainerRun, failover: str = "none") -> list[str]:
-    """What the law of runs says of a job with one retry."""
+    """Return the repeated-run violations of a job with one retry."""
     clean = fake_workload("clean", failover, 1, run=Run(retries=1))
     document, _ = fleet.signed_deployment("night", (clean,))
     return invariants.find_repeated_jobs(record, {("night", 1): document})
 
 
-def test_a_run_is_tried_as_often_as_was_signed() -> None:
-    """One retry is two starts, wherever they were."""
+def test_detects_more_attempts_than_the_retry_limit() -> None:
+    """One retry allows two starts, on any devices."""
     assert repeated(job(1, 1), job(2, None)) == []
     (found,) = repeated(job(1, 1), job(2, None), job(3, 0, "n2"))
     assert found.startswith("night/clean@r1 was started 3 times")
 
 
-def test_a_run_that_is_done_is_not_repeated() -> None:
-    """Only a neighbour that could not know may do that."""
+def test_detects_a_repeat_of_a_completed_run() -> None:
+    """Only a neighbour that could not know about the completion may repeat it."""
     assert repeated(job(1, 0), job(2, 0)) != []
     assert repeated(job(1, 0), job(2, 0, "n2"), failover="strict") == []
 
 
-def test_a_neighbour_may_begin_an_available_run_anew() -> None:
-    """Each device for itself keeps to the retries."""
+def test_a_neighbour_may_restart_an_available_run() -> None:
+    """The retry limit applies per device."""
     both = (job(1, 1), job(2, 1), job(1, 1, "n2"), job(2, 1, "n2"))
     assert repeated(*both, failover="available") == []
     assert repeated(*both, job(3, 1, "n2"), failover="available") != []
 
 
-def test_a_step_before_its_turn_is_found() -> None:
-    """What it needs has failed, is still at work, or was done on another device."""
+def test_detects_a_step_that_starts_before_its_dependency_succeeds() -> None:
+    """The dependency failed, is still running, or completed on another device."""
     clean = fake_workload("clean", "none", 1, run=Run())
     send = fake_workload("send", "none", 1, run=Run(), needs=("clean",))
     signed = {("night", 1): fleet.signed_deployment("night", (clean, send))[0]}
@@ -112,14 +109,12 @@ def test_a_step_before_its_turn_is_found() -> None:
         assert invariants.find_early_steps([before, step], signed)
 
 
-def test_a_job_that_never_began_is_found() -> None:
-    """At the end of a world everything had its chance."""
+def test_detects_a_job_that_never_started() -> None:
     jobs = ("night/clean.1", "night/count.1")
     assert invariants.find_unstarted_jobs([job(1, 1)], jobs) == ["night/count.1 never began"]
 
 
-def test_what_nobody_signed_is_found() -> None:
-    """Another version, and a replica too many."""
+def test_detects_an_unsigned_revision_and_an_extra_replica() -> None:
     document, _ = fleet.signed_deployment("rec", (fake_workload("rec", "strict", 1),))
     signed = {("rec", 1): document}
     fine: dict[str, Any] = {"node": "n1", "term": 1, "is_strict": True, "began_at": 0.0}
@@ -131,8 +126,7 @@ def test_what_nobody_signed_is_found() -> None:
     assert len(invariants.find_unsigned_runs(record, signed, {"n1": "a"})) == 2
 
 
-def test_what_ran_at_another_site_is_found() -> None:
-    """It belongs to its own."""
+def test_detects_a_replica_at_the_wrong_site() -> None:
     broker = fake_workload("broker", "available", every="site")
     document, _ = fleet.signed_deployment("iot", (broker,))
     ran: dict[str, Any] = {"version": 1, "term": 1, "is_strict": False}
@@ -144,8 +138,7 @@ def test_what_ran_at_another_site_is_found() -> None:
     assert "iot/broker~b" in found
 
 
-def test_what_is_not_on_one_device_is_found() -> None:
-    """Though each of them runs once."""
+def test_detects_a_colocation_group_split_across_devices() -> None:
     ran: dict[str, Any] = {"version": 1, "term": 1, "is_strict": False}
     record = [
         ContainerRun(slot=f"shop/{name}.1", node=node, began_at=0.0, **ran)
@@ -157,8 +150,7 @@ def test_what_is_not_on_one_device_is_found() -> None:
     assert invariants.find_split_groups(record, set()) == []
 
 
-def test_replica_that_runs_twice_or_nowhere_at_the_end_is_found() -> None:
-    """Whatever happened before."""
+def test_detects_a_duplicate_or_missing_replica_at_the_end() -> None:
     both = [run("n1", 1, 0.0, None), run("n2", 2, 5.0, None)]
     assert invariants.find_wrong_copy_counts(both, [SLOT], is_down=frozenset()) != []
     assert invariants.find_wrong_copy_counts(both, [SLOT], is_down=frozenset({"n1"})) == []

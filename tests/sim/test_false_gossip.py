@@ -1,4 +1,4 @@
-"""A member of the roster that lies about others gains nothing by it."""
+"""A mesh member that gossips false claims gains nothing."""
 
 from collections import Counter
 from dataclasses import replace
@@ -20,9 +20,9 @@ LIES_AT, LIES_EVERY, LASTS = 20.0, 0.2, 60.0
 
 
 def lie(world: Simulation, jobs: tuple[str, ...] = (), ended: int = 0) -> None:
-    """Say that all others are suspect, and that everything runs here.
+    """Gossip that all other devices are suspect, and claim every slot.
 
-    Of ``jobs`` it says that they are over up to ``ended``.
+    Also claim that the runs of ``jobs`` up to ``ended`` have finished.
     """
     daemon = world.nodes[LIAR].daemon
     assert daemon is not None
@@ -52,7 +52,7 @@ def lie(world: Simulation, jobs: tuple[str, ...] = (), ended: int = 0) -> None:
 
 
 def test_liar_causes_no_takeover_and_wins_no_lease() -> None:
-    """It is heard by all, and so is everybody it speaks of."""
+    """Every device can reach both the liar and the devices that it accuses."""
     scenario = replace(generators.quiet_scenario(3), duration=LASTS, link_quality=GOOD_LAN, busy=())
     world = Simulation(scenario)
     world.kernel.at(LIES_AT, lambda: lie(world))
@@ -71,8 +71,8 @@ def test_liar_causes_no_takeover_and_wins_no_lease() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("ended", [0, 1])
-def test_liar_has_no_run_started_too_often(ended: int) -> None:
-    """Whether it says that nothing is over or something, also around a power cut."""
+def test_liar_causes_no_extra_job_runs(ended: int) -> None:
+    """Whether or not it claims that runs have finished, and across a power cut."""
     minutely, once = Run(at="* * * * *", retries=1), Run(retries=1)
     jobs = (
         generators.fake_workload("bill", "strict", lease=8.0, every="site", run=minutely),

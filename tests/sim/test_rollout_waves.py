@@ -1,4 +1,4 @@
-"""Rollouts by the real hub and real devices in virtual time: what operators see."""
+"""Rollouts with the real hub and device logic in virtual time."""
 
 import msgspec
 
@@ -7,8 +7,8 @@ from tests.support import builders
 from tests.support.shop import LIMITS, Shop
 
 
-def test_a_good_version_goes_through_all_waves() -> None:
-    """The canary, then two, then everybody; each on the word of those before."""
+def test_a_healthy_revision_passes_all_waves() -> None:
+    """The canary, then two devices, then all; each wave needs the previous one's proofs."""
     shop = Shop()
     shop.deploy(2, fallback=1)
     shop.until(lambda: shop.count(2) == 1)
@@ -24,8 +24,8 @@ def test_a_good_version_goes_through_all_waves() -> None:
     ]
 
 
-def test_a_bad_version_runs_on_the_canary_only() -> None:
-    """It goes back by itself, and nobody else ever sees that version."""
+def test_a_failing_revision_runs_only_on_the_canary() -> None:
+    """The canary rolls back automatically."""
     shop = Shop()
     shop.deploy(2, fallback=1)
     shop.breaks(2)
@@ -35,8 +35,8 @@ def test_a_bad_version_runs_on_the_canary_only() -> None:
     assert "web/web@n2 failed at revision 2 on n2: failed 2 times" in shop.told()
 
 
-def test_a_version_that_is_bad_somewhere_is_taken_back_everywhere() -> None:
-    """Also where it does well; each device on the word of the one where it failed."""
+def test_a_failure_on_one_device_rolls_back_all_devices() -> None:
+    """Healthy devices roll back too, based on the failed device's report."""
     shop = Shop()
     shop.deploy(2, fallback=1)
     shop.until(lambda: shop.wave() == 2)
@@ -47,8 +47,7 @@ def test_a_version_that_is_bad_somewhere_is_taken_back_everywhere() -> None:
     assert "web/web@n5 failed at revision 2 on n5" in shop.told()
 
 
-def test_a_hub_that_forgets_in_any_phase_comes_to_the_same_end() -> None:
-    """A restart, with and without its memory of the rollout."""
+def test_a_rollout_completes_if_the_hub_loses_its_state_in_each_wave() -> None:
     shop = Shop()
     shop.deploy(2, fallback=1)
     for wave in range(3):
@@ -58,8 +57,8 @@ def test_a_hub_that_forgets_in_any_phase_comes_to_the_same_end() -> None:
     assert shop.count(2) == 6
 
 
-def test_a_hub_that_forgets_while_all_go_back_goes_on_with_it() -> None:
-    """That the bad one was assigned the version before says enough."""
+def test_a_rollback_continues_after_the_hub_loses_its_state() -> None:
+    """The failed device's assignment of the previous revision is enough evidence."""
     shop = Shop()
     shop.deploy(2, fallback=1)
     shop.until(lambda: shop.wave() == 2)
@@ -71,8 +70,7 @@ def test_a_hub_that_forgets_while_all_go_back_goes_on_with_it() -> None:
     assert shop.count(2) == 0
 
 
-def test_an_aborted_version_goes_from_everywhere() -> None:
-    """On the operator's word, whatever is said after it."""
+def test_abort_rolls_back_all_devices() -> None:
     shop = Shop()
     shop.deploy(2, fallback=1)
     shop.until(lambda: shop.count(2) >= 3)
@@ -82,7 +80,7 @@ def test_an_aborted_version_goes_from_everywhere() -> None:
 
 
 def test_a_paused_rollout_waits_for_the_operator() -> None:
-    """And a promote does not wait for proofs."""
+    """A promote does not wait for health proofs."""
     shop = Shop()
     shop.deploy(2, fallback=1)
     shop.say("pause", 1, target=2)
@@ -92,8 +90,8 @@ def test_a_paused_rollout_waits_for_the_operator() -> None:
     shop.until(lambda: shop.phase() == "done")
 
 
-def test_a_newer_version_takes_over_in_the_middle() -> None:
-    """The canary of the older one keeps it until its turn comes."""
+def test_a_newer_revision_replaces_a_running_rollout() -> None:
+    """The older revision's canary keeps it until its own wave opens."""
     shop = Shop()
     shop.deploy(2, fallback=1)
     shop.until(lambda: shop.count(2) == 3)
@@ -102,8 +100,8 @@ def test_a_newer_version_takes_over_in_the_middle() -> None:
     assert shop.count(3) == 6
 
 
-def test_a_device_that_was_away_gets_the_version_when_it_is_back() -> None:
-    """It holds up nobody meanwhile."""
+def test_an_offline_device_gets_the_revision_when_it_returns() -> None:
+    """It does not block the rollout meanwhile."""
     shop = Shop()
     shop.world.nodes["n5"].kill()
     shop.world.run(shop.world.kernel.now + 60.0)
@@ -114,11 +112,10 @@ def test_a_device_that_was_away_gets_the_version_when_it_is_back() -> None:
     shop.until(lambda: shop.count(2) == 6)
 
 
-def test_a_slot_that_is_taken_over_runs_what_its_neighbour_may() -> None:
-    """The wave of the taker is not open: it runs the version before until it is.
+def test_a_failed_over_replica_runs_the_revision_of_its_new_devices_wave() -> None:
+    """The new device's wave is not open, so it runs the previous revision.
 
-    The canary carries nothing any more that could prove the new one: the operator is
-    asked.
+    The canary then has no replica that could verify the new revision, so the rollout pauses.
     """
     movable = builders.workload(replicas=2, failover="available")
     shop = Shop(workload=movable)
@@ -137,8 +134,8 @@ def test_a_slot_that_is_taken_over_runs_what_its_neighbour_may() -> None:
     assert shop.count(2) == 2
 
 
-def test_a_next_version_has_not_failed_where_the_last_one_did() -> None:
-    """Each is on trial for itself, also while all go back from the one before."""
+def test_a_new_revision_does_not_inherit_the_previous_failure() -> None:
+    """Even if it is deployed during the rollback."""
     shop = Shop()
     limits = msgspec.structs.replace(LIMITS, max_unavailable=Limit(count=1))
     shop.deploy(2, fallback=1, limits=limits)

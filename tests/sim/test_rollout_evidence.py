@@ -1,4 +1,4 @@
-"""Rollouts whose evidence does not count any more: what the operator's word does."""
+"""Rollouts whose evidence is no longer valid, and the operator orders that resolve them."""
 
 import msgspec
 
@@ -9,16 +9,15 @@ from tests.support.shop import LIMITS, Shop
 
 
 def revoke(shop: Shop, name: str) -> None:
-    """Trust a device no longer."""
     device = shop.world.hub.state.ledger.names[name]
-    word = Revocation(
+    revocation = Revocation(
         fleet=fleet.FLEET_NAME, version=1, issued_at=fleet.START_TIME, devices=(device,)
     )
-    shop.post(word)
+    shop.post(revocation)
 
 
-def test_one_that_comes_after_the_canary_was_revoked_changes_on_a_promote() -> None:
-    """The event says so; before that it keeps the version it has."""
+def test_a_late_device_needs_a_promote_after_the_canary_is_revoked() -> None:
+    """An event explains this; until the promote, the device keeps its revision."""
     shop = Shop()
     waves = (Wave(nodes=("n2",)), Wave(share=10_000))
     limits = msgspec.structs.replace(LIMITS, waves=waves)
@@ -35,8 +34,8 @@ def test_one_that_comes_after_the_canary_was_revoked_changes_on_a_promote() -> N
     shop.until(lambda: shop.versions()["n5"] == [2])
 
 
-def test_one_that_comes_after_the_failed_one_was_revoked_goes_back_on_an_abort() -> None:
-    """Nobody's word takes a version away, except a device's own and the operator's."""
+def test_a_late_device_needs_an_abort_after_the_failed_device_is_revoked() -> None:
+    """Only a device's signed report or an operator's order can cause a rollback."""
     shop = Shop()
     waves = (Wave(nodes=("n5",)), Wave(share=10_000))
     limits = msgspec.structs.replace(LIMITS, waves=waves)
@@ -54,8 +53,8 @@ def test_one_that_comes_after_the_failed_one_was_revoked_goes_back_on_an_abort()
     shop.until(lambda: shop.versions()["n5"] == [1])
 
 
-def test_one_that_was_away_during_a_promote_and_a_pause_is_not_left_behind() -> None:
-    """The resume carries the promote on."""
+def test_a_device_that_missed_a_promote_and_a_pause_still_updates() -> None:
+    """The resume order includes the promoted wave."""
     shop = Shop()
     limits = msgspec.structs.replace(
         LIMITS,
