@@ -55,7 +55,7 @@ def valid_operators(
         if signers & ledger.operators.keys():
             problem = "root removed the operator who signed"
         else:
-            problem = "it is signed by an unknown key"
+            problem = "the signing key belongs to no operator of this fleet"
         return not_authorised(problem)
     if now is None:
         return signed

@@ -36,7 +36,7 @@ def test_removing_the_volume_ends_the_alert():
     fleet.deploy(database(failover="available"))
     fleet.take_over(DB, "n2")
     fleet.stored["n1"].clear()
-    fleet.expire()
+    fleet.settle()
     assert alerts(fleet) == []
 
 
@@ -83,4 +83,4 @@ def test_a_deleted_deployment_leaves_nothing_behind():
 def forget_users(fleet):
     for stored in fleet.stored.values():
         stored.update({key: replace(each, slot="") for key, each in stored.items()})
-    fleet.expire()
+    fleet.settle()

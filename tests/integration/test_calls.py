@@ -74,10 +74,10 @@ def ask(box, container):
             operators="me",
             context=SimpleNamespace(
                 podman=box.url,
-                carriers=set(),
+                helper_containers=set(),
                 host=SimpleNamespace(fleet="f"),
                 agent=SimpleNamespace(
-                    places={}, replica={}.get, replicas=tuple, older=tuple, revisions={}
+                    assigned={}, replica={}.get, replicas=tuple, blue_replicas=tuple, revisions={}
                 ),
             ),
             target_container=SimpleNamespace(

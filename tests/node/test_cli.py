@@ -1,6 +1,6 @@
 """The `edge-node` command: environment variables, `leave`, output and join files.
 
-`edge-node run` with a real hub: `tests/integration/test_bad_devices.py`.
+`edge-node run` with a real hub: `tests/integration/test_device_faults.py`.
 """
 
 import os

@@ -6,11 +6,12 @@ which is what it gets when it runs alone or in `./dev night`.
 
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 
-from tests.support import labs, sites
+from tests.support import hands, labs, sites
 from tests.support.labs import Lab, wait
 
 GROUPS = (
@@ -66,6 +67,10 @@ class LabPool:
         self._stack.close()
 
 
+def _is_connected(lab: Lab, node: str) -> bool:
+    return sites.status(lab, node).get("hub", "").startswith("connected")
+
+
 def _reset(lab: Lab) -> bool:
     """Undo what the previous file did; return whether the lab is healthy again."""
     nodes = [node.name for node in lab.layout.nodes]
@@ -81,6 +86,12 @@ def _reset(lab: Lab) -> bool:
         for machine in lab.layout.machines:  # refused by those that have power
             lab.edgectl("lab", "boot", "--name", lab.name, machine.name, code=None)
         lab.lab("heal")
+        for node in nodes:
+            wait(partial(_is_connected, lab, node), f"{node} to connect to the broker")
+            # A device that fell back to a neighbour's hub proxy keeps it for an hour.
+            if sites.status(lab, node)["hub"] != "connected":
+                hands.end_daemon(lab, node)
+                lab.lab("start", node)
         wait(is_healthy, "all devices to be ready")
         for deployment in lab.rows("get", "deployments"):
             lab.edgectl("delete", deployment["name"], "--yes")

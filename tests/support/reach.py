@@ -101,7 +101,7 @@ def forwarded(lab: Lab, *words: str) -> Iterator[str]:
     ) as forward:
         try:
             assert forward.stderr is not None
-            yield forward.stderr.readline().split()[0]
+            yield next(word for word in forward.stderr.readline().split() if "://" in word)
         finally:
             forward.send_signal(signal.SIGINT)
 

@@ -53,7 +53,7 @@ def test_rejects_a_signed_revision_that_is_not_the_parent():
 @pytest.mark.parametrize(
     ("shown", "problem"),
     [
-        (a.signed(FIRST, a.STRANGER), "it is signed by an unknown key"),
+        (a.signed(FIRST, a.STRANGER), "no operator of this fleet"),
         (b"{}", "cannot trust an old revision of web"),
         (a.signed(SECOND), "the hub returned revision 2 instead"),
         (a.signed(a.deployment("api", 1)), "the hub returned another document"),
@@ -99,5 +99,5 @@ def test_gap_in_the_chain_needs_current_signers():
     held = ledger(AGAIN)
     shown = [a.signed(each) for each in (SECOND, FIRST)]
     assert old_revisions.verify_chain(AGAIN, shown, held, a.NOW) == FIRST
-    with pytest.raises(TrustError, match="it is signed by an unknown key"):
+    with pytest.raises(TrustError, match="no operator of this fleet"):
         old_revisions.verify_chain(AGAIN, [shown[0], a.signed(FIRST, a.STRANGER)], held, a.NOW)

@@ -38,7 +38,7 @@ def fleet(text: str) -> DashboardSnapshot:
     for version in (1, 2):
         web = builders.workload("web", every="*", env={text: f"{text}{version}"})
         shops.add_document(builders.deployment("web", version, workloads=(web,)))
-    shops.expire().queue(f"new{text}", site)
+    shops.settle().queue(f"new{text}", site)
     shops.relay(gate, NOW)
     latest = shops.state.reports[corner_shops.print_of(till)]
     facts = replace(corner_shops.BOARD, model=text, serial=text)

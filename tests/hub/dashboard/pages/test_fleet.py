@@ -61,7 +61,7 @@ def test_large_fleet_shows_only_sites_with_problems() -> None:
     shops = corner_shops.Shops()
     for number in range(fleet.SITES_MAX + 1):
         shops.site(f"store-{number}", ["gate"])
-    shops.expire().silence("store-200-gate", shops.now)
+    shops.settle().silence("store-200-gate", shops.now)
     taken = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
     whole = page(taken)
     assert [each.name for each in whole.tiles] == ["store-200"]
@@ -72,5 +72,5 @@ def test_large_fleet_shows_only_sites_with_problems() -> None:
 def test_large_site_shows_counts_instead_of_badges() -> None:
     shops = corner_shops.Shops()
     shops.site("depot", [f"gate-{number}" for number in range(40)])
-    (tile,) = page(snapshot.take_snapshot(shops.expire().state, SnapshotExtras(), shops.now)).tiles
+    (tile,) = page(snapshot.take_snapshot(shops.settle().state, SnapshotExtras(), shops.now)).tiles
     assert (tile.badges, tile.counts) == ((), {"ok": 40})

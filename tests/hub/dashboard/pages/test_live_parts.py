@@ -28,7 +28,7 @@ def single_device(*, is_approved: bool) -> Shops:
     shops = Shops()
     if is_approved:
         shops.site("store-7", ["till-2"])
-        return shops.expire()
+        return shops.settle()
     shops.queue("store-7-till-2", "store-7")
     return shops
 

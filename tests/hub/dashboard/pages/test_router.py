@@ -83,7 +83,7 @@ def test_wall_shows_five_attention_items_and_summarises_the_rest(sites, more) ->
     shops = corner_shops.Shops()
     for number in range(1, sites + 1):
         shops.site(f"store-{number}", ["gate"])
-        shops.expire()
+        shops.settle()
     for number in range(1, sites + 1):
         shops.silence(f"store-{number}-gate", NOW - number, "dead")
     assert more in render(snapshot.take_snapshot(shops.state, SnapshotExtras(), NOW), "/wall").page

@@ -52,7 +52,7 @@ def test_outlook_predicts_whether_failover_would_work() -> None:
     lone.site("kiosk", ["till-1"])
     lone.run("kiosk-till-1", "prices/prices.1")
     corner_shops.deployments(lone)
-    outlook = page(lone.expire(), "kiosk").outlook
+    outlook = page(lone.settle(), "kiosk").outlook
     assert (outlook.badge, outlook.text) == (
         "warning",
         ("Without kiosk-till-1 no device could run prices/prices.1: it has no neighbour."),

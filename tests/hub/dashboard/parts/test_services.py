@@ -35,7 +35,7 @@ def test_lists_services_with_health_and_allowed_callers() -> None:
     shops.run("kiosk-till-1", "shop/db.1")
     shops.run("kiosk-till-2", "shop/db.2", healthy=False, state="backing-off")
     shops.run("store-till-1", "reports/daily.1")
-    shops.expire()
+    shops.settle()
     callers = "all of shop, reports/daily"
     assert services_at(shops, "kiosk") == [("shop/db", "ok", "1 of 2 healthy", callers)]
     assert services_at(shops, "store") == []
@@ -45,7 +45,7 @@ def test_tunnel_shows_its_gateways_and_whether_it_has_traffic() -> None:
     shops = Shops()
     shops.site("kiosk", ["till-1"])
     shops.site("store", ["till-1"])
-    shops.expire()
+    shops.settle()
     ledger = shops.state.ledger
     local, remote = (ledger.names[f"{site}-till-1"] for site in ("kiosk", "store"))
     gateway = Door(site="store", by=local, device=remote, number=2, port=8500)
