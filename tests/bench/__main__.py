@@ -1,8 +1,8 @@
-"""``./dev python -m tests.bench NAME``: one bench, alone on this machine, as root.
+"""Run one benchmark, as root, while no other benchmark runs on this machine.
 
-Without a name it lists them. The report goes to stdout, progress to stderr; ``-o json``
-has every single value. The exit code is 0 whether targets are met or not: a figure is
-no test.
+Without a name, list the benchmarks. The report goes to stdout and progress to stderr; ``-o json``
+includes every sample. The exit code is 0 even if a target is missed, because a benchmark is not a
+test.
 """
 
 import argparse
@@ -13,61 +13,61 @@ from tests.bench import measure
 from tests.bench.measure import BenchFailed
 
 BENCHES = {
-    "deploy": "from Enter, and from the hub's accept, to three containers running",
-    "crash": "from kill -9 of a container to answering again",
-    "reach": "a line to a program in a container and back",
-    "net": "calls by name, on one device and across",
-    "reroute": "calls by name while replicas are replaced and moved, and DNS",
-    "jobs": "one run of a function, beside bare calls of Podman's API",
-    "messages": "600 messages to a function whose device loses its power ten times",
-    "schedules": "an idle device with 20 schedules and 5 functions, beside a usual one",
-    "once": "schedules that run once in a site: doubles, in virtual time",
-    "machines": "a virtual machine: its boot, its memory, its power button",
-    "failover": "from the loss of a device to its work answering elsewhere",
-    "plan": "edgectl plan for a thousand devices",
-    "apply": "edgectl apply of a hundred manifests with nothing to do",
-    "hub": "what a thousand devices cost their hub, and fifty walls",
-    "scale": "up to 10,000 devices: enrolment, a change to all, lists, restarts",
-    "hubs": "the death of the leading hub: until the next deploy, and what is lost",
-    "site": "250 devices of one site enrol, then the first deploy",
-    "rollout": "a new version on three devices, under load, beside Swarm",
-    "mesh": "what neighbours say to each other, and false deaths",
-    "sites": "the mesh of 2 to 50 devices, in virtual time",
-    "idle": "memory, processor time and traffic of a device that has nothing to do",
-    "services": "a device of a large site with many services to call",
-    "drain": "orders to a device that tells a week of figures, over a slow line",
-    "month": "what an idle device costs its uplink in a month",
-    "cli": "edgectl --help",
-    "logs": "edgectl logs -f: the first line, and a program that writes 5,000 a second",
-    "pages": "the dashboard's first page with 10,000 devices, and 50 open walls",
-    "install": "from bare Debian machines to containers that answer, beside Swarm",
-    "enrol": "twenty devices at once",
-    "broker": "a wiped broker, until everything is in sync again",
+    "deploy": "time to deploy three containers, compared with Podman and Swarm",
+    "crash": "time to recover from kill -9 of a container",
+    "reach": "round-trip latency of edgectl exec",
+    "net": "connection rate to a service, on one device and across devices",
+    "reroute": "failed service requests during rollouts and failover, and DNS latency",
+    "jobs": "duration of one function run, compared with direct Podman API calls",
+    "messages": "message loss: 600 messages to a function whose device loses power ten times",
+    "schedules": "resource use of an idle device with 20 schedules and 5 functions",
+    "once": "duplicate runs of a once-per-site schedule (simulated)",
+    "machines": "boot time, memory overhead and shutdown time of a virtual machine",
+    "failover": "time from a device failure until its workloads respond elsewhere",
+    "plan": "duration of edgectl plan for 1,000 devices",
+    "apply": "duration of edgectl apply for 100 unchanged manifests",
+    "hub": "hub CPU and memory with 1,000 devices and 50 wall displays",
+    "scale": "enrolment, deploys, listings and restarts with up to 10,000 devices",
+    "hubs": "recovery time and data loss when the leader hub fails",
+    "site": "enrolment and first deploy for a site of 250 devices",
+    "rollout": "rolling update of three devices under load, compared with Swarm",
+    "mesh": "mesh traffic, false failure detections and cold start time",
+    "sites": "mesh traffic and failure detection time for 2 to 50 devices (simulated)",
+    "idle": "memory, CPU and traffic of an idle device",
+    "services": "resource use of an idle device in a large site with many services",
+    "drain": "deploy latency while a device uploads a week of metrics over a slow link",
+    "month": "monthly uplink traffic of an idle device",
+    "cli": "start-up time of edgectl --help",
+    "logs": "edgectl logs -f: time to the first line, and streaming 5,000 lines a second",
+    "pages": "dashboard render time with 10,000 devices and 50 wall displays",
+    "install": "time from fresh Debian machines to running containers, compared with Swarm",
+    "enrol": "time to enrol 20 devices at once",
+    "broker": "time to resync after the broker loses its database",
 }
 
 
 def main() -> int:
-    """Run the bench that was named; return the exit code."""
+    """Run the selected benchmark and return the exit code."""
     parser = argparse.ArgumentParser(prog="./dev bench", description=__doc__)
-    names = parser.add_subparsers(dest="name", metavar="NAME")
+    subparsers = parser.add_subparsers(dest="name", metavar="NAME")
     for name, text in BENCHES.items():
         module = importlib.import_module(f"tests.bench.{name}")
-        one = names.add_parser(name, help=text, description=module.__doc__)
-        one.add_argument("-o", "--output", choices=("table", "json"), default="table")
-        module.options(one)
-    chosen = parser.parse_args()
-    if chosen.name is None:
+        subparser = subparsers.add_parser(name, help=text, description=module.__doc__)
+        subparser.add_argument("-o", "--output", choices=("table", "json"), default="table")
+        module.add_arguments(subparser)
+    args = parser.parse_args()
+    if args.name is None:
         parser.print_help()
         return 0
-    bench = importlib.import_module(f"tests.bench.{chosen.name}")
+    bench = importlib.import_module(f"tests.bench.{args.name}")
     try:
         with measure.alone():
-            report = bench.measured(chosen)
+            report = bench.run_benchmark(args)
     except BenchFailed as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1
-    shown = measure.as_json if chosen.output == "json" else measure.table
-    print(shown(report))
+    format_report = measure.as_json if args.output == "json" else measure.table
+    print(format_report(report))
     return 0
 
 

@@ -1,8 +1,8 @@
-"""`edgectl apply` of a hundred manifests that say nothing new, as a pipeline runs it.
+"""Time `edgectl apply` for 100 unchanged manifests, as a CI pipeline would run it.
 
-A real hub, broker and registry; the devices are puppets, which enrol, connect and
-report that they run what they are given. Each manifest has an image of its own, named
-by a tag that is looked up every time. The time is from Enter to the end of the command.
+The hub, broker and registry are real. The devices are fakes that enrol, connect and report their
+assignments as running. Each manifest has its own image, whose tag is resolved on every run. The
+time covers the whole command.
 """
 
 import argparse
@@ -12,12 +12,12 @@ import time
 from pathlib import Path
 
 from tests.bench import measure, plan
-from tests.bench.measure import Figure, Report, Target
+from tests.bench.measure import Measurement, Report, Target
 from tests.support import hubs, puppets, registries
 from tests.support.hubs import Site
 from tests.support.registries import Registry
 
-AT_MOST = 3.0
+LIMIT = 3.0
 MANIFEST = """
 name = "{name}"
 
@@ -27,49 +27,48 @@ health = {{ http = "http://:80/healthz" }}
 """
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how large and how often."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--manifests", type=int, default=100)
     parser.add_argument("--devices", type=int, default=20)
     parser.add_argument("--rounds", type=int, default=7)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Bring the fleet up, apply the folder, then apply it again."""
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Start the fleet, apply the folder once, then time repeated applies."""
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
         registries.registry(plan.folder_in(Path(folder), "registry")) as registry,
         puppets.stage() as stage,
     ):
-        shops = _folder(site, registry, chosen.manifests)
-        plan.enrol(stage, plan.found(site, chosen.devices), chosen.devices)
+        shops = _write_manifests(site, registry, args.manifests)
+        plan.enrol(stage, plan.found(site, args.devices), args.devices)
         site.edgectl("apply", shops, "--yes", "--exit-code", code=2)
-        took = [_timed(site, shops) for _ in range(chosen.rounds)]
-    what = f"edgectl apply of {chosen.manifests} manifests, nothing to do"
-    figure = Figure(what=what, who="tutti", unit="s", values=tuple(took))
-    target = Target(what=what, value=figure.median, at_most=AT_MOST, unit="s")
+        took = [_time_apply(site, shops) for _ in range(args.rounds)]
+    what = f"edgectl apply of {args.manifests} manifests, no changes"
+    figure = Measurement(what=what, who="tutti", unit="s", values=tuple(took))
+    target = Target(what=what, value=figure.median, at_most=LIMIT, unit="s")
     return Report(bench="apply", figures=(figure,), targets=(target,))
 
 
-def _folder(site: Site, registry: Registry, count: int) -> str:
-    made = plan.folder_in(site.folder, "shops")
-    (made / "fleet.toml").write_text('set = "shops"\n')
+def _write_manifests(site: Site, registry: Registry, count: int) -> str:
+    folder = plan.folder_in(site.folder, "shops")
+    (folder / "fleet.toml").write_text('set = "shops"\n')
     for name in (f"shop-{number}" for number in range(1, count + 1)):
         registry.image(name, "1")
         text = MANIFEST.format(name=name, registry=registry.name)
-        (made / f"{name}.toml").write_text(text)
-    return str(made)
+        (folder / f"{name}.toml").write_text(text)
+    return str(folder)
 
 
-def _timed(site: Site, folder: str) -> float:
-    """Return the seconds of one run; with ``--exit-code`` a change would fail it."""
+def _time_apply(site: Site, folder: str) -> float:
+    """Return the duration of one run in seconds; ``--exit-code`` fails it if anything changes."""
     measure.wait_quiet()
     home = {**os.environ, "EDGE_HOME": str(site.home)}
     environment = measure.compiled(home, site.folder)
-    words = ("apply", folder, "--yes", "--prune", "--exit-code")
+    argv = ("apply", folder, "--yes", "--prune", "--exit-code")
     began = time.monotonic()
-    measure.run((*measure.EDGECTL, *words), env=environment)
+    measure.run((*measure.EDGECTL, *argv), env=environment)
     took = time.monotonic() - began
     measure.progress(f"{took:.2f} s")
     return took

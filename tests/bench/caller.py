@@ -1,6 +1,6 @@
-"""Calls an address again and again until a file is gone; prints how that went.
+"""Send requests to an address for as long as a file exists, then print the outcome counts.
 
-``python caller.py ADDRESS FILE``, run on a device; each call is a new connection.
+Run on a device as ``python caller.py ADDRESS FILE``. Each request uses a new connection.
 """
 
 import json
@@ -11,27 +11,27 @@ from collections import Counter
 from pathlib import Path
 
 AT_ONCE = 4
-WITHIN = 5.0  # seconds
+TIMEOUT = 5.0  # seconds
 ASK = b"GET / HTTP/1.0\r\n\r\n"
 
 
 def call(address: str) -> str:
-    """Return "answered", or what went wrong."""
-    said = b""
+    """Send one request and return "answered" or the kind of failure."""
+    response = b""
     try:
-        with socket.create_connection((address, 80), WITHIN) as connection:
+        with socket.create_connection((address, 80), TIMEOUT) as connection:
             connection.sendall(ASK)
             while part := connection.recv(4096):
-                said += part
+                response += part
     except OSError as error:
         return type(error).__name__
-    return "answered" if b" 200 " in said.partition(b"\r\n")[0] else "cut off"
+    return "answered" if b" 200 " in response.partition(b"\r\n")[0] else "cut off"
 
 
-def answered(address: str, port: int, patience: float) -> bool:
-    """Return whether a 200 begins to come back within so many seconds."""
+def answered(address: str, port: int, timeout: float) -> bool:
+    """Return whether an HTTP 200 response starts within the timeout, in seconds."""
     try:
-        with socket.create_connection((address, port), patience) as connection:
+        with socket.create_connection((address, port), timeout) as connection:
             connection.sendall(b"GET /healthz HTTP/1.0\r\n\r\n")
             return b" 200 " in connection.recv(4096)
     except OSError:
@@ -39,19 +39,19 @@ def answered(address: str, port: int, patience: float) -> bool:
 
 
 def main(address: str, until: Path) -> None:
-    """Call until the file is gone."""
-    found: list[Counter[str]] = [Counter() for _ in range(AT_ONCE)]
+    """Send requests until the file is deleted."""
+    counters: list[Counter[str]] = [Counter() for _ in range(AT_ONCE)]
 
     def work(counted: Counter[str]) -> None:
         while until.exists():
             counted[call(address)] += 1
 
-    threads = [threading.Thread(target=work, args=(each,)) for each in found]
-    for each in threads:
-        each.start()
-    for each in threads:
-        each.join()
-    print(json.dumps(sum(found, Counter())))
+    threads = [threading.Thread(target=work, args=(thread,)) for thread in counters]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    print(json.dumps(sum(counters, Counter())))
 
 
 if __name__ == "__main__":

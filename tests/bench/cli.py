@@ -1,7 +1,7 @@
-"""How long ``edgectl --help`` takes, beside a Python that does nothing.
+"""Time ``edgectl --help`` against an empty Python program.
 
-Both are started as a person's shell would start them, the tool through its installed
-script, with its bytecode compiled, as it is from the second start on. They take turns.
+Both start as they would from a shell: `edgectl` through its installed script, with the cached
+bytecode it has from the second start on. The runs alternate.
 """
 
 import argparse
@@ -13,40 +13,38 @@ import time
 from pathlib import Path
 
 from tests.bench import measure
-from tests.bench.measure import Figure, Report, Target
+from tests.bench.measure import Measurement, Report, Target
 
 AT_MOST_MS = 150.0
 MILLI = 1000
-WARM_UP = 2  # starts not counted: the first reads everything from the disk
+WARM_UP = 2  # runs that are discarded, because the first reads everything from disk
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how often."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=20)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Start both in turns and time them from outside."""
+def run_benchmark(args: argparse.Namespace) -> Report:
     edgectl = (*measure.EDGECTL, "--help")
     nothing = (sys.executable, "-c", "pass")
     with tempfile.TemporaryDirectory() as folder:
         environment = measure.compiled(os.environ, Path(folder))
         turns = [
-            (_wall(edgectl, environment), _wall(nothing, environment))
-            for _ in range(WARM_UP + chosen.rounds)
+            (_time_command(edgectl, environment), _time_command(nothing, environment))
+            for _ in range(WARM_UP + args.rounds)
         ]
     ours, bare = zip(*turns[WARM_UP:], strict=True)
-    figure = Figure(what="--help", who="edgectl", unit="ms", values=ours)
+    figure = Measurement(what="--help", who="edgectl", unit="ms", values=ours)
     return Report(
         bench="cli",
-        figures=(figure, Figure(what="-c pass", who="python", unit="ms", values=bare)),
+        figures=(figure, Measurement(what="-c pass", who="python", unit="ms", values=bare)),
         targets=(
             Target(what="edgectl --help", value=figure.median, at_most=AT_MOST_MS, unit="ms"),
         ),
     )
 
 
-def _wall(words: tuple[str, ...], environment: dict[str, str]) -> float:
+def _time_command(argv: tuple[str, ...], environment: dict[str, str]) -> float:
     began = time.perf_counter()
-    subprocess.run(words, check=True, stdout=subprocess.DEVNULL, env=environment)
+    subprocess.run(argv, check=True, stdout=subprocess.DEVNULL, env=environment)
     return (time.perf_counter() - began) * MILLI

@@ -1,13 +1,13 @@
-"""From ``kill -9`` of a container to answering again over HTTP, on the same device.
+"""Time from ``kill -9`` of a container until it serves HTTP again on the same device.
 
-The first process of the container is killed from outside; what it started dies with it
-(the kernel ends a PID namespace with its first process), and only when all of it is
-gone is the first question asked. Bridge network, published port. Podman's service is
-cold each time, so whoever repairs pays for starting what it needs.
+The container's PID 1 is killed from outside, and the kernel then kills the rest of its PID
+namespace. Probing starts only after all of them have exited. The container uses a bridge network
+and a published port. Podman's API service is stopped before each round, so the time includes
+starting it if that is needed.
 
-Tutti leaves the first crashes to Podman's own ``on-failure`` and repairs the sixth
-itself (docs/adr/0009-crash-repair.md): ten rounds have both. Swarm waits five seconds
-before it restarts anything; the second figure of it has that set to nothing.
+Tutti leaves the first crashes to Podman's ``on-failure`` policy and handles the sixth itself
+(docs/adr/0009-crash-repair.md), so ten rounds cover both. Swarm waits five seconds before a restart
+by default; its second measurement sets that delay to 0.
 """
 
 import argparse
@@ -21,53 +21,50 @@ from pathlib import Path
 from tests.bench import answers, measure, swarm
 from tests.bench import fleet as fleets
 from tests.bench.fleet import Fleet
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.swarm import Swarm
 
-AT_MOST = 0.5
-WITHIN = 60.0
-DIES_WITHIN = 5000  # milliseconds; pidfds say it in less than one
+LIMIT = 0.5
+TIMEOUT = 60.0
+DIES_WITHIN = 5000  # milliseconds; a pidfd reports the exit in less than one
 NAME = "bench"
 AT_ONCE = ("--restart-delay", "0s")
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how often."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--swarm-rounds", type=int, default=5)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Kill ours, then Swarm's, on the same machine with both there all the time."""
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Kill Tutti's container, then Swarm's, while both systems run on the same machine."""
     with fleets.fleet("--nodes", "1") as fleet:
         fleet.edgectl("deploy", fleet.web(NAME, 1, health=True), "--yes")
         archive = fleet.save_image()
         folder = fleet.folder / "s"
         with swarm.swarm(folder, fleet.octet, 1, archive) as peer:
-            ours = [_tutti(fleet, turn) for turn in range(chosen.rounds)]
-            theirs = _rounds(peer, chosen.swarm_rounds)
-            eager = _rounds(peer, chosen.swarm_rounds, *AT_ONCE)
-    figure = _figure("kill -9 → answering", "tutti", ours)
+            ours = [_measure_tutti(fleet, turn) for turn in range(args.rounds)]
+            theirs = _measure_swarm(peer, args.swarm_rounds)
+            eager = _measure_swarm(peer, args.swarm_rounds, *AT_ONCE)
+    figure = _measurement("kill -9 → answering", "tutti", ours)
     return Report(
         bench="crash",
         figures=(
             figure,
-            _figure("kill -9 → answering", "swarm", theirs),
-            _figure("… restart delay 0", "swarm", eager),
+            _measurement("kill -9 → answering", "swarm", theirs),
+            _measurement("… restart delay 0", "swarm", eager),
         ),
         targets=(
             Target(
-                what="kill -9 → answering, median", value=figure.median, at_most=AT_MOST, unit="s"
+                what="kill -9 → answering, median", value=figure.median, at_most=LIMIT, unit="s"
             ),
-            Target(
-                what="kill -9 → answering, the worst", value=figure.most, at_most=AT_MOST, unit="s"
-            ),
+            Target(what="kill -9 → answering, max", value=figure.most, at_most=LIMIT, unit="s"),
         ),
     )
 
 
 def kill(pid: int) -> float:
-    """Kill a container's first process; return when, once all of it is gone."""
+    """Kill a container's PID 1, wait for it to exit, and return the time of the kill."""
     descriptor = os.pidfd_open(pid)
     try:
         began = time.time()
@@ -75,17 +72,17 @@ def kill(pid: int) -> float:
         poll = select.poll()
         poll.register(descriptor, select.POLLIN)
         if not poll.poll(DIES_WITHIN):
-            raise BenchFailed(f"process {pid} does not die")
+            raise BenchFailed(f"process {pid} did not exit")
         return began
     finally:
         os.close(descriptor)
 
 
-def _tutti(fleet: Fleet, turn: int) -> float:
+def _measure_tutti(fleet: Fleet, turn: int) -> float:
     fleet.wait_cold()
     measure.wait_quiet()
-    took = _repair(fleet.addresses[0], lambda: _pid(fleet))
-    measure.progress(f"turn {turn}: tutti {took:.3f} s")
+    took = _time_recovery(fleet.addresses[0], lambda: _pid(fleet))
+    measure.progress(f"round {turn}: tutti {took:.3f} s")
     return took
 
 
@@ -94,22 +91,22 @@ def _pid(fleet: Fleet) -> int:
     return int(container["State"]["Pid"])
 
 
-def _rounds(peer: Swarm, rounds: int, *more: str) -> list[float]:
+def _measure_swarm(peer: Swarm, rounds: int, *more: str) -> list[float]:
     peer.docker(*peer.create(NAME, 1, *swarm.PUBLISH, *more))
     (address,) = peer.addresses
-    answers.first(address, WITHIN)
+    answers.first(address, TIMEOUT)
     took = []
     for turn in range(rounds):
         measure.wait_quiet()
-        took.append(_repair(address, lambda: _first_process(peer)))
-        measure.progress(f"turn {turn}: swarm {took[-1]:.3f} s")
+        took.append(_time_recovery(address, lambda: _first_process(peer)))
+        measure.progress(f"round {turn}: swarm {took[-1]:.3f} s")
     peer.remove(NAME)
     answers.wait_silent(peer.addresses)
     return took
 
 
 def _first_process(peer: Swarm) -> int:
-    """Return the host's number of it: Docker tells its own namespace's."""
+    """Return the host PID of the container's PID 1; Docker reports it in its own namespace."""
     (container,) = peer.containers()
     group = f"{peer.lab.name}-{peer.lab.nodes[0].name}/{container['Id']}"
     for top in ("memory", "."):
@@ -119,13 +116,13 @@ def _first_process(peer: Swarm) -> int:
     raise BenchFailed(f"cannot find the processes of {container['Id']}")
 
 
-def _repair(address: str, find: Callable[[], int]) -> float:
-    pid = find()
+def _time_recovery(address: str, find_pid: Callable[[], int]) -> float:
+    pid = find_pid()
     if not answers.answers(address):
         raise BenchFailed(f"{address} does not answer before it is killed")
     began = kill(pid)
-    return answers.first(address, WITHIN) - began
+    return answers.first(address, TIMEOUT) - began
 
 
-def _figure(what: str, who: str, values: list[float]) -> Figure:
-    return Figure(what=what, who=who, unit="s", values=tuple(values))
+def _measurement(what: str, who: str, values: list[float]) -> Measurement:
+    return Measurement(what=what, who=who, unit="s", values=tuple(values))

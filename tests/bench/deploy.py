@@ -1,16 +1,15 @@
-"""From Enter, and from the hub's accept, to three containers running on three devices.
+"""Time a deploy of three containers to three devices, against plain Podman and Swarm.
 
-Tutti, the floor (bare ``podman create`` and ``podman start``) and Docker Swarm take
-turns in one run, each time another of them first, with the same image, the same limits
-and the port published. The operator's key is unlocked, so an `edgectl` stands by, as
-Docker's daemon does. The image is there, the daemons are warm; Podman's service is
-cold, as on an idle device.
+Tutti, the baseline (plain ``podman create`` and ``podman start``) and Docker Swarm run in rotating
+order, with the same image, limits and published port. The operator's key is unlocked, so the
+`edgectl` command server is running, as Docker's daemon is. The image is already pulled and the
+daemons are warm. Podman's API service is stopped, as on an idle device.
 
-*Running* is the latest of the three times at which Podman, or Docker, says its
-container started. *Answering* is the latest first 200 over HTTP, asked from outside
-every ten milliseconds. *Accept* is when the hub began to judge, by its database.
-*Healthy* is what each tool waits for: ``edgectl deploy`` returning, Swarm's tasks in
-state running. All of it is one host and one clock.
+*Running* is the latest of the three start times reported by Podman or Docker. *Answering* is when
+the last container first returns HTTP 200, polled from outside every 10 ms. *Accept* is when the hub
+began to verify the deployment, according to its database. *Healthy* is what each tool waits for:
+``edgectl deploy`` returns, or Swarm's tasks are in the state running. Everything runs on one host
+with one clock.
 """
 
 import argparse
@@ -22,19 +21,19 @@ from dataclasses import dataclass
 from tests.bench import answers, diary, floor, measure, swarm
 from tests.bench import fleet as fleets
 from tests.bench.fleet import Fleet
-from tests.bench.measure import BenchFailed, Figure, Report
+from tests.bench.measure import BenchFailed, Measurement, Report
 from tests.bench.swarm import Swarm
 
 REPLICAS = 3
-WITHIN = 60.0
+TIMEOUT = 60.0
 FLOOR_AT_MOST, SWARM_AT_MOST = 1.15, 0.85
-SETTLE_FOR = 2.0  # seconds; daemons tidy up for a while after a removal
-WARM_UP = 1  # rounds not counted: the first makes Podman's and Docker's networks
+SETTLE_TIME = 2.0  # seconds; the daemons keep cleaning up for a while after a removal
+WARM_UP = 1  # rounds that are discarded, because the first creates Podman's and Docker's networks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Moments:
-    """One deploy, in seconds after Enter; what a system has no word for is None."""
+    """Milestones of one deploy, in seconds after Enter; None if a system has no such milestone."""
 
     running: float
     answering: float
@@ -42,63 +41,61 @@ class Moments:
     healthy: float | None = None
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how often, and whether with a health check."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=7)
     parser.add_argument("--health", action="store_true", help="with a health check")
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Let the three take turns."""
-    with _stage() as (fleet, peer):
-        players: dict[str, Callable[[int], Moments]] = {
-            "tutti": lambda turn: _tutti(fleet, turn, health=chosen.health),
-            "podman": lambda turn: _podman(fleet, turn),
-            "swarm": lambda turn: _swarm(peer, turn, health=chosen.health),
+def run_benchmark(args: argparse.Namespace) -> Report:
+    with _start_clusters() as (fleet, peer):
+        systems: dict[str, Callable[[int], Moments]] = {
+            "tutti": lambda turn: _measure_tutti(fleet, turn, health=args.health),
+            "podman": lambda turn: _measure_podman(fleet, turn),
+            "swarm": lambda turn: _measure_swarm(peer, turn, health=args.health),
         }
-        turns: dict[str, list[Moments]] = {name: [] for name in players}
-        for turn in range(WARM_UP + chosen.rounds):
-            for name in _order(tuple(players), turn):
-                time.sleep(SETTLE_FOR)
+        turns: dict[str, list[Moments]] = {name: [] for name in systems}
+        for turn in range(WARM_UP + args.rounds):
+            for name in _order(tuple(systems), turn):
+                time.sleep(SETTLE_TIME)
                 fleet.wait_cold()
                 measure.wait_quiet()
-                turns[name].append(players[name](turn))
-            measure.progress(f"turn {turn}: {_told(turns)}")
-    return _report({name: made[WARM_UP:] for name, made in turns.items()})
+                turns[name].append(systems[name](turn))
+            measure.progress(f"round {turn}: {_format_round(turns)}")
+    return _report({name: results[WARM_UP:] for name, results in turns.items()})
 
 
-def _order(players: tuple[str, ...], turn: int) -> tuple[str, ...]:
-    """Return who goes after whom: nobody always follows the same one."""
-    first = turn % len(players)
-    return players[first:] + players[:first]
+def _order(systems: tuple[str, ...], turn: int) -> tuple[str, ...]:
+    """Rotate the order of the systems, so that a different one goes first each round."""
+    first = turn % len(systems)
+    return systems[first:] + systems[:first]
 
 
 @contextmanager
-def _stage() -> Iterator[tuple[Fleet, Swarm]]:
-    """Bring up a fleet and a Swarm of three machines each, image present on all."""
+def _start_clusters() -> Iterator[tuple[Fleet, Swarm]]:
+    """Start a fleet and a Swarm of three machines each, with the image already pulled."""
     with fleets.fleet("--nodes", str(REPLICAS)) as fleet:
         fleet.pull()
         archive = fleet.save_image()
         folder = fleet.folder / "s"
         with swarm.swarm(folder, fleet.octet, REPLICAS, archive) as peer:
             measure.progress("swarm is up")
-            fleet.edgectl("key", "unlock")  # as whoever deploys often does
+            fleet.edgectl("key", "unlock")  # starts the command server, as frequent users do
             try:
                 yield fleet, peer
             finally:
                 fleet.edgectl("key", "lock")
 
 
-def _tutti(fleet: Fleet, turn: int, *, health: bool) -> Moments:
+def _measure_tutti(fleet: Fleet, turn: int, *, health: bool) -> Moments:
     name = f"bench{turn}"
     manifest = fleet.web(name, REPLICAS, health=health)
-    watch = answers.Watch(fleet.addresses, WITHIN)
+    watch = answers.Watch(fleet.addresses, TIMEOUT)
     began = time.time()
     command = fleet.spawn("deploy", manifest, "--yes")
-    _, complaint = command.communicate(timeout=WITHIN)
+    _, stderr = command.communicate(timeout=TIMEOUT)
     healthy = time.time()
     if command.returncode:
-        raise BenchFailed(f"cannot deploy: {complaint}{fleet.lab.logs()}")
+        raise BenchFailed(f"cannot deploy: {stderr}{fleet.lab.logs()}")
     answering = watch.last()
     moments = Moments(
         accepted=diary.taken_at(fleet.layout, f"deployment/{name}") - began,
@@ -111,9 +108,9 @@ def _tutti(fleet: Fleet, turn: int, *, health: bool) -> Moments:
     return moments
 
 
-def _podman(fleet: Fleet, turn: int) -> Moments:
+def _measure_podman(fleet: Fleet, turn: int) -> Moments:
     name = f"floor{turn}"
-    watch = answers.Watch(fleet.addresses, WITHIN)
+    watch = answers.Watch(fleet.addresses, TIMEOUT)
     began = time.time()
     commands = floor.begin(fleet, name)
     answering = watch.last()
@@ -124,10 +121,10 @@ def _podman(fleet: Fleet, turn: int) -> Moments:
     return Moments(running=running - began, answering=answering - began)
 
 
-def _swarm(peer: Swarm, turn: int, *, health: bool) -> Moments:
+def _measure_swarm(peer: Swarm, turn: int, *, health: bool) -> Moments:
     name = f"bench{turn}"
     more = (*swarm.PUBLISH, *(swarm.HEALTH if health else ()))
-    watch = answers.Watch(peer.addresses, WITHIN)
+    watch = answers.Watch(peer.addresses, TIMEOUT)
     began = time.time()
     command = peer.spawn(*peer.create(name, REPLICAS, *more))
     answering = watch.last()
@@ -148,14 +145,14 @@ def _last(times: list[float]) -> float:
 
 def _report(turns: dict[str, list[Moments]]) -> Report:
     ours = [each for each in turns["tutti"] if each.accepted is not None]
-    since_accept = _figure(
+    since_accept = _measurement(
         "accept → running", "tutti", [m.running - (m.accepted or 0.0) for m in ours]
     )
     figures = {
-        (what, name): _figure(f"Enter → {what}", name, values)
+        (what, name): _measurement(f"Enter → {what}", name, values)
         for what in ("accepted", "running", "answering", "healthy")
-        for name, made in turns.items()
-        if (values := [v for m in made if (v := getattr(m, what)) is not None])
+        for name, results in turns.items()
+        if (values := [v for m in results if (v := getattr(m, what)) is not None])
     }
     bare, theirs = figures["running", "podman"], figures["running", "swarm"]
     mine = figures["running", "tutti"]
@@ -163,15 +160,15 @@ def _report(turns: dict[str, list[Moments]]) -> Report:
         bench="deploy",
         figures=(since_accept, *figures.values()),
         targets=(
-            measure.ratio("accept → running, to the floor", since_accept, bare, FLOOR_AT_MOST),
-            measure.ratio("Enter → running, to Swarm", mine, theirs, SWARM_AT_MOST),
+            measure.ratio("accept → running vs. plain Podman", since_accept, bare, FLOOR_AT_MOST),
+            measure.ratio("Enter → running vs. Swarm", mine, theirs, SWARM_AT_MOST),
         ),
     )
 
 
-def _figure(what: str, who: str, values: list[float]) -> Figure:
-    return Figure(what=what, who=who, unit="s", values=tuple(values))
+def _measurement(what: str, who: str, values: list[float]) -> Measurement:
+    return Measurement(what=what, who=who, unit="s", values=tuple(values))
 
 
-def _told(turns: dict[str, list[Moments]]) -> str:
-    return ", ".join(f"{name} {made[-1].running:.2f} s" for name, made in turns.items())
+def _format_round(turns: dict[str, list[Moments]]) -> str:
+    return ", ".join(f"{name} {results[-1].running:.2f} s" for name, results in turns.items())

@@ -1,7 +1,6 @@
-"""What the hub wrote into its database, and the time it put beside it.
+"""Read timestamps from a running hub's database.
 
-Read from outside while the hub runs: a question to the hub itself would be work that
-the figure then contains.
+The file is read directly, because an API request would add load to what is being measured.
 """
 
 import sqlite3
@@ -15,9 +14,9 @@ MAGIC = b"SQLite format 3\0"
 
 
 def taken_at(layout: LabLayout, stream: str) -> float:
-    """Return when the hub took in the newest document of a stream.
+    """Return when the hub received the newest document of a stream.
 
-    In seconds since the epoch; it is noted before the document is judged and stored.
+    The time is in seconds since the epoch, and is taken before the document is verified and stored.
     """
     rows = _rows(layout, "SELECT max(at) FROM documents WHERE stream = ?", stream)
     if not rows or rows[0][0] is None:
@@ -26,18 +25,18 @@ def taken_at(layout: LabLayout, stream: str) -> float:
 
 
 def reported_at(layout: LabLayout) -> dict[str, float]:
-    """Return when the hub took in each device's newest report, by device ID."""
+    """Return when the hub received each device's newest report, by device ID."""
     return {
         str(device): float(at) for device, at in _rows(layout, "SELECT device, at FROM reports")
     }
 
 
-def _rows(layout: LabLayout, question: str, *values: str) -> list[tuple]:
+def _rows(layout: LabLayout, query: str, *values: str) -> list[tuple]:
     path = _database(layout)
     if path is None:
         return []
     with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as database:
-        return database.execute(question, values).fetchall()
+        return database.execute(query, values).fetchall()
 
 
 def _database(layout: LabLayout) -> Path | None:

@@ -1,10 +1,10 @@
-"""Orders to a device that has a week of figures to tell, over a slow line.
+"""Measure deploy latency while a device uploads a week of metrics over a slow link.
 
-A real broker, and a device's real link and telemetry; all bytes between them pass a
-line of so many bits a second each way. The hub's side signs a new version of a
-deployment now and then, with the assignment, and waits for the report that names it.
-First the device has nothing else to do, then it tells what it kept. No container is
-made: that would hide what the line does.
+The broker and the device's hub connection and telemetry code are real. All traffic between them
+passes through a proxy that limits the bit rate in each direction. At random intervals, the hub side
+signs a new revision and its assignment, and waits for the report that confirms it. This runs first
+with an idle device, then while it drains its metrics backlog. No container is created, because that
+would hide the effect of the link.
 """
 
 import argparse
@@ -26,7 +26,7 @@ from node.telemetry.backlog import BacklogEntry
 from node.telemetry.loop import MetricsReporter
 from node.uplink.hub_connection import HubConnection
 from tests.bench import measure
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support import builders, links
 from tests.support.broker_site import (
     DAY,
@@ -40,99 +40,100 @@ from tests.support.broker_site import (
 )
 from tests.support.links import N1
 
-AT_MOST = 2.0
-BITS, SLICE = 8, 1400  # bytes that leave at once: a packet
+LIMIT = 2.0
+BITS, SLICE = 8, 1400  # bytes sent at once: one packet
 NODE = names.NodeName("n1")
 REST = (0.2, 2.0)
-"""Seconds between an answer and the next order."""
+"""Seconds between a report and the next revision."""
 WORKLOADS = ("", "web/a", "web/b")
-PATIENCE = 60.0
+RESPONSE_TIMEOUT = 60.0
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how slow, and how often."""
-    parser.add_argument("--bits", type=float, default=64_000.0, help="a second")
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--bits", type=float, default=64_000.0, help="bits per second")
     parser.add_argument("--orders", type=int, default=100)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
+def run_benchmark(args: argparse.Namespace) -> Report:
     """Measure without a backlog, then with one."""
-    found = []
+    results = []
     for is_full in (False, True):
         with tempfile.TemporaryDirectory(prefix="tb-") as folder:
-            found.append(asyncio.run(_orders(Path(folder), chosen, is_full=is_full)))
-    alone, draining = (
-        Figure(what=what, who="tutti", unit="s", values=values)
-        for what, values in zip(("idle", "draining"), found, strict=True)
+            results.append(asyncio.run(_orders(Path(folder), args, is_full=is_full)))
+    idle, draining = (
+        Measurement(what=what, who="tutti", unit="s", values=values)
+        for what, values in zip(("idle", "draining"), results, strict=True)
     )
     return Report(
         bench="drain",
-        figures=(alone, draining),
+        figures=(idle, draining),
         targets=(
             Target(
-                what="order → report while it drains, p99",
+                what="order → report while the backlog drains, p99",
                 value=draining.percentile(0.99),
-                at_most=AT_MOST,
+                at_most=LIMIT,
                 unit="s",
             ),
         ),
-        notes=(f"a line of {chosen.bits / 1000:g} kbit/s each way",),
+        notes=(f"link speed: {args.bits / 1000:g} kbit/s each way",),
     )
 
 
-async def _orders(folder: Path, chosen: argparse.Namespace, *, is_full: bool) -> tuple[float, ...]:
+async def _orders(folder: Path, args: argparse.Namespace, *, is_full: bool) -> tuple[float, ...]:
     site, port = BrokerSite(folder), free_port()
-    end = max(time.time(), builders.NOW) + DAY  # a device goes by its documents' time
+    end = max(time.time(), builders.NOW) + DAY  # a device takes the time from its documents
     site.window = replace(site.window, not_after=end)
     reports = topics.report(FLEET, NODE)
     async with (
         running(site.mosquitto()),
         online(site.settings(site.hub()), reports) as hub,
-        _line(port, site.port, chosen.bits),
+        _throttled_proxy(port, site.port, args.bits),
         links.linked(site, port) as link,
         asyncio.TaskGroup() as group,
     ):
         telemetry = _telemetry(link, folder / "n1", is_full=is_full)
-        tasks = [group.create_task(each) for each in (_report(link), telemetry.run())]
+        tasks = [group.create_task(task) for task in (_report(link), telemetry.run())]
         if is_full:
-            measure.progress("waiting until the device tells of its past")
+            measure.progress("waiting for the backlog upload to start")
             await _wait_draining(telemetry)
-        held = len(telemetry.buffered)
-        took = await _deploy(hub, chosen.orders)
-        measure.progress(f"told {held - len(telemetry.buffered)} stretches, of {held}")
+        backlog_size = len(telemetry.buffered)
+        took = await _deploy(hub, args.orders)
+        measure.progress(
+            f"sent {backlog_size - len(telemetry.buffered)} of {backlog_size} backlog windows"
+        )
         if is_full and not telemetry.buffered:
-            raise BenchFailed("the past was told before the last order: ask for fewer")
-        for each in tasks:
-            each.cancel()
+            raise BenchFailed("the backlog was empty before the last order: lower --orders")
+        for task in tasks:
+            task.cancel()
     return tuple(took)
 
 
 async def _deploy(hub: MqttClient, orders: int) -> list[float]:
-    """Sign one version after the other; return how long each took to be confirmed."""
+    """Publish one revision after another; return how long each took to be confirmed."""
     rng, took = Random(3), []
     for number in range(1, orders + 1):
         await asyncio.sleep(rng.uniform(*REST))
-        place = builders.place("web/web.1", number)
-        order = builders.signed(builders.assignment(N1, number, replicas=(place,)))
+        replica = builders.place("web/web.1", number)
+        order = builders.signed(builders.assignment(N1, number, replicas=(replica,)))
         bundle = envelope.bundle([builders.signed(builders.deployment(version=number)), order])
         began = time.monotonic()
         await hub.publish(topics.desired(FLEET, NODE), bundle, retain=True)
-        async with asyncio.timeout(PATIENCE):
-            while not _names(await messages(hub, 1), number):
+        async with asyncio.timeout(RESPONSE_TIMEOUT):
+            while not _confirms_revision(await messages(hub, 1), number):
                 pass
         took.append(time.monotonic() - began)
     return took
 
 
-def _names(heard: list[tuple[str, bytes]], version: int) -> bool:
-    """Whether a report says that its device holds this version."""
-    report, _ = builders.opened(heard[0][1])
+def _confirms_revision(received: list[tuple[str, bytes]], version: int) -> bool:
+    """Return whether the report shows that the device has this revision."""
+    report, _ = builders.opened(received[0][1])
     held = {each.stream: each.version for each in report.held}
     return held.get("deployment/web") == version
 
 
 async def _report(link: HubConnection) -> None:
-    """Report whenever there is news, as the daemon does."""
+    """Send a report whenever one is due, as the daemon does."""
     seq = 0
     while True:
         await link.report_due.wait()
@@ -155,7 +156,7 @@ def _telemetry(link: HubConnection, folder: Path, *, is_full: bool) -> MetricsRe
     }
     series = aggregation.add_reading({}, values)
     if is_full:
-        kept = [
+        entries = [
             BacklogEntry(
                 name, aggregation.window_from_sample(values, number * loop.BACKLOG_WINDOW, 900.0)
             )
@@ -163,7 +164,7 @@ def _telemetry(link: HubConnection, folder: Path, *, is_full: bool) -> MetricsRe
             for name in WORKLOADS
         ]
         backlog_file.replace(
-            folder / backlog_file.FILE, backlog.downsample(tuple(kept), loop.BACKLOG_MAX)
+            folder / backlog_file.FILE, backlog.downsample(tuple(entries), loop.BACKLOG_MAX)
         )
     return MetricsReporter(
         pace=link.profile,
@@ -185,8 +186,8 @@ async def _wait_draining(telemetry: MetricsReporter) -> None:
 
 
 @asynccontextmanager
-async def _line(port: int, target: int, bits: float) -> AsyncIterator[None]:
-    """Pass on what comes to a port, each way at so many bits a second."""
+async def _throttled_proxy(port: int, target: int, bits: float) -> AsyncIterator[None]:
+    """Forward connections from ``port`` to ``target`` at ``bits`` per second each way."""
 
     async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while data := await reader.read(SLICE):
@@ -197,7 +198,7 @@ async def _line(port: int, target: int, bits: float) -> AsyncIterator[None]:
 
     async def join(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         far_reader, far_writer = await asyncio.open_connection(HOST, target)
-        with suppress(asyncio.CancelledError):  # the end; the server would complain
+        with suppress(asyncio.CancelledError):  # at shutdown; the server would log an error
             await asyncio.gather(carry(reader, far_writer), carry(far_reader, writer))
 
     async with await asyncio.start_server(join, HOST, port):

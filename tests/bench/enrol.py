@@ -1,12 +1,12 @@
-"""Twenty devices enrol at once: from the start of each one's daemon to *ready*.
+"""Enrol 20 devices at once, and time each from daemon start to *ready*.
 
-A device is ready when the hub has its first report: it has its keys, proved its join
-token, got its certificate, connected to the broker over TLS and was heard. The time is
-the one the hub wrote beside the report; the row shows up within a second, and may by
-then be that of a second report, so the figure is never too small.
+A device is ready when the hub has its first report. By then it has created its keys, proved its
+join token, received its certificate and connected to the broker over TLS. The time is the hub's
+timestamp of the report. The row appears within a second and may by then belong to a second report,
+so the result is never too low.
 
-All daemons share the machine's cores with the hub, the broker and each other: on a real
-fleet each has its own.
+All daemons share this machine's cores with the hub and the broker; in a real fleet, each device has
+its own.
 """
 
 import argparse
@@ -22,38 +22,38 @@ from edge.lab.layout import LabLayout
 from node import status
 from tests.bench import diary, measure
 from tests.bench.fleet import FOLDER_PREFIX
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support import labs
 
 DEVICES = 20
-AT_MOST = 10.0
+LIMIT = 10.0
 SHARE = 0.95
-WITHIN = 120.0
-LOOK_EVERY = 0.1
+TIMEOUT = 120.0
+POLL_INTERVAL = 0.1
 
 
 class Recruits(LabFleet):
-    """A lab that remembers when it started what, and asks the hub nothing meanwhile."""
+    """A lab that records when each machine was started, and does not poll the hub's API."""
 
     def __init__(self, substrate: LabController) -> None:
         super().__init__(substrate, measure.progress)
         self.started: dict[str, float] = {}
 
     def start(self, name: str) -> None:
-        """Start a machine's program and note when."""
+        """Start a machine's program and record the time."""
         self.started[name] = time.time()
         super().start(name)
 
     def wait_ready(self) -> None:
-        """Wait until the hub has a report of every device."""
-        end = time.monotonic() + WITHIN
-        while len(found := diary.reported_at(self.lab)) < len(self.lab.nodes):
+        """Wait until the hub has a report from every device."""
+        end = time.monotonic() + TIMEOUT
+        while len(reports := diary.reported_at(self.lab)) < len(self.lab.nodes):
             if time.monotonic() > end:
-                raise BenchFailed(f"only {len(found)} devices enrolled")
-            time.sleep(LOOK_EVERY)
+                raise BenchFailed(f"only {len(reports)} devices enrolled")
+            time.sleep(POLL_INTERVAL)
 
     def took(self) -> list[float]:
-        """Return each device's seconds from start to ready, in the order of starts."""
+        """Return the seconds from start to ready for each device, in start order."""
         reported = diary.reported_at(self.lab)
         return [
             reported[_device(self.lab, node.name)] - self.started[node.name]
@@ -61,29 +61,27 @@ class Recruits(LabFleet):
         ]
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how many."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--devices", type=int, default=DEVICES)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Bring a lab up and time its devices."""
+def run_benchmark(args: argparse.Namespace) -> Report:
     with tempfile.TemporaryDirectory(prefix=FOLDER_PREFIX) as folder, labs.subnet() as octet:
-        _use(Path(folder))
-        places = layout.parse_nodes(chosen.devices, None)
+        _set_home(Path(folder))
+        nodes = layout.parse_nodes(args.devices, None)
         home = layout.labs_dir(os.environ)
-        lab = layout.plan_lab(f"t{octet}", f"10.{octet}.0.0/24", places, home)
-        recruits = Recruits(LabController(lab))
+        lab = layout.plan_lab(f"t{octet}", f"10.{octet}.0.0/24", nodes, home)
+        timed_lab = Recruits(LabController(lab))
         try:
-            recruits.up()
-            values = recruits.took()
+            timed_lab.up()
+            values = timed_lab.took()
         finally:
-            recruits.down()
-    return _report(values, recruits.started)
+            timed_lab.down()
+    return _report(values, timed_lab.started)
 
 
-def _use(folder: Path) -> None:
-    """Keep keys and lab below ``folder``: this process and what it starts."""
+def _set_home(folder: Path) -> None:
+    """Make this process and its children keep their keys and labs under ``folder``."""
     os.environ["EDGE_HOME"] = str(folder / "home")
     os.environ["EDGE_LAB_HOME"] = str(folder / "labs")
     os.environ["PYTHONPATH"] = str(measure.ROOT)
@@ -95,7 +93,7 @@ def _device(lab: LabLayout, node: str) -> str:
 
 
 def _report(values: list[float], started: dict[str, float]) -> Report:
-    figure = Figure(what="start → ready", who="tutti", unit="s", values=tuple(values))
+    figure = Measurement(what="start → ready", who="tutti", unit="s", values=tuple(values))
     at = [when for name, when in started.items() if name.startswith("n")]
     return Report(
         bench="enrol",
@@ -104,9 +102,9 @@ def _report(values: list[float], started: dict[str, float]) -> Report:
             Target(
                 what=f"start → ready, p95 of {len(values)} devices",
                 value=figure.percentile(SHARE),
-                at_most=AT_MOST,
+                at_most=LIMIT,
                 unit="s",
             ),
         ),
-        notes=(f"all were started within {max(at) - min(at):.1f} s",),
+        notes=(f"all devices were started within {max(at) - min(at):.1f} s",),
     )

@@ -1,14 +1,14 @@
-"""From the loss of a device to its work answering on other devices.
+"""Time from the failure of a device until its workloads respond on other devices.
 
-Five devices, ten workloads of one replica each, the hub and the broker cut off. A
-device's cable is pulled, then its power; the clock starts before the cable. *Answering*
-is the first 200 over HTTP from any other device, asked from outside. The device comes
-back before the next trial, and each workload must run exactly once again.
+Five devices run ten single-replica workloads, with the hub and the broker disconnected. The clock
+starts, then one device is disconnected and powered off. *Answering* is the first HTTP 200 from any
+other device, polled from outside. The device is restored before the next trial, and each workload
+must again have exactly one running replica.
 
-Swarm has the same five machines and ten services, and its manager, which the trial
-leaves alone; a worker is lost each time, for good.
+Swarm gets five machines and ten services too. Its manager stays up, and each trial permanently
+removes one worker.
 
-``--loss`` drops that share of the datagrams between any two devices, each way.
+``--loss`` drops that percentage of the datagrams between any two devices, in each direction.
 """
 
 import argparse
@@ -25,7 +25,7 @@ from edge.lab.network import switch
 from tests.bench import answers, measure, swarm
 from tests.bench import fleet as fleets
 from tests.bench.fleet import Fleet
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.swarm import Swarm
 from tests.support import labs
 
@@ -33,8 +33,8 @@ NODES, WORKLOADS = 5, 10
 FIRST_PORT = 8100
 MEDIAN_AT_MOST, P95_AT_MOST, LOSSY_AT_MOST = 1.5, 4.0, 8.0
 TIMES_SWARM = 8.0
-WITHIN = 60.0
-SETTLED_FOR = 4.0  # seconds in which nothing moves before the next trial
+TIMEOUT = 60.0
+SETTLED_FOR = 4.0  # seconds without a placement change before the next trial
 WORKLOAD = """
 [workload.w{number}]
 image = "{image}"
@@ -44,36 +44,35 @@ replicas = 1
 failover = "available"
 resources = {{ memory = "32MiB", cpus = 0.25 }}
 """
-TRIES = 6  # questions to each device while they get lost as well
+TRIES = 6  # probes per device when packet loss also affects the probes
 PORTS = tuple(range(FIRST_PORT, FIRST_PORT + WORKLOADS))
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how often, on how bad a network."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--trials", type=int, default=10)
     parser.add_argument("--nodes", type=int, default=NODES)
     parser.add_argument("--swarm-rounds", type=int, default=3)
-    parser.add_argument("--loss", type=float, default=0.0, help="per cent")
+    parser.add_argument("--loss", type=float, default=0.0, help="packet loss, in per cent")
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Lose devices of ours, then of Swarm's."""
-    with fleets.fleet("--nodes", str(chosen.nodes)) as fleet:
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Measure failover in Tutti, then in Swarm."""
+    with fleets.fleet("--nodes", str(args.nodes)) as fleet:
         fleet.pull()
         archive = fleet.save_image()
-        ours = _ours(fleet, chosen)
+        ours = _measure_tutti(fleet, args)
     theirs: list[float] = []
-    if chosen.swarm_rounds:
-        with fleets.fleet("--nodes", "1") as room:
-            folder = room.folder / "s"
-            archive = room.save_image()
-            with swarm.swarm(folder, room.octet, chosen.nodes, archive) as peer:
-                theirs = _theirs(peer, chosen.swarm_rounds)
-    return _report(ours, theirs, chosen.loss)
+    if args.swarm_rounds:
+        with fleets.fleet("--nodes", "1") as host_lab:
+            folder = host_lab.folder / "s"
+            archive = host_lab.save_image()
+            with swarm.swarm(folder, host_lab.octet, args.nodes, archive) as peer:
+                theirs = _measure_swarm(peer, args.swarm_rounds)
+    return _report(ours, theirs, args.loss)
 
 
 class Site:
-    """The fleet under trial, its hub and broker out of reach."""
+    """The fleet under test, with its hub and broker disconnected."""
 
     def __init__(self, fleet: Fleet, tries: int) -> None:
         self.fleet = fleet
@@ -86,7 +85,7 @@ class Site:
         return self.fleet.layout.machine(node).address
 
     def holders(self, port: int) -> list[str]:
-        """Return the devices that answer on a port, asked more than once if need be."""
+        """Return the devices that respond on a port, retrying lost probes."""
         return [n for n in self.nodes if self._does_answer(n, port)]
 
     def _does_answer(self, node: str, port: int) -> bool:
@@ -94,69 +93,69 @@ class Site:
         return any(answers.answers(address, port) for _ in range(self.tries))
 
     def settle(self) -> None:
-        """Wait until each workload has run at one place for a while."""
+        """Wait until each workload has stayed on exactly one device for a while."""
         before: dict[int, list[str]] = {}
-        since, end = time.monotonic(), time.monotonic() + 2 * WITHIN
+        since, end = time.monotonic(), time.monotonic() + 2 * TIMEOUT
         while time.monotonic() - since < SETTLED_FOR:
             now = {port: self.holders(port) for port in PORTS}
-            is_once = all(len(found) == 1 for found in now.values())
+            is_once = all(len(nodes) == 1 for nodes in now.values())
             if now != before or not is_once:
                 since, before = time.monotonic(), now
             if time.monotonic() > end:
                 raise BenchFailed(f"the site does not settle: {now}")
             time.sleep(0.2)
-        self.where = {port: found[0] for port, found in before.items()}
+        self.where = {port: nodes[0] for port, nodes in before.items()}
 
-    def set_loss(self, node: str) -> list[float]:
-        """Take a device away; return how long each of its workloads was gone."""
+    def kill_device(self, node: str) -> list[float]:
+        """Disconnect and power off a device; return the downtime of each of its workloads."""
         lost = [port for port, holder in self.where.items() if holder == node]
         others = [self.address(n) for n in self.nodes if n != node]
         with ThreadPoolExecutor(len(lost)) as pool:
             began = time.time()
-            asked = [pool.submit(_first, others, port) for port in lost]
+            probes = [pool.submit(_first_response, others, port) for port in lost]
             self.lab.substrate.cut(node)
             self.lab.substrate.kill(node)
-            return [each.result() - began for each in asked]
+            return [each.result() - began for each in probes]
 
     def bring_back(self, node: str) -> None:
-        """Give a device its power and its cable back."""
+        """Boot a device and reconnect it."""
         self.lab.boot(node)
         self.lab.substrate.heal(node)
 
 
-def _ours(fleet: Fleet, chosen: argparse.Namespace) -> list[float]:
-    site = Site(fleet, TRIES if chosen.loss else 1)
+def _measure_tutti(fleet: Fleet, args: argparse.Namespace) -> list[float]:
+    site = Site(fleet, TRIES if args.loss else 1)
     fleet.edgectl("deploy", _manifest(fleet), "--yes")
     site.settle()
     time.sleep(SETTLED_FOR)
     for machine in (HUB, BROKER):
         site.lab.substrate.cut(machine)
     for node in site.nodes:
-        # Each datagram passes two cables.
-        each = 100 * (1 - (1 - chosen.loss / 100) ** 0.5)
+        # Each datagram crosses two links.
+        each = 100 * (1 - (1 - args.loss / 100) ** 0.5)
         site.lab.substrate.set_loss(node, each)
     took: list[float] = []
-    for trial in range(chosen.trials):
+    for trial in range(args.trials):
         site.settle()
         measure.wait_quiet()
         node = _pick(site, trial)
-        found = site.set_loss(node)
-        took += found
-        shown = ", ".join(f"{each:.2f}" for each in found)
-        measure.progress(f"trial {trial}: {node} is gone, back after {shown} s")
+        downtimes = site.kill_device(node)
+        took += downtimes
+        shown = ", ".join(f"{each:.2f}" for each in downtimes)
+        measure.progress(f"trial {trial}: {node} is down, its workloads recovered after {shown} s")
         site.bring_back(node)
-        if chosen.loss:
+        if args.loss:
             site.lab.substrate.set_loss(node, each)
     return took
 
 
 def _pick(site: Site, trial: int) -> str:
-    """Return the next device in turn that runs something."""
+    """Return the next device, round-robin, that runs a workload."""
     start = trial % len(site.nodes)
     for node in (*site.nodes[start:], *site.nodes[:start]):
         if node in site.where.values():
             return node
-    raise BenchFailed("nothing runs anywhere")
+    raise BenchFailed("no device runs a workload")
 
 
 def _manifest(fleet: Fleet) -> str:
@@ -166,19 +165,19 @@ def _manifest(fleet: Fleet) -> str:
     return fleet.lab.manifest("many", 'name = "many"\n' + "".join(parts))
 
 
-def _first(addresses: Iterable[str], port: int) -> float:
-    """Return when any of these first answers on a port."""
-    wanted = tuple(addresses)
-    end = time.monotonic() + WITHIN
+def _first_response(addresses: Iterable[str], port: int) -> float:
+    """Return the time at which any of the addresses first responds on a port."""
+    targets = tuple(addresses)
+    end = time.monotonic() + TIMEOUT
     while time.monotonic() < end:
-        for each in wanted:
-            if answers.answers(each, port):
+        for address in targets:
+            if answers.answers(address, port):
                 return time.time()
-        time.sleep(answers.ASK_EVERY)
-    raise BenchFailed(f"nobody answers on port {port} within {WITHIN:g} s")
+        time.sleep(answers.PROBE_INTERVAL)
+    raise BenchFailed(f"no response on port {port} within {TIMEOUT:g} s")
 
 
-def _theirs(peer: Swarm, rounds: int) -> list[float]:
+def _measure_swarm(peer: Swarm, rounds: int) -> list[float]:
     for number, port in enumerate(PORTS):
         publish = ("--publish", f"mode=host,target=80,published={port}")
         peer.docker(*peer.create(f"w{number}", 1, *publish))
@@ -189,26 +188,26 @@ def _theirs(peer: Swarm, rounds: int) -> list[float]:
         machine = peer.lab.nodes[len(peer.lab.nodes) - 1 - turn]
         lost = [port for port, found in where.items() if found == machine.address]
         others = [each for each in peer.addresses if each != machine.address]
-        with _asking(lost, others) as asked:
+        with _probing(lost, others) as probes:
             began = time.time()
             switch.set_link(peer.lab, machine, up=False)
             found = processes.namespace_id(machine.namespace_path)
             if found is not None:
                 processes.kill_matching(processes.in_namespace(found))
-            took += [each.result() - began for each in asked]
+            took += [each.result() - began for each in probes]
         shown = ", ".join(f"{each:.1f}" for each in took)
         measure.progress(f"swarm lost {machine.name}: {shown} s")
     return took
 
 
 @contextmanager
-def _asking(ports: list[int], addresses: list[str]) -> Iterator[list]:
+def _probing(ports: list[int], addresses: list[str]) -> Iterator[list]:
     with ThreadPoolExecutor(max(1, len(ports))) as pool:
-        yield [pool.submit(_first, addresses, port) for port in ports]
+        yield [pool.submit(_first_response, addresses, port) for port in ports]
 
 
 def _holder(peer: Swarm, port: int) -> str:
-    """Return which machine answers on a port."""
+    """Return the address of the machine that responds on a port."""
     with suppress(AssertionError):
         return str(
             labs.wait(
@@ -221,7 +220,7 @@ def _holder(peer: Swarm, port: int) -> str:
 
 def _report(ours: list[float], theirs: list[float], loss: float) -> Report:
     what = "device lost → answering elsewhere"
-    figure = Figure(what=what, who="tutti", unit="s", values=tuple(ours))
+    figure = Measurement(what=what, who="tutti", unit="s", values=tuple(ours))
     figures = [figure]
     p95 = figure.percentile(0.95)
     targets = [
@@ -234,8 +233,8 @@ def _report(ours: list[float], theirs: list[float], loss: float) -> Report:
             Target(what=f"{what}, median", value=figure.median, at_most=MEDIAN_AT_MOST, unit="s")
         )
     if theirs:
-        peer = Figure(what=what, who="swarm", unit="s", values=tuple(theirs))
+        peer = Measurement(what=what, who="swarm", unit="s", values=tuple(theirs))
         figures.append(peer)
-        targets.append(measure.ratio(f"{what}, to Swarm", figure, peer, 1 / TIMES_SWARM))
+        targets.append(measure.ratio(f"{what} vs. Swarm", figure, peer, 1 / TIMES_SWARM))
     notes = (f"{loss:g} % loss between devices; {len(ours)} workloads moved",)
     return Report(bench="failover", figures=tuple(figures), targets=tuple(targets), notes=notes)

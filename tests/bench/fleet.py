@@ -1,7 +1,7 @@
-"""The fleet a bench measures: a lab of its own, driven as a person would drive it.
+"""The lab fleet that a benchmark measures, controlled through `edgectl` like a user would.
 
-What is read from it is read beside the fleet, from the kernel and from each machine's
-own Podman, so that asking costs the fleet nothing while the clock runs.
+State is read from the kernel and from each machine's Podman, so that reading it adds no load to
+Tutti during a measurement.
 """
 
 import json
@@ -23,10 +23,10 @@ from tests.bench.measure import BenchFailed
 from tests.support import labs
 from tests.support.labs import Lab
 
-# Short: Docker's sockets are below it, and a socket's path ends at 108 bytes.
+# Keep this short: Docker's sockets are under it, and a socket path is limited to 108 bytes.
 FOLDER_PREFIX = "tb-"
-COLD_WITHIN = 30.0  # the lab's Podman service leaves after 5 idle seconds
-LOOK_EVERY = 0.05
+COLD_WITHIN = 30.0  # the lab's Podman service exits after 5 idle seconds
+POLL_INTERVAL = 0.05
 NODE_PROGRAM = "edge-node"
 
 WEB = """
@@ -46,7 +46,7 @@ HEALTH = 'health = { http = "http://:80/healthz", every = "1s", fail_after = 3 }
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fleet:
-    """A lab that is up, and the names of its parts."""
+    """A running lab and its layout."""
 
     lab: Lab
     layout: LabLayout
@@ -57,7 +57,7 @@ class Fleet:
 
     @property
     def folder(self) -> Path:
-        """A folder of the bench's own, removed at the end."""
+        """The benchmark's temporary folder."""
         return self.lab.folder
 
     @property
@@ -66,18 +66,18 @@ class Fleet:
 
     @property
     def image(self) -> str:
-        """The lab's ready-made web server."""
+        """The lab's prebuilt web server image."""
         return f"{self.lab.registry}/web:1"
 
-    def edgectl(self, *words: str) -> str:
-        """Run edgectl as a person would and return what it printed."""
-        place: dict[str, Any] = {"env": self._environment, "cwd": self.folder}
-        return measure.run((*measure.EDGECTL, *words), **place)
+    def edgectl(self, *argv: str) -> str:
+        """Run edgectl and return its output."""
+        settings: dict[str, Any] = {"env": self._environment, "cwd": self.folder}
+        return measure.run((*measure.EDGECTL, *argv), **settings)
 
-    def spawn(self, *words: str, stdout: int = subprocess.DEVNULL) -> "subprocess.Popen[str]":
-        """Press Enter: start edgectl and do not wait for it."""
+    def spawn(self, *argv: str, stdout: int = subprocess.DEVNULL) -> "subprocess.Popen[str]":
+        """Start edgectl without waiting for it."""
         return subprocess.Popen(
-            (*measure.EDGECTL, *words),
+            (*measure.EDGECTL, *argv),
             env=self._environment,
             cwd=self.folder,
             stdin=subprocess.DEVNULL,
@@ -98,17 +98,17 @@ class Fleet:
         return self.lab.manifest(name, text)
 
     def pull(self) -> None:
-        """Have the image on every machine: no bench measures the registry."""
+        """Pull the image on every machine, so that no benchmark measures the registry."""
         for node in self.layout.nodes:
             measure.run((*podman.command(node), "pull", "--quiet", self.image))
 
     def save_image(self) -> Path:
         """Write the image to an archive that ``docker load`` reads."""
         archive = self.folder / "web.tar"
-        words = ("save", "--quiet", "--format", "docker-archive", "-o", str(archive))
+        argv = ("save", "--quiet", "--format", "docker-archive", "-o", str(archive))
         first = podman.command(self.layout.nodes[0])
         measure.run((*first, "pull", "--quiet", self.image))
-        measure.run((*first, *words, self.image))
+        measure.run((*first, *argv, self.image))
         return archive
 
     def remove(self, name: str) -> None:
@@ -117,9 +117,9 @@ class Fleet:
         labs.wait(lambda: not self.containers(name), f"{name} to be gone")
 
     def containers(self, name: str) -> list[dict[str, Any]]:
-        """Return what the machines' Podmans know of a deployment's containers.
+        """Return `podman inspect` data for a deployment's containers on all machines.
 
-        Their command line is asked: the service stays as cold as it was.
+        This uses the Podman CLI, so it does not start the API service.
         """
         return [
             each
@@ -128,19 +128,19 @@ class Fleet:
         ]
 
     def wait_cold(self) -> None:
-        """Return when no machine's Podman service runs any more."""
+        """Wait until Podman's API service has exited on every machine."""
         end = time.monotonic() + COLD_WITHIN
         while services := self.services():
             if time.monotonic() > end:
-                raise BenchFailed(f"Podman's service does not leave: {services}")
-            time.sleep(LOOK_EVERY)
+                raise BenchFailed(f"Podman's service did not exit: {services}")
+            time.sleep(POLL_INTERVAL)
 
     def services(self) -> set[int]:
         """Return the processes that serve Podman's API on the machines."""
         return usage.named("system service", f"--root={self.layout.folder}/")
 
     def agent(self, node: str) -> int:
-        """Return the process of a machine's edge-node."""
+        """Return the PID of a machine's edge-node."""
         pid = LabController(self.layout).pid_of(node, NODE_PROGRAM)
         if pid is None:
             raise BenchFailed(f"edge-node on {node} is gone: {self.lab.logs()}")
@@ -152,22 +152,22 @@ class Fleet:
 
 
 @contextmanager
-def fleet(*words: str) -> Iterator[Fleet]:
-    """Bring a lab up with these options of ``edgectl lab up``, and remove it."""
+def fleet(*argv: str) -> Iterator[Fleet]:
+    """Start a lab with these options of ``edgectl lab up``, and remove it afterwards."""
     with (
         tempfile.TemporaryDirectory(prefix=FOLDER_PREFIX) as folder,
-        labs.lab(Path(folder), *words) as lab,
+        labs.lab(Path(folder), *argv) as lab,
     ):
-        found = state.load(lab.name, Path(folder) / "labs")
-        assert found is not None
+        layout = state.load(lab.name, Path(folder) / "labs")
+        assert layout is not None
         measure.progress(f"lab {lab.name} is up")
-        yield Fleet(lab=lab, layout=found)
+        yield Fleet(lab=lab, layout=layout)
 
 
-def inspect(node: LabMachine, chosen: str) -> list[dict[str, Any]]:
-    """Return Podman's description of the containers that a filter chooses."""
+def inspect(node: LabMachine, selector: str) -> list[dict[str, Any]]:
+    """Return `podman inspect` data for the containers that match a filter."""
     ids = measure.run(
-        (*podman.command(node), "ps", "-aq", "--no-trunc", "--filter", chosen)
+        (*podman.command(node), "ps", "-aq", "--no-trunc", "--filter", selector)
     ).split()
     if not ids:
         return []
@@ -175,6 +175,6 @@ def inspect(node: LabMachine, chosen: str) -> list[dict[str, Any]]:
 
 
 def started_at(containers: list[dict[str, Any]]) -> list[float]:
-    """Return when each of them started, in seconds since the epoch."""
+    """Return each container's start time, in seconds since the epoch."""
     stamps = (each["State"]["StartedAt"] for each in containers)
     return [datetime.fromisoformat(each).timestamp() for each in stamps]

@@ -1,7 +1,7 @@
-"""The floor of a deploy: bare ``podman create`` and ``podman start``, in parallel.
+"""Baseline for a deploy: plain ``podman create`` and ``podman start``, in parallel.
 
-On the fleet's own machines and with the options Tutti's containers get, so that the
-difference is what signing, placing, publishing and checking cost.
+It runs on the fleet's machines with the same container options as Tutti, so the difference is the
+cost of signing, scheduling, publishing and verifying.
 """
 
 import subprocess
@@ -13,7 +13,7 @@ from tests.bench import measure
 from tests.bench.fleet import Fleet, inspect
 
 LABEL = "bench=floor"
-# What node.containers.container_spec asks for, in the words of Podman's command line.
+# The settings of node.containers.container_spec, as Podman CLI options.
 OPTIONS = (
     *("--publish", "8080:80", "--env", "GREETING=hello", "--init"),
     *("--memory", "32m", "--memory-swap", "32m", "--cpus", "0.25"),
@@ -26,29 +26,28 @@ OPTIONS = (
 CREATE_AND_START = '"$@" && exec {podman} start {name}'
 
 
-def begin(made: Fleet, name: str) -> "list[subprocess.Popen[bytes]]":
-    """Start a container on every machine at once; return the commands that do it."""
-    return [_begin(node, made.image, name) for node in made.layout.nodes]
+def begin(fleet: Fleet, name: str) -> "list[subprocess.Popen[bytes]]":
+    """Start a container on every machine at once; return the running commands."""
+    return [_begin(node, fleet.image, name) for node in fleet.layout.nodes]
 
 
 def end(commands: "list[subprocess.Popen[bytes]]") -> float:
     """Wait for the commands; return the wall-clock time when the last returned."""
-    for each in commands:
-        if each.wait():
+    for command in commands:
+        if command.wait():
             raise measure.BenchFailed("podman create or start failed, see above")
     return time.time()
 
 
-def containers(made: Fleet) -> list[dict]:
-    """Return Podman's description of all of them."""
-    return [x for node in made.layout.nodes for x in inspect(node, f"label={LABEL}")]
+def containers(fleet: Fleet) -> list[dict]:
+    """Return `podman inspect` data for all baseline containers."""
+    return [x for node in fleet.layout.nodes for x in inspect(node, f"label={LABEL}")]
 
 
-def remove(made: Fleet, name: str) -> None:
-    """Remove them."""
-    for node in made.layout.nodes:
-        words = ("rm", "--force", "--time", "1", name)
-        measure.run((*podman.command(node), *words))
+def remove(fleet: Fleet, name: str) -> None:
+    for node in fleet.layout.nodes:
+        argv = ("rm", "--force", "--time", "1", name)
+        measure.run((*podman.command(node), *argv))
 
 
 def _begin(node: LabMachine, image: str, name: str) -> "subprocess.Popen[bytes]":

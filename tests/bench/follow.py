@@ -1,7 +1,7 @@
-"""Asks a service and published ports until both answer elsewhere; prints how far apart.
+"""Print how long a service address takes to follow a replica that fails over.
 
-``python follow.py SERVICE PORT ADDRESS…``, run on a device while another one is lost.
-The ports show when the new replica answers, the service when its callers reach it.
+Run as ``python follow.py SERVICE PORT ADDRESS…`` on one device while another one fails. The
+published ports show when the new replica responds; the service address shows when clients reach it.
 """
 
 import sys
@@ -12,32 +12,32 @@ from itertools import pairwise
 from caller import answered  # beside this file
 
 FOR = 12.0
-"""Seconds: a loss is noticed and made good for in less than two."""
-PATIENCE = 0.05
-"""Seconds for one answer: what went to the lost device never comes."""
+"""Seconds; failover takes less than two."""
+RESPONSE_TIMEOUT = 0.05
+"""Seconds per response; requests sent to the failed device never return."""
 
 
 def main(service: str, port: int, others: list[str]) -> None:
-    """Ask for a while; print the seconds from the first answer there to one by name."""
+    """Print the seconds from the first direct response to the first one via the service."""
     until = time.monotonic() + FOR
-    named: list[float] = []
+    via_service: list[float] = []
     direct: list[float] = []
 
-    def ask(address: str, at: int, found: list[float]) -> None:
+    def poll(address: str, target_port: int, times: list[float]) -> None:
         while time.monotonic() < until:
-            if answered(address, at, PATIENCE):
-                found.append(time.monotonic())
+            if answered(address, target_port, RESPONSE_TIMEOUT):
+                times.append(time.monotonic())
             time.sleep(0.005)
 
     threads = [
-        threading.Thread(target=ask, args=(service, 80, named)),
-        *(threading.Thread(target=ask, args=(each, port, direct)) for each in others),
+        threading.Thread(target=poll, args=(service, 80, via_service)),
+        *(threading.Thread(target=poll, args=(each, port, direct)) for each in others),
     ]
     for each in threads:
         each.start()
     for each in threads:
         each.join()
-    gaps = [(after - before, after) for before, after in pairwise(named)]
+    gaps = [(after - before, after) for before, after in pairwise(via_service)]
     print(max(gaps)[1] - min(direct))
 
 

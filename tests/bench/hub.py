@@ -1,13 +1,12 @@
-"""What a thousand devices cost their hub, and then fifty screens that show the fleet.
+"""Measure the hub's CPU and memory with 1,000 devices, then with 50 wall displays as well.
 
-A real hub with its Mosquitto. The devices are puppets, in sites of twenty; each runs
-three workloads and says what `edge-node` says on a LAN: figures of itself and of each
-workload every minute, a report every ten minutes, pings. They enrol one by one. A day
-of their figures is on the hub's disk before it starts, so its memory is that of a hub
-that has run for a day.
+The hub and its Mosquitto are real. The devices are fakes, in sites of 20. Each runs three workloads
+and sends what `edge-node` sends on a LAN: device and workload metrics every minute, a report every
+ten minutes, and pings. They enrol one by one. A day of metrics is written to the hub's disk before
+it starts, so its memory use matches a hub that has run for a day.
 
-Processor time is that of the hub's process; the broker's is told beside it. The walls
-are browsers' connections to ``/live/wall``, by a link and its cookie.
+CPU time is reported separately for the hub and the broker. A wall display is a browser connection
+to ``/live/wall``, authenticated by the cookie of a guest link.
 """
 
 import argparse
@@ -34,22 +33,22 @@ from hub.keys import authority
 from hub.telemetry import block, storage
 from node.settings import UPLINK_PROFILES
 from tests.bench import measure, plan, usage
-from tests.bench.measure import Figure, Report, Target
+from tests.bench.measure import Measurement, Report, Target
 from tests.support import hubs, puppets, registries
 from tests.support.hubs import Site
 from tests.support.puppets import Puppet, Stage
 
 CPU_AT_MOST, MEMORY_AT_MOST, WALLS_AT_MOST = 30.0, 300.0, 10.0
-AT_EACH_SITE = 20
+DEVICES_PER_SITE = 20
 WORKLOADS = ("", "web/page", "web/till", "web/scale")
 HOST = "127.0.0.1"
 HOURS = 24
 KINDS = 20
-"""Devices whose day is not like another's; the rest repeat them."""
-SAMPLES = 3  # in a message, as at `lan`
+"""Number of distinct metric histories; the other devices repeat them."""
+SAMPLES = 3  # per message, as in the `lan` profile
 PER_CENT = 100
-SETTLE_FOR = 30.0
-PACE = UPLINK_PROFILES["lan"]
+SETTLE_TIME = 30.0
+LAN_PROFILE = UPLINK_PROFILES["lan"]
 MANIFEST = """
 name = "web"
 
@@ -67,15 +66,14 @@ every = "*"
 """
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how large, and how long."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--devices", type=int, default=1000)
     parser.add_argument("--walls", type=int, default=50)
-    parser.add_argument("--seconds", type=float, default=180.0, help="of each part")
+    parser.add_argument("--seconds", type=float, default=180.0, help="duration of each phase")
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Watch the hub with the devices alone, then with the walls."""
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Measure the hub with devices only, then with wall displays too."""
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
@@ -83,77 +81,77 @@ def measured(chosen: argparse.Namespace) -> Report:
         puppets.stage() as stage,
     ):
         registry.image("web", "1")
-        _found(site, chosen.devices)
+        _create_fleet(site, args.devices)
         stage.has_plans = True
-        _enrol(site, stage, chosen.devices)
+        _enrol(site, stage, args.devices)
         path = site.folder / "web.toml"
         path.write_text(MANIFEST.format(image=f"{registry.name}/web:1"))
-        words = ("deploy", str(path), "--yes", "--timeout", "1s")
-        site.edgectl(*words, code=None)  # it goes on; the puppets are slow
-        plan.wait_all_run(site, chosen.devices * (len(WORKLOADS) - 1))
-        said: Counter[str] = Counter()
+        argv = ("deploy", str(path), "--yes", "--timeout", "1s")
+        site.edgectl(*argv, code=None)  # the fake devices are slow; the rollout continues
+        plan.wait_all_run(site, args.devices * (len(WORKLOADS) - 1))
+        sent: Counter[str] = Counter()
         for number, puppet in enumerate(stage.puppets.values()):
-            stage.perform(_measure(puppet, Random(number), said))
+            stage.perform(_send_metrics(puppet, Random(number), sent))
             stage.perform(_report(puppet, Random(number)))
-        alone = _watch(site, said, chosen)
+        without_walls = _measure_usage(site, sent, args)
         walls = Walls(site.rows("dashboard", "--wall")["url"])
-        for number in range(chosen.walls):
+        for number in range(args.walls):
             stage.perform(walls.look(after=number / 5))
-        shown = _watch(site, said, chosen)
-        measure.progress(f"{walls.open} walls are shown, and heard {walls.heard} bytes")
-        return _result(chosen, alone, shown)
+        with_walls = _measure_usage(site, sent, args)
+        measure.progress(f"{walls.open} wall displays are open and received {walls.heard} bytes")
+        return _result(args, without_walls, with_walls)
 
 
-def _found(site: Site, devices: int) -> None:
-    """Found a fleet and start its hub, which has a day of figures and a dashboard."""
+def _create_fleet(site: Site, devices: int) -> None:
+    """Create a fleet and start its hub, with a day of metrics and a dashboard."""
     site.edgectl("fleet", "init", "shop", "--no-passphrase")
-    proof = site.init()
+    fingerprint = site.init()
     with (site.state / "hub.toml").open("a") as file:
         file.write(f'dashboard = "https://{HOST}:{hubs.free_port()}"\n')
     now = time.time()
     key = authority.generate_key()
     ca = authority.load(authority.create(key, "walls", now), key)
     window = Validity(not_before=authority.EPOCH, not_after=now + 3600.0 * HOURS)
-    shown = authority.issue_server(ca, [HOST], key, window)
-    (site.state / certificate.CERTIFICATE).write_bytes(shown)
+    server_certificate = authority.issue_server(ca, [HOST], key, window)
+    (site.state / certificate.CERTIFICATE).write_bytes(server_certificate)
     (site.state / certificate.KEY).write_bytes(key)
     remember(site.state / storage.FOLDER, devices, now)
     site.start()
-    site.edgectl("hub", "adopt", site.url, "--fingerprint", proof)
+    site.edgectl("hub", "adopt", site.url, "--fingerprint", fingerprint)
 
 
-def remember(folder: Path, devices: int, now: float, whose=WORKLOADS) -> None:
-    """Write a day of figures as the hub keeps it."""
+def remember(folder: Path, devices: int, now: float, workloads=WORKLOADS) -> None:
+    """Write a day of metrics in the hub's storage format."""
     folder.mkdir(exist_ok=True)
     for hour in range(block.hour_index(now) - HOURS + 1, block.hour_index(now)):
-        kinds = [_hour(hour, Random(f"{hour} {kind}"), whose) for kind in range(KINDS)]
-        kept = {f"n{each}": kinds[each % KINDS] for each in range(1, devices + 1)}
-        (folder / str(hour)).write_bytes(msgspec.msgpack.encode(kept))
+        kinds = [_hour_block(hour, Random(f"{hour} {kind}"), workloads) for kind in range(KINDS)]
+        blocks = {f"n{each}": kinds[each % KINDS] for each in range(1, devices + 1)}
+        (folder / str(hour)).write_bytes(msgspec.msgpack.encode(blocks))
 
 
-def _hour(hour: int, rng: Random, whose: tuple[str, ...]) -> bytes:
+def _hour_block(hour: int, rng: Random, workloads: tuple[str, ...]) -> bytes:
     rows: block.OpenBlock = {}
     begins_at = hour * block.BLOCK_SECONDS
     for at in range(begins_at, begins_at + block.BLOCK_SECONDS, int(block.POINT_SECONDS)):
-        for workload in whose:
-            front = f"{workload}/" if workload else ""
+        for workload in workloads:
+            prefix = f"{workload}/" if workload else ""
             for key, span in figures_until(workload, at, rng).series.items():
-                block.add_point(rows, front + key, at, span)
+                block.add_point(rows, prefix + key, at, span)
     return block.pack(rows)
 
 
 def _enrol(site: Site, stage: Stage, devices: int) -> None:
-    for first in range(1, devices + 1, AT_EACH_SITE):
-        name = f"s{first // AT_EACH_SITE + 1}"
-        words = ("token", "create", "--site", name, "--uses", str(AT_EACH_SITE))
-        join = site.edgectl(*words).stdout
-        for number in range(first, min(first + AT_EACH_SITE, devices + 1)):
+    for first in range(1, devices + 1, DEVICES_PER_SITE):
+        name = f"s{first // DEVICES_PER_SITE + 1}"
+        argv = ("token", "create", "--site", name, "--uses", str(DEVICES_PER_SITE))
+        join = site.edgectl(*argv).stdout
+        for number in range(first, min(first + DEVICES_PER_SITE, devices + 1)):
             _join(stage, f"n{number}", join)
         measure.progress(f"site {name} is enrolled")
 
 
 def _join(stage: Stage, name: str, join: str) -> None:
-    """Enrol a device, which asks again when a busy machine keeps it waiting."""
+    """Enrol a device, retrying if the request times out on a busy machine."""
     while True:
         with suppress(Unreachable):
             stage.join(name, join)
@@ -161,11 +159,11 @@ def _join(stage: Stage, name: str, join: str) -> None:
 
 
 def figures_until(workload: str, at: float, rng: Random) -> MetricsWindow:
-    """Return what was measured until a moment, in as many samples as on a LAN."""
+    """Return a metrics window that ends at ``at``, with as many samples as on a LAN."""
     series: Mapping[str, aggregation.SeriesSummary] = {}
     for _ in range(SAMPLES):
         series = aggregation.add_reading(series, dict(_values(workload, at, rng)))
-    return MetricsWindow(at=at, lasts=PACE.telemetry_every, series=series)
+    return MetricsWindow(at=at, lasts=LAN_PROFILE.telemetry_every, series=series)
 
 
 def _values(workload: str, at: float, rng: Random) -> Iterator[tuple[str, float]]:
@@ -188,28 +186,28 @@ def _values(workload: str, at: float, rng: Random) -> Iterator[tuple[str, float]
     yield "clock_offset_s", 0.004
 
 
-async def _measure(puppet: Puppet, rng: Random, said: Counter[str]) -> None:
-    """Tell figures again and again, as `node.telemetry.loop` does; count them."""
-    await asyncio.sleep(rng.uniform(0.0, PACE.telemetry_every))
+async def _send_metrics(puppet: Puppet, rng: Random, sent: Counter[str]) -> None:
+    """Send metrics periodically, as `node.telemetry.loop` does, and count the messages."""
+    await asyncio.sleep(rng.uniform(0.0, LAN_PROFILE.telemetry_every))
     while True:
-        for each in WORKLOADS:
-            leaf = f"{messages.WORKLOAD_LEAF}/{each}" if each else messages.SYSTEM_LEAF
-            told = figures_until(each, time.time(), rng)
-            await puppet.tell(leaf, messages.encode(told))
-            said[each] += 1
-        await asyncio.sleep(PACE.telemetry_every)
+        for workload in WORKLOADS:
+            leaf = f"{messages.WORKLOAD_LEAF}/{workload}" if workload else messages.SYSTEM_LEAF
+            window = figures_until(workload, time.time(), rng)
+            await puppet.tell(leaf, messages.encode(window))
+            sent[workload] += 1
+        await asyncio.sleep(LAN_PROFILE.telemetry_every)
 
 
 async def _report(puppet: Puppet, rng: Random) -> None:
-    """Report although nothing changed."""
-    await asyncio.sleep(rng.uniform(0.0, PACE.report_every))
+    """Send periodic reports even though nothing changes."""
+    await asyncio.sleep(rng.uniform(0.0, LAN_PROFILE.report_every))
     while True:
         await puppet.report()
-        await asyncio.sleep(PACE.report_every)
+        await asyncio.sleep(LAN_PROFILE.report_every)
 
 
 class Walls:
-    """Browsers that show the wall; who is cut off comes again."""
+    """Browsers that show the wall display and reconnect when disconnected."""
 
     def __init__(self, link: str) -> None:
         """``link`` is what `edgectl dashboard --wall` printed."""
@@ -220,7 +218,7 @@ class Walls:
         self.open = self.heard = 0
 
     async def look(self, after: float) -> None:
-        """Be one of them."""
+        """Run one browser, starting after ``after`` seconds."""
         await asyncio.sleep(after)
         while True:
             with suppress(OSError):
@@ -231,10 +229,10 @@ class Walls:
         port, context = self._link.port, self._context
         reader, writer = await asyncio.open_connection(HOST, port, ssl=context)
         cookie = f"{COOKIE}={self._link.path.rpartition('/')[2]}"
-        asked = f"GET /live/wall HTTP/1.1\r\nHost: {HOST}\r\nCookie: {cookie}"
-        writer.write(f"{asked}\r\n\r\n".encode())
-        said = await reader.readline()
-        if b" 200 " not in said:
+        request = f"GET /live/wall HTTP/1.1\r\nHost: {HOST}\r\nCookie: {cookie}"
+        writer.write(f"{request}\r\n\r\n".encode())
+        status_line = await reader.readline()
+        if b" 200 " not in status_line:
             writer.close()
             return
         self.open += 1
@@ -245,44 +243,48 @@ class Walls:
             self.open -= 1
 
 
-def _watch(site: Site, said: Counter[str], chosen: argparse.Namespace) -> dict[str, float]:
-    """Return what hub and broker take (% of a core, MiB), and how much they heard.
+def _measure_usage(site: Site, sent: Counter[str], args: argparse.Namespace) -> dict[str, float]:
+    """Return CPU (% of a core) and memory (MiB) of hub and broker, and the metrics sent.
 
-    On a busy machine devices say less than they should: in % of that.
+    On a busy machine the devices fall behind, so metrics sent are given in % of those due.
     """
     assert site.process is not None
     pids = {"hub": site.process.pid, "broker": min(usage.named("mosquitto", str(site.state)))}
     measure.progress("settling")
-    time.sleep(SETTLE_FOR)
-    began, heard = time.monotonic(), said.total()
+    time.sleep(SETTLE_TIME)
+    began, sent_before = time.monotonic(), sent.total()
     before = {name: usage.cpu([pid]) for name, pid in pids.items()}
-    time.sleep(chosen.seconds)
+    time.sleep(args.seconds)
     took = time.monotonic() - began
-    due = chosen.devices * len(WORKLOADS) * took / PACE.telemetry_every
-    found = {
-        f"{name}, processor": (usage.cpu([pid]) - before[name]) / took * PER_CENT
+    due = args.devices * len(WORKLOADS) * took / LAN_PROFILE.telemetry_every
+    cpu = {
+        f"{name}, CPU": (usage.cpu([pid]) - before[name]) / took * PER_CENT
         for name, pid in pids.items()
     }
     memory = {f"{name}, memory": usage.memory([pid]).rss for name, pid in pids.items()}
-    return {"said, of what is due": (said.total() - heard) / due * PER_CENT} | (found | memory)
+    return {"metrics sent, of those due": (sent.total() - sent_before) / due * PER_CENT} | (
+        cpu | memory
+    )
 
 
-def _result(chosen: argparse.Namespace, alone: dict[str, float], shown: dict[str, float]) -> Report:
+def _result(
+    args: argparse.Namespace, without_walls: dict[str, float], with_walls: dict[str, float]
+) -> Report:
     figures = tuple(
-        Figure(
+        Measurement(
             what=f"{what}{more}",
             who="tutti",
             unit="MiB" if "memory" in what else "%",
             values=(value,),
         )
-        for found, more in ((alone, ""), (shown, f", {chosen.walls} walls"))
-        for what, value in found.items()
+        for results, more in ((without_walls, ""), (with_walls, f", {args.walls} wall displays"))
+        for what, value in results.items()
     )
-    walls = shown["hub, processor"] - alone["hub, processor"]
+    walls = with_walls["hub, CPU"] - without_walls["hub, CPU"]
     targets = (
-        ("hub, processor", alone["hub, processor"], CPU_AT_MOST, "%"),
-        ("hub, memory", alone["hub, memory"], MEMORY_AT_MOST, "MiB"),
-        (f"{chosen.walls} walls, processor", walls, WALLS_AT_MOST, "%"),
+        ("hub, CPU", without_walls["hub, CPU"], CPU_AT_MOST, "%"),
+        ("hub, memory", without_walls["hub, memory"], MEMORY_AT_MOST, "MiB"),
+        (f"{args.walls} wall displays, CPU", walls, WALLS_AT_MOST, "%"),
     )
     return Report(
         bench="hub",
@@ -291,5 +293,5 @@ def _result(chosen: argparse.Namespace, alone: dict[str, float], shown: dict[str
             Target(what=what, value=value, at_most=limit, unit=unit)
             for what, value, limit, unit in targets
         ),
-        notes=(f"{chosen.devices} devices with {len(WORKLOADS) - 1} workloads each",),
+        notes=(f"{args.devices} devices with {len(WORKLOADS) - 1} workloads each",),
     )

@@ -1,11 +1,11 @@
-"""What the death of the leading hub costs: time until the next deploy, and documents.
+"""Measure recovery time and data loss when the leader hub fails.
 
-Times: a lab of two hubs, PostgreSQL, two brokers and two devices. The clock runs from
-the fault to the end of an `edgectl deploy` that begins at once and makes a container on
-each device; the same deploy without a fault takes turns with them.
+Recovery time: a lab has two hubs, PostgreSQL, two brokers and two devices. The clock runs from the
+fault to the end of an `edgectl deploy` that starts immediately and creates a container on each
+device. Each round also times the same deploy without a fault.
 
-Documents: two hubs on loopback. The leader is killed at a random moment while documents
-are handed in, to either hub. What was answered as accepted has to be at the next one.
+Data loss: two hubs run on loopback. The leader is killed at a random time while documents are
+submitted to either hub. The next leader must have every document that was accepted.
 """
 
 import argparse
@@ -17,35 +17,34 @@ from random import Random
 from tempfile import TemporaryDirectory
 
 from tests.bench import measure
-from tests.bench.measure import Figure, Report, Target
+from tests.bench.measure import Measurement, Report, Target
 from tests.support import postgres, two_hubs
 from tests.support.hubs_lab import HubsLab, hubs_lab
 from tests.support.labs import wait
 
 FAULTS = {"no fault": 0.0, "killed": 2.0, "cable pulled": 8.0, "frozen": 0.0}
-"""With the seconds that were promised, 0 for none."""
+"""Each fault and its target in seconds; 0 means no target."""
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how often; 0 leaves a part out."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the repeat counts; 0 skips that part."""
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--deaths", type=int, default=200)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Measure one after the other."""
+def run_benchmark(args: argparse.Namespace) -> Report:
     figures, targets = [], []
     with TemporaryDirectory() as name:
-        for fault, values in _times(Path(name), chosen.rounds).items():
-            what = f"{fault}, to the end of a deploy"
-            figures += [Figure(what=what, who="tutti", unit="s", values=values)]
-            if most := FAULTS[fault]:
+        for fault, values in _times(Path(name), args.rounds).items():
+            what = f"{fault} → deploy finished"
+            figures += [Measurement(what=what, who="tutti", unit="s", values=values)]
+            if limit := FAULTS[fault]:
                 median = figures[-1].median
-                targets += [Target(what=what, value=median, at_most=most, unit="s")]
-        if chosen.deaths:
-            taken, lost = zip(*_deaths(Path(name), chosen.deaths), strict=True)
-            figures += [Figure(what="accepted", who="a leader", unit="", values=taken)]
-            what = f"lost of {sum(taken)} in {chosen.deaths} deaths"
+                targets += [Target(what=what, value=median, at_most=limit, unit="s")]
+        if args.deaths:
+            accepted, lost = zip(*_kill_leaders(Path(name), args.deaths), strict=True)
+            figures += [Measurement(what="accepted", who="a leader", unit="", values=accepted)]
+            what = f"documents lost, of {sum(accepted)} in {args.deaths} leader failures"
             targets += [Target(what=what, value=sum(lost), at_most=0, unit="")]
     return Report(bench="hubs", figures=tuple(figures), targets=tuple(targets))
 
@@ -55,11 +54,11 @@ def _times(folder: Path, rounds: int) -> dict[str, tuple[float, ...]]:
         return {}
     with hubs_lab(folder) as fleet:
         fleet.deploy("steady")
-        found = [[_after(fleet, each) for each in FAULTS] for _ in range(rounds)]
-    return dict(zip(FAULTS, zip(*found, strict=True), strict=True))
+        durations = [[_time_deploy_after(fleet, each) for each in FAULTS] for _ in range(rounds)]
+    return dict(zip(FAULTS, zip(*durations, strict=True), strict=True))
 
 
-def _after(fleet: HubsLab, fault: str) -> float:
+def _time_deploy_after(fleet: HubsLab, fault: str) -> float:
     leader = fleet.both()[0]
     old = fleet.pid(leader)
     measure.wait_quiet()
@@ -71,12 +70,12 @@ def _after(fleet: HubsLab, fault: str) -> float:
     fleet.deploy()
     took = time.monotonic() - began
     fleet.lab.lab("heal", leader)
-    wait(lambda: fault == "no fault" or fleet.pid(leader) != old, "the old one's end")
+    wait(lambda: fault == "no fault" or fleet.pid(leader) != old, "the old leader to exit")
     fleet.lab.edgectl("delete", "web")
     return took
 
 
-def _deaths(folder: Path, count: int) -> list[tuple[int, int]]:
+def _kill_leaders(folder: Path, count: int) -> list[tuple[int, int]]:
     with (
         postgres.server(folder / "postgresql") as server,
         two_hubs.pair(folder, server.fresh()) as both,

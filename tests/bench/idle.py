@@ -1,17 +1,16 @@
-"""What a device with five workloads costs while nothing happens, beside Swarm's worker.
+"""Measure the resource use of an idle device with five workloads, against a Swarm worker.
 
-Tutti: everything of it that stays resident, which is edge-node, a conmon for each
-container, and the guard, as one of the five is ``strict``; five HTTP probes every ten
-seconds. The device is one of three of a site, with as much to do each. Podman's service
-must not run, and what it used if it ran in between is counted. The containers' own
-processes (their programs, and the init in front of them) count on neither side.
+Tutti: all resident processes count. These are edge-node, one conmon per container, and the guard,
+because one workload is ``strict``. Five HTTP probes run every ten seconds. The device is one of
+three equally loaded devices in a site. Podman's API service must not be running at the end, and its
+CPU time counts if it ran in between. The containers' own processes, including their init, do not
+count for either system.
 
-Swarm: dockerd, containerd, a shim and two port proxies for each container, on a worker
-that is not the manager; no health checks, which Docker would run as processes inside
-the containers.
+Swarm: dockerd, containerd, and a shim and two port proxies per container, on a worker that is not
+the manager. It has no health checks, because Docker would run them inside the containers.
 
-Traffic is all of the device's cable, both ways, as the kernel counts it, in two parts:
-the mesh of the site, which stays on its LAN, and everything else.
+Traffic is the kernel's count for the device's interface in both directions. It is split into mesh
+traffic, which stays on the LAN, and everything else.
 """
 
 import argparse
@@ -24,14 +23,14 @@ from edge.lab.layout import LabMachine
 from tests.bench import answers, measure, swarm, usage
 from tests.bench import fleet as fleets
 from tests.bench.fleet import Fleet
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.swarm import Swarm
 from tests.bench.usage import Memory
 
 WORKLOADS = 5
 FIRST_PORT = 8081
-WITHIN = 60.0
-SETTLE_FOR = 30.0  # until the deploy's own work, and Podman's service, are over
+TIMEOUT = 60.0
+SETTLE_TIME = 30.0  # until the deploy has finished and Podman's service has exited
 MEMORY_AT_MOST, CPU_AT_MOST, WIRE_AT_MOST, MESH_AT_MOST = 45.0, 0.5, 0.5, 8.0
 NODES = 3
 HEADERS, FRAME = 28, 14  # bytes: IP and UDP, Ethernet
@@ -61,9 +60,9 @@ health = {{ http = "http://:80/healthz", every = "10s" }}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reading:
-    """Counters at one moment: processor seconds, and bytes on the cable.
+    """A snapshot of the counters: CPU seconds and network bytes.
 
-    Of the mesh: payload that was sent. ``wire`` is without it.
+    ``mesh`` is the mesh payload sent; ``wire`` excludes mesh traffic.
     """
 
     cpu: float
@@ -73,7 +72,7 @@ class Reading:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cost:
-    """What one system's device cost; ``cpu`` in % of a core, traffic in kbit/s."""
+    """Resource use of one system's device; ``cpu`` in % of a core, traffic in kbit/s."""
 
     memory: Memory
     cpu: float
@@ -81,28 +80,27 @@ class Cost:
     mesh: float
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how long."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--seconds", type=float, default=USUAL)
     parser.add_argument(
         "--long", action="store_const", const=LONG, dest="seconds", help="ten minutes"
     )
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Measure both over the same time."""
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Measure Tutti and Swarm over the same period."""
     with fleets.fleet("--nodes", str(NODES)) as fleet:
         fleet.edgectl("deploy", _manifest(fleet), "--yes")
         fleet.lab.run(_device(fleet).name, MESH)
         archive = fleet.save_image()
         folder = fleet.folder / "s"
         with swarm.swarm(folder, fleet.octet, 2, archive) as peer:
-            _fill(peer)
-            time.sleep(SETTLE_FOR)
-            ours, theirs = _observe(fleet, peer, chosen.seconds)
+            _create_services(peer)
+            time.sleep(SETTLE_TIME)
+            ours, theirs = _observe(fleet, peer, args.seconds)
     targets = (
-        ("resident, alone", ours.memory.alone, MEMORY_AT_MOST, "MiB"),
-        ("processor", ours.cpu, CPU_AT_MOST, "%"),
+        ("memory, shared pages counted once", ours.memory.alone, MEMORY_AT_MOST, "MiB"),
+        ("CPU", ours.cpu, CPU_AT_MOST, "%"),
         ("traffic", ours.wire, WIRE_AT_MOST, "kbit/s"),
         ("mesh, payload sent", ours.mesh, MESH_AT_MOST, "kbit/s"),
     )
@@ -113,7 +111,7 @@ def measured(chosen: argparse.Namespace) -> Report:
             Target(what=what, value=value, at_most=limit, unit=unit)
             for what, value, limit, unit in targets
         ),
-        notes=(f"{WORKLOADS} containers on each; over {chosen.seconds:g} s",),
+        notes=(f"{WORKLOADS} containers on each; over {args.seconds:g} s",),
     )
 
 
@@ -131,14 +129,14 @@ def _manifest(fleet: Fleet) -> str:
     return fleet.lab.manifest("five", 'name = "five"\n' + "".join(workloads))
 
 
-def _fill(peer: Swarm) -> None:
+def _create_services(peer: Swarm) -> None:
     for number in range(WORKLOADS):
         port = FIRST_PORT + number
         publish = f"mode=host,target=80,published={port}"
         more = ("--publish", publish, "--constraint", "node.role==worker")
         peer.docker(*peer.create(f"w{number}", 1, *more))
     for number in range(WORKLOADS):
-        answers.first(peer.addresses[WORKER], WITHIN, FIRST_PORT + number)
+        answers.first(peer.addresses[WORKER], TIMEOUT, FIRST_PORT + number)
 
 
 def _observe(fleet: Fleet, peer: Swarm, seconds: float) -> tuple[Cost, Cost]:
@@ -152,7 +150,7 @@ def _observe(fleet: Fleet, peer: Swarm, seconds: float) -> tuple[Cost, Cost]:
     took = time.monotonic() - began
     after = _read(fleet), _read_peer(peer)
     if _resident(fleet) != mine:
-        raise BenchFailed("a process of Tutti's came or went meanwhile")
+        raise BenchFailed("a Tutti process started or exited during the measurement")
     return (
         _cost(usage.memory(mine), before[0], after[0], took),
         _cost(usage.memory(theirs), before[1], after[1], took),
@@ -160,12 +158,12 @@ def _observe(fleet: Fleet, peer: Swarm, seconds: float) -> tuple[Cost, Cost]:
 
 
 def _device(fleet: Fleet) -> LabMachine:
-    """Return the device that is watched."""
+    """Return the measured device."""
     return fleet.layout.nodes[0]
 
 
 def _resident(fleet: Fleet) -> set[int]:
-    """Return edge-node, the guard, and the monitors of its containers."""
+    """Return the PIDs of edge-node, the guard and the containers' conmon processes."""
     node = _device(fleet)
     monitors = fleet.monitors(node)
     if len(monitors) != WORKLOADS:
@@ -177,15 +175,15 @@ def _resident(fleet: Fleet) -> set[int]:
 
 
 def _read(fleet: Fleet) -> Reading:
-    """Read our counters, with those of Podman services that came and left."""
+    """Read Tutti's counters, including the CPU time of Podman services that have exited."""
     node = _device(fleet)
-    board = processes.load_record(fleet.layout.process_dir / "sockets")
-    if board is None:
+    socket_activator = processes.load_record(fleet.layout.process_dir / "sockets")
+    if socket_activator is None:
         raise BenchFailed("the lab's sockets are gone")
-    spent = usage.cpu(_resident(fleet)) + usage.children_cpu(board.pid)
+    spent = usage.cpu(_resident(fleet)) + usage.children_cpu(socket_activator.pid)
     listed = fleet.lab.run(node.name, "nft list table inet bench")
     counts = [(int(packets), int(size)) for packets, size in COUNTER.findall(listed)]
-    packets, size = counts[1]  # what it sent
+    packets, size = counts[1]  # outgoing
     ours = sum(size + FRAME * packets for packets, size in counts)
     return Reading(
         cpu=spent, wire=usage.wire(fleet.agent(node.name)) - ours, mesh=size - HEADERS * packets
@@ -206,15 +204,15 @@ def _cost(memory: Memory, before: Reading, after: Reading, took: float) -> Cost:
     )
 
 
-def _figures(who: str, cost: Cost) -> tuple[Figure, ...]:
+def _figures(who: str, cost: Cost) -> tuple[Measurement, ...]:
     values = (
-        ("resident, RSS", cost.memory.rss, "MiB"),
-        ("resident, PSS", cost.memory.pss, "MiB"),
-        ("resident, alone", cost.memory.alone, "MiB"),
-        ("processor, of a core", cost.cpu, "%"),
+        ("memory, RSS", cost.memory.rss, "MiB"),
+        ("memory, PSS", cost.memory.pss, "MiB"),
+        ("memory, shared pages counted once", cost.memory.alone, "MiB"),
+        ("CPU, of one core", cost.cpu, "%"),
         ("traffic", cost.wire, "kbit/s"),
         ("mesh, payload sent", cost.mesh, "kbit/s"),
     )
     return tuple(
-        Figure(what=what, who=who, unit=unit, values=(value,)) for what, value, unit in values
+        Measurement(what=what, who=who, unit=unit, values=(value,)) for what, value, unit in values
     )

@@ -1,9 +1,9 @@
-"""One run of a function, from a POST to its answer, beside bare calls of Podman's API.
+"""Time one function run from POST to response, against direct Podman API calls.
 
-Bare is create, start, wait and remove, over an open connection to the same service,
-with the same image and limits: on Podman's own bridge, which the target is judged on,
-and without any network, which nothing can be faster than. The function has a network,
-removes the container of the run before, and is written down. All take turns.
+The baseline creates, starts, waits for and removes a container over an open connection to the same
+service, with the same image and limits. It runs once on Podman's bridge, which the target refers
+to, and once without a network, as a lower bound. The function has a network, removes the previous
+run's container and records the run on disk. The three alternate.
 """
 
 import argparse
@@ -16,12 +16,12 @@ from node.containers.podman_api import PodmanApi, PodmanCall
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 
 PORT = 8095
-AT_MOST, SECONDS_AT_MOST = 1.2, 0.5
-PAUSE = 1.0  # seconds between two runs: a device holds its functions to that
-WARM_UP = 2  # rounds not counted: the first ones make networks and fill caches
+LIMIT, SECONDS_AT_MOST = 1.2, 0.5
+PAUSE = 1.0  # seconds between runs; a device limits its functions to this rate
+WARM_UP = 2  # rounds that are discarded, because they create networks and fill caches
 BARE = {
     "command": ["sh", "-c", "exit 0"],
     "init": True,
@@ -46,13 +46,11 @@ ports = ["{port}:{port}"]
 """
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how often."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=20)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Let all take turns."""
+def run_benchmark(args: argparse.Namespace) -> Report:
     with fleets.fleet("--nodes", "1") as fleet:
         path = fleet.folder / "bench.toml"
         path.write_text(MANIFEST.format(image=fleet.image, port=PORT))
@@ -60,24 +58,24 @@ def measured(chosen: argparse.Namespace) -> Report:
         fleet.pull()
         measure.wait_quiet()
         api = PodmanApi(f"unix://{fleet.layout.nodes[0].socket}")
-        ours, theirs, least = [], [], []
-        for _ in range(WARM_UP + chosen.rounds):
+        ours, theirs, no_network = [], [], []
+        for _ in range(WARM_UP + args.rounds):
             time.sleep(PAUSE)
             ours.append(_post(fleet))
             time.sleep(PAUSE)
             theirs.append(_podman(api, fleet.image, "bridge"))
             time.sleep(PAUSE)
-            least.append(_podman(api, fleet.image, "none"))
-    mine = _figure("a run", "tutti", ours[WARM_UP:])
-    bare = _figure("a run", "podman", theirs[WARM_UP:])
-    floor = _figure("a run without a network", "podman", least[WARM_UP:])
+            no_network.append(_podman(api, fleet.image, "none"))
+    mine = _measurement("a run", "tutti", ours[WARM_UP:])
+    bare = _measurement("a run", "podman", theirs[WARM_UP:])
+    floor = _measurement("a run without a network", "podman", no_network[WARM_UP:])
     return Report(
         bench="jobs",
         figures=(mine, bare, floor),
         targets=(
-            measure.ratio("a run, to the bare one", mine, bare, AT_MOST),
+            measure.ratio("a run vs. plain Podman", mine, bare, LIMIT),
             Target(
-                what="a message to the end of its run, median",
+                what="message → run finished, median",
                 value=mine.median,
                 at_most=SECONDS_AT_MOST,
                 unit="s",
@@ -87,7 +85,7 @@ def measured(chosen: argparse.Namespace) -> Report:
 
 
 def _post(fleet: Fleet) -> float:
-    """Return the seconds until a message was answered."""
+    """Post a message and return the seconds until the response."""
     (address,) = fleet.addresses
     began = time.monotonic()
     with closing(HTTPConnection(address, PORT, timeout=30)) as connection:
@@ -98,18 +96,18 @@ def _post(fleet: Fleet) -> float:
 
 
 def _podman(api: PodmanApi, image: str, network: str) -> float:
-    """Return the seconds of one container's whole life, made by hand."""
+    """Return the seconds needed to create, run and remove one container through the API."""
     spec = BARE | {"image": image, "netns": {"nsmode": network}}
     began = time.monotonic()
-    made = api.call(PodmanCall("POST", "/containers/create", body=spec)).json()["Id"]
-    api.call(PodmanCall("POST", f"/containers/{made}/start"))
-    # Left alone, Podman looks for the end only four times a second.
-    waiting = PodmanCall("POST", f"/containers/{made}/wait", query={"interval": "5ms"})
+    container_id = api.call(PodmanCall("POST", "/containers/create", body=spec)).json()["Id"]
+    api.call(PodmanCall("POST", f"/containers/{container_id}/start"))
+    # By default, Podman polls for the exit only four times a second.
+    waiting = PodmanCall("POST", f"/containers/{container_id}/wait", query={"interval": "5ms"})
     if code := api.call(waiting).json():
         raise BenchFailed(f"the bare container ended with {code}")
-    api.call(PodmanCall("DELETE", f"/containers/{made}"))
+    api.call(PodmanCall("DELETE", f"/containers/{container_id}"))
     return time.monotonic() - began
 
 
-def _figure(what: str, who: str, values: list[float]) -> Figure:
-    return Figure(what=what, who=who, unit="s", values=tuple(values))
+def _measurement(what: str, who: str, values: list[float]) -> Measurement:
+    return Measurement(what=what, who=who, unit="s", values=tuple(values))

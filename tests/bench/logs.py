@@ -1,8 +1,8 @@
-"""``edgectl logs -f``: how soon the first line is there, and what a busy program costs.
+"""Measure ``edgectl logs -f``: time to the first line, and the effect of a noisy container.
 
-A container writes numbers, a line each, as fast as was asked; one operator follows it
-into a file. Every number must be there once. Meanwhile another deployment on the same
-device gets new versions, and as many before anybody follows.
+A container prints one number per line at the given rate, and `edgectl` streams them to a file.
+Every number must appear exactly once. Another deployment on the same device is updated repeatedly,
+both without and during the streaming.
 """
 
 import argparse
@@ -16,7 +16,7 @@ from pathlib import Path
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
-from tests.bench.measure import Figure, Report, Target
+from tests.bench.measure import Measurement, Report, Target
 
 FIRST_LINE_AT_MOST = 300.0
 DEPLOY_AT_MOST = 2.0
@@ -24,7 +24,7 @@ RATE = 5_000
 BURST = 500
 MILLI = 1000
 P99 = 0.99
-WITHIN = 60.0
+TIMEOUT = 60.0
 
 BUSY = """
 name = "busy"
@@ -36,47 +36,44 @@ command = ["sh", "-c", "{script}"]
 SCRIPT = "i=0; while :; do seq $i $((i + {last})); i=$((i + {burst})); sleep {pause}; done"
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how often, and how fast."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--rate", type=int, default=RATE, help="lines a second")
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Time first lines, then deploys with and without somebody who follows."""
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Time the first line, then time deploys with and without log streaming."""
     with fleets.fleet("--nodes", "1") as fleet:
-        script = SCRIPT.format(
-            last=BURST - 1, burst=BURST, pause=f"{BURST / chosen.rate * 0.9:.3f}"
-        )
+        script = SCRIPT.format(last=BURST - 1, burst=BURST, pause=f"{BURST / args.rate * 0.9:.3f}")
         text = BUSY.format(image=fleet.image, script=script)
         fleet.edgectl("deploy", fleet.lab.manifest("busy", text), "--yes")
-        first = tuple(_first_line(fleet) for _ in range(chosen.rounds))
-        alone = tuple(_deploy(fleet, turn) for turn in range(chosen.rounds))
+        first = tuple(_first_line(fleet) for _ in range(args.rounds))
+        baseline = tuple(_deploy(fleet, turn) for turn in range(args.rounds))
         with _follower(fleet) as follower:
             began = time.monotonic()
-            beside = tuple(_deploy(fleet, -turn) for turn in range(1, chosen.rounds + 1))
+            streaming = tuple(_deploy(fleet, -turn) for turn in range(1, args.rounds + 1))
             took = time.monotonic() - began
         numbers = follower.numbers()
-    missing, doubled = _flaws(numbers)
-    followed = Figure(what="deploy, beside -f", who="edgectl", unit="s", values=beside)
-    lines = Figure(what="Enter → first line", who="edgectl", unit="ms", values=first)
+    missing, duplicates = _count_missing_and_duplicates(numbers)
+    followed = Measurement(what="deploy during logs -f", who="edgectl", unit="s", values=streaming)
+    lines = Measurement(what="Enter → first line", who="edgectl", unit="ms", values=first)
     rate = (len(numbers) / took,)
     return Report(
         bench="logs",
         figures=(
             lines,
-            Figure(what="deploy, nobody follows", who="edgectl", unit="s", values=alone),
+            Measurement(what="deploy without logs -f", who="edgectl", unit="s", values=baseline),
             followed,
-            Figure(what="lines a second", who="edgectl", unit="", values=rate),
+            Measurement(what="lines a second", who="edgectl", unit="", values=rate),
         ),
         targets=(
             Target(
                 what="Enter → first line", value=lines.median, at_most=FIRST_LINE_AT_MOST, unit="ms"
             ),
-            Target(what="lines that are missing", value=missing, at_most=0, unit=""),
-            Target(what="lines that came twice", value=doubled, at_most=0, unit=""),
+            Target(what="missing lines", value=missing, at_most=0, unit=""),
+            Target(what="duplicate lines", value=duplicates, at_most=0, unit=""),
             Target(
-                what="deploy beside it, p99",
+                what="deploy during logs -f, p99",
                 value=followed.percentile(P99),
                 at_most=DEPLOY_AT_MOST,
                 unit="s",
@@ -99,7 +96,7 @@ def _first_line(fleet: Fleet) -> float:
 
 
 def _deploy(fleet: Fleet, turn: int) -> float:
-    """Return the seconds from Enter until a new version runs."""
+    """Deploy a new revision and return the seconds until it runs."""
     manifest = Path(fleet.web("web", 1, health=False))
     manifest.write_text(manifest.read_text().replace("hello", f"turn {turn}"))
     began = time.perf_counter()
@@ -108,24 +105,24 @@ def _deploy(fleet: Fleet, turn: int) -> float:
 
 
 class Follower:
-    """What an operator's file has got."""
+    """The file that `edgectl logs -f` writes to."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
 
     def numbers(self) -> list[int]:
-        """Return the whole lines."""
+        """Return the numbers from all complete lines."""
         lines = self.path.read_bytes().split(b"\n")[:-1]
         return [int(line) for line in lines]
 
 
 @contextmanager
 def _follower(fleet: Fleet) -> Iterator[Follower]:
-    """Follow the busy program into a file for as long as the block lasts."""
+    """Stream the noisy container's logs to a file until the block ends."""
     follower = Follower(fleet.folder / "followed")
     with follower.path.open("wb") as file:
         command = fleet.spawn("logs", "-f", "busy", "--tail", "1", stdout=file.fileno())
-        ends_at = time.monotonic() + WITHIN
+        ends_at = time.monotonic() + TIMEOUT
         while not follower.path.stat().st_size and time.monotonic() < ends_at:
             time.sleep(0.05)
         try:
@@ -135,8 +132,7 @@ def _follower(fleet: Fleet) -> Iterator[Follower]:
             command.communicate()
 
 
-def _flaws(numbers: list[int]) -> tuple[int, int]:
-    """Return how many numbers are missing between first and last, and came twice."""
+def _count_missing_and_duplicates(numbers: list[int]) -> tuple[int, int]:
     counts = Counter(numbers)
     span = max(numbers) - min(numbers) + 1
     return span - len(counts), len(numbers) - len(counts)

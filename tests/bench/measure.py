@@ -1,9 +1,8 @@
-"""What a bench hands back, and how it is shown: a table for people, JSON for machines.
+"""Benchmark results and their output as a table or as JSON.
 
-A figure keeps every value it was made from; median, smallest and largest are counted
-when it is shown. A target is judged on what was measured in the same run. Each report
-says what command made it, when, and on what machine: figures of two machines are never
-compared.
+A measurement keeps all its samples; median, minimum and maximum are computed for output. Targets
+are checked against measurements from the same run. Each report records its command, date and
+machine, because results from different machines are not comparable.
 """
 
 import fcntl
@@ -25,19 +24,19 @@ ROOT = Path(__file__).parents[2]
 EDGECTL = (str(Path(sys.executable).with_name("edgectl")),)
 LOCK = Path("/run/tutti/bench.lock")
 GIB = 1024**3
-IDLE = 3  # the fourth counter in /proc/stat; waiting for a disk is the next
+IDLE = 3  # index of the idle counter in /proc/stat; iowait is the next
 QUIET_FOR, QUIET_WITHIN = 0.5, 20.0
 QUIET_SHARE = 0.85
-"""Part of all processors that is idle on a machine that has nothing else to do."""
+"""The machine counts as quiet when at least this fraction of CPU time is idle."""
 
 
-class BenchFailed(Exception):  # noqa: N818 - reads as what happened
-    """A bench could not measure what it is for."""
+class BenchFailed(Exception):  # noqa: N818 - the name describes the event
+    """A benchmark could not complete its measurement."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Figure:
-    """One thing of one system, measured so many times; ``unit`` is s, MiB or %."""
+class Measurement:
+    """The samples of one quantity (``what``) for one system (``who``), e.g. in s, MiB or %."""
 
     what: str
     who: str
@@ -57,7 +56,7 @@ class Figure:
         return max(self.values)
 
     def percentile(self, share: float) -> float:
-        """Return the smallest value that ``share`` (0–1) of the values do not pass."""
+        """Return the nearest-rank percentile; ``share`` is between 0 and 1."""
         ordered = sorted(self.values)
         rank = max(1, -(-len(ordered) * round(share * 100) // 100))
         return ordered[rank - 1]
@@ -65,7 +64,7 @@ class Figure:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """A number that was promised, and what was reached."""
+    """A measured value and its upper limit."""
 
     what: str
     value: float
@@ -79,29 +78,28 @@ class Target:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """What one bench found; notes say what a reader must know to believe it."""
+    """The results of one benchmark, with the notes needed to interpret them."""
 
     bench: str
-    figures: tuple[Figure, ...]
+    figures: tuple[Measurement, ...]
     targets: tuple[Target, ...] = ()
     notes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Circumstances:
-    """What stands beside every figure, or nobody can measure it again."""
+class RunInfo:
+    """The details needed to reproduce a run."""
 
     command: str
     machine: str
     date: str
     revision: str
     load: float
-    """The machine's load average over 15 minutes: what else it was busy with."""
+    """The 15-minute load average, which shows how busy the machine was."""
 
 
-def circumstances() -> Circumstances:
-    """Return what is true of this run."""
-    return Circumstances(
+def run_info() -> RunInfo:
+    return RunInfo(
         command=" ".join(("./dev bench", *sys.argv[1:])),
         machine=machine(),
         date=datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
@@ -111,22 +109,22 @@ def circumstances() -> Circumstances:
 
 
 def machine() -> str:
-    """Return what the figures depend on: processor, memory, kernel, versions."""
+    """Describe the machine: CPU, memory, kernel and software versions."""
     release = platform.freedesktop_os_release()["PRETTY_NAME"]
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / GIB
     return (
         f"{os.cpu_count()} cores ({_processor()}), {memory:.0f} GiB, {release}, "
         f"kernel {platform.release()}, Python {platform.python_version()}, "
-        f"{_said('podman', '--version').replace(' version', '')}"
+        f"{_output('podman', '--version').replace(' version', '')}"
     )
 
 
 def table(report: Report) -> str:
-    """Return a report for people."""
+    """Format a report as a table."""
     width = max(len(each.what) for each in report.figures)
-    here = circumstances()
-    lines = [here.command, here.machine]
-    lines += [f"{here.date}, {here.revision}, load {here.load:.1f}", ""]
+    info = run_info()
+    lines = [info.command, info.machine]
+    lines += [f"{info.date}, {info.revision}, load {info.load:.1f}", ""]
     lines.append(f"{'':<{width}}  {'':<10} {'median':>9} {'min':>9} {'max':>9}    n")
     lines += [_row(each, width) for each in report.figures]
     if report.targets:
@@ -136,23 +134,23 @@ def table(report: Report) -> str:
 
 
 def as_json(report: Report) -> str:
-    """Return a report for machines, every single value in it."""
-    shown = asdict(report) | asdict(circumstances())
-    shown["figures"] = [_with_summary(each) for each in report.figures]
-    shown["targets"] = [asdict(each) | {"met": each.is_met} for each in report.targets]
-    return json.dumps(shown, indent=2)
+    """Format a report as JSON, including every sample."""
+    document = asdict(report) | asdict(run_info())
+    document["figures"] = [_with_summary(each) for each in report.figures]
+    document["targets"] = [asdict(each) | {"met": each.is_met} for each in report.targets]
+    return json.dumps(document, indent=2)
 
 
-def ratio(what: str, one: Figure, other: Figure, at_most: float) -> Target:
-    """Return a target on the medians of two figures of the same run."""
+def ratio(what: str, one: Measurement, other: Measurement, at_most: float) -> Target:
+    """Return a target on the ratio of the medians of two measurements from the same run."""
     return Target(what=what, value=one.median / other.median, at_most=at_most, unit="×")
 
 
 @contextmanager
 def alone() -> Iterator[None]:
-    """Let no other bench run on this machine meanwhile: they would measure each other.
+    """Hold a machine-wide lock, because concurrent benchmarks would distort each other.
 
-    Raises `BenchFailed` when one runs.
+    Raises `BenchFailed` if another benchmark is running.
     """
     LOCK.parent.mkdir(parents=True, exist_ok=True)
     with LOCK.open("a+") as file:
@@ -164,7 +162,7 @@ def alone() -> Iterator[None]:
 
 
 def wait_quiet() -> None:
-    """Wait, but not for ever, until nobody else keeps the processors busy."""
+    """Wait until the CPUs are mostly idle, for at most `QUIET_WITHIN` seconds."""
     end = time.monotonic() + QUIET_WITHIN
     before = _processor_times()
     while time.monotonic() < end:
@@ -174,39 +172,39 @@ def wait_quiet() -> None:
         if total and idle / total >= QUIET_SHARE:
             return
         before = now
-    progress("the machine does not get quiet: expect figures that are too large")
+    progress("warning: the machine is busy, so results may be too high")
 
 
 def compiled(environment: Mapping[str, str], folder: Path) -> dict[str, str]:
-    """Return an environment in which Python keeps its bytecode, below ``folder``.
+    """Return an environment in which Python caches bytecode under ``folder``.
 
-    A test run may forbid writing bytecode into the tree; who uses a tool has it.
+    A test run may disable bytecode files, but a real installation has them.
     """
-    wanted = {**environment, "PYTHONPYCACHEPREFIX": str(folder / "bytecode")}
-    wanted.pop("PYTHONDONTWRITEBYTECODE", None)
-    return wanted
+    result = {**environment, "PYTHONPYCACHEPREFIX": str(folder / "bytecode")}
+    result.pop("PYTHONDONTWRITEBYTECODE", None)
+    return result
 
 
-def progress(sentence: str) -> None:
-    """Say what is going on, beside the report and not in it."""
-    print(f"bench: {sentence}", file=sys.stderr, flush=True)
+def progress(message: str) -> None:
+    """Print a progress message to stderr."""
+    print(f"bench: {message}", file=sys.stderr, flush=True)
 
 
-def run(words: Sequence[str], **more: Any) -> str:
-    """Return what a program printed; raise `BenchFailed` with what it complained of."""
-    done = subprocess.run(words, capture_output=True, text=True, check=False, **more)
-    if done.returncode:
-        shown = " ".join(words)
-        raise BenchFailed(f"cannot run {shown}: {done.stderr.strip()}{done.stdout}")
-    return done.stdout
+def run(argv: Sequence[str], **more: Any) -> str:
+    """Run a command and return its stdout; raise `BenchFailed` with its output if it fails."""
+    result = subprocess.run(argv, capture_output=True, text=True, check=False, **more)
+    if result.returncode:
+        command = " ".join(argv)
+        raise BenchFailed(f"cannot run {command}: {result.stderr.strip()}{result.stdout}")
+    return result.stdout
 
 
-def _with_summary(figure: Figure) -> dict[str, Any]:
+def _with_summary(figure: Measurement) -> dict[str, Any]:
     summary = {"median": figure.median, "min": figure.least, "max": figure.most}
     return asdict(figure) | summary
 
 
-def _row(figure: Figure, width: int) -> str:
+def _row(figure: Measurement, width: int) -> str:
     values = (figure.median, figure.least, figure.most)
     shown = " ".join(f"{_number(each, figure.unit):>9}" for each in values)
     return f"{figure.what:<{width}}  {figure.who:<10} {shown} {len(figure.values):>4}"
@@ -225,7 +223,7 @@ def _number(value: float, unit: str) -> str:
 
 
 def _processor_times() -> tuple[int, int]:
-    """Return ticks since boot, all of them and the idle ones (proc(5), /proc/stat)."""
+    """Return total and idle CPU ticks since boot (proc(5), /proc/stat)."""
     ticks = [int(each) for each in _first_line("/proc/stat").split()[1:]]
     return sum(ticks), ticks[IDLE] + ticks[IDLE + 1]
 
@@ -243,12 +241,12 @@ def _processor() -> str:
 
 
 def _revision() -> str:
-    words = ("git", "-c", "safe.directory=*", "-C", str(ROOT))
-    head = _said(*words, "rev-parse", "--short", "HEAD")
-    changed = _said(*words, "status", "--porcelain", "edge", "hub", "netmesh", "node")
+    argv = ("git", "-c", "safe.directory=*", "-C", str(ROOT))
+    head = _output(*argv, "rev-parse", "--short", "HEAD")
+    changed = _output(*argv, "status", "--porcelain", "edge", "hub", "netmesh", "node")
     return f"{head}, with uncommitted changes" if changed else head
 
 
-def _said(*words: str) -> str:
-    done = subprocess.run(words, capture_output=True, text=True, check=False)
-    return done.stdout.strip()
+def _output(*argv: str) -> str:
+    result = subprocess.run(argv, capture_output=True, text=True, check=False)
+    return result.stdout.strip()

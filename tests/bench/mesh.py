@@ -1,13 +1,13 @@
-"""What the neighbours say to each other, and whether anybody is taken for dead.
+"""Measure mesh traffic, false failure detections and cold start time.
 
-Real devices in a lab, hub and broker cut off. First what each sends on a clean network:
-UDP payload, counted by the kernel. Then a bad one: a share of the datagrams between any
-two devices lost, each 50 to 250 ms late, and one device's processors busy. Every death
-that anybody tells is a false one, and so is every takeover. Last, all devices start
-anew at the same moment: how long until each sees all others.
+Real devices run in a lab with the hub and broker disconnected. First, the kernel counts the UDP
+payload that each device sends on a clean network. Then the network is degraded: datagrams between
+devices are dropped or delayed by 50 to 250 ms, and one device's CPUs are overloaded. No device
+fails, so every reported failure or takeover is false. Finally, all daemons restart at once, and the
+time until each sees all its peers is measured.
 
-The target of that start is 10 s with multicast, by which the report judges every run,
-and 15 s without.
+The cold start target is 10 s with multicast and 15 s without. The report always checks against 10
+s.
 """
 
 import argparse
@@ -21,7 +21,7 @@ from edge.lab.layout import BROKER, HUB
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support import sites
 
 PORT = 8445
@@ -30,7 +30,7 @@ BYTES_AT_MOST = 1000.0
 COLD_AT_MOST = 10.0
 CLEAN_FOR = 60.0
 COLD_WITHIN = 120.0
-DELAY = (0.025, 0.125)  # seconds on each cable; a datagram passes two
+DELAY = (0.025, 0.125)  # seconds per link; a datagram crosses two
 COUNT = """
 add table inet mesh
 add chain inet mesh out {{ type filter hook output priority 0; }}
@@ -52,17 +52,16 @@ failover = "available"
 """
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how large a site, how bad a network, for how long."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--nodes", type=int, default=5)
-    parser.add_argument("--loss", type=float, default=20.0, help="per cent")
+    parser.add_argument("--loss", type=float, default=20.0, help="packet loss, in per cent")
     parser.add_argument("--minutes", type=float, default=2.0)
     parser.add_argument("--no-multicast", action="store_true", help="start cold without mDNS")
 
 
-def measured(chosen: argparse.Namespace) -> Report:
+def run_benchmark(args: argparse.Namespace) -> Report:
     """Measure a clean network, then a bad one, then a cold start."""
-    with fleets.fleet("--nodes", str(chosen.nodes)) as fleet:
+    with fleets.fleet("--nodes", str(args.nodes)) as fleet:
         site = Site(fleet)
         fleet.pull()
         fleet.edgectl("deploy", site.manifest(), "--yes")
@@ -71,15 +70,15 @@ def measured(chosen: argparse.Namespace) -> Report:
         site.wait_whole()
         sent = site.payload(CLEAN_FOR)
         measure.progress(f"bytes a second: {', '.join(f'{x:.0f}' for x in sent)}")
-        deaths = site.suffer(chosen.loss, chosen.minutes * 60)
-        if chosen.no_multicast:
+        false_failures = site.suffer(args.loss, args.minutes * 60)
+        if args.no_multicast:
             site.block_multicast()
         cold = site.start_cold()
-    return _report(sent, deaths, cold, chosen)
+    return _report(sent, false_failures, cold, args)
 
 
 class Site:
-    """The devices of the lab."""
+    """The lab's devices."""
 
     def __init__(self, fleet: Fleet) -> None:
         self.fleet = fleet
@@ -95,51 +94,53 @@ class Site:
         return self.fleet.lab.manifest("many", 'name = "many"\n' + "".join(parts))
 
     def wait_whole(self, within: float = 120.0) -> float:
-        """Return when everybody sees everybody, in seconds from now."""
+        """Wait until all devices see each other; return the seconds that took."""
         began = time.monotonic()
         while not sites.see_each_other(self.fleet.lab, self.nodes):
             if time.monotonic() - began > within:
-                raise BenchFailed(f"they do not see each other: {self._views()}")
+                raise BenchFailed(f"the devices do not see each other: {self._views()}")
             time.sleep(0.05)
         return time.monotonic() - began
 
     def payload(self, seconds: float) -> list[float]:
         """Return the bytes of UDP payload that each device sends in a second."""
         for node in self.nodes:
-            words = ("sh", "-c", f"nft -f - <<'X'\n{COUNT.format(port=PORT)}X")
-            measure.run(self.lab.command(node, words))
+            argv = ("sh", "-c", f"nft -f - <<'X'\n{COUNT.format(port=PORT)}X")
+            measure.run(self.lab.command(node, argv))
         time.sleep(seconds)
-        return [self._counted(node) / seconds for node in self.nodes]
+        return [self._payload_bytes(node) / seconds for node in self.nodes]
 
     def suffer(self, loss: float, seconds: float) -> int:
-        """Make the network bad for a while; return how many deaths were told."""
-        each = 100 * (1 - (1 - loss / 100) ** 0.5)
-        before = self._told()
+        """Degrade the network for a while; return the number of failures and takeovers reported."""
+        link_loss = 100 * (1 - (1 - loss / 100) ** 0.5)
+        before = self._count_failure_events()
         for node in self.nodes:
             self.lab.faults.delay(node, *DELAY)
-            self.lab.substrate.set_loss(node, each)
-        # Splicing a cable cuts it for a moment: that is no part of the trial.
+            self.lab.substrate.set_loss(node, link_loss)
+        # Adding the delay interrupts each link briefly, which must not count.
         self.wait_whole()
         time.sleep(5)
-        before = self._told()
+        before = self._count_failure_events()
         self.lab.faults.hog(self.nodes[0], 2, seconds)
         end = time.monotonic() + seconds
         while time.monotonic() < end:
             time.sleep(min(30.0, max(0.1, end - time.monotonic())))
-            measure.progress(f"{self._told() - before} deaths and takeovers so far")
-        told = self._told() - before
+            measure.progress(
+                f"{self._count_failure_events() - before} false failures and takeovers so far"
+            )
+        count = self._count_failure_events() - before
         self.lab.heal(None)
         self.wait_whole()
-        return told
+        return count
 
     def block_multicast(self) -> None:
         """Drop mDNS on every device, as many access points do."""
         for node in self.nodes:
-            words = ("sh", "-c", f"nft -f - <<'X'\n{DEAF}X")
-            measure.run(self.lab.command(node, words))
+            argv = ("sh", "-c", f"nft -f - <<'X'\n{DEAF}X")
+            measure.run(self.lab.command(node, argv))
 
     def start_cold(self) -> list[float]:
-        """Start all daemons anew at once; return when each saw all the others."""
+        """Restart all daemons at once; return the seconds until each saw all its peers."""
         for node in self.nodes:
             self.lab.substrate.stop_process(node, NODE_PROGRAM)
             self._status(node).unlink(missing_ok=True)
@@ -163,52 +164,54 @@ class Site:
     def _status(self, node: str) -> Path:
         return Path("/run/tutti") / self.fleet.lab.name / node / "node" / "status.json"
 
-    def _counted(self, node: str) -> float:
+    def _payload_bytes(self, node: str) -> float:
         listed = json.loads(
             measure.run(self.lab.command(node, ("nft", "-j", "list", "table", "inet", "mesh")))
         )
-        for each in listed["nftables"]:
-            for part in each.get("rule", {}).get("expr", ()):
+        for entry in listed["nftables"]:
+            for part in entry.get("rule", {}).get("expr", ()):
                 if "counter" in part:
                     counter = part["counter"]
                     return float(counter["bytes"] - HEADERS * counter["packets"])
         raise BenchFailed(f"no counter on {node}")
 
-    def _told(self) -> int:
-        """Return how many deaths and takeovers all devices have told of so far."""
+    def _count_failure_events(self) -> int:
+        """Return how many failures and takeovers the devices have reported so far."""
         kinds = {"dead", "takeover"}
-        found = 0
+        count = 0
         for node in self.nodes:
             log = self.fleet.layout.machine(node).state / "events.jsonl"
             for line in log.read_text().splitlines():
-                found += json.loads(line).get("kind") in kinds
-        return found
+                count += json.loads(line).get("kind") in kinds
+        return count
 
     def _views(self) -> dict[str, dict[str, str]]:
         return {node: sites.peers(self.fleet.lab, node) for node in self.nodes}
 
 
-def _report(
-    sent: list[float], deaths: int, cold: list[float], chosen: argparse.Namespace
-) -> Report:
-    figure = Figure(what="UDP payload sent each second", who="tutti", unit="B", values=tuple(sent))
-    start = Figure(what="cold start → sees all others", who="tutti", unit="s", values=tuple(cold))
-    mdns = "multicast blocked" if chosen.no_multicast else "with multicast"
-    bad = f"{chosen.loss:g} % loss and 50–250 ms for {chosen.minutes:g} minutes"
+def _report(sent: list[float], deaths: int, cold: list[float], args: argparse.Namespace) -> Report:
+    figure = Measurement(
+        what="UDP payload sent each second", who="tutti", unit="B", values=tuple(sent)
+    )
+    start = Measurement(
+        what="cold start → sees all others", who="tutti", unit="s", values=tuple(cold)
+    )
+    mdns = "multicast blocked" if args.no_multicast else "with multicast"
+    bad = f"{args.loss:g} % loss and 50–250 ms for {args.minutes:g} minutes"
     return Report(
         bench="mesh",
         figures=(figure, start),
         targets=(
             Target(
-                what="payload, the most talkative",
+                what="payload, busiest device",
                 value=figure.most,
                 at_most=BYTES_AT_MOST,
                 unit="B",
             ),
-            Target(what="false deaths and takeovers", value=float(deaths), at_most=0.0, unit=""),
+            Target(what="false failures and takeovers", value=float(deaths), at_most=0.0, unit=""),
             Target(
                 what="cold start, p95", value=start.percentile(0.95), at_most=COLD_AT_MOST, unit="s"
             ),
         ),
-        notes=(f"{chosen.nodes} devices; {bad}, one of them busy", f"cold start {mdns}"),
+        notes=(f"{args.nodes} devices; {bad}, one of them busy", f"cold start {mdns}"),
     )

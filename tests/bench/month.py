@@ -1,17 +1,16 @@
-"""What a device that has nothing to do costs its uplink in a month, by profile.
+"""Estimate the monthly uplink traffic of an idle device for each uplink profile.
 
-Three devices of a lab, each a site of its own, with five workloads. All TCP of their
-cables is counted, both ways and with its IP headers: that is everything they say to hub
-and broker, with encryption, pings and acknowledgements. What was seen is stretched to
-30 days.
+Three lab devices, each in its own site, run five workloads. All TCP traffic is counted in both
+directions, including IP headers. That covers everything exchanged with the hub and the broker, with
+encryption, pings and acknowledgements. The result is extrapolated to 30 days.
 
-- One at ``wan`` has always something to tell, so that its telemetry takes all that the
-  profile's budget allows, as with many workloads.
-- One at ``wan`` and one at ``metered`` tell no figures: that is the rest.
+* One ``wan`` device always has metrics to send, so it uses its whole telemetry budget, as it would
+  with many workloads.
+* One ``wan`` device and one ``metered`` device send no metrics, which shows the remaining traffic.
 
-Reports are counted by their size and as often as the profile sends them: on a machine
-where others plug devices in and out there are more. The telemetry of ``metered`` is a
-few messages a day, so its whole budget counts.
+Report traffic is computed from the report size and the profile's interval, because device hotplug
+by other users of the machine triggers extra reports. ``metered`` sends only a few telemetry
+messages a day, so its whole budget is counted.
 """
 
 import argparse
@@ -26,24 +25,24 @@ from msgspec import Struct
 
 from edge.lab.controller import LabController
 from edge.lab.layout import LabMachine
+from edge.units import DAY
 from hub.store.connect import SQLITE_FILE
 from hub.telemetry.cost import MESSAGE_OVERHEAD
 from node.settings import UPLINK_PROFILES
-from node.telemetry.budget import DAY
 from tests.bench import fleet as fleets
 from tests.bench import measure, usage
 from tests.bench.fleet import NODE_PROGRAM, Fleet
-from tests.bench.measure import Figure, Report, Target
+from tests.bench.measure import Measurement, Report, Target
 
 MONTH = 30 * DAY
 TELEMETRY_AT_MOST, METERED_AT_MOST = 5.0, 1.0
 MEGA = 1e6
 WORKLOADS = 5
-SETTLE_FOR = 400.0
-"""Seconds until what the budget had saved is spent, and the start's news are told."""
+SETTLE_TIME = 400.0
+"""Seconds until the saved-up budget is spent and the start-up events are sent."""
 NEVER = "1e9"
 GIVEN: Mapping[str, Mapping[str, str]] = {
-    "wan, telling": {
+    "wan, with metrics": {
         "UPLINK": "wan",
         "TELEMETRY_EVERY": "10",
         "TELEMETRY_BUDGET": f"{UPLINK_PROFILES['wan'].telemetry_budget:g}",
@@ -72,19 +71,19 @@ health = {{ http = "http://:80/healthz", every = "10s" }}
 
 
 class Count(Struct, frozen=True):
-    """Bytes so far: all of them, and those of reports as the hub counts them."""
+    """Bytes so far: in total, and for reports as counted by the hub."""
 
     all: int
     reports: int
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how long; `wan` has something to say every half an hour."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the duration; the `wan` profile has traffic that recurs every half hour."""
     parser.add_argument("--minutes", type=float, default=60.0)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Watch all three at once."""
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Measure all three devices over the same period."""
     with fleets.fleet("--site", "a:1,b:1,c:1") as fleet:
         nodes = dict(zip(GIVEN, fleet.layout.nodes, strict=True))
         workloads = (
@@ -94,12 +93,12 @@ def measured(chosen: argparse.Namespace) -> Report:
         text = 'name = "five"\n' + "".join(workloads)
         fleet.edgectl("deploy", fleet.lab.manifest("five", text), "--yes")
         for who, node in nodes.items():
-            _choose(fleet, node, GIVEN[who])
+            _restart_with(fleet, node, GIVEN[who])
             fleet.lab.run(node.name, COUNT)
         measure.progress("settling")
-        time.sleep(SETTLE_FOR)
+        time.sleep(SETTLE_TIME)
         before, began = _counts(fleet, nodes), time.monotonic()
-        time.sleep(chosen.minutes * 60.0)
+        time.sleep(args.minutes * 60.0)
         share = MONTH / (time.monotonic() - began) / MEGA
         after = _counts(fleet, nodes)
         rest = {
@@ -107,18 +106,18 @@ def measured(chosen: argparse.Namespace) -> Report:
             - (after[who].reports - before[who].reports) * share
             for who in nodes
         }
-        return _result(chosen, rest, _report_size(fleet.layout.hub.state))
+        return _result(args, rest, _report_size(fleet.layout.hub.state))
 
 
-def _choose(fleet: Fleet, node: LabMachine, given: Mapping[str, str]) -> None:
-    """Start a device's daemon again, as before but for these settings."""
+def _restart_with(fleet: Fleet, node: LabMachine, settings: Mapping[str, str]) -> None:
+    """Restart a device's daemon with these settings overridden."""
     pid = fleet.agent(node.name)
-    words = _strings(pid, "cmdline")
+    argv = _strings(pid, "cmdline")
     environment = dict(each.split("=", 1) for each in _strings(pid, "environ"))
-    environment |= {f"EDGE_NODE_{name}": value for name, value in given.items()}
+    environment |= {f"EDGE_NODE_{name}": value for name, value in settings.items()}
     substrate = LabController(fleet.layout)
     substrate.stop_process(node.name, NODE_PROGRAM)
-    substrate.start(node.name, NODE_PROGRAM, words, environment)
+    substrate.start(node.name, NODE_PROGRAM, argv, environment)
 
 
 def _strings(pid: int, name: str) -> tuple[str, ...]:
@@ -142,26 +141,26 @@ def _listed(fleet: Fleet, node: LabMachine) -> str:
 
 
 def _report_size(state: Path) -> int:
-    """Return the bytes of the largest report that the hub has, as it counts them."""
+    """Return the size of the largest stored report, in bytes as counted by the hub."""
     with closing(sqlite3.connect(state / SQLITE_FILE)) as database:
         ((size,),) = database.execute("select max(length(envelope)) from reports")
     return int(size) + MESSAGE_OVERHEAD
 
 
-def _result(chosen: argparse.Namespace, seen: Mapping[str, float], report: int) -> Report:
-    """``seen`` is what each device says in a month beside its reports, in MB."""
+def _result(args: argparse.Namespace, traffic: Mapping[str, float], report: int) -> Report:
+    """Build the report; ``traffic`` is each device's MB per month, excluding reports."""
     reports = {
         uplink: report * MONTH / UPLINK_PROFILES[uplink].report_every / MEGA
         for uplink in ("wan", "metered")
     }
-    telemetry = seen["wan, telling"] - seen["wan"]
+    telemetry = traffic["wan, with metrics"] - traffic["wan"]
     budget = UPLINK_PROFILES["metered"].telemetry_budget * MONTH / DAY / MEGA
     figures = {
         "wan, telemetry": telemetry,
-        "wan, pings and beacons": seen["wan"],
+        "wan, pings and beacons": traffic["wan"],
         "wan, reports": reports["wan"],
-        "metered, budget of telemetry": budget,
-        "metered, pings": seen["metered"],
+        "metered, telemetry budget": budget,
+        "metered, pings": traffic["metered"],
         "metered, reports": reports["metered"],
     }
     metered = sum(size for what, size in figures.items() if what.startswith("metered"))
@@ -172,12 +171,12 @@ def _result(chosen: argparse.Namespace, seen: Mapping[str, float], report: int) 
     return Report(
         bench="month",
         figures=tuple(
-            Figure(what=what, who="tutti", unit="MB", values=(value,))
+            Measurement(what=what, who="tutti", unit="MB", values=(value,))
             for what, value in figures.items()
         ),
         targets=tuple(
-            Target(what=f"{what}, a month", value=value, at_most=most, unit="MB")
-            for what, value, most in targets
+            Target(what=f"{what}, a month", value=value, at_most=limit, unit="MB")
+            for what, value, limit in targets
         ),
-        notes=(f"watched for {chosen.minutes:g} minutes",),
+        notes=(f"watched for {args.minutes:g} minutes",),
     )

@@ -1,10 +1,9 @@
-"""Calls by name: what the service's address costs.
+"""Measure the overhead of connecting through a service address.
 
-Each figure is a rate of new connections with one small answer each, asked by `wrk` on a
-device itself, in turns: once to the address of the service, once to that of the
-container behind it. First both are on one device, then the container is on another one.
-Last a container asks by the name of a service, and one of Docker Swarm another one over
-its overlay network, both on one machine.
+`wrk` runs on a device and measures new connections per second, each with one small response. It
+alternates between the service address and the address of the container behind it. The container is
+first on the same device, then on another one. Finally, container-to-service traffic is compared
+with container-to-container traffic on Docker Swarm's overlay network, both on one machine.
 """
 
 import argparse
@@ -13,11 +12,11 @@ import re
 from tests.bench import fleet as fleets
 from tests.bench import measure, overlay, swarm
 from tests.bench.fleet import Fleet
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support.labs import wait
 
 SAME_AT_MOST, ACROSS_AT_MOST = 1 / 0.85, 1 / 0.95
-"""Times as many connections by the container's address."""
+"""Maximum ratio of the direct connection rate to the rate through the service."""
 SHOP = """
 name = "shop"
 
@@ -41,14 +40,12 @@ command = ["sleep", "99999"]
 RATE = re.compile(r"Requests/sec:\s+([\d.]+)")
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how often, and how long."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=int, default=2, help="of each round")
+    parser.add_argument("--seconds", type=int, default=2, help="duration of each round")
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Ask a fleet of three."""
+def run_benchmark(args: argparse.Namespace) -> Report:
     with fleets.fleet("--nodes", "3") as fleet:
         fleet.pull()
         text = SHOP.format(image=fleet.image)
@@ -59,9 +56,9 @@ def measured(chosen: argparse.Namespace) -> Report:
         service = _service(fleet, near)
         own, outside = _addresses(fleet, near)
         wait(lambda: _answers(fleet, far, service), "the tunnel")
-        same = _compare(fleet, near, (service, own), chosen)
-        across = _compare(fleet, far, (service, outside), chosen)
-        overlaid = _beside_swarm(fleet, near, service, chosen)
+        same = _compare(fleet, near, (service, own), args)
+        across = _compare(fleet, far, (service, outside), args)
+        overlaid = _compare_with_swarm(fleet, near, service, args)
     return _report(same, across, overlaid)
 
 
@@ -72,14 +69,14 @@ def _service(fleet: Fleet, node: str) -> str:
 
 
 def _addresses(fleet: Fleet, node: str) -> tuple[str, str]:
-    """Return the container's address on its device, and for others."""
+    """Return the container's local address and the address that other devices use."""
     table = fleet.lab.run(node, "nft list map inet tutti inbound")
-    shape = '{{index .Config.Labels "tutti.address"}}'
-    own = fleet.lab.run(node, f"podman inspect -f '{shape}' tutti-shop_db.1_r1")
-    found = re.search(rf"([\d.]+) : {re.escape(own)}\b", table)
-    if found is None:
+    template = '{{index .Config.Labels "tutti.address"}}'
+    own = fleet.lab.run(node, f"podman inspect -f '{template}' tutti-shop_db.1_r1")
+    match = re.search(rf"([\d.]+) : {re.escape(own)}\b", table)
+    if match is None:
         raise BenchFailed(f"{own} has no address for neighbours")
-    return own, found[1]
+    return own, match[1]
 
 
 def _answers(fleet: Fleet, node: str, address: str) -> bool:
@@ -92,35 +89,35 @@ def _wrk(seconds: int, address: str) -> str:
 
 
 def _compare(
-    fleet: Fleet, node: str, addresses: tuple[str, ...], chosen: argparse.Namespace
+    fleet: Fleet, node: str, addresses: tuple[str, ...], args: argparse.Namespace
 ) -> list[list[float]]:
-    """Return the rates of each address, asked in turns."""
+    """Return the connection rates for each address, measured alternately."""
     measure.wait_quiet()
-    found: list[list[float]] = [[] for _ in addresses]
-    for _ in range(chosen.rounds):
-        for rates, address in zip(found, addresses, strict=True):
-            said = fleet.lab.run(node, _wrk(chosen.seconds, address))
-            rates.append(float(RATE.findall(said)[0]))
-    return found
+    all_rates: list[list[float]] = [[] for _ in addresses]
+    for _ in range(args.rounds):
+        for rates, address in zip(all_rates, addresses, strict=True):
+            output = fleet.lab.run(node, _wrk(args.seconds, address))
+            rates.append(float(RATE.findall(output)[0]))
+    return all_rates
 
 
-def _beside_swarm(
-    fleet: Fleet, node: str, service: str, chosen: argparse.Namespace
+def _compare_with_swarm(
+    fleet: Fleet, node: str, service: str, args: argparse.Namespace
 ) -> list[list[float]]:
-    """Return the rates of a container here, and of one of Swarm's."""
+    """Return the connection rates from a Swarm container and from a Tutti container."""
     name = f"tutti-shop_web_{node}_r1"
     pid = fleet.lab.run(node, f"podman inspect -f '{{{{.State.Pid}}}}' {name}")
-    command = f"nsenter --net=/proc/{pid}/ns/net {_wrk(chosen.seconds, service)}"
+    command = f"nsenter --net=/proc/{pid}/ns/net {_wrk(args.seconds, service)}"
     folder = fleet.folder / "s"
     ours: list[float] = []
     theirs: list[float] = []
     with swarm.swarm(folder, fleet.octet, 1, fleet.save_image()) as peer:
-        place, address = overlay.lay(peer)
+        nsenter, address = overlay.lay(peer)
         measure.wait_quiet()
-        for _ in range(chosen.rounds):
+        for _ in range(args.rounds):
             ours.append(float(RATE.findall(fleet.lab.run(node, command))[0]))
-            said = overlay.ask(place, _wrk(chosen.seconds, address))
-            theirs.append(float(RATE.findall(said)[0]))
+            output = overlay.ask(nsenter, _wrk(args.seconds, address))
+            theirs.append(float(RATE.findall(output)[0]))
     return [theirs, ours]
 
 
@@ -128,12 +125,12 @@ def _report(
     same: list[list[float]], across: list[list[float]], overlaid: list[list[float]]
 ) -> Report:
     figures = [
-        Figure(what=what, who=who, unit="/s", values=tuple(values))
+        Measurement(what=what, who=who, unit="/s", values=tuple(values))
         for what, rates in (("on one device", same), ("across devices", across))
         for who, values in zip(("by service", "by address"), rates, strict=True)
     ]
     figures += [
-        Figure(what="from a container", who=who, unit="/s", values=tuple(values))
+        Measurement(what="from a container", who=who, unit="/s", values=tuple(values))
         for who, values in zip(("swarm's overlay", "tutti"), overlaid, strict=True)
     ]
     here, there, _ = (
@@ -143,7 +140,17 @@ def _report(
         bench="net",
         figures=tuple(figures),
         targets=(
-            Target(what="by address to by service", value=here, at_most=SAME_AT_MOST, unit="x"),
-            Target(what="the same, across devices", value=there, at_most=ACROSS_AT_MOST, unit="x"),
+            Target(
+                what="by address vs. by service, on one device",
+                value=here,
+                at_most=SAME_AT_MOST,
+                unit="x",
+            ),
+            Target(
+                what="by address vs. by service, across devices",
+                value=there,
+                at_most=ACROSS_AT_MOST,
+                unit="x",
+            ),
         ),
     )

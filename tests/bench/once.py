@@ -1,14 +1,14 @@
-"""A schedule that is to run once in a site: how many of its moments ran twice.
+"""Count duplicate runs of a schedule that must run once per site.
 
-In virtual time, on the real leases, votes and records of runs; the job is ``strict``,
-has no retries, and is due every minute of a wall clock that runs six times as fast.
-Sites of 2 to 5 devices lose up to 30 % of their datagrams and delay them up to a
-second. About every third moment a device loses its power or the site splits, and as
-often some device claims the job, whether its holder lives or not: worse than any
-verdict of the mesh. Programs and Podman are invented.
+The simulation uses virtual time and the real lease, voting and run record code. The job is
+``strict``, has no retries, and is due every minute on a wall clock that runs six times as fast.
+Sites of 2 to 5 devices lose up to 30 % of their datagrams and delay them by up to a second. At
+about every third scheduled time (*moment*), a device loses power or the site is partitioned.
+Equally often, a device claims the job even if its holder is alive, which is worse than anything the
+mesh would do. The containers and Podman are simulated.
 
-To show that doubles would be seen, a tenth as many moments are played with devices that
-do not listen to what the voters wrote down.
+As a control, a tenth as many moments are simulated with devices that ignore the voters' notes. This
+shows that duplicates would be detected.
 """
 
 import argparse
@@ -29,7 +29,7 @@ from node.lease import protocol
 from node.lease.manager import AddressedLeaseMessage, DesiredLease, LeaseManager
 from node.lease.protocol import Voter
 from tests.bench import measure
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support.replicas import a_container, a_replica, a_workload, exited
 
 SLOT, LEASE, EPOCH = Slot("web/web.1"), 8.0, 1_800_000_000.0
@@ -40,32 +40,32 @@ JOB = a_replica(
 )
 STEP, FASTER = 0.5, 6.0
 STEPS = round(60.0 / FASTER / STEP)
-"""From one moment to the next."""
+"""Simulation steps between two scheduled times."""
 MOMENTS = 50
-"""In the life of one site."""
+"""Scheduled times per simulated site."""
 OFTEN = 1 / (3 * STEPS)
 LASTS, WORKS = (0.5, 15.0), (0.5, 6.0)
-"""Seconds of a fault, and of a run."""
+"""Ranges, in seconds."""
 
 
 @dataclass(kw_only=True)
 class Device:
-    """One device; a power cut leaves its disk, and its voter's terms and notes."""
+    """A simulated device. Its disk and its voter's terms and notes survive a power cut."""
 
     leasing: LeaseManager
     disk: SimDisk
     runs: SimRuns = field(init=False)
     term: int = 0
-    """In which it wants the job, 0 while it does not."""
+    """The term in which it claims the job, or 0 if it does not."""
     container: Container | None = None
     ends_at: float = 0.0
     asked: str = ""
-    """What the voters are to write down."""
+    """The note that the voters have been asked to record."""
     boots_at: float = 0.0
 
 
 class Site:
-    """Devices that all vote, their network, and their bad luck."""
+    """A simulated site in which every device votes, with its network and random faults."""
 
     def __init__(self, seed: int, *, has_notes: bool = True) -> None:
         self.rng, self.has_notes, self.now = Random(seed), has_notes, 0.0
@@ -83,15 +83,15 @@ class Site:
         self.devices[self.names[0]].term = self.term
 
     def play(self) -> "Site":
-        """Let all its moments pass."""
+        """Simulate all of the site's scheduled times."""
         for step in range(MOMENTS * STEPS):
             self.now = step * STEP
-            self._befall()
+            self._inject_faults()
             self._deliver()
             for name, device in self.devices.items():
                 if self.now >= device.boots_at:
-                    self._work(device)
-                    self._ask(name, device)
+                    self._step_job(device)
+                    self._step_lease(name, device)
         return self
 
     def _boot(self, voter: Voter, disk: SimDisk) -> Device:
@@ -112,7 +112,7 @@ class Site:
         )
         return device
 
-    def _befall(self) -> None:
+    def _inject_faults(self) -> None:
         rng, name = self.rng, self.rng.choice(self.names)
         if rng.random() < OFTEN:
             self.term += 1
@@ -128,14 +128,14 @@ class Site:
             return
         self.faults["power cuts"] += 1
         old = self.devices[name]
-        kept = old.leasing.voter
-        voter = Voter(me=name, longest_lease=LEASE, terms=kept.terms, notes=kept.notes)
+        old_voter = old.leasing.voter
+        voter = Voter(me=name, longest_lease=LEASE, terms=old_voter.terms, notes=old_voter.notes)
         voter.abstain(until)
         new = self._boot(voter, old.disk)
         new.boots_at, new.term = until, old.term
 
-    def _post(self, sender: str, mail: list[AddressedLeaseMessage]) -> None:
-        for to, message in mail:
+    def _send(self, sender: str, messages: list[AddressedLeaseMessage]) -> None:
+        for to, message in messages:
             is_across = (sender in self.apart) != (to in self.apart)
             is_cut = is_across and self.now < self.heals_at
             if not is_cut and self.rng.random() >= self.loss:
@@ -148,38 +148,38 @@ class Site:
         for _, sender, to, body in due:
             device, message = self.devices[to], protocol.decode(body)
             if message is not None and self.now >= device.boots_at:
-                self._post(to, device.leasing.receive(sender, message, self.now))
+                self._send(to, device.leasing.receive(sender, message, self.now))
 
-    def _ask(self, name: str, device: Device) -> None:
-        """Keep a lease or get one; give way to a higher term that voters name."""
+    def _step_lease(self, name: str, device: Device) -> None:
+        """Acquire or renew the lease; yield to a higher term reported by the voters."""
         denial = device.leasing.conflicting_holder(SLOT)
         if denial is not None and denial[1] > device.term:
             device.term = 0
         if device.term and self.term > device.term and self.rng.random() < 0.1:
-            device.term = 0  # it has heard of the newer claim
-        wanted = {SLOT: DesiredLease(term=device.term, lease=LEASE)} if device.term else {}
+            device.term = 0  # it has learnt of the newer claim
+        desired = {SLOT: DesiredLease(term=device.term, lease=LEASE)} if device.term else {}
         is_running = device.container is not None and device.container.is_running
         running = frozenset({SLOT} if is_running else ())
-        self._post(name, device.leasing.step(wanted, running, self.now))
+        self._send(name, device.leasing.step(desired, running, self.now))
 
-    def _work(self, device: Device) -> None:
-        """Do what the daemon's loop, Podman and the guard do."""
+    def _step_job(self, device: Device) -> None:
+        """Simulate the daemon's loop, Podman and the guard."""
         note = device.leasing.notes(self.now).get(SLOT)
-        held = device.container
-        if held and held.is_running and (note is None or self.now >= device.ends_at):
+        container = device.container
+        if container and container.is_running and (note is None or self.now >= device.ends_at):
             code = 137 if note is None else 0
-            held = device.container = exited(held, code, started_at=1, exited_at=2)
+            container = device.container = exited(container, code, started_at=1, exited_at=2)
         if note is None:
             device.asked = ""
             return
         job = replace(JOB, note=note if self.has_notes else "")
         busy = frozenset({SLOT} if device.asked else ())
-        (due,) = device.runs.advance([job], [held] if held else [], busy, {})
+        (due,) = device.runs.advance([job], [container] if container else [], busy, {})
         if due.attempt is not None and not device.runs.states[SLOT].has_started:
             self._start(device, due)
 
     def _start(self, device: Device, due: Replica) -> None:
-        """Start what is due, as soon as a majority has written that down."""
+        """Start the due run once a majority has recorded it."""
         assert due.attempt is not None
         if not device.asked:
             device.asked = device.runs.start_note(SLOT)
@@ -191,38 +191,37 @@ class Site:
             self.starts[schedule.parse_run_time(due.attempt.run.partition("@")[2])] += 1
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how many moments, and from which seed on."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--moments", type=int, default=10_000)
     parser.add_argument("--first", type=int, default=1)
 
 
 def counted(first: int, moments: int, *, has_notes: bool = True) -> Counter[str]:
-    """Play sites until so many moments had a run; count what came of them."""
-    found: Counter[str] = Counter()
-    while found["moments that ran"] < moments:
-        site = Site(first + found["sites"], has_notes=has_notes).play()
-        found.update(site.faults)
-        found["sites"] += 1
-        found["moments"] += MOMENTS - 1  # the first one is when it was signed
-        found["moments that ran"] += len(site.starts)
-        found["doubles"] += sum(each > 1 for each in site.starts.values())
-        if found["moments"] > 10 * (found["moments that ran"] + MOMENTS):
-            raise BenchFailed("cannot count doubles: hardly any moment has a run")
-    return found
+    """Simulate sites until ``moments`` scheduled times have had a run; return the counts."""
+    counts: Counter[str] = Counter()
+    while counts["moments that ran"] < moments:
+        site = Site(first + counts["sites"], has_notes=has_notes).play()
+        counts.update(site.faults)
+        counts["sites"] += 1
+        counts["moments"] += MOMENTS - 1  # the first is the time at which the job was signed
+        counts["moments that ran"] += len(site.starts)
+        counts["doubles"] += sum(each > 1 for each in site.starts.values())
+        if counts["moments"] > 10 * (counts["moments that ran"] + MOMENTS):
+            raise BenchFailed("cannot count duplicates: almost no scheduled time had a run")
+    return counts
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Play with the voters' notes, and without."""
-    measure.progress(f"until {chosen.moments} moments had a run")
-    real = counted(chosen.first, chosen.moments)
-    deaf = counted(chosen.first, chosen.moments // 10, has_notes=False)
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Simulate with and without the voters' notes."""
+    measure.progress(f"simulating until {args.moments} scheduled times have had a run")
+    real = counted(args.first, args.moments)
+    control = counted(args.first, args.moments // 10, has_notes=False)
     return Report(
         bench="once",
         figures=tuple(
-            Figure(what=what, who=who, unit="", values=(count,))
-            for who, found in (("tutti", real), ("no notes", deaf))
-            for what, count in sorted(found.items())
+            Measurement(what=what, who=who, unit="", values=(count,))
+            for who, counts in (("tutti", real), ("no notes", control))
+            for what, count in sorted(counts.items())
         ),
-        targets=(Target(what="doubles", value=real["doubles"], at_most=0, unit=""),),
+        targets=(Target(what="duplicate runs", value=real["doubles"], at_most=0, unit=""),),
     )

@@ -1,6 +1,6 @@
-"""Docker Swarm's overlay network on one machine: a container asks another one.
+"""Two containers on Docker Swarm's overlay network, on one machine.
 
-By the container's address, which is Swarm's ``dnsrr``: a service's own address and the
+The client uses the container's address (Swarm's ``dnsrr`` mode), because a service address and the
 routing mesh need IPVS, which not every kernel has.
 """
 
@@ -13,23 +13,23 @@ from tests.bench.swarm import IMAGE, Swarm
 NETWORK, SERVICE = "bench", "pair"
 
 
-def lay(made: Swarm) -> tuple[tuple[str, ...], str]:
-    """Start two containers; return how to enter the first, and where the second is."""
-    made.docker("network", "create", "--driver", "overlay", NETWORK)
-    words = ("service", "create", "--detach", "--no-resolve-image", "--name", SERVICE)
-    how = ("--network", NETWORK, "--endpoint-mode", "dnsrr", "--replicas", "2")
-    made.docker(*words, *how, IMAGE)
-    made.wait_converged(SERVICE, 2)
-    asking, answering = made.containers()
-    first = swarm.first_inside(made.daemons[0].pid)
+def lay(cluster: Swarm) -> tuple[tuple[str, ...], str]:
+    """Start two containers; return the client's nsenter prefix and the server's address."""
+    cluster.docker("network", "create", "--driver", "overlay", NETWORK)
+    argv = ("service", "create", "--detach", "--no-resolve-image", "--name", SERVICE)
+    options = ("--network", NETWORK, "--endpoint-mode", "dnsrr", "--replicas", "2")
+    cluster.docker(*argv, *options, IMAGE)
+    cluster.wait_converged(SERVICE, 2)
+    client, server = cluster.containers()
+    first = swarm.first_inside(cluster.daemons[0].pid)
     inside = ("nsenter", f"--target={first}", "--mount", "--pid")
-    net = f"--net=/proc/{asking['State']['Pid']}/ns/net"
-    networks = answering["NetworkSettings"]["Networks"]
+    net = f"--net=/proc/{client['State']['Pid']}/ns/net"
+    networks = server["NetworkSettings"]["Networks"]
     if not networks.get(NETWORK, {}).get("IPAddress"):
         raise BenchFailed(f"no address in the overlay: {json.dumps(networks)}")
     return (*inside, "nsenter", net), networks[NETWORK]["IPAddress"]
 
 
-def ask(place: tuple[str, ...], command: str) -> str:
-    """Run a shell command in the network of the asking container."""
-    return run((*place, "sh", "-c", command))
+def ask(nsenter: tuple[str, ...], command: str) -> str:
+    """Run a shell command in the client container's network namespace."""
+    return run((*nsenter, "sh", "-c", command))

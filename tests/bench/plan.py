@@ -1,8 +1,8 @@
-"""`edgectl plan` of the next version for a thousand devices, as a person types it.
+"""Time `edgectl plan` of a new revision for 1,000 devices.
 
-A real hub, broker and registry; the devices are puppets, which enrol, connect and
-report that they run version 1. The plan names every device, its wave and its pull. The
-time is from Enter to the end of the command.
+The hub, broker and registry are real. The devices are fakes that enrol, connect and report revision
+1 as running. The plan lists every device with its wave and its image pull. The time covers the
+whole command.
 """
 
 import argparse
@@ -13,15 +13,15 @@ import time
 from pathlib import Path
 
 from tests.bench import measure
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support import hubs, puppets, registries
 from tests.support.hubs import Site
 from tests.support.puppets import Stage
 from tests.support.registries import Registry
 
-AT_MOST = 2.0
+LIMIT = 2.0
 TOLD_EVERY = 100
-WITHIN = 300.0
+TIMEOUT = 300.0
 MANIFEST = """
 name = "web"
 
@@ -38,14 +38,12 @@ max_unavailable = "5%"
 """
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how large and how often."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--devices", type=int, default=1000)
     parser.add_argument("--rounds", type=int, default=7)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Bring the fleet up, then plan."""
+def run_benchmark(args: argparse.Namespace) -> Report:
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
@@ -54,23 +52,22 @@ def measured(chosen: argparse.Namespace) -> Report:
     ):
         for tag in ("1", "2"):
             registry.image("web", tag)
-        enrol(stage, found(site, chosen.devices), chosen.devices)
-        words = (_manifest(site, registry, "1"), "--yes", "--timeout", "1s")
-        site.edgectl("deploy", *words, code=7)  # it goes on; the puppets are slow
-        wait_all_run(site, chosen.devices)
+        enrol(stage, found(site, args.devices), args.devices)
+        argv = (_manifest(site, registry, "1"), "--yes", "--timeout", "1s")
+        site.edgectl("deploy", *argv, code=7)  # the fake devices are slow; the rollout continues
+        wait_all_run(site, args.devices)
         path = _manifest(site, registry, "2", ROLLOUT)
-        took = [_timed(site, path, chosen.devices) for _ in range(chosen.rounds)]
-    what = f"edgectl plan for {chosen.devices} devices"
-    figure = Figure(what=what, who="tutti", unit="s", values=tuple(took))
-    target = Target(what=what, value=figure.median, at_most=AT_MOST, unit="s")
+        took = [_time_plan(site, path, args.devices) for _ in range(args.rounds)]
+    what = f"edgectl plan for {args.devices} devices"
+    figure = Measurement(what=what, who="tutti", unit="s", values=tuple(took))
+    target = Target(what=what, value=figure.median, at_most=LIMIT, unit="s")
     return Report(bench="plan", figures=(figure,), targets=(target,))
 
 
-def folder_in(above: Path, name: str) -> Path:
-    """Return a new folder."""
-    made = above / name
-    made.mkdir()
-    return made
+def folder_in(parent: Path, name: str) -> Path:
+    folder = parent / name
+    folder.mkdir()
+    return folder
 
 
 def _manifest(site: Site, registry: Registry, tag: str, more: str = "") -> str:
@@ -80,17 +77,17 @@ def _manifest(site: Site, registry: Registry, tag: str, more: str = "") -> str:
 
 
 def found(site: Site, devices: int) -> str:
-    """Found a fleet and start its hub; return a join file for so many devices."""
+    """Create a fleet and start its hub; return a join file for that many devices."""
     site.edgectl("fleet", "init", "shop", "--no-passphrase")
-    proof = site.init()
+    fingerprint = site.init()
     site.start()
-    site.edgectl("hub", "adopt", site.url, "--fingerprint", proof)
-    words = ("token", "create", "--site", "s", "--uses", str(devices))
-    return site.edgectl(*words).stdout
+    site.edgectl("hub", "adopt", site.url, "--fingerprint", fingerprint)
+    argv = ("token", "create", "--site", "s", "--uses", str(devices))
+    return site.edgectl(*argv).stdout
 
 
 def enrol(stage: Stage, join: str, devices: int) -> None:
-    """Enrol so many devices one after the other."""
+    """Enrol the devices one after another."""
     for number in range(1, devices + 1):
         stage.join(f"n{number}", join)
         if number % TOLD_EVERY == 0:
@@ -98,24 +95,24 @@ def enrol(stage: Stage, join: str, devices: int) -> None:
 
 
 def wait_all_run(site: Site, devices: int) -> None:
-    """Wait until so many replicas of the deployment are healthy."""
-    end = time.monotonic() + WITHIN
+    """Wait until that many replicas of the deployment are healthy."""
+    end = time.monotonic() + TIMEOUT
     while (count := sum(row["healthy"] for row in site.rows("ps", "web"))) < devices:
-        measure.progress(f"{count} of {devices} devices run version 1")
+        measure.progress(f"{count} of {devices} devices run revision 1")
         if time.monotonic() > end:
-            raise BenchFailed(f"only {count} devices run version 1")
+            raise BenchFailed(f"only {count} devices run revision 1")
         time.sleep(1)
 
 
-def _timed(site: Site, path: str, devices: int) -> float:
+def _time_plan(site: Site, path: str, devices: int) -> float:
     measure.wait_quiet()
     home = {**os.environ, "EDGE_HOME": str(site.home)}
     environment = measure.compiled(home, site.folder)
     began = time.monotonic()
-    told = measure.run((*measure.EDGECTL, "plan", path, "-o", "json"), env=environment)
+    output = measure.run((*measure.EDGECTL, "plan", path, "-o", "json"), env=environment)
     took = time.monotonic() - began
-    shown = json.loads(told)
-    if len(shown["changes"]) != devices:
-        raise BenchFailed(f"the plan names {len(shown['changes'])} devices")
+    plan = json.loads(output)
+    if len(plan["changes"]) != devices:
+        raise BenchFailed(f"the plan names {len(plan['changes'])} devices")
     measure.progress(f"{took:.2f} s")
     return took

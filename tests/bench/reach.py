@@ -1,9 +1,8 @@
-"""A line to a program in a container and back: what a person feels who types.
+"""Measure the round-trip latency of an interactive `edgectl exec` session.
 
-``cat`` runs in the container for all rounds: once under `edgectl exec`, by way of the
-hub and its broker, and once under ``podman exec`` on the device itself. The difference
-is what the way and its seals cost. The first figure of each is from Enter to the end of
-a command that does nothing.
+``cat`` echoes lines inside the container: once under `edgectl exec`, through the hub and its
+broker, and once under ``podman exec`` on the device. The difference is the cost of that route and
+its encryption. The total time of a no-op command is also measured for both.
 """
 
 import argparse
@@ -15,46 +14,44 @@ from collections.abc import Sequence
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
-from tests.bench.measure import Figure, Report, Target
+from tests.bench.measure import Measurement, Report, Target
 
-AT_MOST = 0.1
+LIMIT = 0.1
 NAME = "bench"
 LINE = b"ls -l /var/lib\n"
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how often."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=200)
     parser.add_argument("--commands", type=int, default=10)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Ask both in turns, on the same device."""
+def run_benchmark(args: argparse.Namespace) -> Report:
     with fleets.fleet("--nodes", "1") as fleet:
         fleet.edgectl("deploy", fleet.web(NAME, 1, health=False), "--yes")
         (container,) = fleet.containers(NAME)
         device = [*measure.EDGECTL, "lab", "exec", "--name", fleet.lab.name, "n1", "--"]
-        ways = {
+        commands = {
             "edgectl exec": [*measure.EDGECTL, "exec", "-i", NAME, "--"],
             "podman exec": [*device, "podman", "exec", "-i", container["Id"]],
         }
         measure.wait_quiet()
         figures = []
-        for who, way in ways.items():
-            took = _lines(fleet, way, chosen.rounds)
-            figures.append(_figure("a line there and back", who, took))
-        for who, way in ways.items():
-            took = [_command(fleet, way) for _ in range(chosen.commands)]
-            figures.append(_figure("a command that does nothing", who, took))
+        for who, prefix in commands.items():
+            took = _time_round_trips(fleet, prefix, args.rounds)
+            figures.append(_measurement("round trip of a line", who, took))
+        for who, prefix in commands.items():
+            took = [_time_noop(fleet, prefix) for _ in range(args.commands)]
+            figures.append(_measurement("no-op command", who, took))
     target = Target(
-        what="a line there and back, median", value=figures[0].median, at_most=AT_MOST, unit="s"
+        what="round trip of a line, median", value=figures[0].median, at_most=LIMIT, unit="s"
     )
     return Report(bench="reach", figures=tuple(figures), targets=(target,))
 
 
-def _lines(fleet: Fleet, way: Sequence[str], rounds: int) -> list[float]:
+def _time_round_trips(fleet: Fleet, prefix: Sequence[str], rounds: int) -> list[float]:
     with subprocess.Popen(
-        [*way, "cat"],
+        [*prefix, "cat"],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         env=fleet.lab.environment,
@@ -62,26 +59,26 @@ def _lines(fleet: Fleet, way: Sequence[str], rounds: int) -> list[float]:
     ) as cat:
         assert cat.stdin is not None
         assert cat.stdout is not None
-        took = [_line(cat.stdin.fileno(), cat.stdout.fileno()) for _ in range(rounds)]
+        took = [_time_round_trip(cat.stdin.fileno(), cat.stdout.fileno()) for _ in range(rounds)]
         cat.stdin.close()
-    return took[1:]  # the first one waits until all of it has begun
+    return took[1:]  # the first includes the session's start-up
 
 
-def _line(there: int, back: int) -> float:
-    began, said = time.monotonic(), b""
-    os.write(there, LINE)
-    while len(said) < len(LINE):
-        said += os.read(back, len(LINE))
+def _time_round_trip(write_fd: int, read_fd: int) -> float:
+    began, echoed = time.monotonic(), b""
+    os.write(write_fd, LINE)
+    while len(echoed) < len(LINE):
+        echoed += os.read(read_fd, len(LINE))
     return time.monotonic() - began
 
 
-def _command(fleet: Fleet, way: Sequence[str]) -> float:
+def _time_noop(fleet: Fleet, prefix: Sequence[str]) -> float:
     began = time.monotonic()
     subprocess.run(
-        [*way, "sh", "-c", ":"], env=fleet.lab.environment, check=True, stdin=subprocess.DEVNULL
+        [*prefix, "sh", "-c", ":"], env=fleet.lab.environment, check=True, stdin=subprocess.DEVNULL
     )
     return time.monotonic() - began
 
 
-def _figure(what: str, who: str, values: list[float]) -> Figure:
-    return Figure(what=what, who=who, unit="s", values=tuple(values))
+def _measurement(what: str, who: str, values: list[float]) -> Measurement:
+    return Measurement(what=what, who=who, unit="s", values=tuple(values))

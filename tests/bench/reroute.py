@@ -1,10 +1,9 @@
-"""Calls by name while replicas are replaced and moved: how many fail.
+"""Count failed service requests while replicas are replaced and moved.
 
-Four clients on a device call a service of three replicas all the time, each call a new
-connection, while new versions come (by turns, with a canary first, as a second set that
-is promoted) and a device is drained. Beside that a container asks DNS for its name.
-At last the hub is cut off and devices are lost: how long after a new replica answers do
-calls by name reach it?
+Four clients on one device continuously call a service with three replicas, using a new connection
+each time. Meanwhile new revisions roll out (rolling, canary and blue-green) and a device is
+drained. DNS latency is measured from inside a container. Finally, the hub is disconnected and
+devices are killed, to measure how long the service address takes to reach a new replica.
 """
 
 import argparse
@@ -21,7 +20,7 @@ from edge.lab.layout import BROKER, HUB
 from tests.bench import answers, caller, measure
 from tests.bench import fleet as fleets
 from tests.bench.fleet import Fleet
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support.labs import wait
 
 CALLS = 50_000
@@ -87,29 +86,30 @@ print(*took)
 """
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how many."""
-    parser.add_argument("--calls", type=int, default=CALLS, help="at least")
-    parser.add_argument("--losses", type=int, default=5, help="of a device")
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--calls", type=int, default=CALLS, help="minimum number of requests")
+    parser.add_argument("--losses", type=int, default=5, help="number of device failures")
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Change a fleet of three, again and again, until there were enough calls."""
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Keep updating a three-device fleet until enough requests have been sent."""
     with fleets.fleet("--nodes", "3") as fleet:
         fleet.pull()
         _deploy(fleet, 0, '"rolling"')
         address = _address(fleet)
         ask = f"curl -s -o /dev/null -m 2 http://{address}/ && echo yes || true"
         wait(lambda: fleet.lab.run("n1", ask) == "yes", "the service to answer")
-        asked = _questions(fleet)
-        called, turns = {"answered": 0}, 0
-        while sum(called.values()) < chosen.calls:
+        dns_times = _time_dns(fleet)
+        outcomes, turns = {"answered": 0}, 0
+        while sum(outcomes.values()) < args.calls:
             turns += 1
-            found = _called(fleet, address, turns)
-            called = {k: called.get(k, 0) + found.get(k, 0) for k in called | found}
-            measure.progress(f"turn {turns}: {called}")
-        late = _lose(fleet, chosen.losses)
-    return _report(called, turns, asked, late)
+            round_outcomes = _call_during_changes(fleet, address, turns)
+            outcomes = {
+                k: outcomes.get(k, 0) + round_outcomes.get(k, 0) for k in outcomes | round_outcomes
+            }
+            measure.progress(f"round {turns}: {outcomes}")
+        delays = _measure_reroute(fleet, args.losses)
+    return _report(outcomes, turns, dns_times, delays)
 
 
 def _deploy(fleet: Fleet, turn: int, strategy: str) -> None:
@@ -122,12 +122,12 @@ def _address(fleet: Fleet) -> str:
     return str(row["address"])
 
 
-def _called(fleet: Fleet, address: str, turn: int) -> dict[str, int]:
-    """Return how calls from a device ended while everything else changed."""
-    until, said = fleet.folder / "calling", list[str]()
+def _call_during_changes(fleet: Fleet, address: str, turn: int) -> dict[str, int]:
+    """Send requests during three rollouts and a drain; return the outcome counts."""
+    until, outputs = fleet.folder / "calling", list[str]()
     until.touch()
-    words = shlex.join((sys.executable, caller.__file__, address, str(until)))
-    calling = threading.Thread(target=lambda: said.append(fleet.lab.run("n1", words)))
+    argv = shlex.join((sys.executable, caller.__file__, address, str(until)))
+    calling = threading.Thread(target=lambda: outputs.append(fleet.lab.run("n1", argv)))
     calling.start()
     try:
         _deploy(fleet, 3 * turn, '"rolling"')
@@ -140,13 +140,13 @@ def _called(fleet: Fleet, address: str, turn: int) -> dict[str, int]:
     finally:
         until.unlink()
         calling.join()
-    if not said:
-        raise BenchFailed("the clients said nothing")
-    return dict(json.loads(said[0]))
+    if not outputs:
+        raise BenchFailed("the clients printed no result")
+    return dict(json.loads(outputs[0]))
 
 
-def _lose(fleet: Fleet, losses: int) -> list[float]:
-    """Return how much later than itself a replica elsewhere is reached by name."""
+def _measure_reroute(fleet: Fleet, losses: int) -> list[float]:
+    """Return the delays between a new replica responding and the service reaching it."""
     fleet.edgectl("delete", "shop")
     text = ONE.format(image=fleet.image)
     fleet.edgectl("deploy", fleet.lab.manifest("one", text), "--yes")
@@ -155,51 +155,58 @@ def _lose(fleet: Fleet, losses: int) -> list[float]:
     for machine in (HUB, BROKER):
         lab.substrate.cut(machine)
     addresses = {each.name: each.address for each in fleet.layout.nodes}
-    found: list[float] = []
+    delays: list[float] = []
     for _ in range(losses):
         time.sleep(SETTLES_FOR)
-        has = next(n for n, at in addresses.items() if answers.answers(at, PORT))
-        others = sorted(addresses.keys() - {has})
-        places = " ".join(addresses[each] for each in others)
+        holder = next(n for n, at in addresses.items() if answers.answers(at, PORT))
+        others = sorted(addresses.keys() - {holder})
+        targets = " ".join(addresses[each] for each in others)
         script = Path(caller.__file__).with_name("follow.py")
         program = shlex.join((sys.executable, str(script)))
-        words = f"{program} {row['address']} {PORT} {places}"
-        said: list[str] = []
-        asking = threading.Thread(
-            target=lambda w=words, o=others, s=said: s.append(fleet.lab.run(o[0], w))
+        argv = f"{program} {row['address']} {PORT} {targets}"
+        outputs: list[str] = []
+        poller = threading.Thread(
+            target=lambda w=argv, o=others, s=outputs: s.append(fleet.lab.run(o[0], w))
         )
-        asking.start()
+        poller.start()
         time.sleep(BEGINS_WITHIN)
-        lab.substrate.cut(has)
-        lab.substrate.kill(has)
-        asking.join()
-        found.append(float(said[0]))
-        lab.boot(has)
-        lab.substrate.heal(has)
-    return found
+        lab.substrate.cut(holder)
+        lab.substrate.kill(holder)
+        poller.join()
+        delays.append(float(outputs[0]))
+        lab.boot(holder)
+        lab.substrate.heal(holder)
+    return delays
 
 
-def _questions(fleet: Fleet) -> list[float]:
-    """Return how long DNS took, asked from inside a container."""
+def _time_dns(fleet: Fleet) -> list[float]:
+    """Return DNS response times in ms, measured inside a container."""
     pid = fleet.lab.run("n1", "podman inspect -f '{{.State.Pid}}' tutti-shop_web_n1_r1")
     script = fleet.folder / "ask.py"
     script.write_text(ASK.format(count=QUESTIONS))
-    words = f"nsenter --net=/proc/{pid}/ns/net {shlex.quote(sys.executable)} {script}"
-    return [1000 * float(each) for each in fleet.lab.run("n1", words).split()]
+    argv = f"nsenter --net=/proc/{pid}/ns/net {shlex.quote(sys.executable)} {script}"
+    return [1000 * float(each) for each in fleet.lab.run("n1", argv).split()]
 
 
-def _report(called: dict[str, int], turns: int, asked: list[float], late: list[float]) -> Report:
-    values = tuple(asked)
-    figure = Figure(what="a name, by DNS", who="dnsmasq", unit="ms", values=values)
-    failed = sum(called.values()) - called["answered"]
-    slowest = sorted(asked)[len(asked) * 99 // 100]
+def _report(
+    outcomes: dict[str, int], turns: int, dns_times: list[float], delays: list[float]
+) -> Report:
+    values = tuple(dns_times)
+    figure = Measurement(what="DNS lookup", who="dnsmasq", unit="ms", values=values)
+    failed = sum(outcomes.values()) - outcomes["answered"]
+    slowest = sorted(dns_times)[len(dns_times) * 99 // 100]
     return Report(
         bench="reroute",
-        figures=(figure, Figure(what="after a loss", who="by name", unit="s", values=tuple(late))),
+        figures=(
+            figure,
+            Measurement(
+                what="reroute delay after failover", who="by name", unit="s", values=tuple(delays)
+            ),
+        ),
         targets=(
             Target(what="failed calls", value=failed, at_most=0, unit=""),
             Target(what="DNS, p99", value=slowest, at_most=DNS_AT_MOST, unit="ms"),
-            Target(what="by name", value=max(late), at_most=LATE_AT_MOST, unit="s"),
+            Target(what="reroute delay, max", value=max(delays), at_most=LATE_AT_MOST, unit="s"),
         ),
-        notes=(f"{sum(called.values())} calls in {turns} turns: {called}",),
+        notes=(f"{sum(outcomes.values())} calls in {turns} rounds: {outcomes}",),
     )

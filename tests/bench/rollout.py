@@ -1,16 +1,15 @@
-"""A new version on three devices, one after the other, under constant load.
+"""Time a rolling update of three devices under constant load, against Swarm.
 
-The image is there; what changes is a value of the environment. Each device has to be
-healthy for ``--healthy-for`` seconds before the next one begins. The time is from Enter
-to the end of ``edgectl deploy``. *Beyond* is what is left for each device when the time
-it had to be healthy is taken off.
+The image is already pulled; only an environment variable changes. Each device must be healthy for
+``--healthy-for`` seconds before the next one starts. The time covers the whole ``edgectl deploy``.
+*Beyond healthy_for* is the time per device minus that wait.
 
-Swarm has the same three machines, one service with its host port, `service update` with
-one task at a time. It never waits for a task to stay healthy before it goes on, so it
-is measured twice: with a delay between two tasks as long as ours waits, and as it is.
+Swarm gets three machines and one service with a host port, updated one task at a time by `service
+update`. It does not wait for a task to stay healthy, so it is measured twice: with an equally long
+delay between tasks, and without one.
 
-Meanwhile two clients ask all the time, each with all three addresses; a request fails
-when none of them answers.
+Two clients send requests throughout, each trying all three addresses. A request fails if none of
+them responds.
 """
 
 import argparse
@@ -22,14 +21,14 @@ from pathlib import Path
 from tests.bench import fleet as fleets
 from tests.bench import measure, swarm
 from tests.bench.fleet import Fleet
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.swarm import Swarm
 from tests.support import clients
 from tests.support.clients import Load
 
 DEVICES = 3
 BEYOND_AT_MOST = 2.0
-WITHIN = 120.0
+TIMEOUT = 120.0
 SERVICE = "web"
 ROLLOUT = """
 [rollout]
@@ -39,54 +38,54 @@ healthy_for = "{healthy_for:g}s"
 """
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how often."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--swarm-rounds", type=int, default=5)
     parser.add_argument("--healthy-for", type=float, default=2.0, help="seconds")
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Change versions of ours, then of Swarm's."""
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Measure rolling updates in Tutti, then in Swarm."""
     with fleets.fleet("--nodes", str(DEVICES)) as fleet:
         fleet.pull()
-        ours, load = _ours(fleet, chosen)
-    waiting, plain = _theirs(chosen) if chosen.swarm_rounds else ([], [])
-    return _report(chosen, ours, load, (waiting, plain))
+        ours, load = _measure_tutti(fleet, args)
+    waiting, plain = _measure_swarm(args) if args.swarm_rounds else ([], [])
+    return _report(args, ours, load, (waiting, plain))
 
 
-def _ours(fleet: Fleet, chosen: argparse.Namespace) -> tuple[list[float], Load]:
+def _measure_tutti(fleet: Fleet, args: argparse.Namespace) -> tuple[list[float], Load]:
     fleet.edgectl("deploy", fleet.web(SERVICE, DEVICES, health=True), "--yes")
-    limits = ROLLOUT.format(healthy_for=chosen.healthy_for)
+    limits = ROLLOUT.format(healthy_for=args.healthy_for)
     with clients.load(fleet.addresses) as load:
         took = [
             _timed(
-                lambda n=turn: fleet.edgectl("deploy", _next(fleet, n, limits), "--yes"), "tutti"
+                lambda n=turn: fleet.edgectl("deploy", _next_manifest(fleet, n, limits), "--yes"),
+                "tutti",
             )
-            for turn in range(chosen.rounds)
+            for turn in range(args.rounds)
         ]
     return took, load
 
 
-def _next(fleet: Fleet, turn: int, limits: str) -> str:
-    """Write the manifest of the next version; return its path."""
+def _next_manifest(fleet: Fleet, turn: int, limits: str) -> str:
+    """Write the manifest of the next revision; return its path."""
     path = Path(fleet.web(SERVICE, DEVICES, health=True))
     text = path.read_text().replace('"hello"', f'"hello {turn}"')
     return fleet.lab.manifest(SERVICE, text + limits)
 
 
-def _theirs(chosen: argparse.Namespace) -> tuple[list[float], list[float]]:
-    with fleets.fleet("--nodes", "1") as room:
-        archive = room.save_image()
-        with swarm.swarm(room.folder / "s", room.octet, DEVICES, archive) as peer:
+def _measure_swarm(args: argparse.Namespace) -> tuple[list[float], list[float]]:
+    with fleets.fleet("--nodes", "1") as host_lab:
+        archive = host_lab.save_image()
+        with swarm.swarm(host_lab.folder / "s", host_lab.octet, DEVICES, archive) as peer:
             peer.docker(*peer.create(SERVICE, DEVICES, *swarm.HEALTH, *swarm.PUBLISH))
             peer.wait_converged(SERVICE, DEVICES)
             return tuple(
                 [
                     _timed(lambda n=turn, d=delay: _update(peer, n, d), "swarm")
-                    for turn in range(chosen.swarm_rounds)
+                    for turn in range(args.swarm_rounds)
                 ]
-                for delay in (chosen.healthy_for, 0.0)
+                for delay in (args.healthy_for, 0.0)
             )
 
 
@@ -97,16 +96,16 @@ def _update(peer: Swarm, turn: int, delay: float) -> None:
         *("--update-delay", f"{delay:g}s", "--update-monitor", "1s"),
         *("--env-add", f"GREETING=hello {delay} {turn}", SERVICE),
     )
-    end = time.monotonic() + WITHIN
+    end = time.monotonic() + TIMEOUT
     while _state(peer) != "completed":
         if time.monotonic() > end:
             raise BenchFailed(f"swarm's update is {_state(peer)}")
-        time.sleep(swarm.LOOK_EVERY)
+        time.sleep(swarm.POLL_INTERVAL)
 
 
 def _state(peer: Swarm) -> str:
-    (shown,) = json.loads(peer.docker("service", "inspect", SERVICE))
-    return str(shown.get("UpdateStatus", {}).get("State", "none"))
+    (service,) = json.loads(peer.docker("service", "inspect", SERVICE))
+    return str(service.get("UpdateStatus", {}).get("State", "none"))
 
 
 def _timed(change: Callable[[], object], who: str) -> float:
@@ -119,29 +118,29 @@ def _timed(change: Callable[[], object], who: str) -> float:
 
 
 def _report(
-    chosen: argparse.Namespace,
+    args: argparse.Namespace,
     ours: list[float],
     load: Load,
     theirs: tuple[list[float], list[float]],
 ) -> Report:
-    what = "a new version on three devices"
-    whole = Figure(what=what, who="tutti", unit="s", values=tuple(ours))
-    beyond = Figure(
+    what = "rolling update of three devices"
+    total = Measurement(what=what, who="tutti", unit="s", values=tuple(ours))
+    beyond = Measurement(
         what="beyond healthy_for, each device",
         who="tutti",
         unit="s",
-        values=tuple((each - DEVICES * chosen.healthy_for) / DEVICES for each in ours),
+        values=tuple((each - DEVICES * args.healthy_for) / DEVICES for each in ours),
     )
     targets = [
         Target(what=beyond.what, value=beyond.median, at_most=BEYOND_AT_MOST, unit="s"),
         Target(what="failed requests", value=load.failed, at_most=0, unit=""),
-        Target(what="devices away at once", value=load.most_refused, at_most=1, unit=""),
+        Target(what="devices unavailable at once", value=load.most_refused, at_most=1, unit=""),
     ]
-    figures = [whole, beyond]
+    figures = [total, beyond]
     for who, values in zip(("swarm, waits", "swarm"), theirs, strict=True):
         if values:
-            figures.append(Figure(what=what, who=who, unit="s", values=tuple(values)))
-            targets.append(measure.ratio(f"{what}, to {who}", whole, figures[-1], 1.0))
-    asked = f"{load.answered} requests answered, {load.refused.total()} tries retried"
-    note = f"healthy_for {chosen.healthy_for:g} s; {asked} at the next address"
+            figures.append(Measurement(what=what, who=who, unit="s", values=tuple(values)))
+            targets.append(measure.ratio(f"{what} vs. {who}", total, figures[-1], 1.0))
+    requests = f"{load.answered} requests answered, {load.refused.total()} tries retried"
+    note = f"healthy_for {args.healthy_for:g} s; {requests} at the next address"
     return Report(bench="rollout", figures=tuple(figures), targets=tuple(targets), notes=(note,))

@@ -1,16 +1,15 @@
-"""What a fleet of 1,000, 3,000 and 10,000 devices costs one hub, and each device.
+"""Measure the hub's resource use, in total and per device, for 1,000 to 10,000 devices.
 
-For each size a new hub with SQLite and its own Mosquitto, and the real `edgectl`. The
-devices are simulated in this process (`tests.bench.scale_devices`), in sites of twenty,
-and run one workload each. They enrol, twenty at a time, and get a first version, then
-a second one, which `edgectl deploy` follows. The fleet is listed and left alone for a
-while. Then the broker is killed, and at last the hub is restarted with its broker,
-and finds a day of figures of every device.
+Each size gets a new hub with SQLite and its own Mosquitto, and uses the real `edgectl`. The devices
+are simulated in this process (`tests.bench.scale_devices`), in sites of 20, and run one workload
+each. They enrol 20 at a time and get two revisions, which `edgectl deploy` waits for. The fleet is
+listed and left idle for a while. Then the broker is killed. Finally, the hub and its broker restart
+with a day of stored metrics for every device.
 
-A restart is over when every device is connected and the hub has heard of each since.
-`edgectl get deployments` is asked meanwhile, and the hub's figures include that.
-At most 64 devices shake hands with the broker at once, as they share one processor.
-Memory is what is resident. Bytes are those of MQTT in both directions, without TLS.
+A restart is complete when every device has reconnected and the hub has seen it since. `edgectl get
+deployments` is polled meanwhile, and the hub's numbers include that load. At most 64 TLS handshakes
+run at once, because the devices share one CPU. Memory is RSS. Bytes are MQTT bytes in both
+directions, without TLS.
 """
 
 import argparse
@@ -28,27 +27,27 @@ from pathlib import Path
 from edge.ctl.fleet.fleet import open_fleet
 from hub.telemetry import storage
 from tests.bench import measure, plan, usage
-from tests.bench.hub import AT_EACH_SITE, remember
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.hub import DEVICES_PER_SITE, remember
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.scale_devices import Crowd
 from tests.support import hubs, puppets, registries
 from tests.support.hubs import Site
 from tests.support.puppets import Stage
 
-AT_MOST = {
+LIMIT = {
     "enrolled and changed, memory of both": 1000.0,
     "broker killed, memory of both": 1000.0,
     "hub restarted, memory of both": 1000.0,
-    "change to all, clock": 30.0,
-    "ps, clock": 1.0,
-    "get nodes, clock": 1.0,
-    "fleet page, clock": 1.0,
-    "broker killed, clock": 240.0,
+    "change to all, elapsed": 30.0,
+    "ps, elapsed": 1.0,
+    "get nodes, elapsed": 1.0,
+    "fleet page, elapsed": 1.0,
+    "broker killed, elapsed": 240.0,
 }
 ROUNDS = 3
-WITHIN, ASK_EVERY, LOOK_EVERY = 600.0, 5.0, 1.0
+TIMEOUT, PROBE_INTERVAL, POLL_INTERVAL = 600.0, 5.0, 1.0
 BUSY = 0.6
-"""Of a core: a hub that takes more is still working something off."""
+"""Fraction of a core above which the hub is still working through a backlog."""
 MEGA = 1e6
 MANIFEST = """
 name = "web"
@@ -59,8 +58,7 @@ every = "*"
 """
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how large."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--devices", type=_sizes, default=(1000, 3000, 10_000))
     parser.add_argument("--idle", type=float, default=30.0, help="seconds")
 
@@ -69,29 +67,29 @@ def _sizes(text: str) -> tuple[int, ...]:
     return tuple(int(each) for each in text.split(","))
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Play each size; the targets are on the largest."""
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Run each fleet size; the targets apply to the largest."""
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    gc.set_threshold(1_000_000)  # a collection would hold up all devices at once
+    gc.set_threshold(1_000_000)  # a garbage collection would pause all devices at once
     with tempfile.TemporaryDirectory(prefix="tb-") as folder:
         os.environ.update(measure.compiled({}, Path(folder)))
         os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-        runs = [_played(size, chosen.idle) for size in sorted(chosen.devices)]
+        runs = [_measure_fleet(size, args.idle) for size in sorted(args.devices)]
     return Report(
         bench="scale",
         figures=tuple(each for row in zip(*runs, strict=True) for each in row),
         targets=tuple(
-            Target(what=e.what, value=e.median, at_most=AT_MOST[e.what], unit=e.unit)
+            Target(what=e.what, value=e.median, at_most=LIMIT[e.what], unit=e.unit)
             for e in runs[-1]
-            if e.what in AT_MOST
+            if e.what in LIMIT
         ),
-        notes=(f"targets are judged with {max(chosen.devices)} devices",),
+        notes=(f"targets apply to {max(args.devices)} devices",),
     )
 
 
 class Meter:
-    """Takes the figures of one fleet."""
+    """Collects the measurements for one fleet."""
 
     def __init__(self, site: Site, devices: int) -> None:
         self.site, self.devices = site, devices
@@ -108,52 +106,52 @@ class Meter:
         return min(usage.named("mosquitto", str(self.site.state)), default=0)
 
     def note(self, what: str, value: float, unit: str) -> None:
-        """Keep a figure."""
+        """Record a sample."""
         measure.progress(f"{self.devices} devices: {what}: {value:.2f} {unit}")
         self.values.setdefault((what, unit), []).append(value)
 
     @contextmanager
-    def step(self, what: str, *whose: str) -> Iterator[None]:
-        """Keep the time of something, and the processor time that these took."""
+    def step(self, what: str, *processes: str) -> Iterator[None]:
+        """Record the block's elapsed time and the CPU time of the named processes."""
         before, began = self._used(), time.monotonic()
         yield
-        self.note(f"{what}, clock", time.monotonic() - began, "s")
+        self.note(f"{what}, elapsed", time.monotonic() - began, "s")
         for (who, pid), used in self._used().items():
-            if who in whose:
+            if who in processes:
                 took = used - before.get((who, pid), 0.0)
-                self.note(f"{what}, processor of {who}", took, "s")
+                self.note(f"{what}, CPU of {who}", took, "s")
 
     @contextmanager
-    def work(self, what: str, *whose: str) -> Iterator[None]:
-        """Keep the same of something that all devices take part in, and for each."""
+    def work(self, what: str, *processes: str) -> Iterator[None]:
+        """Like `step`, for a phase involving all devices; also record the cost per device."""
         before = self.tally.copy()
-        with self.step(what, "hub", "broker", "devices", *whose):
+        with self.step(what, "hub", "broker", "devices", *processes):
             yield
         for who in ("hub", "broker"):
-            took = self.values[f"{what}, processor of {who}", "s"][-1]
-            self.note(f"{what}, {who} a device", took * MEGA / self.devices, "µs")
-        more = self.tally.copy() - before
-        self.note(f"{what}, MQTT a device", more["bytes"] / self.devices, "B")
-        self.note(f"{what}, reports", more["reports"], "")
-        self.note(f"{what}, new connections", more["connections"], "")
+            took = self.values[f"{what}, CPU of {who}", "s"][-1]
+            self.note(f"{what}, {who} per device", took * MEGA / self.devices, "µs")
+        delta = self.tally.copy() - before
+        self.note(f"{what}, MQTT per device", delta["bytes"] / self.devices, "B")
+        self.note(f"{what}, reports", delta["reports"], "")
+        self.note(f"{what}, new connections", delta["connections"], "")
 
     def weigh(self, what: str) -> None:
-        """Keep the memory of hub and broker, once the hub has caught up."""
+        """Record the memory of hub and broker once the hub is idle."""
         self.settle()
         pids = {"hub": [self.hub], "broker": [self.broker]}
-        for who, found in (pids | {"both": [self.hub, self.broker]}).items():
-            size = usage.memory(found).rss * usage.MIB
+        for who, group in (pids | {"both": [self.hub, self.broker]}).items():
+            size = usage.memory(group).rss * usage.MIB
             self.note(f"{what}, memory of {who}", size / MEGA, "MB")
 
     def settle(self) -> None:
         """Wait until the hub has caught up."""
 
-        def is_calm() -> bool:
+        def is_idle() -> bool:
             before = usage.own_cpu(self.hub)
-            time.sleep(LOOK_EVERY)
-            return usage.own_cpu(self.hub) - before < BUSY * LOOK_EVERY
+            time.sleep(POLL_INTERVAL)
+            return usage.own_cpu(self.hub) - before < BUSY * POLL_INTERVAL
 
-        _until("the hub is calm", is_calm, 0.0)
+        _wait_until("the hub is idle", is_idle, 0.0)
 
     def _used(self) -> dict[tuple[str, int], float]:
         pids = {"hub": self.hub, "broker": self.broker, "devices": os.getpid()}
@@ -161,7 +159,7 @@ class Meter:
         return own | {("edgectl", 0): usage.children_cpu(os.getpid())}
 
 
-def _played(devices: int, idle_for: float) -> list[Figure]:
+def _measure_fleet(devices: int, idle_for: float) -> list[Measurement]:
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
@@ -181,23 +179,23 @@ def _played(devices: int, idle_for: float) -> list[Figure]:
             time.sleep(idle_for)
         meter.weigh("enrolled and changed")
         size = (site.state / "hub.db").stat().st_size
-        meter.note("database a device", size / devices, "B")
+        meter.note("database per device", size / devices, "B")
         _restart(meter, "broker killed", lambda: _kill_broker(meter))
         site.stop()
         remember(site.state / storage.FOLDER, devices, time.time(), ("", "web/web"))
         _restart(meter, "hub restarted", site.start)
     return [
-        Figure(what=what, who=str(devices), unit=unit, values=tuple(values))
+        Measurement(what=what, who=str(devices), unit=unit, values=tuple(values))
         for (what, unit), values in meter.values.items()
     ]
 
 
 def _enrol(meter: Meter, stage: Stage) -> None:
-    """Let all devices join, until each knows its whole site."""
-    crowd = Crowd(meter.devices, AT_EACH_SITE, meter.tally)
+    """Enrol all devices, and wait until each knows all its peers."""
+    crowd = Crowd(meter.devices, DEVICES_PER_SITE, meter.tally)
     with meter.work("enrolment"):
         crowd.join(stage)
-        _until("sites are whole", crowd.is_whole)
+        _wait_until("all devices know their peers", crowd.is_whole)
 
 
 def _deploy(meter: Meter, what: str, image: str) -> None:
@@ -205,15 +203,15 @@ def _deploy(meter: Meter, what: str, image: str) -> None:
     path.write_text(MANIFEST.format(image=image))
     meter.settle()
     with meter.work(what, "edgectl"):
-        _edgectl("deploy", str(path), "--yes", "--timeout", f"{WITHIN:.0f}s")
+        _edgectl("deploy", str(path), "--yes", "--timeout", f"{TIMEOUT:.0f}s")
     if (count := meter.tally[f"version {image.rpartition(':')[2]}"]) != meter.devices:
         raise BenchFailed(f"edgectl deploy ended when {count} devices ran {image}")
 
 
 def _list(meter: Meter) -> None:
-    """List the fleet; the first time, `edgectl` checks every device's papers."""
+    """Time the listing commands; the first run verifies every device's membership document."""
     meter.settle()
-    _edgectl("ps", "--help")  # Python compiles it
+    _edgectl("ps", "--help")  # fills the bytecode cache
     with meter.step("get nodes for the first time", "hub", "edgectl"):
         _edgectl("get", "nodes")
     for _ in range(ROUNDS):
@@ -247,17 +245,19 @@ def _restart(meter: Meter, what: str, begin: Callable[[], None]) -> None:
 
     with meter.work(what):
         begin()
-        _until("all devices are back", is_over, ASK_EVERY)
+        _wait_until("all devices are back", is_over, PROBE_INTERVAL)
     meter.weigh(what)
 
 
-def _edgectl(*words: str) -> str:
-    return measure.run((*measure.EDGECTL, *words))
+def _edgectl(*argv: str) -> str:
+    return measure.run((*measure.EDGECTL, *argv))
 
 
-def _until(fact: str, is_so: Callable[[], bool], every: float = LOOK_EVERY) -> None:
-    end = time.monotonic() + WITHIN
-    while not is_so():
+def _wait_until(
+    description: str, condition: Callable[[], bool], every: float = POLL_INTERVAL
+) -> None:
+    end = time.monotonic() + TIMEOUT
+    while not condition():
         if time.monotonic() > end:
-            raise BenchFailed(f"not so after {WITHIN:.0f} s: {fact}")
+            raise BenchFailed(f"timed out after {TIMEOUT:.0f} s waiting until {description}")
         time.sleep(every)

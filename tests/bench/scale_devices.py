@@ -1,8 +1,9 @@
-"""Thousands of devices in one thread, which cost a hub what real ones do.
+"""Thousands of lightweight devices in one thread that put a realistic load on a hub.
 
-Each has its own keys, enrols over HTTPS and holds its own TLS connection. It signs
-reports that name its neighbours, and tells figures at the pace of `lan`. Unlike a
-puppet it checks no signature, and what it is assigned is healthy in its next report.
+Each has its own keys, enrols over HTTPS and keeps its own TLS connection. It signs reports that
+list its neighbours, and sends metrics at the rate of the `lan` profile. Unlike the fake devices of
+`tests.support`, it verifies no signatures. It reports every assigned replica as healthy in its next
+report.
 """
 
 import asyncio
@@ -29,14 +30,14 @@ from edge.telemetry import messages
 from edge.trust.device_rules import device_id
 from node.uplink.https import HubApi
 from tests.bench import hub
-from tests.bench.hub import PACE
+from tests.bench.hub import LAN_PROFILE
 from tests.bench.measure import BenchFailed
 from tests.bench.scale_line import Line
 from tests.support import builders as a
 from tests.support.puppets import Stage
 
 REPORT_AFTER = 0.05
-"""Seconds in which news are gathered for one report."""
+"""Seconds for which changes are batched into one report."""
 TRIES = 5
 ENROLMENTS, HANDSHAKES = 20, 64  # at once
 HOUR = 3600.0
@@ -46,7 +47,7 @@ RNG = Random(1)
 
 
 class Device:
-    """One of them; ``tally`` counts for all: reports, and who runs which version."""
+    """A simulated device; the shared ``tally`` counts reports and devices per revision."""
 
     def __init__(self, name: str, trust: Trust, tally: Counter[str]) -> None:
         self._fleet, self._name = FleetName(trust.fleet), NodeName(name)
@@ -61,7 +62,7 @@ class Device:
         self._is_due = False
 
     def enrol(self, voucher: Voucher, join: SigningKey) -> MqttSettings:
-        """Become a member of a fleet that it trusts already; return how to connect."""
+        """Enrol in a fleet that the device already trusts; return its MQTT settings."""
         key = SigningKey(a.seed(f"tls {self._name}"))
         seal = OpeningKey(a.seed(f"seal {self._name}")).public
         keys = documents.DeviceKeys(
@@ -76,8 +77,8 @@ class Device:
             keys=keys,
         )
         data = _signed(member, join, self._key)
-        self._take(data)
-        certificate = _certified(self._trust.hubs[0].url, data)
+        self._store(data)
+        certificate = _request_certificate(self._trust.hubs[0].url, data)
         broker = urlsplit(self._trust.hubs[0].broker)
         status = topics.status(self._fleet, self._name)
         return MqttSettings(
@@ -86,38 +87,38 @@ class Device:
             client_id=self._name,
             tls=tls.device_context(self._trust.ca.encode(), certificate, key.seed),
             will=LastWill(topic=status, payload=b'{"state":"offline"}'),
-            keepalive=PACE.keepalive,
+            keepalive=LAN_PROFILE.keepalive,
         )
 
-    async def run(self, settings: MqttSettings, turns: asyncio.Semaphore) -> None:
-        """Play until cancelled."""
-        self._line = Line(settings, self._tally, self._greet, self._hear)
+    async def run(self, settings: MqttSettings, handshakes: asyncio.Semaphore) -> None:
+        """Run until cancelled."""
+        self._line = Line(settings, self._tally, self._on_connect, self._on_message)
         self._later = asyncio.get_running_loop().call_later
-        self._later(RNG.uniform(0, PACE.telemetry_every), self._measure)
-        self._later(RNG.uniform(0, PACE.report_every), self._report_anyway)
-        await self._line.run(RNG, turns)
+        self._later(RNG.uniform(0, LAN_PROFILE.telemetry_every), self._send_metrics)
+        self._later(RNG.uniform(0, LAN_PROFILE.report_every), self._report_periodically)
+        await self._line.run(RNG, handshakes)
 
-    def _greet(self) -> None:
+    def _on_connect(self) -> None:
         self._line.subscribe(topics.for_node(self._fleet, self._name))
         status = topics.status(self._fleet, self._name)
         self._line.publish(status, b'{"state":"online"}', retain=True)
         self._report()
 
-    def _hear(self, topic: str, payload: bytes) -> None:
+    def _on_message(self, topic: str, payload: bytes) -> None:
         leaf = topic.rpartition("/")[2]
-        is_news = leaf in {"reads", "wanted"}  # as `node.uplink.hub_connection` has it
-        if payload and not is_news and leaf != "soon":
-            is_news = sum(map(self._take, envelope.unbundle(payload))) > 0
-        if is_news and not self._is_due:
+        needs_report = leaf in {"reads", "wanted"}  # as in `node.uplink.hub_connection`
+        if payload and not needs_report and leaf != "soon":
+            needs_report = sum(map(self._store, envelope.unbundle(payload))) > 0
+        if needs_report and not self._is_due:
             self._is_due = True
             self._later(REPORT_AFTER, self._report)
 
-    def _take(self, data: bytes) -> bool:
-        """Hold a document; return whether that is worth a report."""
-        document, held = _opened(data)
+    def _store(self, data: bytes) -> bool:
+        """Store a document; return whether it calls for a report."""
+        document, held = _decode(data)
         before = self._held.get(held.stream)
-        is_anothers = isinstance(document, Member) and document.device != self._id
-        if is_anothers or (before and before.version >= held.version):
+        is_other_device = isinstance(document, Member) and document.device != self._id
+        if is_other_device or (before and before.version >= held.version):
             return False
         self._held[held.stream] = held
         if isinstance(document, Assignment):
@@ -152,20 +153,20 @@ class Device:
         topic = topics.report(self._fleet, self._name)
         self._line.publish(topic, _signed(report, self._key), retain=True)
 
-    def _report_anyway(self) -> None:
+    def _report_periodically(self) -> None:
         self._report()
-        self._later(PACE.report_every, self._report_anyway)
+        self._later(LAN_PROFILE.report_every, self._report_periodically)
 
-    def _measure(self) -> None:
-        for each in ("", *(f"{e.deployment}/{e.workload}" for e in self._replicas)):
-            leaf = f"{messages.WORKLOAD_LEAF}/{each}" if each else messages.SYSTEM_LEAF
+    def _send_metrics(self) -> None:
+        for workload in ("", *(f"{e.deployment}/{e.workload}" for e in self._replicas)):
+            leaf = f"{messages.WORKLOAD_LEAF}/{workload}" if workload else messages.SYSTEM_LEAF
             topic = messages.topic(self._fleet, self._name, leaf)
-            self._line.publish(topic, _figures(each, int(time.time())))
-        self._later(PACE.telemetry_every, self._measure)
+            self._line.publish(topic, _encoded_metrics(workload, int(time.time())))
+        self._later(LAN_PROFILE.telemetry_every, self._send_metrics)
 
 
 class Crowd:
-    """Devices that have tokens of the current fleet, in sites of one size."""
+    """Simulated devices with join tokens for the current fleet, in sites of equal size."""
 
     def __init__(self, devices: int, at_each_site: int, tally: Counter[str]) -> None:
         self._key = SigningKey(a.seed("join"))
@@ -176,16 +177,16 @@ class Crowd:
         self._devices = [Device(f"n{e}", opened.trust, tally) for e in range(devices)]
 
     def join(self, stage: Stage) -> None:
-        """Have all enrol, and begin to connect."""
+        """Enrol all devices and start their connections."""
         vouchers = (self._vouchers[each] for each in self._sites.elements())
-        turns = asyncio.Semaphore(HANDSHAKES)
+        handshakes = asyncio.Semaphore(HANDSHAKES)
         with ThreadPoolExecutor(ENROLMENTS) as pool:
-            ways = pool.map(Device.enrol, self._devices, vouchers, repeat(self._key))
-            for device, settings in zip(self._devices, ways, strict=True):
-                stage.perform(device.run(settings, turns))
+            all_settings = pool.map(Device.enrol, self._devices, vouchers, repeat(self._key))
+            for device, settings in zip(self._devices, all_settings, strict=True):
+                stage.perform(device.run(settings, handshakes))
 
     def is_whole(self) -> bool:
-        """Return whether each knows all others of its site."""
+        """Return whether every device knows all its peers."""
         pairs = sum(size * (size - 1) for size in self._sites.values())
         return sum(len(each.neighbours) for each in self._devices) == pairs
 
@@ -203,8 +204,8 @@ class Crowd:
         )
 
 
-def _certified(url: str, member: bytes) -> bytes:
-    """Return a certificate; ask again when a busy hub keeps us waiting."""
+def _request_certificate(url: str, member: bytes) -> bytes:
+    """Return the device's certificate, retrying if a busy hub times out."""
     api = HubApi(url, ANYBODY)
     for _ in range(TRIES):
         with suppress(Unreachable):
@@ -229,23 +230,23 @@ def _running(assignment: Assignment) -> tuple[ReplicaStatus, ...]:
 
 
 def _signed(document: Document, *keys: SigningKey) -> bytes:
-    """Sign without reading it back: the hub does that."""
+    """Sign a document without validating it; the hub does that."""
     kind = documents.payload_type(type(document))
     return envelope.sign(kind, documents.encode(document), keys)
 
 
 @lru_cache(maxsize=4096)
-def _opened(data: bytes) -> tuple[Document, Held]:
-    """Read a document once for all who get it."""
+def _decode(data: bytes) -> tuple[Document, Held]:
+    """Decode a document, cached for all devices that receive it."""
     sealed = msgspec.json.decode(data, type=envelope.Envelope)
     body, kind = sealed.body, sealed.payload_type
-    shape = documents.SHAPES[f"{kind.rpartition('.v')[0]}.v{schemas.FIRST_SCHEMA}+json"]
-    found = msgspec.json.decode(body, type=shape)
+    document_type = documents.SHAPES[f"{kind.rpartition('.v')[0]}.v{schemas.FIRST_SCHEMA}+json"]
+    document = msgspec.json.decode(body, type=document_type)
     digest = envelope.digest(kind, body)
-    return found, Held(stream=found.stream, version=found.counter[-1], digest=digest)
+    return document, Held(stream=document.stream, version=document.counter[-1], digest=digest)
 
 
 @lru_cache(maxsize=16)
-def _figures(workload: str, second: int) -> bytes:
-    """Return what everybody measured who tells it in this second."""
+def _encoded_metrics(workload: str, second: int) -> bytes:
+    """Return a metrics message, shared by all devices that send one in this second."""
     return messages.encode(hub.figures_until(workload, second, RNG))

@@ -1,7 +1,7 @@
-"""As much of MQTT 5 over TLS as a simulated device needs, at little cost.
+"""A minimal, low-overhead MQTT 5 client over TLS for simulated devices.
 
-Ten thousand of these share their cores with the hub that is measured. They wait, ping
-and come back as `edge.mqtt.client` does, and believe whatever the broker sends.
+Ten thousand of these share the CPUs with the hub under test. They time out, ping and reconnect like
+`edge.mqtt.client`, but do not validate what the broker sends.
 """
 
 import asyncio
@@ -20,23 +20,23 @@ KIND, AT_LEAST_ONCE = 0xF0, 0x02
 CLEAN_WITH_RETAINED_WILL = b"\x2e"
 NO_PROPERTIES = b"\0"
 MORE = 0x80
-RECORD = 16 * 1024  # bytes that TLS hands over at once
+RECORD = 16 * 1024  # maximum size of a TLS record, in bytes
 NUMBERS = 0xFFFF
 
 
 class Line:
-    """One device's connection; ``tally`` counts bytes of MQTT and open connections."""
+    """One device's connection; ``tally`` counts MQTT bytes and open connections."""
 
     def __init__(
         self,
         settings: MqttSettings,
         tally: Counter[str],
-        greet: Callable[[], None],
-        hear: Callable[[str, bytes], None],
+        on_connect: Callable[[], None],
+        on_message: Callable[[str, bytes], None],
     ) -> None:
         self.is_up = False
         self._settings, self._tally = settings, tally
-        self._greet, self._hear = greet, hear
+        self._on_connect, self._on_message = on_connect, on_message
         self._loop = asyncio.get_running_loop()
         self._socket: ssl.SSLSocket | None = None
         self._answered, self._ended = asyncio.Event(), asyncio.Event()
@@ -44,16 +44,16 @@ class Line:
         self._number = 0
         self._timer: asyncio.TimerHandle | None = None
 
-    async def run(self, rng: Random, turns: asyncio.Semaphore) -> None:
-        """Be connected whenever that can be, until cancelled.
+    async def run(self, rng: Random, handshakes: asyncio.Semaphore) -> None:
+        """Connect and keep reconnecting until cancelled.
 
-        Handshakes take ``turns``: thousands on one processor would all time out.
+        The semaphore limits concurrent handshakes: thousands on one CPU would all time out.
         """
         pause = self._settings.retry_first
         while True:
             try:
                 with suppress(OSError):
-                    async with turns:
+                    async with handshakes:
                         await self._connect()
                     await self._ended.wait()
                 pause = self._settings.retry_first if self.is_up else pause
@@ -63,14 +63,14 @@ class Line:
             pause = min(pause * 2, self._settings.retry_last)
 
     def subscribe(self, topics: tuple[str, ...]) -> None:
-        """Ask for topics, at least once."""
-        wishes = b"".join(_sized(each.encode()) + b"\1" for each in topics)
-        self._send(SUBSCRIBE, self._next() + NO_PROPERTIES + wishes)
+        """Subscribe to topics with QoS 1."""
+        filters = b"".join(_sized(each.encode()) + b"\1" for each in topics)
+        self._send(SUBSCRIBE, self._next_packet_id() + NO_PROPERTIES + filters)
 
     def publish(self, topic: str, payload: bytes, *, retain: bool = False) -> None:
-        """Say something; without a connection it is lost."""
+        """Publish a message, or drop it if disconnected."""
         if self.is_up:
-            head = _sized(topic.encode()) + self._next() + NO_PROPERTIES
+            head = _sized(topic.encode()) + self._next_packet_id() + NO_PROPERTIES
             self._send(PUBLISH | AT_LEAST_ONCE | retain, head + payload)
 
     async def _connect(self) -> None:
@@ -88,7 +88,7 @@ class Line:
         self._answered.clear()
         self._after(settings.response_timeout, self._end)
         self._loop.add_reader(self._socket.fileno(), self._read, self._socket)
-        self._send(CONNECT, _login(settings))  # the first write shakes hands
+        self._send(CONNECT, _login(settings))  # the first write starts the TLS handshake
         await self._answered.wait()
 
     def _end(self) -> None:
@@ -113,7 +113,7 @@ class Line:
         self._send(PING, b"")
         self._after(self._settings.keepalive, self._ping)
 
-    def _next(self) -> bytes:
+    def _next_packet_id(self) -> bytes:
         self._number = self._number % NUMBERS + 1
         return self._number.to_bytes(2)
 
@@ -124,7 +124,7 @@ class Line:
         self._flush()
 
     def _flush(self) -> None:
-        """Write what waits; what cannot go now goes when the broker says something."""
+        """Write buffered data; anything left is retried when the broker next sends data."""
         try:
             while self._out and self._socket is not None:
                 self._out = self._out[self._socket.send(self._out) :]
@@ -148,15 +148,15 @@ class Line:
         while span := _span(self._in, 1):
             first, body = self._in[0], self._in[span]
             self._in = self._in[span.stop :]
-            self._take(first, body)
+            self._handle_packet(first, body)
 
-    def _take(self, first: int, body: bytes) -> None:
+    def _handle_packet(self, first: int, body: bytes) -> None:
         if first == CONNACK and not body[1]:
             self.is_up = True
             self._answered.set()
             self._tally.update(("connected", "connections"))
             self._after(self._settings.keepalive, self._ping)
-            self._greet()
+            self._on_connect()
         elif first & KIND == PUBLISH:
             at = 2 + int.from_bytes(body[:2])
             topic = body[2:at].decode()
@@ -165,7 +165,7 @@ class Line:
                 at += 2
             properties = _span(body, at)
             assert properties is not None
-            self._hear(topic, body[properties.stop :])
+            self._on_message(topic, body[properties.stop :])
 
 
 def _login(settings: MqttSettings) -> bytes:
@@ -189,11 +189,11 @@ def _length(number: int) -> bytes:
 
 
 def _span(data: bytes, at: int) -> slice | None:
-    """Return where that is whose length stands ``at``; None until all of it came."""
+    """Return the slice of the field whose length prefix is at ``at``, or None if incomplete."""
     length = 0
-    for place, byte in enumerate(data[at : at + 4]):
-        length += byte % MORE * MORE**place
+    for index, byte in enumerate(data[at : at + 4]):
+        length += byte % MORE * MORE**index
         if byte < MORE:
-            begin = at + place + 1
+            begin = at + index + 1
             return slice(begin, begin + length) if begin + length <= len(data) else None
     return None

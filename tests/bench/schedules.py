@@ -1,9 +1,9 @@
-"""An idle device with 20 schedules and 5 functions, beside a usual and an empty one.
+"""Compare an idle device with 20 schedules and 5 functions to a typical and an empty one.
 
-The three are one site, and are watched over the same time. The schedules are daily, in
-a zone with summer time, and none is due. Three functions listen to a broker, two to
-HTTP; each has run once. The usual device has five services with an HTTP probe every ten
-seconds. Counted are edge-node and a conmon for each container that runs.
+The three devices form one site and are measured over the same period. The schedules are daily, in a
+time zone with daylight saving, and none is due. Three functions are triggered by MQTT and two by
+HTTP; each has run once. The typical device has five services, with an HTTP probe every ten seconds.
+The processes counted are edge-node and one conmon per running container.
 """
 
 import argparse
@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from tests.bench import fleet as fleets
 from tests.bench import idle, messages, usage
 from tests.bench.fleet import Fleet
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support.labs import wait
 
 SCHEDULES, TOPICS, PORTS = 20, 3, (8095, 8096)
@@ -28,58 +28,57 @@ resources = {{ memory = "32MiB" }}
 JOB = 'command = ["sh", "-c", "exit 0"]\nrun = {{ {} }}'
 SERVICE = 'health = { http = "http://:80/healthz", every = "10s" }'
 
-options = idle.options
+add_arguments = idle.add_arguments
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Watch all three."""
+def run_benchmark(args: argparse.Namespace) -> Report:
     with fleets.fleet("--nodes", str(len(WHO))) as fleet:
-        _fill(fleet)
-        time.sleep(idle.SETTLE_FOR)
+        _deploy_workloads(fleet)
+        time.sleep(idle.SETTLE_TIME)
         pids = {
             who: {fleet.agent(node.name), *fleet.monitors(node)}
             for who, node in zip(WHO, fleet.layout.nodes, strict=True)
         }
         before = {who: usage.cpu(pids[who]) for who in WHO}
-        time.sleep(chosen.seconds)
-        share = idle.PER_CENT / chosen.seconds
+        time.sleep(args.seconds)
+        share = idle.PER_CENT / args.seconds
         cpu = {who: (usage.cpu(pids[who]) - before[who]) * share for who in WHO}
         memory = {who: usage.memory(pids[who]).alone for who in WHO}
         if services := fleet.services():
             raise BenchFailed(f"Podman's service runs on an idle device: {services}")
-    found = (
-        ("resident, alone", memory, idle.MEMORY_AT_MOST, "MiB"),
-        ("processor, of a core", cpu, idle.CPU_AT_MOST, "%"),
+    results = (
+        ("memory, shared pages counted once", memory, idle.MEMORY_AT_MOST, "MiB"),
+        ("CPU, of one core", cpu, idle.CPU_AT_MOST, "%"),
     )
     return Report(
         bench="schedules",
         figures=tuple(
-            Figure(what=what, who=who, unit=unit, values=(values[who],))
-            for what, values, _, unit in found
+            Measurement(what=what, who=who, unit=unit, values=(values[who],))
+            for what, values, _, unit in results
             for who in WHO
         ),
         targets=tuple(
             Target(what=what, value=values["jobs"], at_most=limit, unit=unit)
-            for what, values, limit, unit in found
+            for what, values, limit, unit in results
         ),
-        notes=(f"over {chosen.seconds:g} s",),
+        notes=(f"over {args.seconds:g} s",),
     )
 
 
-def _fill(fleet: Fleet) -> None:
+def _deploy_workloads(fleet: Fleet) -> None:
     url, hour = messages.broker(fleet), (datetime.now(UTC).hour + 12) % 24
-    causes = (
+    triggers = (
         *(f'topic = "{url}/bench"' for _ in range(TOPICS)),
         *(f'at = "{n} {hour} * * *", zone = "Europe/Berlin"' for n in range(SCHEDULES)),
     )
-    posted = [JOB.format(f"http = {each}") + f"\nports = [{each}]" for each in PORTS]
-    _deploy(fleet, "n1", "jobs", [*map(JOB.format, causes), *posted])
+    http_jobs = [JOB.format(f"http = {each}") + f"\nports = [{each}]" for each in PORTS]
+    _deploy(fleet, "n1", "jobs", [*map(JOB.format, triggers), *http_jobs])
     _deploy(fleet, "n2", "services", [SERVICE] * idle.WORKLOADS)
     wait(lambda: messages.subscribers(fleet) >= TOPICS, "the functions to subscribe")
     fleet.lab.run("n3", f"mosquitto_pub -L {url}/bench -q 1 -m hello")
     for port in PORTS:
         fleet.lab.run("n3", f"curl -fsS -d hello http://{fleet.addresses[0]}:{port}/")
-    wait(lambda: len(fleet.lab.rows("runs")) == TOPICS + len(PORTS), "their runs")
+    wait(lambda: len(fleet.lab.rows("runs")) == TOPICS + len(PORTS), "each function to run once")
 
 
 def _deploy(fleet: Fleet, node: str, name: str, workloads: list[str]) -> None:

@@ -1,8 +1,7 @@
-"""What a device of a large site costs while nothing happens: many services to call.
+"""Measure the resource use of idle devices in a large site with many services.
 
-Each device runs a few of them and may call all. Beside `edge-node` there are the
-programs that carry: `wireguard-go` where the kernel has no WireGuard, and `dnsmasq`
-for containers that ask DNS.
+Each device runs a few services and may call all of them. The network helpers are measured as well
+as `edge-node`: `wireguard-go` if the kernel lacks WireGuard, and `dnsmasq` for the containers' DNS.
 """
 
 import argparse
@@ -13,11 +12,11 @@ from collections.abc import Iterable
 from tests.bench import fleet as fleets
 from tests.bench import measure, usage
 from tests.bench.fleet import Fleet
-from tests.bench.measure import Figure, Report, Target
+from tests.bench.measure import Measurement, Report, Target
 
 MEMORY_AT_MOST, CPU_AT_MOST = 45.0, 0.5
 PER_CENT = 100
-SETTLE_FOR = 60.0
+SETTLE_TIME = 60.0
 SERVICE = """
 [workload.w{number}]
 image = "{image}"
@@ -26,49 +25,48 @@ resources = {{ memory = "16MiB" }}
 """
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how many."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--devices", type=int, default=20)
     parser.add_argument("--services", type=int, default=50)
     parser.add_argument("--seconds", type=float, default=120.0)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Deploy them all, wait until nothing happens, and look at every device."""
-    with fleets.fleet("--nodes", str(chosen.devices)) as fleet:
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Deploy the services, wait until the fleet is idle, and measure every device."""
+    with fleets.fleet("--nodes", str(args.devices)) as fleet:
         fleet.pull()
         parts = (
-            SERVICE.format(number=number, image=fleet.image) for number in range(chosen.services)
+            SERVICE.format(number=number, image=fleet.image) for number in range(args.services)
         )
         text = f'name = "shop"\n{"".join(parts)}'
         fleet.edgectl("deploy", fleet.lab.manifest("shop", text), "--yes", "--timeout", "10m")
-        measure.progress("all of it runs")
-        time.sleep(SETTLE_FOR)
+        measure.progress("all services are running")
+        time.sleep(SETTLE_TIME)
         agents = [fleet.agent(each.name) for each in fleet.layout.nodes]
         before = [usage.cpu([each]) for each in agents]
-        time.sleep(chosen.seconds)
+        time.sleep(args.seconds)
         spent = [
-            (usage.cpu([each]) - was) / chosen.seconds * PER_CENT
+            (usage.cpu([each]) - was) / args.seconds * PER_CENT
             for each, was in zip(agents, before, strict=True)
         ]
         memory = [usage.memory([each]).alone for each in agents]
-        beside = {name: _beside(fleet, name) for name in ("wireguard-go", "dnsmasq")}
+        helpers = {name: _helper_memory(fleet, name) for name in ("wireguard-go", "dnsmasq")}
     return Report(
         bench="services",
         figures=(
-            Figure(what="edge-node", who="memory", unit="MiB", values=tuple(memory)),
-            Figure(what="edge-node", who="processor", unit="%", values=tuple(spent)),
+            Measurement(what="edge-node", who="memory", unit="MiB", values=tuple(memory)),
+            Measurement(what="edge-node", who="CPU", unit="%", values=tuple(spent)),
             *(
-                Figure(what=name, who="memory", unit="MiB", values=tuple(found))
-                for name, found in beside.items()
-                if found
+                Measurement(what=name, who="memory", unit="MiB", values=tuple(sizes))
+                for name, sizes in helpers.items()
+                if sizes
             ),
         ),
         targets=(
             _target("edge-node, memory", memory, MEMORY_AT_MOST, "MiB"),
-            _target("edge-node, processor", spent, CPU_AT_MOST, "%"),
+            _target("edge-node, CPU", spent, CPU_AT_MOST, "%"),
         ),
-        notes=(f"{chosen.services} services on {chosen.devices} devices",),
+        notes=(f"{args.services} services on {args.devices} devices",),
     )
 
 
@@ -76,12 +74,12 @@ def _target(what: str, values: Iterable[float], limit: float, unit: str) -> Targ
     return Target(what=what, value=statistics.median(values), at_most=limit, unit=unit)
 
 
-def _beside(fleet: Fleet, program: str) -> list[float]:
-    """Return what a program takes on each device that runs it."""
-    found = []
+def _helper_memory(fleet: Fleet, program: str) -> list[float]:
+    """Return a program's memory in MiB on each device that runs it."""
+    sizes = []
     for node in fleet.layout.nodes:
         listed = fleet.lab.run(node.name, f"ip netns pids {node.namespace}")
         pids = set(map(int, listed.split())) & usage.named(program, "")
         if pids:
-            found.append(usage.memory(pids).alone)
-    return found
+            sizes.append(usage.memory(pids).alone)
+    return sizes

@@ -1,18 +1,17 @@
-"""One site with 250 devices: they enrol one after the other, then comes a first deploy.
+"""Enrol 250 devices in one site, one after another, then run the first deploy.
 
-A real hub, broker and registry; the devices are puppets, which enrol, connect, judge
-what they get and report that they run what is assigned. All of them share one
-processor, and each judges the documents of all others: most of the clock's time is
-theirs. So the target is on the hub's own processor seconds.
+The hub, broker and registry are real. The devices are fakes that enrol, connect, verify what they
+receive and report their assignments as running. They share one CPU and each verifies the documents
+of all the others, so they account for most of the elapsed time. The target therefore applies to the
+hub's CPU time.
 
-The deploy begins when the last device has its certificate, and ends with `edgectl
-deploy`: every device runs its copy. Then every device has to know its whole site: hold
-a plan that names all the others, and everything that the plan rests on. The hub's work
-is counted until then.
+The deploy starts when the last device has its certificate, and ends when `edgectl deploy` returns
+with every replica running. The hub's CPU time is counted until every device also has a site plan
+that lists all its peers, and all documents that the plan depends on.
 
-Before that the same is played with devices that check no signature
-(`tests.bench.scale_devices`), twenty enrolling at a time, as if each had a processor of
-its own. There the target is on the clock: from the first enrolment until all run.
+The scenario first runs with devices that verify no signatures (`tests.bench.scale_devices`) and
+enrol 20 at a time, as if each had its own CPU. That target applies to the elapsed time from the
+first enrolment until all replicas run.
 """
 
 import argparse
@@ -28,15 +27,15 @@ from pathlib import Path
 from edge.ctl.fleet.fleet import open_fleet
 from node.desired import site_config as site_papers
 from tests.bench import measure, plan, usage
-from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.scale_devices import Crowd
 from tests.support import hubs, puppets, registries
 from tests.support.hubs import Site
 from tests.support.puppets import Puppet, Stage
 
 WORK_MAX, BROKER_MAX = 10.0, 100.0
-WITHIN, PLANNED_WITHIN = 170.0, 170.0
-LOOK_EVERY = 0.2
+TIMEOUT, PLANNED_WITHIN = 170.0, 170.0
+POLL_INTERVAL = 0.2
 MANIFEST = """
 name = "web"
 
@@ -52,38 +51,37 @@ replicas = 5
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cost:
-    """What was used until one moment: clock and processors, in seconds."""
+    """A snapshot of the clock and of CPU time used, in seconds."""
 
     clock: float
     hub: float
     broker: float
 
 
-def options(parser: argparse.ArgumentParser) -> None:
-    """Say how large."""
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--devices", type=int, default=250)
 
 
-def measured(chosen: argparse.Namespace) -> Report:
-    """Enrol a site, deploy to it, and wait until its plan is everywhere."""
-    clock = _with_light_devices(chosen.devices)
+def run_benchmark(args: argparse.Namespace) -> Report:
+    """Enrol a site, deploy to it, and wait until every device has the site plan."""
+    clock = _with_light_devices(args.devices)
     with _hub() as (site, stage, deploy):
-        join = plan.found(site, chosen.devices)
+        join = plan.found(site, args.devices)
         costs = [_cost(site)]
         stage.has_plans = True
-        plan.enrol(stage, join, chosen.devices)
+        plan.enrol(stage, join, args.devices)
         costs.append(_cost(site))
         site.edgectl(*deploy)
         costs.append(_cost(site))
-        lacking = _wait_planned(stage)
+        incomplete = _wait_planned(stage)
         costs.append(_cost(site))
-        found = _report(stage, costs, _most_memory(_broker(site)), lacking)
-    return replace(found, targets=(clock, *found.targets))
+        report = _report(stage, costs, _peak_memory(_broker(site)), incomplete)
+    return replace(report, targets=(clock, *report.targets))
 
 
 @contextmanager
 def _hub() -> Iterator[tuple[Site, Stage, tuple[str, ...]]]:
-    """Give a new hub, a stage for its devices, and the words of their first deploy."""
+    """Yield a new hub, a host for its fake devices, and the arguments of the first deploy."""
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
@@ -93,7 +91,7 @@ def _hub() -> Iterator[tuple[Site, Stage, tuple[str, ...]]]:
         registry.image("web", "1")
         path = site.folder / "web.toml"
         path.write_text(MANIFEST.format(image=f"{registry.name}/web:1"))
-        yield site, stage, ("deploy", str(path), "--yes", f"--timeout={WITHIN:.0f}s")
+        yield site, stage, ("deploy", str(path), "--yes", f"--timeout={TIMEOUT:.0f}s")
 
 
 def _with_light_devices(devices: int) -> Target:
@@ -110,7 +108,7 @@ def _with_light_devices(devices: int) -> Target:
         took = time.monotonic() - began
         if tally["version 1"] != devices:
             raise BenchFailed(f"edgectl deploy ended when {tally['version 1']} ran it")
-    what = f"{devices} light devices enrol, then the first deploy, clock"
+    what = f"{devices} light devices enrol, then the first deploy, elapsed"
     return Target(what=what, value=took, at_most=WORK_MAX, unit="s")
 
 
@@ -120,16 +118,16 @@ def _reporting() -> int:
 
 
 def _wait_planned(stage: Stage) -> int:
-    """Wait until each device knows its whole site; return how many never do."""
+    """Wait until each device knows all its peers; return how many still do not at the timeout."""
     end = time.monotonic() + PLANNED_WITHIN
-    while lacking := sum(_lacks(each, stage) for each in stage.puppets.values()):
+    while lacking := sum(_is_missing_peers(each, stage) for each in stage.puppets.values()):
         if time.monotonic() > end:
             break
-        time.sleep(LOOK_EVERY)
+        time.sleep(POLL_INTERVAL)
     return lacking
 
 
-def _lacks(puppet: Puppet, stage: Stage) -> bool:
+def _is_missing_peers(puppet: Puppet, stage: Stage) -> bool:
     ledger = puppet.ledger
     return len(site_papers.verified_members(ledger, ledger.plan)) < len(stage.puppets)
 
@@ -140,35 +138,35 @@ def _cost(site: Site) -> Cost:
 
 
 def _broker(site: Site) -> int:
-    """Return the process of the hub's own broker."""
-    found = usage.named("mosquitto", str(site.state))
-    return min(found, default=0)
+    """Return the PID of the hub's broker."""
+    pids = usage.named("mosquitto", str(site.state))
+    return min(pids, default=0)
 
 
-def _most_memory(pid: int) -> float:
-    """Return the MiB that a process had resident at its highest (proc(5), VmHWM)."""
+def _peak_memory(pid: int) -> float:
+    """Return a process's peak RSS in MiB (proc(5), VmHWM)."""
     for line in (usage.PROC / str(pid) / "status").read_text().splitlines():
         if line.startswith("VmHWM:"):
             return int(line.split()[1]) * usage.KIB / usage.MIB
     raise BenchFailed(f"cannot read the memory of process {pid}")
 
 
-def _report(stage: Stage, costs: list[Cost], memory: float, lacking: int) -> Report:
+def _report(stage: Stage, costs: list[Cost], memory: float, incomplete: int) -> Report:
     count = len(stage.puppets)
     steps = ("enrol", "deploy", "plan everywhere")
     figures = [
-        Figure(what=f"{step}, {what}", who="tutti", unit="s", values=(value,))
+        Measurement(what=f"{step}, {what}", who="tutti", unit="s", values=(value,))
         for step, before, after in zip(steps, costs, costs[1:], strict=False)
         for what, value in (
-            ("clock", after.clock - before.clock),
-            ("hub's processor", after.hub - before.hub),
-            ("broker's processor", after.broker - before.broker),
+            ("elapsed", after.clock - before.clock),
+            ("hub's CPU time", after.hub - before.hub),
+            ("broker's CPU time", after.broker - before.broker),
         )
     ]
-    told = sum(each.received["plan"] for each in stage.puppets.values()) / usage.MIB
+    plan_traffic = sum(each.received["plan"] for each in stage.puppets.values()) / usage.MIB
     figures += [
-        Figure(what="broker's memory at most", who="tutti", unit="MiB", values=(memory,)),
-        Figure(what="sent with plans", who="tutti", unit="MiB", values=(told,)),
+        Measurement(what="broker's peak memory", who="tutti", unit="MiB", values=(memory,)),
+        Measurement(what="site plan traffic", who="tutti", unit="MiB", values=(plan_traffic,)),
     ]
     work = costs[3].hub - costs[1].hub
     return Report(
@@ -176,7 +174,7 @@ def _report(stage: Stage, costs: list[Cost], memory: float, lacking: int) -> Rep
         figures=tuple(figures),
         targets=(
             Target(
-                what=f"hub's processor for the first deploy to {count} devices",
+                what=f"hub's CPU time for the first deploy to {count} devices",
                 value=work,
                 at_most=WORK_MAX,
                 unit="s",
@@ -188,7 +186,10 @@ def _report(stage: Stage, costs: list[Cost], memory: float, lacking: int) -> Rep
                 unit="MiB",
             ),
             Target(
-                what="devices that do not know their whole site", value=lacking, at_most=0, unit=""
+                what="devices that do not know all their peers",
+                value=incomplete,
+                at_most=0,
+                unit="",
             ),
         ),
     )

@@ -1,12 +1,11 @@
-"""Docker Swarm on machines of its own: one dockerd in each of three namespaces.
+"""A Docker Swarm for comparison, with one dockerd per simulated machine.
 
-Each dockerd lives in namespaces for network, processes and mounts. Its iptables rules,
-its mounts and everything it starts go with it; the kernel ends it when the bench dies.
-What it would write to /etc and /run goes to folders of the bench. Nothing of a Docker
-that is installed on the host is touched.
+Each dockerd has its own network, PID and mount namespaces, so its iptables rules, mounts and child
+processes disappear with it. The kernel kills it if the benchmark dies. Its writes to /etc and /run
+are redirected, so a Docker installation on the host is not affected.
 
-The image is the lab's own, by ``docker load``. It is tagged for a registry that refuses
-at once: any other name costs Swarm seconds of look-ups.
+The lab's image is imported with ``docker load``. It is tagged with a registry that refuses
+connections immediately, because any other name costs Swarm seconds of lookups.
 """
 
 import json
@@ -31,20 +30,20 @@ DOCKER = "/usr/bin/docker"  # Debian's, whatever else is on the PATH
 DOCKERD = "/usr/sbin/dockerd"
 ANSWERS_WITHIN = 30.0
 GONE_WITHIN = 60.0
-LOOK_EVERY = 0.02
+POLL_INTERVAL = 0.02
 ENDS_WITHIN = 10.0
 
-# $1 is where /etc's changes go, the rest the daemon.
+# $1 is the folder for changes to /etc; the other arguments are the daemon's command line.
 INSIDE = """
 mount -t overlay overlay -o "lowerdir=/etc,upperdir=$1/up,workdir=$1/work" /etc
 mount -t tmpfs tmpfs /run
 shift
 exec docker-init -- "$@"
 """
-# Docker publishes a port before the container has its address: whoever asks in between
-# waits for the next ARP request, a second later by default. This is in Swarm's favour.
+# Docker publishes a port before the container has its address. A client that connects in between
+# waits for the next ARP request, a second later by default. Shortening that favours Swarm.
 ASK_AGAIN = "echo 10 > /proc/sys/net/ipv4/neigh/docker0/retrans_time_ms"
-# What the deployment of the benches asks for, in Swarm's words.
+# The settings of the benchmark deployment, as Swarm options.
 OPTIONS = (
     *("--limit-memory", "32M", "--limit-cpu", "0.25", "--limit-pids", "128"),
     *("--cap-drop", "ALL", "--init", "--env", "GREETING=hello"),
@@ -59,7 +58,7 @@ PUBLISH = ("--publish", "mode=host,target=80,published=8080")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Swarm:
-    """A manager and its workers; ``docker`` on the first of them."""
+    """A Swarm cluster; machine 0 is the manager, and ``docker`` runs there by default."""
 
     lab: LabLayout
     daemons: tuple["subprocess.Popen[bytes]", ...]
@@ -68,45 +67,45 @@ class Swarm:
     def addresses(self) -> tuple[str, ...]:
         return tuple(each.address for each in self.lab.nodes)
 
-    def command(self, *words: str, machine: int = 0) -> tuple[str, ...]:
+    def command(self, *argv: str, machine: int = 0) -> tuple[str, ...]:
         """Return a docker command line for one of the daemons."""
-        return (DOCKER, "--host", f"unix://{_socket(self.lab.nodes[machine])}", *words)
+        return (DOCKER, "--host", f"unix://{_socket(self.lab.nodes[machine])}", *argv)
 
-    def docker(self, *words: str, machine: int = 0) -> str:
+    def docker(self, *argv: str, machine: int = 0) -> str:
         """Run docker and return what it printed."""
-        return measure.run(self.command(*words, machine=machine), env=_environment(self.lab))
+        return measure.run(self.command(*argv, machine=machine), env=_environment(self.lab))
 
-    def spawn(self, *words: str) -> "subprocess.Popen[bytes]":
+    def spawn(self, *argv: str) -> "subprocess.Popen[bytes]":
         """Start docker on the manager without waiting for it."""
         return subprocess.Popen(
-            self.command(*words), env=_environment(self.lab), stdout=subprocess.DEVNULL
+            self.command(*argv), env=_environment(self.lab), stdout=subprocess.DEVNULL
         )
 
     def create(self, name: str, replicas: int, *more: str) -> tuple[str, ...]:
-        """Return the words that create a service of the benches' image."""
-        words = ("service", "create", "--detach", "--no-resolve-image", "--name", name)
-        return (*words, "--replicas", str(replicas), *OPTIONS, *more, IMAGE)
+        """Return the docker arguments that create a service from the benchmark image."""
+        argv = ("service", "create", "--detach", "--no-resolve-image", "--name", name)
+        return (*argv, "--replicas", str(replicas), *OPTIONS, *more, IMAGE)
 
     def containers(self) -> list[dict[str, Any]]:
-        """Return what docker knows of the containers that run, on all machines."""
-        found: list[dict[str, Any]] = []
+        """Return `docker inspect` data for the running containers on all machines."""
+        containers: list[dict[str, Any]] = []
         for machine in range(len(self.lab.nodes)):
             if ids := self.docker("ps", "-q", machine=machine).split():
-                found += json.loads(self.docker("inspect", *ids, machine=machine))
-        return found
+                containers += json.loads(self.docker("inspect", *ids, machine=machine))
+        return containers
 
     def running_at(self) -> list[float]:
-        """Return when each of them started, in seconds since the epoch."""
+        """Return each container's start time, in seconds since the epoch."""
         stamps = (each["State"]["StartedAt"] for each in self.containers())
         return [datetime.fromisoformat(each).timestamp() for each in stamps]
 
     def wait_converged(self, name: str, replicas: int) -> float:
-        """Return when Swarm called the last task running, by its own time stamps."""
+        """Wait until all tasks are running; return Swarm's timestamp for the last one."""
         end = time.monotonic() + GONE_WITHIN
         while len(stamps := self._stamps(name)) < replicas:
             if time.monotonic() > end:
                 raise BenchFailed(f"service {name} does not converge")
-            time.sleep(LOOK_EVERY)
+            time.sleep(POLL_INTERVAL)
         return max(stamps)
 
     def _stamps(self, name: str) -> list[float]:
@@ -126,19 +125,19 @@ class Swarm:
         ):
             if time.monotonic() > end:
                 raise BenchFailed(f"service {name} does not go away")
-            time.sleep(LOOK_EVERY)
+            time.sleep(POLL_INTERVAL)
 
 
 @contextmanager
 def swarm(folder: Path, octet: int, machines: int, image: Path) -> Iterator[Swarm]:
-    """Run a Swarm in ``folder`` on 10.``octet``.1.0/24, and remove all of it.
+    """Run a Swarm in ``folder`` on 10.``octet``.1.0/24, and remove it afterwards.
 
-    ``image`` is an archive of the image, as ``podman save`` writes it.
+    ``image`` is an archive written by ``podman save``.
     """
     if not Path(DOCKERD).exists():
         raise BenchFailed("cannot run Swarm: run `./dev bench`, it installs docker.io")
-    places = tuple(NodeSpec(name=f"n{n}", site="swarm") for n in range(1, machines + 1))
-    lab = layout.plan_lab(f"s{octet}", f"10.{octet}.1.0/24", places, folder)
+    nodes = tuple(NodeSpec(name=f"n{n}", site="swarm") for n in range(1, machines + 1))
+    lab = layout.plan_lab(f"s{octet}", f"10.{octet}.1.0/24", nodes, folder)
     _clear(lab)
     switch.create(lab)
     daemons: list[subprocess.Popen[bytes]] = []
@@ -146,9 +145,9 @@ def swarm(folder: Path, octet: int, machines: int, image: Path) -> Iterator[Swar
         for machine in lab.nodes:
             switch.attach(lab, machine)
             daemons.append(_start(lab, machine))
-        made = Swarm(lab=lab, daemons=tuple(daemons))
-        _join(made, image)
-        yield made
+        cluster = Swarm(lab=lab, daemons=tuple(daemons))
+        _join(cluster, image)
+        yield cluster
     finally:
         for daemon in daemons:
             daemon.kill()
@@ -156,16 +155,16 @@ def swarm(folder: Path, octet: int, machines: int, image: Path) -> Iterator[Swar
         _clear(lab)
 
 
-def pids(made: Swarm, machine: int) -> set[int]:
-    """Return Docker's processes on a machine: not the init above, no container's."""
-    first = first_inside(made.daemons[machine].pid)
+def pids(cluster: Swarm, machine: int) -> set[int]:
+    """Return the PIDs of Docker's processes on a machine, excluding init and containers."""
+    first = first_inside(cluster.daemons[machine].pid)
     namespace = Path(f"/proc/{first}/ns/pid").readlink()
-    found = set()
+    members = set()
     for path in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
             if (path / "ns" / "pid").readlink() == namespace:
-                found.add(int(path.name))
-    return found - {first}
+                members.add(int(path.name))
+    return members - {first}
 
 
 def first_inside(pid: int) -> int:
@@ -202,40 +201,40 @@ def _daemon(lab: LabLayout, machine: LabMachine) -> Sequence[str]:
     )
 
 
-def _join(made: Swarm, image: Path) -> None:
-    for machine, daemon in enumerate(made.daemons):
-        _wait_ready(made, machine, daemon)
-        inside = f"--net={made.lab.nodes[machine].namespace_path}"
+def _join(cluster: Swarm, image: Path) -> None:
+    for machine, daemon in enumerate(cluster.daemons):
+        _wait_ready(cluster, machine, daemon)
+        inside = f"--net={cluster.lab.nodes[machine].namespace_path}"
         measure.run(("nsenter", inside, "sh", "-c", ASK_AGAIN))
-        said = made.docker("load", "--quiet", "--input", str(image), machine=machine)
-        name = said.strip().rpartition(": ")[2]
-        made.docker("tag", name, IMAGE, machine=machine)
-    first, *others = made.addresses
-    made.docker("swarm", "init", "--advertise-addr", first)
-    token = made.docker("swarm", "join-token", "--quiet", "worker").strip()
+        output = cluster.docker("load", "--quiet", "--input", str(image), machine=machine)
+        name = output.strip().rpartition(": ")[2]
+        cluster.docker("tag", name, IMAGE, machine=machine)
+    first, *others = cluster.addresses
+    cluster.docker("swarm", "init", "--advertise-addr", first)
+    token = cluster.docker("swarm", "join-token", "--quiet", "worker").strip()
     for machine, address in enumerate(others, start=1):
-        words = ("--token", token, "--advertise-addr", address, f"{first}:2377")
-        made.docker("swarm", "join", *words, machine=machine)
+        argv = ("--token", token, "--advertise-addr", address, f"{first}:2377")
+        cluster.docker("swarm", "join", *argv, machine=machine)
 
 
-def _wait_ready(made: Swarm, machine: int, daemon: "subprocess.Popen[bytes]") -> None:
+def _wait_ready(cluster: Swarm, machine: int, daemon: "subprocess.Popen[bytes]") -> None:
     end = time.monotonic() + ANSWERS_WITHIN
     while True:
         with suppress(BenchFailed):
-            made.docker("version", machine=machine)
+            cluster.docker("version", machine=machine)
             return
         if daemon.poll() is not None or time.monotonic() > end:
-            log = (made.lab.nodes[machine].folder / "log").read_text()
+            log = (cluster.lab.nodes[machine].folder / "log").read_text()
             raise BenchFailed(f"cannot start dockerd: {log[-1000:]}")
-        time.sleep(LOOK_EVERY)
+        time.sleep(POLL_INTERVAL)
 
 
 def _clear(lab: LabLayout) -> None:
-    """Remove what is there, also of a bench that was killed."""
+    """Remove the Swarm's machines, including leftovers of a killed benchmark."""
     for machine in lab.nodes:
-        found = processes.namespace_id(machine.namespace_path)
-        if found is not None:
-            processes.kill_matching(processes.in_namespace(found))
+        namespace = processes.namespace_id(machine.namespace_path)
+        if namespace is not None:
+            processes.kill_matching(processes.in_namespace(namespace))
             switch.detach(lab, machine)
     switch.remove(lab)
     power.unmount(lab.folder)
@@ -243,20 +242,20 @@ def _clear(lab: LabLayout) -> None:
 
 
 def _remove_cgroups(lab: LabLayout) -> None:
-    """Remove the groups the daemons made; one is busy until its last task is reaped."""
+    """Remove the daemons' cgroups; a cgroup is busy until its last task is reaped."""
     names = [f"{lab.name}-{machine.name}" for machine in lab.nodes]
     end = time.monotonic() + ENDS_WITHIN
-    while found := [
+    while cgroups := [
         Path(path)
         for name in names
         for top in (*Path("/sys/fs/cgroup").glob(f"*/{name}"), _unified(name))
         for path, _, _ in os.walk(top, topdown=False)
     ]:
-        for path in found:
+        for path in cgroups:
             with suppress(OSError):
                 path.rmdir()
         if time.monotonic() > end:
-            raise BenchFailed(f"cannot remove cgroup {found[0]}")
+            raise BenchFailed(f"cannot remove cgroup {cgroups[0]}")
 
 
 def _unified(name: str) -> Path:

@@ -1,10 +1,10 @@
-"""What processes cost: memory, processor time, bytes on the wire, as the kernel counts.
+"""Read the memory, CPU time and network traffic of processes from /proc.
 
-Memory is told three ways (proc(5), smaps_rollup). RSS counts every page a process maps.
-PSS divides a shared page among all who map it, on the whole host: here also among the
-hub, the lab and this bench, which run the same Python, so it flatters. *Alone* counts a
-shared page once and whole, as on a device where nothing else runs Python: it is what a
-target is judged on.
+Memory is reported in three ways (proc(5), smaps_rollup). RSS counts every resident page of each
+process. PSS divides a shared page among all processes on the host that map it. Here those include
+the hub, the lab and the benchmark, which run the same Python, so PSS is too low. *Alone* counts
+each shared page once and in full, as on a device where nothing else runs Python. Targets use
+*alone*.
 """
 
 import os
@@ -19,13 +19,13 @@ PROC = Path("/proc")
 TICKS = os.sysconf("SC_CLK_TCK")
 KIB = 1024
 MIB = 1024 * 1024
-# Fields of /proc/PID/stat behind the name in brackets: utime, stime, cutime, cstime.
+# Fields of /proc/PID/stat after the parenthesised name: utime, stime, cutime, cstime.
 OWN_TIMES, CHILDRENS_TIMES = slice(11, 13), slice(13, 15)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Memory:
-    """In MiB."""
+    """Memory use in MiB."""
 
     rss: float
     pss: float
@@ -33,7 +33,7 @@ class Memory:
 
 
 def memory(pids: Iterable[int]) -> Memory:
-    """Return what these processes hold together; those that are gone hold nothing."""
+    """Return the combined memory of these processes, ignoring those that have exited."""
     rss = pss = private = 0
     shared: dict[str, int] = {}
     for pid in pids:
@@ -50,39 +50,39 @@ def memory(pids: Iterable[int]) -> Memory:
 
 
 def cpu(pids: Iterable[int]) -> float:
-    """Return the seconds these processes and their ended children have used so far."""
+    """Return the CPU seconds used by these processes and their exited children."""
     return sum(_times(pid, OWN_TIMES) + _times(pid, CHILDRENS_TIMES) for pid in pids)
 
 
 def own_cpu(pid: int) -> float:
-    """Return the seconds that a process has used itself."""
+    """Return the CPU seconds used by a process, excluding its children."""
     return _times(pid, OWN_TIMES)
 
 
 def children_cpu(pid: int) -> float:
-    """Return the seconds of the children of ``pid`` that have ended."""
+    """Return the CPU seconds used by the exited children of ``pid``."""
     return _times(pid, CHILDRENS_TIMES)
 
 
 def wire(pid: int, interface: str = "eth0") -> int:
-    """Return the bytes in and out of an interface, as the process ``pid`` sees it."""
+    """Return the bytes received and sent on an interface in the network namespace of ``pid``."""
     for line in (PROC / str(pid) / "net" / "dev").read_text().splitlines():
         name, _, counts = line.partition(":")
         if name.strip() == interface:
             fields = counts.split()
             return int(fields[0]) + int(fields[8])
-    raise BenchFailed(f"cannot find {interface} where process {pid} is")
+    raise BenchFailed(f"cannot find {interface} in the network namespace of process {pid}")
 
 
 def named(*words: str) -> set[int]:
-    """Return the processes whose command line has each of these, in any place."""
-    found = set()
+    """Return the PIDs of the processes whose command line contains all of these strings."""
+    pids = set()
     for path in PROC.glob("[0-9]*"):
         with suppress(OSError):
             line = (path / "cmdline").read_bytes().replace(b"\0", b" ").decode()
             if all(word in line for word in words):
-                found.add(int(path.name))
-    return found
+                pids.add(int(path.name))
+    return pids
 
 
 def _totals(pid: int) -> dict[str, int]:
@@ -94,9 +94,9 @@ def _totals(pid: int) -> dict[str, int]:
 
 
 def _mappings(pid: int) -> Iterable[tuple[str, int, bool]]:
-    """Yield each mapping's name and place, its resident KiB, whether it is a file's.
+    """Yield each mapping's identity, its resident KiB, and whether it is file-backed.
 
-    A file's pages that were written to are the process's own and counted as such.
+    Modified pages of a file mapping are private, and are counted as such.
     """
     name, anonymous, resident = "", 0, 0
     for line in (PROC / str(pid) / "smaps").read_text().splitlines():
