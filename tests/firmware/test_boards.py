@@ -1,7 +1,7 @@
-"""What a booted device makes of its hardware: Wi-Fi cards, and sticks.
+"""Hardware support on a booted image: Wi-Fi cards and USB serial adapters.
 
-One story in order, like test_image.py. Kernel, udev and units are the image's; cards
-and sticks are those that kernel and QEMU can simulate.
+The tests run in order and share state, as in test_image.py. The kernel, udev and units come from
+the image; the hardware is simulated by the kernel and QEMU.
 """
 
 import json
@@ -19,7 +19,7 @@ from tests.support.firmware import Shop
 from tests.support.labs import wait
 
 BEFORE_A_REPORT = 300.0
-"""Seconds; a device that has no news reports after twice as many."""
+"""Seconds; half the interval at which a device reports when nothing changes."""
 WIFI = '[[wifi]]\nssid = "shop"\npassword = "twelve words"\n'
 CARDS = """\
 mkdir -p /run/systemd/network
@@ -28,7 +28,7 @@ printf '[Match]\\nOriginalName=wlan1\\n[Link]\\nName=wlp2s0\\n' \
 udevadm control --reload
 modprobe mac80211_hwsim radios=2
 """
-"""Two, of which udev renames the second, as it does with most PCI cards."""
+"""Creates two Wi-Fi cards. udev renames the second, as it does with most PCI cards."""
 ACCESS_POINT = """\
 systemctl stop edge-wifi@wlan0
 cat >/run/point.conf <<END
@@ -66,18 +66,15 @@ pytestmark = [pytest.mark.timeout(1800), pytest.mark.long]
 
 
 @dataclass(frozen=True, slots=True)
-class Hands:
-    """Plugs a USB stick in and out: a serial port whose wire ends in a file."""
+class UsbAdapter:
+    """A hot-pluggable USB serial adapter whose output goes to a file."""
 
     monitor: Path
     wire: Path
 
     @property
-    def words(self) -> tuple[str, ...]:
-        """What QEMU has to be told when the device is switched on.
-
-        It has a graphics processor and a sound card as well.
-        """
+    def qemu_options(self) -> tuple[str, ...]:
+        """QEMU options for booting the device; they also add a GPU and a sound card."""
         return (
             *("-qmp", f"unix:{self.monitor},server=on,wait=off"),
             *("-device", "qemu-xhci,id=usb", "-device", "virtio-gpu-pci"),
@@ -87,56 +84,54 @@ class Hands:
         )
 
     def plug_in(self) -> None:
-        """Put the stick into the device."""
-        self._say("device_add", driver="usb-serial", id="stick", chardev="wire")
+        self._send_qmp("device_add", driver="usb-serial", id="stick", chardev="wire")
 
     def pull_out(self) -> None:
-        """Take it away."""
-        self._say("device_del", id="stick")
+        self._send_qmp("device_del", id="stick")
 
-    def has_more(self) -> bool:
-        """Whether something comes over the wire."""
+    def receives_data(self) -> bool:
+        """Wait until more data is written to the serial port."""
         before = self.wire.stat().st_size
-        wait(lambda: self.wire.stat().st_size > before, "a word", within=600)
+        wait(lambda: self.wire.stat().st_size > before, "data on the serial port", within=600)
         return True
 
-    def _say(self, command: str, **arguments: str) -> None:
-        with closing(socket.socket(socket.AF_UNIX)) as line:
-            line.connect(str(self.monitor))
-            with line.makefile("rw") as talk:
-                _ask(talk, "qmp_capabilities", {})
-                _ask(talk, command, arguments)
+    def _send_qmp(self, command: str, **arguments: str) -> None:
+        with closing(socket.socket(socket.AF_UNIX)) as connection:
+            connection.connect(str(self.monitor))
+            with connection.makefile("rw") as stream:
+                _execute(stream, "qmp_capabilities", {})
+                _execute(stream, command, arguments)
 
 
-def _ask(talk: Any, command: str, arguments: dict[str, str]) -> None:
-    talk.write(json.dumps({"execute": command, "arguments": arguments}) + "\n")
-    talk.flush()
+def _execute(stream: Any, command: str, arguments: dict[str, str]) -> None:
+    stream.write(json.dumps({"execute": command, "arguments": arguments}) + "\n")
+    stream.flush()
     answer: dict[str, Any] = {}
-    while "return" not in answer:  # between them are a greeting, and events
-        answer = json.loads(talk.readline())
+    while "return" not in answer:  # skip the greeting and events
+        answer = json.loads(stream.readline())
         assert "error" not in answer, answer
 
 
 @pytest.fixture(scope="module")
 def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
-    """Return a lab with an image whose devices know a Wi-Fi network."""
+    """Return a lab with an image that is configured for a Wi-Fi network."""
     folder = tmp_path_factory.mktemp("boards")
     with firmware.shop(folder, network=WIFI) as opened:
         yield opened
 
 
 @pytest.fixture(scope="module")
-def hands(shop: Shop) -> Hands:
-    """Switch a device on that has a USB port, and wait until it is a member."""
-    made = Hands(shop.lab.folder / "monitor", shop.lab.folder / "wire")
-    shop.plug_in(2, *made.words).start()
+def adapter(shop: Shop) -> UsbAdapter:
+    """Boot a device with a USB port, and wait until it has enrolled."""
+    usb = UsbAdapter(shop.lab.folder / "monitor", shop.lab.folder / "wire")
+    shop.plug_in(2, *usb.qemu_options).start()
     shop.wait_for_members(1)
-    return made
+    return usb
 
 
-@pytest.mark.usefixtures("hands")
-def test_every_wifi_card_joins_whatever_its_name(shop: Shop) -> None:
-    """One is the shop's access point here, so that the other finds the network."""
+@pytest.mark.usefixtures("adapter")
+def test_wifi_cards_connect_regardless_of_interface_name(shop: Shop) -> None:
+    """One card acts as the access point, so that the other has a network to join."""
     shop.inside(0, CARDS)
     for name in ("wlan0", "wlp2s0"):
         shop.wait_inside(0, f"systemctl is-active edge-wifi@{name}")
@@ -145,26 +140,28 @@ def test_every_wifi_card_joins_whatever_its_name(shop: Shop) -> None:
     shop.wait_inside(0, "ip -4 address show dev wlp2s0 | grep -q 169.254")
 
 
-def test_a_stick_is_given_to_a_container_by_its_stable_name(shop: Shop, hands: Hands) -> None:
-    """Told before the next report is due; its user may write to it."""
-    hands.plug_in()
+def test_usb_device_is_passed_to_a_container_by_its_stable_path(
+    shop: Shop, adapter: UsbAdapter
+) -> None:
+    """The hotplug is reported before the next periodic report; the container user can write."""
+    adapter.plug_in()
     shop.wait_inside(0, "ls /dev/serial/by-id/*")
     stick = shop.inside(0, "ls /dev/serial/by-id/*")
     manifest = shop.lab.manifest("meter", METER.replace("STICK", stick))
 
-    def runs() -> bool:
+    def deploy_succeeds() -> bool:
         words = ("deploy", manifest, "--yes", "--timeout", "10m")
         return shop.lab.edgectl(*words, code=None).returncode == 0
 
-    # Before that nothing is signed: no device has it.
-    wait(runs, f"{stick} is known", within=BEFORE_A_REPORT)
-    assert hands.has_more()
+    # The deploy is refused until a device has reported the adapter.
+    wait(deploy_succeeds, f"{stick} to be reported", within=BEFORE_A_REPORT)
+    assert adapter.receives_data()
 
 
-def test_a_stick_that_was_out_is_used_again(shop: Shop, hands: Hands) -> None:
-    """Though it may have another number now."""
-    hands.pull_out()
+def test_usb_device_works_again_after_replugging(shop: Shop, adapter: UsbAdapter) -> None:
+    """Its device number may have changed."""
+    adapter.pull_out()
     shop.wait_inside(0, "! ls /dev/serial/by-id/*")
-    hands.plug_in()
-    assert hands.has_more()
+    adapter.plug_in()
+    assert adapter.receives_data()
     shop.lab.edgectl("delete", "meter", "--yes")

@@ -197,8 +197,8 @@ def test_no_sandboxed_unit_can_write_to_run(device: Device) -> None:
     results = {}
     for unit in units:
         service = unit.read_text().split("[Service]")[1].split("[Install]")[0]
-        kept = re.sub(r"(?m)^(Exec|Type|Restart|Remain|Watchdog).*\n", "", service)
-        text = f"[Service]\nType=oneshot\n{probe}\n{kept}"
+        settings = re.sub(r"(?m)^(Exec|Type|Restart|Remain|Watchdog).*\n", "", service)
+        text = f"[Service]\nType=oneshot\n{probe}\n{settings}"
         name = f"probe-{unit.name.replace('@', '')}"
         device.machine.type(f"cat >/run/systemd/system/{name}", text.encode())
         show = f"systemctl show -p ExecMainStatus --value {name}"

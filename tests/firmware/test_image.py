@@ -1,7 +1,7 @@
-"""An image from recipe to running devices: built, booted twice, cut off, cut down.
+"""End-to-end tests of a device image: build, boot, power cuts and network failures.
 
-One story in order, on real firmware, kernel and init system, as QEMU emulates them.
-`./dev image-test` runs it, `./dev image-test-arm64` what is not marked ``long``.
+The tests run in order and share state. They use the real firmware, kernel and init system under
+QEMU. `./dev image-test` runs all of them; `./dev image-test-arm64` skips those marked ``long``.
 """
 
 import json
@@ -20,11 +20,11 @@ MEGABYTE = 1_000_000
 IMAGE_MAX = 250 * MEGABYTE
 MEMORY_MAX = 160 * MEGABYTE
 ENROLLED = "hub     https://"
-"""How the console names the device's own hub, from then on; a state may pass unseen."""
+"""Console text that stays once the device has enrolled; a state line could be missed."""
 IDLE_FOR = 600.0
-"""Seconds; a third of `BEACON_INTERVAL`, so one beacon at most is among them."""
+"""Seconds; a third of `BEACON_INTERVAL`, so the period includes at most one beacon."""
 WRITTEN_MAX = MEGABYTE / 4
-"""Bytes of one beacon and little else: an hour has two, and may write a megabyte."""
+"""Bytes for one beacon and little else. An hour has two beacons and a budget of 1 MB."""
 WEB = """\
 name = "web"
 
@@ -44,8 +44,10 @@ EXPOSURE = {
     "edge-console.service": 1.8,
 }
 LISTENING = {"tcp/22", "tcp/8080", "udp/68", "udp/546", "udp/5353", "udp/8445"}
-"""SSH because it was asked for, the workload's port, DHCP's answers, mDNS, the mesh.
-Port 53 is aardvark's, on a container network's own bridge."""
+"""SSH (enabled for this image), the workload's port, DHCP clients, mDNS and the mesh.
+
+Port 53 belongs to aardvark-dns, on a container network's bridge.
+"""
 SCANNED = 10_000
 
 pytestmark = pytest.mark.timeout(1800)
@@ -60,17 +62,16 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
         yield opened
 
 
-def test_the_image_is_small_and_says_what_is_in_it(shop: Shop) -> None:
-    """A card's worth, with its list of packages and its bill of materials."""
+def test_image_is_small_and_has_a_package_list_and_sbom(shop: Shop) -> None:
     folder = shop.lab.folder
     assert (folder / "shop.img.zst").stat().st_size <= IMAGE_MAX
     assert "pkg:deb/debian/podman@" in (folder / "shop.img.zst.packages").read_text()
-    bill = json.loads((folder / "shop.img.zst.spdx.json").read_text())
-    assert bill["spdxVersion"] == "SPDX-2.3"
+    sbom = json.loads((folder / "shop.img.zst.spdx.json").read_text())
+    assert sbom["spdxVersion"] == "SPDX-2.3"
 
 
-def test_a_device_joins_from_power_on(shop: Shop) -> None:
-    """No hand, no key pressed; it says on its console how far it has come."""
+def test_device_enrols_unattended_after_power_on(shop: Shop) -> None:
+    """The console shows its progress."""
     guest = shop.plug_in(2)
     began_at = time.monotonic()
     guest.start()
@@ -81,20 +82,20 @@ def test_a_device_joins_from_power_on(shop: Shop) -> None:
     ready = f"state   ready in {shop.lab.name}/{firmware.SITE}"
     guest.wait_for(ready, firmware.JOINS_WITHIN)
     assert "▀" in guest.console()
-    started, enrolled = stamps(shop, "Starting", "is enrolled at")
+    started, enrolled = log_timestamps(shop, "Starting", "is enrolled at")
     print(f"edge-node's start to enrolled: {enrolled - started:.0f} s")
 
 
-def stamps(shop: Shop, *texts: str) -> Iterator[float]:
-    """Give when edge-node's log first said each text, in seconds."""
+def log_timestamps(shop: Shop, *texts: str) -> Iterator[float]:
+    """Yield the time, in seconds, at which each text first appears in edge-node's log."""
     lines = shop.inside(0, "journalctl -b -u edge-node -o short-unix").splitlines()
     for text in texts:
         yield next(float(line.split()[0]) for line in lines if text in line)
 
 
 @long
-def test_a_power_cut_while_it_joins_is_made_good(shop: Shop) -> None:
-    """The second device loses power while a slow hub has its call: a member once."""
+def test_device_enrols_once_despite_a_power_cut_during_enrolment(shop: Shop) -> None:
+    """The second device loses power while its request is pending at a paused hub."""
     guest = shop.plug_in(3)
     with shop.paused("hub.edge-hub"):
         guest.start()
@@ -107,27 +108,27 @@ def test_a_power_cut_while_it_joins_is_made_good(shop: Shop) -> None:
 
 
 @work
-def test_a_deploy_runs_on_every_device(shop: Shop) -> None:
-    """Chosen by what their hardware says of itself."""
+def test_deploy_runs_on_every_device(shop: Shop) -> None:
+    """The devices are selected by a hardware fact."""
     manifest = shop.lab.manifest("web", WEB)
     shop.lab.edgectl("deploy", manifest, "--yes", "--timeout", "10m")
     for number in range(len(shop.guests)):
         shop.serves(number)
 
 
-def test_a_boot_is_called_good(shop: Shop) -> None:
-    """The loader stops counting once daemon and Podman were steady."""
+def test_successful_boot_is_marked_good(shop: Shop) -> None:
+    """The boot loader stops counting attempts once the daemon and Podman are stable."""
     shop.wait_inside(0, "ls /efi/loader/entries | grep -qx tutti-a.conf")
     assert shop.inside(0, "ls /efi/loader/entries") == "tutti-a.conf"
 
 
-def test_the_join_file_is_gone(shop: Shop) -> None:
-    """It has done its work, and a card may get lost."""
+def test_join_file_is_deleted_after_enrolment(shop: Shop) -> None:
+    """It is no longer needed, and a card can get lost."""
     assert shop.inside(0, "ls /run/tutti/card").split() == ["README.txt", "network.toml"]
 
 
-def test_the_root_is_read_only_and_nobody_can_log_in(shop: Shop) -> None:
-    """No password, no getty; nothing to write to but /var and memory."""
+def test_root_is_read_only_and_login_is_disabled(shop: Shop) -> None:
+    """There is no password and no getty; only /var and memory are writable."""
     assert shop.inside(0, "findmnt -no FSTYPE,OPTIONS /").startswith("squashfs ro")
     assert shop.code(0, "touch /usr/x") != 0
     assert shop.code(0, "touch /etc/x") != 0
@@ -138,8 +139,8 @@ def test_the_root_is_read_only_and_nobody_can_log_in(shop: Shop) -> None:
 
 
 @work
-def test_limits_are_the_kernel_s(shop: Shop) -> None:
-    """Unified cgroups: memory and processor of a container are bounded."""
+def test_kernel_enforces_container_limits(shop: Shop) -> None:
+    """Memory and CPU are limited through cgroup v2."""
     assert shop.inside(0, "stat -fc %T /sys/fs/cgroup") == "cgroup2fs"
     group = shop.inside(
         0, "podman inspect -l --format '{{.State.Pid}}' | xargs -I{} cut -d: -f3 /proc/{}/cgroup"
@@ -150,34 +151,36 @@ def test_limits_are_the_kernel_s(shop: Shop) -> None:
     assert shop.code(0, hog) != 0
 
 
-def test_wireguard_is_in_the_kernel(shop: Shop) -> None:
-    """For networks between sites; tools are there as well."""
+def test_kernel_supports_wireguard(shop: Shop) -> None:
+    """Networks between sites need it; the `wg` tool is installed too."""
     shop.inside(0, "ip link add wg9 type wireguard && wg show wg9 && ip link del wg9")
 
 
-def test_units_are_closed(shop: Shop) -> None:
-    """By the running system's own count, drop-ins included."""
-    told = shop.inside(0, f"systemd-analyze security {' '.join(EXPOSURE)} | cat")
-    for name, most in EXPOSURE.items():
+def test_units_stay_within_their_exposure_limits(shop: Shop) -> None:
+    """The scores come from the running system, so they include drop-ins."""
+    analysis = shop.inside(0, f"systemd-analyze security {' '.join(EXPOSURE)} | cat")
+    for name, limit in EXPOSURE.items():
         line = shop.inside(0, f"systemd-analyze security --no-pager {name} | tail -n 1")
-        found = re.search(r"level for \S+: (\d+\.\d)", line)
-        assert found, told
-        print(f"{name}: exposure {found[1]}")
-        assert float(found[1]) <= most
+        match = re.search(r"level for \S+: (\d+\.\d)", line)
+        assert match, analysis
+        print(f"{name}: exposure {match[1]}")
+        assert float(match[1]) <= limit
 
 
-def test_nothing_listens_but_what_was_named(shop: Shop) -> None:
-    """Asked inside, and from the LAN."""
+def test_only_expected_ports_are_open(shop: Shop) -> None:
+    """Checked on the device and from the LAN."""
     rows = [row.split() for row in shop.inside(0, "ss -Hlntu").splitlines()]
-    found = {f"{row[0]}/{row[4].rpartition(':')[2]}" for row in rows}
+    listening = {f"{row[0]}/{row[4].rpartition(':')[2]}" for row in rows}
     local = {"tcp/53", "udp/53"}  # aardvark-dns, on a bridge inside
-    print(f"listening: {sorted(found)}")
-    assert {each for each in found if int(each.rpartition("/")[2]) < 32768} <= (LISTENING | local)
+    print(f"listening: {sorted(listening)}")
+    assert {each for each in listening if int(each.rpartition("/")[2]) < 32768} <= (
+        LISTENING | local
+    )
     assert set(open_ports(shop.addresses[0])) <= {22, 8080}
 
 
 def open_ports(address: str) -> Iterator[int]:
-    """Give the TCP ports of a device that accept."""
+    """Yield the TCP ports on which a device accepts connections."""
     for port in range(1, SCANNED):
         with socket.socket() as caller:
             caller.settimeout(2)
@@ -185,8 +188,8 @@ def open_ports(address: str) -> Iterator[int]:
                 yield port
 
 
-def test_memory_is_left_for_work(shop: Shop) -> None:
-    """The whole device, an SSH server and a container included."""
+def test_memory_use_stays_within_the_limit(shop: Shop) -> None:
+    """This covers the whole device, including an SSH server and a container."""
     text = shop.inside(0, "cat /proc/meminfo")
     kibibytes = {row.split(":")[0]: int(row.split()[1]) for row in text.splitlines()}
     used = (kibibytes["MemTotal"] - kibibytes["MemAvailable"]) * 1024
@@ -195,37 +198,36 @@ def test_memory_is_left_for_work(shop: Shop) -> None:
 
 
 @long
-def test_a_quiet_device_hardly_writes(shop: Shop) -> None:
-    """Flash wears by what is written: by the disk's own count, hub and all."""
-    # ext4 makes the inode tables of a new file system in its first minutes.
+def test_idle_device_writes_little_to_disk(shop: Shop) -> None:
+    """Writes wear out flash. This uses the disk's own counter, with the hub connected."""
+    # ext4 initialises the inode tables of a new file system in its first minutes.
     shop.wait_inside(0, "! grep -qs ext4lazyinit /proc/[0-9]*/comm")
-    shop.inside(0, "sync")  # what the tests before this one wrote is not idleness
-    before = written(shop)
-    time.sleep(IDLE_FOR)  # the claim is about this very time
-    amount = written(shop) - before
+    shop.inside(0, "sync")  # flush earlier tests' writes, so they do not count
+    before = bytes_written(shop)
+    time.sleep(IDLE_FOR)  # the test measures this period
+    amount = bytes_written(shop) - before
     print(f"\nwritten in {IDLE_FOR / 60:.0f} idle minutes: {amount / 1000:.0f} kB")
     assert amount <= WRITTEN_MAX
 
 
-def written(shop: Shop) -> int:
+def bytes_written(shop: Shop) -> int:
     """Return bytes written to the disk since boot (Documentation/block/stat.rst)."""
     return int(shop.inside(0, "cat /sys/block/vda/stat").split()[6]) * 512
 
 
 @long
-def test_a_daemon_that_hangs_is_started_again(shop: Shop) -> None:
-    """By systemd's watchdog; its containers never notice."""
-    ask = "systemctl show -p MainPID --value edge-node"
-    before = shop.inside(0, ask)
+def test_watchdog_restarts_a_hung_daemon(shop: Shop) -> None:
+    """Its containers keep running."""
+    get_pid = "systemctl show -p MainPID --value edge-node"
+    before = shop.inside(0, get_pid)
     container = shop.inside(0, "podman inspect -l --format '{{.State.Pid}}'")
     shop.inside(0, f"kill -STOP {before}")
-    shop.wait_inside(0, f"test $({ask}) != {before}", within=600)
+    shop.wait_inside(0, f"test $({get_pid}) != {before}", within=600)
     assert shop.inside(0, "podman inspect -l --format '{{.State.Pid}}'") == container
 
 
 @work
-def test_a_power_cut_is_survived(shop: Shop) -> None:
-    """Back as the same device, and its work with it."""
+def test_device_keeps_its_identity_and_workload_after_a_power_cut(shop: Shop) -> None:
     count = len(shop.guests)
     before = {each["id"] for each in shop.wait_for_members(count)}
     shop.guests[0].kill()
@@ -235,8 +237,8 @@ def test_a_power_cut_is_survived(shop: Shop) -> None:
 
 
 @long
-def test_without_a_hub_everything_starts_again(shop: Shop) -> None:
-    """Both lose power while hub and broker are gone: what they ran runs."""
+def test_workloads_restart_after_a_power_cut_without_the_hub(shop: Shop) -> None:
+    """Both devices lose power while the hub and the broker are unreachable."""
     shop.lab.lab("kill", "hub")
     shop.lab.lab("cut", "broker")
     for guest in shop.guests:
@@ -250,44 +252,44 @@ def test_without_a_hub_everything_starts_again(shop: Shop) -> None:
 
 
 @long
-def test_damaged_state_is_kept_aside(shop: Shop) -> None:
-    """The device starts anew, and waits: its voucher was for three devices."""
+def test_damaged_state_partition_is_preserved(shop: Shop) -> None:
+    """The device starts with empty state and waits; its voucher was for three devices."""
     shop.wipe(0, "tutti-state")
     shop.guests[0].start()
-    said = shop.guests[0].wait_for("no join file on the card", firmware.JOINS_WITHIN)
-    assert "keeping it as tutti-damaged" in said
+    console = shop.guests[0].wait_for("no join file on the card", firmware.JOINS_WITHIN)
+    assert "keeping it as tutti-damaged" in console
     labels = shop.inside(0, "ls /dev/disk/by-partlabel")
     assert {"tutti-damaged", "tutti-state"} <= set(labels.split())
 
 
 @long
-def test_a_card_that_cannot_be_read_stops_nothing(shop: Shop) -> None:
-    """The console says what is wrong with it.
+def test_device_boots_with_an_unreadable_config_partition(shop: Shop) -> None:
+    """The console shows the error.
 
-    Power goes seconds after the state was made anew, the key of its SSH server too.
+    Power is cut seconds after the state, including the SSH host key, was recreated.
     """
     shop.wipe(0, "TUTTI")
     shop.guests[0].start()
     shop.guests[0].wait_for("TUTTI cannot be read", firmware.JOINS_WITHIN)
-    wait(lambda: shop.code(0, "true") == 0, "it is on the network", within=300)
+    wait(lambda: shop.code(0, "true") == 0, "the device to be reachable", within=300)
 
 
 @long
-def test_without_dhcp_or_time_a_device_finds_its_hub(shop: Shop) -> None:
-    """Link-local addresses and mDNS are enough, where the hub has such an address.
+def test_device_finds_its_hub_without_dhcp_or_a_correct_clock(shop: Shop) -> None:
+    """Link-local addresses and mDNS are enough if the hub has a link-local address.
 
-    A board without a battery thinks that it is 1970.
+    The clock of a board without a battery starts in 1970.
     """
     shop.lab.run("hub", "ip address add 169.254.77.2/16 dev eth0")
     settings = shop.lab.machine("hub") / "state" / "hub.toml"
     text = settings.read_text()
-    only = f'listen = "{shop.lab.prefix}.2"'
-    assert only in text
-    settings.write_text(text.replace(only, 'listen = "0.0.0.0"'))
+    listen_line = f'listen = "{shop.lab.prefix}.2"'
+    assert listen_line in text
+    settings.write_text(text.replace(listen_line, 'listen = "0.0.0.0"'))
     shop.end("hub.edge-hub")
     shop.lab.lab("start", "hub")
     guest = shop.plug_in(4, clock="1970-01-01T00:00:00")
-    shop.end("dhcp")  # who has an address keeps it for an hour
+    shop.end("dhcp")  # devices that already have a lease keep it for an hour
     guest.start()
     guest.wait_for(f"{ENROLLED}169.254.77.2:", firmware.JOINS_WITHIN)
     guest.kill()

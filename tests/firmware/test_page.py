@@ -1,4 +1,4 @@
-"""The image that docs/firmware.md builds, word for word: it joins, and it works."""
+"""Build and boot an image with the exact commands from docs/firmware.md."""
 
 import pytest
 
@@ -17,10 +17,10 @@ ports = ["8081:80"]
 
 @pytest.mark.timeout(3600)
 @pytest.mark.work
-def test_the_image_of_the_page_joins_and_works(tmp_path):
-    """No hand, no key pressed between power and the first container."""
+def test_documented_image_enrols_and_runs_a_workload(tmp_path):
+    """No manual step is needed between power-on and the first container."""
     with labs.lab(tmp_path, "--nodes", "1") as lab, firmware.by_the_page(lab) as address:
-        ready = "the device of the page is ready"
+        ready = "the device to be ready"
         wait(lambda: firmware.members(lab, "store-7"), ready, within=firmware.JOINS_WITHIN)
         manifest = lab.manifest("page", PAGE)
         lab.edgectl("deploy", manifest, "--yes", "--timeout", "20m")

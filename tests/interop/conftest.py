@@ -1,4 +1,4 @@
-"""One real lab for other people's programs, and a desk on its switch to run them at."""
+"""A shared lab for testing third-party programs, and a workstation on its network."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,7 +10,7 @@ from tests.support.beside import Desk
 from tests.support.labs import Lab
 
 TIMEOUT = 1800
-"""Seconds: the first run fetches the programs."""
+"""Seconds; the first run downloads the programs."""
 WEB = """\
 name = "web"
 
@@ -22,7 +22,7 @@ every = "*"
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Leave all of it to `./dev interop`, with the time that it needs."""
+    """Mark these tests so that only `./dev interop` runs them, with a long timeout."""
     for item in items:
         if item.path.is_relative_to(Path(__file__).parent):
             item.add_marker(pytest.mark.integration)
@@ -32,14 +32,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session")
 def lab(tmp_path_factory) -> Iterator[Lab]:
-    """Two devices with a workload; who takes one away gives it back."""
-    with labs.lab(tmp_path_factory.mktemp("interop"), "--nodes", "2") as made:
-        made.edgectl("deploy", made.manifest("web", WEB), "--yes", "--timeout", "10m")
-        yield made
+    """Two devices with a workload. A test that stops a device must restore it."""
+    with labs.lab(tmp_path_factory.mktemp("interop"), "--nodes", "2") as running_lab:
+        running_lab.edgectl("deploy", running_lab.manifest("web", WEB), "--yes", "--timeout", "10m")
+        yield running_lab
 
 
 @pytest.fixture(scope="session")
 def desk(lab) -> Iterator[Desk]:
-    """A machine that reaches the lab, and nothing else."""
-    with beside.desk(lab) as made:
-        yield made
+    """A machine that can reach only the lab."""
+    with beside.desk(lab) as workstation:
+        yield workstation

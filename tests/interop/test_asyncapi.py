@@ -1,4 +1,4 @@
-"""docs/asyncapi.json: AsyncAPI's own parser takes it, and a real fleet speaks so."""
+"""Check docs/asyncapi.json with the official parser and against a real fleet's messages."""
 
 import json
 import re
@@ -12,44 +12,43 @@ from tests.support import fetched
 
 ROOT = Path(__file__).parents[2]
 PINNED = Path(__file__).parent / "asyncapi"
-SAID = ("reads", "trust", "beacon", "status", "telemetry_system", "telemetry_workload")
+EXPECTED_CHANNELS = ("reads", "trust", "beacon", "status", "telemetry_system", "telemetry_workload")
 WITHIN = 300
-"""Seconds; a device speaks each minute."""
+"""Seconds; a device sends metrics every minute."""
 
 
 @pytest.fixture(scope="module")
 def parser() -> Path:
-    """The folder of the parser that package-lock.json names, installed once."""
+    """Install the parser pinned in package-lock.json once, and return its folder."""
     return fetched.npm(PINNED)
 
 
-def found(parser: Path, file: Path) -> list[dict[str, object]]:
-    """Errors, warnings and hints."""
-    ask = ["node", "check.js", str(file)]
-    said = subprocess.run(ask, cwd=parser, check=True, stdout=subprocess.PIPE)
-    return json.loads(said.stdout)
+def diagnostics(parser: Path, file: Path) -> list[dict[str, object]]:
+    """Return the parser's errors, warnings and hints for a file."""
+    command = ["node", "check.js", str(file)]
+    result = subprocess.run(command, cwd=parser, check=True, stdout=subprocess.PIPE)
+    return json.loads(result.stdout)
 
 
-def test_the_parser_finds_nothing(parser: Path) -> None:
-    """Not even a hint."""
-    assert found(parser, ROOT / "docs/asyncapi.json") == []
+def test_parser_reports_no_diagnostics(parser: Path) -> None:
+    assert diagnostics(parser, ROOT / "docs/asyncapi.json") == []
 
 
-def test_the_parser_looks_into_schemas(parser: Path, tmp_path: Path) -> None:
-    """Or the test above says little. Examples are left to our own tests."""
-    whole = json.loads((ROOT / "docs/asyncapi.json").read_text())
-    whole["components"]["schemas"]["NodeStatus"]["type"] = "odd"
-    (tmp_path / "changed.json").write_text(json.dumps(whole))
-    assert found(parser, tmp_path / "changed.json")
+def test_parser_detects_an_invalid_schema(parser: Path, tmp_path: Path) -> None:
+    """Shows that the test above can fail. Our own tests check the examples."""
+    spec = json.loads((ROOT / "docs/asyncapi.json").read_text())
+    spec["components"]["schemas"]["NodeStatus"]["type"] = "odd"
+    (tmp_path / "changed.json").write_text(json.dumps(spec))
+    assert diagnostics(parser, tmp_path / "changed.json")
 
 
-def test_what_a_lab_says_is_as_described(lab, desk) -> None:
-    """Every message that a dashboard may read, until each kind was there."""
+def test_lab_messages_match_the_specification(lab, desk) -> None:
+    """Check every message that a dashboard may read, until each kind has been seen."""
     lab.edgectl("mqtt", "certificate", "reader", "--folder", str(lab.folder))
-    whole = json.loads((ROOT / "docs/asyncapi.json").read_text())
-    places = {
+    spec = json.loads((ROOT / "docs/asyncapi.json").read_text())
+    patterns = {
         name: re.compile(re.sub(r"{\w+}", "[^/]+", channel["address"]))
-        for name, channel in whole["channels"].items()
+        for name, channel in spec["channels"].items()
     }
     listen = (
         *("mosquitto_sub", "-V", "311", "-h", f"{lab.prefix}.3", "-p", "8883"),
@@ -57,12 +56,12 @@ def test_what_a_lab_says_is_as_described(lab, desk) -> None:
         *("--key", f"{lab.folder}/reader.key", "-W", str(WITHIN), "-F", "%t %p"),
         *("-t", f"edge/v1/{lab.name}/#"),
     )
-    missing = set(SAID)
-    with subprocess.Popen((*desk.local_access, *listen), stdout=subprocess.PIPE) as client:
+    missing = set(EXPECTED_CHANNELS)
+    with subprocess.Popen((*desk.enter, *listen), stdout=subprocess.PIPE) as client:
         for line in client.stdout:
-            topic, _, said = line.rstrip(b"\n").partition(b" ")
-            (name,) = (n for n, each in places.items() if each.fullmatch(topic.decode()))
-            check(name, said)
+            topic, _, payload = line.rstrip(b"\n").partition(b" ")
+            (name,) = (n for n, each in patterns.items() if each.fullmatch(topic.decode()))
+            check(name, payload)
             missing.discard(name)
             if not missing:
                 break

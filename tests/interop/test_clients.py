@@ -1,4 +1,4 @@
-"""Programs of every kind call a service by its name, also when its device is lost."""
+"""Clients with different DNS resolvers reach a service by name, also after a failover."""
 
 import os
 import subprocess
@@ -27,10 +27,10 @@ NODE = "fetch('http://db/').then(a => a.text()).then(t => process.stdout.write(t
 
 @pytest.fixture(scope="module")
 def clients(tmp_path_factory) -> Mapping[str, str]:
-    """Each kind of program, and the command that has it ask ``db``."""
-    made = tmp_path_factory.mktemp("clients")
-    musl, go = str(made / "musl"), str(made / "go")
-    environment = {**os.environ, "CGO_ENABLED": "0", "GOCACHE": str(made / "cache")}
+    """Return, for each client, the command that sends a request to ``db``."""
+    folder = tmp_path_factory.mktemp("clients")
+    musl, go = str(folder / "musl"), str(folder / "go")
+    environment = {**os.environ, "CGO_ENABLED": "0", "GOCACHE": str(folder / "cache")}
     for command in (
         ("musl-gcc", "-static", "-o", musl, str(SOURCES / "get.c")),
         ("go", "build", "-o", go, str(SOURCES / "get.go")),
@@ -47,26 +47,28 @@ def clients(tmp_path_factory) -> Mapping[str, str]:
 
 @pytest.fixture(scope="module")
 def shop(tmp_path_factory) -> Iterator[Lab]:
-    """Three devices, of which one has the service."""
+    """Three devices, one of which runs the service."""
     with labs.lab(tmp_path_factory.mktemp("shop"), "--nodes", "3") as lab:
         lab.edgectl("deploy", lab.manifest("shop", SHOP), "--yes")
         yield lab
 
 
-def test_all_of_them_follow_a_service(shop: Lab, clients: Mapping[str, str]) -> None:
-    """On another device, and where it goes when that is lost: no hub, no broker."""
-    (had,) = (e["node"] for e in shop.rows("ps") if e["replica"] == "db.1")
-    caller = min({"n1", "n2", "n3"} - {had})
+def test_all_clients_reach_a_service_before_and_after_failover(
+    shop: Lab, clients: Mapping[str, str]
+) -> None:
+    """The service runs on another device, and fails over without the hub or the broker."""
+    (holder,) = (e["node"] for e in shop.rows("ps") if e["replica"] == "db.1")
+    caller = min({"n1", "n2", "n3"} - {holder})
 
-    def told(client: str) -> bool:
-        ask = f"{clients[client]} || true"
-        said = inside.run(shop, caller, f"shop/web@{caller}", ask)
-        return "web 1 on db-1" in said
+    def reaches_service(client: str) -> bool:
+        command = f"{clients[client]} || true"
+        output = inside.run(shop, caller, f"shop/web@{caller}", command)
+        return "web 1 on db-1" in output
 
     for each in clients:
-        wait(lambda e=each: told(e), each)
+        wait(lambda e=each: reaches_service(e), each)
     for each in ("hub", "broker"):
         shop.lab("cut", each)
-    shop.lab("kill", had)
+    shop.lab("kill", holder)
     for each in clients:
-        wait(lambda e=each: told(e), f"{each}, after the loss")
+        wait(lambda e=each: reaches_service(e), f"{each}, after the failover")

@@ -1,4 +1,4 @@
-"""Node-RED shows what a device tells, by a flow as a person would draw it."""
+"""Node-RED receives a device's metrics through an ordinary flow."""
 
 import json
 import os
@@ -8,12 +8,12 @@ from urllib.request import urlopen
 from tests.support import beside, fetched
 from tests.support.labs import wait
 
-TOLD_WITHIN = 900.0
-"""Seconds: a device speaks each minute, and a busy machine takes four to start it."""
+METRICS_TIMEOUT = 900.0
+"""Seconds; devices send metrics every minute, and Node-RED may need four on a busy machine."""
 
 
-def test_a_flow_has_the_values_of_a_device(lab, desk):
-    """Its MQTT node takes the files of `edgectl mqtt certificate` as they are."""
+def test_flow_receives_device_metrics(lab, desk):
+    """The MQTT node accepts the files from `edgectl mqtt certificate` unchanged."""
     folder = fetched.npm(Path(__file__).parent / "node-red")
     lab.edgectl("mqtt", "certificate", "flows", "--folder", str(lab.folder))
     environment = {
@@ -27,7 +27,7 @@ def test_a_flow_has_the_values_of_a_device(lab, desk):
         "AUTHORITY": f"{lab.folder}/ca.crt",
     }
 
-    def told() -> dict[str, float]:
+    def fetch_metrics() -> dict[str, float]:
         try:
             with urlopen(f"http://{desk.address}:1880/told", timeout=60) as answer:
                 return json.loads(answer.read() or "{}")
@@ -41,5 +41,5 @@ def test_a_flow_has_the_values_of_a_device(lab, desk):
         log=lab.folder / "node-red.log",
         environment=environment,
     ):
-        values = wait(told, "Node-RED to hear a device", within=TOLD_WITHIN)
+        values = wait(fetch_metrics, "Node-RED to receive metrics", within=METRICS_TIMEOUT)
     assert values["mem_total_bytes"] == beside.memory()

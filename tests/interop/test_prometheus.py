@@ -1,4 +1,4 @@
-"""Debian's Prometheus, run with the folder that `edgectl` writes for it."""
+"""Debian's Prometheus, run with the configuration that `edgectl` writes for it."""
 
 import json
 import subprocess
@@ -14,22 +14,22 @@ from tests.support import beside
 from tests.support.labs import wait
 
 PORT = 9090
-TOLD_WITHIN = 900.0
-"""Seconds: devices speak each minute, and it asks each half."""
+METRICS_TIMEOUT = 900.0
+"""Seconds; devices send metrics every minute, and Prometheus scrapes every 30 s."""
 FIRES_WITHIN = 1200.0
-"""A device has to be away for ten minutes first."""
+"""Seconds; a device must be offline for ten minutes before the alert fires."""
 
 
 @dataclass(frozen=True, slots=True)
 class Prometheus:
-    """One that runs, asked by its own API."""
+    """An API client for a running Prometheus."""
 
     address: str
     folder: Path
 
-    def ask(self, what: str, **query: str) -> dict:
-        """Return the data of an answer, none while it does not answer."""
-        url = f"http://{self.address}:{PORT}/api/v1/{what}?{urlencode(query)}"
+    def ask(self, endpoint: str, **query: str) -> dict:
+        """Return the data of an API response, or {} if Prometheus is unreachable."""
+        url = f"http://{self.address}:{PORT}/api/v1/{endpoint}?{urlencode(query)}"
         try:
             with urlopen(url, timeout=60) as answer:
                 return json.load(answer)["data"]
@@ -37,12 +37,12 @@ class Prometheus:
             return {}
 
     def values(self, query: str) -> dict[str, float]:
-        """Return what a query says of each device."""
-        found = self.ask("query", query=query).get("result", ())
-        return {each["metric"]["node"]: float(each["value"][1]) for each in found}
+        """Return a query's value for each device."""
+        results = self.ask("query", query=query).get("result", ())
+        return {each["metric"]["node"]: float(each["value"][1]) for each in results}
 
     def firing(self) -> set[tuple[str, str]]:
-        """Return the alerts that it would send on, and the device of each."""
+        """Return the name and device of each firing alert."""
         return {
             (each["labels"]["alertname"], each["labels"].get("node", ""))
             for each in self.ask("alerts").get("alerts", ())
@@ -52,7 +52,7 @@ class Prometheus:
 
 @pytest.fixture(scope="module")
 def prometheus(lab, desk) -> Iterator[Prometheus]:
-    """It is given what `edgectl` wrote, and a place for what it hears."""
+    """Run Prometheus with the generated configuration and a temporary data folder."""
     folder = lab.folder / "prometheus"
     lab.edgectl("integrations", "enable", "prometheus", "--folder", str(folder))
     with desk.running(
@@ -65,28 +65,27 @@ def prometheus(lab, desk) -> Iterator[Prometheus]:
         yield Prometheus(desk.address, folder)
 
 
-def test_its_own_checker_finds_nothing(prometheus):
-    """Neither in the configuration nor in the rules that it names."""
-    checked = ("promtool", "check", "config", prometheus.folder / "tutti-prometheus.yml")
-    said = subprocess.run(checked, capture_output=True, text=True, check=False)
-    assert said.returncode == 0, said.stdout + said.stderr
-    assert "rules found" in said.stdout
+def test_promtool_accepts_the_configuration_and_rules(prometheus):
+    command = ("promtool", "check", "config", prometheus.folder / "tutti-prometheus.yml")
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "rules found" in result.stdout
 
 
-def test_the_figures_of_devices_arrive(lab, prometheus):
-    """With the numbers that the devices see themselves."""
-    told = wait(
+def test_scrapes_device_metrics(lab, prometheus):
+    """The values match what the devices measure."""
+    memory = wait(
         lambda: prometheus.values("tutti_node_mem_total_bytes").get("n1"),
-        "Prometheus to hear of n1",
-        within=TOLD_WITHIN,
+        "Prometheus to scrape metrics of n1",
+        within=METRICS_TIMEOUT,
     )
-    assert told == beside.memory()
+    assert memory == beside.memory()
     (target,) = prometheus.ask("targets")["activeTargets"]
     assert (target["health"], target["lastError"]) == ("up", "")
 
 
-def test_a_rule_fires_when_a_device_is_lost(lab, prometheus):
-    """The rules were loaded, and what they ask for is what the hub says."""
+def test_alert_fires_when_a_device_goes_offline(lab, prometheus):
+    """The rules are loaded, and they match the metrics that the hub exports."""
     assert prometheus.firing() == set()
     lab.lab("kill", "n2")
     try:

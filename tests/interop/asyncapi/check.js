@@ -1,4 +1,4 @@
-// Prints what AsyncAPI's own parser finds in a file, as JSON.
+// Prints the diagnostics of the official AsyncAPI parser for a file, as JSON.
 const { readFileSync } = require("node:fs");
 const { Parser } = require("@asyncapi/parser");
 

@@ -1,4 +1,4 @@
-/* Prints what a web server answers at /. Linked with musl, as programs of Alpine are. */
+/* Prints the response to GET /. Linked with musl, like programs on Alpine. */
 #include <netdb.h>
 #include <stdio.h>
 #include <sys/socket.h>

@@ -1,4 +1,4 @@
-// Prints what a web server answers, by Go's own look-up of names.
+// Prints a web server's response, using Go's own DNS resolver.
 package main
 
 import (

@@ -1,3 +1,3 @@
-# Without `default_config` there is no cloud, no discovery and no look for updates.
+# Without `default_config` there is no cloud, no discovery and no update check.
 http:
   server_port: 8123

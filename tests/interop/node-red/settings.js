@@ -1,4 +1,4 @@
-// It asks nobody for updates, tells nobody of itself, and installs nothing.
+// Update checks, telemetry and module installation are disabled.
 module.exports = {
   uiHost: process.env.ADDRESS,
   uiPort: 1880,
