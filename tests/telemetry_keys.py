@@ -9,7 +9,7 @@ from edge.telemetry.keys import METRICS
 
 MANUAL = Path("docs/observability.md")
 BEGIN, END = "python -m tests.telemetry_keys -->\n", "<!-- end -->"
-LEFT = {
+AGGREGATIONS = {
     "last": "the newest",
     "extremes": "the newest, lowest and highest",
     "mean": "their mean",
@@ -21,7 +21,7 @@ def table() -> str:
     """Return the table as Markdown."""
     rows = [
         f"| `{each.name}` | {each.unit} | {' and '.join(each.subjects)} | {each.text} "
-        f"| {LEFT[each.aggregation]} |"
+        f"| {AGGREGATIONS[each.aggregation]} |"
         for each in METRICS
     ]
     head = "| key | in | of | what it says | what is left of many |"

@@ -68,7 +68,7 @@ def test_each_toml_example_parses(place: str, text: str) -> None:
     assert manifest.parse(text, file=place).workloads
 
 
-def apart(option: str) -> tuple[str, ...]:
+def split_short_options(option: str) -> tuple[str, ...]:
     """Return ``-i`` and ``-t`` of ``-it``."""
     is_combined = option[1:2] != "-" and len(option) > 2
     return tuple(f"-{each}" for each in option[1:]) if is_combined else (option,)
@@ -79,7 +79,7 @@ def test_each_documented_command_and_option_exists(place: str, words: tuple[str,
     program, *rest = words
     ours = rest[: rest.index("--")] if "--" in rest else rest  # then another program's
     options = [word.partition("=")[0] for word in ours if word.startswith("-")]
-    given = {each for word in options for each in apart(word)} - {"-"}
+    given = {each for word in options for each in split_short_options(word)} - {"-"}
     if program == "edgectl":
         assert given <= options_of_edgectl(rest)
         return

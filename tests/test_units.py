@@ -70,14 +70,14 @@ def without(line: str, text: str) -> str:
     return text.replace(f"\n{line}\n", "\n")
 
 
-def too_open(units: Mapping[str, Path], highest: Mapping[str, float], to: Path) -> set[str]:
+def over_exposed(units: Mapping[str, Path], highest: Mapping[str, float], to: Path) -> set[str]:
     """Return the names of the units whose exposure exceeds their limit."""
     found = exposures({name: path.read_text() for name, path in units.items()}, to)
     return {name for name, exposure in found.items() if exposure > highest[name]}
 
 
 def test_every_unit_stays_within_its_exposure_limit(tmp_path: Path) -> None:
-    assert too_open(UNITS, HIGHEST_EXPOSURE, tmp_path) == set()
+    assert over_exposed(UNITS, HIGHEST_EXPOSURE, tmp_path) == set()
 
 
 @pytest.mark.parametrize("name", UNITS)
@@ -100,7 +100,7 @@ def test_every_directive_that_affects_exposure_is_documented(name: str, tmp_path
 
 def test_every_image_unit_stays_within_its_exposure_limit(tmp_path: Path) -> None:
     units = {name: IMAGE / name for name in HIGHEST_IN_IMAGE}
-    assert too_open(units, HIGHEST_IN_IMAGE, tmp_path) == set()
+    assert over_exposed(units, HIGHEST_IN_IMAGE, tmp_path) == set()
 
 
 @pytest.mark.parametrize(

@@ -8,11 +8,11 @@ import os
 from collections.abc import Iterator
 from random import Random
 
-SHARE = 6_000
+DEFAULT_MUTATIONS = 6_000
 """Documents in an ordinary unit test run: about 15 s on one slow core."""
 EPISODE = 400
 """Number of documents after which the target is reset."""
-MUTATIONS = int(os.environ.get("TUTTI_MUTATIONS", SHARE))
+MUTATIONS = int(os.environ.get("TUTTI_MUTATIONS", DEFAULT_MUTATIONS))
 WITHIN = 600.0 + 0.06 * MUTATIONS
 """Timeout per target in seconds; a slow disk takes 20 ms per stored document."""
 

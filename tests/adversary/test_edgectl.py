@@ -27,9 +27,9 @@ from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Node, Revocation, Secret, SecretValue, Voucher
 from edge.errors import TrustError
 from edge.model import MIB, Facts
-from tests.adversary import attack, victim, watch, world
-from tests.adversary.enemy import Enemy
-from tests.adversary.watch import Watch
+from tests.adversary import attack, oracle, victim, world
+from tests.adversary.fuzzer import DocumentFuzzer
+from tests.adversary.oracle import LedgerOracle
 from tests.adversary.world import FAR, NOW, STOLEN_ID, THIRD, VICTIM, Fleet
 from tests.support import builders as a
 
@@ -75,7 +75,7 @@ def rogue_documents() -> dict[str, list[bytes]]:
 class MaliciousHub:
     """A fake hub client that mixes genuine, old and forged documents, and hides some."""
 
-    def __init__(self, enemy: Enemy, fleet: Fleet, count: int) -> None:
+    def __init__(self, enemy: DocumentFuzzer, fleet: Fleet, count: int) -> None:
         self.enemy, self.fleet, self.count = enemy, fleet, count
         self.honesty = enemy.rng.choice((1.0, 0.9, 0.5))
         self.shown: list[bytes] = []
@@ -184,7 +184,7 @@ def run_operator_tasks(command: Command, hub: MaliciousHub) -> None:
 def check_posted(command: Command, hub: MaliciousHub, revoked: set[str]) -> None:
     """Assert that edgectl signed only what the operator intended."""
     for data in hub.posted:
-        document = a.opened(data)[0]
+        document = a.decode_unverified(data)[0]
         match document:
             case Secret():
                 check_secret(command, document)
@@ -218,7 +218,7 @@ def check_secret(command: Command, document: Secret) -> None:
     if document.recipient == THIRD.id:
         return  # whose thief may have exchanged the key it was sealed to
     opener = AUTHORISED[document.recipient].seal
-    inside = a.opened(opener.open(sealing.from_text(document.box)))[0]
+    inside = a.decode_unverified(opener.open(sealing.from_text(document.box)))[0]
     versions = [
         version
         for name, version, recipient in command_values(command)
@@ -241,15 +241,17 @@ def command_values(command: Command) -> list[tuple[str, int, str]]:
 
 def labels_of(hub: MaliciousHub, voucher: str) -> dict[str, str]:
     """Return the labels an operator's token gives."""
-    document = a.opened(hub.fleet.envelopes(f"voucher/{voucher}")[0])[0]
+    document = a.decode_unverified(hub.fleet.envelopes(f"voucher/{voucher}")[0])[0]
     assert isinstance(document, Voucher)
     return document.labels
 
 
 def run_episode(fleet: Fleet, folder: Path, rng: Random, count: int) -> None:
     """Run commands against a hub that presents ``count`` forged documents in total."""
-    enemy = Enemy(rng=rng, corpus=[*world.foreign(), *(data for _, data in fleet.said.values())])
-    checker = Watch(fleet=fleet, lets_in=world.MINTING, only_reads=True)
+    enemy = DocumentFuzzer(
+        rng=rng, corpus=[*world.foreign(), *(data for _, data in fleet.said.values())]
+    )
+    checker = LedgerOracle(fleet=fleet, lets_in=world.MINTING, only_reads=True)
     revoked = {STOLEN_ID}
     own: list[bytes] = []
     for _ in range(RUNS):
@@ -258,7 +260,7 @@ def run_episode(fleet: Fleet, folder: Path, rng: Random, count: int) -> None:
         run_operator_tasks(command, hub)
         own += hub.posted
         for data in hub.posted:
-            fleet.said.setdefault(world.digest(data), (a.opened(data)[0], data))
+            fleet.said.setdefault(world.digest(data), (a.decode_unverified(data)[0], data))
         checker.look(command.ledger, hub.shown)
         check_posted(command, hub, revoked)
         command.store.save()
@@ -266,7 +268,7 @@ def run_episode(fleet: Fleet, folder: Path, rng: Random, count: int) -> None:
 
 @pytest.mark.timeout(attack.WITHIN)
 def test_a_malicious_hub_cannot_make_edgectl_sign_unintended_documents(seed):
-    fleet = world.founded()
+    fleet = world.initial_fleet()
     with victim.scratch() as scratch:
         create_trust_store(fleet, scratch / "template")
         world.later(fleet)
@@ -280,15 +282,15 @@ def test_a_malicious_hub_cannot_make_edgectl_sign_unintended_documents(seed):
 
 def test_edgectl_signs_documents_for_an_honest_hub(seed, tmp_path):
     """Shows that the test above is not vacuous."""
-    fleet = world.founded()
+    fleet = world.initial_fleet()
     create_trust_store(fleet, tmp_path / "memory")
-    enemy = Enemy(
+    enemy = DocumentFuzzer(
         rng=Random(seed), corpus=[*world.foreign(), *(data for _, data in fleet.said.values())]
     )
     hub = MaliciousHub(enemy, fleet, 0)
     hub.honesty = 1.0
     command = run(tmp_path / "memory", hub)
     run_operator_tasks(command, hub)
-    kinds = {type(a.opened(data)[0]) for data in hub.posted}
+    kinds = {type(a.decode_unverified(data)[0]) for data in hub.posted}
     assert kinds == {Secret, Node, Revocation}
-    assert watch.found_in({world.digest(hub.posted[0])}, hub.posted)
+    assert oracle.found_in({world.digest(hub.posted[0])}, hub.posted)

@@ -17,8 +17,8 @@ from hub.intake import bundles
 from hub.intake.mqtt import MessageHandler
 from hub.store.state import HubState
 from tests.adversary import attack, world
-from tests.adversary.enemy import Enemy
-from tests.adversary.watch import Watch
+from tests.adversary.fuzzer import DocumentFuzzer
+from tests.adversary.oracle import LedgerOracle
 from tests.adversary.world import NOW, Fleet
 from tests.support import builders as a
 
@@ -65,7 +65,7 @@ def rogue_member(token: str, key: SigningKey) -> bytes:
 
 def test_a_removed_operators_token_enrols_no_device():
     """A leaked token works while it is open, but its devices get no secrets."""
-    state = HubState(hub=a.HUB.public, ledger=honest_ledger(world.founded()))
+    state = HubState(hub=a.HUB.public, ledger=honest_ledger(world.initial_fleet()))
     for token, key, result in (
         ("gone", world.GONE, "voucher-closed"),
         ("leaked", world.LEAKED, "voucher-closed"),
@@ -83,10 +83,10 @@ def run_episode(fleet: Fleet, rng: Random, count: int) -> None:
     """Send mutated documents over both HTTPS and MQTT."""
     state = HubState(hub=a.HUB.public, ledger=honest_ledger(fleet))
     handler = MessageHandler(counters=Counter())
-    checker = Watch(fleet=fleet, lets_in=frozenset({"shared"}))
+    checker = LedgerOracle(fleet=fleet, lets_in=frozenset({"shared"}))
     checker.look(state.ledger, [])
     corpus = [*world.foreign(), *(data for _, data in fleet.said.values())]
-    enemy = Enemy(rng=rng, corpus=corpus)
+    enemy = DocumentFuzzer(rng=rng, corpus=corpus)
     for _ in range(count):
         data = enemy.document()
         if rng.random() < 0.8:
@@ -101,7 +101,7 @@ def run_episode(fleet: Fleet, rng: Random, count: int) -> None:
 @pytest.mark.timeout(attack.WITHIN)
 def test_the_hub_stores_only_authorised_documents(seed):
     """No stream is rolled back, or advanced by an unauthorised key."""
-    fleet = world.founded()
+    fleet = world.initial_fleet()
     honest_ledger(fleet)
     for rng, count in attack.episodes(seed, "hub", PART):
         run_episode(fleet, rng, count)

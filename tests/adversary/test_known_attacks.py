@@ -24,7 +24,7 @@ RUNNING = {"web/web.1": 2, "sensor/reader@n1": 1, "db/db.1": 1}
 @pytest.fixture
 def fleet():
     """Return the fleet; the victim has received all its documents."""
-    return world.founded()
+    return world.initial_fleet()
 
 
 @pytest.fixture
@@ -155,7 +155,7 @@ def test_rejects_a_counter_jump_from_the_hub(agent):
 @pytest.mark.parametrize("key", [a.HUB, REMOVED, STOLEN.sign, world.EXPIRED])
 def test_rejects_a_resealed_secret(agent, fleet, key):
     """A secret from the stolen device, sealed to the victim."""
-    stolen = a.opened(fleet.envelopes(f"secret/{TOKEN}/{STOLEN.id}")[0])[0]
+    stolen = a.decode_unverified(fleet.envelopes(f"secret/{TOKEN}/{STOLEN.id}")[0])[0]
     assert isinstance(stolen, Secret)
     inside = STOLEN.seal.open(sealing.from_text(stolen.box))
     again = sealing.to_text(sealing.seal(VICTIM.seal.public, inside))
@@ -374,7 +374,7 @@ def test_a_restored_hub_cannot_hide_a_revocation_from_the_operator(edgectl, tmp_
     """The trust store remembers the revocation's version and requires it."""
     edgectl.save()
     again = trust_store.load(tmp_path, a.FLEET, a.empty_ledger().anchor)
-    for data in world.founded().envelopes("voucher/", "member/", "node/"):
+    for data in world.initial_fleet().envelopes("voucher/", "member/", "node/"):
         again.verify_and_record(data, NOW)
     doubt = a.trust.doubt(again.ledger, STOLEN.id)
     assert doubt is not None

@@ -14,9 +14,9 @@ import pytest
 from edge import envelope
 from edge.trust.verdict import RejectReason
 from node.desired.agent import Agent
-from tests.adversary import attack, victim, watch, world
-from tests.adversary.enemy import WAYS, Enemy
-from tests.adversary.watch import DeviceWatch, Watch
+from tests.adversary import attack, oracle, victim, world
+from tests.adversary.fuzzer import MUTATORS, DocumentFuzzer
+from tests.adversary.oracle import DeviceOracle, LedgerOracle
 from tests.adversary.world import NOW, VICTIM, VICTIM_ID, Fleet
 from tests.support import builders as a
 
@@ -26,7 +26,7 @@ VOTERS = (VICTIM, world.THIRD)
 CLOCKS = (NOW, NOW, NOW + 3600.0, 0.0)
 
 
-def message(enemy: Enemy) -> tuple[bytes, list[bytes]]:
+def message(enemy: DocumentFuzzer) -> tuple[bytes, list[bytes]]:
     """Return a message and the documents in it: mostly one, now and then many."""
     chance = enemy.rng.random()
     if chance < 0.02:
@@ -42,7 +42,7 @@ def deliver(agent: Agent, payload: bytes, documents: Sequence[bytes]) -> None:
     agent.receive(payload)
     refused = agent.intake.refusals.total() - before
     held = {head.digest for head in agent.ledger.heads.values()}
-    if len(documents) == 1 and not watch.found_in(held, documents):
+    if len(documents) == 1 and not oracle.found_in(held, documents):
         assert refused, "a refusal was not counted"
     if not documents and payload:
         assert refused == 1, "a broken message was not counted once"
@@ -69,11 +69,11 @@ def run_episode(fleet: Fleet, folder: Path, rng: Random, count: int) -> Agent:
     """Fuzz the device whose state is in ``folder``; return its agent."""
     clock = rng.choice(CLOCKS)
     agent = victim.started(folder, clock)
-    checker = DeviceWatch(fleet=fleet, trust=device_watch(fleet))
+    checker = DeviceOracle(fleet=fleet, trust=device_watch(fleet))
     checker.look(agent, [victim.honest_assignment(1)])
     corpus = [*world.foreign(), *(data for _, data in fleet.said.values())]
     corpus += [victim.honest_plan(each) for each in (1, 2, 3)]
-    enemy = Enemy(rng=rng, corpus=[*corpus, victim.honest_assignment(1)])
+    enemy = DocumentFuzzer(rng=rng, corpus=[*corpus, victim.honest_assignment(1)])
     while count > 0:
         payload, documents = message(enemy)
         deliver(agent, payload, documents)
@@ -88,9 +88,9 @@ def run_episode(fleet: Fleet, folder: Path, rng: Random, count: int) -> Agent:
     return agent
 
 
-def device_watch(fleet: Fleet) -> Watch:
+def device_watch(fleet: Fleet) -> LedgerOracle:
     """A device cannot check token windows, so leaked seeds add neighbours until a plan."""
-    return Watch(fleet=fleet, me=VICTIM_ID, lets_in=world.MINTING)
+    return LedgerOracle(fleet=fleet, me=VICTIM_ID, lets_in=world.MINTING)
 
 
 def assert_recovers(fleet: Fleet, agent: Agent) -> None:
@@ -140,7 +140,7 @@ def assert_recovers(fleet: Fleet, agent: Agent) -> None:
 @pytest.mark.timeout(attack.WITHIN)
 def test_a_device_does_only_what_the_operator_signed(seed):
     """With any message order and any clock, and across restarts."""
-    fleet = world.founded()
+    fleet = world.initial_fleet()
     with victim.scratch() as scratch:
         victim.enrolled(fleet, scratch / "template")
         world.later(fleet)
@@ -153,9 +153,9 @@ def test_a_device_does_only_what_the_operator_signed(seed):
 
 
 def test_the_fuzzer_uses_every_mutation(seed):
-    fleet = world.founded()
+    fleet = world.initial_fleet()
     corpus = [*world.foreign(), *(data for _, data in fleet.said.values())]
-    enemy = Enemy(rng=Random(seed), corpus=corpus)
+    enemy = DocumentFuzzer(rng=Random(seed), corpus=corpus)
     for _ in range(2_000):
         enemy.document()
-    assert set(enemy.kinds) == {way.__name__ for way in WAYS}
+    assert set(enemy.kinds) == {way.__name__ for way in MUTATORS}

@@ -17,8 +17,8 @@ from node.failover.loop import FailoverLoop
 from node.failover.state_store import FailoverStore
 from node.lease.guard import LeaseGuard
 from tests.adversary import attack, victim, world
-from tests.adversary.enemy import Enemy
-from tests.adversary.watch import DeviceWatch, Watch
+from tests.adversary.fuzzer import DocumentFuzzer
+from tests.adversary.oracle import DeviceOracle, LedgerOracle
 from tests.adversary.world import STOLEN, THIRD, VICTIM, VICTIM_ID, Fleet
 from tests.node.failover.test_loop import FakeMesh
 from tests.support import builders as a
@@ -94,7 +94,7 @@ def assigned() -> bytes:
 
 @pytest.fixture
 def fleet() -> Fleet:
-    return world.founded()
+    return world.initial_fleet()
 
 
 @pytest.fixture
@@ -139,13 +139,13 @@ def test_a_device_that_takes_over_does_only_what_was_signed(seed):
     """The invariant of `test_node`, with failover enabled."""
     for rng, count in attack.episodes(seed, "site", PART):
         with victim.scratch() as scratch:
-            fleet = world.founded()
+            fleet = world.initial_fleet()
             device = Victim(fleet, scratch)
             corpus = [data for _, data in fleet.said.values()]
             corpus += [victim.honest_plan(each) for each in (1, 2, 3)]
-            enemy = Enemy(rng=rng, corpus=corpus)
-            trust = Watch(fleet=fleet, me=VICTIM_ID, lets_in=world.MINTING)
-            checker = DeviceWatch(fleet=fleet, trust=trust)
+            enemy = DocumentFuzzer(rng=rng, corpus=corpus)
+            trust = LedgerOracle(fleet=fleet, me=VICTIM_ID, lets_in=world.MINTING)
+            checker = DeviceOracle(fleet=fleet, trust=trust)
             checker.look(device.agent, [*corpus, assigned()])
             for _ in range(count):
                 document = enemy.document() if rng.random() < 0.5 else enemy.planned()

@@ -59,13 +59,13 @@ def enrolled(fleet: Fleet, folder: Path) -> Agent:
             ledger.record(verdict)
             store.save_documents([verdict], ledger)
     agent = started(folder)
-    agent.receive(envelope.bundle(mail(fleet)))
+    agent.receive(envelope.bundle(honest_documents(fleet)))
     agent.receive(envelope.bundle([honest_assignment(1)]))
     assert not agent.intake.refusals
     return agent
 
 
-def mail(fleet: Fleet) -> list[bytes]:
+def honest_documents(fleet: Fleet) -> list[bytes]:
     """Return the documents that an honest hub would send the device, in signing order."""
     mine = (f"node/{VICTIM.id}", "voters/home", "deployment/", "secret/")
     streams = ("trust", "revocation", *mine)

@@ -33,7 +33,7 @@ MINTING = frozenset({"leaked", "shared", "gone"})
 OPERATOR = f"operator:{a.OPERATOR.public}"
 LIMITS = Scope(name="seven", sites=("store-7",))
 GENERATION = 2
-STANDING_KEYS: dict[str, SigningKey] = {
+COMPROMISED_KEYS: dict[str, SigningKey] = {
     "hub": a.HUB,
     "old hub": OLD_HUB,
     "removed operator": REMOVED,
@@ -152,7 +152,7 @@ def sensor(version: int):
     return a.deployment("sensor", version, workloads=(workload,))
 
 
-def founded() -> Fleet:
+def initial_fleet() -> Fleet:
     """Return the fleet at the start of the attack; the victim has all its documents."""
     fleet = Fleet()
     fleet.say(trusted(1))
@@ -226,7 +226,7 @@ def recovered(fleet: Fleet) -> bytes:
     return fleet.say(a.trusted(3, operators=operators, hubs=(hub,), generation=GENERATION + 1))
 
 
-def standing(approvals: list[Node]) -> tuple[str, dict[str, str]]:
+def site_and_labels(approvals: list[Node]) -> tuple[str, dict[str, str]]:
     """Return the victim's site and labels according to the newest approval."""
     newest = max(approvals, key=lambda approval: approval.version, default=None)
     if newest is None:

@@ -61,7 +61,7 @@ def main() -> int:
         return 0
     bench = importlib.import_module(f"tests.bench.{args.name}")
     try:
-        with measure.alone():
+        with measure.exclusive_lock():
             report = bench.run_benchmark(args)
     except BenchFailed as error:
         print(f"bench: {error}", file=sys.stderr)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from tests.bench import measure, plan
 from tests.bench.measure import Measurement, Report, Target
-from tests.support import hubs, puppets, registries
+from tests.support import fake_devices, hubs, registries
 from tests.support.hubs import Site
 from tests.support.registries import Registry
 
@@ -38,11 +38,11 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
-        registries.registry(plan.folder_in(Path(folder), "registry")) as registry,
-        puppets.stage() as stage,
+        registries.registry(plan.make_folder(Path(folder), "registry")) as registry,
+        fake_devices.device_runner() as stage,
     ):
         shops = _write_manifests(site, registry, args.manifests)
-        plan.enrol(stage, plan.found(site, args.devices), args.devices)
+        plan.enrol(stage, plan.create_fleet(site, args.devices), args.devices)
         site.edgectl("apply", shops, "--yes", "--exit-code", code=2)
         took = [_time_apply(site, shops) for _ in range(args.rounds)]
     what = f"edgectl apply of {args.manifests} manifests, no changes"
@@ -52,7 +52,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
 
 
 def _write_manifests(site: Site, registry: Registry, count: int) -> str:
-    folder = plan.folder_in(site.folder, "shops")
+    folder = plan.make_folder(site.folder, "shops")
     (folder / "fleet.toml").write_text('set = "shops"\n')
     for name in (f"shop-{number}" for number in range(1, count + 1)):
         registry.image(name, "1")
@@ -65,7 +65,7 @@ def _time_apply(site: Site, folder: str) -> float:
     """Return the duration of one run in seconds; ``--exit-code`` fails it if anything changes."""
     measure.wait_quiet()
     home = {**os.environ, "EDGE_HOME": str(site.home)}
-    environment = measure.compiled(home, site.folder)
+    environment = measure.with_bytecode_cache(home, site.folder)
     argv = ("apply", folder, "--yes", "--prune", "--exit-code")
     began = time.monotonic()
     measure.run((*measure.EDGECTL, *argv), env=environment)

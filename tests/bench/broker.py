@@ -25,7 +25,7 @@ LIMIT = 10.0
 TIMEOUT = 60.0
 POLL_INTERVAL = 0.05
 SETTLE_TIME = 3.0
-APART = 31.0
+ROUND_INTERVAL = 31.0
 """Seconds between rounds. The hub's restart backoff for the broker resets after 30 s of uptime."""
 NAME = "bench"
 DATABASE = "mosquitto.db"
@@ -73,7 +73,7 @@ def retained(content: bytes) -> dict[str, bytes]:
 
 
 def _run_round(fleet: Fleet, number: int) -> float:
-    time.sleep(APART)
+    time.sleep(ROUND_INTERVAL)
     before = _container_identities(fleet)
     expected = set(_dump_retained(fleet))
     began = time.time()
@@ -112,7 +112,7 @@ def _dump_retained(fleet: Fleet) -> dict[str, bytes]:
 
 
 def _broker_pid(fleet: Fleet) -> int:
-    for pid in usage.named("mosquitto", str(fleet.layout.hub.state)):
+    for pid in usage.find_processes("mosquitto", str(fleet.layout.hub.state)):
         if Path(f"/proc/{pid}/comm").read_text().strip() == "mosquitto":
             return pid
     raise BenchFailed("the broker is not running")

@@ -10,9 +10,9 @@ import threading
 from collections import Counter
 from pathlib import Path
 
-AT_ONCE = 4
+THREADS = 4
 TIMEOUT = 5.0  # seconds
-ASK = b"GET / HTTP/1.0\r\n\r\n"
+REQUEST = b"GET / HTTP/1.0\r\n\r\n"
 
 
 def call(address: str) -> str:
@@ -20,7 +20,7 @@ def call(address: str) -> str:
     response = b""
     try:
         with socket.create_connection((address, 80), TIMEOUT) as connection:
-            connection.sendall(ASK)
+            connection.sendall(REQUEST)
             while part := connection.recv(4096):
                 response += part
     except OSError as error:
@@ -40,7 +40,7 @@ def answered(address: str, port: int, timeout: float) -> bool:
 
 def main(address: str, until: Path) -> None:
     """Send requests until the file is deleted."""
-    counters: list[Counter[str]] = [Counter() for _ in range(AT_ONCE)]
+    counters: list[Counter[str]] = [Counter() for _ in range(THREADS)]
 
     def work(counted: Counter[str]) -> None:
         while until.exists():

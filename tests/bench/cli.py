@@ -28,7 +28,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     edgectl = (*measure.EDGECTL, "--help")
     nothing = (sys.executable, "-c", "pass")
     with tempfile.TemporaryDirectory() as folder:
-        environment = measure.compiled(os.environ, Path(folder))
+        environment = measure.with_bytecode_cache(os.environ, Path(folder))
         turns = [
             (_time_command(edgectl, environment), _time_command(nothing, environment))
             for _ in range(WARM_UP + args.rounds)

@@ -18,8 +18,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.bench import answers, measure, swarm
 from tests.bench import fleet as fleets
+from tests.bench import http_probe, measure, swarm
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.swarm import Swarm
@@ -28,7 +28,7 @@ LIMIT = 0.5
 TIMEOUT = 60.0
 DIES_WITHIN = 5000  # milliseconds; a pidfd reports the exit in less than one
 NAME = "bench"
-AT_ONCE = ("--restart-delay", "0s")
+NO_RESTART_DELAY = ("--restart-delay", "0s")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -45,7 +45,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         with swarm.swarm(folder, fleet.octet, 1, archive) as peer:
             ours = [_measure_tutti(fleet, turn) for turn in range(args.rounds)]
             theirs = _measure_swarm(peer, args.swarm_rounds)
-            eager = _measure_swarm(peer, args.swarm_rounds, *AT_ONCE)
+            eager = _measure_swarm(peer, args.swarm_rounds, *NO_RESTART_DELAY)
     figure = _measurement("kill -9 → answering", "tutti", ours)
     return Report(
         bench="crash",
@@ -94,14 +94,14 @@ def _pid(fleet: Fleet) -> int:
 def _measure_swarm(peer: Swarm, rounds: int, *more: str) -> list[float]:
     peer.docker(*peer.create(NAME, 1, *swarm.PUBLISH, *more))
     (address,) = peer.addresses
-    answers.first(address, TIMEOUT)
+    http_probe.wait_for_response(address, TIMEOUT)
     took = []
     for turn in range(rounds):
         measure.wait_quiet()
         took.append(_time_recovery(address, lambda: _first_process(peer)))
         measure.progress(f"round {turn}: swarm {took[-1]:.3f} s")
     peer.remove(NAME)
-    answers.wait_silent(peer.addresses)
+    http_probe.wait_silent(peer.addresses)
     return took
 
 
@@ -118,10 +118,10 @@ def _first_process(peer: Swarm) -> int:
 
 def _time_recovery(address: str, find_pid: Callable[[], int]) -> float:
     pid = find_pid()
-    if not answers.answers(address):
+    if not http_probe.is_responding(address):
         raise BenchFailed(f"{address} does not answer before it is killed")
     began = kill(pid)
-    return answers.first(address, TIMEOUT) - began
+    return http_probe.wait_for_response(address, TIMEOUT) - began
 
 
 def _measurement(what: str, who: str, values: list[float]) -> Measurement:

@@ -18,8 +18,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from tests.bench import answers, diary, floor, measure, swarm
 from tests.bench import fleet as fleets
+from tests.bench import http_probe, hub_database, measure, podman_baseline, swarm
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report
 from tests.bench.swarm import Swarm
@@ -32,7 +32,7 @@ WARM_UP = 1  # rounds that are discarded, because the first creates Podman's and
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Moments:
+class DeployTimes:
     """Milestones of one deploy, in seconds after Enter; None if a system has no such milestone."""
 
     running: float
@@ -48,12 +48,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run_benchmark(args: argparse.Namespace) -> Report:
     with _start_clusters() as (fleet, peer):
-        systems: dict[str, Callable[[int], Moments]] = {
+        systems: dict[str, Callable[[int], DeployTimes]] = {
             "tutti": lambda turn: _measure_tutti(fleet, turn, health=args.health),
             "podman": lambda turn: _measure_podman(fleet, turn),
             "swarm": lambda turn: _measure_swarm(peer, turn, health=args.health),
         }
-        turns: dict[str, list[Moments]] = {name: [] for name in systems}
+        turns: dict[str, list[DeployTimes]] = {name: [] for name in systems}
         for turn in range(WARM_UP + args.rounds):
             for name in _order(tuple(systems), turn):
                 time.sleep(SETTLE_TIME)
@@ -86,10 +86,10 @@ def _start_clusters() -> Iterator[tuple[Fleet, Swarm]]:
                 fleet.edgectl("key", "lock")
 
 
-def _measure_tutti(fleet: Fleet, turn: int, *, health: bool) -> Moments:
+def _measure_tutti(fleet: Fleet, turn: int, *, health: bool) -> DeployTimes:
     name = f"bench{turn}"
     manifest = fleet.web(name, REPLICAS, health=health)
-    watch = answers.Watch(fleet.addresses, TIMEOUT)
+    watch = http_probe.BackgroundProbe(fleet.addresses, TIMEOUT)
     began = time.time()
     command = fleet.spawn("deploy", manifest, "--yes")
     _, stderr = command.communicate(timeout=TIMEOUT)
@@ -97,34 +97,34 @@ def _measure_tutti(fleet: Fleet, turn: int, *, health: bool) -> Moments:
     if command.returncode:
         raise BenchFailed(f"cannot deploy: {stderr}{fleet.lab.logs()}")
     answering = watch.last()
-    moments = Moments(
-        accepted=diary.taken_at(fleet.layout, f"deployment/{name}") - began,
+    moments = DeployTimes(
+        accepted=hub_database.received_at(fleet.layout, f"deployment/{name}") - began,
         running=_last(fleets.started_at(fleet.containers(name))) - began,
         answering=answering - began,
         healthy=healthy - began,
     )
     fleet.remove(name)
-    answers.wait_silent(fleet.addresses)
+    http_probe.wait_silent(fleet.addresses)
     return moments
 
 
-def _measure_podman(fleet: Fleet, turn: int) -> Moments:
+def _measure_podman(fleet: Fleet, turn: int) -> DeployTimes:
     name = f"floor{turn}"
-    watch = answers.Watch(fleet.addresses, TIMEOUT)
+    watch = http_probe.BackgroundProbe(fleet.addresses, TIMEOUT)
     began = time.time()
-    commands = floor.begin(fleet, name)
+    commands = podman_baseline.begin(fleet, name)
     answering = watch.last()
-    floor.end(commands)
-    running = _last(fleets.started_at(floor.containers(fleet)))
-    floor.remove(fleet, name)
-    answers.wait_silent(fleet.addresses)
-    return Moments(running=running - began, answering=answering - began)
+    podman_baseline.end(commands)
+    running = _last(fleets.started_at(podman_baseline.containers(fleet)))
+    podman_baseline.remove(fleet, name)
+    http_probe.wait_silent(fleet.addresses)
+    return DeployTimes(running=running - began, answering=answering - began)
 
 
-def _measure_swarm(peer: Swarm, turn: int, *, health: bool) -> Moments:
+def _measure_swarm(peer: Swarm, turn: int, *, health: bool) -> DeployTimes:
     name = f"bench{turn}"
     more = (*swarm.PUBLISH, *(swarm.HEALTH if health else ()))
-    watch = answers.Watch(peer.addresses, TIMEOUT)
+    watch = http_probe.BackgroundProbe(peer.addresses, TIMEOUT)
     began = time.time()
     command = peer.spawn(*peer.create(name, REPLICAS, *more))
     answering = watch.last()
@@ -133,8 +133,10 @@ def _measure_swarm(peer: Swarm, turn: int, *, health: bool) -> Moments:
     healthy = peer.wait_converged(name, REPLICAS)
     running = _last(peer.running_at())
     peer.remove(name)
-    answers.wait_silent(peer.addresses)
-    return Moments(running=running - began, answering=answering - began, healthy=healthy - began)
+    http_probe.wait_silent(peer.addresses)
+    return DeployTimes(
+        running=running - began, answering=answering - began, healthy=healthy - began
+    )
 
 
 def _last(times: list[float]) -> float:
@@ -143,7 +145,7 @@ def _last(times: list[float]) -> float:
     return max(times)
 
 
-def _report(turns: dict[str, list[Moments]]) -> Report:
+def _report(turns: dict[str, list[DeployTimes]]) -> Report:
     ours = [each for each in turns["tutti"] if each.accepted is not None]
     since_accept = _measurement(
         "accept → running", "tutti", [m.running - (m.accepted or 0.0) for m in ours]
@@ -170,5 +172,5 @@ def _measurement(what: str, who: str, values: list[float]) -> Measurement:
     return Measurement(what=what, who=who, unit="s", values=tuple(values))
 
 
-def _format_round(turns: dict[str, list[Moments]]) -> str:
+def _format_round(turns: dict[str, list[DeployTimes]]) -> str:
     return ", ".join(f"{name} {results[-1].running:.2f} s" for name, results in turns.items())

@@ -44,7 +44,7 @@ from tests.support.links import N1
 LIMIT = 2.0
 BITS, SLICE = 8, 1400  # bytes sent at once: one packet
 NODE = names.NodeName("n1")
-REST = (0.2, 2.0)
+PAUSE_RANGE = (0.2, 2.0)
 """Seconds between a report and the next revision."""
 WORKLOADS = ("", "web/a", "web/b")
 RESPONSE_TIMEOUT = 60.0
@@ -113,7 +113,7 @@ async def _deploy(hub: MqttClient, orders: int) -> list[float]:
     """Publish one revision after another; return how long each took to be confirmed."""
     rng, took = Random(3), []
     for number in range(1, orders + 1):
-        await asyncio.sleep(rng.uniform(*REST))
+        await asyncio.sleep(rng.uniform(*PAUSE_RANGE))
         replica = builders.place("web/web.1", number)
         order = builders.signed(builders.assignment(N1, number, replicas=(replica,)))
         bundle = envelope.bundle([builders.signed(builders.deployment(version=number)), order])
@@ -128,7 +128,7 @@ async def _deploy(hub: MqttClient, orders: int) -> list[float]:
 
 def _confirms_revision(received: list[tuple[str, bytes]], version: int) -> bool:
     """Return whether the report shows that the device has this revision."""
-    report, _ = builders.opened(received[0][1])
+    report, _ = builders.decode_unverified(received[0][1])
     held = {each.stream: each.version for each in report.held}
     return held.get("deployment/web") == version
 

@@ -20,19 +20,19 @@ from edge.lab import layout
 from edge.lab.controller import LabController
 from edge.lab.layout import LabLayout
 from node import status
-from tests.bench import diary, measure
+from tests.bench import hub_database, measure
 from tests.bench.fleet import FOLDER_PREFIX
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support import labs
 
 DEVICES = 20
 LIMIT = 10.0
-SHARE = 0.95
+PERCENTILE = 0.95
 TIMEOUT = 120.0
 POLL_INTERVAL = 0.1
 
 
-class Recruits(LabFleet):
+class TimedLabFleet(LabFleet):
     """A lab that records when each machine was started, and does not poll the hub's API."""
 
     def __init__(self, substrate: LabController) -> None:
@@ -47,14 +47,14 @@ class Recruits(LabFleet):
     def wait_ready(self) -> None:
         """Wait until the hub has a report from every device."""
         end = time.monotonic() + TIMEOUT
-        while len(reports := diary.reported_at(self.lab)) < len(self.lab.nodes):
+        while len(reports := hub_database.reported_at(self.lab)) < len(self.lab.nodes):
             if time.monotonic() > end:
                 raise BenchFailed(f"only {len(reports)} devices enrolled")
             time.sleep(POLL_INTERVAL)
 
     def took(self) -> list[float]:
         """Return the seconds from start to ready for each device, in start order."""
-        reported = diary.reported_at(self.lab)
+        reported = hub_database.reported_at(self.lab)
         return [
             reported[_device(self.lab, node.name)] - self.started[node.name]
             for node in self.lab.nodes
@@ -71,7 +71,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         nodes = layout.parse_nodes(args.devices, None)
         home = layout.labs_dir(os.environ)
         lab = layout.plan_lab(f"t{octet}", f"10.{octet}.0.0/24", nodes, home)
-        timed_lab = Recruits(LabController(lab))
+        timed_lab = TimedLabFleet(LabController(lab))
         try:
             timed_lab.up()
             values = timed_lab.took()
@@ -101,7 +101,7 @@ def _report(values: list[float], started: dict[str, float]) -> Report:
         targets=(
             Target(
                 what=f"start → ready, p95 of {len(values)} devices",
-                value=figure.percentile(SHARE),
+                value=figure.percentile(PERCENTILE),
                 at_most=LIMIT,
                 unit="s",
             ),

@@ -22,8 +22,8 @@ from edge.lab import processes
 from edge.lab.controller import LabController
 from edge.lab.layout import BROKER, HUB
 from edge.lab.network import switch
-from tests.bench import answers, measure, swarm
 from tests.bench import fleet as fleets
+from tests.bench import http_probe, measure, swarm
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.swarm import Swarm
@@ -90,7 +90,7 @@ class Site:
 
     def _does_answer(self, node: str, port: int) -> bool:
         address = self.address(node)
-        return any(answers.answers(address, port) for _ in range(self.tries))
+        return any(http_probe.is_responding(address, port) for _ in range(self.tries))
 
     def settle(self) -> None:
         """Wait until each workload has stayed on exactly one device for a while."""
@@ -171,9 +171,9 @@ def _first_response(addresses: Iterable[str], port: int) -> float:
     end = time.monotonic() + TIMEOUT
     while time.monotonic() < end:
         for address in targets:
-            if answers.answers(address, port):
+            if http_probe.is_responding(address, port):
                 return time.time()
-        time.sleep(answers.PROBE_INTERVAL)
+        time.sleep(http_probe.PROBE_INTERVAL)
     raise BenchFailed(f"no response on port {port} within {TIMEOUT:g} s")
 
 
@@ -211,7 +211,7 @@ def _holder(peer: Swarm, port: int) -> str:
     with suppress(AssertionError):
         return str(
             labs.wait(
-                lambda: next((a for a in peer.addresses if answers.answers(a, port)), ""),
+                lambda: next((a for a in peer.addresses if http_probe.is_responding(a, port)), ""),
                 f"swarm answers on {port}",
             )
         )

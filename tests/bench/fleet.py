@@ -88,7 +88,7 @@ class Fleet:
 
     @property
     def _environment(self) -> dict[str, str]:
-        return measure.compiled(self.lab.environment, self.folder)
+        return measure.with_bytecode_cache(self.lab.environment, self.folder)
 
     def web(self, name: str, replicas: int, *, health: bool) -> str:
         """Write the manifest the benches deploy; return its path."""
@@ -137,7 +137,7 @@ class Fleet:
 
     def services(self) -> set[int]:
         """Return the processes that serve Podman's API on the machines."""
-        return usage.named("system service", f"--root={self.layout.folder}/")
+        return usage.find_processes("system service", f"--root={self.layout.folder}/")
 
     def agent(self, node: str) -> int:
         """Return the PID of a machine's edge-node."""
@@ -148,7 +148,7 @@ class Fleet:
 
     def monitors(self, node: LabMachine) -> set[int]:
         """Return the conmon processes of a machine's containers."""
-        return usage.named("conmon", str(node.store))
+        return usage.find_processes("conmon", str(node.store))
 
 
 @contextmanager

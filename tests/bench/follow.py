@@ -11,7 +11,7 @@ from itertools import pairwise
 
 from caller import answered  # beside this file
 
-FOR = 12.0
+DURATION = 12.0
 """Seconds; failover takes less than two."""
 RESPONSE_TIMEOUT = 0.05
 """Seconds per response; requests sent to the failed device never return."""
@@ -19,7 +19,7 @@ RESPONSE_TIMEOUT = 0.05
 
 def main(service: str, port: int, others: list[str]) -> None:
     """Print the seconds from the first direct response to the first one via the service."""
-    until = time.monotonic() + FOR
+    until = time.monotonic() + DURATION
     via_service: list[float] = []
     direct: list[float] = []
 

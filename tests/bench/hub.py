@@ -34,9 +34,9 @@ from hub.telemetry import block, storage
 from node.settings import UPLINK_PROFILES
 from tests.bench import measure, plan, usage
 from tests.bench.measure import Measurement, Report, Target
-from tests.support import hubs, puppets, registries
+from tests.support import fake_devices, hubs, registries
+from tests.support.fake_devices import FakeDevice, FakeDeviceRunner
 from tests.support.hubs import Site
-from tests.support.puppets import Puppet, Stage
 
 CPU_AT_MOST, MEMORY_AT_MOST, WALLS_AT_MOST = 30.0, 300.0, 10.0
 DEVICES_PER_SITE = 20
@@ -77,8 +77,8 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
-        registries.registry(plan.folder_in(Path(folder), "registry")) as registry,
-        puppets.stage() as stage,
+        registries.registry(plan.make_folder(Path(folder), "registry")) as registry,
+        fake_devices.device_runner() as stage,
     ):
         registry.image("web", "1")
         _create_fleet(site, args.devices)
@@ -96,7 +96,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         without_walls = _measure_usage(site, sent, args)
         walls = Walls(site.rows("dashboard", "--wall")["url"])
         for number in range(args.walls):
-            stage.perform(walls.look(after=number / 5))
+            stage.perform(walls.run_browser(after=number / 5))
         with_walls = _measure_usage(site, sent, args)
         measure.progress(f"{walls.open} wall displays are open and received {walls.heard} bytes")
         return _result(args, without_walls, with_walls)
@@ -115,12 +115,12 @@ def _create_fleet(site: Site, devices: int) -> None:
     server_certificate = authority.issue_server(ca, [HOST], key, window)
     (site.state / certificate.CERTIFICATE).write_bytes(server_certificate)
     (site.state / certificate.KEY).write_bytes(key)
-    remember(site.state / storage.FOLDER, devices, now)
+    write_metrics_history(site.state / storage.FOLDER, devices, now)
     site.start()
     site.edgectl("hub", "adopt", site.url, "--fingerprint", fingerprint)
 
 
-def remember(folder: Path, devices: int, now: float, workloads=WORKLOADS) -> None:
+def write_metrics_history(folder: Path, devices: int, now: float, workloads=WORKLOADS) -> None:
     """Write a day of metrics in the hub's storage format."""
     folder.mkdir(exist_ok=True)
     for hour in range(block.hour_index(now) - HOURS + 1, block.hour_index(now)):
@@ -135,12 +135,12 @@ def _hour_block(hour: int, rng: Random, workloads: tuple[str, ...]) -> bytes:
     for at in range(begins_at, begins_at + block.BLOCK_SECONDS, int(block.POINT_SECONDS)):
         for workload in workloads:
             prefix = f"{workload}/" if workload else ""
-            for key, span in figures_until(workload, at, rng).series.items():
+            for key, span in metrics_window(workload, at, rng).series.items():
                 block.add_point(rows, prefix + key, at, span)
     return block.pack(rows)
 
 
-def _enrol(site: Site, stage: Stage, devices: int) -> None:
+def _enrol(site: Site, stage: FakeDeviceRunner, devices: int) -> None:
     for first in range(1, devices + 1, DEVICES_PER_SITE):
         name = f"s{first // DEVICES_PER_SITE + 1}"
         argv = ("token", "create", "--site", name, "--uses", str(DEVICES_PER_SITE))
@@ -150,7 +150,7 @@ def _enrol(site: Site, stage: Stage, devices: int) -> None:
         measure.progress(f"site {name} is enrolled")
 
 
-def _join(stage: Stage, name: str, join: str) -> None:
+def _join(stage: FakeDeviceRunner, name: str, join: str) -> None:
     """Enrol a device, retrying if the request times out on a busy machine."""
     while True:
         with suppress(Unreachable):
@@ -158,7 +158,7 @@ def _join(stage: Stage, name: str, join: str) -> None:
             return
 
 
-def figures_until(workload: str, at: float, rng: Random) -> MetricsWindow:
+def metrics_window(workload: str, at: float, rng: Random) -> MetricsWindow:
     """Return a metrics window that ends at ``at``, with as many samples as on a LAN."""
     series: Mapping[str, aggregation.SeriesSummary] = {}
     for _ in range(SAMPLES):
@@ -186,19 +186,19 @@ def _values(workload: str, at: float, rng: Random) -> Iterator[tuple[str, float]
     yield "clock_offset_s", 0.004
 
 
-async def _send_metrics(puppet: Puppet, rng: Random, sent: Counter[str]) -> None:
+async def _send_metrics(puppet: FakeDevice, rng: Random, sent: Counter[str]) -> None:
     """Send metrics periodically, as `node.telemetry.loop` does, and count the messages."""
     await asyncio.sleep(rng.uniform(0.0, LAN_PROFILE.telemetry_every))
     while True:
         for workload in WORKLOADS:
             leaf = f"{messages.WORKLOAD_LEAF}/{workload}" if workload else messages.SYSTEM_LEAF
-            window = figures_until(workload, time.time(), rng)
+            window = metrics_window(workload, time.time(), rng)
             await puppet.tell(leaf, messages.encode(window))
             sent[workload] += 1
         await asyncio.sleep(LAN_PROFILE.telemetry_every)
 
 
-async def _report(puppet: Puppet, rng: Random) -> None:
+async def _report(puppet: FakeDevice, rng: Random) -> None:
     """Send periodic reports even though nothing changes."""
     await asyncio.sleep(rng.uniform(0.0, LAN_PROFILE.report_every))
     while True:
@@ -217,7 +217,7 @@ class Walls:
         self._context.verify_mode = ssl.CERT_NONE
         self.open = self.heard = 0
 
-    async def look(self, after: float) -> None:
+    async def run_browser(self, after: float) -> None:
         """Run one browser, starting after ``after`` seconds."""
         await asyncio.sleep(after)
         while True:
@@ -249,7 +249,10 @@ def _measure_usage(site: Site, sent: Counter[str], args: argparse.Namespace) -> 
     On a busy machine the devices fall behind, so metrics sent are given in % of those due.
     """
     assert site.process is not None
-    pids = {"hub": site.process.pid, "broker": min(usage.named("mosquitto", str(site.state)))}
+    pids = {
+        "hub": site.process.pid,
+        "broker": min(usage.find_processes("mosquitto", str(site.state))),
+    }
     measure.progress("settling")
     time.sleep(SETTLE_TIME)
     began, sent_before = time.monotonic(), sent.total()

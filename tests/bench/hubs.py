@@ -80,4 +80,4 @@ def _kill_leaders(folder: Path, count: int) -> list[tuple[int, int]]:
         postgres.server(folder / "postgresql") as server,
         two_hubs.pair(folder, server.fresh()) as both,
     ):
-        return [*two_hubs.deaths(both, count, Random())]
+        return [*two_hubs.kill_leader_repeatedly(both, count, Random())]

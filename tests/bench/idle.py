@@ -20,8 +20,8 @@ from dataclasses import dataclass
 
 from edge.lab import processes
 from edge.lab.layout import LabMachine
-from tests.bench import answers, measure, swarm, usage
 from tests.bench import fleet as fleets
+from tests.bench import http_probe, measure, swarm, usage
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.swarm import Swarm
@@ -136,7 +136,7 @@ def _create_services(peer: Swarm) -> None:
         more = ("--publish", publish, "--constraint", "node.role==worker")
         peer.docker(*peer.create(f"w{number}", 1, *more))
     for number in range(WORKLOADS):
-        answers.first(peer.addresses[WORKER], TIMEOUT, FIRST_PORT + number)
+        http_probe.wait_for_response(peer.addresses[WORKER], TIMEOUT, FIRST_PORT + number)
 
 
 def _observe(fleet: Fleet, peer: Swarm, seconds: float) -> tuple[Cost, Cost]:
@@ -168,7 +168,7 @@ def _resident(fleet: Fleet) -> set[int]:
     monitors = fleet.monitors(node)
     if len(monitors) != WORKLOADS:
         raise BenchFailed(f"expected {WORKLOADS} conmon, found {len(monitors)}")
-    guards = usage.named("guard.sh", f"{node.run}/")
+    guards = usage.find_processes("guard.sh", f"{node.run}/")
     if len(guards) != 1:
         raise BenchFailed(f"expected one guard, found {len(guards)}")
     return {fleet.agent(node.name), *monitors, *guards}
@@ -186,13 +186,15 @@ def _read(fleet: Fleet) -> Reading:
     packets, size = counts[1]  # outgoing
     ours = sum(size + FRAME * packets for packets, size in counts)
     return Reading(
-        cpu=spent, wire=usage.wire(fleet.agent(node.name)) - ours, mesh=size - HEADERS * packets
+        cpu=spent,
+        wire=usage.interface_bytes(fleet.agent(node.name)) - ours,
+        mesh=size - HEADERS * packets,
     )
 
 
 def _read_peer(peer: Swarm) -> Reading:
     pids = swarm.pids(peer, WORKER)
-    return Reading(cpu=usage.cpu(pids), wire=usage.wire(min(pids)))
+    return Reading(cpu=usage.cpu(pids), wire=usage.interface_bytes(min(pids)))
 
 
 def _cost(memory: Memory, before: Reading, after: Reading, took: float) -> Cost:

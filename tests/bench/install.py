@@ -15,10 +15,10 @@ from pathlib import Path
 
 from tests.bench import measure
 from tests.bench.measure import Measurement, Report, Target
-from tests.support import debian, labs, newcomer
+from tests.support import debian, first_setup, labs
 from tests.support.debian import Disk, machines
+from tests.support.first_setup import CommandCounter
 from tests.support.labs import Lab
-from tests.support.newcomer import Person
 
 LIMIT = 6
 NAMES = ("hub", "till-1", "till-2")
@@ -44,16 +44,16 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     return _report(debian.SUITES[args.suite], turns)
 
 
-def _run_round(lab: Lab, disk: Disk, packages: Path) -> tuple[Person, Person]:
+def _run_round(lab: Lab, disk: Disk, packages: Path) -> tuple[CommandCounter, CommandCounter]:
     with machines(lab, disk, *NAMES) as guests:
         for name in ("hub", "edgectl"):
             guests[0].put(next(packages.glob(f"tutti-{name}_*_amd64.deb")))
-        ours = newcomer.tutti(lab.registry, *guests)
+        ours = first_setup.tutti(lab.registry, *guests)
     with machines(lab, disk, *NAMES) as guests:
-        return ours, newcomer.swarm(lab.registry, *guests)
+        return ours, first_setup.swarm(lab.registry, *guests)
 
 
-def _report(system: str, turns: list[tuple[Person, Person]]) -> Report:
+def _report(system: str, turns: list[tuple[CommandCounter, CommandCounter]]) -> Report:
     what = f"{system} → two containers answer"
     ours, others = (
         Measurement(what=what, who=who, unit="s", values=tuple(p.seconds for p in people))

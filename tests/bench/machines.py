@@ -18,7 +18,7 @@ from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support import guests
 from tests.support.labs import wait
 
-GUEST, BESIDE_AT_MOST = 128, 96  # MiB
+GUEST, OVERHEAD_AT_MOST = 128, 96  # MiB
 STOP_AT_MOST, TIMEOUT = 2.0, 180.0  # seconds
 FILL = "dd if=/dev/zero of=/data/full bs=1M count=200; rm /data/full; sync"
 FIGURES = (
@@ -36,14 +36,14 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     """Shut the VM down repeatedly; its device restarts it each time."""
     with fleets.fleet("--nodes", "1") as fleet:
         guests.push_qemu(fleet.lab)
-        guests.open_till(fleet.lab)
+        guests.deploy_till_example(fleet.lab)
         measure.wait_quiet()
         rounds = [_round(fleet, turn) for turn in range(args.rounds)]
     memory, stop, boot = (
         Measurement(what=what, who="tutti", unit=unit, values=tuple(e[at] for e in rounds))
         for at, (what, unit) in enumerate(FIGURES)
     )
-    limits = ((memory, BESIDE_AT_MOST), (stop, STOP_AT_MOST))
+    limits = ((memory, OVERHEAD_AT_MOST), (stop, STOP_AT_MOST))
     return Report(
         bench="machines",
         figures=(memory, stop, boot),

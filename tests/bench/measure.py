@@ -147,7 +147,7 @@ def ratio(what: str, one: Measurement, other: Measurement, at_most: float) -> Ta
 
 
 @contextmanager
-def alone() -> Iterator[None]:
+def exclusive_lock() -> Iterator[None]:
     """Hold a machine-wide lock, because concurrent benchmarks would distort each other.
 
     Raises `BenchFailed` if another benchmark is running.
@@ -175,7 +175,7 @@ def wait_quiet() -> None:
     progress("warning: the machine is busy, so results may be too high")
 
 
-def compiled(environment: Mapping[str, str], folder: Path) -> dict[str, str]:
+def with_bytecode_cache(environment: Mapping[str, str], folder: Path) -> dict[str, str]:
     """Return an environment in which Python caches bytecode under ``folder``.
 
     A test run may disable bytecode files, but a real installation has them.

@@ -36,7 +36,7 @@ add table inet mesh
 add chain inet mesh out {{ type filter hook output priority 0; }}
 add rule inet mesh out udp dport {port} counter
 """
-DEAF = """
+BLOCK_MDNS = """
 add table inet deaf
 add chain inet deaf input { type filter hook input priority 0; }
 add chain inet deaf output { type filter hook output priority 0; }
@@ -67,10 +67,10 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         fleet.edgectl("deploy", site.manifest(), "--yes")
         for machine in (HUB, BROKER):
             site.lab.substrate.cut(machine)
-        site.wait_whole()
+        site.wait_converged()
         sent = site.payload(CLEAN_FOR)
         measure.progress(f"bytes a second: {', '.join(f'{x:.0f}' for x in sent)}")
-        false_failures = site.suffer(args.loss, args.minutes * 60)
+        false_failures = site.degrade_network(args.loss, args.minutes * 60)
         if args.no_multicast:
             site.block_multicast()
         cold = site.start_cold()
@@ -93,7 +93,7 @@ class Site:
         ]
         return self.fleet.lab.manifest("many", 'name = "many"\n' + "".join(parts))
 
-    def wait_whole(self, within: float = 120.0) -> float:
+    def wait_converged(self, within: float = 120.0) -> float:
         """Wait until all devices see each other; return the seconds that took."""
         began = time.monotonic()
         while not sites.see_each_other(self.fleet.lab, self.nodes):
@@ -110,7 +110,7 @@ class Site:
         time.sleep(seconds)
         return [self._payload_bytes(node) / seconds for node in self.nodes]
 
-    def suffer(self, loss: float, seconds: float) -> int:
+    def degrade_network(self, loss: float, seconds: float) -> int:
         """Degrade the network for a while; return the number of failures and takeovers reported."""
         link_loss = 100 * (1 - (1 - loss / 100) ** 0.5)
         before = self._count_failure_events()
@@ -118,7 +118,7 @@ class Site:
             self.lab.faults.delay(node, *DELAY)
             self.lab.substrate.set_loss(node, link_loss)
         # Adding the delay interrupts each link briefly, which must not count.
-        self.wait_whole()
+        self.wait_converged()
         time.sleep(5)
         before = self._count_failure_events()
         self.lab.faults.hog(self.nodes[0], 2, seconds)
@@ -130,13 +130,13 @@ class Site:
             )
         count = self._count_failure_events() - before
         self.lab.heal(None)
-        self.wait_whole()
+        self.wait_converged()
         return count
 
     def block_multicast(self) -> None:
         """Drop mDNS on every device, as many access points do."""
         for node in self.nodes:
-            argv = ("sh", "-c", f"nft -f - <<'X'\n{DEAF}X")
+            argv = ("sh", "-c", f"nft -f - <<'X'\n{BLOCK_MDNS}X")
             measure.run(self.lab.command(node, argv))
 
     def start_cold(self) -> list[float]:

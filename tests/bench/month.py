@@ -41,7 +41,7 @@ WORKLOADS = 5
 SETTLE_TIME = 400.0
 """Seconds until the saved-up budget is spent and the start-up events are sent."""
 NEVER = "1e9"
-GIVEN: Mapping[str, Mapping[str, str]] = {
+DEVICE_SETTINGS: Mapping[str, Mapping[str, str]] = {
     "wan, with metrics": {
         "UPLINK": "wan",
         "TELEMETRY_EVERY": "10",
@@ -85,7 +85,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run_benchmark(args: argparse.Namespace) -> Report:
     """Measure all three devices over the same period."""
     with fleets.fleet("--site", "a:1,b:1,c:1") as fleet:
-        nodes = dict(zip(GIVEN, fleet.layout.nodes, strict=True))
+        nodes = dict(zip(DEVICE_SETTINGS, fleet.layout.nodes, strict=True))
         workloads = (
             WORKLOAD.format(number=each, image=fleet.image, port=8081 + each)
             for each in range(WORKLOADS)
@@ -93,7 +93,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         text = 'name = "five"\n' + "".join(workloads)
         fleet.edgectl("deploy", fleet.lab.manifest("five", text), "--yes")
         for who, node in nodes.items():
-            _restart_with(fleet, node, GIVEN[who])
+            _restart_with(fleet, node, DEVICE_SETTINGS[who])
             fleet.lab.run(node.name, COUNT)
         measure.progress("settling")
         time.sleep(SETTLE_TIME)

@@ -112,11 +112,11 @@ def _compare_with_swarm(
     ours: list[float] = []
     theirs: list[float] = []
     with swarm.swarm(folder, fleet.octet, 1, fleet.save_image()) as peer:
-        nsenter, address = overlay.lay(peer)
+        nsenter, address = overlay.start_pair(peer)
         measure.wait_quiet()
         for _ in range(args.rounds):
             ours.append(float(RATE.findall(fleet.lab.run(node, command))[0]))
-            output = overlay.ask(nsenter, _wrk(args.seconds, address))
+            output = overlay.run_in_client(nsenter, _wrk(args.seconds, address))
             theirs.append(float(RATE.findall(output)[0]))
     return [theirs, ours]
 

@@ -43,8 +43,8 @@ STEPS = round(60.0 / FASTER / STEP)
 """Simulation steps between two scheduled times."""
 MOMENTS = 50
 """Scheduled times per simulated site."""
-OFTEN = 1 / (3 * STEPS)
-LASTS, WORKS = (0.5, 15.0), (0.5, 6.0)
+FAULT_PROBABILITY = 1 / (3 * STEPS)
+FAULT_DURATION, RUN_DURATION = (0.5, 15.0), (0.5, 6.0)
 """Ranges, in seconds."""
 
 
@@ -114,13 +114,13 @@ class Site:
 
     def _inject_faults(self) -> None:
         rng, name = self.rng, self.rng.choice(self.names)
-        if rng.random() < OFTEN:
+        if rng.random() < FAULT_PROBABILITY:
             self.term += 1
             self.faults["claims"] += 1
             self.devices[name].term = self.term
-        if rng.random() >= OFTEN:
+        if rng.random() >= FAULT_PROBABILITY:
             return
-        until = self.now + rng.uniform(*LASTS)
+        until = self.now + rng.uniform(*FAULT_DURATION)
         if rng.random() < 0.5:
             self.faults["splits"] += 1
             self.apart = set(rng.sample(self.names, rng.randrange(1, len(self.names))))
@@ -187,7 +187,7 @@ class Site:
         elif device.leasing.is_note_recorded(SLOT, device.asked):
             device.runs.mark_started(SLOT, due.version)
             device.container = replace(a_container(due), attempt=due.attempt)
-            device.ends_at, device.asked = self.now + self.rng.uniform(*WORKS), ""
+            device.ends_at, device.asked = self.now + self.rng.uniform(*RUN_DURATION), ""
             self.starts[schedule.parse_run_time(due.attempt.run.partition("@")[2])] += 1
 
 
@@ -196,7 +196,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--first", type=int, default=1)
 
 
-def counted(first: int, moments: int, *, has_notes: bool = True) -> Counter[str]:
+def simulate_sites(first: int, moments: int, *, has_notes: bool = True) -> Counter[str]:
     """Simulate sites until ``moments`` scheduled times have had a run; return the counts."""
     counts: Counter[str] = Counter()
     while counts["moments that ran"] < moments:
@@ -214,8 +214,8 @@ def counted(first: int, moments: int, *, has_notes: bool = True) -> Counter[str]
 def run_benchmark(args: argparse.Namespace) -> Report:
     """Simulate with and without the voters' notes."""
     measure.progress(f"simulating until {args.moments} scheduled times have had a run")
-    real = counted(args.first, args.moments)
-    control = counted(args.first, args.moments // 10, has_notes=False)
+    real = simulate_sites(args.first, args.moments)
+    control = simulate_sites(args.first, args.moments // 10, has_notes=False)
     return Report(
         bench="once",
         figures=tuple(

@@ -13,7 +13,7 @@ from tests.bench.swarm import IMAGE, Swarm
 NETWORK, SERVICE = "bench", "pair"
 
 
-def lay(cluster: Swarm) -> tuple[tuple[str, ...], str]:
+def start_pair(cluster: Swarm) -> tuple[tuple[str, ...], str]:
     """Start two containers; return the client's nsenter prefix and the server's address."""
     cluster.docker("network", "create", "--driver", "overlay", NETWORK)
     argv = ("service", "create", "--detach", "--no-resolve-image", "--name", SERVICE)
@@ -30,6 +30,6 @@ def lay(cluster: Swarm) -> tuple[tuple[str, ...], str]:
     return (*inside, "nsenter", net), networks[NETWORK]["IPAddress"]
 
 
-def ask(nsenter: tuple[str, ...], command: str) -> str:
+def run_in_client(nsenter: tuple[str, ...], command: str) -> str:
     """Run a shell command in the client container's network namespace."""
     return run((*nsenter, "sh", "-c", command))

@@ -54,7 +54,7 @@ class Hub:
     async def ask(self, path: str) -> float:
         """Request a page and return the CPU seconds used."""
         began = time.process_time()
-        answer = await asgi.ask(self.app, "GET", path)
+        answer = await asgi.send_request(self.app, "GET", path)
         took = time.process_time() - began
         if answer.status != OK:
             raise BenchFailed(f"{path} answers {answer.status}")
@@ -65,7 +65,7 @@ class Hub:
         self._toggle_health()
         await asyncio.sleep(SLEEP_MAX)
 
-    async def go_on_changing(self) -> None:
+    async def keep_changing(self) -> None:
         """Send state changes until cancelled."""
         while True:
             self._toggle_health()
@@ -86,7 +86,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
 
 
 def _hub(devices: int) -> Hub:
-    shops, changes = corner_shops.well(devices // len(STORE)), ChangeNotifier()
+    shops, changes = corner_shops.healthy_fleet(devices // len(STORE)), ChangeNotifier()
     measure.progress(f"{len(shops.where)} devices created")
 
     async def fold() -> DashboardSnapshot:
@@ -143,9 +143,9 @@ async def _measure(hub: Hub, args: argparse.Namespace) -> Report:
 
 async def _walls(hub: Hub, walls: int, seconds: float) -> float:
     """Return the hub's CPU use, in % of a core, while the wall displays are open."""
-    followers = [asgi.ask(hub.app, "GET", "/live/wall") for _ in range(walls)]
+    followers = [asgi.send_request(hub.app, "GET", "/live/wall") for _ in range(walls)]
     tasks = [asyncio.create_task(task) for task in followers]
-    tasks.append(asyncio.create_task(hub.go_on_changing()))
+    tasks.append(asyncio.create_task(hub.keep_changing()))
     try:
         await asyncio.sleep(SLEEP_MAX)
         began = time.process_time()

@@ -14,13 +14,13 @@ from pathlib import Path
 
 from tests.bench import measure
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
-from tests.support import hubs, puppets, registries
+from tests.support import fake_devices, hubs, registries
+from tests.support.fake_devices import FakeDeviceRunner
 from tests.support.hubs import Site
-from tests.support.puppets import Stage
 from tests.support.registries import Registry
 
 LIMIT = 2.0
-TOLD_EVERY = 100
+PROGRESS_EVERY = 100
 TIMEOUT = 300.0
 MANIFEST = """
 name = "web"
@@ -47,12 +47,12 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
-        registries.registry(folder_in(Path(folder), "registry")) as registry,
-        puppets.stage() as stage,
+        registries.registry(make_folder(Path(folder), "registry")) as registry,
+        fake_devices.device_runner() as stage,
     ):
         for tag in ("1", "2"):
             registry.image("web", tag)
-        enrol(stage, found(site, args.devices), args.devices)
+        enrol(stage, create_fleet(site, args.devices), args.devices)
         argv = (_manifest(site, registry, "1"), "--yes", "--timeout", "1s")
         site.edgectl("deploy", *argv, code=7)  # the fake devices are slow; the rollout continues
         wait_all_run(site, args.devices)
@@ -64,7 +64,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     return Report(bench="plan", figures=(figure,), targets=(target,))
 
 
-def folder_in(parent: Path, name: str) -> Path:
+def make_folder(parent: Path, name: str) -> Path:
     folder = parent / name
     folder.mkdir()
     return folder
@@ -76,7 +76,7 @@ def _manifest(site: Site, registry: Registry, tag: str, more: str = "") -> str:
     return str(path)
 
 
-def found(site: Site, devices: int) -> str:
+def create_fleet(site: Site, devices: int) -> str:
     """Create a fleet and start its hub; return a join file for that many devices."""
     site.edgectl("fleet", "init", "shop", "--no-passphrase")
     fingerprint = site.init()
@@ -86,11 +86,11 @@ def found(site: Site, devices: int) -> str:
     return site.edgectl(*argv).stdout
 
 
-def enrol(stage: Stage, join: str, devices: int) -> None:
+def enrol(stage: FakeDeviceRunner, join: str, devices: int) -> None:
     """Enrol the devices one after another."""
     for number in range(1, devices + 1):
         stage.join(f"n{number}", join)
-        if number % TOLD_EVERY == 0:
+        if number % PROGRESS_EVERY == 0:
             measure.progress(f"{number} of {devices} devices are enrolled")
 
 
@@ -107,7 +107,7 @@ def wait_all_run(site: Site, devices: int) -> None:
 def _time_plan(site: Site, path: str, devices: int) -> float:
     measure.wait_quiet()
     home = {**os.environ, "EDGE_HOME": str(site.home)}
-    environment = measure.compiled(home, site.folder)
+    environment = measure.with_bytecode_cache(home, site.folder)
     began = time.monotonic()
     output = measure.run((*measure.EDGECTL, "plan", path, "-o", "json"), env=environment)
     took = time.monotonic() - began

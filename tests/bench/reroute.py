@@ -17,14 +17,14 @@ from pathlib import Path
 from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab.controller import LabController
 from edge.lab.layout import BROKER, HUB
-from tests.bench import answers, caller, measure
+from tests.bench import caller, http_probe, measure
 from tests.bench import fleet as fleets
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support.labs import wait
 
 CALLS = 50_000
-QUESTIONS = 2000
+DNS_QUERIES = 2000
 DNS_AT_MOST = 2.0  # ms
 LATE_AT_MOST = 0.2
 PORT = 8090
@@ -69,7 +69,7 @@ strategy = {strategy}
 healthy_for = "2s"
 """
 BLUE_GREEN = '"blue-green"\norder = "start-first"\nkeep_for = "2s"'
-ASK = """
+DNS_SCRIPT = """
 import socket, struct, time
 name = b"".join(bytes([len(p)]) + p for p in b"db.shop.internal".split(b".")) + b"\\0"
 took = []
@@ -158,7 +158,7 @@ def _measure_reroute(fleet: Fleet, losses: int) -> list[float]:
     delays: list[float] = []
     for _ in range(losses):
         time.sleep(SETTLES_FOR)
-        holder = next(n for n, at in addresses.items() if answers.answers(at, PORT))
+        holder = next(n for n, at in addresses.items() if http_probe.is_responding(at, PORT))
         others = sorted(addresses.keys() - {holder})
         targets = " ".join(addresses[each] for each in others)
         script = Path(caller.__file__).with_name("follow.py")
@@ -183,7 +183,7 @@ def _time_dns(fleet: Fleet) -> list[float]:
     """Return DNS response times in ms, measured inside a container."""
     pid = fleet.lab.run("n1", "podman inspect -f '{{.State.Pid}}' tutti-shop_web_n1_r1")
     script = fleet.folder / "ask.py"
-    script.write_text(ASK.format(count=QUESTIONS))
+    script.write_text(DNS_SCRIPT.format(count=DNS_QUERIES))
     argv = f"nsenter --net=/proc/{pid}/ns/net {shlex.quote(sys.executable)} {script}"
     return [1000 * float(each) for each in fleet.lab.run("n1", argv).split()]
 

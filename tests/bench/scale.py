@@ -27,12 +27,12 @@ from pathlib import Path
 from edge.ctl.fleet.fleet import open_fleet
 from hub.telemetry import storage
 from tests.bench import measure, plan, usage
-from tests.bench.hub import DEVICES_PER_SITE, remember
+from tests.bench.hub import DEVICES_PER_SITE, write_metrics_history
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
-from tests.bench.scale_devices import Crowd
-from tests.support import hubs, puppets, registries
+from tests.bench.scale_devices import SimulatedFleet
+from tests.support import fake_devices, hubs, registries
+from tests.support.fake_devices import FakeDeviceRunner
 from tests.support.hubs import Site
-from tests.support.puppets import Stage
 
 LIMIT = {
     "enrolled and changed, memory of both": 1000.0,
@@ -73,7 +73,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     gc.set_threshold(1_000_000)  # a garbage collection would pause all devices at once
     with tempfile.TemporaryDirectory(prefix="tb-") as folder:
-        os.environ.update(measure.compiled({}, Path(folder)))
+        os.environ.update(measure.with_bytecode_cache({}, Path(folder)))
         os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
         runs = [_measure_fleet(size, args.idle) for size in sorted(args.devices)]
     return Report(
@@ -103,7 +103,7 @@ class Meter:
 
     @property
     def broker(self) -> int:
-        return min(usage.named("mosquitto", str(self.site.state)), default=0)
+        return min(usage.find_processes("mosquitto", str(self.site.state)), default=0)
 
     def note(self, what: str, value: float, unit: str) -> None:
         """Record a sample."""
@@ -135,7 +135,7 @@ class Meter:
         self.note(f"{what}, reports", delta["reports"], "")
         self.note(f"{what}, new connections", delta["connections"], "")
 
-    def weigh(self, what: str) -> None:
+    def record_memory(self, what: str) -> None:
         """Record the memory of hub and broker once the hub is idle."""
         self.settle()
         pids = {"hub": [self.hub], "broker": [self.broker]}
@@ -163,13 +163,13 @@ def _measure_fleet(devices: int, idle_for: float) -> list[Measurement]:
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
-        registries.registry(plan.folder_in(Path(folder), "registry")) as registry,
-        puppets.stage() as stage,
+        registries.registry(plan.make_folder(Path(folder), "registry")) as registry,
+        fake_devices.device_runner() as stage,
     ):
-        plan.found(site, 1)
+        plan.create_fleet(site, 1)
         os.environ["EDGE_HOME"] = str(site.home)
         meter = Meter(site, devices)
-        meter.weigh("no devices")
+        meter.record_memory("no devices")
         _enrol(meter, stage)
         for tag, what in (("1", "first deploy"), ("2", "change to all")):
             registry.image("web", tag)
@@ -177,12 +177,12 @@ def _measure_fleet(devices: int, idle_for: float) -> list[Measurement]:
         _list(meter)
         with meter.work("idle"):
             time.sleep(idle_for)
-        meter.weigh("enrolled and changed")
+        meter.record_memory("enrolled and changed")
         size = (site.state / "hub.db").stat().st_size
         meter.note("database per device", size / devices, "B")
         _restart(meter, "broker killed", lambda: _kill_broker(meter))
         site.stop()
-        remember(site.state / storage.FOLDER, devices, time.time(), ("", "web/web"))
+        write_metrics_history(site.state / storage.FOLDER, devices, time.time(), ("", "web/web"))
         _restart(meter, "hub restarted", site.start)
     return [
         Measurement(what=what, who=str(devices), unit=unit, values=tuple(values))
@@ -190,9 +190,9 @@ def _measure_fleet(devices: int, idle_for: float) -> list[Measurement]:
     ]
 
 
-def _enrol(meter: Meter, stage: Stage) -> None:
+def _enrol(meter: Meter, stage: FakeDeviceRunner) -> None:
     """Enrol all devices, and wait until each knows all its peers."""
-    crowd = Crowd(meter.devices, DEVICES_PER_SITE, meter.tally)
+    crowd = SimulatedFleet(meter.devices, DEVICES_PER_SITE, meter.tally)
     with meter.work("enrolment"):
         crowd.join(stage)
         _wait_until("all devices know their peers", crowd.is_whole)
@@ -246,7 +246,7 @@ def _restart(meter: Meter, what: str, begin: Callable[[], None]) -> None:
     with meter.work(what):
         begin()
         _wait_until("all devices are back", is_over, PROBE_INTERVAL)
-    meter.weigh(what)
+    meter.record_memory(what)
 
 
 def _edgectl(*argv: str) -> str:

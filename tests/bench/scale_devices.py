@@ -32,17 +32,17 @@ from node.uplink.https import HubApi
 from tests.bench import hub
 from tests.bench.hub import LAN_PROFILE
 from tests.bench.measure import BenchFailed
-from tests.bench.scale_line import Line
+from tests.bench.scale_mqtt import LightMqttClient
 from tests.support import builders as a
-from tests.support.puppets import Stage
+from tests.support.fake_devices import FakeDeviceRunner
 
 REPORT_AFTER = 0.05
 """Seconds for which changes are batched into one report."""
 TRIES = 5
 ENROLMENTS, HANDSHAKES = 20, 64  # at once
 HOUR = 3600.0
-ANYBODY = tls.unverified_context()
-READS = schemas.encode_capabilities(schemas.newest_schema())
+UNVERIFIED_TLS = tls.unverified_context()
+CAPABILITIES = schemas.encode_capabilities(schemas.newest_schema())
 RNG = Random(1)
 
 
@@ -92,7 +92,7 @@ class Device:
 
     async def run(self, settings: MqttSettings, handshakes: asyncio.Semaphore) -> None:
         """Run until cancelled."""
-        self._line = Line(settings, self._tally, self._on_connect, self._on_message)
+        self._line = LightMqttClient(settings, self._tally, self._on_connect, self._on_message)
         self._later = asyncio.get_running_loop().call_later
         self._later(RNG.uniform(0, LAN_PROFILE.telemetry_every), self._send_metrics)
         self._later(RNG.uniform(0, LAN_PROFILE.report_every), self._report_periodically)
@@ -147,7 +147,7 @@ class Device:
             replicas=self._replicas,
             held=tuple(held for _, held in sorted(self._held.items())),
             neighbours=self.neighbours,
-            schemas=READS,
+            schemas=CAPABILITIES,
         )
         self._tally["reports"] += self._line.is_up
         topic = topics.report(self._fleet, self._name)
@@ -165,7 +165,7 @@ class Device:
         self._later(LAN_PROFILE.telemetry_every, self._send_metrics)
 
 
-class Crowd:
+class SimulatedFleet:
     """Simulated devices with join tokens for the current fleet, in sites of equal size."""
 
     def __init__(self, devices: int, at_each_site: int, tally: Counter[str]) -> None:
@@ -176,7 +176,7 @@ class Crowd:
             opened.submit(*self._vouchers)
         self._devices = [Device(f"n{e}", opened.trust, tally) for e in range(devices)]
 
-    def join(self, stage: Stage) -> None:
+    def join(self, stage: FakeDeviceRunner) -> None:
         """Enrol all devices and start their connections."""
         vouchers = (self._vouchers[each] for each in self._sites.elements())
         handshakes = asyncio.Semaphore(HANDSHAKES)
@@ -206,7 +206,7 @@ class Crowd:
 
 def _request_certificate(url: str, member: bytes) -> bytes:
     """Return the device's certificate, retrying if a busy hub times out."""
-    api = HubApi(url, ANYBODY)
+    api = HubApi(url, UNVERIFIED_TLS)
     for _ in range(TRIES):
         with suppress(Unreachable):
             return api.submit(member).encode()
@@ -249,4 +249,4 @@ def _decode(data: bytes) -> tuple[Document, Held]:
 @lru_cache(maxsize=16)
 def _encoded_metrics(workload: str, second: int) -> bytes:
     """Return a metrics message, shared by all devices that send one in this second."""
-    return messages.encode(hub.figures_until(workload, second, RNG))
+    return messages.encode(hub.metrics_window(workload, second, RNG))

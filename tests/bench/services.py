@@ -79,7 +79,7 @@ def _helper_memory(fleet: Fleet, program: str) -> list[float]:
     sizes = []
     for node in fleet.layout.nodes:
         listed = fleet.lab.run(node.name, f"ip netns pids {node.namespace}")
-        pids = set(map(int, listed.split())) & usage.named(program, "")
+        pids = set(map(int, listed.split())) & usage.find_processes(program, "")
         if pids:
             sizes.append(usage.memory(pids).alone)
     return sizes

@@ -28,10 +28,10 @@ from edge.ctl.fleet.fleet import open_fleet
 from node.desired import site_config as site_papers
 from tests.bench import measure, plan, usage
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
-from tests.bench.scale_devices import Crowd
-from tests.support import hubs, puppets, registries
+from tests.bench.scale_devices import SimulatedFleet
+from tests.support import fake_devices, hubs, registries
+from tests.support.fake_devices import FakeDevice, FakeDeviceRunner
 from tests.support.hubs import Site
-from tests.support.puppets import Puppet, Stage
 
 WORK_MAX, BROKER_MAX = 10.0, 100.0
 TIMEOUT, PLANNED_WITHIN = 170.0, 170.0
@@ -66,7 +66,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     """Enrol a site, deploy to it, and wait until every device has the site plan."""
     clock = _with_light_devices(args.devices)
     with _hub() as (site, stage, deploy):
-        join = plan.found(site, args.devices)
+        join = plan.create_fleet(site, args.devices)
         costs = [_cost(site)]
         stage.has_plans = True
         plan.enrol(stage, join, args.devices)
@@ -80,13 +80,13 @@ def run_benchmark(args: argparse.Namespace) -> Report:
 
 
 @contextmanager
-def _hub() -> Iterator[tuple[Site, Stage, tuple[str, ...]]]:
+def _hub() -> Iterator[tuple[Site, FakeDeviceRunner, tuple[str, ...]]]:
     """Yield a new hub, a host for its fake devices, and the arguments of the first deploy."""
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
-        registries.registry(plan.folder_in(Path(folder), "registry")) as registry,
-        puppets.stage() as stage,
+        registries.registry(plan.make_folder(Path(folder), "registry")) as registry,
+        fake_devices.device_runner() as stage,
     ):
         registry.image("web", "1")
         path = site.folder / "web.toml"
@@ -97,9 +97,9 @@ def _hub() -> Iterator[tuple[Site, Stage, tuple[str, ...]]]:
 def _with_light_devices(devices: int) -> Target:
     tally: Counter[str] = Counter()
     with _hub() as (site, stage, deploy):
-        plan.found(site, 1)
+        plan.create_fleet(site, 1)
         os.environ["EDGE_HOME"] = str(site.home)
-        crowd = Crowd(devices, devices, tally)
+        crowd = SimulatedFleet(devices, devices, tally)
         began = time.monotonic()
         crowd.join(stage)
         site.until("all have reported", lambda: _reporting() == devices)
@@ -117,7 +117,7 @@ def _reporting() -> int:
         return sum(each.reporting for each in opened.hub.nodes())
 
 
-def _wait_planned(stage: Stage) -> int:
+def _wait_planned(stage: FakeDeviceRunner) -> int:
     """Wait until each device knows all its peers; return how many still do not at the timeout."""
     end = time.monotonic() + PLANNED_WITHIN
     while lacking := sum(_is_missing_peers(each, stage) for each in stage.puppets.values()):
@@ -127,7 +127,7 @@ def _wait_planned(stage: Stage) -> int:
     return lacking
 
 
-def _is_missing_peers(puppet: Puppet, stage: Stage) -> bool:
+def _is_missing_peers(puppet: FakeDevice, stage: FakeDeviceRunner) -> bool:
     ledger = puppet.ledger
     return len(site_papers.verified_members(ledger, ledger.plan)) < len(stage.puppets)
 
@@ -139,7 +139,7 @@ def _cost(site: Site) -> Cost:
 
 def _broker(site: Site) -> int:
     """Return the PID of the hub's broker."""
-    pids = usage.named("mosquitto", str(site.state))
+    pids = usage.find_processes("mosquitto", str(site.state))
     return min(pids, default=0)
 
 
@@ -151,7 +151,7 @@ def _peak_memory(pid: int) -> float:
     raise BenchFailed(f"cannot read the memory of process {pid}")
 
 
-def _report(stage: Stage, costs: list[Cost], memory: float, incomplete: int) -> Report:
+def _report(stage: FakeDeviceRunner, costs: list[Cost], memory: float, incomplete: int) -> Report:
     count = len(stage.puppets)
     steps = ("enrol", "deploy", "plan everywhere")
     figures = [

@@ -42,7 +42,7 @@ exec docker-init -- "$@"
 """
 # Docker publishes a port before the container has its address. A client that connects in between
 # waits for the next ARP request, a second later by default. Shortening that favours Swarm.
-ASK_AGAIN = "echo 10 > /proc/sys/net/ipv4/neigh/docker0/retrans_time_ms"
+FAST_ARP_RETRY = "echo 10 > /proc/sys/net/ipv4/neigh/docker0/retrans_time_ms"
 # The settings of the benchmark deployment, as Swarm options.
 OPTIONS = (
     *("--limit-memory", "32M", "--limit-cpu", "0.25", "--limit-pids", "128"),
@@ -205,7 +205,7 @@ def _join(cluster: Swarm, image: Path) -> None:
     for machine, daemon in enumerate(cluster.daemons):
         _wait_ready(cluster, machine, daemon)
         inside = f"--net={cluster.lab.nodes[machine].namespace_path}"
-        measure.run(("nsenter", inside, "sh", "-c", ASK_AGAIN))
+        measure.run(("nsenter", inside, "sh", "-c", FAST_ARP_RETRY))
         output = cluster.docker("load", "--quiet", "--input", str(image), machine=machine)
         name = output.strip().rpartition(": ")[2]
         cluster.docker("tag", name, IMAGE, machine=machine)

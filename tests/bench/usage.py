@@ -64,7 +64,7 @@ def children_cpu(pid: int) -> float:
     return _times(pid, CHILDRENS_TIMES)
 
 
-def wire(pid: int, interface: str = "eth0") -> int:
+def interface_bytes(pid: int, interface: str = "eth0") -> int:
     """Return the bytes received and sent on an interface in the network namespace of ``pid``."""
     for line in (PROC / str(pid) / "net" / "dev").read_text().splitlines():
         name, _, counts = line.partition(":")
@@ -74,7 +74,7 @@ def wire(pid: int, interface: str = "eth0") -> int:
     raise BenchFailed(f"cannot find {interface} in the network namespace of process {pid}")
 
 
-def named(*words: str) -> set[int]:
+def find_processes(*words: str) -> set[int]:
     """Return the PIDs of the processes whose command line contains all of these strings."""
     pids = set()
     for path in PROC.glob("[0-9]*"):

@@ -13,12 +13,12 @@ from typing import Self
 
 from tests.support.labs import Lab
 
-LOOK_EVERY = 0.1
-WANTED = (b"EDGE_SLOT", b"EDGE_NODE", b"EDGE_REVISION", b"EDGE_FENCE")
+SCAN_INTERVAL = 0.1
+VARIABLES = (b"EDGE_SLOT", b"EDGE_NODE", b"EDGE_REVISION", b"EDGE_FENCE")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Copy:
+class RunningReplica:
     """One running instance of a replica."""
 
     slot: str
@@ -28,12 +28,12 @@ class Copy:
 
 
 @dataclass(slots=True)
-class Record:
+class ProcessRecorder:
     """A context manager that records running replicas and their overlaps."""
 
     lab: Lab
     began: float = field(default_factory=time.monotonic)
-    spans: dict[Copy, list[list[float]]] = field(default_factory=dict)
+    spans: dict[RunningReplica, list[list[float]]] = field(default_factory=dict)
     """Replica → start and end of each period in which it was seen, in seconds."""
     doubles: list[str] = field(default_factory=list)
     """Descriptions of the times at which two devices ran one slot."""
@@ -53,7 +53,7 @@ class Record:
         if self._thread is not None:
             self._thread.join()
 
-    def now(self) -> list[Copy]:
+    def now(self) -> list[RunningReplica]:
         """Return what runs at this moment."""
         return sorted(set(self._copies()), key=repr)
 
@@ -66,7 +66,7 @@ class Record:
         return {(each.slot, each.revision) for each in self.spans}
 
     def _run(self) -> None:
-        while not self._end.wait(LOOK_EVERY):
+        while not self._end.wait(SCAN_INTERVAL):
             self._scan()
 
     def _scan(self) -> None:
@@ -76,7 +76,7 @@ class Record:
         for copy in set(self._copies()):
             where.setdefault(copy.slot, set()).add(f"{copy.node} (term {copy.term})")
             spans = self.spans.setdefault(copy, [])
-            if spans and at - spans[-1][1] < 3 * LOOK_EVERY:
+            if spans and at - spans[-1][1] < 3 * SCAN_INTERVAL:
                 spans[-1][1] = at
             else:
                 spans.append([at, at])
@@ -84,12 +84,12 @@ class Record:
             if len({each.partition(" ")[0] for each in nodes}) > 1:
                 self.doubles.append(f"{slot} at {at:.1f} s: {', '.join(sorted(nodes))}")
 
-    def _copies(self) -> Iterator[Copy]:
+    def _copies(self) -> Iterator[RunningReplica]:
         for path in Path("/proc").glob("[0-9]*"):
             found = _environment(path)
             # Another lab on this machine has the same names.
-            if len(found) == len(WANTED) and self._is_ours(path):
-                yield Copy(
+            if len(found) == len(VARIABLES) and self._is_ours(path):
+                yield RunningReplica(
                     slot=found[b"EDGE_SLOT"],
                     node=found[b"EDGE_NODE"],
                     revision=int(found[b"EDGE_REVISION"]),
@@ -110,4 +110,4 @@ def _environment(process: Path) -> dict[bytes, str]:
     except OSError:
         return {}
     pairs = (each.partition(b"=") for each in content.split(b"\0"))
-    return {name: value.decode() for name, _, value in pairs if name in WANTED}
+    return {name: value.decode() for name, _, value in pairs if name in VARIABLES}

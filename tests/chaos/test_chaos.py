@@ -9,8 +9,8 @@ import time
 
 import pytest
 
-from tests.chaos.record import Record
-from tests.chaos.storm import Storm
+from tests.chaos.injector import FaultInjector
+from tests.chaos.record import ProcessRecorder
 from tests.support import labs, sites
 from tests.support.labs import Lab, wait
 
@@ -52,10 +52,10 @@ def fleet(tmp_path):
 def test_invariants_hold_under_random_faults(fleet):
     """No strict replica runs twice, only signed revisions run, and each ends up running once."""
     seed = int(os.environ.get("TUTTI_CHAOS_SEED", "0")) or int(time.time())
-    storm = Storm(fleet, seed)
+    storm = FaultInjector(fleet, seed)
     replay = f"seed {seed}: just chaos {SECONDS:g} {seed}"
-    with Record(fleet) as record:
-        storm.rage(SECONDS)
+    with ProcessRecorder(fleet) as record:
+        storm.inject_faults(SECONDS)
         is_once = lambda: running_once(record)  # noqa: E731
         wait(is_once, f"each replica to run once, {replay}{slot_views(fleet)}", within=WITHIN)
         time.sleep(3)
@@ -65,7 +65,7 @@ def test_invariants_hold_under_random_faults(fleet):
     assert record.revisions() == {(slot, 1) for slot in SLOTS}, replay
 
 
-def running_once(record: Record) -> bool:
+def running_once(record: ProcessRecorder) -> bool:
     """Whether each slot runs on exactly one device now."""
     return sorted(each.slot for each in record.now()) == sorted(SLOTS)
 

@@ -15,9 +15,9 @@ from random import Random
 
 import pytest
 
-from tests.chaos import storm as faults
-from tests.chaos.record import Record
-from tests.chaos.storm import Fault, Storm
+from tests.chaos import injector as faults
+from tests.chaos.injector import Fault, FaultInjector
+from tests.chaos.record import ProcessRecorder
 from tests.support import labs, sites
 from tests.support.labs import wait
 
@@ -41,7 +41,7 @@ SETTLES = 1.0
 SET_UP = 120.0
 
 
-def alone(storm: Storm, node: str) -> Fault:
+def alone(storm: FaultInjector, node: str) -> Fault:
     """Disconnect both other devices, so that the holder has no majority."""
     both = [each for each in storm.nodes if each != node]
     for each in both:
@@ -54,7 +54,7 @@ def alone(storm: Storm, node: str) -> Fault:
     return Fault(name="alone", node=node, end=end)
 
 
-def hung_then_cut(storm: Storm, node: str) -> Fault:
+def hung_then_cut(storm: FaultInjector, node: str) -> Fault:
     """Suspend the daemon and disconnect the device; only the guard can stop the replica."""
     hung, cut = faults.hang(storm, node), faults.cable(storm, node)
 
@@ -65,7 +65,7 @@ def hung_then_cut(storm: Storm, node: str) -> Fault:
     return Fault(name="hung_then_cut", node=node, end=end)
 
 
-KINDS: tuple[Callable[[Storm, str], Fault], ...] = (
+KINDS: tuple[Callable[[FaultInjector, str], Fault], ...] = (
     *(faults.power, faults.power, faults.cable, faults.cable, faults.deaf),
     *(faults.mute, faults.partition, faults.hang, faults.daemon, faults.clock),
     *(faults.guard, faults.container, alone, hung_then_cut, hung_then_cut),
@@ -78,7 +78,7 @@ LOST = {"power", "cable", "hung_then_cut"}
 class RoundResults:
     """The results so far."""
 
-    record: Record
+    record: ProcessRecorder
     moved: int = 0
     takeovers: list[float] = field(default_factory=list)
     """Seconds from the loss of the holder to a copy elsewhere."""
@@ -105,8 +105,8 @@ def test_a_strict_replica_never_runs_twice_under_repeated_faults(tmp_path):
     with labs.lab(tmp_path, "--nodes", "3") as lab:
         lab.edgectl("deploy", lab.manifest("shop", FLEET), "--yes")
         wait(lambda: sites.see_each_other(lab, NODES), "the devices to see each other")
-        storm = Storm(lab, seed)
-        with Record(lab) as record:
+        storm = FaultInjector(lab, seed)
+        with ProcessRecorder(lab) as record:
             results = RoundResults(record)
             for number in range(ROUNDS):
                 run_round(storm, results, rng, f"{number + 1} of {ROUNDS}")
@@ -121,7 +121,7 @@ SLACK = 3.0
 """Extra seconds for a busy machine; the benchmarks measure the real times."""
 
 
-def run_round(storm: Storm, results: RoundResults, rng: Random, which: str) -> None:
+def run_round(storm: FaultInjector, results: RoundResults, rng: Random, which: str) -> None:
     holder = results.settle()
     kind, lasts = rng.choice(KINDS), rng.uniform(SHORTEST, LONGEST)
     print_progress(f"round {which}: {kind.__name__} {holder} for {lasts:.1f} s")
@@ -135,7 +135,7 @@ def run_round(storm: Storm, results: RoundResults, rng: Random, which: str) -> N
     if kind.__name__ in LOST and taken_at is not None:
         results.takeovers.append(taken_at - began)
     fault.end()
-    storm.calm()
+    storm.heal_all()
     results.moved += results.settle() != holder
 
 

@@ -9,7 +9,7 @@ from edge.errors import ManifestError
 from edge.manifest import virtual_machines
 from edge.model import MIB, Workload
 from tests.support import builders as a
-from tests.support.drafts import version
+from tests.support.deploy_plans import version
 
 HEAD = 'name = "till"\n[workload.till]\ndisk = "r.example/shop/os:4"\n'
 TILL = HEAD + 'resources = { memory = "1GiB" }\n'

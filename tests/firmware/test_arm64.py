@@ -50,7 +50,7 @@ def elf_machine(path: Path) -> int:
 def test_disk_has_the_arm64_boot_loader_and_partition_types(tmp_path: Path) -> None:
     parts = images.parts(tmp_path / "parts", "arm64")
     image = tmp_path / "shop.img"
-    assemble.assemble(parts, CardContents(join=images.join_text()), image, images.silent)
+    assemble.assemble(parts, CardContents(join=images.join_text()), image, images.ignore_progress)
     table = disk.read_partition_table(image)
     names = fat.list_folder(
         fat.partition_volume(image, table[gpt.ESP_NAME], images.EPOCH), "EFI/BOOT"

@@ -19,7 +19,7 @@ ports = ["8081:80"]
 @pytest.mark.work
 def test_documented_image_enrols_and_runs_a_workload(tmp_path):
     """No manual step is needed between power-on and the first container."""
-    with labs.lab(tmp_path, "--nodes", "1") as lab, firmware.by_the_page(lab) as address:
+    with labs.lab(tmp_path, "--nodes", "1") as lab, firmware.boot_as_documented(lab) as address:
         ready = "the device to be ready"
         wait(lambda: firmware.members(lab, "store-7"), ready, within=firmware.JOINS_WITHIN)
         manifest = lab.manifest("page", PAGE)

@@ -9,7 +9,7 @@ from edge.names import FleetName
 from hub import cli
 from hub.broker import export, mosquitto_config
 from hub.broker.products.grants import ExternalBroker
-from tests.support import desks
+from tests.support import offline_hub
 
 BROKER = ExternalBroker(fleet=FleetName("shop"), folder="/etc/b", port=8899, viewers=("tv",))
 
@@ -54,10 +54,10 @@ def test_warns_about_untested_brokers(product, warns, tmp_path, capsys):
     """The warning goes to stderr, and the files are still written."""
 
     async def adopt():
-        async with desks.open_desk(tmp_path) as writer:
-            await desks.founded(writer)
+        async with offline_hub.open_writer(tmp_path) as writer:
+            await offline_hub.adopt_and_enrol(writer)
 
-    desks.make(tmp_path)
+    offline_hub.init_hub(tmp_path)
     asyncio.run(adopt())
     folder, umask = tmp_path / "out", os.umask(0o077)
     try:

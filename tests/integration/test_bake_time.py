@@ -112,7 +112,7 @@ def reported(lab: Lab) -> Report:
     database = next(lab.machine("hub").rglob("hub.db"))
     with closing(sqlite3.connect(database)) as opened:
         ((data,),) = opened.execute("SELECT envelope FROM reports").fetchall()
-    document, _ = builders.opened(data)
+    document, _ = builders.decode_unverified(data)
     assert isinstance(document, Report)
     return document
 

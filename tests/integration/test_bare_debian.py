@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import debian, newcomer, own_tests
+from tests.support import debian, first_setup, remote_pytest
 from tests.support.debian import Machine, machines
 from tests.support.firmware import wait_for_answer
+from tests.support.first_setup import PORT, CommandCounter
 from tests.support.labs import ROOT, Lab, lab
-from tests.support.newcomer import PORT, Person
 
 MAX_COMMANDS = 6
 """The most commands that setting up two devices may take."""
@@ -82,7 +82,7 @@ class Shop:
 
     hub: Machine
     devices: tuple[Machine, ...]
-    person: Person
+    person: CommandCounter
     registry: str
     packages: Path
 
@@ -122,7 +122,7 @@ def shop(
     with machines(switch, disk, "hub", "till-1", "till-2") as (hub, *devices):
         for name in ("hub", "edgectl"):
             hub.put(next(packages.glob(f"tutti-{name}_*_amd64.deb")))
-        person = newcomer.tutti(switch.registry, hub, *devices)
+        person = first_setup.tutti(switch.registry, hub, *devices)
         yield Shop(hub, tuple(devices), person, switch.registry, packages)
 
 
@@ -160,7 +160,7 @@ def test_runtime_tests_pass_with_debian_podman(shop: Shop) -> None:
     device = shop.devices[1]
     device.wait()
     device.type(f"apt-get install -qy --no-install-recommends {' '.join(TOOLS)}")
-    print(own_tests.run(device, *RUNTIME_TESTS))
+    print(remote_pytest.run(device, *RUNTIME_TESTS))
 
 
 def test_upgrade_keeps_containers_and_purge_removes_everything(shop: Shop) -> None:

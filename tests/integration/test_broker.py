@@ -25,8 +25,8 @@ from edge.mqtt.client import (
 )
 from tests.support.broker_site import (
     HOST,
-    PATIENCE,
     ROOT,
+    TIMEOUT,
     BrokerSite,
     eventually,
     free_port,
@@ -60,7 +60,7 @@ async def test_retries_until_the_broker_starts(site):
         await until(client, Disconnected)
         await eventually(lambda: client.counters["failed"] > 2)
         assert await client.publish(STATUS, b"") is PublishResult.OFFLINE
-        async with running(site.mosquitto()), asyncio.timeout(PATIENCE):
+        async with running(site.mosquitto()), asyncio.timeout(TIMEOUT):
             assert isinstance(await anext(client), Connected)
             assert client.is_connected
 
@@ -186,7 +186,7 @@ async def test_connected_event_precedes_the_first_message(site):
             pass
         assert await hub.publish(DESIRED, b"waiting")
         for _ in range(5):
-            async with MqttClient(kept, rng=Random(1)) as n1, asyncio.timeout(PATIENCE):
+            async with MqttClient(kept, rng=Random(1)) as n1, asyncio.timeout(TIMEOUT):
                 assert await anext(n1) == Connected(session_present=True)
                 assert isinstance(await anext(n1), MqttMessage)
 
@@ -275,23 +275,23 @@ async def test_backs_off_after_refusals(site):
 async def test_connecting_does_not_block_the_event_loop(site):
     with socket.create_server((HOST, 0)) as silent:
         port = silent.getsockname()[1]
-        settings = replace(site.settings(site.device("n1")), port=port, response_timeout=PATIENCE)
+        settings = replace(site.settings(site.device("n1")), port=port, response_timeout=TIMEOUT)
         began = time.monotonic()
         async with MqttClient(settings, rng=Random(1)):
             for _ in range(20):
                 await asyncio.sleep(0.01)
-            assert time.monotonic() - began < PATIENCE / 2
+            assert time.monotonic() - began < TIMEOUT / 2
 
 
 async def test_closes_quickly_while_connecting(site):
     """A daemon that stops does not wait for a dead hub."""
     with socket.create_server((HOST, 0)) as silent:
         port = silent.getsockname()[1]
-        settings = MqttSettings(host=HOST, port=port, client_id="n1", response_timeout=PATIENCE)
+        settings = MqttSettings(host=HOST, port=port, client_id="n1", response_timeout=TIMEOUT)
         began = time.monotonic()
         async with MqttClient(settings, rng=Random(1)) as n1:
             await asyncio.sleep(0.05)
-        assert time.monotonic() - began < PATIENCE / 2
+        assert time.monotonic() - began < TIMEOUT / 2
         assert [event async for event in n1] == []
 
 

@@ -10,7 +10,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Page, expect
 
-from tests.support import browser, hands, sites
+from tests.support import browser, manual_node, sites
 from tests.support.labs import Lab, wait
 
 PRICES = """
@@ -56,13 +56,13 @@ PAGES = (
 def fleet(lab_pool):
     """Two devices, and one that waits to be let in."""
     with lab_pool.lease(__file__, nodes=3) as lab:
-        hands.end_daemon(lab, "n3")
+        manual_node.end_daemon(lab, "n3")
         lab.edgectl("node", "revoke", "n3", "--yes")
         lab.edgectl("deploy", lab.manifest("prices", PRICES), "--yes")
         join = lab.folder / "join.toml"
         words = ("token", "create", "--site", SITE, "--approve")
         join.write_text(lab.edgectl(*words).stdout)
-        with hands.hand(lab, "n3", NEW_DEVICE, join) as device:
+        with manual_node.manual_device(lab, "n3", NEW_DEVICE, join) as device:
             device.start()
             wait(lambda: device.state_at_hub() == "pending", "the device to wait")
             yield lab

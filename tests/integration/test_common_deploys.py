@@ -10,7 +10,7 @@ import pytest
 from edge import manifest
 from edge.registry import access
 from tests.integration.test_common_images import PAGE, VALUES
-from tests.support import labs, stand_ins
+from tests.support import labs, lookalike_images
 from tests.support.labs import Lab
 from tests.support.podman_box import Builder
 
@@ -38,7 +38,7 @@ def push(lab: Lab, builder: Builder, name: str, text: str) -> None:
     reference = manifest.reference(image)
     path = access.repository(reference.registry, reference.repository)
     target = f"{lab.registry}/{reference.registry}/{path}:{reference.tag}"
-    builder.podman("push", "-q", stand_ins.small(builder, name), target)
+    builder.podman("push", "-q", lookalike_images.small(builder, name), target)
 
 
 @pytest.fixture(scope="module")

@@ -20,7 +20,7 @@ from node.containers.actions import Start, Stop
 from node.containers.replica import Replica
 from node.reconcile import perform
 from tests.integration.test_hardening import stick
-from tests.support import stand_ins
+from tests.support import lookalike_images
 from tests.support.podman_device import Device, signed
 from tests.support.replicas import a_replica
 
@@ -118,28 +118,28 @@ def slow(names: Iterable[str]) -> list[object]:
 
 
 def test_every_documented_image_has_a_stub():
-    assert LINES.keys() == stand_ins.HABITS.keys()
+    assert LINES.keys() == lookalike_images.IMAGE_PROFILES.keys()
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", slow(LINES))
 async def test_stub_image_survives_a_power_cut(device, box, name):
     """The second start finds the files of the first."""
-    await comes_back(device, wanted(name, stand_ins.small(box, name)))
+    await comes_back(device, wanted(name, lookalike_images.small(box, name)))
 
 
 @pytest.fixture(scope="module")
 def base(box):
     """An image with Debian's own programs."""
-    return stand_ins.debian(box)
+    return lookalike_images.debian(box)
 
 
 @pytest.mark.long
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("name", sorted(stand_ins.WHOLE))
+@pytest.mark.parametrize("name", sorted(lookalike_images.WHOLE))
 async def test_real_program_survives_a_power_cut(device, box, base, name):
     """Debian's, started as the official image starts it."""
-    await comes_back(device, wanted(name, stand_ins.whole(box, base, name)))
+    await comes_back(device, wanted(name, lookalike_images.whole(box, base, name)))
 
 
 @pytest.mark.long
@@ -155,7 +155,7 @@ async def test_real_program_survives_a_power_cut(device, box, base, name):
 )
 async def test_missing_setting_gives_a_hint_that_names_it(device, box, name, changes, words):
     """The replica is `strict`, so that Podman does not restart it."""
-    image = stand_ins.small(box, name)
+    image = lookalike_images.small(box, name)
     replica = wanted(name, image, failover="strict", **changes)
     await start(device, replica)
     await until_advised(device, replica, words)
@@ -168,7 +168,7 @@ BECOMES = ("CHOWN", "FOWNER", "SETGID", "SETUID")
 async def test_script_without_dac_override_fails_on_second_start(device, box):
     """Root can no longer enter the folder that now belongs to the user."""
     security = Security(capabilities=BECOMES)
-    image = stand_ins.small(box, "mariadb", secret="")
+    image = lookalike_images.small(box, "mariadb", secret="")
     replica = wanted("mariadb", image, user="", security=security, failover="strict")
     await start(device, replica)
     await until_works(device, replica)
@@ -180,8 +180,8 @@ async def test_script_without_dac_override_fails_on_second_start(device, box):
 async def test_device_access_follows_the_configured_user(device, box, stick):
     """A user that the start script switches to has other groups."""
     name = "mariadb"
-    program = ": > /dev/radio\n" + stand_ins.SERVES
-    image = stand_ins.small(box, name, program=program, secret="")
+    program = ": > /dev/radio\n" + lookalike_images.SERVES
+    image = lookalike_images.small(box, name, program=program, secret="")
     asked = {"devices": (f"{stick}:/dev/radio",), "failover": "strict"}
     security = Security(capabilities=(*BECOMES, "DAC_OVERRIDE"))
     replica = wanted(name, image, user="", security=security, **asked)

@@ -105,8 +105,8 @@ def test_reports_missing_hardware_before_signing(lab):
     assert f"has no {STICK}" in refused
     for name in (*CAMERA, "/dev/ttyACM7"):
         hardware.plug(lab, name)
-    hardware.seen(lab, STICK).parent.mkdir(parents=True)
-    hardware.seen(lab, STICK).symlink_to("../../ttyACM7")  # as udev has it
+    hardware.host_path(lab, STICK).parent.mkdir(parents=True)
+    hardware.host_path(lab, STICK).symlink_to("../../ttyACM7")  # as udev has it
 
 
 def test_excludes_a_service_that_needs_the_docker_socket(lab):
@@ -236,7 +236,7 @@ def test_home_example_runs_on_the_chosen_device(lab):
 
 @pytest.mark.long
 def test_runs_with_a_usb_device_bind_mount_and_host_network(lab):
-    hardware.seen(lab, "/run/udev/stick").write_text("known")
+    hardware.host_path(lab, "/run/udev/stick").write_text("known")
     wait_for_hardware(lab, "mine/house.yaml", "--on", "n1")
     output = deploy(lab, "mine/house.yaml", "--on", "n1")
     assert "home: it will run unprivileged" in output
@@ -253,7 +253,7 @@ def test_runs_a_camera_and_a_job_from_a_profile(lab):
     assert placements(lab, "shop") == dict.fromkeys(("camera", "names", "backup"), "n2")
     assert all(can_read_device(lab, "shop/camera", each) for each in CAMERA)
     exec_in(lab, "shop/camera", "hostname > /media/first")
-    assert hardware.seen(lab, "/srv/recordings/first").read_text() == "camera\n"
+    assert hardware.host_path(lab, "/srv/recordings/first").read_text() == "camera\n"
     assert "192.0.2.10" in exec_in(lab, "shop/names", "grep till.shop /etc/hosts")
     for port in (5000, 80):
         assert wait(lambda p=port: lab.fetch("n2", port=p), str(port)) == str(port)

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support import hubs, puppets, registries
+from tests.support import fake_devices, hubs, registries
 
 NODES = ("n1", "n2", "n3")
 VALUE = b"correct-horse-battery-staple"
@@ -48,7 +48,7 @@ def scenario(tmp_path_factory):
     with (
         hubs.site(folder) as site,
         registries.registry(folder / "registry") as registry,
-        puppets.stage() as stage,
+        fake_devices.device_runner() as stage,
     ):
         registry.image("web", "1")
         registry.image("web", "2")
@@ -221,7 +221,7 @@ def test_a_failing_device_fails_the_deploy_with_its_reason(scenario):
     manifest = scenario.manifest("ill", every='"*"')
     done = scenario.ec("deploy", manifest, code=6)
     assert "w@n2 on n2 failed: no room" in done.stderr
-    scenario.device("n2").mood = puppets.well
+    scenario.device("n2").mood = fake_devices.always_healthy
 
 
 def test_deploy_timeout_exits_with_7_and_shows_progress(scenario):
@@ -232,7 +232,7 @@ def test_deploy_timeout_exits_with_7_and_shows_progress(scenario):
     assert "which continues" in done.stderr
     assert "pulling (12 MB)" in done.stderr
     for name in NODES:
-        scenario.device(name).mood = puppets.well
+        scenario.device(name).mood = fake_devices.always_healthy
     scenario.ec("deploy", scenario.manifest("slow", "web:2", env='{ A = "1" }'))
 
 
@@ -400,7 +400,7 @@ def test_superseded_deploy_exits_with_8(scenario):
         scenario.other.edgectl("deploy", second, "--timeout", "1s", code=7)
         assert "revision 2 was deployed" in watching.result().stderr
     for name in NODES:
-        scenario.device(name).mood = puppets.well
+        scenario.device(name).mood = fake_devices.always_healthy
     scenario.ec("delete", "race")
 
 

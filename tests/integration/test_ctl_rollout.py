@@ -16,7 +16,7 @@ import pytest
 
 from edge.ctl.fleet.fleet import open_fleet
 from edge.rollout.shapes import Rollout, Wave
-from tests.support import hubs, puppets, registries
+from tests.support import fake_devices, hubs, registries
 
 pytestmark = pytest.mark.long
 
@@ -111,7 +111,7 @@ def scenario(tmp_path_factory):
     with (
         hubs.site(folder) as site,
         registries.registry(folder / "registry") as registry,
-        puppets.stage() as stage,
+        fake_devices.device_runner() as stage,
     ):
         for tag in ("1", "2"):
             registry.image("web", tag)
@@ -267,7 +267,7 @@ def test_an_undo_goes_through_the_waves(scenario):
 
 
 def test_abort_rolls_back_all_devices(scenario):
-    scenario.mood(puppets.well)
+    scenario.mood(fake_devices.always_healthy)
     scenario.sign(9)
     scenario.until("n1 runs it", lambda found: found["units"][0]["version"] == 9)
     done = scenario.ec("rollout", "abort", "web")

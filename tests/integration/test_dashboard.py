@@ -8,13 +8,16 @@ from urllib.request import HTTPCookieProcessor, build_opener
 
 import pytest
 
-from tests.support import hubs, programs, puppets
+from tests.support import fake_devices, hubs, programs
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     """A hub with one device."""
-    with hubs.site(tmp_path_factory.mktemp("dashboard")) as site, puppets.stage() as devices:
+    with (
+        hubs.site(tmp_path_factory.mktemp("dashboard")) as site,
+        fake_devices.device_runner() as devices,
+    ):
         site.edgectl("fleet", "init", "shop", "--no-passphrase")
         proof = site.init()
         site.start()

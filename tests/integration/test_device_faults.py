@@ -18,9 +18,9 @@ from random import Random
 import pytest
 
 from edge import joinfile
-from tests.support import builders, hands, labs, recipes, seeds
-from tests.support.hands import Clock, Hand
+from tests.support import builders, labs, manual_node, recipes, seeds
 from tests.support.labs import ROOT, Lab, wait
+from tests.support.manual_node import Clock, ManualNode
 
 pytestmark = pytest.mark.long
 
@@ -47,7 +47,7 @@ def fleet(tmp_path_factory):
     """One device of the lab's own, and two machines without a daemon."""
     with labs.lab(tmp_path_factory.mktemp("devices"), "--nodes", "3") as lab:
         for node in ("n2", "n3"):
-            hands.end_daemon(lab, node)
+            manual_node.end_daemon(lab, node)
         lab.edgectl("node", "label", "n1", "device=n1")
         lab.edgectl("deploy", manifest(lab, "n1"), "--yes")
         yield lab
@@ -98,7 +98,7 @@ def rng() -> Random:
 
 def failed_join(fleet: Lab, name: str, join: Path) -> tuple[int, str]:
     """Start a device that will be rejected; return its exit code and output."""
-    with hands.hand(fleet, "n2", name, join) as device:
+    with manual_node.manual_device(fleet, "n2", name, join) as device:
         device.start()
         return device.code(), device.said
 
@@ -113,7 +113,7 @@ def test_rejects_an_expired_token(fleet):
 
 def test_rejects_a_used_up_token(fleet):
     join = token(fleet, "--uses", "1")
-    with hands.hand(fleet, "n2", BROKEN, join) as device:
+    with manual_node.manual_device(fleet, "n2", BROKEN, join) as device:
         device.start()
         wait(device.is_ready, "the first device to join")
     code, output = failed_join(fleet, "second", join)
@@ -128,7 +128,7 @@ def test_replaces_a_broken_device_as_documented(fleet):
     (revoke,), after = recipes.lines(heading), recipes.lines(heading, 1)
     fleet.edgectl(*revoke.split()[1:], "--yes")
     join = fleet.folder / "join.toml"
-    with hands.hand(fleet, "n3", BROKEN, join) as device:
+    with manual_node.manual_device(fleet, "n3", BROKEN, join) as device:
         device.start()
         wait(device.is_ready, "the new device to join")
         for line in after:
@@ -185,7 +185,7 @@ def test_second_fleet_init_keeps_the_root_key(fleet):
 
 def test_interrupted_enrolment_resumes_as_the_same_device(fleet, rng):
     """The first start is killed at random points; exactly one member results."""
-    with hands.hand(fleet, "n2", "torn", token(fleet)) as device:
+    with manual_node.manual_device(fleet, "n2", "torn", token(fleet)) as device:
         seen = set()
         for _ in range(8):
             device.start()
@@ -205,7 +205,7 @@ def test_interrupted_enrolment_resumes_as_the_same_device(fleet, rng):
 
 def test_join_file_is_removed_after_enrolment(fleet):
     """Also if a power cut left it behind. An enrolled device starts without one."""
-    with hands.hand(fleet, "n2", "tidy", token(fleet)) as device:
+    with manual_node.manual_device(fleet, "n2", "tidy", token(fleet)) as device:
         text = device.join.read_text()
         for given in (text, text, None):
             if given:
@@ -221,7 +221,7 @@ def test_join_file_is_removed_after_enrolment(fleet):
 
 def test_unapproved_device_runs_nothing_until_approved(fleet):
     join = token(fleet, "--approve", "--label", "device=shy")
-    with hands.hand(fleet, "n2", "shy", join) as device:
+    with manual_node.manual_device(fleet, "n2", "shy", join) as device:
         device.start()
         wait(lambda: device.state_at_hub() == "pending", "the device to be pending")
         words = ("deploy", manifest(fleet, "shy"), "--yes", "--allow-unplaced")
@@ -236,8 +236,8 @@ def test_unapproved_device_runs_nothing_until_approved(fleet):
 
 def test_cloned_device_raises_an_alarm(fleet):
     with (
-        hands.hand(fleet, "n2", "twin", token(fleet)) as true,
-        hands.hand(fleet, "n3", "twin", true.join) as copy,
+        manual_node.manual_device(fleet, "n2", "twin", token(fleet)) as true,
+        manual_node.manual_device(fleet, "n3", "twin", true.join) as copy,
     ):
         true.start()
         wait(true.is_ready, "the device to join")
@@ -253,7 +253,7 @@ def test_cloned_device_raises_an_alarm(fleet):
 def test_device_restored_from_an_old_disk_image_is_accepted(fleet):
     """Its report counter catches up, so deploys do not wait for it in vain."""
     join = token(fleet, "--label", "device=card")
-    with hands.hand(fleet, "n2", "card", join) as device:
+    with manual_node.manual_device(fleet, "n2", "card", join) as device:
         device.start()
         wait(device.is_ready, "the device to join")
         yesterday = shutil.copytree(device.state, device.state.with_suffix(".old"))
@@ -273,12 +273,15 @@ def test_device_restored_from_an_old_disk_image_is_accepted(fleet):
 def test_full_disk_delays_a_deploy_and_stops_nothing(fleet):
     """The old revision serves, also after a restart, until space is freed."""
     join = token(fleet, "--label", "device=full")
-    with hands.hand(fleet, "n2", "full", join) as device, hands.small_disk(device) as ballast:
+    with (
+        manual_node.manual_device(fleet, "n2", "full", join) as device,
+        manual_node.small_disk(device) as ballast,
+    ):
         device.start()
         wait(device.is_ready, "the device to join")
         fleet.edgectl("deploy", manifest(fleet, "full"), "--yes")
         before, held = container_and_pid(fleet, "n2", "full"), documents(device)
-        hands.fill(ballast)
+        manual_node.fill(ballast)
         words = ("deploy", manifest(fleet, "full", "web:2"), "--yes")
         fleet.edgectl(*words, "--timeout", "1s", code=7)
         wait(
@@ -299,14 +302,14 @@ def test_full_disk_delays_a_deploy_and_stops_nothing(fleet):
     fleet.edgectl("delete", "full")
 
 
-def documents(device: Hand) -> list[str]:
+def documents(device: ManualNode) -> list[str]:
     """Return the names of the documents a device holds."""
     return sorted(path.name for path in (device.state / "documents").iterdir())
 
 
 def damage(fleet: Lab, rng: Random, *names: str) -> None:
     """Flip a bit in files of n1 while its daemon is down."""
-    hands.end_daemon(fleet, "n1")
+    manual_node.end_daemon(fleet, "n1")
     state = fleet.machine("n1") / "state"
     mine = device_and_voucher_ids(fleet, state)
     for name in names:
@@ -375,7 +378,7 @@ def documents_of(fleet: Lab) -> set[str]:
 def test_daemon_exits_on_damaged_keys_and_containers_keep_running(fleet, rng):
     """A changed key would make it another device."""
     before = container_and_pid(fleet, "n1", "n1")
-    hands.end_daemon(fleet, "n1")
+    manual_node.end_daemon(fleet, "n1")
     path = fleet.machine("n1") / "state" / "keys.json"
     whole = flip(path, rng)
     log = fleet.state / "logs" / "n1.edge-node.log"
@@ -393,12 +396,12 @@ def test_daemon_exits_on_damaged_keys_and_containers_keep_running(fleet, rng):
 
 def alive(fleet: Lab) -> bool:
     """Whether n1's daemon runs."""
-    return Path(f"/proc/{hands.daemon(fleet, 'n1')}").exists()
+    return Path(f"/proc/{manual_node.daemon(fleet, 'n1')}").exists()
 
 
 @pytest.mark.parametrize("place", [0, 4096])
 def test_hub_refuses_a_damaged_database_until_restored(fleet, place):
-    hands.end_daemon(fleet, "hub", "edge-hub")
+    manual_node.end_daemon(fleet, "hub", "edge-hub")
     folder = fleet.machine("hub") / "state"
     path = folder / "hub.db"
     whole = path.read_bytes()
@@ -423,7 +426,7 @@ def test_hub_refuses_a_damaged_database_until_restored(fleet, place):
 
 def restart_hub(fleet: Lab, *, certificate_days: float) -> None:
     """Restart the hub and its broker with another certificate lifetime."""
-    hands.end_daemon(fleet, "hub", "edge-hub")
+    manual_node.end_daemon(fleet, "hub", "edge-hub")
     path = fleet.machine("hub") / "state" / "hub.toml"
     lines = path.read_text().splitlines()
     kept = [each for each in lines if not each.startswith("certificate_days")]
@@ -439,7 +442,7 @@ def test_device_works_with_a_wrong_clock(fleet, tmp_path):
     clock = Clock(tmp_path / "clock")
     clock.set("@1970-01-02 00:00:00")
     join = token(fleet, "--label", "device=old")
-    with hands.hand(fleet, "n2", "old", join, **clock.environment) as device:
+    with manual_node.manual_device(fleet, "n2", "old", join, **clock.environment) as device:
         device.start()
         wait(device.is_ready, "a device in 1970 to join")
         issued_at, first = time.time(), device.certificate
@@ -461,7 +464,9 @@ def test_device_works_with_a_wrong_clock(fleet, tmp_path):
         wait(lambda: is_healthy_at(fleet, "old", 2), "the device to catch up")
 
 
-def renew_expired_certificate(fleet: Lab, device: Hand, issued_at: float, first: bytes) -> None:
+def renew_expired_certificate(
+    fleet: Lab, device: ManualNode, issued_at: float, first: bytes
+) -> None:
     """Have the device connect with a certificate that ended."""
     before = container_and_pid(fleet, "n2", "old")
     ends_at = issued_at + SHORT_CERTIFICATE_DAYS * 24 * 3600

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support import inside, labs, sites
+from tests.support import container_network, labs, sites
 from tests.support.labs import Lab, wait
 from tests.support.sites import answering
 
@@ -78,9 +78,9 @@ def test_callers_reach_the_replica_of_their_own_site(lab: Lab) -> None:
         for node in nodes:
             slot, ask = f"iot/reader@{node}", "curl -s -m 5 http://broker/ || true"
             wait(
-                lambda n=node, s=slot, a=ask, at=site: inside.run(lab, n, s, a).startswith(
-                    f"web 1 on broker-{at}"
-                ),
+                lambda n=node, s=slot, a=ask, at=site: container_network.run(
+                    lab, n, s, a
+                ).startswith(f"web 1 on broker-{at}"),
                 f"{node} reaches the broker of {site}",
             )
 

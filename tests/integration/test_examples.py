@@ -109,7 +109,7 @@ def log(lab: Lab, node: str, name: str, since: float = 1) -> str:
 
 def finished_runs(lab: Lab, node: str, job: str) -> list[str]:
     """Return the runs of a job, or a deployment, that a device noted as done."""
-    events = sites.written(lab, node)
+    events = sites.events_on_disk(lab, node)
     runs = (each["run"] for each in events if each.get("outcome") == "done")
     return [each for each in runs if each.startswith(job)]
 

@@ -15,7 +15,7 @@ from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE, Connected, Disconnected, Mq
 from hub.broker.checks.messages import MESSAGES
 from hub.broker.products.ejabberd import NET_TICK_TIME
 from tests.support import brokers, builders, hubs
-from tests.support.brokers import FIRST, SECOND, Machines, device_at
+from tests.support.brokers import FIRST, SECOND, BrokerProcesses, device_at
 from tests.support.builders import Device
 from tests.support.real_hub import Probe, RealHub, deployment, nodes
 
@@ -23,9 +23,12 @@ N1, N2 = Device("n1"), Device("n2")
 
 
 @pytest.fixture
-def cluster(tmp_path) -> Iterator[Machines]:
+def cluster(tmp_path) -> Iterator[BrokerProcesses]:
     """Two machines; the hub is at the first."""
-    with brokers.hub_of(tmp_path, FIRST, SECOND) as hub, Machines(hub) as machines:
+    with (
+        brokers.hub_with_external_broker(tmp_path, FIRST, SECOND) as hub,
+        BrokerProcesses(hub) as machines,
+    ):
         machines.ejabberd(FIRST)
         hub.until("the hub is connected", lambda: is_connected(hub))
         machines.ejabberd(SECOND)
@@ -33,9 +36,9 @@ def cluster(tmp_path) -> Iterator[Machines]:
 
 
 @pytest.fixture
-def alone(tmp_path) -> Iterator[Machines]:
+def alone(tmp_path) -> Iterator[BrokerProcesses]:
     """A hub whose broker has one address, and is not there yet."""
-    with brokers.hub_of(tmp_path, FIRST) as hub, Machines(hub) as machines:
+    with brokers.hub_with_external_broker(tmp_path, FIRST) as hub, BrokerProcesses(hub) as machines:
         yield machines
 
 
@@ -170,7 +173,10 @@ def test_each_missing_setting_is_found(alone):
 
 @pytest.mark.long
 def test_two_unclustered_brokers_fail_the_checks(tmp_path):
-    with brokers.hub_of(tmp_path, FIRST, SECOND) as hub, Machines(hub) as machines:
+    with (
+        brokers.hub_with_external_broker(tmp_path, FIRST, SECOND) as hub,
+        BrokerProcesses(hub) as machines,
+    ):
         machines.mosquitto(FIRST)
         hub.until("the hub is connected", lambda: is_connected(hub))
         machines.mosquitto(SECOND)
@@ -181,7 +187,7 @@ def test_two_unclustered_brokers_fail_the_checks(tmp_path):
 @pytest.mark.long
 def test_rejects_a_broker_without_mqtt_5(alone):
     """NATS is such a broker."""
-    hub, folder = alone.hub, brokers.written(alone.hub, "mosquitto")
+    hub, folder = alone.hub, brokers.broker_config_dir(alone.hub, "mosquitto")
     (folder / "nats.conf").write_text(
         f'server_name: old, listen: "{FIRST}:{hubs.free_port()}"\n'
         f'jetstream {{store_dir: "{folder}"}}\n'
@@ -203,7 +209,7 @@ async def test_a_broker_that_fetched_the_list_refuses_a_revoked_device(alone):
         before = crl(hub)
         assert crl(hub) == before
         hub.accept(builders.revocation(issued_at=time.time(), devices=(N1.id,)))
-        (brokers.written(hub, "mosquitto") / "crl.pem").write_bytes(crl(hub))
+        (brokers.broker_config_dir(hub, "mosquitto") / "crl.pem").write_bytes(crl(hub))
         alone.kill(FIRST)
         alone.mosquitto(FIRST)
         while not (await thief.until(Disconnected)).is_refusal:
@@ -224,7 +230,7 @@ async def test_a_revoked_viewer_is_evicted_and_refused_once_the_list_is_loaded(a
     async with device_at(hub, FIRST, viewer, result["certificate"].encode()) as wall:
         assert hub.ask("DELETE", "/v1/certificates/wall")[0] == 200
         await wall.until(Disconnected)
-        (brokers.written(hub, "mosquitto") / "crl.pem").write_bytes(crl(hub))
+        (brokers.broker_config_dir(hub, "mosquitto") / "crl.pem").write_bytes(crl(hub))
         alone.kill(FIRST)
         alone.mosquitto(FIRST)
         while "REVOKED" not in (await wall.until(Disconnected)).reason:

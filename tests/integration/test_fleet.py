@@ -17,9 +17,9 @@ import yaml
 
 from edge import __version__, secret_files
 from edge.ctl.integrations.prometheus import CONFIG_FILE
-from tests.support import labs, odd_registry, registries
+from tests.support import labs, registries, scripted_registry
 from tests.support.labs import Lab, wait
-from tests.support.needles import content, is_inside
+from tests.support.leak_search import contains_secret, content
 
 SECRET = "correct-horse-battery-staple-7151"
 
@@ -131,13 +131,13 @@ def test_watch_works_for_a_deployment_without_waves(fleet):
 def test_a_private_image_runs(fleet, tmp_path):
     """The fleet has one login for a registry with a private CA."""
     host = f"{fleet.prefix}.1"
-    ca, pem = odd_registry.own_authority(tmp_path, host)
+    ca, pem = scripted_registry.create_private_ca(tmp_path, host)
     (tmp_path / "ca.pem").write_text(ca)
     content = fleet.state / "registry"
     lent = registries.Registry(name=fleet.registry, folder=content, process=None)
     lent.another("web:1", "private/till:1")
     name, password = registries.LOGIN
-    with registries.guarded(lent, pem, host) as private:
+    with registries.authenticated_registry(lent, pem, host) as private:
         words = ("--username", name, "--password-stdin", "--ca", str(tmp_path / "ca.pem"))
         fleet.edgectl("registry", "login", private.name, *words, given=password)
         text = TILL.replace("PRIVATE", private.name)
@@ -255,8 +255,8 @@ def test_secret_search_helper_finds_nested_base64():
     wrapped = b'{"payload":"%s"}' % base64.urlsafe_b64encode(
         b'{"box":"%s"}' % base64.urlsafe_b64encode(b"x" * 30 + SECRET.encode())
     ).rstrip(b"=")
-    assert is_inside(SECRET.encode(), wrapped)
-    assert not is_inside(b"something else", wrapped)
+    assert contains_secret(SECRET.encode(), wrapped)
+    assert not contains_secret(b"something else", wrapped)
 
 
 def test_secret_is_not_on_disk_or_in_process_arguments(fleet):
@@ -270,7 +270,7 @@ def test_secret_is_not_on_disk_or_in_process_arguments(fleet):
     messages = [*fleet.machine("hub").rglob("*"), *fleet.machine("n1").rglob("*.json")]
     messages = [path for path in messages if path.is_file()]
     assert database is None or database in messages
-    assert not [path for path in messages if is_inside(needle, content(path))]
+    assert not [path for path in messages if contains_secret(needle, content(path))]
     for number in processes():
         for words in ("cmdline", "environ"):
             assert needle not in content(Path("/proc", number, words)), (number, words)

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from edge.services import addresses
-from tests.support import inside
+from tests.support import container_network
 from tests.support.labs import Lab, wait
 
 SITE = """
@@ -213,7 +213,7 @@ def test_lan_reaches_only_the_published_port(lab: Lab, homes: dict[str, str]) ->
 def test_allowed_caller_starts_a_function_by_name(lab: Lab) -> None:
     for node in ("n1", "n2"):
         ask = (lab, node, f"tills/till@{node}", POST.format("own"))
-        wait(lambda ask=ask: inside.run(*ask) == "own", f"an answer on {node}")
+        wait(lambda ask=ask: container_network.run(*ask) == "own", f"an answer on {node}")
     assert len(lab.rows("net", "ping", "tills/till", "own")) == 2
 
 
@@ -232,7 +232,7 @@ def test_other_callers_are_refused(lab: Lab, homes: dict[str, str]) -> None:
     near = [f"240.0.0.1:{port}", f"[{IPV6_PREFIX}5]:80", f"[{IPV6_PREFIX}5]:{port}"]
     for node, tried in ((home, [*places, *near]), (other, places)):
         ask = "; ".join(map(POST.format, tried))
-        output = inside.run(lab, node, f"tills/other@{node}", ask)
+        output = container_network.run(lab, node, f"tills/other@{node}", ask)
         assert output.split() == [REFUSED] * len(tried)
     ask = "; ".join(map(POST.format, places))
     assert lab.run(other, ask).split() == [REFUSED] * len(places)
@@ -246,7 +246,7 @@ def test_other_callers_are_refused(lab: Lab, homes: dict[str, str]) -> None:
     finally:
         lab.run(home, f"kill -CONT {pid}")
     ask = (lab, other, f"tills/till@{other}", POST.format("own"))
-    wait(lambda: inside.run(*ask) == "own", "the rules to be back")
+    wait(lambda: container_network.run(*ask) == "own", "the rules to be back")
 
 
 @pytest.mark.long

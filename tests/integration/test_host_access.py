@@ -35,9 +35,9 @@ from node.device.device import open_device
 from node.logs import messages
 from node.logs.messages import LogChunk
 from node.settings import Settings
-from tests.support import labs, reach
+from tests.support import labs, remote_access
 from tests.support.labs import Lab, wait
-from tests.support.needles import is_inside
+from tests.support.leak_search import contains_secret
 
 SECRET = "correct-horse-battery-staple-2214"
 PLAINTEXT = "between-you-and-me-and-nobody-else-4412"
@@ -108,16 +108,16 @@ def mount_manifest(machine: Lab, source: str) -> str:
 def test_plaintext_search_helper_finds_compressed_logs():
     """Unencrypted logs are compressed, so the next test's search must decompress."""
     piece = LogChunk(source="x", packed=messages.compress(f"1 {PLAINTEXT}\n".encode()))
-    assert is_inside(PLAINTEXT.encode(), b"a frame:" + messages.encode(piece))
-    assert is_inside(PLAINTEXT.encode(), base64.b64encode(messages.encode(piece)))
-    assert not is_inside(b"something else", messages.encode(piece))
+    assert contains_secret(PLAINTEXT.encode(), b"a frame:" + messages.encode(piece))
+    assert contains_secret(PLAINTEXT.encode(), base64.b64encode(messages.encode(piece)))
+    assert not contains_secret(b"something else", messages.encode(piece))
 
 
 def test_logs_files_and_exec_are_encrypted_at_the_broker(fleet, tmp_path):
     source, back = tmp_path / "odd 'name' ü; $(id)", tmp_path / "back"
     source.write_text(PLAINTEXT)
     fleet.say("n1", "till", PLAINTEXT)
-    with reach.overheard(fleet) as capture:
+    with remote_access.capture_broker_traffic(fleet) as capture:
         logged = fleet.edgectl("logs", "till", "--tail", "1").stdout
         fleet.edgectl("cp", str(source), "till:/tmp")
         script = f"cat /tmp/odd*; cat >&2; echo {PLAINTEXT}; exit 7"
@@ -133,7 +133,9 @@ def test_logs_files_and_exec_are_encrypted_at_the_broker(fleet, tmp_path):
         sizes = [len(payload) // 2 for topic, payload in seen if topic.endswith(f"/{way}")]
         assert sum(sizes) > len(PLAINTEXT * 9000)
     assert not [
-        topic for topic, payload in seen if is_inside(PLAINTEXT.encode(), bytes.fromhex(payload))
+        topic
+        for topic, payload in seen
+        if contains_secret(PLAINTEXT.encode(), bytes.fromhex(payload))
     ]
 
 
@@ -204,10 +206,10 @@ def test_scoped_operator_cannot_access_other_volumes(fleet, bob):
 
 
 def test_interactive_exec_passes_size_keys_and_exit_code(fleet):
-    with reach.terminal(fleet, "exec", "-it", "till", "--", "sh") as shell:
+    with remote_access.terminal(fleet, "exec", "-it", "till", "--", "sh") as shell:
         shell.hear("# ")
         shell.type("stty size; sleep 999\n")
-        shell.hear(f"{reach.ROWS} {reach.COLUMNS}")
+        shell.hear(f"{remote_access.ROWS} {remote_access.COLUMNS}")
         shell.type("\x03")
         shell.hear("# ")
         shell.type("exit 5\n")
@@ -216,8 +218,8 @@ def test_interactive_exec_passes_size_keys_and_exit_code(fleet):
 
 def test_port_forward_works_and_restart_keeps_the_container(fleet):
     before = fleet.containers("n1", "till")
-    with reach.forwarded(fleet, "till", "0:80") as url:
-        assert reach.fetch(url)
+    with remote_access.forwarded(fleet, "till", "0:80") as url:
+        assert remote_access.fetch(url)
     fleet.edgectl("restart", "till")
     assert fleet.containers("n1", "till") == before
 
@@ -374,10 +376,10 @@ def test_port_forward_does_not_fall_back_to_the_devices_loopback(bob):
     """A container without a network has no ports."""
     bob.edgectl("deploy", bob.manifest("peek", f'{PEEK}network = "none"\n'), "--yes")
     with (
-        reach.forwarded(bob, "peek", "0:7070") as url,
+        remote_access.forwarded(bob, "peek", "0:7070") as url,
         pytest.raises(OSError, match=r"(?i)closed|reset"),
     ):
-        reach.fetch(url)
+        remote_access.fetch(url)
     bob.edgectl("delete", "peek")
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support import hands
+from tests.support import manual_node
 from tests.support.labs import Lab, wait
 
 WEB = """
@@ -53,11 +53,11 @@ def test_device_reports_and_deploys_through_a_neighbour(lab: Lab) -> None:
 @pytest.mark.long
 def test_new_device_enrols_through_a_neighbour(lab: Lab) -> None:
     """The token names the neighbour as its hub."""
-    hands.end_daemon(lab, "n2")
+    manual_node.end_daemon(lab, "n2")
     door = f"https://{lab.address('n1')}:8445"
     text = lab.edgectl("token", "create", "--site", "lab", "--hub", door).stdout
     join = lab.folder / "join.toml"
     join.write_text(text)
-    with hands.hand(lab, "n2", "late", join) as device:
+    with manual_node.manual_device(lab, "n2", "late", join) as device:
         device.start()
         wait(device.is_ready, "it to join", within=TIMEOUT)

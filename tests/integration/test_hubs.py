@@ -24,7 +24,7 @@ def test_leader_failures_lose_no_accepted_documents(tmp_path, postgresql):
         b.until("the leader sees the follower", lambda: len(roles(b)) == 2)
         assert roles(b) == [(a.site.port, "leader", 2), (b.site.port, "follower", 0)]
         b.accept(real_hub.deployment("first"))
-        assert [lost for _, lost in two_hubs.deaths((a, b), 2, Random(2))] == [0, 0]
+        assert [lost for _, lost in two_hubs.kill_leader_repeatedly((a, b), 2, Random(2))] == [0, 0]
         a.site.process.send_signal(signal.SIGSTOP)
         try:
             b.log_in()  # which waits, and is not refused

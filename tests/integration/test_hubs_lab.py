@@ -18,9 +18,9 @@ from playwright.sync_api import expect
 from edge.lab import programs
 from edge.lab.servers import ejabberd, postgresql
 from tests.support import browser, postgres
+from tests.support.hub_migration import Operator
 from tests.support.hubs_lab import HUBS, NODES, HubsLab, hubs_lab
 from tests.support.labs import wait
-from tests.support.moving_operator import Operator
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 BROKER_PORT, POOLER_PORT = 8883, 6432
@@ -105,23 +105,23 @@ def full_disk(fleet: HubsLab, *tables: str) -> Iterator[None]:
     small.mkdir(exist_ok=True)
 
     def alter(change: str) -> None:
-        postgres.ask(fleet.database, *(f"ALTER TABLE {e} {change}" for e in tables))
+        postgres.execute_sql(fleet.database, *(f"ALTER TABLE {e} {change}" for e in tables))
 
-    postgres.ask(fleet.database, f"CREATE TABLESPACE small LOCATION '{small}'")
+    postgres.execute_sql(fleet.database, f"CREATE TABLESPACE small LOCATION '{small}'")
     alter("SET TABLESPACE small, SET (fillfactor = 10, toast_tuple_target = 8160)")
-    postgres.ask(fleet.database, *(f"VACUUM FULL {e}" for e in tables), "CHECKPOINT")
+    postgres.execute_sql(fleet.database, *(f"VACUUM FULL {e}" for e in tables), "CHECKPOINT")
     try:
         with pytest.raises(OSError, match="No space"):
             (small / "filler").write_bytes(bytes(2**26))
         if "events" in tables:
             with pytest.raises(psycopg.errors.DiskFull):
-                postgres.ask(fleet.database, *[FILLER] * 100)
+                postgres.execute_sql(fleet.database, *[FILLER] * 100)
         yield
     finally:
         (small / "filler").unlink()
         alter("SET TABLESPACE pg_default, RESET (fillfactor, toast_tuple_target)")
-        postgres.ask(fleet.database, "DELETE FROM events WHERE kind = 'filler'")
-        postgres.ask(fleet.database, "DROP TABLESPACE small", "CHECKPOINT")
+        postgres.execute_sql(fleet.database, "DELETE FROM events WHERE kind = 'filler'")
+        postgres.execute_sql(fleet.database, "DROP TABLESPACE small", "CHECKPOINT")
 
 
 def refusal(fleet: HubsLab, machine: str, command: str) -> str:
@@ -132,7 +132,7 @@ def refusal(fleet: HubsLab, machine: str, command: str) -> str:
 
 def test_hubs_need_no_database_privileges(fleet: HubsLab) -> None:
     """A plain owner can see a frozen leader and terminate its connection."""
-    assert postgres.ask(fleet.database, RIGHTS) == [("tutti", False, False)]
+    assert postgres.execute_sql(fleet.database, RIGHTS) == [("tutti", False, False)]
 
 
 def test_status_doctor_and_events_show_the_leader(fleet: HubsLab) -> None:
@@ -295,10 +295,10 @@ def test_deploys_work_after_broker_crashes(fleet: HubsLab, lost) -> None:
 def test_read_only_database_blocks_only_writes(fleet: HubsLab) -> None:
     hubs, before = fleet.both(), revisions(fleet)
     change = "ALTER SYSTEM SET default_transaction_read_only = "
-    postgres.ask(fleet.database, f"{change}on", "SELECT pg_reload_conf()")
+    postgres.execute_sql(fleet.database, f"{change}on", "SELECT pg_reload_conf()")
     output = fleet.lab.edgectl("deploy", fleet.manifest(), code=None).stderr
     shown = revisions(fleet)
-    postgres.ask(fleet.database, f"{change}off", "SELECT pg_reload_conf()")
+    postgres.execute_sql(fleet.database, f"{change}off", "SELECT pg_reload_conf()")
     assert "make it writable" in output
     assert (shown, fleet.both()) == (before, hubs)
     fleet.deploy()
@@ -327,7 +327,7 @@ def test_device_reports_are_written_once_the_disk_has_space(fleet: HubsLab, tabl
         return [each[head.index("RESTARTS") :][:1] for each in rows]
 
     def is_written() -> bool:
-        return bool(postgres.ask(fleet.database, f"{WRITTEN[table]} > {crashed_at}"))
+        return bool(postgres.execute_sql(fleet.database, f"{WRITTEN[table]} > {crashed_at}"))
 
     with full_disk(fleet, table):
         log, crashed_at = len(fleet.said("db", "postgres")), time.time()
@@ -377,7 +377,7 @@ def test_documented_migration_from_sqlite_to_two_hubs_and_back(up: HubsLab) -> N
     operator.follow("A second hub", "hub", "hub2", "hub2", "hub2")
     operator.name(*HUBS)
     assert up.both() == [*HUBS]
-    assert postgres.ask(up.database, RIGHTS) == [("tutti", False, False)]
+    assert postgres.execute_sql(up.database, RIGHTS) == [("tutti", False, False)]
     up.deploy()
 
     lab.lab("kill", "hub")

@@ -31,7 +31,7 @@ def image(tmp_path: Path) -> Path:
     """An image with the real boot loader and an invalid kernel."""
     path = tmp_path / "shop.img"
     parts = replace(images.parts(tmp_path / "parts"), loader=LOADER)
-    assemble.assemble(parts, CardContents(join=images.join_text()), path, images.silent)
+    assemble.assemble(parts, CardContents(join=images.join_text()), path, images.ignore_progress)
     return path
 
 

@@ -47,7 +47,7 @@ def raw_image(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def packed(raw_image: Path) -> Path:
     """The small image, compressed."""
     path = raw_image.with_name("shop.img.zst")
-    compression.compress(raw_image, path, images.silent)
+    compression.compress(raw_image, path, images.ignore_progress)
     return path
 
 
@@ -151,7 +151,7 @@ def test_configure_updates_the_join_file_and_checksum(tmp_path: Path, image: Pat
     assert "for 20 devices at store-7 until" in done.stderr
     subprocess.run(["sha256sum", "--check", f"{image.name}.sha256"], cwd=tmp_path, check=True)
     raw = tmp_path / "again.img"
-    compression.decompress(image, raw, images.silent)
+    compression.decompress(image, raw, images.ignore_progress)
     join = joinfile.parse(disk.read_card(raw, disk.read_partition_table(raw)).join)
     assert join.fleet == "other"
     assert join.hubs == ("https://10.0.0.7:8443",)

@@ -182,9 +182,11 @@ def test_idle_site_stays_within_traffic_and_memory_budgets(fleet):
     for node in NODES:
         sent_bytes = payload(fleet, node) - before[node]
         assert sent_bytes / (time.monotonic() - began) < PAYLOAD_MAX
-        assert usage.named("netmesh.mdns.browser", sites.status(fleet, node)["device"]) == (set())
+        assert usage.find_processes(
+            "netmesh.mdns.browser", sites.status(fleet, node)["device"]
+        ) == (set())
         ours = {sites.status(fleet, node)["pid"]}
-        guard = usage.named("guard.sh", f"/run/tutti/{fleet.name}/{node}/")
+        guard = usage.find_processes("guard.sh", f"/run/tutti/{fleet.name}/{node}/")
         assert usage.memory(ours | guard).alone < MEMORY_MAX
 
 

@@ -23,8 +23,8 @@ from hub.keys import authority
 from node.telemetry import budget
 from tests.support.broker_site import (
     HOST,
-    PATIENCE,
     ROOT,
+    TIMEOUT,
     BrokerSite,
     eventually,
     messages,
@@ -204,7 +204,7 @@ async def test_a_certificate_of_another_ca_is_refused(site, tmp_path):
     intruder.tls = tls.client_context(site.ca_pem)
     async with running(site.mosquitto()):
         for person in (foreign, intruder):
-            async with asyncio.timeout(PATIENCE):
+            async with asyncio.timeout(TIMEOUT):
                 reason = await refusal(site, person)
             assert reason.is_refusal, reason
 
@@ -346,7 +346,7 @@ async def test_a_renewed_server_certificate_is_shown_without_a_restart(site):
 
 def served_certificate(site: BrokerSite) -> bytes:
     """The certificate the broker shows now."""
-    return tls.peer_certificate(HOST, site.port, timeout=PATIENCE)
+    return tls.peer_certificate(HOST, site.port, timeout=TIMEOUT)
 
 
 async def test_missing_broker_program_is_a_config_error(site):

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.support import hearing, inside
+from tests.support import container_network, packet_capture
 from tests.support.labs import Lab, wait
 
 SHOP = """
@@ -97,7 +97,7 @@ class Fleet:
 
     def inside(self, node: str, container: str, command: str) -> str:
         """Run a program of this machine in a container's network, with its names."""
-        return inside.run(self.lab, node, container, command)
+        return container_network.run(self.lab, node, container, command)
 
     def asked(self, node: str, workload: str, url: str, within: int = 20) -> str:
         """Return the response that a replica gets, or `REFUSED` if the connection is refused."""
@@ -154,7 +154,7 @@ def test_traffic_between_devices_is_encrypted(fleet):
     places = {socket.inet_aton(fleet.lab.address(each)) for each in ("n1", "n2")}
     between = [
         frame
-        for frame in hearing.frames(fleet.lab, fleet.far, call)
+        for frame in packet_capture.frames(fleet.lab, fleet.far, call)
         if frame[12:14] == IPV4 and {frame[26:30], frame[30:34]} == places
     ]
     ports = {(frame[23], int.from_bytes(frame[36:38])) for frame in between}

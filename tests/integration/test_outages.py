@@ -16,7 +16,7 @@ import pytest
 
 from edge.lab import state
 from edge.lab.registry import server
-from tests.support import hands, labs, programs, recipes
+from tests.support import labs, manual_node, programs, recipes
 from tests.support.labs import Lab, wait
 
 pytestmark = pytest.mark.long
@@ -160,7 +160,7 @@ def test_deploy_completes_when_the_broker_returns(fleet):
 def test_registry_outage_delays_a_deploy(fleet):
     """Devices report the reason and keep serving the old revision."""
     push_new_image(fleet, "fresh:1", says="fresh")
-    daemons = [hands.daemon(fleet, node) for node in NODES]
+    daemons = [manual_node.daemon(fleet, node) for node in NODES]
     layout = state.load(fleet.name, fleet.folder / "labs")
     record = json.loads((fleet.state / "processes" / "registry").read_bytes())
     for pid in daemons:
@@ -206,7 +206,7 @@ def port_conflict_manifest(replicas: int) -> str:
 def test_restarted_daemon_releases_its_ports(fleet):
     """Podman's listeners must not be mistaken for other programs on the device."""
     for node in NODES:
-        hands.end_daemon(fleet, node)
+        manual_node.end_daemon(fleet, node)
         fleet.lab("start", node)
     wait(lambda: is_web_healthy(fleet, revision(fleet)), "the daemons to report")
     fleet.edgectl("delete", "web")

@@ -13,7 +13,7 @@ import pytest
 from playwright.sync_api import expect
 
 from edge.model import ReplicaPlace
-from tests.support import browser, hands, labs, puppets
+from tests.support import browser, fake_devices, labs, manual_node
 from tests.support.labs import Lab, wait
 
 TILLS = """
@@ -84,7 +84,7 @@ def fleet(tmp_path_factory):
     with ExitStack() as stack:
         lab = stack.enter_context(labs.lab(folder, *words, name="cornershops"))
         open_store_7(lab, stack)
-        crowd = stack.enter_context(puppets.stage())
+        crowd = stack.enter_context(fake_devices.device_runner())
         for site, devices in CROWD.items():
             join(lab, crowd, site, devices)
         for each in crowd.puppets.values():
@@ -102,11 +102,11 @@ def fleet(tmp_path_factory):
 def open_store_7(lab: Lab, stack: ExitStack) -> None:
     """Have real devices there, and on the first of them the work that may move."""
     for number, name in enumerate(REAL, start=1):
-        hands.end_daemon(lab, f"n{number}")
+        manual_node.end_daemon(lab, f"n{number}")
         lab.edgectl("node", "revoke", f"n{number}", "--yes")
         file = lab.folder / "join.toml"
         file.write_text(token(lab, "store-7"))
-        device = hands.hand(lab, f"n{number}", f"store-7-{name}", file)
+        device = manual_node.manual_device(lab, f"n{number}", f"store-7-{name}", file)
         stack.enter_context(device).start()
     named = {f"store-7-{each}" for each in REAL}
     wait(lambda: named <= ready(lab), "store 7 to open")
@@ -117,7 +117,9 @@ def open_store_7(lab: Lab, stack: ExitStack) -> None:
         lab.edgectl("node", "label", each, f"role={role_of(each)}")
 
 
-def join(lab: Lab, crowd: puppets.Stage, site: str, devices: tuple[str, ...], *words: str) -> None:
+def join(
+    lab: Lab, crowd: fake_devices.FakeDeviceRunner, site: str, devices: tuple[str, ...], *words: str
+) -> None:
     """Add a site of fake devices."""
     for role, names in groupby(devices, role_of):
         text = token(lab, site, "--label", f"role={role}", *words)
@@ -144,7 +146,7 @@ def ready(lab: Lab) -> set[str]:
 def healthy_status(place: ReplicaPlace) -> dict[str, Any]:
     """Let the first wave prove a version, and half of the others."""
     proved = place.slot.endswith("till-1") or "@store-1-" in place.slot
-    return {**puppets.well(place), "proved": proved}
+    return {**fake_devices.always_healthy(place), "proved": proved}
 
 
 def failing_status(place: ReplicaPlace) -> dict[str, Any]:

@@ -26,10 +26,10 @@ from node.images.registry_proxy.process import COMMAND, RegistryProxyProcess
 from node.images.repair import ImageRepairer
 from tests.node.desired.test_agent import agent, folder
 from tests.support import registry_front
-from tests.support.odd_registry import own_authority
 from tests.support.podman_box import PodmanBox
 from tests.support.podman_device import SLEEP, Device, replica, words
-from tests.support.tinyproxy import office
+from tests.support.scripted_registry import create_private_ca
+from tests.support.tinyproxy import run_tinyproxy
 
 __all__ = ["folder"]
 FRONT = f"127.0.0.1:{registry_front.PORT}"
@@ -189,12 +189,12 @@ async def test_registry_behind_a_proxy(device, puller, pushed, log):
     Only the proxy can resolve the registry's name.
     """
     box, name = device.box, "registry.shop.example"
-    ca, pem = own_authority(box.folder, name)
+    ca, pem = create_private_ca(box.folder, name)
     access = RegistryAccess(ca=ca)
     host = f"{name}:{registry_front.PORT + 1}"
     proxied = msgspec.structs.replace(pushed, reference=f"{host}/plain/own")
     wanted = Pull(image=proxied, platform=pushed.platforms[0], reason="x")
-    with office(box, name) as proxy, front(box, log, str(pem)):
+    with run_tinyproxy(box, name) as proxy, front(box, log, str(pem)):
         environment = {"HTTPS_PROXY": proxy.url, "HTTP_PROXY": proxy.url}
 
         def ask(registry: str, access: RegistryAccess) -> str:

@@ -10,7 +10,7 @@ import pytest
 
 from tests.support import labs, registry_front
 from tests.support.labs import wait
-from tests.support.odd_registry import own_authority
+from tests.support.scripted_registry import create_private_ca
 
 pytestmark = pytest.mark.long
 MANIFEST = """
@@ -27,7 +27,7 @@ def lab(tmp_path_factory):
     """One device, and two fronts of the lab's registry: one without TLS, one with."""
     folder = tmp_path_factory.mktemp("odd")
     with labs.lab(folder, "--nodes", "1") as lab:
-        ca, pem = own_authority(folder, f"{lab.prefix}.1")
+        ca, pem = create_private_ca(folder, f"{lab.prefix}.1")
         (folder / "ca.pem").write_text(ca)
         log = folder / "front.log"
         log.touch()

@@ -11,8 +11,8 @@ import pytest
 
 from edge.registry import access
 from edge.registry.access import RegistryAccess
-from tests.support import hubs, puppets, registries
-from tests.support.odd_registry import own_authority
+from tests.support import fake_devices, hubs, registries
+from tests.support.scripted_registry import create_private_ca
 
 NAME, PASSWORD = registries.LOGIN
 LOGIN = ("--username", NAME, "--password-stdin")
@@ -53,13 +53,13 @@ def shop(tmp_path_factory):
     """A hub and one device, and no login anywhere."""
     folder = tmp_path_factory.mktemp("shop")
     (folder / "registry").mkdir()
-    ca, pem = own_authority(folder)
+    ca, pem = create_private_ca(folder)
     (folder / "ca.pem").write_text(ca)
     with (
         hubs.site(folder) as site,
         registries.registry(folder / "registry") as registry,
-        registries.guarded(registry, pem) as guarded,
-        puppets.stage() as stage,
+        registries.authenticated_registry(registry, pem) as guarded,
+        fake_devices.device_runner() as stage,
     ):
         site.extra = {"XDG_RUNTIME_DIR": str(folder), "DOCKER_CONFIG": str(folder)}
         site.extra |= {"XDG_CONFIG_HOME": str(folder)}

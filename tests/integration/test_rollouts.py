@@ -47,7 +47,7 @@ def fleet(tmp_path_factory):
 
 def stage(lab: Lab) -> dict[str, Any]:
     """Return the rollout status, which is empty while the hub is down."""
-    return rollouts.stage(lab, "web")
+    return rollouts.rollout_status(lab, "web")
 
 
 def is_in(lab: Lab, version: int, phase: str) -> bool:

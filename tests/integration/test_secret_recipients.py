@@ -6,7 +6,7 @@ Neither a leaked join file nor a removed or scoped operator leads to a secret.
 import pytest
 
 from edge.errors import RequestError
-from tests.support import hubs, puppets, registries
+from tests.support import fake_devices, hubs, registries
 
 SET = ("secret", "set", "till/card", "--from-file", "-")
 
@@ -55,7 +55,7 @@ def shop(tmp_path_factory):
     with (
         hubs.site(folder) as site,
         registries.registry(folder / "registry") as registry,
-        puppets.stage() as stage,
+        fake_devices.device_runner() as stage,
     ):
         registry.image("web", "1")
         shop = Shop(site, registry, stage)
@@ -145,7 +145,7 @@ def test_token_of_a_removed_operator_is_void(shop):
     done = shop.ec("operator", "remove", "anna")
     assert "used by n2: edgectl token revoke v-" in done.stderr
     with pytest.raises(RequestError, match="signer is no longer authorised"):
-        puppets.Puppet("late", join).enrol()
+        fake_devices.FakeDevice("late", join).enrol()
     (void,) = [row for row in shop.rows("token", "list") if row["state"] == "void"]
     shop.ec("token", "revoke", void["id"], "--yes")
     states = {row["name"]: row["state"] for row in shop.rows("get", "nodes")}

@@ -218,7 +218,7 @@ def phases(story: Scenario) -> dict[str, Callable[[], bool]]:
 
 def has_rolled_back(story: Scenario) -> bool:
     tried = story.tried
-    return bool(tried) and rollouts.has_gone_back(story.lab, tried[0], story.newest)
+    return bool(tried) and rollouts.has_rolled_back(story.lab, tried[0], story.newest)
 
 
 def restart(lab: Lab, machine: str) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from hub.settings import RELAY_PORT
-from tests.support import hearing, inside, labs
+from tests.support import container_network, labs, packet_capture
 from tests.support.labs import Lab, wait
 from tests.support.routers import routers
 
@@ -58,7 +58,7 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
 def response(lab: Lab, node: str, workload: str, url: str) -> str:
     """Return the response that a replica of reports gets."""
     ask = f"curl -s -m 5 {url} || true"
-    return inside.run(lab, node, f"reports/{workload}@{node}", ask).split("\n")[0]
+    return container_network.run(lab, node, f"reports/{workload}@{node}", ask).split("\n")[0]
 
 
 def test_a_service_is_called_from_another_site(lab: Lab) -> None:
@@ -78,7 +78,7 @@ def test_traffic_between_sites_is_encrypted(lab: Lab) -> None:
         for _ in range(5):
             assert response(lab, "n5", "daily", "http://db/") == DB
 
-    captured = b"".join(hearing.frames(lab, "hub", call))
+    captured = b"".join(packet_capture.frames(lab, "hub", call))
     assert RELAY.to_bytes(2) in captured
     assert b"HTTP/1" not in captured
     assert b"web 1 on" not in captured

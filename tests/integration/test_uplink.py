@@ -19,7 +19,7 @@ from tests.support.broker_site import (
     DAY,
     FLEET,
     HOST,
-    PATIENCE,
+    TIMEOUT,
     BrokerSite,
     eventually,
     messages,
@@ -61,7 +61,7 @@ async def test_report_uses_the_schema_that_the_hub_announces(tmp_path, monkeypat
         """Send a report and return the restart count that the hub receives."""
         assert await link.send_report(builders.report(N1, replicas=(status,)))
         ((_, payload),) = await messages(hub, 1)
-        return builders.opened(payload)[0].replicas[0].restarts
+        return builders.decode_unverified(payload)[0].replicas[0].restarts
 
     async with (
         running(site.mosquitto()),
@@ -76,14 +76,14 @@ async def test_report_uses_the_schema_that_the_hub_announces(tmp_path, monkeypat
         for notice, restarts in ((schemas.encode_notice(schemas.newest_schema()), 4), (b"", 0)):
             link.report_due.clear()
             await hub.publish(READS, notice, retain=True)
-            await asyncio.wait_for(link.report_due.wait(), PATIENCE)
+            await asyncio.wait_for(link.report_due.wait(), TIMEOUT)
             assert await told() == restarts
 
 
 async def next_event(link, hub) -> dict[str, object]:
     """Send events when the link asks, as the daemon does; return the next one at the hub."""
     while link.agent.journal.unsent():
-        await asyncio.wait_for(link.report_due.wait(), PATIENCE)
+        await asyncio.wait_for(link.report_due.wait(), TIMEOUT)
         link.report_due.clear()
         await link.send_events()
     ((_, payload),) = await messages(hub, 1)
@@ -120,7 +120,7 @@ async def test_events_omit_new_fields_without_a_schema_notice(tmp_path):
         event = await next_event(link, hub)
         assert event.keys() == {"at", "kind", "subject", "text"}
 
-        link.notice_timeout = PATIENCE
+        link.notice_timeout = TIMEOUT
         link.reconnected.clear()
         await link.reconnect()
         await eventually(link.reconnected.is_set)

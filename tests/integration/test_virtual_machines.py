@@ -44,7 +44,7 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
     """One device, and QEMU's image in its registry."""
     with labs.lab(tmp_path_factory.mktemp("machines"), "--nodes", "1") as lab:
         guests.push_qemu(lab)
-        disk = str(guests.shouter(lab.folder))
+        disk = str(guests.uppercase_echo_disk(lab.folder))
         lab.edgectl("image", "disk", disk, f"{lab.registry}/shouter:1")
         yield lab
 
@@ -81,7 +81,7 @@ def test_rejects_unsuitable_disk_and_qemu_images(lab: Lab) -> None:
 
 def test_vm_keeps_its_data_through_an_offline_power_cut(lab: Lab) -> None:
     """Uses the manual's example. Its secret is never written to disk."""
-    guests.open_till(lab)
+    guests.deploy_till_example(lab)
     links = "ln -s /run/secrets/card /etc/till.conf /data"
     type_in(lab, "till", f"{links}; echo 42 >/data/sales; sync; echo y >/data/synced")
     wait(lambda: lab.fetch("n1", "/synced"), "the sale")

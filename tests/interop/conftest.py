@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import beside, labs
-from tests.support.beside import Desk
+from tests.support import labs, lan_host
 from tests.support.labs import Lab
+from tests.support.lan_host import LanHost
 
 TIMEOUT = 1800
 """Seconds; the first run downloads the programs."""
@@ -39,7 +39,7 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
 
 
 @pytest.fixture(scope="session")
-def desk(lab) -> Iterator[Desk]:
+def desk(lab) -> Iterator[LanHost]:
     """A machine that can reach only the lab."""
-    with beside.desk(lab) as workstation:
+    with lan_host.attach_host(lab) as workstation:
         yield workstation

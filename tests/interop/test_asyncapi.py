@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.asyncapi import check
-from tests.support import fetched
+from tests.support import download_cache
 
 ROOT = Path(__file__).parents[2]
 PINNED = Path(__file__).parent / "asyncapi"
@@ -20,7 +20,7 @@ WITHIN = 300
 @pytest.fixture(scope="module")
 def parser() -> Path:
     """Install the parser pinned in package-lock.json once, and return its folder."""
-    return fetched.npm(PINNED)
+    return download_cache.npm(PINNED)
 
 
 def diagnostics(parser: Path, file: Path) -> list[dict[str, object]]:

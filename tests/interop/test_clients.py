@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import inside, labs
+from tests.support import container_network, labs
 from tests.support.labs import Lab, wait
 
 SOURCES = Path(__file__).parent / "clients"
@@ -62,7 +62,7 @@ def test_all_clients_reach_a_service_before_and_after_failover(
 
     def reaches_service(client: str) -> bool:
         command = f"{clients[client]} || true"
-        output = inside.run(shop, caller, f"shop/web@{caller}", command)
+        output = container_network.run(shop, caller, f"shop/web@{caller}", command)
         return "web 1 on db-1" in output
 
     for each in clients:

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from edge import __version__
-from tests.support import beside
-from tests.support.assistant import Assistant, assistant
+from tests.support import lan_host
+from tests.support.home_assistant import Assistant, assistant
 from tests.support.labs import Lab, wait
 
 wait_for = partial(wait, within=900.0)
@@ -55,7 +55,7 @@ def value(home: Assistant, entity: str) -> float:
 
 def test_device_is_discovered_with_its_metrics(home):
     memory = wait_for(lambda: value(home, "sensor.n1_memory"), "metrics from n1")
-    assert memory == pytest.approx(beside.memory() / 1_000_000)
+    assert memory == pytest.approx(lan_host.memory() / 1_000_000)
     update = home.states()["update.n1_edge_node"]
     assert update["state"] == "off"
     assert update["attributes"]["installed_version"] == __version__

@@ -5,7 +5,7 @@ import os
 from pathlib import Path
 from urllib.request import urlopen
 
-from tests.support import beside, fetched
+from tests.support import download_cache, lan_host
 from tests.support.labs import wait
 
 METRICS_TIMEOUT = 900.0
@@ -14,7 +14,7 @@ METRICS_TIMEOUT = 900.0
 
 def test_flow_receives_device_metrics(lab, desk):
     """The MQTT node accepts the files from `edgectl mqtt certificate` unchanged."""
-    folder = fetched.npm(Path(__file__).parent / "node-red")
+    folder = download_cache.npm(Path(__file__).parent / "node-red")
     lab.edgectl("mqtt", "certificate", "flows", "--folder", str(lab.folder))
     environment = {
         "PATH": os.environ["PATH"],
@@ -42,4 +42,4 @@ def test_flow_receives_device_metrics(lab, desk):
         environment=environment,
     ):
         values = wait(fetch_metrics, "Node-RED to receive metrics", within=METRICS_TIMEOUT)
-    assert values["mem_total_bytes"] == beside.memory()
+    assert values["mem_total_bytes"] == lan_host.memory()

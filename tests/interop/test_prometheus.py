@@ -10,7 +10,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.support import beside
+from tests.support import lan_host
 from tests.support.labs import wait
 
 PORT = 9090
@@ -79,7 +79,7 @@ def test_scrapes_device_metrics(lab, prometheus):
         "Prometheus to scrape metrics of n1",
         within=METRICS_TIMEOUT,
     )
-    assert memory == beside.memory()
+    assert memory == lan_host.memory()
     (target,) = prometheus.ask("targets")["activeTargets"]
     assert (target["health"], target["lastError"]) == ("up", "")
 

@@ -22,7 +22,7 @@ from edge.sim import __main__ as sim
 from edge.sim.scenario import generators
 from tests.sim import rollouts
 
-SAID_EVERY = 10.0  # seconds between lines of progress
+PROGRESS_INTERVAL = 10.0  # seconds between lines of progress
 FAILURES_MAX = 5  # stop after this many
 FRESH = 2**31
 ROLLOUTS = "rollouts"
@@ -30,7 +30,7 @@ GARBAGE_AFTER = 100_000  # objects: simulations are short, and garbage collectio
 
 
 @dataclass(frozen=True)
-class Played:
+class SeedResult:
     """One simulation's result, small enough to pass between processes."""
 
     seed: int
@@ -43,7 +43,7 @@ class Tally:
 
     kind: str
     played: int = 0
-    failed: list[Played] = field(default_factory=list)
+    failed: list[SeedResult] = field(default_factory=list)
     began_at: float = field(default_factory=time.monotonic)
 
     @property
@@ -51,39 +51,39 @@ class Tally:
         """Seconds since it began."""
         return time.monotonic() - self.began_at
 
-    def add(self, result: Played) -> None:
+    def add(self, result: SeedResult) -> None:
         """Count a result; print a failure with the command that reproduces it."""
         self.played += 1
         if result.problems:
             self.failed.append(result)
-            say(f"seed {result.seed} failed; reproduce with: {replay(result, self.kind)}")
+            emit(f"seed {result.seed} failed; reproduce with: {replay(result, self.kind)}")
             for each in result.problems[:3]:
-                say(f"    {each}")
+                emit(f"    {each}")
 
 
-def replay(result: Played, kind: str) -> str:
+def replay(result: SeedResult, kind: str) -> str:
     """Return the command that reproduces a simulation."""
     if kind == ROLLOUTS:
         return f"./dev python -m tests.sim.rollouts {result.seed}"
     return f"./dev python -m edge.sim {result.seed} {kind}"
 
 
-def say(text: str) -> None:
+def emit(text: str) -> None:
     """Print without buffering."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
-def play(work: tuple[str, int]) -> Played:
+def run_seed(work: tuple[str, int]) -> SeedResult:
     gc.set_threshold(GARBAGE_AFTER)
     kind, seed = work
     try:
         if kind == ROLLOUTS:
-            return Played(seed, rollouts.replay(seed).problems)
+            return SeedResult(seed, rollouts.replay(seed).problems)
         result = sim.replay(seed, kind)
     except Exception as error:  # noqa: BLE001 - one simulation must not stop the others
-        return Played(seed, (f"the simulator failed: {error!r}",))
-    return Played(seed, result.problems)
+        return SeedResult(seed, (f"the simulator failed: {error!r}",))
+    return SeedResult(seed, result.problems)
 
 
 def run(kind: str, first: int, seeds: int, seconds: float, jobs: int) -> Tally:
@@ -94,21 +94,21 @@ def run(kind: str, first: int, seeds: int, seconds: float, jobs: int) -> Tally:
     tally, reported_at = Tally(kind), time.monotonic()
     context = multiprocessing.get_context("fork")
     with ProcessPoolExecutor(jobs, mp_context=context) as pool:
-        waiting: set[Future[Played]] = set()
+        waiting: set[Future[SeedResult]] = set()
         for work in _work(tally, first, seeds, seconds):
-            waiting.add(pool.submit(play, work))
+            waiting.add(pool.submit(run_seed, work))
             if len(waiting) >= 2 * jobs:
                 waiting = _count(tally, waiting)
-            if time.monotonic() - reported_at >= SAID_EVERY:
+            if time.monotonic() - reported_at >= PROGRESS_INTERVAL:
                 reported_at = time.monotonic()
                 per_seed = tally.lasted * jobs / max(1, tally.played)
-                say(f"{tally.played} of {seeds} done, {per_seed:.2f} s each")
+                emit(f"{tally.played} of {seeds} done, {per_seed:.2f} s each")
         while waiting:
             waiting = _count(tally, waiting)
     return tally
 
 
-def _count(tally: Tally, waiting: set[Future[Played]]) -> set[Future[Played]]:
+def _count(tally: Tally, waiting: set[Future[SeedResult]]) -> set[Future[SeedResult]]:
     """Wait for at least one result; return the pending futures."""
     done, others = wait(waiting, return_when=FIRST_COMPLETED)
     for each in done:
@@ -135,10 +135,10 @@ def main() -> int:
     parser.add_argument("-j", "--jobs", type=int, default=2)
     args = parser.parse_args()
     first = secrets.randbelow(FRESH) if args.first is None else args.first
-    say(f"{args.kind} simulations, starting at seed {first}")
+    emit(f"{args.kind} simulations, starting at seed {first}")
     tally = run(args.kind, first, args.seeds, args.seconds, args.jobs)
     verdict = f"{len(tally.failed)} failed" if tally.failed else "all invariants held"
-    say(f"{tally.played} {args.kind} simulations in {tally.lasted:.0f} s: {verdict}")
+    emit(f"{tally.played} {args.kind} simulations in {tally.lasted:.0f} s: {verdict}")
     return 1 if tally.failed else 0
 
 

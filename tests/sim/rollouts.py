@@ -14,7 +14,7 @@ from random import Random
 from edge.rollout.shapes import Limit
 from hub.rollouts.models import RolloutStep
 from tests.support import virtual_fleet
-from tests.support.virtual_fleet import World
+from tests.support.virtual_fleet import VirtualFleet
 
 DEVICES = 1_000
 LEAVES = (0.0, 0.0, 0.0002)
@@ -22,7 +22,7 @@ LEAVES = (0.0, 0.0, 0.0002)
 
 
 @dataclass(frozen=True)
-class Ending:
+class RolloutResult:
     """The outcome of one simulation."""
 
     seed: int
@@ -32,7 +32,7 @@ class Ending:
     problems: tuple[str, ...]
 
 
-def world_of(seed: int) -> World:
+def world_of(seed: int) -> VirtualFleet:
     chance = Random(f"rollout {seed}")
     limit = Limit(share=chance.choice((100, 500, 2_000)))
     site = chance.choice(("", "", "site"))
@@ -41,12 +41,12 @@ def world_of(seed: int) -> World:
     return world
 
 
-def replay(seed: int) -> Ending:
+def replay(seed: int) -> RolloutResult:
     """Run the simulation for a seed."""
     world = world_of(seed)
     stage = world.play()
     problems = [*world.problems, *_check_final_phase(world, stage)]
-    return Ending(
+    return RolloutResult(
         seed=seed,
         phase=stage.memory.phase,
         reason=stage.memory.reason,
@@ -55,8 +55,8 @@ def replay(seed: int) -> Ending:
     )
 
 
-def _check_final_phase(world: World, stage: RolloutStep) -> list[str]:
-    right, phase = virtual_fleet.right_verdict(world), stage.memory.phase
+def _check_final_phase(world: VirtualFleet, stage: RolloutStep) -> list[str]:
+    right, phase = virtual_fleet.expected_phase(world), stage.memory.phase
     return [] if phase == right else [f"ended as {phase}, which is not {right}"]
 
 

@@ -28,7 +28,7 @@ def world() -> Simulation:
     return simulation
 
 
-def believed(node: SimDevice) -> dict[str, tuple[int, ...]]:
+def shared_heads(node: SimDevice) -> dict[str, tuple[int, ...]]:
     """Return the device's counters of the streams that its whole site shares."""
     assert node.daemon is not None
     heads = node.daemon.agent.ledger.heads
@@ -36,7 +36,7 @@ def believed(node: SimDevice) -> dict[str, tuple[int, ...]]:
     return {s: each.counter for s, each in heads.items() if not s.startswith(own)}
 
 
-def moved() -> Trust:
+def trust_with_moved_hub() -> Trust:
     sealed = envelope.decode(fleet.signed_trust())
     first = documents.parse(sealed.payload_type, sealed.body)
     assert isinstance(first, Trust)
@@ -52,13 +52,13 @@ def test_a_restored_device_learns_from_its_neighbours(copy: int) -> None:
     n1.kill()
     n1.disk.restore(n1.backups[copy])
     assert n2.daemon is not None
-    trust = documents.sign(moved(), fleet.signing_key("root"))
+    trust = documents.sign(trust_with_moved_hub(), fleet.signing_key("root"))
     assert n2.daemon.agent.receive(envelope.bundle([trust]))
     simulation.run(AWAY_AT + 10)
     n1.boot()
-    before = believed(n1)
+    before = shared_heads(n1)
     simulation.run()
-    after, others = believed(n1), [believed(each) for each in simulation.nodes.values()]
+    after, others = shared_heads(n1), [shared_heads(each) for each in simulation.nodes.values()]
     assert before != after
     assert others == [after] * len(others)
     assert after["trust"] == (2,)

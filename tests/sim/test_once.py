@@ -5,5 +5,5 @@ from tests.bench import once
 
 def test_voter_records_prevent_duplicate_scheduled_runs() -> None:
     """Without the records there are duplicates, which shows that the count detects them."""
-    assert not once.counted(1, 100)["doubles"]
-    assert once.counted(1, 100, has_notes=False)["doubles"]
+    assert not once.simulate_sites(1, 100)["doubles"]
+    assert once.simulate_sites(1, 100, has_notes=False)["doubles"]

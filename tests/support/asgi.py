@@ -10,7 +10,7 @@ Application = Callable[[Any, Any, Any], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class AsgiResponse:
     """An HTTP response."""
 
     status: int
@@ -22,7 +22,7 @@ class Answer:
         return json.loads(self.body)
 
 
-async def ask(
+async def send_request(
     app: Application,
     verb: str,
     path: str,
@@ -32,7 +32,7 @@ async def ask(
     rest: asyncio.Event | None = None,
     heard: asyncio.Event | None = None,
     **headers: str,
-) -> Answer:
+) -> AsgiResponse:
     """Send one request; names in ``headers`` use underscores for hyphens.
 
     The last chunk of the body is held back until the event ``rest`` is set. The event ``heard`` is
@@ -77,4 +77,4 @@ async def ask(
     await app(scope, receive, send)
     response_headers = {name.decode(): value.decode() for name, value in sent[0]["headers"]}
     content = b"".join(each.get("body", b"") for each in sent[1:])
-    return Answer(sent[0]["status"], content, response_headers)
+    return AsgiResponse(sent[0]["status"], content, response_headers)

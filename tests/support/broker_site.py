@@ -26,10 +26,10 @@ HOST = "127.0.0.1"
 FLEET = FleetName("shop")
 ROOT = f"edge/v1/{FLEET}"
 DAY = 24 * 3600.0
-PATIENCE = 60.0  # seconds
+TIMEOUT = 60.0  # seconds
 
 
-class Person:
+class ClientIdentity:
     """A client's key and certificate."""
 
     def __init__(self, certificate: bytes, seed: bytes, ca: bytes) -> None:
@@ -67,15 +67,15 @@ class BrokerSite:
             viewers=tuple(viewers),
         )
 
-    def device(self, name: str) -> Person:
+    def device(self, name: str) -> ClientIdentity:
         """Issue a device identity."""
         return self._person(name, authority.issue_client)
 
-    def viewer(self, name: str) -> Person:
+    def viewer(self, name: str) -> ClientIdentity:
         """Issue a read-only viewer identity."""
         return self._person(name, authority.issue_viewer)
 
-    def hub(self) -> Person:
+    def hub(self) -> ClientIdentity:
         """Issue the hub's client identity."""
         return self._person("", lambda ca, _, *rest: authority.issue_hub(ca, *rest))
 
@@ -87,16 +87,16 @@ class BrokerSite:
         settings = SupervisorConfig(config=config, fleet=FLEET, **changed)
         return Mosquitto(settings, self.material(viewers))
 
-    def settings(self, person: Person, **changed) -> MqttSettings:
+    def settings(self, person: ClientIdentity, **changed) -> MqttSettings:
         """Return the MQTT settings for a client."""
         return MqttSettings(
             host=HOST, port=self.port, tls=person.tls, **{"client_id": person.name, **changed}
         )
 
-    def _person(self, name: str, issue) -> Person:
+    def _person(self, name: str, issue) -> ClientIdentity:
         seed = os.urandom(32)
         public = bytes(nacl.signing.SigningKey(seed).verify_key)
-        return Person(issue(self.ca, name, public, self.window), seed, self.ca_pem)
+        return ClientIdentity(issue(self.ca, name, public, self.window), seed, self.ca_pem)
 
 
 def free_port() -> int:
@@ -121,7 +121,7 @@ async def ready(mosquitto: Mosquitto, task: asyncio.Task | None = None) -> None:
     """Wait until the broker accepts connections; raise what its task raised."""
     waiting = asyncio.create_task(mosquitto.ready.wait())
     tasks = {waiting, task} if task else {waiting}
-    done, _ = await asyncio.wait(tasks, timeout=PATIENCE, return_when=asyncio.FIRST_COMPLETED)
+    done, _ = await asyncio.wait(tasks, timeout=TIMEOUT, return_when=asyncio.FIRST_COMPLETED)
     waiting.cancel()
     for finished in done:
         finished.result()
@@ -139,7 +139,7 @@ async def online(settings: MqttSettings, *topics: str) -> AsyncIterator[MqttClie
 
 async def until(broker: MqttClient, kind: type[MqttEvent]) -> MqttEvent:
     """Return the next event of a type, skipping all others."""
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         async for event in broker:
             if isinstance(event, kind):
                 return event
@@ -169,6 +169,6 @@ async def silence(broker: MqttClient, *, lasting: float = 0.3) -> bool:
 
 async def eventually(condition: Callable[[], bool]) -> None:
     """Poll until the condition is true."""
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         while not condition():  # noqa: ASYNC110 - other processes set no events
             await asyncio.sleep(0.02)

@@ -23,7 +23,7 @@ NAME, FIRST, SECOND = "broker.test", "127.0.0.2", "127.0.0.3"
 
 
 @contextmanager
-def hub_of(folder: Path, *machines: str) -> Iterator[RealHub]:
+def hub_with_external_broker(folder: Path, *machines: str) -> Iterator[RealHub]:
     """Yield an adopted hub whose private /etc/hosts resolves `NAME` to these addresses."""
     hosts = folder / "hosts"
     hosts.write_text("".join(f"{each} {NAME}\n" for each in machines))
@@ -39,7 +39,7 @@ def hub_of(folder: Path, *machines: str) -> Iterator[RealHub]:
         yield hub
 
 
-def written(hub: RealHub, product: str) -> Path:
+def broker_config_dir(hub: RealHub, product: str) -> Path:
     """Return the folder with the configuration that the hub generates for a broker product."""
     folder = hub.site.folder / product
     if not folder.exists():
@@ -56,7 +56,7 @@ def listens(address: str, port: int) -> bool:
 
 
 @dataclass(slots=True)
-class Machines:
+class BrokerProcesses:
     """Broker processes by address; leaving the context kills them."""
 
     hub: RealHub
@@ -80,14 +80,14 @@ class Machines:
                 port=self.hub.site.broker_port,
                 peer_port=self.peer_port,
             )
-            how = ejabberd.prepare(written(self.hub, "ejabberd"), member)
+            how = ejabberd.prepare(broker_config_dir(self.hub, "ejabberd"), member)
             self.running[address] = subprocess.Popen(how.argv, env=how.environment)
         for address in addresses:
             self.wait(address)
 
     def mosquitto(self, address: str, **changes: str) -> None:
         """Start Mosquitto with the hub's settings plus ``changes``; an empty value omits one."""
-        folder = written(self.hub, "mosquitto")
+        folder = broker_config_dir(self.hub, "mosquitto")
         lines = filter(None, (folder / "mosquitto.conf").read_text().splitlines())
         settings = {"user": "root"} | dict(e.split(" ", 1) for e in lines) | changes
         settings["listener"] += f" {address}"

@@ -35,7 +35,7 @@ DESK, PHONE = {"width": 1440, "height": 900}, {"width": 390, "height": 844}
 
 
 @dataclass(slots=True)
-class Visitor:
+class DashboardSession:
     """A browser logged in by the link from `edgectl dashboard`; ``wrong`` must stay empty."""
 
     browser: Browser
@@ -94,7 +94,7 @@ def started(folder: Path, prefix: Sequence[str]) -> Iterator[Browser]:
 
 
 @contextmanager
-def visitor(lab: Lab, machine: str = "") -> Iterator[Visitor]:
+def visitor(lab: Lab, machine: str = "") -> Iterator[DashboardSession]:
     """Enter by the link that `edgectl dashboard --no-browser` prints.
 
     With ``machine``, both programs use the network of that lab machine. On the host,
@@ -108,10 +108,10 @@ def visitor(lab: Lab, machine: str = "") -> Iterator[Visitor]:
     serving = subprocess.Popen(
         [*prefix, *words], env=lab.environment, stdout=subprocess.PIPE, text=True
     )
-    with serving, ending(serving), started(lab.folder, prefix) as browser:
+    with serving, terminating(serving), started(lab.folder, prefix) as browser:
         assert serving.stdout
         link = serving.stdout.readline().strip()
-        session = Visitor(browser, link.partition("/enter/")[0], None)
+        session = DashboardSession(browser, link.partition("/enter/")[0], None)
         context = browser.new_context()
         session.watch(context)
         page = context.new_page()
@@ -123,7 +123,7 @@ def visitor(lab: Lab, machine: str = "") -> Iterator[Visitor]:
 
 
 @contextmanager
-def ending(process: "subprocess.Popen[str]") -> Iterator[None]:
+def terminating(process: "subprocess.Popen[str]") -> Iterator[None]:
     """Terminate the process when the block exits."""
     try:
         yield

@@ -452,7 +452,7 @@ def ledger_of(envelopes: Iterable[bytes], **changes: Any) -> trust.Ledger:
     return ledger
 
 
-def opened(data: bytes) -> tuple[Document, str]:
+def decode_unverified(data: bytes) -> tuple[Document, str]:
     """Return the document in an envelope and its digest, without verifying it."""
     sealed = envelope.decode(data)
     return documents.parse(sealed.payload_type, sealed.body), sealed.digest

@@ -7,11 +7,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from tests.bench import answers
+from tests.bench import http_probe
 
 PAUSE = 0.01
 """Seconds between two requests of one client."""
-PATIENCE = 2.0
+REQUEST_TIMEOUT = 2.0
 """Seconds. A refusal is immediate, but a busy machine responds slowly."""
 CLIENTS = 2
 
@@ -35,7 +35,7 @@ class Load:
         refused = []
         for turn in range(len(self.addresses)):
             address = self.addresses[(first + turn) % len(self.addresses)]
-            if answers.answers(address, patience=PATIENCE):
+            if http_probe.is_responding(address, patience=REQUEST_TIMEOUT):
                 break
             refused.append(address)
         self._count(refused)

@@ -43,7 +43,7 @@ def at(clock: str) -> float:
     return NOW - NOW % builders.DAY + hours * 3600 + minutes * 60 + seconds
 
 
-def print_of(name: str) -> str:
+def fingerprint_of(name: str) -> str:
     """Return the fingerprint of a device."""
     return f"d-{hashlib.sha256(name.encode()).hexdigest()[:24]}"
 
@@ -86,12 +86,12 @@ class Shops:
         """Add an approved device."""
         role = name.removeprefix(f"{site}-").partition("-")[0]
         member = Member(
-            fleet=FLEET, device=print_of(name), name=name, version=1, voucher="", keys=KEYS
+            fleet=FLEET, device=fingerprint_of(name), name=name, version=1, voucher="", keys=KEYS
         )
         node = Node(
             fleet=FLEET,
             name=name,
-            device=print_of(name),
+            device=fingerprint_of(name),
             version=1,
             member=builders.MANIFEST,
             site=site,
@@ -121,7 +121,7 @@ class Shops:
         self.add_document(
             Member(
                 fleet=FLEET,
-                device=print_of(name),
+                device=fingerprint_of(name),
                 name=name,
                 version=1,
                 voucher=token.id,
@@ -146,7 +146,7 @@ class Shops:
         )
         self._seq += 1
         document = builders.assignment(builders.Device(name), self._seq, replicas=places)
-        device = print_of(name)
+        device = fingerprint_of(name)
         self.state.assignments[device] = builders._changed(  # noqa: SLF001
             document, {"device": device}
         )
@@ -189,7 +189,7 @@ class Shops:
     def relay(self, name: str, since: float) -> None:
         """Disconnect a device from the hub; its neighbours forward its heartbeats."""
         self.silence(name, since, "alive")
-        self.state.heartbeats[print_of(name)] = ForwardedHeartbeat(
+        self.state.heartbeats[fingerprint_of(name)] = ForwardedHeartbeat(
             sequence=2, text="b", at=self.now
         )
 
@@ -205,7 +205,7 @@ class Shops:
             if each != name:
                 state = self.lost.get(each, "alive")
                 why = "silent for 0.9 s" if state == "dead" else ""
-                yield Neighbour(device=print_of(each), name=each, state=state, reason=why)
+                yield Neighbour(device=fingerprint_of(each), name=each, state=state, reason=why)
 
 
 def deployments(shops: Shops) -> None:
@@ -225,7 +225,7 @@ def _deploy(shops: Shops, name: str, workload: Any) -> None:
     )
 
 
-def well(stores: int = 8) -> Shops:
+def healthy_fleet(stores: int = 8) -> Shops:
     """Return a fleet in which every replica is healthy."""
     shops = Shops()
     for number in range(1, stores + 1):
@@ -238,9 +238,9 @@ def well(stores: int = 8) -> Shops:
     return shops.settle()
 
 
-def troubled() -> Shops:
+def faulty_fleet() -> Shops:
     """Return a fleet with one fault of each kind."""
-    shops = well()
+    shops = healthy_fleet()
     lost = at("14:02:07")
     shops.silence("store-7-till-2", lost, "dead")
     shops.move("prices/prices.7", "store-7-till-2", "store-7-till-3", lost + 1.6)
@@ -258,11 +258,11 @@ def troubled() -> Shops:
     shops.relay("store-5-camera-1", at("13:58"))
     for each in ("till-1", "till-2", "camera-1"):
         shops.queue(f"store-45-{each}", "store-45")
-    shops.events = happened()
+    shops.events = fault_events()
     return shops
 
 
-def happened() -> tuple[Event, ...]:
+def fault_events() -> tuple[Event, ...]:
     """Return the events that led to those faults."""
     site, lost = "store-7", "store-7-till-2"
     ids = count(1)

@@ -154,7 +154,7 @@ def wait_for_answer(url: str, within: float = JOINS_WITHIN) -> None:
 
 
 @contextmanager
-def by_the_page(lab: Lab) -> Iterator[str]:
+def boot_as_documented(lab: Lab) -> Iterator[str]:
     """Build and boot an image with the commands of docs/firmware.md; yield its address."""
     block = PAGE.read_text().split("```")[1]
     token, build, run, *_ = (each.partition(" #")[0] for each in block.splitlines()[1:])

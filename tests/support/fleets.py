@@ -14,7 +14,7 @@ from tests.support import builders
 from tests.support.builders import NOW, Device
 
 
-def heard(device: Device, at: float = NOW, **changes: Any) -> ReceivedReport:
+def received_report(device: Device, at: float = NOW, **changes: Any) -> ReceivedReport:
     """Return a device's first report as the hub records it."""
     report = builders.report(device, **changes)
     return devices.record_report(report, at, report.facts)
@@ -22,19 +22,19 @@ def heard(device: Device, at: float = NOW, **changes: Any) -> ReceivedReport:
 
 def signals(*devices: Device, **changes: Any) -> DeviceSignals:
     """Return signals in which each device reported at NOW."""
-    return DeviceSignals(reports={each.id: heard(each) for each in devices}, **changes)
+    return DeviceSignals(reports={each.id: received_report(each) for each in devices}, **changes)
 
 
-def standings(ledger: Ledger, *reporting: Device) -> dict[NodeName, DeviceStatus]:
+def statuses_of(ledger: Ledger, *reporting: Device) -> dict[NodeName, DeviceStatus]:
     """Return the status of each member at NOW; only ``reporting`` have sent a report."""
     return devices.device_statuses(ledger, signals(*reporting), NOW)
 
 
-def shelf_of(*envelopes: bytes) -> DocumentCache:
+def cache_of(*envelopes: bytes) -> DocumentCache:
     """Return a document cache with these envelopes, unverified."""
     cache = DocumentCache()
     for each in envelopes:
-        document, digest = builders.opened(each)
+        document, digest = builders.decode_unverified(each)
         cache.put(document, digest, each)
     return cache
 
@@ -48,7 +48,7 @@ def desired(*deployments: Deployment, generation: int = 1, **places: str) -> Des
     )
 
 
-def known(
+def current_placement(
     statuses: dict[NodeName, DeviceStatus], *last: Assignment, **changes: Any
 ) -> CurrentPlacement:
     """Return a current placement from the last assignment of each device."""

@@ -4,7 +4,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.support import fetched
+from tests.support import download_cache
 from tests.support.labs import ROOT, Lab
 
 GUEST = Path(__file__).parent / "guest"
@@ -58,7 +58,7 @@ qemu-img convert -O qcow2 raw ../disk
 """
 
 
-def shouter(folder: Path) -> Path:
+def uppercase_echo_disk(folder: Path) -> Path:
     """Return a disk that boots instantly and echoes input in upper case."""
     path = folder / "shouter.img"
     path.write_bytes(SHOUTER.ljust(510, b"\0") + b"\x55\xaa" + bytes(1 << 20))
@@ -76,7 +76,7 @@ def push_qemu(lab: Lab) -> None:
     lab.edgectl("image", "qemu", name, "--architecture", "amd64")
 
 
-def open_till(lab: Lab) -> None:
+def deploy_till_example(lab: Lab) -> None:
     """Deploy the manual's example as it stands, with a small Linux: raw, for a BIOS."""
     disk = _build_disk("guest-till", SMALL)
     lab.edgectl("image", "disk", str(disk), f"{lab.registry}/till-os:4")
@@ -103,4 +103,4 @@ def _build_disk(name: str, script: str) -> Path:
         subprocess.run(["sh", "-ec", f"exec >&2\n{script}"], cwd=folder, check=True)
         shutil.rmtree(folder / "work")
 
-    return fetched.kept(name, GUEST, make) / "disk"
+    return download_cache.cached_folder(name, GUEST, make) / "disk"

@@ -76,7 +76,7 @@ def lab(folder: Path, *words: str) -> Iterator[Lab]:
             yield made
 
 
-def seen(lab: Lab, name: str) -> Path:
+def host_path(lab: Lab, name: str) -> Path:
     """Return the path by which the host reaches a file in the lab's mount namespace."""
     assert lab.mounts is not None
     return lab.mounts.parents[1] / "root" / name.removeprefix("/")
@@ -84,7 +84,7 @@ def seen(lab: Lab, name: str) -> Path:
 
 def plug(lab: Lab, name: str) -> None:
     """Give the lab's devices a character device."""
-    path = seen(lab, name)
+    path = host_path(lab, name)
     path.parent.mkdir(parents=True, exist_ok=True)
-    assert path.parent.stat().st_dev == seen(lab, "/dev").stat().st_dev, "not its own"
+    assert path.parent.stat().st_dev == host_path(lab, "/dev").stat().st_dev, "not its own"
     os.mknod(path, stat.S_IFCHR | 0o600, ZERO)

@@ -17,7 +17,7 @@ from tests.support import programs
 
 ROOT = Path(__file__).parents[2]
 PATIENCE = 60.0  # seconds
-LOOK_EVERY = 0.02
+POLL_INTERVAL = 0.02
 
 
 @dataclass(slots=True)
@@ -96,7 +96,7 @@ class Site:
             try:
                 socket.create_connection((self.host, self.port), 1).close()
             except OSError:
-                time.sleep(LOOK_EVERY)
+                time.sleep(POLL_INTERVAL)
             else:
                 return
 
@@ -111,7 +111,7 @@ class Site:
         deadline = time.monotonic() + PATIENCE
         while not is_so():
             assert time.monotonic() < deadline, f"not so: {fact}"
-            time.sleep(LOOK_EVERY * 5)
+            time.sleep(POLL_INTERVAL * 5)
 
 
 @contextmanager

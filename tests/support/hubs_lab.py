@@ -23,7 +23,7 @@ image = "REGISTRY/web:1"
 every = "*"
 env = {{ NUMBER = "{number}" }}
 """
-WHO = """SELECT client_addr,
+SESSIONS_QUERY = """SELECT client_addr,
     pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')
     FROM pg_stat_activity WHERE application_name LIKE 'edge-hub %'"""
 
@@ -65,7 +65,9 @@ class HubsLab:
             for each in HUBS:
                 if not self.pid(each):
                     self.lab.lab("start", each)
-            rows = sorted(postgres.ask(self.database, WHO), key=lambda row: not row[1])
+            rows = sorted(
+                postgres.execute_sql(self.database, SESSIONS_QUERY), key=lambda row: not row[1]
+            )
             is_whole = [has_lock for _, has_lock in rows] == [True, False]
             return [self._name(str(at)) for at, _ in rows] if is_whole else []
 

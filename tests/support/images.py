@@ -66,10 +66,10 @@ def image(folder: Path, text: str | None = None) -> tuple[Path, PartitionTable]:
     content = CardContents(
         join=join_text() if text is None else text, network=card.NETWORK_TEMPLATE
     )
-    return made, assemble.assemble(parts(folder / "parts"), content, made, silent)
+    return made, assemble.assemble(parts(folder / "parts"), content, made, ignore_progress)
 
 
-def written(image: Path) -> dict[int, bytes]:
+def nonzero_blocks(image: Path) -> dict[int, bytes]:
     """Offset → the bytes of each block that is not all zeros; holes are not read."""
     blocks, at = {}, 0
     with image.open("rb") as file:
@@ -87,4 +87,4 @@ def written(image: Path) -> dict[int, bytes]:
     return blocks
 
 
-def silent(_what: str, _share: float) -> None: ...
+def ignore_progress(_what: str, _share: float) -> None: ...

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import hands, labs, sites
+from tests.support import labs, manual_node, sites
 from tests.support.labs import Lab, wait
 
 GROUPS = (
@@ -90,7 +90,7 @@ def _reset(lab: Lab) -> bool:
             wait(partial(_is_connected, lab, node), f"{node} to connect to the broker")
             # A device that fell back to a neighbour's hub proxy keeps it for an hour.
             if sites.status(lab, node)["hub"] != "connected":
-                hands.end_daemon(lab, node)
+                manual_node.end_daemon(lab, node)
                 lab.lab("start", node)
         wait(is_healthy, "all devices to be ready")
         for deployment in lab.rows("get", "deployments"):

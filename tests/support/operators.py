@@ -6,7 +6,7 @@ from edge.sealing import SigningKey
 from hub.api.routes import Api
 from hub.intake.writer import StateWriter
 from tests.support import asgi, builders
-from tests.support.asgi import Answer
+from tests.support.asgi import AsgiResponse
 
 
 class Operator:
@@ -24,10 +24,10 @@ class Operator:
         sealed = documents.sign(answer, key)
         self.token = (await self.ask("POST", "/v1/sessions", sealed)).json["token"]
 
-    async def ask(self, verb: str, path: str, body: bytes = b"", **headers: str) -> Answer:
+    async def ask(self, verb: str, path: str, body: bytes = b"", **headers: str) -> AsgiResponse:
         if self.token:
             headers = {"Authorization": f"Bearer {self.token}", **headers}
-        return await asgi.ask(self.api.app, verb, path, body, **headers)
+        return await asgi.send_request(self.api.app, verb, path, body, **headers)
 
-    async def get(self, path: str, **headers: str) -> Answer:
+    async def get(self, path: str, **headers: str) -> AsgiResponse:
         return await self.ask("GET", path, **headers)

@@ -40,7 +40,7 @@ class Device:
                 self.model.perform(action)
                 for slot, count in self._counts().items():
                     # Two that run since a switch may; no action makes them two.
-                    assert count <= max(at_once(slot, wanted), before[slot])
+                    assert count <= max(max_running(slot, wanted), before[slot])
         raise AssertionError(f"did not converge: {[a.describe() for a in plan.actions]}")
 
     def _counts(self):
@@ -48,7 +48,7 @@ class Device:
         return {slot: len(self.model.running(slot)) for slot in SLOTS}
 
 
-def at_once(slot, wanted):
+def max_running(slot, wanted):
     """Return how many containers of a slot may run: two for start-first and blue-green."""
     mine = [each for each in wanted if each.slot == slot]
     return 2 if any(each.starts_first or each.is_blue for each in mine) else 1

@@ -34,11 +34,11 @@ class Server:
     def fresh(self, more: str = "") -> str:
         """Create an empty database; return the URL for its unprivileged owner."""
         name = f"d{secrets.token_hex(6)}"
-        ask(self.url(), f"CREATE DATABASE {name} OWNER {USER} {more}")
+        execute_sql(self.url(), f"CREATE DATABASE {name} OWNER {USER} {more}")
         return postgresql.url(self.folder, HERE, self.port, name)
 
 
-def ask(url: str, *statements: str) -> list[tuple[Any, ...]]:
+def execute_sql(url: str, *statements: str) -> list[tuple[Any, ...]]:
     """Execute statements; return the rows of the last one."""
     with psycopg.connect(url, autocommit=True, connect_timeout=10) as connection:
         *_, last = (connection.execute(each) for each in statements)
@@ -48,7 +48,7 @@ def ask(url: str, *statements: str) -> list[tuple[Any, ...]]:
 def answers(url: str) -> bool:
     """Whether it is up."""
     try:
-        return bool(ask(url, "SELECT 1"))
+        return bool(execute_sql(url, "SELECT 1"))
     except psycopg.OperationalError:
         return False
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 
 @dataclass(slots=True)
-class Gate:
+class FakeProxy:
     """A running proxy."""
 
     url: str
@@ -19,7 +19,7 @@ class Gate:
 
 
 @contextmanager
-def gate() -> Iterator[Gate]:
+def fake_proxy() -> Iterator[FakeProxy]:
     """Run a proxy on loopback; it connects every host name to 127.0.0.1."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -44,7 +44,7 @@ def gate() -> Iterator[Gate]:
 
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     server.daemon_threads = True
-    proxy = Gate(url=f"http://me:you@127.0.0.1:{server.server_port}")
+    proxy = FakeProxy(url=f"http://me:you@127.0.0.1:{server.server_port}")
     thread = threading.Thread(target=server.serve_forever, args=(0.05,))
     thread.start()
     try:

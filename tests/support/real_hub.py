@@ -224,7 +224,7 @@ class Probe:
                 message = await self.until(MqttMessage)
                 if message.topic == topic and message.payload:
                     found = envelope.unbundle(message.payload)
-                    return [builders.opened(each)[0] for each in found]
+                    return [builders.decode_unverified(each)[0] for each in found]
 
 
 @asynccontextmanager

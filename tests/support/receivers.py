@@ -14,7 +14,7 @@ class Receiver(ThreadingHTTPServer):
     daemon_threads = True
 
     def __init__(self, status: int = 204, where: str = "", host: str = HERE) -> None:
-        super().__init__((host, 0), Answering)
+        super().__init__((host, 0), ReceiverHandler)
         self.status, self.where = status, where
         self.posted: list[tuple[str, bytes]] = []
 
@@ -23,7 +23,7 @@ class Receiver(ThreadingHTTPServer):
         return f"http://{self.server_address[0]}:{self.server_port}/hook?a=1"
 
 
-class Answering(BaseHTTPRequestHandler):
+class ReceiverHandler(BaseHTTPRequestHandler):
     """One request."""
 
     server: Receiver

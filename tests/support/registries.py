@@ -140,7 +140,9 @@ def registry(folder: Path) -> Iterator[Registry]:
 
 
 @contextmanager
-def guarded(open_one: Registry, pem: Path, host: str = "127.0.0.1") -> Iterator[Registry]:
+def authenticated_registry(
+    open_one: Registry, pem: Path, host: str = "127.0.0.1"
+) -> Iterator[Registry]:
     """Run a second registry with the same images, which requires TLS and `LOGIN`.
 
     ``pem`` holds its key and certificate. `change_password` replaces the password.

@@ -10,7 +10,7 @@ from tests.support import sites
 from tests.support.labs import Lab
 
 
-def stage(lab: Lab, name: str) -> dict[str, Any]:
+def rollout_status(lab: Lab, name: str) -> dict[str, Any]:
     """Return the hub's status of a rollout; empty if the hub is unreachable."""
     done = lab.edgectl("rollout", "status", name, "-o", "json", code=None)
     found = lab.rows("rollout", "status", name) if done.returncode == 0 else {}
@@ -19,7 +19,7 @@ def stage(lab: Lab, name: str) -> dict[str, Any]:
 
 def is_in(lab: Lab, name: str, version: int, phase: str) -> bool:
     """Whether the rollout of a version is in a phase."""
-    found = stage(lab, name)
+    found = rollout_status(lab, name)
     return (found.get("version"), found.get("phase")) == (version, phase)
 
 
@@ -43,7 +43,7 @@ def tried(lab: Lab, nodes: Iterable[str], version: int) -> list[str]:
         for node in nodes
         if any(
             each["kind"] == "trial" and f"revision {version}" in each["text"]
-            for each in sites.written(lab, node)
+            for each in sites.events_on_disk(lab, node)
         )
     ]
 
@@ -65,11 +65,11 @@ def deploying(lab: Lab, path: str) -> Iterator["Future[subprocess.CompletedProce
             raise
 
 
-def has_gone_back(lab: Lab, node: str, version: int) -> bool:
+def has_rolled_back(lab: Lab, node: str, version: int) -> bool:
     """Return whether a device rolled back from a revision."""
     return any(
         each["kind"] == "went back" and f"from revision {version} to" in each["text"]
-        for each in sites.written(lab, node)
+        for each in sites.events_on_disk(lab, node)
     )
 
 
@@ -78,7 +78,7 @@ def last_to_try(lab: Lab, nodes: Iterable[str], version: int) -> str:
     began = {
         node: each["at"]
         for node in nodes
-        for each in sites.written(lab, node)
+        for each in sites.events_on_disk(lab, node)
         if each["kind"] == "trial" and f"revision {version}" in each["text"]
     }
     return max(began, key=lambda node: float(began[node]))

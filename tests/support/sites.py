@@ -54,7 +54,7 @@ def events(lab: Lab, node: str) -> list[dict[str, Any]]:
     return list(json.loads(lab.run(node, "edge-node events -n 500 -o json")))
 
 
-def written(lab: Lab, node: str) -> list[dict[str, Any]]:
+def events_on_disk(lab: Lab, node: str) -> list[dict[str, Any]]:
     """Return a device's events from its disk, which is faster than running a command."""
     journal = lab.machine(node) / "state" / EVENTS_FILE
     lines = journal.read_text(errors="replace").splitlines(keepends=True)

@@ -12,7 +12,7 @@ from hub.placement import moves
 from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, signed
-from tests.support.fleets import heard
+from tests.support.fleets import received_report
 
 DATA = (Volume(source="data", target="/data"),)
 
@@ -108,7 +108,7 @@ class Fleet:
             for place in assignment.replicas if assignment else ():
                 self._create_volumes(name, place.slot)
             stored = tuple(self.stored[name].values()) if self.reports_volumes else None
-            self.state.reports[device.id] = heard(
+            self.state.reports[device.id] = received_report(
                 device, schemas=("10",), volumes=stored, replicas=self.claims[name]
             )
 

@@ -13,8 +13,8 @@ import msgspec
 from hypothesis import strategies as st
 from msgspec import Meta
 
-SOME = 3  # parts of a list: enough for order, repeats and emptiness
-WORDS = 12  # characters of a free text: enough for escapes; the bounds have own tests
+MAX_ITEMS = 3  # parts of a list: enough for order, repeats and emptiness
+MAX_TEXT_LENGTH = 12  # characters of a free text: enough for escapes; the bounds have own tests
 
 
 @functools.cache
@@ -51,10 +51,10 @@ def _bounded(shape: Any, notes: list[Meta]) -> st.SearchStrategy[Any]:
     origin = typing.get_origin(shape) or shape
     if origin is tuple:
         part = values(typing.get_args(shape)[0])
-        return st.lists(part, min_size=limits.least, max_size=SOME).map(tuple)
+        return st.lists(part, min_size=limits.least, max_size=MAX_ITEMS).map(tuple)
     if origin is dict:
         key, value = (values(each) for each in typing.get_args(shape))
-        return st.dictionaries(key, value, max_size=SOME)
+        return st.dictionaries(key, value, max_size=MAX_ITEMS)
     return limits.of(shape)
 
 
@@ -71,7 +71,7 @@ class _Limits:
         self.low, self.high = limits.get("ge"), limits.get("le")
         self.pattern = limits.get("pattern")
         self.least = limits.get("min_length", 0)
-        self.most = limits.get("max_length", WORDS)
+        self.most = limits.get("max_length", MAX_TEXT_LENGTH)
 
     def of(self, shape: Any) -> st.SearchStrategy[Any]:
         """Return a strategy for a simple type inside the limits."""
@@ -87,4 +87,4 @@ class _Limits:
         if self.pattern:
             return st.from_regex(self.pattern)
         letters = st.characters(exclude_categories=["Cs"])
-        return st.text(letters, min_size=self.least, max_size=min(self.most, WORDS))
+        return st.text(letters, min_size=self.least, max_size=min(self.most, MAX_TEXT_LENGTH))

@@ -25,7 +25,7 @@ START = 'mount --bind "$1" /etc/hosts && exec tinyproxy -d -c "$2"'
 
 
 @dataclass(frozen=True, slots=True)
-class Office:
+class Tinyproxy:
     """A running proxy."""
 
     url: str
@@ -39,7 +39,7 @@ class Office:
 
 
 @contextmanager
-def office(box: PodmanBox, *names: str) -> Iterator[Office]:
+def run_tinyproxy(box: PodmanBox, *names: str) -> Iterator[Tinyproxy]:
     """Run the proxy in a device's network; it resolves ``names`` to loopback."""
     folder = box.folder / "office"
     folder.mkdir()
@@ -55,7 +55,7 @@ def office(box: PodmanBox, *names: str) -> Iterator[Office]:
         while not box.listens(PORT):
             assert process.poll() is None, "tinyproxy did not start"
             time.sleep(0.02)
-        yield Office(f"http://{':'.join(LOGIN)}@127.0.0.1:{PORT}", log)
+        yield Tinyproxy(f"http://{':'.join(LOGIN)}@127.0.0.1:{PORT}", log)
     finally:
         process.terminate()
         process.wait()

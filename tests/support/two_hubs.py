@@ -38,7 +38,9 @@ def pair(folder: Path, database: str) -> Iterator[tuple[RealHub, RealHub]]:
         yield first, second
 
 
-def deaths(both: tuple[RealHub, RealHub], count: int, rng: Random) -> Iterator[tuple[int, int]]:
+def kill_leader_repeatedly(
+    both: tuple[RealHub, RealHub], count: int, rng: Random
+) -> Iterator[tuple[int, int]]:
     """Kill the leader during submissions; yield the accepted and lost counts each time."""
     (leader, follower), versions = both, dict.fromkeys(NAMES, 0)
     for _ in range(count):

@@ -26,7 +26,7 @@ OVER = frozenset({"done", "failed", "aborted", "paused"})
 
 
 @dataclass(slots=True)
-class Box:
+class VirtualDevice:
     """One device with its replica."""
 
     node: str
@@ -108,11 +108,11 @@ class Box:
 
 
 @dataclass(slots=True)
-class World:
+class VirtualFleet:
     """A rollout over virtual devices; ``problems`` lists violated invariants."""
 
     rollout: Rollout
-    boxes: list[Box]
+    boxes: list[VirtualDevice]
     rng: Random
     forgets: float = 0.0
     """Probability that the hub loses its state after a step, at most ``losses`` times."""
@@ -236,7 +236,7 @@ def ten_waves(**changes: object) -> Rollout:
     return msgspec.structs.replace(made, **changes)
 
 
-def large(seed: int, count: int = 1_000, **changes: object) -> World:
+def large(seed: int, count: int = 1_000, **changes: object) -> VirtualFleet:
     """A thousand devices: 5 % offline for a while, 2 % broken before.
 
     Of every two seeds one has a few devices that only the new version breaks.
@@ -247,7 +247,7 @@ def large(seed: int, count: int = 1_000, **changes: object) -> World:
     for number in range(count):
         node = f"n{number}"
         boxes.append(
-            Box(
+            VirtualDevice(
                 node=node,
                 site=f"s{number // 10}",
                 wave=wave_of(NAME, limits, node),
@@ -261,23 +261,23 @@ def large(seed: int, count: int = 1_000, **changes: object) -> World:
     for box in boxes:
         if box.is_broken:
             box.well_since = 0.0
-    return World(rollout=limits, boxes=boxes, rng=rng, forgets=0.02)
+    return VirtualFleet(rollout=limits, boxes=boxes, rng=rng, forgets=0.02)
 
 
-def right_verdict(world: World) -> str:
+def expected_phase(world: VirtualFleet) -> str:
     """Return the expected final phase of a rollout that rolls back on failure."""
     guilty = [box for box in world.boxes if box.bad and not box.is_broken]
     return "failed" if guilty else "done"
 
 
-def small(seed: int) -> World:
+def small(seed: int) -> VirtualFleet:
     """Return a few devices with random limits; some are offline, broken or fail the update."""
     rng = Random(seed)
     names = [f"n{number}" for number in range(rng.randint(1, 12))]
     limits = _any_rollout(rng, names)
     broken, allergic = rng.choice((0.0, 0.3)), rng.choice((0.0, 0.0, 0.3))
     boxes = [
-        Box(
+        VirtualDevice(
             node=node,
             site=rng.choice(("a", "b", "c")),
             wave=wave_of(NAME, limits, node),
@@ -291,7 +291,7 @@ def small(seed: int) -> World:
     ]
     for box in boxes:
         box.well_since = 0.0 if box.is_broken else 1.0
-    return World(rollout=limits, boxes=boxes, rng=rng)
+    return VirtualFleet(rollout=limits, boxes=boxes, rng=rng)
 
 
 def _any_rollout(rng: Random, names: list[str]) -> Rollout:

@@ -36,7 +36,7 @@ def test_a_plan_needs_schema_2_above_a_hundred_devices(count, schema):
     members = tuple(a.site_member(each) for each in devices)
     plan = a.plan(members=members)
     assert schema_of(plan) == schema
-    assert a.opened(a.signed(plan))[0] == plan
+    assert a.decode_unverified(a.signed(plan))[0] == plan
 
 
 def test_the_oldest_device_limits_the_plan_size():

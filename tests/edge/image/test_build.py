@@ -33,7 +33,7 @@ def write_small_image(tmp_path: Path, name: str) -> build.BuildResult:
     (tmp_path / "out").mkdir(exist_ok=True)
     parts = images.parts(tmp_path / "parts")
     card = CardContents(join=images.join_text())
-    return build.write_image(parts, card, tmp_path / "out" / name, images.silent)
+    return build.write_image(parts, card, tmp_path / "out" / name, images.ignore_progress)
 
 
 @pytest.mark.slow
@@ -65,7 +65,7 @@ def test_failed_write_keeps_the_old_image_and_cleans_up(tmp_path, work_dir):
     parts = images.parts(tmp_path / "parts")
     parts.initrd.unlink()
     with pytest.raises(ImageError):
-        build.write_image(parts, CardContents(), output, images.silent)
+        build.write_image(parts, CardContents(), output, images.ignore_progress)
     assert list_names(tmp_path / "out") == ["shop.img.zst"]
     assert output.read_text() == "old image"
     assert list_names(work_dir) == []
@@ -83,7 +83,9 @@ def test_failed_build_removes_its_work_directory(tmp_path, work_dir):
         options="",
     )
     with pytest.raises(ImageError):
-        build.build(incomplete, BuildOptions(), CardContents(), tmp_path / "x.img", images.silent)
+        build.build(
+            incomplete, BuildOptions(), CardContents(), tmp_path / "x.img", images.ignore_progress
+        )
     assert list_names(work_dir) == []
 
 

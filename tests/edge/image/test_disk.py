@@ -24,7 +24,7 @@ def image(tmp_path, monkeypatch):
 
 
 def configure(image, **changes):
-    return disk.configure(image, CardUpdate(**changes), NOW, images.silent)
+    return disk.configure(image, CardUpdate(**changes), NOW, images.ignore_progress)
 
 
 def read_root(image):
@@ -42,7 +42,7 @@ def test_replaces_the_join_file_and_nothing_else(image):
     assert contents.network == card.NETWORK_TEMPLATE
     assert read_root(image) == before
     assert disk.read_partition_table(image) == table
-    blocks = images.written(image).values()
+    blocks = images.nonzero_blocks(image).values()
     assert not any(b'fleet = "shop"' in block for block in blocks)
 
 
@@ -50,11 +50,11 @@ def test_replaces_the_join_file_and_nothing_else(image):
 @pytest.mark.slow
 def test_compressed_image_stays_compressed(image, tmp_path):
     packed = tmp_path / "shop.img.zst"
-    compression.compress(image, packed, images.silent)
+    compression.compress(image, packed, images.ignore_progress)
     configure(packed, network=NETWORK)
     assert compression.is_compressed(packed)
     raw = tmp_path / "again.img"
-    compression.decompress(packed, raw, images.silent)
+    compression.decompress(packed, raw, images.ignore_progress)
     assert disk.read_card(raw, disk.read_partition_table(raw)).network == NETWORK
     names = {each.name for each in tmp_path.iterdir()}
     assert names == {"made.img", "parts", "shop.img.zst", "again.img"}
@@ -66,10 +66,10 @@ def test_changes_only_the_hub_address(image):
 
 
 def test_rejected_change_leaves_the_image_unchanged(image):
-    before = images.written(image)
+    before = images.nonzero_blocks(image)
     with pytest.raises(ConfigError, match="it is damaged"):
         configure(image, join="nonsense")
-    assert images.written(image) == before
+    assert images.nonzero_blocks(image) == before
 
 
 def test_damaged_card_is_recreated_if_both_files_are_given(image):

@@ -65,4 +65,4 @@ def test_rejects_a_path_that_is_not_a_block_device(disk, tmp_path):
 
 def test_write_error_names_the_disk(raw):
     with pytest.raises(ImageError, match="cannot write to /dev/full"):
-        flash.flash(raw, Path("/dev/full"), images.silent)
+        flash.flash(raw, Path("/dev/full"), images.ignore_progress)

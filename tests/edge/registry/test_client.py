@@ -5,8 +5,8 @@ import pytest
 from edge.errors import RequestError, TemporaryError, TrustError, Unreachable, WireError
 from edge.registry.access import RegistryAccess
 from edge.registry.client import RegistryClient
-from tests.support.odd_registry import Said, odd, own_authority
-from tests.support.proxy import gate
+from tests.support.proxy import fake_proxy
+from tests.support.scripted_registry import ScriptedResponse, create_private_ca, serve_scripted
 
 LOGIN = "Basic dGlsbDpzZWNyZXQ="  # till:secret
 LOGGED_IN = RegistryAccess(username="till", password="secret", is_plain=True)
@@ -23,10 +23,10 @@ def fetch_manifest(server, access=ANONYMOUS, reference="1"):
 def test_sends_basic_credentials_after_a_challenge_and_reuses_them():
     def rule(request):
         if request.headers["Authorization"] == LOGIN:
-            return Said(body=b"there")
-        return Said(401, headers=(("WWW-Authenticate", 'Basic realm="R"'),))
+            return ScriptedResponse(body=b"there")
+        return ScriptedResponse(401, headers=(("WWW-Authenticate", 'Basic realm="R"'),))
 
-    with odd(rule) as server:
+    with serve_scripted(rule) as server:
         with RegistryClient(server.name, LOGGED_IN, {}) as client:
             assert client.manifest("web", "1").body == b"there"
             assert client.manifest("web", "2").body == b"there"
@@ -46,19 +46,23 @@ def tokens(request):
     if request.path.startswith("/token"):
         if request.method == "POST":
             is_known = b"refresh_token=long" in request.body
-            return Said(body=b'{"access_token":"mine"}') if is_known else Said(401)
+            return (
+                ScriptedResponse(body=b'{"access_token":"mine"}')
+                if is_known
+                else ScriptedResponse(401)
+            )
         token = b"mine" if value == LOGIN else b"anybody"
-        return Said(body=b'{"token":"' + token + b'"}')
+        return ScriptedResponse(body=b'{"token":"' + token + b'"}')
     wanted = {"/v2/web/manifests/1": ("Bearer anybody", "Bearer mine")}
     if value in wanted.get(request.path, ("Bearer mine",)):
-        return Said(body=value.encode())
+        return ScriptedResponse(body=value.encode())
     realm = f'Bearer realm="http://{host}/token?x=1",service="s",scope="repository:web:pull"'
     offers = (("WWW-Authenticate", realm), ("WWW-Authenticate", 'Basic realm="R"'))
-    return Said(401, headers=offers)
+    return ScriptedResponse(401, headers=offers)
 
 
 def test_fetches_a_bearer_token_from_the_realm():
-    with odd(tokens) as server:
+    with serve_scripted(tokens) as server:
         assert fetch_manifest(server) == b"Bearer anybody"
         assert fetch_manifest(server, LOGGED_IN, "private") == b"Bearer mine"
         identity = RegistryAccess(identity_token="long", is_plain=True)
@@ -76,12 +80,14 @@ def test_renews_an_expired_token():
 
     def rule(request):
         if request.path.startswith("/token"):
-            return Said(body=b'{"token":"%s"}' % good[0].removeprefix("Bearer ").encode())
+            return ScriptedResponse(
+                body=b'{"token":"%s"}' % good[0].removeprefix("Bearer ").encode()
+            )
         if request.headers["Authorization"] == good[0]:
-            return Said(body=b"there")
-        return Said(401, headers=(("WWW-Authenticate", 'Bearer realm="/token"'),))
+            return ScriptedResponse(body=b"there")
+        return ScriptedResponse(401, headers=(("WWW-Authenticate", 'Bearer realm="/token"'),))
 
-    with odd(rule) as server, RegistryClient(server.name, ANONYMOUS, {}) as client:
+    with serve_scripted(rule) as server, RegistryClient(server.name, ANONYMOUS, {}) as client:
         client.manifest("web", "1")
         good[0] = "Bearer 2"
         assert client.manifest("web", "1").body == b"there"
@@ -89,16 +95,16 @@ def test_renews_an_expired_token():
 
 def test_does_not_send_credentials_to_another_host():
     """Blobs are often stored elsewhere, behind a pre-signed URL."""
-    with odd(lambda _: Said(body=BLOB)) as other:
+    with serve_scripted(lambda _: ScriptedResponse(body=BLOB)) as other:
 
         def rule(request):
             if request.headers["Authorization"] != LOGIN:
-                return Said(401, headers=(("WWW-Authenticate", 'Basic realm="R"'),))
+                return ScriptedResponse(401, headers=(("WWW-Authenticate", 'Basic realm="R"'),))
             if request.path.startswith("/v2/web/"):
-                return Said(307, headers=(("Location", "../../../here?a=b"),))
-            return Said(302, headers=(("Location", f"http://{other.name}/there"),))
+                return ScriptedResponse(307, headers=(("Location", "../../../here?a=b"),))
+            return ScriptedResponse(302, headers=(("Location", f"http://{other.name}/there"),))
 
-        with odd(rule) as server, RegistryClient(server.name, LOGGED_IN, {}) as client:
+        with serve_scripted(rule) as server, RegistryClient(server.name, LOGGED_IN, {}) as client:
             with client.blob("web", "sha256:1") as blob:
                 assert blob.read(10) == BLOB[:10]
             assert server.paths()[-1] == "/here?a=b"
@@ -108,7 +114,10 @@ def test_does_not_send_credentials_to_another_host():
 @pytest.mark.parametrize("location", ["", "ftp://x/", "https://[", "/v2/web/manifests/1"])
 def test_an_invalid_or_looping_redirect_raises_wire_error(location):
     headers = (("Location", location),) if location else ()
-    with odd(lambda _: Said(307, headers=headers)) as server, pytest.raises(WireError):
+    with (
+        serve_scripted(lambda _: ScriptedResponse(307, headers=headers)) as server,
+        pytest.raises(WireError),
+    ):
         fetch_manifest(server)
 
 
@@ -116,12 +125,12 @@ def test_resumes_a_blob_with_or_without_range_support():
     def ranged(request):
         start = int((request.headers["Range"] or "bytes=0-")[6:-1])
         if start >= len(BLOB):
-            return Said(416)
+            return ScriptedResponse(416)
         value = f"bytes {start}-{len(BLOB) - 1}/{len(BLOB)}"
-        return Said(206, BLOB[start:], (("Content-Range", value),))
+        return ScriptedResponse(206, BLOB[start:], (("Content-Range", value),))
 
-    for rule in (ranged, lambda _: Said(body=BLOB)):
-        with odd(rule) as server, RegistryClient(server.name, ANONYMOUS, {}) as client:
+    for rule in (ranged, lambda _: ScriptedResponse(body=BLOB)):
+        with serve_scripted(rule) as server, RegistryClient(server.name, ANONYMOUS, {}) as client:
             for offset in (0, 1, 5000, len(BLOB)):
                 with client.blob("web", "sha256:1", offset) as blob:
                     assert (blob.at, blob.size) == (offset, len(BLOB))
@@ -132,7 +141,7 @@ def test_resumes_a_blob_with_or_without_range_support():
 def test_a_truncated_blob_raises_unreachable():
     length = (("Content-Length", str(2 * len(BLOB))), ("Connection", "close"))
     with (
-        odd(lambda _: Said(body=BLOB, headers=length)) as server,
+        serve_scripted(lambda _: ScriptedResponse(body=BLOB, headers=length)) as server,
         RegistryClient(server.name, ANONYMOUS, {}) as client,
         client.blob("web", "sha256:1") as blob,
     ):
@@ -143,9 +152,9 @@ def test_a_truncated_blob_raises_unreachable():
 
 
 def test_rejects_the_wrong_byte_range():
-    wrong = Said(206, BLOB, (("Content-Range", "bytes 0-9/10"),))
+    wrong = ScriptedResponse(206, BLOB, (("Content-Range", "bytes 0-9/10"),))
     with (
-        odd(lambda _: wrong) as server,
+        serve_scripted(lambda _: wrong) as server,
         RegistryClient(server.name, ANONYMOUS, {}) as client,
         pytest.raises(WireError, match="wrong range"),
         client.blob("web", "sha256:1", 5),
@@ -156,29 +165,29 @@ def test_rejects_the_wrong_byte_range():
 def test_resolves_a_tag_with_a_head_request():
     """Registries count GET as a pull, but not HEAD."""
     headers = (("Docker-Content-Digest", "sha256:1"),)
-    with odd(lambda _: Said(headers=headers)) as server:
+    with serve_scripted(lambda _: ScriptedResponse(headers=headers)) as server:
         with RegistryClient(server.name, ANONYMOUS, {}) as client:
             assert client.digest("web", "1") == "sha256:1"
         assert [each.method for each in server.asked] == ["HEAD"]
 
 
 def test_passes_on_retry_after():
-    value = Said(429, headers=(("Retry-After", "77"),))
-    with odd(lambda _: value) as server, pytest.raises(TemporaryError) as caught:
+    value = ScriptedResponse(429, headers=(("Retry-After", "77"),))
+    with serve_scripted(lambda _: value) as server, pytest.raises(TemporaryError) as caught:
         fetch_manifest(server)
     assert caught.value.retry_after == 77
 
 
 def test_trusts_a_private_ca_only_if_configured(tmp_path):
-    ca, pem = own_authority(tmp_path)
-    with odd(lambda _: Said(body=b"there"), pem) as server:
+    ca, pem = create_private_ca(tmp_path)
+    with serve_scripted(lambda _: ScriptedResponse(body=b"there"), pem) as server:
         assert fetch_manifest(server, RegistryAccess(ca=ca)) == b"there"
         with pytest.raises(TrustError):
             fetch_manifest(server, RegistryAccess())
 
 
 def test_uses_plain_http_only_if_allowed():
-    with odd(lambda _: Said(body=b"there")) as server:
+    with serve_scripted(lambda _: ScriptedResponse(body=b"there")) as server:
         with pytest.raises(Unreachable, match="does not use TLS"):
             fetch_manifest(server, RegistryAccess())
         assert fetch_manifest(server) == b"there"
@@ -186,8 +195,11 @@ def test_uses_plain_http_only_if_allowed():
 
 def test_uses_the_proxy_from_the_environment(tmp_path):
     """With TLS through a tunnel, and without TLS by the absolute URL."""
-    ca, pem = own_authority(tmp_path, "registry.test")
-    with gate() as proxy, odd(lambda _: Said(body=b"there"), pem) as server:
+    ca, pem = create_private_ca(tmp_path, "registry.test")
+    with (
+        fake_proxy() as proxy,
+        serve_scripted(lambda _: ScriptedResponse(body=b"there"), pem) as server,
+    ):
         value = {"https_proxy": proxy.url, "http_proxy": proxy.url}
         name = f"registry.test:{server.name.partition(':')[2]}"
         with RegistryClient(name, RegistryAccess(ca=ca), value) as client:

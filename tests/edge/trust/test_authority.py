@@ -10,7 +10,7 @@ from edge.trust.authority import authorise, covers_name, covers_workload, meets_
 from edge.trust.rule_input import VerificationInput
 from edge.trust.verdict import Refused
 from tests.support import builders as a
-from tests.support.trials import reason
+from tests.support.verification import reason
 
 STORE_7 = Scope(name="seven", sites=("store-7",))
 TEAM_A = Scope(name="a", labels={"team": "a"})

@@ -8,7 +8,7 @@ from edge.documents import Scope
 from edge.trust import Accepted, Ledger, judge, withheld
 from edge.trust.device_rules import MEMBERS_MAX, device_id
 from tests.support import builders as a
-from tests.support.trials import reason, took
+from tests.support.verification import reason, record_accepted
 
 N1, N2 = a.Device("n1"), a.Device("n2")
 OTHER_HUB = a.signing_key("other hub")
@@ -51,7 +51,7 @@ def test_rejects_a_member_with_an_unknown_voucher():
 
 def test_rejects_a_known_member_whose_voucher_is_withheld():
     """Withholding the voucher would hide its site, labels and time window."""
-    ledger = took(a.empty_ledger(), a.trusted())
+    ledger = record_accepted(a.empty_ledger(), a.trusted())
     head = a.trust.Head(counter=(1,), digest=a.digest(a.member(N1)))
     ledger.heads[f"member/{N1.id}"] = head
     assert reason(a.member(N1), ledger) == "unknown-voucher"
@@ -59,14 +59,14 @@ def test_rejects_a_known_member_whose_voucher_is_withheld():
 
 def test_replays_a_member_whose_voucher_was_lost():
     """A device that loses one file must keep its name."""
-    ledger = took(a.empty_ledger(me=N1.id), a.trusted())
+    ledger = record_accepted(a.empty_ledger(me=N1.id), a.trusted())
     assert reason(a.member(N1), ledger, now=None) == "accepted"
     other = msgspec.structs.replace(a.member(N1), device=N2.id)
     assert reason(other, ledger, now=None) == "wrong-device"
 
 
 def test_a_join_key_is_valid_only_for_its_own_voucher():
-    ledger = took(fleet(), a.voucher("v2", site="vault"))
+    ledger = record_accepted(fleet(), a.voucher("v2", site="vault"))
     assert reason(a.member(N1, voucher="v2"), ledger, a.JOIN, N1.sign) == "not-authorised"
 
 
@@ -91,7 +91,7 @@ def test_the_hub_rejects_a_new_device_named_hub():
 def test_an_existing_device_named_hub_stays_a_member():
     """After a restart, with new keys, at a restored hub, and for its neighbours."""
     device = a.Device("hub")
-    ledger = took(fleet(), a.member(device), now=None)
+    ledger = record_accepted(fleet(), a.member(device), now=None)
     assert reason(a.member(device), ledger) == "known"
     assert reason(a.member(device, 2), ledger) == "accepted"
     held = judge(a.signed(a.member(device)), fleet(), a.NOW, is_held=True)
@@ -102,8 +102,8 @@ def test_an_existing_device_named_hub_stays_a_member():
 def test_a_revoked_devices_name_stays_taken():
     """The holder of a leaked token must not inherit it, even after a hub restart."""
     revoked = a.revocation(devices=(N1.id,))
-    live = took(fleet(N1), revoked)
-    restarted = took(took(fleet(), revoked), a.member(N1), now=None)
+    live = record_accepted(fleet(N1), revoked)
+    restarted = record_accepted(record_accepted(fleet(), revoked), a.member(N1), now=None)
     for ledger in (live, restarted):
         assert reason(a.member(N2, name="n1"), ledger, a.JOIN, N2.sign) == "name-taken"
 
@@ -118,8 +118,8 @@ def test_rejects_a_low_order_encryption_key(use):
 @pytest.mark.parametrize("now", [a.NOW - 2 * a.DAY, a.NOW + a.DAY, a.NOW + 9 * a.DAY])
 def test_the_hub_rejects_a_join_outside_the_vouchers_window(now):
     ledger = a.empty_ledger(floor=0.0)
-    took(ledger, a.trusted(issued_at=0.0))
-    took(ledger, a.voucher(issued_at=0.0))
+    record_accepted(ledger, a.trusted(issued_at=0.0))
+    record_accepted(ledger, a.voucher(issued_at=0.0))
     assert reason(a.member(N1), ledger, now=now) == "voucher-closed"
     assert reason(a.member(N1), ledger, now=a.NOW) == "accepted"
 
@@ -132,34 +132,34 @@ def test_only_the_hub_checks_the_vouchers_window():
 
 def test_the_vouchers_window_is_checked_against_the_time_floor():
     """A dead clock battery must not reopen an expired token."""
-    ledger = took(fleet(), a.revocation(issued_at=a.NOW + a.DAY))
+    ledger = record_accepted(fleet(), a.revocation(issued_at=a.NOW + a.DAY))
     assert reason(a.member(N1), ledger, now=0.0) == "voucher-closed"
 
 
 def test_a_removed_operators_token_admits_no_new_devices():
-    ledger = took(a.empty_ledger(), a.trusted(operators=(a.operator(), a.operator("x"))))
-    took(ledger, a.voucher(), a.signing_key("x"))
-    took(ledger, a.member(N1))
-    took(ledger, a.trusted(2))
+    ledger = record_accepted(a.empty_ledger(), a.trusted(operators=(a.operator(), a.operator("x"))))
+    record_accepted(ledger, a.voucher(), a.signing_key("x"))
+    record_accepted(ledger, a.member(N1))
+    record_accepted(ledger, a.trusted(2))
     assert reason(a.member(N2), ledger) == "voucher-closed"
     assert reason(a.member(N1), ledger) == "known"
     assert reason(a.member(N1, 2), ledger) == "accepted"
 
 
 def test_an_expired_operators_token_works_again_after_renewal():
-    ledger = took(a.empty_ledger(), a.trusted())
-    took(ledger, a.voucher(closes_at=a.NOW + 900 * a.DAY))
+    ledger = record_accepted(a.empty_ledger(), a.trusted())
+    record_accepted(ledger, a.voucher(closes_at=a.NOW + 900 * a.DAY))
     later = a.NOW + 400 * a.DAY
     assert reason(a.member(N1), ledger, now=later) == "voucher-closed"
     renewed = a.operator(expires_at=a.NOW + 800 * a.DAY)
-    took(ledger, a.trusted(2, operators=(renewed,)))
+    record_accepted(ledger, a.trusted(2, operators=(renewed,)))
     assert reason(a.member(N1), ledger, now=later) == "accepted"
 
 
 def used_up() -> Ledger:
     """Return a hub's ledger after a voucher for one device let n1 in."""
-    ledger = took(took(a.empty_ledger(), a.trusted()), a.voucher(uses=1))
-    return took(ledger, a.member(N1))
+    ledger = record_accepted(record_accepted(a.empty_ledger(), a.trusted()), a.voucher(uses=1))
+    return record_accepted(ledger, a.member(N1))
 
 
 def test_a_token_admits_a_limited_number_of_devices():
@@ -169,9 +169,9 @@ def test_a_token_admits_a_limited_number_of_devices():
 
 
 def test_revoking_a_device_does_not_refund_a_use():
-    ledger = took(took(a.empty_ledger(), a.trusted()), a.voucher(uses=1))
-    took(ledger, a.revocation(devices=(N1.id,)))
-    took(ledger, a.member(N1), now=None)
+    ledger = record_accepted(record_accepted(a.empty_ledger(), a.trusted()), a.voucher(uses=1))
+    record_accepted(ledger, a.revocation(devices=(N1.id,)))
+    record_accepted(ledger, a.member(N1), now=None)
     assert reason(a.member(N2), ledger) == "voucher-used-up"
 
 
@@ -196,9 +196,12 @@ def test_the_join_key_cannot_rotate_a_devices_keys():
 def test_a_rotated_member_is_known_and_replays():
     new = a.signing_key("new n1")
     rotated = a.member(N1, 2, keys=keys(N1, sign=new.public))
-    ledger = took(fleet(N1), rotated, N1.sign, new)
+    ledger = record_accepted(fleet(N1), rotated, N1.sign, new)
     assert reason(rotated, ledger, N1.sign, new) == "known"
-    assert reason(rotated, took(fleet(), a.revocation()), N1.sign, new, now=None) == "accepted"
+    assert (
+        reason(rotated, record_accepted(fleet(), a.revocation()), N1.sign, new, now=None)
+        == "accepted"
+    )
 
 
 def test_a_rotated_member_needs_its_earlier_version():
@@ -213,7 +216,7 @@ def test_a_device_cannot_change_its_name():
 
 def test_a_device_cannot_change_its_voucher():
     """The voucher gave it its site, and revoking the voucher must still affect it."""
-    ledger = took(fleet(N1), a.voucher("v2", site="vault"))
+    ledger = record_accepted(fleet(N1), a.voucher("v2", site="vault"))
     moved = a.member(N1, 2, voucher="v2")
     assert reason(moved, ledger, N1.sign) == "wrong-member"
     assert reason(moved, ledger, N1.sign, a.signing_key("join v2")) == "wrong-member"
@@ -225,9 +228,9 @@ def test_a_device_cannot_change_its_voucher():
 
 
 def test_rejects_all_documents_of_a_revoked_device():
-    ledger = took(fleet(N1), a.report(N1))
-    took(ledger, a.certificate_request(N1))
-    took(ledger, a.revocation(devices=(N1.id,)))
+    ledger = record_accepted(fleet(N1), a.report(N1))
+    record_accepted(ledger, a.certificate_request(N1))
+    record_accepted(ledger, a.revocation(devices=(N1.id,)))
     for document in (
         a.member(N1),
         a.member(N1, 2),
@@ -240,7 +243,7 @@ def test_rejects_all_documents_of_a_revoked_device():
 
 
 def test_revoking_a_voucher_revokes_its_devices():
-    ledger = took(fleet(N1), a.revocation(vouchers=("v1",)))
+    ledger = record_accepted(fleet(N1), a.revocation(vouchers=("v1",)))
     assert reason(a.report(N1), ledger) == "revoked"
     assert reason(a.member(N2), ledger) == "revoked"
 
@@ -254,7 +257,7 @@ def test_no_device_joins_while_the_newest_revocation_is_missing():
 
 
 def test_a_revocation_does_not_affect_other_devices():
-    ledger = took(fleet(N1, N2), a.revocation(devices=(N1.id,)))
+    ledger = record_accepted(fleet(N1, N2), a.revocation(devices=(N1.id,)))
     assert reason(a.report(N2), ledger) == "accepted"
 
 
@@ -288,7 +291,7 @@ def viewer(serial=1):
 
 def test_a_viewer_certificate_needs_an_unscoped_operator():
     seven = a.operator("seven", scope=Scope(name="seven", sites=("home",)))
-    ledger = took(fleet(N1), a.trusted(2, operators=(a.operator(), seven)))
+    ledger = record_accepted(fleet(N1), a.trusted(2, operators=(a.operator(), seven)))
     assert reason(viewer(), ledger, N1.sign) == "not-authorised"
     assert reason(viewer(), ledger, a.signing_key("seven")) == "out-of-scope"
     assert reason(viewer(), ledger, a.OPERATOR) == "accepted"
@@ -296,9 +299,9 @@ def test_a_viewer_certificate_needs_an_unscoped_operator():
 
 def test_a_known_viewer_request_is_verified_again():
     """The response to it is a new certificate."""
-    ledger = took(fleet(N1), viewer(), a.OPERATOR)
+    ledger = record_accepted(fleet(N1), viewer(), a.OPERATOR)
     assert reason(viewer(), ledger, a.OPERATOR) == "known"
-    took(ledger, a.trusted(2, operators=(a.operator("new"),)))
+    record_accepted(ledger, a.trusted(2, operators=(a.operator("new"),)))
     assert reason(viewer(), ledger, a.OPERATOR) == "not-authorised"
 
 
@@ -326,7 +329,7 @@ def test_a_device_accepts_only_its_own_assignment():
 @pytest.mark.parametrize("generation", [1, 3])
 def test_rejects_a_hub_generation_other_than_roots(generation):
     """For example a hub restored from a backup, or one that promotes itself."""
-    ledger = took(fleet(N1), a.trusted(2, generation=2))
+    ledger = record_accepted(fleet(N1), a.trusted(2, generation=2))
     assert reason(a.assignment(N1, generation=generation), ledger) == "wrong-generation"
     assert reason(a.beacon(generation=generation), ledger) == "wrong-generation"
     assert reason(a.assignment(N1, generation=2), ledger) == "accepted"
@@ -335,10 +338,10 @@ def test_rejects_a_hub_generation_other_than_roots(generation):
 def test_a_former_hubs_assignment_survives_a_restart():
     """Power may fail between the new trust document and the new hub's first assignment."""
     new_hub = a.trusted(2, generation=2, hubs=(a.hub_site(key=OTHER_HUB.public),))
-    ledger = took(took(fleet(N1, me=N1.id), a.assignment(N1)), new_hub)
+    ledger = record_accepted(record_accepted(fleet(N1, me=N1.id), a.assignment(N1)), new_hub)
     assert reason(a.assignment(N1), ledger) == "known"
     assert reason(a.assignment(N1, 2), ledger) == "not-authorised"
-    restarted = took(fleet(N1, me=N1.id), new_hub)
+    restarted = record_accepted(fleet(N1, me=N1.id), new_hub)
     assert reason(a.assignment(N1), restarted, now=None) == "accepted"
     assert reason(a.assignment(N1), restarted, a.STRANGER, now=None) == "not-authorised"
 
@@ -358,7 +361,7 @@ def test_a_device_accepts_only_its_sites_plan_except_on_replay():
 
 
 def test_a_plan_needs_roots_generation_and_a_newer_counter():
-    ledger = took(fleet(N1), a.plan(N1, seq=2))
+    ledger = record_accepted(fleet(N1), a.plan(N1, seq=2))
     assert reason(a.plan(N1, seq=3, generation=2), ledger) == "wrong-generation"
     assert reason(a.plan(N1, seq=1), ledger) == "rolled-back"
     assert reason(a.plan(seq=2), ledger) == "conflict"
@@ -377,7 +380,7 @@ def test_a_device_verifies_its_neighbours_like_the_hub():
     assert reason(a.member(N2), device) == "accepted"
     assert reason(a.member(N2), device, a.JOIN) == "not-authorised"
     assert reason(a.member(N2, name="n1"), device, a.JOIN, N2.sign) == "name-taken"
-    out = took(device, a.revocation(devices=(N2.id,)))
+    out = record_accepted(device, a.revocation(devices=(N2.id,)))
     assert reason(a.member(N2), out) == "revoked"
 
 
@@ -392,7 +395,7 @@ def test_a_device_stores_a_limited_number_of_members():
 
 def test_the_hub_threshold_counts_distinct_keys():
     hubs = (a.hub_site(), a.hub_site(key=OTHER_HUB.public))
-    ledger = took(fleet(N1), a.trusted(2, hubs=hubs, hub_threshold=2))
+    ledger = record_accepted(fleet(N1), a.trusted(2, hubs=hubs, hub_threshold=2))
     assert reason(a.beacon(), ledger, a.HUB, a.HUB) == "not-authorised"
     assert reason(a.beacon(), ledger, a.HUB, OTHER_HUB) == "accepted"
 
@@ -402,7 +405,7 @@ def test_rejects_hub_documents_before_the_first_trust_document():
 
 
 def test_the_hubs_clock_does_not_move_the_time_floor():
-    ledger = took(fleet(N1), a.beacon(at=4.1e9))
+    ledger = record_accepted(fleet(N1), a.beacon(at=4.1e9))
     assert ledger.floor == a.NOW
 
 
@@ -417,12 +420,12 @@ SUCCESSION = a.voucher("v2", replaces="n1")
 
 
 def test_a_successor_may_take_a_revoked_devices_name():
-    ledger = took(fleet(N1), SUCCESSION)
+    ledger = record_accepted(fleet(N1), SUCCESSION)
     successor = a.successor(SPARE, "n1", "v2")
     refused = judge(successor, ledger, a.NOW)
     assert refused.reason == "name-taken"
     assert "`edgectl token create --replaces n1`" in refused.problem
-    took(ledger, a.revocation(devices=(N1.id,)))
+    record_accepted(ledger, a.revocation(devices=(N1.id,)))
     ledger.record(judge(successor, ledger, a.NOW))
     assert ledger.names["n1"] == SPARE.id
 
@@ -432,7 +435,7 @@ def test_the_successor_has_the_name_in_any_replay_order(turned):
     """Documents are read from disk in the order of their file names."""
     members = [a.signed(a.member(N1)), a.successor(SPARE, "n1", "v2")]
     gone = a.signed(a.revocation(devices=(N1.id,)))
-    ledger = took(fleet(), SUCCESSION)
+    ledger = record_accepted(fleet(), SUCCESSION)
     for data in (gone, *(members[::-1] if turned else members)):
         verdict = judge(data, ledger, None)
         assert isinstance(verdict, Accepted)

@@ -11,7 +11,7 @@ from edge.documents import Scope
 from edge.model import Security, Volume
 from edge.trust import Accepted, Ledger, Refused, host_access
 from tests.support import builders as a
-from tests.support.trials import judged, reason, took
+from tests.support.verification import reason, record_accepted, sign_and_verify
 
 BOB, HOST = a.signing_key("bob"), a.signing_key("host")
 HOME = Scope(name="bobs", sites=("home",))
@@ -72,7 +72,7 @@ def mounting(source: str, **changes):
 @pytest.mark.parametrize("field", HOST_FIELDS)
 def test_a_scope_without_host_access_cannot_use_host_fields(field):
     """They would expose every other operator's secrets on the device."""
-    verdict = judged(bobs_deployment(**HOST_FIELDS[field]), fleet(), BOB)
+    verdict = sign_and_verify(bobs_deployment(**HOST_FIELDS[field]), fleet(), BOB)
     assert isinstance(verdict, Refused)
     assert verdict.reason == "out-of-scope"
     assert f"workload.peek.{field} " in verdict.problem
@@ -98,7 +98,7 @@ def test_host_access_does_not_extend_to_other_sites():
 @pytest.mark.parametrize("source", PRIVATE)
 @pytest.mark.parametrize("key", [a.OPERATOR, HOST])
 def test_no_operator_may_mount_a_protected_folder(source, key):
-    verdict = judged(mounting(source), fleet(), key)
+    verdict = sign_and_verify(mounting(source), fleet(), key)
     assert isinstance(verdict, Refused)
     assert verdict.reason == "out-of-limits"
     assert repr(source) in verdict.problem
@@ -125,7 +125,7 @@ def test_the_next_revision_must_meet_the_current_rules():
     ledger = fleet()
     ledger.record(trust.judge(a.signed(bobs_deployment(network="host"), BOB), ledger, None))
     assert reason(bobs_deployment(2, network="host"), ledger, BOB) == "out-of-scope"
-    took(ledger, bobs_deployment(2), BOB)
+    record_accepted(ledger, bobs_deployment(2), BOB)
 
 
 def test_is_held_skips_only_the_host_access_check():
@@ -145,7 +145,7 @@ def test_overreach_predicts_the_verdict_of_judge(fields, source, who):
     document = bobs_deployment(**settings | {"volumes": (Volume(source=source, target="/x"),)})
     scope = next(each.scope for each in OPERATORS if each.name == who)
     predicted = trust.overreach(document, [scope])
-    verdict = judged(document, fleet(), a.signing_key(who))
+    verdict = sign_and_verify(document, fleet(), a.signing_key(who))
     assert isinstance(verdict, Refused) == (predicted is not None)
     if predicted is not None:
         assert predicted.reason == verdict.reason

@@ -9,7 +9,7 @@ from edge.trust import hubkeys
 from edge.trust.hubkeys import HubKeys
 from hub.keys import authority
 from tests.support import builders as a
-from tests.support.trials import reason
+from tests.support.verification import reason
 
 KEYS = HubKeys(sign=a.HUB.seed, ca=bytes(range(32)))
 ROOT = KeySet(keys=(a.ROOT.public,))

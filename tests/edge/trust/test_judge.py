@@ -14,7 +14,7 @@ from edge.trust import Accepted, Known, Ledger, Refused, judge
 from edge.trust.judge import CLOCK_SKEW_MAX, RULES
 from tests.support import builders as a
 from tests.support.strategies import values
-from tests.support.trials import judged, reason, settled, took
+from tests.support.verification import reason, record_accepted, replay_until_stable, sign_and_verify
 
 N1 = a.Device("n1")
 KEYS = (a.ROOT, a.OPERATOR, a.HUB, a.JOIN, N1.sign, a.STRANGER)
@@ -86,8 +86,8 @@ def test_every_kind_is_accepted_on_replay(data):
 def test_replay_skips_the_jump_limit():
     """The stored counter was reached in steps that were each within the limit."""
     ledger, far = ledger_after(9), a.assignment(N1, term=1_500_000)
-    took(ledger, a.assignment(N1, term=900_000))
-    took(ledger, far)
+    record_accepted(ledger, a.assignment(N1, term=900_000))
+    record_accepted(ledger, far)
     assert reason(far, ledger_after(9)) == "counter-jump"
     assert reason(far, ledger_after(9), now=None) == "accepted"
 
@@ -160,7 +160,7 @@ def test_a_device_accepts_a_future_dated_document():
 
 
 def test_accepted_documents_survive_a_clock_that_went_back():
-    ledger = took(ledger_after(4), a.deployment("db"))
+    ledger = record_accepted(ledger_after(4), a.deployment("db"))
     ledger.floor = 0.0
     assert reason(a.deployment("db"), ledger, now=0.0) == "known"
     assert reason(a.deployment("dc"), ledger, now=None) == "accepted"
@@ -182,7 +182,7 @@ def test_any_well_formed_document_gets_a_verdict(data):
     ledger = data.draw(st.sampled_from([FULL_LEDGER, ledger_after(0), ledger_after(3)]))
     now = data.draw(st.sampled_from([0.0, a.NOW, 4.1e9, None]))
     for fleet in ("shop", document.fleet):
-        judged(msgspec.structs.replace(document, fleet=fleet), ledger, *keys, now=now)
+        sign_and_verify(msgspec.structs.replace(document, fleet=fleet), ledger, *keys, now=now)
 
 
 @given(st.data())
@@ -209,7 +209,7 @@ def test_an_older_document_is_never_accepted_after_a_newer_one(data):
 def test_the_order_of_arrival_does_not_matter(rng: random.Random):
     everything = [*HISTORY, *NEWER]
     expected = a.ledger_of(everything)
-    actual = settled(a.empty_ledger(), everything, rng)
+    actual = replay_until_stable(a.empty_ledger(), everything, rng)
     assert actual.heads == expected.heads
     assert actual.deployments == expected.deployments
     assert (actual.names, actual.floor) == (expected.names, expected.floor)
@@ -244,7 +244,7 @@ def test_replay_restores_the_same_heads(data):
     operators = (a.operator("new", expires_at=a.NOW + 1),)
     hubs = (a.hub_site(key=a.STRANGER.public),)
     last = a.trusted(3, operators=operators, hubs=hubs, generation=2)
-    took(ledger, last)
+    record_accepted(ledger, last)
     disk = data.draw(st.permutations([*HISTORY[1:], *NEWER[1:]]))
     again = a.empty_ledger()
     for each in (HISTORY[0], NEWER[0], a.signed(last), *disk, *disk, *disk, *disk):

@@ -9,7 +9,7 @@ from edge.documents import KeySet
 from edge.trust import Head, Ledger
 from edge.trust.ledger import root_fingerprint
 from tests.support import builders as a
-from tests.support.trials import took
+from tests.support.verification import record_accepted
 
 N1, N2 = a.Device("n1"), a.Device("n2")
 
@@ -40,9 +40,9 @@ def test_the_owner_is_the_scope_of_the_newest_document():
     ledger.heads["deployment/db"] = Head(counter=(3,), digest="")
     assert ledger.owner("deployment/web") is None
     assert ledger.owner("deployment/db") is None
-    took(ledger, a.deployment())
+    record_accepted(ledger, a.deployment())
     assert ledger.owner("deployment/web") == ""
-    took(ledger, a.deployment("web", 2, scope="seven"))
+    record_accepted(ledger, a.deployment("web", 2, scope="seven"))
     assert ledger.owner("deployment/web") == "seven"
 
 
@@ -55,47 +55,49 @@ def test_finds_members_by_name():
 
 def test_a_device_is_revoked_by_id_or_by_voucher():
     assert not enrolled_ledger().is_revoked(N1.id)
-    ledger = took(enrolled_ledger(), a.revocation(devices=(N2.id,)))
+    ledger = record_accepted(enrolled_ledger(), a.revocation(devices=(N2.id,)))
     assert ledger.is_revoked(N2.id)
     assert not ledger.is_revoked(N1.id)
-    assert took(enrolled_ledger(), a.revocation(vouchers=("v1",))).is_revoked(N1.id)
+    assert record_accepted(enrolled_ledger(), a.revocation(vouchers=("v1",))).is_revoked(N1.id)
 
 
 def test_voucher_uses_are_counted_per_device():
-    assert took(enrolled_ledger(), a.member(N1, 2)).uses == {"v1": {N1.id}}
+    assert record_accepted(enrolled_ledger(), a.member(N1, 2)).uses == {"v1": {N1.id}}
 
 
 def test_remembers_former_operators_and_hubs():
     """Their documents must still verify on replay."""
     ledger = enrolled_ledger()
     new = a.hub_site(key=a.STRANGER.public)
-    took(ledger, a.trusted(2, operators=(a.operator("new"),), hubs=(new,)))
+    record_accepted(ledger, a.trusted(2, operators=(a.operator("new"),), hubs=(new,)))
     assert set(ledger.operators) == {a.OPERATOR.public, a.signing_key("new").public}
     assert ledger.hubs == {a.HUB.public, a.STRANGER.public}
 
 
 def test_indexes_secrets_by_name_and_recipient():
-    ledger = took(enrolled_ledger(), a.secret("web/token", N1, version=4))
+    ledger = record_accepted(enrolled_ledger(), a.secret("web/token", N1, version=4))
     assert ledger.secrets == {"web/token": {N1.id: 4}}
 
 
 def test_indexes_nodes_and_vouchers_by_id():
-    ledger = took(took(enrolled_ledger(), a.node(N1)), a.node(N1, 2, scheduling="drained"))
+    ledger = record_accepted(
+        record_accepted(enrolled_ledger(), a.node(N1)), a.node(N1, 2, scheduling="drained")
+    )
     assert ledger.nodes[N1.id].scheduling == "drained"
     assert ledger.vouchers["v1"] == a.voucher()
 
 
 @pytest.mark.parametrize("late", [1.0, 5.0])
 def test_operator_documents_only_ever_raise_the_time_floor(late):
-    ledger = took(enrolled_ledger(), a.deployment(issued_at=a.NOW + late))
-    took(ledger, a.deployment("web", 2, issued_at=a.NOW - 9))
+    ledger = record_accepted(enrolled_ledger(), a.deployment(issued_at=a.NOW + late))
+    record_accepted(ledger, a.deployment("web", 2, issued_at=a.NOW - 9))
     assert ledger.floor == a.NOW + late
 
 
 def test_hub_and_device_documents_do_not_move_the_time_floor():
-    ledger = took(enrolled_ledger(), a.beacon(at=9e9))
-    took(ledger, a.report(N1, replicas=(a.status("web/web.1", since=9e9),)))
-    took(ledger, a.assignment(N1))
+    ledger = record_accepted(enrolled_ledger(), a.beacon(at=9e9))
+    record_accepted(ledger, a.report(N1, replicas=(a.status("web/web.1", since=9e9),)))
+    record_accepted(ledger, a.assignment(N1))
     assert ledger.floor == a.NOW
 
 
@@ -118,14 +120,14 @@ def test_a_devices_plan_follows_its_current_site():
     ledger = enrolled_ledger(me=N1.id)
     assert (ledger.site_of(N1.id), ledger.site_of("x")) == ("home", "")
     here = a.plan(N1)
-    assert took(ledger, here).plan == here
-    took(ledger, a.node(N1, site="vault"))
+    assert record_accepted(ledger, here).plan == here
+    record_accepted(ledger, a.node(N1, site="vault"))
     assert ledger.plans == {"home": here}
     assert (ledger.site_of(N1.id), enrolled_ledger(me=N1.id).plan) == ("vault", None)
 
 
 def test_indexes_voters_by_site():
-    assert took(enrolled_ledger(), a.voters(N1)).voters == {"home": a.voters(N1)}
+    assert record_accepted(enrolled_ledger(), a.voters(N1)).voters == {"home": a.voters(N1)}
 
 
 def test_a_ledger_without_a_device_keeps_no_assignment():

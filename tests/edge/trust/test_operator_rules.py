@@ -5,7 +5,7 @@ import pytest
 from edge.documents import Scope
 from edge.trust import Ledger
 from tests.support import builders as a
-from tests.support.trials import judged, reason, took
+from tests.support.verification import reason, record_accepted, sign_and_verify
 
 N1, N2 = a.Device("n1"), a.Device("n2")
 SEVEN, EIGHT = a.signing_key("seven"), a.signing_key("eight")
@@ -72,22 +72,22 @@ def test_rejects_an_expired_operator(document):
 
 @pytest.mark.parametrize("document", EACH, ids=ids)
 def test_rejects_a_removed_operator(document):
-    ledger = took(fleet(), a.trusted(2, operators=(a.operator("seven"),)))
+    ledger = record_accepted(fleet(), a.trusted(2, operators=(a.operator("seven"),)))
     assert reason(document, ledger, a.OPERATOR) == "not-authorised"
 
 
 def test_the_message_says_that_the_operator_was_removed():
-    ledger = took(fleet(), a.trusted(2, operators=(a.operator("seven"),)))
-    refused = judged(a.voucher("v9"), ledger, a.OPERATOR)
+    ledger = record_accepted(fleet(), a.trusted(2, operators=(a.operator("seven"),)))
+    refused = sign_and_verify(a.voucher("v9"), ledger, a.OPERATOR)
     assert refused.problem == "root removed the operator who signed"
 
 
 @pytest.mark.parametrize("document", EACH, ids=ids)
 def test_a_removed_operators_documents_stay_known_and_replay(document):
-    ledger = took(fleet(), document)
-    took(ledger, a.trusted(2, operators=(a.operator("seven"),)))
+    ledger = record_accepted(fleet(), document)
+    record_accepted(ledger, a.trusted(2, operators=(a.operator("seven"),)))
     assert reason(document, ledger) == "known"
-    again = took(fleet(), a.trusted(2, operators=(a.operator("seven"),)))
+    again = record_accepted(fleet(), a.trusted(2, operators=(a.operator("seven"),)))
     assert reason(document, again, now=None) == "accepted"
 
 
@@ -134,21 +134,21 @@ def test_two_scopes_do_not_add_up():
 @pytest.mark.parametrize("scope", ["", "eight"])
 def test_a_scope_cannot_take_over_another_scopes_deployment(scope):
     owned = limited(site="store-8", scope=scope)
-    ledger = took(fleet(), owned, a.OPERATOR)
+    ledger = record_accepted(fleet(), owned, a.OPERATOR)
     assert reason(limited(2, scope="seven"), ledger, SEVEN) == "out-of-scope"
     assert reason(a.tombstone(scope="seven"), ledger, SEVEN) == "out-of-scope"
 
 
 def test_a_deleted_deployments_name_stays_with_its_scope():
-    ledger = took(fleet(), limited(site="store-8", scope="eight"), EIGHT)
-    took(ledger, a.tombstone(scope="eight"), EIGHT)
+    ledger = record_accepted(fleet(), limited(site="store-8", scope="eight"), EIGHT)
+    record_accepted(ledger, a.tombstone(scope="eight"), EIGHT)
     assert reason(limited(3, scope="seven"), ledger, SEVEN) == "out-of-scope"
     assert reason(limited(3, site="store-8", scope="eight"), ledger, EIGHT) == "accepted"
 
 
 def test_an_unscoped_operator_may_transfer_a_deployment():
-    ledger = took(fleet(), limited(scope="eight"), a.OPERATOR)
-    took(ledger, limited(2, scope="seven"), a.OPERATOR)
+    ledger = record_accepted(fleet(), limited(scope="eight"), a.OPERATOR)
+    record_accepted(ledger, limited(2, scope="seven"), a.OPERATOR)
     assert reason(limited(3, scope="seven"), ledger, SEVEN) == "accepted"
 
 
@@ -173,7 +173,7 @@ def test_rejects_duplicate_workload_names():
 
 
 def test_at_threshold_two_both_scopes_must_cover_the_deployment():
-    ledger = took(fleet(), a.trusted(2, operators=OPERATORS, operator_threshold=2))
+    ledger = record_accepted(fleet(), a.trusted(2, operators=OPERATORS, operator_threshold=2))
     assert reason(a.deployment(), ledger) == "not-authorised"
     assert reason(a.deployment(), ledger, a.OPERATOR, SEVEN) == "out-of-scope"
     inside = limited(scope="seven")
@@ -204,7 +204,7 @@ def test_a_scope_cannot_move_a_device_in_or_out(document):
 
 
 def test_a_scope_loses_a_device_that_was_moved_away():
-    ledger = took(fleet(), node(N1, site="store-8"))
+    ledger = record_accepted(fleet(), node(N1, site="store-8"))
     assert reason(node(N1, 2, scope="seven"), ledger, SEVEN) == "out-of-scope"
 
 
@@ -228,10 +228,10 @@ def test_an_approval_must_match_the_members_digest_and_name(changes):
 
 
 def test_an_approval_stays_known_after_a_member_update():
-    ledger = took(fleet(), node(N1))
-    took(ledger, a.member(N1, 2, voucher="v7"))
+    ledger = record_accepted(fleet(), node(N1))
+    record_accepted(ledger, a.member(N1, 2, voucher="v7"))
     assert reason(node(N1), ledger) == "known"
-    restarted = took(fleet(), a.member(N1, 2, voucher="v7"))
+    restarted = record_accepted(fleet(), a.member(N1, 2, voucher="v7"))
     assert reason(node(N1), restarted, now=None) == "accepted"
 
 
@@ -254,7 +254,7 @@ def test_a_device_checks_only_the_new_state_of_a_neighbours_approval():
 
 
 def test_a_neighbours_approval_may_name_an_earlier_member_version():
-    ledger = took(fleet(me=N1.id), a.member(N2, 2, voucher="v8"))
+    ledger = record_accepted(fleet(me=N1.id), a.member(N2, 2, voucher="v8"))
     assert reason(node(N2), ledger) == "accepted"
 
 
@@ -287,13 +287,13 @@ def test_a_scope_may_set_maintenance_for_its_sites():
     assert reason(mine, fleet(), SEVEN) == "accepted"
     assert reason(mine, fleet(), EIGHT) == "out-of-scope"
     assert reason(a.maintenance(site="store-7"), fleet(), SEVEN) == "out-of-scope"
-    quiet = took(fleet(), a.maintenance()).quiet
+    quiet = record_accepted(fleet(), a.maintenance()).quiet
     assert (quiet(a.NOW), quiet(a.NOW + 7200)) == ({"home": a.NOW + 7200}, {})
 
 
 def test_one_voter_may_change_per_version():
     """So that the majorities of consecutive versions overlap."""
-    ledger = took(fleet(), at_7(N1, N2))
+    ledger = record_accepted(fleet(), at_7(N1, N2))
     third = a.Device("n3")
     assert reason(at_7(N1, N2, third, version=2), ledger) == "accepted"
     assert reason(at_7(N1, version=2), ledger) == "accepted"
@@ -304,7 +304,7 @@ def test_one_voter_may_change_per_version():
 
 def test_each_missed_version_allows_one_more_voter_change():
     """Otherwise a device that was offline could never catch up."""
-    ledger = took(fleet(), at_7(N1, N2))
+    ledger = record_accepted(fleet(), at_7(N1, N2))
     third, fourth = a.Device("n3"), a.Device("n4")
     assert reason(at_7(N1, third, version=3), ledger) == "accepted"
     assert reason(at_7(third, fourth, version=3), ledger) == "out-of-limits"
@@ -358,7 +358,7 @@ def test_rejects_a_voucher_with_an_empty_window():
 
 
 def test_a_voucher_never_changes():
-    ledger = took(fleet(), a.voucher())
+    ledger = record_accepted(fleet(), a.voucher())
     assert reason(a.voucher(uses=9), ledger) == "conflict"
 
 
@@ -373,13 +373,13 @@ def test_only_an_unscoped_operator_may_revoke():
     "later", [{}, {"devices": ("d-2",)}, {"devices": ("d-1",)}, {"vouchers": ("v1",)}]
 )
 def test_a_revocation_may_not_drop_entries(later):
-    ledger = took(fleet(), a.revocation(devices=("d-1",), vouchers=("v1",)))
+    ledger = record_accepted(fleet(), a.revocation(devices=("d-1",), vouchers=("v1",)))
     assert reason(a.revocation(2, **later), ledger) == "rolled-back"
 
 
 def test_a_revocation_may_add_entries():
     first = a.revocation(devices=("d-1",))
-    ledger = took(fleet(), a.revocation(2, devices=("d-1", "d-2"), vouchers=("v1",)))
+    ledger = record_accepted(fleet(), a.revocation(2, devices=("d-1", "d-2"), vouchers=("v1",)))
     assert reason(first, ledger) == "rolled-back"
     more = a.revocation(3, devices=("d-1", "d-2", "d-3"), vouchers=("v1",))
     assert reason(more, ledger) == "accepted"
@@ -396,7 +396,7 @@ def secret(name="web/token", device=N1, version=1, scope=""):
 
 def test_a_scope_may_seal_secrets_for_its_own_or_unknown_deployments():
     """A secret may arrive before its deployment."""
-    ledger = took(fleet(), limited(scope="seven"), SEVEN)
+    ledger = record_accepted(fleet(), limited(scope="seven"), SEVEN)
     assert reason(secret(scope="seven"), ledger, SEVEN) == "accepted"
     assert reason(secret(scope="seven"), fleet(), SEVEN) == "accepted"
 
@@ -405,12 +405,12 @@ def test_a_scope_may_seal_secrets_for_its_own_or_unknown_deployments():
 @pytest.mark.parametrize("signed_as", ["", "seven", "eight"])
 def test_a_scope_cannot_add_a_secret_to_another_scopes_deployment(owner, signed_as):
     deployment = limited(site="store-8", scope=owner)
-    ledger = took(fleet(), deployment, a.OPERATOR)
+    ledger = record_accepted(fleet(), deployment, a.OPERATOR)
     assert reason(secret(scope=signed_as), ledger, SEVEN) == "out-of-scope"
 
 
 def test_a_scope_cannot_replace_another_scopes_secret():
-    ledger = took(fleet(), secret(scope="eight"), EIGHT)
+    ledger = record_accepted(fleet(), secret(scope="eight"), EIGHT)
     assert reason(secret(version=2, scope="seven"), ledger, SEVEN) == "out-of-scope"
 
 
@@ -420,5 +420,5 @@ def test_a_device_accepts_only_its_own_secrets():
 
 
 def test_an_out_of_scope_message_names_the_workload():
-    verdict = judged(limited(site="store-8", scope="seven"), fleet(), SEVEN)
+    verdict = sign_and_verify(limited(site="store-8", scope="seven"), fleet(), SEVEN)
     assert "'web'" in getattr(verdict, "problem", "")

@@ -5,7 +5,7 @@ import pytest
 from edge.rollout.shapes import Limit, Wave, Window
 from edge.trust import Refused
 from tests.support import builders as a
-from tests.support.trials import judged, reason
+from tests.support.verification import reason, sign_and_verify
 
 FLEET = (a.signed(a.trusted()),)
 
@@ -20,7 +20,7 @@ FLEET = (a.signed(a.trusted()),)
     ],
 )
 def test_rejects_a_rollout_that_could_never_finish(changes, expected):
-    verdict = judged(
+    verdict = sign_and_verify(
         a.deployment(version=2, rollout=a.rollout(**changes), fallback=1), a.ledger_of(FLEET)
     )
     assert isinstance(verdict, Refused)

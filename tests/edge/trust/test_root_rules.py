@@ -6,7 +6,7 @@ from edge.documents import KeySet, Scope
 from edge.trust import Known, judge
 from edge.trust.versions import VERSION_JUMP_MAX
 from tests.support import builders as a
-from tests.support.trials import judged, reason, took
+from tests.support.verification import reason, record_accepted, sign_and_verify
 
 ROOTS = [a.signing_key(f"root {i}") for i in range(4)]
 STORE_7 = Scope(name="store-7", sites=("store-7",))
@@ -19,7 +19,7 @@ def keys(*who, threshold=1) -> KeySet:
 
 def founded(**changes):
     """Return a ledger that accepted the first trust document."""
-    return took(a.empty_ledger(), a.trusted(1, **changes))
+    return record_accepted(a.empty_ledger(), a.trusted(1, **changes))
 
 
 def test_accepts_a_first_trust_document_that_matches_the_anchor():
@@ -43,7 +43,7 @@ def test_root_rotation_needs_the_old_and_the_new_keys(signers):
 
 
 def test_a_replaced_root_key_no_longer_counts():
-    ledger = took(founded(), a.trusted(2, root=keys(ROOTS[0])), a.ROOT, ROOTS[0])
+    ledger = record_accepted(founded(), a.trusted(2, root=keys(ROOTS[0])), a.ROOT, ROOTS[0])
     assert reason(a.trusted(3), ledger, a.ROOT) == "not-authorised"
     again = a.trusted(3, root=keys(ROOTS[0]))
     assert reason(again, ledger, a.ROOT) == "not-authorised"
@@ -51,7 +51,9 @@ def test_a_replaced_root_key_no_longer_counts():
 
 
 def test_thresholds_count_distinct_keys():
-    two = took(founded(), a.trusted(2, root=keys(*ROOTS[:3], threshold=2)), a.ROOT, *ROOTS[:2])
+    two = record_accepted(
+        founded(), a.trusted(2, root=keys(*ROOTS[:3], threshold=2)), a.ROOT, *ROOTS[:2]
+    )
     third = a.trusted(3, root=keys(*ROOTS[:3], threshold=2))
     assert reason(third, two, ROOTS[0], ROOTS[0]) == "not-authorised"
     assert reason(third, two, ROOTS[0], a.ROOT) == "not-authorised"
@@ -62,7 +64,7 @@ def test_four_root_keys_can_be_rotated_at_once():
     """The largest threshold needs eight signatures, the limit of an envelope."""
     new = [a.signing_key(f"new root {i}") for i in range(4)]
     all_four = a.trusted(2, root=keys(*ROOTS, threshold=4))
-    ledger = took(founded(), all_four, a.ROOT, *ROOTS)
+    ledger = record_accepted(founded(), all_four, a.ROOT, *ROOTS)
     handed = a.trusted(3, root=keys(*new, threshold=4))
     assert reason(handed, ledger, *ROOTS, *new) == "accepted"
     assert reason(handed, ledger, *ROOTS, *new[:3]) == "not-authorised"
@@ -136,18 +138,18 @@ def test_rejects_a_document_dated_after_all_its_operators_expire():
     """It would raise the time floor so far that no operator could sign."""
     in_2100 = a.trusted(2, issued_at=4.1e9)
     assert reason(in_2100, founded(), now=4.1e9) == "expired"
-    device = took(a.empty_ledger(me="d-1"), a.trusted())
+    device = record_accepted(a.empty_ledger(me="d-1"), a.trusted())
     assert reason(in_2100, device, now=0.0) == "expired"
 
 
 def test_root_can_remove_all_operators_and_add_them_again():
-    ledger = took(founded(), a.trusted(2, operators=()))
+    ledger = record_accepted(founded(), a.trusted(2, operators=()))
     assert reason(a.deployment(), ledger) == "not-authorised"
     assert reason(a.trusted(3), ledger) == "accepted"
 
 
 def test_rejects_an_older_trust_document():
-    ledger = took(founded(), a.trusted(3, operators=()))
+    ledger = record_accepted(founded(), a.trusted(3, operators=()))
     assert reason(a.trusted(2), ledger) == "rolled-back"
     assert reason(a.trusted(3), ledger) == "conflict"
 
@@ -156,4 +158,4 @@ def test_the_current_trust_document_is_known():
     """Retained messages arrive at every connection."""
     assert judge(a.signed(a.trusted()), founded(), a.NOW) is not None
     assert reason(a.trusted(), founded()) == "known"
-    assert isinstance(judged(a.trusted(), founded()), Known)
+    assert isinstance(sign_and_verify(a.trusted(), founded()), Known)

@@ -10,7 +10,7 @@ from edge.documents import Scope, SecretValue
 from edge.errors import TrustError
 from edge.trust import Head, doubt, open_secret, withheld
 from tests.support import builders as a
-from tests.support.trials import took
+from tests.support.verification import record_accepted
 
 N1, N2 = a.Device("n1"), a.Device("n2")
 NAME = "web/token"
@@ -96,7 +96,7 @@ def test_invalid_base64_is_malformed(text):
 
 def test_a_removed_operators_secret_still_opens():
     """It was accepted when it was new; a reboot must not take it away."""
-    ledger = took(fleet_ledger(), a.trusted(3, operators=(SEVEN,)))
+    ledger = record_accepted(fleet_ledger(), a.trusted(3, operators=(SEVEN,)))
     assert opens(a.secret(NAME, N1), ledger)
 
 
@@ -136,12 +136,12 @@ def test_an_unapproved_member_may_not_receive_secrets():
 
 def test_new_keys_need_a_new_approval():
     """Otherwise a thief could have secrets sealed to a key of their own."""
-    ledger = took(fleet_ledger(a.signed(a.node(N1))), a.member(N1, 2))
+    ledger = record_accepted(fleet_ledger(a.signed(a.node(N1))), a.member(N1, 2))
     assert withheld_for(ledger) == "wrong-member"
 
 
 def test_a_revoked_device_may_not_receive_secrets():
-    ledger = took(fleet_ledger(a.signed(a.node(N1))), a.revocation(devices=(N1.id,)))
+    ledger = record_accepted(fleet_ledger(a.signed(a.node(N1))), a.revocation(devices=(N1.id,)))
     assert withheld_for(ledger) == "revoked"
 
 
@@ -161,7 +161,7 @@ def test_a_scoped_approval_does_not_cancel_a_wider_one():
 
 
 def test_an_approval_ends_when_its_operator_is_removed():
-    ledger = took(fleet_ledger(a.signed(a.node(N1))), a.trusted(3, operators=(SEVEN,)))
+    ledger = record_accepted(fleet_ledger(a.signed(a.node(N1))), a.trusted(3, operators=(SEVEN,)))
     assert withheld_for(ledger) == "wrong-member"
 
 

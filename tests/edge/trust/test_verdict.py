@@ -5,7 +5,7 @@ import typing
 from edge.trust import verdict
 from edge.trust.verdict import Refused
 from tests.support import builders as a
-from tests.support.trials import judged
+from tests.support.verification import sign_and_verify
 
 
 def test_reason_codes_are_unique_lower_case_words():
@@ -15,6 +15,6 @@ def test_reason_codes_are_unique_lower_case_words():
 
 
 def test_a_rejection_names_the_document_kind():
-    verdict_on = judged(a.deployment(), a.ledger_of([a.signed(a.trusted())]), a.HUB)
+    verdict_on = sign_and_verify(a.deployment(), a.ledger_of([a.signed(a.trusted())]), a.HUB)
     assert isinstance(verdict_on, Refused)
     assert (verdict_on.kind, verdict_on.reason) == ("deployment", "not-authorised")

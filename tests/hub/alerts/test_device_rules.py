@@ -12,7 +12,7 @@ from hub.intake import decision
 from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
-from tests.support.fleets import heard
+from tests.support.fleets import received_report
 
 N1, N2 = Device("n1"), Device("n2")
 Rule = Callable[[AlertInput], Iterator[AlertFinding]]
@@ -25,7 +25,7 @@ def hub(*documents: bytes, **changes: Any) -> HubState:
         verdict = builders.trust.judge(each, state.ledger, NOW)
         assert isinstance(verdict, builders.trust.Accepted)
         state.add_document(verdict)
-    state.reports = {N1.id: heard(N1, **changes), N2.id: heard(N2)}
+    state.reports = {N1.id: received_report(N1, **changes), N2.id: received_report(N2)}
     decided = decision.decide(state, NOW)
     documents_signed = [decision.sign_document(each, HUB) for each in decided.documents]
     decision.apply(state, decided, documents_signed)
@@ -50,7 +50,7 @@ def test_finds_an_unreachable_device_whose_replicas_run_nowhere() -> None:
     (offline,) = findings(device_rules.check_devices_down, state)
     assert offline.text == "n1 is unreachable, and no other device runs web/web.1"
     lost = Neighbour(device=N1.id, name="n1", state="dead")
-    state.reports[N2.id] = heard(N2, neighbours=(lost,))
+    state.reports[N2.id] = received_report(N2, neighbours=(lost,))
     (dead,) = findings(device_rules.check_devices_down, state)
     assert dead.text == "n1 is dead, and no other device runs web/web.1"
     assert dead.delay < offline.delay
@@ -62,7 +62,7 @@ def test_ignores_an_unreachable_device_whose_replicas_moved() -> None:
     assert not findings(device_rules.check_devices_down, state)
     disconnect(state, N1)
     state.presence[N2.id] = Presence(is_online=True, at=NOW)
-    state.reports[N2.id] = heard(N2, replicas=(builders.status("web/web.1"),))
+    state.reports[N2.id] = received_report(N2, replicas=(builders.status("web/web.1"),))
     assert not findings(device_rules.check_devices_down, state)
 
 

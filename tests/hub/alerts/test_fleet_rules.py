@@ -8,9 +8,9 @@ from hub.fleet.devices import Presence
 from hub.keys.enrolment import IssuedCertificate
 from hub.store.state import HubState
 from tests.hub.alerts.test_device_rules import N1, findings, hub
-from tests.support import builders, staged
+from tests.support import builders, rollout_hub
 from tests.support.builders import NOW, signed
-from tests.support.staged import N2
+from tests.support.rollout_hub import N2
 
 
 def issued(subject: str, left: float) -> IssuedCertificate:
@@ -57,25 +57,25 @@ def test_finds_an_expiring_operator_key() -> None:
     assert finding.text == "the key of operator operator expires in 25 days"
 
 
-def stuck(fleet: staged.Hub, **changes: Any) -> list[str]:
+def stuck(fleet: rollout_hub.Hub, **changes: Any) -> list[str]:
     """Return the texts of the rollout findings."""
     rollouts = fleet.decide().rollout_states
     return [e.text for e in findings(fleet_rules.check_rollouts, fleet.state, rollouts=rollouts)]
 
 
 def test_finds_a_failed_rollout_with_its_reason() -> None:
-    fleet = staged.opened()
+    fleet = rollout_hub.past_canary()
     fleet.run(2, N2)
     assert stuck(fleet) == []
-    fleet.fail(2, staged.N3)
+    fleet.fail(2, rollout_hub.N3)
     fleet.decide()
-    fleet.run(1, staged.N1, N2)
+    fleet.run(1, rollout_hub.N1, N2)
     (text,) = stuck(fleet)
     assert text.startswith("revision 2 of web failed and was rolled back: web/web@n3")
 
 
 def test_rollout_paused_by_an_operator_is_not_stuck() -> None:
-    fleet = staged.opened()
+    fleet = rollout_hub.past_canary()
     fleet.take(builders.control(target=2))
     assert stuck(fleet) == []
 

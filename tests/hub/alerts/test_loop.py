@@ -15,18 +15,18 @@ from hub.alerts.loop import (
 from hub.fleet.devices import Presence
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
-from tests.support import builders, desks, figures
+from tests.support import builders, metric_samples, offline_hub
 from tests.support.builders import Device, signed
-from tests.support.desks import Clock
+from tests.support.offline_hub import Clock
 
 N1 = Device("n1")
 
 
 async def prepare(writer: StateWriter) -> None:
     """Set up a fleet whose only device has a replica and is offline."""
-    await desks.founded(writer, N1)
-    desks.report(writer, N1)
-    await desks.post(writer, signed(builders.deployment()))
+    await offline_hub.adopt_and_enrol(writer, N1)
+    offline_hub.report(writer, N1)
+    await offline_hub.post(writer, signed(builders.deployment()))
     writer.state.presence[N1.id] = Presence(is_online=False, at=writer.clock())
 
 
@@ -39,8 +39,8 @@ async def evaluate_for(evaluator: AlertEvaluator, clock: Clock, seconds: float) 
 
 async def test_alert_survives_a_restart_and_is_emitted_once(tmp_path: Path) -> None:
     clock = Clock()
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path, clock) as writer:
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
         await prepare(writer)
         evaluator = AlertEvaluator(writer=writer)
         evaluator.load()
@@ -51,7 +51,7 @@ async def test_alert_survives_a_restart_and_is_emitted_once(tmp_path: Path) -> N
         assert event.text.startswith("device-gone began: n1 is unreachable")
         assert (event.node, event.site) == ("n1", "home")
         await writer.flush()
-    async with desks.open_desk(tmp_path, clock) as writer:
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
         writer.state.presence[N1.id] = Presence(is_online=False, at=writer.clock())
         evaluator = AlertEvaluator(writer=writer)
         evaluator.load()
@@ -63,8 +63,8 @@ async def test_alert_survives_a_restart_and_is_emitted_once(tmp_path: Path) -> N
 
 async def test_waits_for_the_startup_grace_period(tmp_path: Path) -> None:
     clock = Clock()
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path, clock) as writer:
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
         await prepare(writer)
         for since in (math.inf, clock.now):
             writer.state.subscribed_since = since
@@ -73,10 +73,10 @@ async def test_waits_for_the_startup_grace_period(tmp_path: Path) -> None:
 
 
 async def test_corrupt_stored_alerts_are_reset_and_reported(tmp_path: Path) -> None:
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as writer:
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
         await writer.database.commit(WriteBatch(meta={ALERTS_KEY: '{"open": 7}'}))
-    async with desks.open_desk(tmp_path) as writer:
+    async with offline_hub.open_writer(tmp_path) as writer:
         AlertEvaluator(writer=writer).load()
         assert writer.alerts.alerts == ()
         assert [each.kind for each in writer.backlog.events] == ["damaged"]
@@ -84,10 +84,10 @@ async def test_corrupt_stored_alerts_are_reset_and_reported(tmp_path: Path) -> N
 
 async def test_maintenance_defers_new_alerts(tmp_path: Path) -> None:
     clock = Clock()
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path, clock) as writer:
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
         await prepare(writer)
-        await desks.post(writer, signed(builders.maintenance(until=clock.now + 1800)))
+        await offline_hub.post(writer, signed(builders.maintenance(until=clock.now + 1800)))
         evaluator = AlertEvaluator(writer=writer)
         evaluator.load()
         await evaluate_for(evaluator, clock, 1800)
@@ -98,12 +98,14 @@ async def test_maintenance_defers_new_alerts(tmp_path: Path) -> None:
 
 async def test_clock_skew_comes_from_the_device_metrics(tmp_path: Path) -> None:
     clock = Clock()
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path, clock) as writer:
-        await desks.founded(writer, N1)
-        desks.report(writer, N1)
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1)
         writer.history.record(
-            "n1", figures.told({CLOCK_OFFSET_METRIC: 3600.0}, clock.now), clock.now
+            "n1",
+            metric_samples.metrics_message({CLOCK_OFFSET_METRIC: 3600.0}, clock.now),
+            clock.now,
         )
         evaluator = AlertEvaluator(writer=writer)
         evaluator.load()

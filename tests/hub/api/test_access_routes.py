@@ -8,8 +8,8 @@ from edge.trust import Ledger
 from hub.api.routes import Api, ApiInfo
 from hub.intake.writer import StateWriter
 from hub.keys import links
-from tests.support import builders, desks
-from tests.support.asgi import Answer
+from tests.support import builders, offline_hub
+from tests.support.asgi import AsgiResponse
 from tests.support.operators import Operator
 
 DASHBOARD_URL = "https://fleet.example.org"
@@ -26,13 +26,13 @@ async def operator(writer: StateWriter, at: str = DASHBOARD_URL) -> Operator:
 @pytest.fixture
 async def client(tmp_path: Path) -> AsyncIterator[Operator]:
     """An operator, logged in."""
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as writer:
-        await desks.founded(writer)
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
+        await offline_hub.adopt_and_enrol(writer)
         yield await operator(writer)
 
 
-def problem(answer: Answer) -> tuple[int, str]:
+def problem(answer: AsgiResponse) -> tuple[int, str]:
     """Return the status and reason of an error response."""
     return answer.status, answer.json["error"]["reason"]
 
@@ -54,7 +54,7 @@ async def test_creates_lists_and_revokes_a_link(client: Operator) -> None:
 
 async def test_links_survive_a_restart(client: Operator, tmp_path: Path) -> None:
     await client.ask("POST", "/v1/links", LINK_REQUEST)
-    async with desks.open_desk(tmp_path) as again:
+    async with offline_hub.open_writer(tmp_path) as again:
         assert [each.name for each in links.parse(again.get_meta(links.LINKS_KEY))] == ["kitchen"]
 
 
@@ -90,8 +90,8 @@ def test_no_link_is_valid_before_the_hub_is_adopted() -> None:
 async def set_scope(writer: StateWriter, version: int, scope: Scope) -> Operator:
     """Have root give the operator bob a scope, and log bob in."""
     operators = (builders.operator(), builders.operator("bob", scope=scope))
-    trust = desks.trust_for(writer.identity, version, operators=operators)
-    assert (await desks.post(writer, builders.signed(trust))).status == 200
+    trust = offline_hub.trust_for(writer.identity, version, operators=operators)
+    assert (await offline_hub.post(writer, builders.signed(trust))).status == 200
     bob = await operator(writer)
     await bob.log_in(builders.signing_key("bob"))
     return bob

@@ -8,7 +8,7 @@ from hub.api.routes import Api, ApiInfo
 from hub.broker import access
 from hub.intake.writer import StateWriter
 from hub.keys import viewers
-from tests.support import builders, desks
+from tests.support import builders, offline_hub
 from tests.support.builders import DAY, NOW, signed
 from tests.support.operators import Operator
 
@@ -18,9 +18,9 @@ OWNER, ANNA, BOB = map(builders.operator, ("operator", "anna", "bob"))
 @pytest.fixture
 async def writer(tmp_path: Path) -> AsyncIterator[StateWriter]:
     """A hub with three unscoped operators."""
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as writer:
-        await desks.founded(writer)
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
+        await offline_hub.adopt_and_enrol(writer)
         await set_operators(writer, OWNER, ANNA, BOB)
         yield writer
 
@@ -28,8 +28,8 @@ async def writer(tmp_path: Path) -> AsyncIterator[StateWriter]:
 async def set_operators(writer: StateWriter, *operators) -> None:
     """Have root sign the next trust document."""
     version = writer.state.ledger.trust.version + 1
-    trust = desks.trust_for(writer.identity, version, operators=operators)
-    assert (await desks.post(writer, signed(trust))).status == 200
+    trust = offline_hub.trust_for(writer.identity, version, operators=operators)
+    assert (await offline_hub.post(writer, signed(trust))).status == 200
 
 
 async def request(writer: StateWriter, operator: str, serial: int) -> int:
@@ -37,7 +37,7 @@ async def request(writer: StateWriter, operator: str, serial: int) -> int:
     key = builders.signing_key(f"wall-{serial}").public
     document = CertificateRequest(fleet=builders.FLEET, subject="view.wall", key=key, serial=serial)
     envelope = signed(document, builders.signing_key(operator))
-    return (await desks.post(writer, envelope)).status
+    return (await offline_hub.post(writer, envelope)).status
 
 
 async def logged_in(writer: StateWriter) -> Operator:
@@ -60,7 +60,7 @@ async def test_a_replaced_certificate_ends_with_its_own_operator(writer, tmp_pat
     await request(writer, "anna", 1)
     await request(writer, "bob", 2)
     await request(writer, "operator", 3)
-    async with desks.open_desk(tmp_path) as restarted:
+    async with offline_hub.open_writer(tmp_path) as restarted:
         await set_operators(restarted, OWNER, BOB)
         expected = [(["anna"], True), (["bob"], False), (["operator"], False)]
         assert await listed(restarted) == expected
@@ -80,10 +80,10 @@ async def test_certificates_of_an_earlier_release(writer, tmp_path):
     await request(writer, "anna", 1)
     await request(writer, "bob", 2)
     await writer.update_meta(viewers.SIGNERS, lambda _: "")
-    async with desks.open_desk(tmp_path) as upgraded:
+    async with offline_hub.open_writer(tmp_path) as upgraded:
         assert await listed(upgraded) == [([], False), (["bob"], False)]
         await request(upgraded, "operator", 3)
-    async with desks.open_desk(tmp_path) as restarted:
+    async with offline_hub.open_writer(tmp_path) as restarted:
         await set_operators(restarted, OWNER, BOB)
         expected = [([], True), (["bob"], False), (["operator"], False)]
         assert await listed(restarted) == expected
@@ -96,7 +96,7 @@ async def test_a_revocation_survives_a_restart_and_a_replayed_request(writer, tm
     assert (await client.ask("DELETE", "/v1/certificates/wall")).status == 200
     (event,) = (each for each in writer.backlog.events if each.kind == "access")
     assert (event.subject, event.operator) == ("wall", "operator")
-    async with desks.open_desk(tmp_path, desks.Clock(NOW + 60 * DAY)) as restarted:
+    async with offline_hub.open_writer(tmp_path, offline_hub.Clock(NOW + 60 * DAY)) as restarted:
         assert await request(restarted, "anna", 1) == 403
         assert await listed(restarted) == [(["anna"], True)]
 

@@ -12,7 +12,7 @@ from edge.mqtt.events import MqttMessage
 from edge.remote import frames
 from edge.remote.frames import CallFrame
 from hub.api.routes import Api, ApiInfo
-from tests.support import asgi, desks
+from tests.support import asgi, offline_hub
 from tests.support.builders import FLEET, OPERATOR, Device
 
 N1 = Device("n1")
@@ -25,10 +25,10 @@ CURRENT_SCHEMAS = schemas.encode_capabilities(schemas.newest_schema())
 @pytest.fixture
 async def writer(tmp_path):
     """A hub that has a report from n1."""
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as opened:
-        await desks.founded(opened, N1)
-        desks.report(opened, N1, schemas=CURRENT_SCHEMAS)
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as opened:
+        await offline_hub.adopt_and_enrol(opened, N1)
+        offline_hub.report(opened, N1, schemas=CURRENT_SCHEMAS)
         yield opened
 
 
@@ -36,15 +36,15 @@ async def writer(tmp_path):
 async def ask(writer):
     """A function that sends a request with an operator session."""
     app = Api(writer, INFO).app
-    nonce = (await asgi.ask(app, "GET", "/v1/challenge")).json["nonce"]
+    nonce = (await asgi.send_request(app, "GET", "/v1/challenge")).json["nonce"]
     answer = Session(fleet=FLEET, nonce=nonce, hub=writer.identity.key.public)
     signed = documents.sign(answer, OPERATOR)
-    token = (await asgi.ask(app, "POST", "/v1/sessions", signed)).json["token"]
+    token = (await asgi.send_request(app, "POST", "/v1/sessions", signed)).json["token"]
 
     async def send(verb, path, *sent, token=token):
         encoded = [base64.b64encode(each).decode() for each in sent]
         body = json.dumps({"frames": encoded}).encode() if sent else b""
-        return await asgi.ask(app, verb, path, body, Authorization=f"Bearer {token}")
+        return await asgi.send_request(app, verb, path, body, Authorization=f"Bearer {token}")
 
     return send
 
@@ -93,7 +93,7 @@ async def test_reports_a_disconnected_device_without_waiting(writer, ask):
 
 async def test_rejects_a_call_to_a_device_that_is_too_old(writer, ask):
     """It would never answer."""
-    desks.report(writer, N1, seq=2, schemas=("4",))
+    offline_hub.report(writer, N1, seq=2, schemas=("4",))
     assert reason(await ask("POST", CALLS_PATH, frame())) == (409, "too-old")
 
 

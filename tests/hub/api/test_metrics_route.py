@@ -5,9 +5,9 @@ import pytest
 
 from hub.api.routes import Api, ApiInfo
 from hub.intake.writer import StateWriter
-from tests.support import asgi, builders, desks
+from tests.support import asgi, builders, offline_hub
 from tests.support.builders import Device, signed
-from tests.support.figures import told
+from tests.support.metric_samples import metrics_message
 
 N1 = Device("n1")
 INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
@@ -16,19 +16,19 @@ INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
 @pytest.fixture
 async def writer(tmp_path: Path) -> AsyncIterator[StateWriter]:
     """A hub with device n1 and a Prometheus token."""
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as opened:
-        await desks.founded(opened, N1)
-        answer = await desks.post(opened, signed(builders.integration()))
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as opened:
+        await offline_hub.adopt_and_enrol(opened, N1)
+        answer = await offline_hub.post(opened, signed(builders.integration()))
         assert answer.status == 200, answer
         yield opened
 
 
 async def test_serves_metrics_for_a_valid_token(writer: StateWriter) -> None:
-    desks.report(writer, N1)
+    offline_hub.report(writer, N1)
     now = writer.clock()
-    writer.history.record("n1", told({"temp_c": 41.5}, now), now)
-    answer = await asgi.ask(
+    writer.history.record("n1", metrics_message({"temp_c": 41.5}, now), now)
+    answer = await asgi.send_request(
         Api(writer, INFO).app, "GET", "/metrics", Authorization="Bearer prometheus"
     )
     assert answer.status == 200
@@ -41,5 +41,5 @@ async def test_serves_metrics_for_a_valid_token(writer: StateWriter) -> None:
 @pytest.mark.parametrize("authorization", ["", "Bearer", "Bearer other", "Basic prometheus"])
 async def test_rejects_a_missing_or_wrong_token(writer: StateWriter, authorization: str) -> None:
     headers = {"Authorization": authorization} if authorization else {}
-    answer = await asgi.ask(Api(writer, INFO).app, "GET", "/metrics", **headers)
+    answer = await asgi.send_request(Api(writer, INFO).app, "GET", "/metrics", **headers)
     assert (answer.status, answer.json["error"]["reason"]) == (401, "no-token")

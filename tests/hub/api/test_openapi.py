@@ -6,7 +6,7 @@ from starlette.routing import Route
 
 from hub.api import openapi
 from hub.api.routes import Api, ApiInfo
-from tests.support import asgi, desks
+from tests.support import asgi, offline_hub
 
 PUBLIC = {
     ("/v1/hub", "get"),
@@ -27,8 +27,8 @@ PUBLIC = {
 @pytest.fixture
 async def routes(tmp_path: Path) -> set[tuple[str, str]]:
     """The path and method of every route that the API serves."""
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as writer:
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
         api = Api(writer, ApiInfo(url="", broker="", version="1"))
         return {
             (route.path, verb.lower())
@@ -79,10 +79,10 @@ def test_the_protocol_page_lists_every_path() -> None:
 
 async def test_all_but_the_public_routes_require_a_session(tmp_path: Path) -> None:
     """The route table controls access, so a wrong entry there would expose fleet data."""
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as writer:
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
         app = Api(writer, ApiInfo(url="", broker="", version="1")).app
         for path, verb in described():
-            response = await asgi.ask(app, verb.upper(), path)
+            response = await asgi.send_request(app, verb.upper(), path)
             is_guarded = response.status == 401 and response.json["error"]["reason"] == "no-session"
             assert is_guarded == ((path, verb) not in PUBLIC), (path, verb)

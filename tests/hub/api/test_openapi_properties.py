@@ -22,10 +22,10 @@ from edge.documents import Session
 from edge.rate_limit import RateLimit
 from hub.api import openapi
 from hub.api.routes import Api, ApiInfo
-from tests.support import asgi, builders, desks
-from tests.support.asgi import Answer
+from tests.support import asgi, builders, offline_hub
+from tests.support.asgi import AsgiResponse
 from tests.support.builders import OPERATOR, Device, signed
-from tests.support.figures import told
+from tests.support.metric_samples import metrics_message
 
 NO_RATE_LIMIT = RateLimit(burst=1e9, per_second=1e9)
 OPERATIONS = [(path, verb) for path, verbs in openapi.PATHS.items() for verb in verbs]
@@ -52,8 +52,8 @@ class Hub:
     app: asgi.Application
     token: str
 
-    def ask(self, verb: str, path: str, body: bytes, headers: dict[str, str]) -> Answer:
-        return self.runner.run(asgi.ask(self.app, verb, path, body, **headers))
+    def ask(self, verb: str, path: str, body: bytes, headers: dict[str, str]) -> AsgiResponse:
+        return self.runner.run(asgi.send_request(self.app, verb, path, body, **headers))
 
 
 @pytest.fixture(scope="module")
@@ -66,20 +66,20 @@ def hub(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hub]:
 
 
 async def _create_hub(folder: Path, runner: asyncio.Runner, stack: AsyncExitStack) -> Hub:
-    desks.make(folder)
-    writer = await stack.enter_async_context(desks.open_desk(folder))
+    offline_hub.init_hub(folder)
+    writer = await stack.enter_async_context(offline_hub.open_writer(folder))
     n1 = Device("n1")
-    await desks.founded(writer, n1)
-    await desks.post(writer, signed(builders.deployment()), signed(builders.integration()))
-    desks.report(writer, n1)
+    await offline_hub.adopt_and_enrol(writer, n1)
+    await offline_hub.post(writer, signed(builders.deployment()), signed(builders.integration()))
+    offline_hub.report(writer, n1)
     now = writer.clock()
-    writer.history.record("n1", told({"cpu_percent": 1.0}, now), now)
+    writer.history.record("n1", metrics_message({"cpu_percent": 1.0}, now), now)
     info = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
     app = Api(writer, info, rate_limit=NO_RATE_LIMIT).app
-    nonce = (await asgi.ask(app, "GET", "/v1/challenge")).json["nonce"]
+    nonce = (await asgi.send_request(app, "GET", "/v1/challenge")).json["nonce"]
     answer = Session(fleet=builders.FLEET, nonce=nonce, hub=writer.identity.key.public)
     body = documents.sign(answer, OPERATOR)
-    opened = await asgi.ask(app, "POST", "/v1/sessions", body)
+    opened = await asgi.send_request(app, "POST", "/v1/sessions", body)
     return Hub(runner=runner, app=app, token=opened.json["token"])
 
 
@@ -109,7 +109,7 @@ def test_every_response_matches_the_description(
     _check(described["responses"][str(response.status)], response)
 
 
-def _check(described: dict[str, Any], response: Answer) -> None:
+def _check(described: dict[str, Any], response: AsgiResponse) -> None:
     """Assert that a response has the documented type for its status."""
     content = described.get("content", {})
     if not content:

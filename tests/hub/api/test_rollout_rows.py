@@ -4,8 +4,8 @@ import pytest
 
 from edge.api.deployments import ControlRow, RolloutRow, SealedTextRow, UnitRow
 from hub.api import rollout_rows
-from tests.support import builders, staged
-from tests.support.staged import LIMITS, N1, N2, N3, Hub, version
+from tests.support import builders, rollout_hub
+from tests.support.rollout_hub import LIMITS, N1, N2, N3, Hub, version
 
 
 def row(hub: Hub, name: str = "web") -> RolloutRow:
@@ -23,7 +23,7 @@ def unit(hub: Hub, node: str) -> UnitRow:
 
 def test_row_has_the_limits_and_progress_of_the_rollout() -> None:
     """Waves are numbered from 1."""
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     actual = row(hub)
     assert (actual.name, actual.version, actual.fallback) == ("web", 2, 1)
     assert actual.strategy == "canary"
@@ -33,7 +33,7 @@ def test_row_has_the_limits_and_progress_of_the_rollout() -> None:
 
 
 def test_lists_devices_that_need_a_signed_order() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     assert row(hub).stranded == ()
     hub.take(builders.revocation(devices=(N1.id,)))
     hub.decide()
@@ -42,7 +42,7 @@ def test_lists_devices_that_need_a_signed_order() -> None:
 
 
 def test_unit_has_its_current_report_and_target_revision() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.run(2, N1, healthy=False, state="starting", reason="probing")
     assert unit(hub, "n1") == UnitRow(
         slot="web/web@n1",
@@ -60,7 +60,7 @@ def test_unit_has_its_current_report_and_target_revision() -> None:
 
 
 def test_failed_unit_has_its_reason_and_sealed_log() -> None:
-    hub = staged.failed()
+    hub = rollout_hub.failed()
     assert row(hub).reason == "web/web@n3 failed at revision 2 on n3: it exits"
     actual = unit(hub, "n3")
     assert (actual.bad, actual.reason, actual.log) == (
@@ -71,14 +71,14 @@ def test_failed_unit_has_its_reason_and_sealed_log() -> None:
 
 
 def test_row_has_the_latest_control_order() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.take(builders.control(version=4, target=2))
     assert row(hub).control == ControlRow(version=4, action="pause", target=2)
 
 
 def test_lists_units_that_are_not_assigned_yet() -> None:
     hub = Hub()
-    more = (staged.EVERYWHERE, builders.workload("extra", every="*"))
+    more = (rollout_hub.EVERYWHERE, builders.workload("extra", every="*"))
     hub.take(version(2, fallback=1, workloads=more))
     hub.decide()
     waiting = [each for each in row(hub).units if each.wanted == 0]
@@ -107,7 +107,7 @@ def test_first_revision_is_done_once_its_health_checks_pass() -> None:
 
 
 def test_phase_is_rolling_before_the_first_decision() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.state.rollout_states = {}
     assert row(hub).phase == "rolling"
 
@@ -119,7 +119,7 @@ def test_unknown_deployment_has_no_rollout() -> None:
 
 
 def test_revisions_are_listed_oldest_first() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.take(builders.tombstone(version=3))
     history = hub.state.cache.history
     actual = rollout_rows.revision_rows(history, "web")

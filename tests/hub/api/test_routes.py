@@ -13,11 +13,11 @@ from hub.api import requests, routes
 from hub.api.routes import Api, ApiInfo
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
-from tests.support import asgi, builders, desks
-from tests.support.asgi import Answer
+from tests.support import asgi, builders, offline_hub
+from tests.support.asgi import AsgiResponse
 from tests.support.builders import OPERATOR, Device, signed
-from tests.support.desks import CODE
-from tests.support.figures import told
+from tests.support.metric_samples import metrics_message
+from tests.support.offline_hub import CODE
 
 N1, N2 = Device("n1"), Device("n2")
 RATE_LIMIT = RateLimit(burst=20, per_second=0)
@@ -50,15 +50,15 @@ class Client:
         self.api = Api(writer, INFO, rate_limit=RATE_LIMIT)
         self.token = ""
 
-    async def get(self, path: str, **headers: str) -> Answer:
+    async def get(self, path: str, **headers: str) -> AsgiResponse:
         if self.token:
             headers = {"Authorization": f"Bearer {self.token}", **headers}
-        return await asgi.ask(self.api.app, "GET", path, **headers)
+        return await asgi.send_request(self.api.app, "GET", path, **headers)
 
-    async def post(self, path: str, body: bytes, **headers: str) -> Answer:
-        return await asgi.ask(self.api.app, "POST", path, body, **headers)
+    async def post(self, path: str, body: bytes, **headers: str) -> AsgiResponse:
+        return await asgi.send_request(self.api.app, "POST", path, body, **headers)
 
-    async def post_documents(self, *envelopes: bytes, **headers: str) -> Answer:
+    async def post_documents(self, *envelopes: bytes, **headers: str) -> AsgiResponse:
         return await self.post("/v1/documents", envelope.bundle(envelopes), **headers)
 
     async def log_in(self, key: SigningKey = OPERATOR) -> None:
@@ -72,20 +72,20 @@ class Client:
 @pytest.fixture
 async def fresh(tmp_path: Path) -> AsyncIterator[Client]:
     """A client of a hub that is not adopted yet."""
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as writer:
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
         yield Client(writer)
 
 
 @pytest.fixture
 async def client(fresh: Client) -> Client:
     """An operator of a hub with n1 and n2, logged in."""
-    await desks.founded(fresh.writer, N1, N2)
+    await offline_hub.adopt_and_enrol(fresh.writer, N1, N2)
     await fresh.log_in()
     return fresh
 
 
-def problem(answer: Answer) -> tuple[int, str]:
+def problem(answer: AsgiResponse) -> tuple[int, str]:
     """Return the status and reason of an error response."""
     return answer.status, answer.json["error"]["reason"]
 
@@ -95,21 +95,21 @@ async def test_hub_info_is_public_before_and_after_adoption(fresh: Client) -> No
     assert (before["adopted"], before["fleet"]) == (False, "")
     assert before["key"] == fresh.writer.identity.key.public
     assert before["ca"].startswith("-----BEGIN CERTIFICATE")
-    await desks.founded(fresh.writer)
+    await offline_hub.adopt_and_enrol(fresh.writer)
     after = (await fresh.get("/v1/hub")).json
     assert (after["adopted"], after["fleet"]) == (True, "shop")
     assert (after["url"], after["broker"]) == ("https://hub:8443", "mqtts://hub")
 
 
 async def test_adoption_requires_the_code_header(fresh: Client) -> None:
-    trust = signed(desks.trust_for(fresh.writer.identity))
+    trust = signed(offline_hub.trust_for(fresh.writer.identity))
     assert (await fresh.post_documents(trust)).status == 403
     assert (await fresh.post_documents(trust, Tutti_Adoption=CODE)).status == 200
 
 
 async def test_trust_documents_are_public(client: Client) -> None:
     """A new device needs them first."""
-    everything = await asgi.ask(client.api.app, "GET", "/v1/trust")
+    everything = await asgi.send_request(client.api.app, "GET", "/v1/trust")
     assert len(envelope.unbundle(everything.body)) == 1
     newer = await client.get("/v1/trust?since=1")
     assert envelope.unbundle(newer.body) == ()
@@ -123,7 +123,7 @@ async def test_private_routes_require_a_session(client: Client) -> None:
             {"Authorization": "Bearer x"},
             {"Authorization": f"Basic {client.token}"},
         ):
-            answer = await asgi.ask(
+            answer = await asgi.send_request(
                 client.api.app, "GET", path, address=f"10.0.1.{number}", **headers
             )
             assert problem(answer) == (401, "no-session"), path
@@ -131,7 +131,7 @@ async def test_private_routes_require_a_session(client: Client) -> None:
 
 
 async def test_wrong_method_gets_an_allow_header(client: Client) -> None:
-    answer = await asgi.ask(client.api.app, "DELETE", "/v1/documents")
+    answer = await asgi.send_request(client.api.app, "DELETE", "/v1/documents")
     assert problem(answer) == (405, "refused")
     assert answer.headers["allow"] == "GET, HEAD, POST"
 
@@ -170,7 +170,9 @@ async def test_nodes_are_paginated_by_name(client: Client) -> None:
 async def test_latest_metrics_are_paginated_and_filtered_by_key(client: Client) -> None:
     """Devices without metrics are listed too."""
     now = client.writer.clock()
-    client.writer.history.record("n1", told({"temp_c": 40.0, "cpu_percent": 3.0}, now), now)
+    client.writer.history.record(
+        "n1", metrics_message({"temp_c": 40.0, "cpu_percent": 3.0}, now), now
+    )
     first = (await client.get("/v1/telemetry?limit=1&keys=temp_c,none")).json
     assert [(each["node"], each["latest"]) for each in first["nodes"]] == [("n1", {"temp_c": 40.0})]
     second = (await client.get(f"/v1/telemetry?after={first['next']}")).json
@@ -180,7 +182,7 @@ async def test_latest_metrics_are_paginated_and_filtered_by_key(client: Client) 
 
 async def deploy(client: Client) -> None:
     """Deploy web to n1."""
-    desks.report(client.writer, N1)
+    offline_hub.report(client.writer, N1)
     assert (await client.post_documents(signed(builders.deployment()))).status == 200
 
 
@@ -207,7 +209,7 @@ async def test_unchanged_response_is_304(client: Client) -> None:
     first = await client.get("/v1/nodes")
     again = await client.get("/v1/nodes", If_None_Match=first.headers["etag"])
     assert (again.status, again.body) == (304, b"")
-    desks.report(client.writer, N1)
+    offline_hub.report(client.writer, N1)
     changed = await client.get("/v1/nodes", If_None_Match=first.headers["etag"])
     assert changed.status == 200
 
@@ -220,13 +222,13 @@ async def test_long_poll_returns_when_a_device_reports(client: Client) -> None:
         poll = tasks.create_task(client.get("/v1/deployments/web?wait=30", If_None_Match=tag))
         await asyncio.sleep(0.01)
         running = builders.status("web/web.1")
-        desks.report(client.writer, N1, 2, replicas=(running,))
+        offline_hub.report(client.writer, N1, 2, replicas=(running,))
     assert poll.result().json["replicas"][0]["healthy"]
 
 
-def names(answer: Answer) -> list[str]:
+def names(answer: AsgiResponse) -> list[str]:
     """Return the names of the documents in a bundle."""
-    opened = (builders.opened(each)[0] for each in envelope.unbundle(answer.body))
+    opened = (builders.decode_unverified(each)[0] for each in envelope.unbundle(answer.body))
     return [str(getattr(each, "name", "")) for each in opened]
 
 
@@ -241,7 +243,7 @@ async def test_scoped_operator_can_read_all_deployments(client: Client) -> None:
     await client.post_documents(signed(builders.deployment()))
     narrow = Scope(name="seven", sites=("store-7",))
     operators = (builders.operator(), builders.operator("seven", scope=narrow))
-    trust = desks.trust_for(client.writer.identity, version=2, operators=operators)
+    trust = offline_hub.trust_for(client.writer.identity, version=2, operators=operators)
     assert (await client.post_documents(signed(trust))).status == 200
     await client.log_in(builders.signing_key("seven"))
     assert names(await client.get("/v1/documents?prefix=deployment/")) == ["web"]
@@ -324,7 +326,9 @@ async def test_rate_limits_rejected_documents_per_address(client: Client) -> Non
     assert statuses == {403}
     assert problem(answer) == (429, "too-many")
     body = envelope.bundle([signed(builders.deployment())])
-    other = await asgi.ask(client.api.app, "POST", "/v1/documents", body, address="10.0.0.2")
+    other = await asgi.send_request(
+        client.api.app, "POST", "/v1/documents", body, address="10.0.0.2"
+    )
     assert other.status == 200
 
 
@@ -335,14 +339,14 @@ async def test_slow_uploads_have_a_memory_quota_per_address(client: Client) -> N
     most = routes.BODIES_PER_CLIENT_MAX // (envelope.BUNDLE_MAX - 2 * requests.QUOTA_FREE_BYTES)
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
         slow = [
-            tasks.create_task(asgi.ask(app, "POST", "/v1/documents", large, rest=rest))
+            tasks.create_task(asgi.send_request(app, "POST", "/v1/documents", large, rest=rest))
             for _ in range(2 * most)
         ]
         while sum(not each.done() for each in slow) > most:  # noqa: ASYNC110
             await asyncio.sleep(0)
         assert {problem(each.result()) for each in slow if each.done()} == {(503, "busy")}
         assert (await client.post_documents(signed(builders.member(N1)))).status == 200
-        other = await asgi.ask(app, "POST", "/v1/documents", large, address="10.0.0.2")
+        other = await asgi.send_request(app, "POST", "/v1/documents", large, address="10.0.0.2")
         assert other.status == 400
         rest.set()
     again = await client.post("/v1/documents", large)
@@ -354,12 +358,15 @@ async def test_rate_limits_invalid_tokens_but_not_valid_sessions(client: Client)
     right = {"Authorization": f"Bearer {client.token}"}
     for number, path in enumerate(PRIVATE):
         mine, other = f"10.0.1.{number}", f"10.0.2.{number}"
-        seen = [(await asgi.ask(app, "GET", path, address=mine, **guess)).status for _ in range(30)]
+        seen = [
+            (await asgi.send_request(app, "GET", path, address=mine, **guess)).status
+            for _ in range(30)
+        ]
         assert set(seen) == {401, 429}, path
         assert seen == sorted(seen)
-        known = await asgi.ask(app, "GET", "/v1/nodes", address=mine, **right)
+        known = await asgi.send_request(app, "GET", "/v1/nodes", address=mine, **right)
         assert known.status == 200
-        answer = await asgi.ask(app, "GET", path, address=other)
+        answer = await asgi.send_request(app, "GET", path, address=other)
         assert problem(answer) == (401, "no-session")
 
 
@@ -402,7 +409,7 @@ async def test_revisions_are_listed_and_served_as_signed(client: Client) -> None
 
 async def test_serves_the_metrics_of_one_device(client: Client) -> None:
     now = client.writer.clock()
-    client.writer.history.record("n1", told({"temp_c": 41.5}, now), now)
+    client.writer.history.record("n1", metrics_message({"temp_c": 41.5}, now), now)
     result = (await client.get("/v1/nodes/n1/telemetry?keys=temp_c")).json
     assert result["latest"] == {"temp_c": 41.5}
     assert [each["last"] for each in result["series"]["temp_c"]] == [41.5]

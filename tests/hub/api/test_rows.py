@@ -9,9 +9,9 @@ from edge.trust import Ledger
 from hub.api import rows
 from hub.fleet import devices, neighbours
 from hub.store.state import FleetView
-from tests.support import builders, steps
+from tests.support import builders, call_count
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
-from tests.support.fleets import heard, shelf_of, standings
+from tests.support.fleets import cache_of, received_report, statuses_of
 
 N1, N2 = Device("n1"), Device("n2")
 PS = "deployment workload replica revision node site state healthy address since"
@@ -24,8 +24,8 @@ def view(*envelopes: bytes, **changes: object) -> FleetView:
     ledger: Ledger = ledger_of(base)
     fields: dict[str, object] = {
         "ledger": ledger,
-        "cache": shelf_of(*base),
-        "statuses": standings(ledger, N1),
+        "cache": cache_of(*base),
+        "statuses": statuses_of(ledger, N1),
         "assignments": {},
         "placement": Placement(places={}),
         "sealed": devices.sealed_secrets(ledger),
@@ -38,7 +38,7 @@ def reporting(*slots: str, **changes: object) -> dict[str, object]:
     """Return device statuses in which n1 reports these slots."""
     ledger = ledger_of(enrolled(N1, N2))
     replicas = tuple(builders.status(slot, **changes) for slot in slots)
-    reports = {N1.id: heard(N1, replicas=replicas, address="10.0.0.1")}
+    reports = {N1.id: received_report(N1, replicas=replicas, address="10.0.0.1")}
     return {
         "statuses": devices.device_statuses(ledger, devices.DeviceSignals(reports=reports), NOW)
     }
@@ -59,7 +59,7 @@ def test_newer_facts_are_kept_outside_the_facts_object() -> None:
     """The first release's edgectl rejects unknown fields inside ``facts``."""
     new = {"device_marks": "x", "unlimited": ("memory",), "trouble": "no podman"}
     new |= {"firewall": "ufw"}
-    reports = {N1.id: heard(N1, facts=builders.facts(**new))}
+    reports = {N1.id: received_report(N1, facts=builders.facts(**new))}
     by_name = devices.device_statuses(
         ledger_of(enrolled(N1, N2)), devices.DeviceSignals(reports=reports), NOW
     )
@@ -160,7 +160,7 @@ def test_deployment_status_has_failures_of_the_newest_revision_only() -> None:
         Failure(slot="web/web.1", deployment="web", version=number, reason=f"exit {number}")
         for number in (1, 2)
     )
-    reports = {N1.id: heard(N1, failures=failures)}
+    reports = {N1.id: received_report(N1, failures=failures)}
     ledger = ledger_of((*enrolled(N1, N2), deployment))
     signalled = devices.device_statuses(ledger, devices.DeviceSignals(reports=reports), NOW)
     result = rows.deployment_status(view(deployment, statuses=signalled), "web")
@@ -218,7 +218,7 @@ def test_revoked_overrides_connectivity() -> None:
 
 def test_unknown_replica_names_the_connection_state_of_its_device() -> None:
     offline = {N1.id: devices.Presence(is_online=False, at=NOW)}
-    reports = {N1.id: heard(N1, replicas=(builders.status("web/web.1"),))}
+    reports = {N1.id: received_report(N1, replicas=(builders.status("web/web.1"),))}
     signals = devices.DeviceSignals(reports=reports, presence=offline)
     statuses = devices.device_statuses(ledger_of(enrolled(N1, N2)), signals, NOW)
     (row,) = rows.replica_rows(view(statuses=statuses, **with_connectivity("relayed")))
@@ -236,7 +236,8 @@ def with_two_replicas(*envelopes: bytes, **changes: object) -> FleetView:
     ledger = ledger_of((*enrolled(N1, N2), *envelopes))
     slots = {N1: "web/web.1", N2: "web/web.2"}
     reports = {
-        each.id: heard(each, replicas=(builders.status(slot),)) for each, slot in slots.items()
+        each.id: received_report(each, replicas=(builders.status(slot),))
+        for each, slot in slots.items()
     }
     current = devices.device_statuses(ledger, devices.DeviceSignals(reports=reports), NOW)
     return view(*envelopes, statuses=current, **changes)
@@ -274,7 +275,7 @@ def test_takeover_reasons_are_truncated_at_a_large_site() -> None:
     web = builders.workload(replicas=6, require={"role": "web"}, failover="available")
     ledger = ledger_of((*enrolled(*members), signed(builders.deployment(workloads=(web,)))))
     reports = {
-        each.id: heard(each, replicas=(builders.status(f"web/web.{number}"),))
+        each.id: received_report(each, replicas=(builders.status(f"web/web.{number}"),))
         for number, each in enumerate(members, 1)
     }
     current = devices.device_statuses(ledger, devices.DeviceSignals(reports=reports), NOW)
@@ -286,7 +287,7 @@ def test_takeover_reasons_are_truncated_at_a_large_site() -> None:
 
 def test_neighbour_rows_have_the_path_and_are_filtered_by_site() -> None:
     reports = Neighbour(device=N2.id, name="n2", state="alive", path="peer")
-    by_name = {N1.id: heard(N1, neighbours=(reports,))}
+    by_name = {N1.id: received_report(N1, neighbours=(reports,))}
     fleet = devices.device_statuses(
         ledger_of(enrolled(N1, N2)), devices.DeviceSignals(reports=by_name), NOW
     )
@@ -302,6 +303,6 @@ def test_cost_per_deployment_row_is_independent_of_fleet_size() -> None:
         documents = (signed(builders.deployment(f"d{e}")) for e in range(deployments))
         one = view().statuses["n1"]
         fleet = view(*documents, statuses={f"n{each}": one for each in range(size)})
-        return steps.taken(lambda: rows.deployment_rows(fleet))
+        return call_count.count_calls(lambda: rows.deployment_rows(fleet))
 
     assert work(3, 50) - work(1, 50) == work(3, 5) - work(1, 5)

@@ -14,7 +14,7 @@ from edge import tls
 from hub.api import server
 from hub.fleet.rate_limits import ConnectionLimits
 from hub.keys import identity
-from tests.support import desks
+from tests.support import offline_hub
 
 TIMEOUT = 60.0  # seconds to wait for I/O on a busy machine
 HEADER_TIMEOUT = 1.0  # seconds; a handshake has to fit in
@@ -66,7 +66,7 @@ class Hub:
 @asynccontextmanager
 async def serving(folder: Path, **options: Any) -> AsyncIterator[Hub]:
     """Run the HTTPS server with the test application."""
-    context = identity.server_context(desks.make(folder))
+    context = identity.server_context(offline_hub.init_hub(folder))
     hub, listening = Hub(), server.bind("127.0.0.1", 0)
     hub.port = listening.getsockname()[1]
     limits = ConnectionLimits(**options)

@@ -9,7 +9,7 @@ from hub.api import takeover_reasons
 from hub.fleet import devices
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
-from tests.support.fleets import heard
+from tests.support.fleets import received_report
 
 N1, N2 = Device("n1"), Device("n2")
 SLOT = Slot("web/web.1")
@@ -26,7 +26,7 @@ def reasons(document: Deployment, *envelopes: bytes, **runs: str) -> dict[str, s
     """Return why n1 and n2 cannot take over web.1; ``runs`` gives each device's slot."""
     ledger = ledger_of((*enrolled(N1, N2), signed(document), *envelopes))
     reports = {
-        each.id: heard(
+        each.id: received_report(
             each, replicas=(builders.status(runs[each.name]),) if each.name in runs else ()
         )
         for each in (N1, N2)

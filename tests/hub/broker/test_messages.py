@@ -14,12 +14,12 @@ from hub.rollouts.health_reports import DeviceEvidence
 from hub.store import recovery
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of, signed
-from tests.support.fleets import heard, shelf_of, standings
+from tests.support.fleets import cache_of, received_report, statuses_of
 
 FLEET = FleetName(builders.FLEET)
 N1 = Device("n1")
 ASSIGNED = builders.assignment(N1, replicas=(builders.place("web/web.1"),))
-CACHE = shelf_of(
+CACHE = cache_of(
     signed(builders.node(N1)),
     signed(builders.deployment("web")),
     signed(builders.deployment("other")),
@@ -31,13 +31,13 @@ CACHE = shelf_of(
 
 def n1(*held: str, **changes: object) -> DeviceStatus:
     """Device n1, whose report says it holds the newest of some streams."""
-    status = standings(ledger_of(enrolled(N1)))["n1"]
+    status = statuses_of(ledger_of(enrolled(N1)))["n1"]
     listed = tuple(
         Held(stream=each, version=cached.counter[0], digest=cached.digest)
         for each in held
         if (cached := CACHE.get(each))
     )
-    return replace(status, latest=heard(N1, **{"held": listed, **changes}))
+    return replace(status, latest=received_report(N1, **{"held": listed, **changes}))
 
 
 def sent_streams(status: DeviceStatus, cache: DocumentCache = CACHE) -> tuple[list[str], list[str]]:
@@ -103,12 +103,12 @@ def test_secrets_of_a_deleted_deployment_are_not_sent() -> None:
     """Secrets that arrive before their deployment are still sent."""
     early = signed(builders.secret("later/token", N1))
     ended = signed(builders.secret("web/token", N1))
-    cache = shelf_of(early, ended, signed(builders.tombstone()))
+    cache = cache_of(early, ended, signed(builders.tombstone()))
     assert sent_streams(n1(), cache)[1] == ["secret/later/token"]
 
 
 def test_device_with_secrets_of_a_deleted_deployment_gets_the_tombstone() -> None:
-    cache = shelf_of(signed(builders.secret("web/token", N1)), signed(builders.tombstone()))
+    cache = cache_of(signed(builders.secret("web/token", N1)), signed(builders.tombstone()))
     holder = n1(f"secret/web/token/{N1.id}")
     secrets, desired = messages.for_node(FLEET, cache, holder, None)
     assert streams(desired) == ["deployment/web"]
@@ -122,7 +122,7 @@ def test_oversized_message_is_truncated_but_keeps_the_assignment() -> None:
     deployments = [builders.deployment(n, workloads=(builders.workload(n, **big),)) for n in names]
     places = tuple(builders.place(f"{n}/{n}.1") for n in names)
     assigned = builders.assignment(N1, replicas=places)
-    cache = shelf_of(*(signed(each) for each in deployments), signed(assigned))
+    cache = cache_of(*(signed(each) for each in deployments), signed(assigned))
     _, desired = messages.for_node(FLEET, cache, n1(), assigned)
     body = envelope.bundle(each.envelope for each in desired.documents)
     assert len(body) <= BUNDLE_BUDGET
@@ -146,7 +146,7 @@ def test_all_topics_of_a_revoked_device_are_cleared() -> None:
 
 def test_fleet_messages_carry_the_schema_and_latest_trust_documents() -> None:
     chain = [signed(builders.trusted(n)) for n in range(1, 12)]
-    cache = shelf_of(*chain, signed(builders.revocation()))
+    cache = cache_of(*chain, signed(builders.revocation()))
     reads, trust, revocation, beacon = messages.for_fleet(FLEET, cache, 2)
     assert schemas.decode_notice(reads.text).schema == 2
     assert [each.counter for each in trust.documents] == [(n,) for n in range(4, 12)]
@@ -158,11 +158,11 @@ def test_rollback_revision_precedes_the_newest_revision() -> None:
     """A device that has the newer revision rejects the older one."""
     back = signed(builders.deployment())
     newest = signed(builders.deployment(version=3, fallback=1))
-    cache = shelf_of(back, newest, signed(ASSIGNED))
+    cache = cache_of(back, newest, signed(ASSIGNED))
     _, desired = messages.for_node(FLEET, cache, n1(), ASSIGNED)
     assert [each.counter for each in desired.documents] == [(1,), (3,), (1, 1, 1)]
     held = (Held(stream="deployment/web", version=1, digest="sha256:" + "0" * 64),)
-    holder = replace(n1(), latest=heard(N1, held=held))
+    holder = replace(n1(), latest=received_report(N1, held=held))
     _, desired = messages.for_node(FLEET, cache, holder, ASSIGNED)
     assert [each.counter for each in desired.documents] == [(3,), (1, 1, 1)]
 
@@ -181,6 +181,6 @@ def test_device_gets_no_deployment_with_an_unsupported_schema(
 ) -> None:
     monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "stop_after"), 2)
     newer = builders.deployment("web", workloads=(builders.workload(stop_after=3.0),))
-    cache = shelf_of(signed(newer), signed(ASSIGNED))
+    cache = cache_of(signed(newer), signed(ASSIGNED))
     assert sent_streams(n1(), cache)[0] == ["assignment"]
     assert sent_streams(n1(schemas=("2",)), cache)[0] == ["deployment/web", "assignment"]

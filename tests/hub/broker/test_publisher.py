@@ -8,9 +8,9 @@ from edge.mqtt.events import PublishResult
 from hub.broker import site_messages
 from hub.broker.publisher import Publisher
 from node.uplink import recovery
-from tests.support import builders, desks
+from tests.support import builders, offline_hub
 from tests.support.builders import Device, signed
-from tests.support.desks import Outlet
+from tests.support.offline_hub import FakePublisher
 
 N1, N2 = Device("n1"), Device("n2")
 ROOT = "edge/v1/shop"
@@ -19,22 +19,22 @@ ROOT = "edge/v1/shop"
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
     """The state folder of a new hub."""
-    desks.make(tmp_path)
+    offline_hub.init_hub(tmp_path)
     return tmp_path
 
 
-def kinds(broker: Outlet, topic: str) -> list[str]:
+def kinds(broker: FakePublisher, topic: str) -> list[str]:
     """The kinds of documents a topic holds."""
     return [type(each).__name__ for each in broker.held(f"{ROOT}/{topic}")]
 
 
 async def test_deployment_is_published_only_to_its_assigned_device(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1, N2)
-        desks.report(writer, N1)
-        broker = Outlet()
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        offline_hub.report(writer, N1)
+        broker = FakePublisher()
         publisher = Publisher(writer, broker)
-        await desks.post(writer, signed(builders.deployment()))
+        await offline_hub.post(writer, signed(builders.deployment()))
         await publisher.publish_due()
         assert kinds(broker, "nodes/n1/desired") == ["Deployment", "Assignment"]
         assert kinds(broker, "nodes/n2/desired") == []
@@ -42,12 +42,12 @@ async def test_deployment_is_published_only_to_its_assigned_device(folder: Path)
 
 
 async def test_unchanged_topics_are_not_published_again(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        desks.report(writer, N1)
-        broker = Outlet()
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1)
+        broker = FakePublisher()
         publisher = Publisher(writer, broker)
-        await desks.post(writer, signed(builders.deployment()))
+        await offline_hub.post(writer, signed(builders.deployment()))
         await publisher.publish_due()
         broker.sent.clear()
         writer.queue.publish("n1", "n2")
@@ -57,11 +57,11 @@ async def test_unchanged_topics_are_not_published_again(folder: Path) -> None:
 
 
 async def test_republishes_everything_to_a_wiped_broker(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        desks.report(writer, N1)
-        await desks.post(writer, signed(builders.deployment()))
-        before, after = Outlet(), Outlet()
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1)
+        await offline_hub.post(writer, signed(builders.deployment()))
+        before, after = FakePublisher(), FakePublisher()
         await Publisher(writer, before).publish_due()
         wiped = Publisher(writer, after)
         wiped.republish_all()
@@ -73,9 +73,9 @@ async def test_republishes_everything_to_a_wiped_broker(folder: Path) -> None:
 
 
 async def test_messages_that_failed_while_offline_are_sent_again(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        broker = Outlet()
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        broker = FakePublisher()
         broker.verdict = PublishResult.OFFLINE
         publisher = Publisher(writer, broker)
         publisher.republish_all()
@@ -88,9 +88,9 @@ async def test_messages_that_failed_while_offline_are_sent_again(folder: Path) -
 
 
 async def test_refused_publish_emits_an_event_and_is_not_retried(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        broker = Outlet()
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        broker = FakePublisher()
         broker.verdict = PublishResult.REFUSED
         publisher = Publisher(writer, broker)
         await publisher.publish_due()
@@ -103,14 +103,14 @@ async def test_refused_publish_emits_an_event_and_is_not_retried(folder: Path) -
 
 
 async def test_clears_the_topics_of_a_revoked_device(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        desks.report(writer, N1)
-        broker = Outlet()
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1)
+        broker = FakePublisher()
         publisher = Publisher(writer, broker)
-        await desks.post(writer, signed(builders.deployment()))
+        await offline_hub.post(writer, signed(builders.deployment()))
         await publisher.publish_due()
-        await desks.post(writer, signed(builders.revocation(devices=(N1.id,))))
+        await offline_hub.post(writer, signed(builders.revocation(devices=(N1.id,))))
         await publisher.publish_due()
         leaves = ("desired", "secrets", "plan", "wanted", "report", "status")
         topics = [f"{ROOT}/nodes/n1/{leaf}" for leaf in leaves]
@@ -127,11 +127,11 @@ async def test_resends_unretained_documents_to_a_reconnected_device(
 ) -> None:
     monkeypatch.setattr(site_messages, "LARGE_SITE", 0)
     topic = f"{ROOT}/nodes/n1/plan"
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1, N2)
-        desks.report(writer, N1)
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        offline_hub.report(writer, N1)
         await writer.decide()
-        broker = Outlet()
+        broker = FakePublisher()
         publisher = Publisher(writer, broker)
         await publisher.publish_due()
         assert [each for each in broker.sent if each == topic] == [topic, topic]
@@ -149,12 +149,12 @@ async def test_resends_unretained_documents_to_a_reconnected_device(
 
 async def test_external_broker_resends_all_messages_to_a_reconnected_device(folder: Path) -> None:
     """Only on the device's own topics, so that other devices get no extra traffic."""
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1, N2)
-        desks.report(writer, N1)
-        await desks.post(writer, signed(builders.deployment()))
-        await desks.post(writer, signed(builders.revocation(devices=(N2.id,))))
-        broker = Outlet()
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        offline_hub.report(writer, N1)
+        await offline_hub.post(writer, signed(builders.deployment()))
+        await offline_hub.post(writer, signed(builders.revocation(devices=(N2.id,))))
+        broker = FakePublisher()
         publisher = Publisher(writer, broker, is_builtin=False)
         await publisher.publish_due()
         broker.sent, broker.passed, broker.retained = [], [], {}
@@ -163,7 +163,7 @@ async def test_external_broker_resends_all_messages_to_a_reconnected_device(fold
         assert all(each.startswith(f"{ROOT}/nodes/n1/") for each in broker.sent)
         assert kinds(broker, "nodes/n1/desired") == ["Deployment", "Assignment"]
         *bundles, notice = (payload for _, payload in broker.passed)
-        first = [builders.opened(envelope.unbundle(each)[0])[0] for each in bundles]
+        first = [builders.decode_unverified(envelope.unbundle(each)[0])[0] for each in bundles]
         assert [type(each).__name__ for each in first] == ["Trust", "Revocation"]
         assert recovery.has_notice(notice)
         assert schemas.decode_notice(notice).hub == schemas.newest_schema()

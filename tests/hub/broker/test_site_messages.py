@@ -10,8 +10,8 @@ from hub.broker.site_messages import PlanDocuments
 from hub.fleet.document_cache import CachedDocument, DocumentCache, plan_dependencies
 from hub.fleet.retained import RetainedMessage
 from tests.support import builders
-from tests.support.builders import Device, enrolled, ledger_of, opened, signed
-from tests.support.fleets import heard, standings
+from tests.support.builders import Device, decode_unverified, enrolled, ledger_of, signed
+from tests.support.fleets import received_report, statuses_of
 
 N1, N2, N3 = DEVICES = tuple(Device(f"n{n}") for n in (1, 2, 3))
 WEB = signed(builders.deployment(workloads=(builders.workload(failover="available"),)))
@@ -28,7 +28,7 @@ LEDGER: Ledger = ledger_of((*CHAIN, WEB, PLAN))
 def build_cache() -> DocumentCache:
     cache = DocumentCache()
     for each in (*CHAIN, WEB, PLAN):
-        document, digest = opened(each)
+        document, digest = decode_unverified(each)
         cache.put(document, digest, each)
     return cache
 
@@ -54,7 +54,7 @@ def message_for(
         Held(stream=each, version=cached(each).counter[0], digest=cached(each).digest)
         for each in held
     )
-    status = replace(standings(LEDGER)[device.name], latest=heard(device, held=listed))
+    status = replace(statuses_of(LEDGER)[device.name], latest=received_report(device, held=listed))
     source = PlanDocuments(
         fleet=FleetName(builders.FLEET), ledger=LEDGER, cache=CACHE, dependencies=dependencies or {}
     )
@@ -110,12 +110,12 @@ def test_rollback_revision_precedes_the_newest_revision() -> None:
     newest = signed(builders.deployment(version=2, workloads=(web,), fallback=1))
     ledger = ledger_of((*CHAIN, WEB, newest, PLAN))
     cache = build_cache()
-    document, digest = opened(newest)
+    document, digest = decode_unverified(newest)
     cache.put(document, digest, newest)
     source = PlanDocuments(
         fleet=FleetName(builders.FLEET), ledger=ledger, cache=cache, dependencies={}
     )
-    status = standings(ledger, N2)["n2"]
+    status = statuses_of(ledger, N2)["n2"]
     message = site_messages.plan_message(source, status, ledger.plans["home"])
     result = [each for each in message.documents if each.stream == "deployment/web"]
     assert [each.counter for each in result] == [(1,), (2,)]

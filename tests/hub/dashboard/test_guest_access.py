@@ -14,8 +14,8 @@ from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
 from hub.keys import links
 from hub.keys.links import GuestLink
-from tests.support import asgi, builders, desks
-from tests.support.asgi import Answer
+from tests.support import asgi, builders, offline_hub
+from tests.support.asgi import AsgiResponse
 from tests.support.builders import NOW
 
 TRIES = 5
@@ -42,10 +42,10 @@ class Browser:
         self.app = GuestApp(writer, dashboard, limiter, lambda: 0.0).app
         self.cookie = ""
 
-    async def get(self, path: str, **headers: Any) -> Answer:
+    async def get(self, path: str, **headers: Any) -> AsgiResponse:
         if self.cookie:
             headers["Cookie"] = self.cookie
-        answer = await asgi.ask(self.app, "GET", path, **headers)
+        answer = await asgi.send_request(self.app, "GET", path, **headers)
         cookie = answer.headers.get("set-cookie", "")
         self.cookie = cookie.partition(";")[0] or self.cookie
         return answer
@@ -62,9 +62,9 @@ def link(name: str, **changes: object) -> GuestLink:
 @pytest.fixture
 async def browser(tmp_path: Path) -> AsyncIterator[Browser]:
     """A browser at a hub with a wall link, a link to all pages and an expired link."""
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as writer:
-        await desks.founded(writer)
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
+        await offline_hub.adopt_and_enrol(writer)
         stored = (link("wall"), link("phone", shows="all"), link("old", ends_at=NOW))
         await writer.update_meta(links.LINKS_KEY, lambda _: links.encode(stored))
         yield Browser(writer)
@@ -142,7 +142,7 @@ async def test_accepts_the_secret_only_in_its_cookie_and_only_for_get(browser: B
         assert (await browser.get("/", Cookie=cookie)).status == 401
     for verb in ("POST", "PUT", "DELETE"):
         cookie = f"{COOKIE}=phone"
-        answer = await asgi.ask(browser.app, verb, "/", Cookie=cookie)
+        answer = await asgi.send_request(browser.app, verb, "/", Cookie=cookie)
         assert answer.status == 405
 
 

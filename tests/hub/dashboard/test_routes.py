@@ -12,8 +12,8 @@ from hub.api.sessions import TOKEN_TTL
 from hub.dashboard.pages import RenderedPage
 from hub.dashboard.routes import Dashboard, SnapshotCache
 from hub.intake.work_queue import ChangeNotifier
-from tests.support import builders, desks
-from tests.support.desks import open_desk
+from tests.support import builders, offline_hub
+from tests.support.offline_hub import open_writer
 from tests.support.operators import Operator
 
 INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
@@ -38,9 +38,9 @@ def render(path: str, query: str, snapshot: object, now: float) -> RenderedPage 
 @pytest.fixture
 async def client(tmp_path: Path) -> AsyncIterator[Operator]:
     """An operator, logged in at a hub with a page of one line."""
-    desks.make(tmp_path)
-    async with open_desk(tmp_path) as writer:
-        await desks.founded(writer)
+    offline_hub.init_hub(tmp_path)
+    async with open_writer(tmp_path) as writer:
+        await offline_hub.adopt_and_enrol(writer)
         api = Api(writer, INFO)
 
         async def take_snapshot() -> FakeSnapshot:
@@ -92,8 +92,8 @@ async def test_removing_an_operator_ends_the_session_and_its_stream(client) -> N
         stream = group.create_task(client.get("/live/", heard=first_event))
         await first_event.wait()
         other = (builders.operator("other"),)
-        trust = desks.trust_for(client.desk.identity, 2, operators=other)
-        assert (await desks.post(client.desk, builders.signed(trust))).status == 200
+        trust = offline_hub.trust_for(client.desk.identity, 2, operators=other)
+        assert (await offline_hub.post(client.desk, builders.signed(trust))).status == 200
     assert stream.result().body.count(b"event: part") == 1
     assert (await client.get("/")).status == 401
 

@@ -3,7 +3,7 @@ from pathlib import Path
 from hub.api.routes import Api, ApiInfo
 from hub.dashboard.service import DashboardService
 from hub.settings import Settings
-from tests.support import desks
+from tests.support import offline_hub
 from tests.support.builders import Device
 from tests.support.operators import Operator
 
@@ -11,9 +11,9 @@ INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
 
 
 async def test_serves_pages_static_files_and_live_updates(tmp_path: Path) -> None:
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as writer:
-        await desks.founded(writer, Device("n1"))
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
+        await offline_hub.adopt_and_enrol(writer, Device("n1"))
         operator = Operator(writer, Api(writer, INFO))
         service = DashboardService(writer, operator.api, INFO)
         await operator.log_in()

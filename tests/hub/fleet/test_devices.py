@@ -7,7 +7,7 @@ from hub.fleet import devices
 from hub.fleet.devices import OFFLINE_TIMEOUT, RECONNECT_TIMEOUT, DeviceSignals, Presence
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
-from tests.support.fleets import heard, signals, standings
+from tests.support.fleets import received_report, signals, statuses_of
 
 N1 = Device("n1")
 
@@ -15,7 +15,7 @@ N1 = Device("n1")
 def state(*envelopes: bytes, **changes: object) -> str:
     """Return the state of n1, which has just reported."""
     ledger = ledger_of((*enrolled(N1), *envelopes))
-    given = DeviceSignals(**{"reports": {N1.id: heard(N1)}, **changes})
+    given = DeviceSignals(**{"reports": {N1.id: received_report(N1)}, **changes})
     return devices.device_statuses(ledger, given, NOW)["n1"].state
 
 
@@ -41,9 +41,9 @@ def test_revoking_a_voucher_revokes_its_devices() -> None:
 def test_device_is_pending_until_approved_if_its_voucher_requires_it() -> None:
     envelopes = [signed(builders.trusted()), signed(builders.voucher(approve=True))]
     ledger = ledger_of([*envelopes, signed(builders.member(N1))])
-    assert standings(ledger, N1)["n1"].state == "pending"
+    assert statuses_of(ledger, N1)["n1"].state == "pending"
     approved = ledger_of([*envelopes, signed(builders.member(N1)), signed(builders.node(N1))])
-    assert standings(approved, N1)["n1"].state == "ready"
+    assert statuses_of(approved, N1)["n1"].state == "ready"
 
 
 def test_device_that_never_reported_is_offline() -> None:
@@ -52,7 +52,7 @@ def test_device_that_never_reported_is_offline() -> None:
 
 def test_presence_is_known_once_all_devices_are_seen_or_time_out() -> None:
     ledger = ledger_of(enrolled(N1))
-    given = {"reports": {N1.id: heard(N1)}}
+    given = {"reports": {N1.id: received_report(N1)}}
     online, gone = (Presence(is_online=each, at=NOW) for each in (True, False))
     assert devices.presence_known_at(ledger, DeviceSignals(**given)) == 0.0
     listening = DeviceSignals(**given, subscribed_since=NOW)
@@ -73,14 +73,14 @@ def test_last_will_makes_a_device_offline_at_once() -> None:
 
 def test_device_is_offline_after_the_offline_timeout() -> None:
     """A metered device reports only once a day."""
-    assert state(reports={N1.id: heard(N1, NOW - OFFLINE_TIMEOUT)}) == "ready"
-    assert state(reports={N1.id: heard(N1, NOW - OFFLINE_TIMEOUT - 1)}) == "offline"
+    assert state(reports={N1.id: received_report(N1, NOW - OFFLINE_TIMEOUT)}) == "ready"
+    assert state(reports={N1.id: received_report(N1, NOW - OFFLINE_TIMEOUT - 1)}) == "offline"
 
 
 def test_device_that_does_not_reconnect_to_a_restarted_broker_is_offline() -> None:
     """A broker that was killed sends no last wills."""
     since = NOW - RECONNECT_TIMEOUT - 1
-    silent = {N1.id: heard(N1, since - 5)}
+    silent = {N1.id: received_report(N1, since - 5)}
     assert state(reports=silent, broker_since=since) == "offline"
     assert state(reports=silent, broker_since=NOW - 1) == "ready"
     returned = {N1.id: Presence(is_online=True, at=since + 2)}
@@ -90,9 +90,9 @@ def test_device_that_does_not_reconnect_to_a_restarted_broker_is_offline() -> No
 def test_node_document_replaces_the_labels_and_site_of_the_voucher() -> None:
     voucher = builders.voucher(labels={"role": "sensor"}, site="north")
     base = [signed(builders.trusted()), signed(voucher), signed(builders.member(N1))]
-    before = standings(ledger_of(base))["n1"]
+    before = statuses_of(ledger_of(base))["n1"]
     node = builders.node(N1, labels={"room": "2"}, site="south")
-    after = standings(ledger_of([*base, signed(node)]))["n1"]
+    after = statuses_of(ledger_of([*base, signed(node)]))["n1"]
     assert (before.site, before.labels) == ("north", {"role": "sensor"})
     assert (after.site, after.labels) == ("south", {"room": "2"})
 
@@ -100,21 +100,21 @@ def test_node_document_replaces_the_labels_and_site_of_the_voucher() -> None:
 def test_node_view_includes_fact_labels_and_sealed_secrets() -> None:
     envelopes = (*enrolled(N1), signed(builders.secret("web/token", N1)))
     ledger = ledger_of(envelopes)
-    status = standings(ledger, N1)["n1"]
+    status = statuses_of(ledger, N1)["n1"]
     view = devices.node_view(status, devices.sealed_secrets(ledger)[N1.id])
     assert view.labels["fact.arch"] == view.architecture == "amd64"
     assert view.sealed == {"web/token"}
 
 
 def test_facts_are_unknown_before_the_first_report() -> None:
-    status = standings(ledger_of(enrolled(N1)))["n1"]
+    status = statuses_of(ledger_of(enrolled(N1)))["n1"]
     assert not devices.node_view(status, frozenset()).is_known
 
 
 def test_looks_up_a_device_status_by_name() -> None:
     ledger = ledger_of(enrolled(N1))
     result = devices.device_status(ledger, signals(N1), "n1", NOW)
-    assert result == standings(ledger, N1)["n1"]
+    assert result == statuses_of(ledger, N1)["n1"]
     assert devices.device_status(ledger, signals(N1), "n2", NOW) is None
 
 
@@ -133,8 +133,8 @@ def test_replaced_device_is_not_listed() -> None:
 def test_common_schema_is_the_lowest_among_unrevoked_devices() -> None:
     old, new = N1, Device("n2")
     given = {
-        old.id: heard(old),
-        new.id: heard(new, schemas=schemas.encode_capabilities(schemas.newest_schema())),
+        old.id: received_report(old),
+        new.id: received_report(new, schemas=schemas.encode_capabilities(schemas.newest_schema())),
     }
     ledger = ledger_of(enrolled(old, new))
     assert devices.common_schema(ledger, given) == schemas.FIRST_SCHEMA

@@ -7,7 +7,7 @@ from hub.fleet.document_cache import (
 )
 from tests.support import builders
 from tests.support.builders import Device, signed
-from tests.support.fleets import shelf_of
+from tests.support.fleets import cache_of
 
 
 def cached(stream: str, size: int) -> CachedDocument:
@@ -17,13 +17,13 @@ def cached(stream: str, size: int) -> CachedDocument:
 
 
 def test_newest_document_replaces_the_previous_one_in_its_stream() -> None:
-    cache = shelf_of(signed(builders.deployment()), signed(builders.tombstone()))
+    cache = cache_of(signed(builders.deployment()), signed(builders.tombstone()))
     assert cache.get("deployment/web").counter == (2,)
 
 
 def test_keeps_all_trust_documents() -> None:
     """A device that was offline follows the chain."""
-    cache = shelf_of(*(signed(builders.trusted(n)) for n in (1, 2, 3)))
+    cache = cache_of(*(signed(builders.trusted(n)) for n in (1, 2, 3)))
     assert [each.counter for each in cache.trust_since(1)] == [(2,), (3,)]
     assert [each.counter for each in cache.newest_trust(2)] == [(2,), (3,)]
 
@@ -31,7 +31,7 @@ def test_keeps_all_trust_documents() -> None:
 def test_indexes_secrets_by_recipient() -> None:
     n1, n2 = Device("n1"), Device("n2")
     secrets = (builders.secret("web/a", n1), builders.secret("web/b", n2))
-    cache = shelf_of(*(signed(each) for each in secrets))
+    cache = cache_of(*(signed(each) for each in secrets))
     assert cache.sealed[n1.id] == {f"secret/web/a/{n1.id}"}
 
 
@@ -61,14 +61,14 @@ def test_fit_in_bundle_respects_the_count_limit() -> None:
 def test_returns_the_rollback_revision_if_it_is_cached() -> None:
     previous = signed(builders.deployment())
     newest = signed(builders.deployment(version=2, fallback=1))
-    cache = shelf_of(previous, newest)
+    cache = cache_of(previous, newest)
     result = cache.rollback_revision(cache.newest["deployment/web"])
     assert result is not None
     assert (result.stream, result.counter) == ("deployment/web", (1,))
     assert result.envelope == previous
-    alone = shelf_of(newest)
+    alone = cache_of(newest)
     assert alone.rollback_revision(alone.newest["deployment/web"]) is None
-    without = shelf_of(previous)
+    without = cache_of(previous)
     assert without.rollback_revision(without.newest["deployment/web"]) is None
 
 

@@ -15,7 +15,7 @@ from netmesh.cipher import PairCipher
 from netmesh.gossip import HEARTBEAT_KEY, GossipStore
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
-from tests.support.fleets import heard
+from tests.support.fleets import received_report
 
 N1, N2, N3, N4 = DEVICES = tuple(Device(f"n{number}") for number in (1, 2, 3, 4))
 BY_NAME = {each.name: each for each in DEVICES}
@@ -35,7 +35,7 @@ def connectivity(
     ledger = ledger_of((*enrolled(*DEVICES), *envelopes))
     signals = DeviceSignals(
         reports={
-            each.id: heard(
+            each.id: received_report(
                 each,
                 at=reported.get(each.name, NOW),
                 neighbours=_neighbours(each, observations.get(each.name, {})),

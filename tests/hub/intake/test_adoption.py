@@ -7,7 +7,7 @@ from hub.intake import adoption
 from hub.intake.adoption import CODE_KEY, ROOT_KEY, AdoptableHub, AdoptionRequest, AdoptionResult
 from tests.support import builders
 from tests.support.builders import HUB, NOW, STRANGER, signed
-from tests.support.desks import root_fingerprint
+from tests.support.offline_hub import root_fingerprint
 
 CA = "-----BEGIN CERTIFICATE-----\n"
 BY_CODE = {CODE_KEY: "secret", ROOT_KEY: ""}

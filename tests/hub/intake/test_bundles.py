@@ -9,7 +9,7 @@ from hub.keys.enrolment import CERTIFICATES_MAX, IssuedCertificate
 from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import DAY, HUB, NOW, STRANGER, Device, empty_ledger, enrolled, signed
-from tests.support.fleets import heard
+from tests.support.fleets import received_report
 
 N1, N2 = Device("n1"), Device("n2")
 
@@ -124,7 +124,7 @@ def test_detects_a_dashboard_certificate_request(state: HubState) -> None:
 
 def test_affected_nodes_include_holders_of_an_older_revision(state: HubState) -> None:
     older = Held(stream="deployment/web", version=0, digest=builders.INDEX)
-    state.reports[N2.id] = heard(N2, held=(older,))
+    state.reports[N2.id] = received_report(N2, held=(older,))
     documents = (signed(builders.node(N1)), signed(builders.deployment()))
     bundle = bundles.accept_bundle(state, documents, NOW)
     assert bundles.affected_nodes(bundle, state) == {"n1", "n2"}

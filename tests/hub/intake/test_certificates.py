@@ -7,7 +7,7 @@ from hub.intake import bundles
 from hub.intake.bundles import BundleResult
 from hub.intake.certificates import CertificateIssuer
 from hub.store.state import HubState
-from tests.support import builders, desks
+from tests.support import builders, offline_hub
 from tests.support.builders import DAY, HUB, NOW, Device, empty_ledger, enrolled, signed
 
 N1 = Device("n1")
@@ -16,7 +16,7 @@ N1 = Device("n1")
 @pytest.fixture
 def issuer(tmp_path: Path) -> CertificateIssuer:
     """A CA that issues for ninety days."""
-    return CertificateIssuer(identity=desks.make(tmp_path), lifetime=90 * DAY)
+    return CertificateIssuer(identity=offline_hub.init_hub(tmp_path), lifetime=90 * DAY)
 
 
 @pytest.fixture

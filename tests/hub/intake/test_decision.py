@@ -11,7 +11,7 @@ from hub.placement.assignments import AssignmentPlan
 from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
-from tests.support.fleets import heard, places_of
+from tests.support.fleets import places_of, received_report
 
 N1, N2 = Device("n1"), Device("n2")
 
@@ -23,7 +23,7 @@ def state(*envelopes: bytes, hub: str = HUB.public) -> HubState:
         verdict = judge(each, hub_state.ledger, NOW)
         assert isinstance(verdict, Accepted), verdict
         hub_state.add_document(verdict)
-    hub_state.reports = {each.id: heard(each) for each in (N1, N2)}
+    hub_state.reports = {each.id: received_report(each) for each in (N1, N2)}
     return hub_state
 
 
@@ -73,7 +73,7 @@ def test_new_revision_that_needs_a_used_port_is_unplaced() -> None:
     hub_state = state(signed(builders.deployment()))
     decide_and_apply(hub_state)
     for device in (N1, N2):
-        hub_state.reports[device.id] = heard(device, facts=taken)
+        hub_state.reports[device.id] = received_report(device, facts=taken)
     needs = builders.workload(ports=(builders.port(8080),))
     newer = builders.deployment(version=2, workloads=(needs,))
     hub_state.add_document(judge(signed(newer), hub_state.ledger, NOW))
@@ -85,9 +85,9 @@ def test_replica_stays_placed_when_its_host_device_is_unplugged() -> None:
     camera = builders.workload(devices=("/dev/video0",))
     hub_state = state(signed(builders.deployment(workloads=(camera,))))
     with_camera = builders.facts(devices=("/dev/video0",))
-    hub_state.reports[N1.id] = heard(N1, facts=with_camera)
+    hub_state.reports[N1.id] = received_report(N1, facts=with_camera)
     decide_and_apply(hub_state)
-    hub_state.reports[N1.id] = heard(N1)
+    hub_state.reports[N1.id] = received_report(N1)
     decided = decide_and_apply(hub_state)
     assert decided.plan == AssignmentPlan()
     assert decided.placement.unplaced == ()
@@ -137,7 +137,7 @@ def test_handover_flag_is_set_until_the_successor_is_healthy() -> None:
     hub_state.add_document(judge(signed(drained), hub_state.ledger, NOW))
     assert list(places_of(decide_and_apply(hub_state).plan.assignments)) == ["n2"]
     assert hub_state.is_handing_over
-    hub_state.reports[N2.id] = heard(N2, replicas=(builders.status("web/web.1"),))
+    hub_state.reports[N2.id] = received_report(N2, replicas=(builders.status("web/web.1"),))
     assert places_of(decide_and_apply(hub_state).plan.assignments) == {"n1": ()}
     assert not hub_state.is_handing_over
     assert isinstance(hub_state.assignments[N1.id], Assignment)
@@ -150,7 +150,7 @@ def test_relayed_node_keeps_its_replicas_but_gets_no_new_ones() -> None:
     hub_state.presence = {N1.id: Presence(is_online=False, at=NOW)}
     hub_state.heartbeats = {N1.id: ForwardedHeartbeat(sequence=2, text="", at=NOW)}
     neighbour = Neighbour(device=N1.id, name="n1", state="alive")
-    hub_state.reports[N2.id] = heard(N2, neighbours=(neighbour,))
+    hub_state.reports[N2.id] = received_report(N2, neighbours=(neighbour,))
     assert hub_state.view(NOW).connectivity["n1"].state == "relayed"
     workloads = (builders.workload(replicas=3),)
     wider = builders.deployment(version=2, workloads=workloads)
@@ -167,7 +167,7 @@ def test_postponed_site_plan_schedules_another_decision() -> None:
     assert hub_state.next_decision_at is None
     plans = {each.site: each for each in first.site_plans.plans}
     hub_state.ledger.others[documents.Plan] = plans
-    hub_state.reports[N1.id] = heard(N1, address="10.0.0.9")
+    hub_state.reports[N1.id] = received_report(N1, address="10.0.0.9")
     decide_and_apply(hub_state)
     assert hub_state.next_decision_at is not None
     assert hub_state.next_decision_at > NOW

@@ -15,7 +15,7 @@ from hub.intake.mqtt import MAX_STALE_REPORTS, NO_EFFECTS, MessageEffects, Messa
 from hub.placement.assignments import SlotOwner
 from hub.store.state import HubState
 from tests.hub.fleet.test_neighbours import heartbeats_of
-from tests.support import builders, staged
+from tests.support import builders, rollout_hub
 from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
 
 N1, N2 = Device("n1"), Device("n2")
@@ -313,7 +313,7 @@ def test_records_forwarded_heartbeats(hub: FakeHub) -> None:
 
 
 def test_report_that_affects_a_rollout_triggers_a_decision(hub: FakeHub) -> None:
-    rolling = staged.rolling()
+    rolling = rollout_hub.rolling()
     hub.state.rollout_states = rolling.state.rollout_states
     hub.state.assignments = rolling.state.assignments
     hub.report()
@@ -327,7 +327,7 @@ def test_report_that_affects_a_rollout_triggers_a_decision(hub: FakeHub) -> None
 def test_presence_change_during_a_rollout_triggers_a_decision(hub: FakeHub) -> None:
     hub.report()
     assert not hub.receive("n1/status", b'{"state":"offline"}').needs_decision
-    rolling = staged.rolling()
+    rolling = rollout_hub.rolling()
     hub.state.rollout_states = rolling.state.rollout_states
     hub.state.assignments = rolling.state.assignments
     assert hub.receive("n1/status", b'{"state":"online"}').needs_decision

@@ -11,9 +11,9 @@ from edge.mqtt.events import MqttMessage
 from hub.broker.publisher import Publisher
 from hub.intake.writer import StateWriter
 from hub.store.recovery import QUIET_PERIOD, REQUEST_TIMEOUT
-from tests.support import builders, desks
+from tests.support import builders, offline_hub
 from tests.support.builders import FLEET, NOW, Device, place, signed
-from tests.support.desks import Clock, Outlet
+from tests.support.offline_hub import Clock, FakePublisher
 
 N1, N2 = Device("n1"), Device("n2")
 WEB = builders.deployment(workloads=(builders.workload(failover="available"),))
@@ -47,11 +47,11 @@ def recovery_events(writer: StateWriter) -> list[str]:
 @pytest.fixture
 async def folder(tmp_path: Path) -> Path:
     """A hub restored from a backup in which n1 and n2 are enrolled and nothing is deployed."""
-    desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as writer:
-        await desks.founded(writer, N1, N2)
-        desks.report(writer, N1)
-        desks.report(writer, N2)
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        offline_hub.report(writer, N1)
+        offline_hub.report(writer, N2)
         await writer.decide()
         await writer.flush()
     return tmp_path
@@ -62,7 +62,7 @@ async def lost(folder: Path, tmp_path_factory: Any) -> tuple[bytes, ...]:
     """The documents signed after the backup: a deployment and an assignment."""
     later = tmp_path_factory.mktemp("later")
     shutil.copytree(folder, later, dirs_exist_ok=True)
-    async with desks.open_desk(later) as writer:
+    async with offline_hub.open_writer(later) as writer:
         replicas = (place("web/web.1", term=3),)
         given = builders.assignment(N1, seq=9, replicas=replicas)
         return (signed(WEB), sign_as_hub(writer, given))
@@ -70,14 +70,14 @@ async def lost(folder: Path, tmp_path_factory: Any) -> tuple[bytes, ...]:
 
 def listed(lost: tuple[bytes, ...]) -> tuple[Held, ...]:
     """Return the report entries for the lost documents."""
-    return tuple(held(builders.opened(each)[0]) for each in lost)
+    return tuple(held(builders.decode_unverified(each)[0]) for each in lost)
 
 
 async def test_hub_with_lost_documents_signs_nothing(folder: Path, lost: tuple[bytes, ...]) -> None:
     """It would reschedule running replicas and reuse sequence numbers."""
-    async with desks.open_desk(folder) as writer:
-        desks.report(writer, N1, 2, held=listed(lost))
-        await desks.post(writer, signed(builders.deployment("other")))
+    async with offline_hub.open_writer(folder) as writer:
+        offline_hub.report(writer, N1, 2, held=listed(lost))
+        await offline_hub.post(writer, signed(builders.deployment("other")))
         await writer.decide()
         await writer.sign_beacon()
         assert writer.state.assignments == {}
@@ -88,10 +88,10 @@ async def test_hub_with_lost_documents_signs_nothing(folder: Path, lost: tuple[b
 async def test_requests_lost_documents_and_clears_the_request_afterwards(
     folder: Path, lost: tuple[bytes, ...]
 ) -> None:
-    async with desks.open_desk(folder) as writer:
-        broker = Outlet()
+    async with offline_hub.open_writer(folder) as writer:
+        broker = FakePublisher()
         publisher = Publisher(writer, broker)
-        desks.report(writer, N1, 2, held=listed(lost))
+        offline_hub.report(writer, N1, 2, held=listed(lost))
         await publisher.publish_due()
         request = f'{{"streams":["deployment/web","assignment/{N1.id}"]}}'
         assert broker.retained[WANTED] == request.encode()
@@ -104,8 +104,8 @@ async def test_resumes_with_the_recovered_assignments_and_terms(
     folder: Path, lost: tuple[bytes, ...]
 ) -> None:
     clock = Clock()
-    async with desks.open_desk(folder, clock) as writer:
-        desks.report(writer, N1, 2, held=listed(lost))
+    async with offline_hub.open_writer(folder, clock) as writer:
+        offline_hub.report(writer, N1, 2, held=listed(lost))
         await return_documents(writer, N1, *lost)
         await writer.decide()
         assert recovery_events(writer) == ["paused"]  # n2 may hold more
@@ -114,7 +114,7 @@ async def test_resumes_with_the_recovered_assignments_and_terms(
         assert recovery_events(writer) == ["paused", "resumed"]
         assert writer.state.assignments[N1.id].seq == 9
         assert writer.state.slot_owners["web/web.1"].term == 3
-    async with desks.open_desk(folder) as again:
+    async with offline_hub.open_writer(folder) as again:
         await again.decide()
         assert again.state.slot_owners["web/web.1"].node == "n1"
         assert again.state.ledger.deployments["web"] == WEB
@@ -125,26 +125,26 @@ async def test_invalid_document_does_not_block_the_others(
     folder: Path, lost: tuple[bytes, ...]
 ) -> None:
     clock = Clock()
-    async with desks.open_desk(folder, clock) as writer:
+    async with offline_hub.open_writer(folder, clock) as writer:
         forged = signed(builders.deployment("x", 4), builders.STRANGER)
         both = (*lost, forged)
-        desks.report(writer, N1, 2, held=listed(both))
+        offline_hub.report(writer, N1, 2, held=listed(both))
         await return_documents(writer, N1, forged, b"{}", *lost)
         clock.now = NOW + QUIET_PERIOD
         await writer.decide()
         assert recovery_events(writer) == ["paused", "resumed"]
         assert writer.backlog.counters["deployment: not-authorised"] == 1
-        desks.report(writer, N1, 3, held=listed(both))
+        offline_hub.report(writer, N1, 3, held=listed(both))
         assert recovery_events(writer) == ["paused", "resumed"]
 
 
 async def test_ignores_documents_that_were_not_requested(
     folder: Path, lost: tuple[bytes, ...]
 ) -> None:
-    async with desks.open_desk(folder) as writer:
+    async with offline_hub.open_writer(folder) as writer:
         await return_documents(writer, N1, *lost)
         assert writer.state.ledger.deployments == {}
-        desks.report(writer, N1, 2, held=listed(lost))
+        offline_hub.report(writer, N1, 2, held=listed(lost))
         await return_documents(writer, N2, *lost)
         assert writer.state.ledger.deployments == {}
         assert writer.backlog.counters["documents: not-asked"] == 2
@@ -153,8 +153,8 @@ async def test_ignores_documents_that_were_not_requested(
 async def test_ignores_a_report_among_recovered_documents(
     folder: Path, lost: tuple[bytes, ...]
 ) -> None:
-    async with desks.open_desk(folder) as writer:
-        desks.report(writer, N1, 2, held=listed(lost))
+    async with offline_hub.open_writer(folder) as writer:
+        offline_hub.report(writer, N1, 2, held=listed(lost))
         await return_documents(writer, N1, signed(builders.report(N2, 9, address="10.9.9.9")))
         assert writer.state.reports[N2.id].report.address == ""
         assert writer.state.recovery.is_active
@@ -162,10 +162,10 @@ async def test_ignores_a_report_among_recovered_documents(
 
 async def test_pause_ends_after_the_request_timeout(folder: Path, lost: tuple[bytes, ...]) -> None:
     clock = Clock()
-    async with desks.open_desk(folder, clock) as writer:
-        desks.report(writer, N1, 2, held=listed(lost))
+    async with offline_hub.open_writer(folder, clock) as writer:
+        offline_hub.report(writer, N1, 2, held=listed(lost))
         clock.now = NOW + REQUEST_TIMEOUT
-        await desks.post(writer, signed(builders.deployment("other")))
+        await offline_hub.post(writer, signed(builders.deployment("other")))
         await writer.decide()
         assert recovery_events(writer) == ["paused", "lost", "doubted", "resumed"]
         assert any(each.replicas for each in writer.state.assignments.values())
@@ -174,8 +174,8 @@ async def test_pause_ends_after_the_request_timeout(folder: Path, lost: tuple[by
 async def test_requests_survive_a_reload_of_the_state(
     folder: Path, lost: tuple[bytes, ...]
 ) -> None:
-    async with desks.open_desk(folder) as writer:
-        desks.report(writer, N1, 2, held=listed(lost))
+    async with offline_hub.open_writer(folder) as writer:
+        offline_hub.report(writer, N1, 2, held=listed(lost))
         writer._is_stale = True  # noqa: SLF001 - as after a commit that failed
         async with writer.committed_state() as state:
             assert state.recovery.requested_streams(N1.id)
@@ -186,11 +186,11 @@ N3 = Device("n3")
 
 async def test_unknown_device_is_asked_for_its_identity(folder: Path) -> None:
     """It enrolled after the backup; its report is held back until then."""
-    async with desks.open_desk(folder) as writer:
-        broker = Outlet()
+    async with offline_hub.open_writer(folder) as writer:
+        broker = FakePublisher()
         member = builders.member(N3)
         known = (held(builders.voucher()), held(member))
-        desks.report(writer, N3, held=known)
+        offline_hub.report(writer, N3, held=known)
         assert recovery_events(writer) == ["paused"]
         await Publisher(writer, broker).publish_due()
         request = f'{{"streams":["voucher/v1","member/{N3.id}"]}}'
@@ -202,16 +202,16 @@ async def test_unknown_device_is_asked_for_its_identity(folder: Path) -> None:
 
 async def test_unverified_device_pauses_the_hub_only_briefly(folder: Path) -> None:
     clock = Clock()
-    async with desks.open_desk(folder, clock) as writer:
-        desks.report(writer, N3, held=(held(builders.member(N3)),))
+    async with offline_hub.open_writer(folder, clock) as writer:
+        offline_hub.report(writer, N3, held=(held(builders.member(N3)),))
         await return_documents(writer, N3, signed(builders.deployment("x"), builders.STRANGER))
         clock.now = NOW + QUIET_PERIOD
         await writer.decide()
         assert recovery_events(writer) == ["paused", "doubted", "resumed"]
-        desks.report(writer, N3, 2, held=(held(builders.member(N3)),))
+        offline_hub.report(writer, N3, 2, held=(held(builders.member(N3)),))
         assert not writer.state.recovery.is_active
         n4 = Device("n4")
-        desks.report(writer, n4, held=(held(builders.member(n4)),))
+        offline_hub.report(writer, n4, held=(held(builders.member(n4)),))
         clock.now += REQUEST_TIMEOUT
         await writer.decide()
         assert recovery_events(writer)[3:] == ["paused", "doubted", "resumed"]

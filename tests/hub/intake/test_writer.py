@@ -14,9 +14,9 @@ from hub.keys import identity
 from hub.placement.assignments import SlotOwner
 from hub.store.database import Database
 from hub.store.records import WriteBatch
-from tests.support import builders, desks
+from tests.support import builders, offline_hub
 from tests.support.builders import NOW, Device, signed
-from tests.support.desks import CODE, Clock
+from tests.support.offline_hub import CODE, Clock
 
 N1, N2 = Device("n1"), Device("n2")
 
@@ -24,7 +24,7 @@ N1, N2 = Device("n1"), Device("n2")
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
     """The state folder of a new hub."""
-    desks.make(tmp_path)
+    offline_hub.init_hub(tmp_path)
     return tmp_path
 
 
@@ -34,36 +34,36 @@ def event_subjects(writer: StateWriter, kind: str) -> list[str]:
 
 
 async def test_rejects_deployments_before_adoption(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        response = await desks.post(writer, signed(builders.deployment()), code=CODE)
+    async with offline_hub.open_writer(folder) as writer:
+        response = await offline_hub.post(writer, signed(builders.deployment()), code=CODE)
         assert response.status == 403
         assert not writer.adopted.is_set()
 
 
 async def test_adoption_takes_effect_at_once_and_survives_a_restart(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer)
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer)
         assert writer.adopted.is_set()
         assert writer.adoption_code == ""
-    async with desks.open_desk(folder) as again:
+    async with offline_hub.open_writer(folder) as again:
         assert again.state.is_adopted
         assert again.adopted.is_set()
 
 
 async def test_wrong_adoption_code_changes_nothing(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        trust = signed(desks.trust_for(writer.identity))
-        assert (await desks.post(writer, trust, code="wrong")).status == 403
+    async with offline_hub.open_writer(folder) as writer:
+        trust = signed(offline_hub.trust_for(writer.identity))
+        assert (await offline_hub.post(writer, trust, code="wrong")).status == 403
         assert writer.state.ledger.trust is None
-        assert (await desks.post(writer, trust, code=CODE)).status == 200
+        assert (await offline_hub.post(writer, trust, code=CODE)).status == 200
 
 
 async def test_new_hub_takes_over_the_keys_of_a_lost_hub(
     folder: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    lost = desks.make(tmp_path_factory.mktemp("lost"))
-    trust, keys = signed(desks.trust_for(lost)), identity.export_keys(lost).text
-    async with desks.open_desk(folder) as writer:
+    lost = offline_hub.init_hub(tmp_path_factory.mktemp("lost"))
+    trust, keys = signed(offline_hub.trust_for(lost)), identity.export_keys(lost).text
+    async with offline_hub.open_writer(folder) as writer:
         response = await writer.submit(envelope.bundle([trust]), "wrong", keys)
         assert response.status == 403
         other = identity.export_keys(writer.identity).text
@@ -78,63 +78,63 @@ async def test_new_hub_takes_over_the_keys_of_a_lost_hub(
     daemon.install_restored_keys(store, folder)
     assert not store.meta()[adoption.RESTORED_KEYS]
     store.close()
-    async with desks.open_desk(folder) as again:
+    async with offline_hub.open_writer(folder) as again:
         assert again.identity.key.public == lost.key.public
         assert again.state.is_adopted
 
 
 async def test_rejects_malformed_replacement_keys(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        trust = envelope.bundle([signed(desks.trust_for(writer.identity))])
+    async with offline_hub.open_writer(folder) as writer:
+        trust = envelope.bundle([signed(offline_hub.trust_for(writer.identity))])
         assert (await writer.submit(trust, CODE, "AAAA")).status == 403
         assert (await writer.submit(trust, CODE)).status == 200
 
 
 async def test_offers_its_sealed_keys_until_root_has_signed_them(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
+    async with offline_hub.open_writer(folder) as writer:
         assert writer.sealed_keys == ""
-        await desks.founded(writer)
+        await offline_hub.adopt_and_enrol(writer)
         assert hubkeys.unseal(writer.sealed_keys, builders.ROOT) == identity.export_keys(
             writer.identity
         )
         ca = writer.identity.ca_pem.decode() + writer.sealed_keys
-        await desks.post(writer, signed(desks.trust_for(writer.identity, 2, ca=ca)))
+        await offline_hub.post(writer, signed(offline_hub.trust_for(writer.identity, 2, ca=ca)))
         assert writer.state.is_adopted
         assert writer.sealed_keys == ""
 
 
 async def test_deploy_is_scheduled_and_stored_before_the_response(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        desks.report(writer, N1)
-        response = await desks.post(writer, signed(builders.deployment()))
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1)
+        response = await offline_hub.post(writer, signed(builders.deployment()))
         assert response.results[0].result == "accepted"
         assert writer.state.assignments[N1.id].replicas == (builders.place("web/web.1"),)
         assert "n1" in writer.queue.take_batch().nodes
-    async with desks.open_desk(folder) as again:
+    async with offline_hub.open_writer(folder) as again:
         assert again.state.assignments[N1.id].seq == 1
         assert again.state.slot_owners["web/web.1"].node == "n1"
 
 
 async def test_deciding_again_after_a_restart_signs_nothing(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        desks.report(writer, N1)
-        await desks.post(writer, signed(builders.deployment()))
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1)
+        await offline_hub.post(writer, signed(builders.deployment()))
         await writer.flush()
         await writer.decide()
-    async with desks.open_desk(folder) as again:
+    async with offline_hub.open_writer(folder) as again:
         await again.decide()
         assert again.state.assignments[N1.id].seq == 1
 
 
 async def test_new_device_is_scheduled_after_it_gets_its_certificate(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer)
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer)
         writer.queue.decision_due.clear()
         everywhere = builders.workload(every="*")
-        await desks.post(writer, signed(builders.deployment(workloads=(everywhere,))))
-        response = await desks.post(writer, signed(builders.member(N1)))
+        await offline_hub.post(writer, signed(builders.deployment(workloads=(everywhere,))))
+        response = await offline_hub.post(writer, signed(builders.member(N1)))
         assert response.results[0].certificate.startswith("-----BEGIN CERTIFICATE")
         assert writer.queue.decision_due.is_set()
         await writer.decide()
@@ -142,9 +142,9 @@ async def test_new_device_is_scheduled_after_it_gets_its_certificate(folder: Pat
 
 
 async def test_failed_commit_reverts_the_state_and_can_be_retried(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        desks.report(writer, N1)
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1)
         store = writer.database._store  # noqa: SLF001 - to simulate a disk failure
         commit = store.commit
 
@@ -153,13 +153,13 @@ async def test_failed_commit_reverts_the_state_and_can_be_retried(folder: Path) 
 
         store.commit = full
         with pytest.raises(StoreError):
-            await desks.post(writer, signed(builders.deployment()))
+            await offline_hub.post(writer, signed(builders.deployment()))
         store.commit = commit
         async with writer.committed_state() as state:
             assert state.ledger.deployments == {}
             assert state.reports[N1.id].report.node == "n1"
         assert event_subjects(writer, "placed") == []
-        response = await desks.post(writer, signed(builders.deployment()))
+        response = await offline_hub.post(writer, signed(builders.deployment()))
         assert response.results[0].result == "accepted"
         kinds = [each.kind for each in writer.backlog.events]
         assert event_subjects(writer, "placed") == ["web/web.1"]
@@ -168,8 +168,8 @@ async def test_failed_commit_reverts_the_state_and_can_be_retried(folder: Path) 
 
 async def test_repeated_commit_failures_limit_database_reloads(folder: Path) -> None:
     """Each failed change reloads the whole fleet, and the loops retry every second."""
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
         store = writer.database._store  # noqa: SLF001 - to simulate a disk failure
         commit, documents, reads = store.commit, store.documents, []
 
@@ -190,12 +190,12 @@ async def test_repeated_commit_failures_limit_database_reloads(folder: Path) -> 
         assert len(reads) == 5
         store.commit = commit
         writer.clock.now += 40
-        assert (await desks.post(writer, signed(builders.deployment()))).status == 200
+        assert (await offline_hub.post(writer, signed(builders.deployment()))).status == 200
 
 
 async def test_reload_after_a_failed_commit_triggers_a_decision(folder: Path) -> None:
     """Rollout states are lost in the reload, and no report would trigger one."""
-    async with desks.open_desk(folder) as writer:
+    async with offline_hub.open_writer(folder) as writer:
         await start_rollout(writer)
         assert writer.state.rollout_states
         store = writer.database._store  # noqa: SLF001 - to simulate a disk failure
@@ -206,7 +206,7 @@ async def test_reload_after_a_failed_commit_triggers_a_decision(folder: Path) ->
 
         store.commit = full
         with pytest.raises(StoreError):
-            await desks.post(writer, signed(builders.deployment("other")))
+            await offline_hub.post(writer, signed(builders.deployment("other")))
         store.commit = commit
         writer.queue.decision_due.clear()
         async with writer.committed_state() as state:
@@ -217,19 +217,19 @@ async def test_reload_after_a_failed_commit_triggers_a_decision(folder: Path) ->
 
 
 async def test_flush_writes_the_buffered_reports(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        desks.report(writer, N1, address="10.0.0.1")
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1, address="10.0.0.1")
         await writer.flush()
         assert not writer.backlog.take_batch()
-    async with desks.open_desk(folder) as again:
+    async with offline_hub.open_writer(folder) as again:
         assert again.state.reports[N1.id].report.address == "10.0.0.1"
 
 
 async def test_failed_flush_keeps_reports_and_events(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        desks.report(writer, N1)
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1)
         writer.emit_event("kind", "subject", "text")
         store = writer.database._store  # noqa: SLF001 - to simulate a disk failure
         commit = store.commit
@@ -247,14 +247,14 @@ async def test_failed_flush_keeps_reports_and_events(folder: Path) -> None:
 
 
 async def test_emits_events_for_decisions_and_refusals(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        desks.report(writer, N1)
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1)
         two = builders.deployment(workloads=(builders.workload(replicas=1),))
-        await desks.post(writer, signed(two))
+        await offline_hub.post(writer, signed(two))
         sensor = builders.workload("sensor", require={"role": "sensor"})
-        await desks.post(writer, signed(builders.deployment("s", workloads=(sensor,))))
-        await desks.post(writer, signed(builders.deployment("x"), builders.STRANGER))
+        await offline_hub.post(writer, signed(builders.deployment("s", workloads=(sensor,))))
+        await offline_hub.post(writer, signed(builders.deployment("x"), builders.STRANGER))
         assert "deployment/web" in event_subjects(writer, "accepted")
         assert event_subjects(writer, "assigned") == ["n1"]
         assert event_subjects(writer, "unplaced") == ["s/sensor.1"]
@@ -263,20 +263,20 @@ async def test_emits_events_for_decisions_and_refusals(folder: Path) -> None:
 
 
 async def test_revocation_triggers_access_control_and_a_fleet_publish(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
-        await desks.post(writer, signed(builders.revocation(devices=(N1.id,))))
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        await offline_hub.post(writer, signed(builders.revocation(devices=(N1.id,))))
         assert writer.queue.access_due.is_set()
         assert writer.queue.take_batch().is_fleet_due
 
 
 async def test_beacon_sequence_continues_after_a_restart(folder: Path) -> None:
     """A device rejects a beacon with a lower number."""
-    async with desks.open_desk(folder) as writer:
+    async with offline_hub.open_writer(folder) as writer:
         await writer.sign_beacon()  # not adopted yet, so nothing is signed
-        await desks.founded(writer)
+        await offline_hub.adopt_and_enrol(writer)
         await writer.sign_beacon()
-    async with desks.open_desk(folder, Clock(NOW + 60)) as again:
+    async with offline_hub.open_writer(folder, Clock(NOW + 60)) as again:
         await again.sign_beacon()
         beacon = again.state.cache.get("beacon")
         assert beacon is not None
@@ -284,37 +284,37 @@ async def test_beacon_sequence_continues_after_a_restart(folder: Path) -> None:
 
 
 async def test_future_dated_document_does_not_raise_the_time_floor(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer)
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer)
         ahead = builders.deployment(issued_at=NOW + 30 * builders.DAY)
-        response = await desks.post(writer, signed(ahead))
+        response = await offline_hub.post(writer, signed(ahead))
         assert (response.status, response.results[0].reason) == (400, "future-dated")
         assert writer.state.ledger.floor <= NOW
 
 
 async def test_malformed_bundle_is_refused_and_counted(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
+    async with offline_hub.open_writer(folder) as writer:
         response = await writer.submit(b"{}")
         assert (response.status, response.results[0].reason) == (400, "malformed")
         assert writer.backlog.counters == {"message: malformed": 1}
 
 
 async def test_damaged_document_emits_an_event_at_startup(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1)
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
         forged = documents.sign(builders.deployment(), builders.STRANGER)
-        row = desks.row(builders.deployment(), forged)
+        row = offline_hub.row(builders.deployment(), forged)
         await writer.database.commit(WriteBatch(documents=(row,)))
-    async with desks.open_desk(folder) as again:
+    async with offline_hub.open_writer(folder) as again:
         assert event_subjects(again, "damaged") == ["deployment/web"]
         assert again.state.is_adopted
 
 
 async def test_concurrent_submissions_all_succeed(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer)
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer)
         devices = [Device(f"n{n}") for n in range(50)]
-        posts = (desks.post(writer, signed(builders.member(each))) for each in devices)
+        posts = (offline_hub.post(writer, signed(builders.member(each))) for each in devices)
         answers = await asyncio.gather(*posts)
         assert {each.status for each in answers} == {200}
         assert len(writer.state.ledger.members) == 50
@@ -323,19 +323,19 @@ async def test_concurrent_submissions_all_succeed(folder: Path) -> None:
 async def test_takeover_emits_an_event_and_survives_a_restart(folder: Path) -> None:
     slot = Slot("web/web.1")
     web = builders.workload(failover="available")
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, N1, N2)
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
         for device in (N1, N2):
-            desks.report(writer, device)
-        await desks.post(writer, signed(builders.deployment(workloads=(web,))))
+            offline_hub.report(writer, device)
+        await offline_hub.post(writer, signed(builders.deployment(workloads=(web,))))
         assert writer.state.slot_owners[slot] == SlotOwner(node=NodeName("n1"), term=1)
         claim = builders.status(slot, term=2)
-        desks.report(writer, N2, 2, replicas=(claim,))
-        await desks.soon(writer.queue.decision_due)
+        offline_hub.report(writer, N2, 2, replicas=(claim,))
+        await offline_hub.soon(writer.queue.decision_due)
         await writer.decide()
         assert event_subjects(writer, "takeover") == [slot]
         await writer.flush()
-    async with desks.open_desk(folder) as again:
+    async with offline_hub.open_writer(folder) as again:
         assert again.state.slot_owners[slot] == SlotOwner(node=NodeName("n2"), term=2)
         assert again.state.assignments[N1.id].replicas == ()
         (held,) = again.state.assignments[N2.id].replicas
@@ -348,24 +348,24 @@ SLOTS = ("web/web@n1", "web/web@n2")
 
 async def start_rollout(writer: StateWriter) -> None:
     """Run revision 1 on n1 and n2, then deploy revision 2 with n1 as the canary."""
-    await desks.founded(writer, N1, N2)
+    await offline_hub.adopt_and_enrol(writer, N1, N2)
     for device in (N1, N2):
-        desks.report(writer, device)
-    await desks.post(writer, signed(builders.deployment(workloads=(ANYWHERE,))))
+        offline_hub.report(writer, device)
+    await offline_hub.post(writer, signed(builders.deployment(workloads=(ANYWHERE,))))
     for device, slot in zip((N1, N2), SLOTS, strict=True):
-        desks.report(writer, device, 2, replicas=(builders.status(slot),))
+        offline_hub.report(writer, device, 2, replicas=(builders.status(slot),))
     newest = builders.deployment(
         version=2, workloads=(ANYWHERE,), rollout=builders.rollout(), fallback=1
     )
-    await desks.post(writer, signed(newest))
+    await offline_hub.post(writer, signed(newest))
 
 
 async def test_rollout_continues_after_a_restart(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
+    async with offline_hub.open_writer(folder) as writer:
         await start_rollout(writer)
         assert event_subjects(writer, "rollout") == ["web"]
         assert writer.state.next_decision_at is not None
-    async with desks.open_desk(folder) as again:
+    async with offline_hub.open_writer(folder) as again:
         assert again.state.rollout_records["web"].version == 2
         assert again.state.assignments[N1.id].replicas[0].version == 2
         await again.decide()
@@ -373,11 +373,11 @@ async def test_rollout_continues_after_a_restart(folder: Path) -> None:
 
 
 async def test_health_proof_starts_the_next_wave(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
+    async with offline_hub.open_writer(folder) as writer:
         await start_rollout(writer)
         writer.queue.decision_due.clear()
         status = builders.status(SLOTS[0], 2, proved=True)
-        desks.report(writer, N1, 3, replicas=(status,))
+        offline_hub.report(writer, N1, 3, replicas=(status,))
         assert writer.queue.decision_due.is_set()
         writer.queue.take_batch()
         await writer.decide()
@@ -388,26 +388,26 @@ async def test_health_proof_starts_the_next_wave(folder: Path) -> None:
 
 async def test_rollout_evidence_survives_a_restart(folder: Path) -> None:
     """Its device may be drained by the time the hub restarts."""
-    async with desks.open_desk(folder) as writer:
+    async with offline_hub.open_writer(folder) as writer:
         await start_rollout(writer)
         status = builders.status(SLOTS[0], 2, proved=True)
-        desks.report(writer, N1, 3, replicas=(status,))
+        offline_hub.report(writer, N1, 3, replicas=(status,))
         await writer.decide()
         chosen = writer.state.evidence
         assert chosen["web"].waves[1]
-        desks.report(writer, N1, 4)
+        offline_hub.report(writer, N1, 4)
         await writer.flush()
-    async with desks.open_desk(folder) as again:
+    async with offline_hub.open_writer(folder) as again:
         assert again.state.evidence == chosen
         await again.decide()
         assert again.state.evidence["web"].waves == chosen["web"].waves
 
 
 async def test_new_evidence_is_published_to_devices_that_still_need_it(folder: Path) -> None:
-    async with desks.open_desk(folder) as writer:
+    async with offline_hub.open_writer(folder) as writer:
         await start_rollout(writer)
         status = builders.status(SLOTS[0], 2, proved=True)
-        desks.report(writer, N1, 3, replicas=(status,))
+        offline_hub.report(writer, N1, 3, replicas=(status,))
         await writer.decide()
         writer.state.evidence.clear()
         writer.queue.take_batch()

@@ -8,7 +8,7 @@ from edge import tls
 from edge.errors import ConfigError
 from hub.keys import authority, identity
 from hub.keys.identity import HubIdentity
-from tests.support import desks
+from tests.support import offline_hub
 from tests.support.builders import DAY, NOW, Device
 from tests.support.pem import common_name, is_issued_by, key_fingerprint
 
@@ -18,7 +18,7 @@ N1 = Device("n1")
 @pytest.fixture
 def hub(tmp_path: Path) -> HubIdentity:
     """A new hub."""
-    return desks.make(tmp_path)
+    return offline_hub.init_hub(tmp_path)
 
 
 def test_identity_survives_a_restart(hub: HubIdentity) -> None:
@@ -29,13 +29,13 @@ def test_identity_survives_a_restart(hub: HubIdentity) -> None:
 
 def test_does_not_overwrite_an_existing_hub(hub: HubIdentity) -> None:
     with pytest.raises(ConfigError, match="there is one already"):
-        identity.prepare(hub.folder, desks.HOSTS, NOW)
+        identity.prepare(hub.folder, offline_hub.HOSTS, NOW)
 
 
 def test_interrupted_init_can_be_repeated(tmp_path: Path) -> None:
-    identity.prepare(tmp_path, desks.HOSTS, NOW)
+    identity.prepare(tmp_path, offline_hub.HOSTS, NOW)
     assert not identity.exists(tmp_path)
-    identity.prepare(tmp_path, desks.HOSTS, NOW)
+    identity.prepare(tmp_path, offline_hub.HOSTS, NOW)
     identity.finish(tmp_path)
     assert identity.exists(tmp_path)
 
@@ -61,20 +61,20 @@ def test_key_files_are_private(hub: HubIdentity) -> None:
 
 def test_keeps_a_valid_server_certificate(hub: HubIdentity) -> None:
     """An operator has compared its fingerprint."""
-    same = identity.renew_server_certificate(hub, desks.HOSTS[:1], NOW + DAY)
+    same = identity.renew_server_certificate(hub, offline_hub.HOSTS[:1], NOW + DAY)
     assert same is hub
 
 
 def test_new_host_reissues_the_certificate_for_the_same_key(hub: HubIdentity) -> None:
-    other = identity.renew_server_certificate(hub, (*desks.HOSTS, "10.0.0.7"), NOW)
+    other = identity.renew_server_certificate(hub, (*offline_hub.HOSTS, "10.0.0.7"), NOW)
     assert other.server != hub.server
     assert key_fingerprint(other.server) == key_fingerprint(hub.server)
-    assert identity.renew_server_certificate(other, (*desks.HOSTS, "10.0.0.7"), NOW) is other
+    assert identity.renew_server_certificate(other, (*offline_hub.HOSTS, "10.0.0.7"), NOW) is other
 
 
 def test_reissues_in_the_last_third_of_the_lifetime(hub: HubIdentity) -> None:
     late = NOW + identity.SERVER_LIFETIME * 2 / 3 + DAY
-    assert identity.renew_server_certificate(hub, desks.HOSTS, late).server != hub.server
+    assert identity.renew_server_certificate(hub, offline_hub.HOSTS, late).server != hub.server
 
 
 def test_server_certificate_is_valid_from_the_epoch(hub: HubIdentity) -> None:
@@ -113,11 +113,11 @@ def test_unusable_server_key_is_reported(hub: HubIdentity) -> None:
 def test_imported_keys_take_over_a_lost_hub(tmp_path: Path) -> None:
     lost, fresh = (tmp_path / name for name in ("lost", "fresh"))
     for folder in (lost, fresh):
-        identity.prepare(folder, desks.HOSTS, NOW)
+        identity.prepare(folder, offline_hub.HOSTS, NOW)
         identity.finish(folder)
     hub = identity.load(lost)
     identity.import_keys(fresh, identity.export_keys(hub), hub.ca_pem.decode())
-    again = identity.renew_server_certificate(identity.load(fresh), desks.HOSTS, NOW)
+    again = identity.renew_server_certificate(identity.load(fresh), offline_hub.HOSTS, NOW)
     assert again.key.public == hub.key.public
     assert again.ca_pem == hub.ca_pem
     certificate = x509.load_pem_x509_certificate(again.server)
@@ -135,5 +135,5 @@ def test_rejects_imported_keys_of_another_ca(hub: HubIdentity, tmp_path: Path) -
 def test_server_certificate_keeps_earlier_addresses(hub: HubIdentity) -> None:
     """After a move, the old machine forwards connections."""
     moved = identity.renew_server_certificate(hub, ("10.0.0.7",), NOW)
-    again = identity.renew_server_certificate(moved, (*desks.HOSTS, "10.0.0.7"), NOW)
+    again = identity.renew_server_certificate(moved, (*offline_hub.HOSTS, "10.0.0.7"), NOW)
     assert again is moved

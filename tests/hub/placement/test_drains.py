@@ -7,7 +7,7 @@ from hub.placement import drains
 from hub.placement.drains import HANDOVER_TIMEOUT, DrainInput
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
-from tests.support.fleets import heard
+from tests.support.fleets import received_report
 
 N1, N2, N3 = DEVICES = Device("n1"), Device("n2"), Device("n3")
 SLOT = Slot("web/web.1")
@@ -26,7 +26,10 @@ def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> Dr
     plan = builders.plan(*DEVICES, slots=(builders.plan_slot(SLOT, N1),))
     here = Held(stream=plan.stream, version=1, digest=builders.digest(plan))
     signals = devices.DeviceSignals(
-        reports={each.id: heard(each, held=(here,) if each in planned else ()) for each in DEVICES}
+        reports={
+            each.id: received_report(each, held=(here,) if each in planned else ())
+            for each in DEVICES
+        }
     )
     return DrainInput(
         statuses=devices.device_statuses(ledger, signals, NOW),

@@ -12,12 +12,12 @@ from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, fencing
 from hub.placement.assignments import SlotOwner
 from tests.support import builders as a
-from tests.support.fleets import desired, heard, known, standings
+from tests.support.fleets import current_placement, desired, received_report, statuses_of
 
 N1, N2, N3, N4 = (a.Device(f"n{number}") for number in range(1, 5))
 SLOT = Slot("web/web.1")
 WEB = a.deployment(workloads=(a.workload(failover="strict"),))
-FLEET = standings(a.ledger_of(a.enrolled(N1, N2, N3, N4)), N1, N2, N3, N4)
+FLEET = statuses_of(a.ledger_of(a.enrolled(N1, N2, N3, N4)), N1, N2, N3, N4)
 HAS, LACKS = a.assignment(N1, replicas=(a.place(SLOT),)), a.assignment(N1, seq=2)
 PLAN = a.plan(N1, N2, N3, seq=5)
 BEFORE, AFTER = NodeName("n1"), NodeName("n4")
@@ -25,7 +25,7 @@ BEFORE, AFTER = NodeName("n1"), NodeName("n4")
 
 def reporting(device: a.Device, *held: Held, **changes: Any) -> DeviceStatus:
     """Return a device whose newest report lists these documents."""
-    latest = heard(device, held=held, **changes)
+    latest = received_report(device, held=held, **changes)
     return replace(FLEET[NodeName(device.name)], latest=latest)
 
 
@@ -122,16 +122,16 @@ def test_slot_is_unassigned_until_the_move_is_confirmed() -> None:
     held = {SLOT: SlotOwner(node=BEFORE, term=3)}
     on_n1 = a.assignment(N1, replicas=(a.place(SLOT, term=3),))
     first = assignments.plan_assignments(
-        desired(WEB, web_1="n4"), known(fleet, on_n1, slot_owners=held)
+        desired(WEB, web_1="n4"), current_placement(fleet, on_n1, slot_owners=held)
     )
     assert [(each.node, each.replicas) for each in first.assignments] == [("n1", ())]
     assert first.is_handing_over
     assert first.waiting == {SLOT: (AFTER, "waits until n1 confirms that it stopped")}
     taken = first.assignments[0]
     number = Held(stream=taken.stream, version=taken.seq, digest=a.INDEX)
-    fleet = fleet | {BEFORE: replace(fleet[BEFORE], latest=heard(N1, held=(number,)))}
+    fleet = fleet | {BEFORE: replace(fleet[BEFORE], latest=received_report(N1, held=(number,)))}
     then = assignments.plan_assignments(
-        desired(WEB, web_1="n4"), known(fleet, taken, slot_owners=held)
+        desired(WEB, web_1="n4"), current_placement(fleet, taken, slot_owners=held)
     )
     assert [(each.node, each.replicas) for each in then.assignments] == [
         ("n4", (a.place(SLOT, term=4),))
@@ -145,6 +145,6 @@ def test_slot_that_is_not_strict_moves_at_once() -> None:
     fleet = FLEET | {BEFORE: replace(FLEET[BEFORE], scheduling="drained")}
     plan = assignments.plan_assignments(
         desired(plain, web_1="n4"),
-        known(fleet, HAS, slot_owners={SLOT: SlotOwner(node=BEFORE, term=1)}),
+        current_placement(fleet, HAS, slot_owners={SLOT: SlotOwner(node=BEFORE, term=1)}),
     )
     assert {each.node for each in plan.assignments} == {"n1", "n4"}

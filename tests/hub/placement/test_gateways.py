@@ -6,16 +6,16 @@ from edge.documents import schemas
 from edge.model import Serve
 from hub.placement import gateways
 from hub.placement.gateways import GatewayInput, RelayAddress
-from tests.support import builders, steps
+from tests.support import builders, call_count
 from tests.support.builders import Device, enrolled, ledger_of
-from tests.support.fleets import heard, standings
+from tests.support.fleets import received_report, statuses_of
 
 DEVICES = A1, A2, B1 = tuple(Device(name) for name in ("a1", "a2", "b1"))
 READS = schemas.encode_capabilities(schemas.newest_schema())
 FLEET = {
     each.name: replace(
-        standings(ledger_of(enrolled(*DEVICES)), *DEVICES)[each.name],
-        latest=heard(each, schemas=READS),
+        statuses_of(ledger_of(enrolled(*DEVICES)), *DEVICES)[each.name],
+        latest=received_report(each, schemas=READS),
     )
     for each in DEVICES
 }
@@ -111,6 +111,6 @@ def test_work_grows_linearly_with_the_number_of_calling_sites():
         shops = [f"b{each}" for each in range(count)]
         members = MEMBERS | dict.fromkeys(shops, MEMBERS["b"])
         running = RUNNING | dict.fromkeys(shops, RUNNING["b"])
-        return steps.taken(lambda: plan_links(members=members, running=running))
+        return call_count.count_calls(lambda: plan_links(members=members, running=running))
 
     assert work(100) < 2.1 * work(50)

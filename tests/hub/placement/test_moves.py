@@ -7,10 +7,10 @@ from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of
-from tests.support.fleets import heard, standings
+from tests.support.fleets import received_report, statuses_of
 
 N1, N2 = Device("n1"), Device("n2")
-FLEET = standings(ledger_of(enrolled(N1, N2)), N1, N2)
+FLEET = statuses_of(ledger_of(enrolled(N1, N2)), N1, N2)
 HOLDER, SUCCESSOR = FLEET["n1"], FLEET["n2"]
 PLACE = builders.place("web/web.1")
 
@@ -51,7 +51,7 @@ def test_signed_changes_are_a_cause_to_leave(
 
 def test_unknown_facts_are_no_cause_to_leave() -> None:
     """A hub that lost its reports must not empty the fleet."""
-    silent = standings(ledger_of(enrolled(N1)))["n1"]
+    silent = statuses_of(ledger_of(enrolled(N1)))["n1"]
     spec = spec_of(require={"fact.arch": "amd64"})
     assert not moves.has_cause_to_leave(spec, PLACE, silent)
     assert moves.has_cause_to_leave(spec_of(require={"fact.arch": "riscv64"}), PLACE, HOLDER)
@@ -59,7 +59,7 @@ def test_unknown_facts_are_no_cause_to_leave() -> None:
 
 def test_drained_node_keeps_a_replica_until_its_successor_is_healthy() -> None:
     spec = spec_of(failover="available")
-    healthy = heard(N2, replicas=(builders.status("web/web.1"),))
+    healthy = received_report(N2, replicas=(builders.status("web/web.1"),))
     assert moves.stays_during_drain(spec, PLACE, drained(), SUCCESSOR)
     assert moves.stays_during_drain(spec, PLACE, drained(), None)
     assert not moves.stays_during_drain(spec, PLACE, drained(), replace(SUCCESSOR, latest=healthy))
@@ -71,7 +71,7 @@ def test_successor_may_run_another_revision_during_a_rollout(here: int, there: i
     place = builders.place("web/web.1", here)
 
     def is_kept(*replicas: ReplicaStatus) -> bool:
-        successor = replace(SUCCESSOR, latest=heard(N2, replicas=replicas))
+        successor = replace(SUCCESSOR, latest=received_report(N2, replicas=replicas))
         return moves.stays_during_drain(spec, place, drained(), successor, is_staged=True)
 
     assert is_kept()

@@ -16,11 +16,11 @@ from hub.placement.moves import PlacementTargets
 from hub.placement.site_plans import SitePlanInput, SitePlanUpdate
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of, place
-from tests.support.fleets import heard, standings
+from tests.support.fleets import received_report, statuses_of
 
 DEVICES = tuple(Device(f"n{n}") for n in (1, 2, 3))
 N1, N2, N3 = DEVICES
-FLEET = standings(ledger_of(enrolled(*DEVICES)), *DEVICES)
+FLEET = statuses_of(ledger_of(enrolled(*DEVICES)), *DEVICES)
 WEB = builders.deployment(workloads=(builders.workload(replicas=9, failover="available"),))
 ON_N1 = builders.assignment(N1, replicas=(place("web/web.1"),))
 
@@ -111,7 +111,7 @@ def test_fixed_replicas_reserve_memory_and_ports() -> None:
 def test_volatile_facts_cause_no_new_plan() -> None:
     before = only(site_plans.plan_sites(plan_input(ON_N1)))
     facts = builders.facts(disk=1, ports=(builders.port(41234),), devices=("/dev/video0",))
-    later = with_n1(latest=heard(N1, facts=facts, seq=2))
+    later = with_n1(latest=received_report(N1, facts=facts, seq=2))
     after = plan_input(ON_N1, statuses=later, last={"home": before})
     assert site_plans.plan_sites(after) == SitePlanUpdate()
 
@@ -128,7 +128,7 @@ def test_plan_lists_the_devices_ports_and_secrets_that_slots_need() -> None:
         site_plans.plan_sites(
             plan_input(
                 ON_N1,
-                statuses=with_n1(latest=heard(N1, facts=facts)),
+                statuses=with_n1(latest=received_report(N1, facts=facts)),
                 deployments={"web": builders.deployment(workloads=(web,))},
                 sealed={N1.id: frozenset({"web/token", "other/token"})},
             )
@@ -142,7 +142,7 @@ def test_plan_lists_the_devices_ports_and_secrets_that_slots_need() -> None:
 def test_unenforced_memory_limit_is_listed_as_zero_memory() -> None:
     """All releases read zero as unsuitable for workloads with that limit."""
     facts = builders.facts(unlimited=("memory",))
-    standings = with_n1(latest=heard(N1, facts=facts))
+    standings = with_n1(latest=received_report(N1, facts=facts))
     listed = facts_of(only(site_plans.plan_sites(plan_input(ON_N1, statuses=standings))), "n1")
     assert (listed.memory, listed.cpus, listed.unlimited) == (0, facts.cpus, ())
 
@@ -178,7 +178,7 @@ def test_plan_lists_the_versions_of_member_documents() -> None:
 def large_site(count: int, old: int = 0) -> dict[NodeName, DeviceStatus]:
     """Return ``count`` devices at one site; the last ``old`` run the first release."""
     first, second = (
-        heard(N1, schemas=schemas.encode_capabilities(number))
+        received_report(N1, schemas=schemas.encode_capabilities(number))
         for number in (schemas.FIRST_SCHEMA, 2)
     )
     n1 = FLEET[NodeName("n1")]
@@ -229,7 +229,7 @@ def test_plan_is_postponed_while_a_device_lacks_the_last_one() -> None:
     latest = 100.0 + site_plans.MAX_DELAY_FACTOR * site_plans.min_plan_interval(250)
     assert site_plans.plan_sites(busy, latest).signed_at == {"home": latest}
     held = (model.Held(stream="plan/home", version=1, digest="sha256:" + "0" * 64),)
-    reader = heard(N1, held=held, schemas=schemas.encode_capabilities(2))
+    reader = received_report(N1, held=held, schemas=schemas.encode_capabilities(2))
     ready = {name: replace(each, latest=reader) for name, each in statuses.items()}
     assert site_plans.plan_sites(plan_input(statuses=ready, **parts), rested).plans
 
@@ -355,7 +355,7 @@ def test_per_site_slots_are_planned_once_all_devices_support_them() -> None:
     def planned(*reads: str) -> SitePlanUpdate:
         fleet = {
             NodeName(each.name): replace(
-                FLEET[NodeName(each.name)], latest=heard(each, schemas=(number,))
+                FLEET[NodeName(each.name)], latest=received_report(each, schemas=(number,))
             )
             for each, number in zip(DEVICES, reads, strict=True)
         }

@@ -16,7 +16,7 @@ from hub.placement.moves import PlacementTargets
 from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
-from tests.support.fleets import heard, places_of
+from tests.support.fleets import places_of, received_report
 
 N1, N2, N3 = DEVICES = Device("n1"), Device("n2"), Device("n3")
 SLOT = Slot("web/web.1")
@@ -150,7 +150,7 @@ class Hub:
             self.add_document(each)
         self.seq = 0
         for device in DEVICES:
-            self.state.reports[device.id] = heard(device)
+            self.state.reports[device.id] = received_report(device)
 
     def add_document(self, data: bytes) -> None:
         verdict = judge(data, self.state.ledger, NOW)
@@ -160,7 +160,7 @@ class Hub:
     def add_report(self, device: Device, *terms: int, **changes: object) -> None:
         self.seq += 1
         status = tuple(builders.status(SLOT, term=each, **changes) for each in terms)
-        self.state.reports[device.id] = heard(device, seq=self.seq, replicas=status)
+        self.state.reports[device.id] = received_report(device, seq=self.seq, replicas=status)
 
     def decide(self) -> decision.SchedulingDecision:
         decided = decision.decide(self.state, NOW)

@@ -4,8 +4,8 @@ import pytest
 
 from edge.documents import Document
 from hub.rollouts import events
-from tests.support import builders, staged
-from tests.support.staged import N1, N2, N3, Hub, version
+from tests.support import builders, rollout_hub
+from tests.support.rollout_hub import N1, N2, N3, Hub, version
 
 
 def events_after(hub: Hub, act: Callable[[], None]) -> list[str]:
@@ -27,7 +27,7 @@ def test_emits_an_event_for_each_wave_and_for_completion() -> None:
 
 
 def test_failure_event_names_the_device_and_the_reason() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.run(2, N2)
     why = "web/web@n3 failed at revision 2 on n3: it exits"
     assert events_after(hub, lambda: hub.fail(2, N3)) == [
@@ -39,7 +39,7 @@ def test_failure_event_names_the_device_and_the_reason() -> None:
 
 
 def test_event_names_devices_that_have_not_rolled_back() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.run(2, N2)
     hub.away(N2)
     why = "web/web@n3 failed at revision 2 on n3: it exits"
@@ -51,7 +51,7 @@ def test_event_names_devices_that_have_not_rolled_back() -> None:
 
 
 def test_blocked_devices_are_reported_once_with_the_remedy() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.prove(2, N2)
     hub.decide()
     (expected,) = blocked_texts(hub, builders.revocation(devices=(N1.id,)))
@@ -59,7 +59,7 @@ def test_blocked_devices_are_reported_once_with_the_remedy() -> None:
     what = "`edgectl rollout promote web` overrides this"
     assert expected == f"revision 2 cannot reach n3: {why}; {what}"
     assert blocked_texts(hub) == []
-    hub = staged.failed()
+    hub = rollout_hub.failed()
     (expected,) = blocked_texts(hub, builders.revocation(devices=(N3.id,)))
     why = "no valid report of its failure is left"
     what = "`edgectl rollout abort web` rolls it back"
@@ -84,14 +84,14 @@ def blocked_texts(hub: Hub, *documents: Document) -> list[str]:
     ],
 )
 def test_pause_and_abort_emit_events(action: str, expected: str) -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     control = builders.control(target=2, action=action)
     hub.run(2, N1)
     assert events_after(hub, lambda: hub.take(control)) == [expected]
 
 
 def test_resume_emits_an_event() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.take(builders.control(target=2))
     hub.decide()
     control = builders.control(version=2, target=2, action="resume")
@@ -99,6 +99,6 @@ def test_resume_emits_an_event() -> None:
 
 
 def test_restart_emits_no_event() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.state.rollout_states = {}
     assert events_after(hub, lambda: None) == []

@@ -9,9 +9,9 @@ from edge.trust import evidence
 from hub.fleet import devices
 from hub.rollouts import health_reports
 from hub.rollouts.health_reports import DeviceEvidence
-from tests.support import builders, staged
+from tests.support import builders, rollout_hub
 from tests.support.builders import Device
-from tests.support.staged import N1, N2, N3, Hub, version
+from tests.support.rollout_hub import N1, N2, N3, Hub, version
 
 
 def evidence_for(hub: Hub, device: Device) -> DeviceEvidence:
@@ -25,7 +25,7 @@ def evidence_for(hub: Hub, device: Device) -> DeviceEvidence:
 
 def streams(hub: Hub, device: Device) -> list[str]:
     """Return the streams of a device's evidence, with names in place of device ids."""
-    names = {each.id: each.name for each in staged.DEVICES}
+    names = {each.id: each.name for each in rollout_hub.DEVICES}
     names_sent = [each.stream for each in evidence_for(hub, device).documents]
     kinds = [each.partition("/") for each in names_sent]
     return [f"{kind}/{names.get(about, about)}" for kind, _, about in kinds]
@@ -40,17 +40,17 @@ PROOF = ["voucher/v1", "member/n1", "report/n1"]
 
 
 def test_later_wave_gets_the_proof_after_the_documents_of_its_signer() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     assert streams(hub, N2) == PROOF
 
 
 def test_first_wave_needs_no_proof() -> None:
-    assert streams(staged.rolling(), N1) == []
-    assert streams(staged.rolling(), N2) == []
+    assert streams(rollout_hub.rolling(), N1) == []
+    assert streams(rollout_hub.rolling(), N2) == []
 
 
 def test_updated_device_needs_no_more_proof() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     before = {each.digest for each in evidence_for(hub, N2).documents}
     hub.run(2, N2)
     assert streams(hub, N2) == []
@@ -59,7 +59,7 @@ def test_updated_device_needs_no_more_proof() -> None:
 
 def test_selected_proof_is_kept_when_its_device_reports_again() -> None:
     """Otherwise every report would be published to all other devices."""
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     before = evidence_for(hub, N2).documents
     hub.prove(2, N1)
     hub.decide()
@@ -67,7 +67,7 @@ def test_selected_proof_is_kept_when_its_device_reports_again() -> None:
 
 
 def test_proof_of_a_revoked_device_is_dropped() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.run(2, N2)
     hub.take(builders.revocation(devices=(N1.id,)))
     hub.decide()
@@ -77,7 +77,7 @@ def test_proof_of_a_revoked_device_is_dropped() -> None:
 def test_promoted_wave_collects_proofs_as_they_arrive() -> None:
     """Offline devices need them once the promote is no longer the latest control."""
     three = msgspec.structs.replace(
-        staged.LIMITS, waves=(Wave(nodes=("n1", "n2", "n9")), Wave(share=10_000))
+        rollout_hub.LIMITS, waves=(Wave(nodes=("n1", "n2", "n9")), Wave(share=10_000))
     )
     hub = Hub()
     hub.take(version(2, fallback=1, rollout=three))
@@ -98,7 +98,7 @@ def test_promoted_wave_collects_proofs_as_they_arrive() -> None:
 
 
 def test_later_control_is_forwarded_only_if_it_keeps_the_promoted_wave() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.take(builders.control(target=2, action="promote", wave=1))
     hub.take(builders.control(version=2, target=2, action="resume", wave=1))
     hub.decide()
@@ -109,7 +109,7 @@ def test_later_control_is_forwarded_only_if_it_keeps_the_promoted_wave() -> None
 
 
 def test_device_without_a_valid_proof_needs_a_promote() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.prove(2, N2)
     hub.away(N3)
     hub.decide()
@@ -125,7 +125,7 @@ def test_device_without_a_valid_proof_needs_a_promote() -> None:
 
 
 def test_device_without_a_valid_failure_report_needs_an_abort() -> None:
-    hub = staged.failed()
+    hub = rollout_hub.failed()
     hub.take(builders.revocation(devices=(N3.id,)))
     hub.decide()
     assert blocked(hub) == ["n1", "n2"]
@@ -136,17 +136,17 @@ def test_device_without_a_valid_failure_report_needs_an_abort() -> None:
 
 
 def test_lost_evidence_is_selected_again() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.state.evidence.clear()
     hub.decide()
     assert streams(hub, N2) == PROOF
 
 
 def test_device_that_must_roll_back_gets_a_failure_report() -> None:
-    hub = staged.failed()
+    hub = rollout_hub.failed()
     assert streams(hub, N2) == ["voucher/v1", "member/n3", "report/n3"]
     (report,) = evidence_for(hub, N2).documents[-1:]
-    document = builders.opened(report.envelope)[0]
+    document = builders.decode_unverified(report.envelope)[0]
     assert isinstance(document, Report)
     assert document.failures[0].version == 2
     hub.run(1, N2)
@@ -155,7 +155,7 @@ def test_device_that_must_roll_back_gets_a_failure_report() -> None:
 
 def test_failure_of_a_new_workload_counts_as_evidence() -> None:
     hub = Hub()
-    more = (staged.EVERYWHERE, builders.workload("extra", every="*"))
+    more = (rollout_hub.EVERYWHERE, builders.workload("extra", every="*"))
     hub.take(version(2, fallback=1, workloads=more))
     hub.decide()
     hub.prove(2, N1)
@@ -188,9 +188,9 @@ def test_device_that_must_stop_all_replicas_gets_the_evidence() -> None:
 def test_reports_of_two_rollouts_from_one_device_are_sent_oldest_first() -> None:
     """The older one would be refused after the newer one."""
     hub = Hub()
-    hub.take(builders.deployment("api", workloads=(staged.EVERYWHERE,)))
+    hub.take(builders.deployment("api", workloads=(rollout_hub.EVERYWHERE,)))
     hub.decide()
-    changes = {"workloads": (staged.EVERYWHERE,), "rollout": staged.LIMITS}
+    changes = {"workloads": (rollout_hub.EVERYWHERE,), "rollout": rollout_hub.LIMITS}
     for name, web in (("web", 1), ("api", 2)):
         newest = builders.deployment(name, 2, fallback=1, **changes)
         hub.take(newest)
@@ -200,20 +200,20 @@ def test_reports_of_two_rollouts_from_one_device_are_sent_oldest_first() -> None
         hub.report(N1, *{each.slot: each for each in (other, proved)}.values())
         hub.decide()
     sent = [each for each in evidence_for(hub, N2).documents if "report" in each.stream]
-    reports = [builders.opened(each.envelope)[0] for each in sent]
+    reports = [builders.decode_unverified(each.envelope)[0] for each in sent]
     assert [each.counter for each in sent] == sorted(each.counter for each in sent)
     for name, report in zip(("web", "api"), reports, strict=True):
         assert evidence.seen(report, name, 2) is not None
 
 
 def test_device_is_not_sent_its_own_report() -> None:
-    hub = staged.failed()
+    hub = rollout_hub.failed()
     hub.report(N3, builders.status("web/web@n3", 2))
     assert streams(hub, N3) == []
 
 
 def test_promote_is_forwarded_but_pause_is_not() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.take(builders.control(target=2, action="pause"))
     hub.decide()
     assert streams(hub, N2) == []
@@ -224,7 +224,7 @@ def test_promote_is_forwarded_but_pause_is_not() -> None:
 
 def test_no_evidence_without_a_rollout_or_an_assignment() -> None:
     assert evidence_for(Hub(), N1) == DeviceEvidence()
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.state.assignments.pop(N2.id)
     assert evidence_for(hub, N2) == DeviceEvidence()
 
@@ -240,7 +240,7 @@ def needs_schema_2(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(("newer", "older"), [(N1, N2), (N2, N1)])
 def test_device_gets_a_proof_in_a_schema_it_supports(newer: Device, older: Device) -> None:
     two = msgspec.structs.replace(
-        staged.LIMITS, waves=(Wave(nodes=("n1", "n2")), Wave(share=10_000))
+        rollout_hub.LIMITS, waves=(Wave(nodes=("n1", "n2")), Wave(share=10_000))
     )
     hub = Hub()
     hub.take(version(2, fallback=1, rollout=two))
@@ -254,7 +254,7 @@ def test_device_gets_a_proof_in_a_schema_it_supports(newer: Device, older: Devic
 
 @pytest.mark.usefixtures("needs_schema_2")
 def test_device_that_can_read_no_proof_needs_a_promote() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.report(N2, builders.status("web/web@n2", 1), schemas=("2",))
     hub.run(2, N1, proved=True, restarts=1)
     hub.decide()
@@ -264,7 +264,7 @@ def test_device_that_can_read_no_proof_needs_a_promote() -> None:
 
 @pytest.mark.usefixtures("needs_schema_2")
 def test_device_that_can_read_no_failure_report_needs_an_abort() -> None:
-    hub = staged.failed()
+    hub = rollout_hub.failed()
     assert (streams(hub, N2), blocked(hub)) == ([], ["n1", "n2"])
     hub.report(N2, builders.status("web/web@n2", 2), schemas=("2",))
     hub.decide()

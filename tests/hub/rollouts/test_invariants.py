@@ -14,7 +14,7 @@ from hub.rollouts import state_machine
 from hub.rollouts.models import RolloutMemory, RolloutScope, RolloutUnit, StrayReplica
 from tests.support import virtual_fleet
 from tests.support.strategies import values
-from tests.support.virtual_fleet import NEW, OLD, World
+from tests.support.virtual_fleet import NEW, OLD, VirtualFleet
 
 SEEDS = st.integers(min_value=0, max_value=2**32)
 NODES = st.integers(min_value=0, max_value=9).map(lambda number: f"n{number}")
@@ -101,7 +101,7 @@ def test_losing_the_memory_does_not_change_the_verdict(seed: int) -> None:
     assert lost.problems == []
 
 
-def always_online(seed: int) -> World:
+def always_online(seed: int) -> VirtualFleet:
     world = virtual_fleet.small(seed)
     for box in world.boxes:
         box.returns_at = 0.0
@@ -140,7 +140,7 @@ def test_pause_starts_no_further_update(seed: int) -> None:
     assert world.problems == []
 
 
-def nodes_on_new(world: World) -> set[str]:
+def nodes_on_new(world: VirtualFleet) -> set[str]:
     return {box.node for box in world.boxes if NEW in {box.assigned, box.runs}}
 
 
@@ -164,5 +164,5 @@ def test_thousand_devices_end_with_the_right_verdict(seed: int) -> None:
     """Ten waves, 5 % offline, 2 % already broken; with seed 1 the revision breaks some."""
     world = virtual_fleet.large(seed)
     result = world.play()
-    assert result.memory.phase == virtual_fleet.right_verdict(world)
+    assert result.memory.phase == virtual_fleet.expected_phase(world)
     assert world.problems == []

@@ -8,21 +8,21 @@ from edge.rollout.shapes import Limit
 from edge.rollout.waves import lot
 from hub.fleet.devices import RECONNECT_TIMEOUT
 from hub.rollouts import manager
-from tests.support import builders, staged
-from tests.support.staged import N1, N2, N3, Hub, version
+from tests.support import builders, rollout_hub
+from tests.support.rollout_hub import N1, N2, N3, Hub, version
 
 
 def test_only_deployments_with_a_rollout_and_a_fallback_are_managed() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     assert list(hub.state.rollout_specs) == ["web"]
     plain = Hub()
-    plain.take(version(2, rollout=staged.LIMITS))
+    plain.take(version(2, rollout=rollout_hub.LIMITS))
     plain.decide()
     assert (plain.state.rollout_states, plain.versions()) == ({}, [2, 2, 2])
 
 
 def test_rollout_proceeds_wave_by_wave() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     assert (hub.versions(), hub.phase) == ([2, 1, 1], "rolling")
     hub.prove(2, N1)
     hub.decide()
@@ -34,7 +34,7 @@ def test_rollout_proceeds_wave_by_wave() -> None:
 
 
 def test_placement_follows_the_previous_revision_after_a_failure() -> None:
-    hub = staged.failed()
+    hub = rollout_hub.failed()
     assert (hub.versions(), hub.phase) == ([1, 1, 1], "going-back")
     hub.run(1, N1, N2)
     hub.decide()
@@ -45,7 +45,7 @@ def test_placement_follows_the_previous_revision_after_a_failure() -> None:
 
 def test_new_workload_waits_for_its_wave_and_is_removed_on_rollback() -> None:
     hub = Hub()
-    more = (staged.EVERYWHERE, builders.workload("extra", every="*"))
+    more = (rollout_hub.EVERYWHERE, builders.workload("extra", every="*"))
     hub.take(version(2, fallback=1, workloads=more))
     decided = hub.decide()
     assert hub.assigned()["n1"] == {"web@n1": 2, "extra@n1": 2}
@@ -59,7 +59,7 @@ def test_new_workload_waits_for_its_wave_and_is_removed_on_rollback() -> None:
 
 def test_removed_workload_stays_until_the_rollout_is_done() -> None:
     """A rollback would need it."""
-    both = (staged.EVERYWHERE, builders.workload("old", every="*"))
+    both = (rollout_hub.EVERYWHERE, builders.workload("old", every="*"))
     hub = Hub(version(1, workloads=both))
     hub.take(version(2, fallback=1))
     hub.decide()
@@ -99,7 +99,7 @@ def test_drain_works_during_a_rollout() -> None:
 
 
 def test_newer_revision_starts_from_the_running_revisions() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.run(2, N2)
     hub.take(version(3, fallback=1))
     hub.decide()
@@ -108,7 +108,7 @@ def test_newer_revision_starts_from_the_running_revisions() -> None:
 
 def test_rollback_works_if_the_hub_lost_the_previous_revision() -> None:
     """The devices still have it."""
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.state.cache.history.by_deployment["web"].pop(1)
     hub.fail(2, N1)
     hub.decide()
@@ -117,7 +117,7 @@ def test_rollback_works_if_the_hub_lost_the_previous_revision() -> None:
 
 
 def test_only_relevant_report_changes_affect_a_rollout() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     status = builders.status("web/web@n1", 2, healthy=False, state="starting")
     one = builders.report(N1, replicas=(status,))
     again = builders.report(N1, 2, replicas=(status,))
@@ -134,7 +134,7 @@ def test_only_relevant_report_changes_affect_a_rollout() -> None:
 
 
 def test_reports_do_not_affect_a_finished_rollout() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.prove(2, N2, N3)
     hub.decide()
     unhealthy = builders.status("web/web@n1", 2, healthy=False)
@@ -144,7 +144,7 @@ def test_reports_do_not_affect_a_finished_rollout() -> None:
 
 
 def test_unit_that_goes_offline_while_updating_does_not_pause_the_rollout() -> None:
-    one = msgspec.structs.replace(staged.LIMITS, max_unavailable=Limit(count=1))
+    one = msgspec.structs.replace(rollout_hub.LIMITS, max_unavailable=Limit(count=1))
     first, second = sorted((N2, N3), key=lambda device: lot("web", device.name))
     hub = Hub()
     hub.take(version(2, fallback=1, rollout=one))
@@ -162,7 +162,7 @@ def test_unit_that_goes_offline_while_updating_does_not_pause_the_rollout() -> N
 @pytest.mark.parametrize("number", [1, 2])
 def test_no_update_starts_until_presence_is_known(number: int) -> None:
     """An offline device would use up the disruption budget."""
-    one = msgspec.structs.replace(staged.LIMITS, max_unavailable=Limit(count=1))
+    one = msgspec.structs.replace(rollout_hub.LIMITS, max_unavailable=Limit(count=1))
     order = sorted((N2, N3), key=lambda device: lot("web", device.name))
     hub = Hub()
     hub.take(version(2, fallback=1, rollout=one))
@@ -184,7 +184,7 @@ def test_no_update_starts_until_presence_is_known(number: int) -> None:
 
 
 def test_device_that_was_offline_is_updated_when_it_returns() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.away(N3)
     hub.prove(2, N1)
     hub.decide()
@@ -202,32 +202,32 @@ def test_device_that_was_offline_is_updated_when_it_returns() -> None:
 
 def test_update_of_an_offline_device_is_withdrawn_at_the_deadline() -> None:
     """Otherwise a whole site would update at once when it reconnects."""
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.away(N3)
     hub.prove(2, N2)
     hub.decide()
     assert (hub.phase, hub.versions()) == ("done", [2, 2, 2])
     assert hub.state.next_decision_at is not None
-    hub.decide(after=staged.LIMITS.progress_deadline)
+    hub.decide(after=rollout_hub.LIMITS.progress_deadline)
     assert hub.versions() == [2, 2, 1]
 
 
 def test_rollout_involves_only_devices_with_its_replicas() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     assert manager.involves_device(hub.state.rollout_states, hub.state.assignments[N2.id])
     assert not manager.involves_device(hub.state.rollout_states, builders.assignment(N2))
     assert not manager.involves_device(hub.state.rollout_states, None)
 
 
 def test_lagging_nodes_are_those_not_yet_on_their_revision() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.run(2, N2)
     hub.decide()
     assert manager.lagging_nodes(hub.state.rollout_states.values()) == ["n3"]
 
 
 def test_next_wake_time_is_the_earliest_of_all_rollouts() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     result = hub.course.step
     assert manager.next_wake_time(hub.state.rollout_states.values()) == result.wake_at
     assert hub.state.next_decision_at == result.wake_at

@@ -12,12 +12,12 @@ from hub.placement.assignments import SlotOwner
 from hub.rollouts import units
 from hub.rollouts.models import RolloutUnit
 from hub.rollouts.units import DeploymentUnits, RolloutSpec
-from tests.support import builders, staged
+from tests.support import builders, rollout_hub
 from tests.support.builders import Device, enrolled, ledger_of
-from tests.support.fleets import heard, known, standings
+from tests.support.fleets import current_placement, received_report, statuses_of
 
 N1, N2 = Device("n1"), Device("n2")
-FLEET = standings(ledger_of(enrolled(N1, N2)), N1, N2)
+FLEET = statuses_of(ledger_of(enrolled(N1, N2)), N1, N2)
 SLOT = Slot("web/web@n1")
 PLACES = {SLOT: NodeName("n1")}
 ON_N1 = builders.assignment(N1, replicas=(builders.place(SLOT),))
@@ -28,16 +28,16 @@ FAILURE = Failure(slot=SLOT, deployment="web", version=2, reason="why", sealed_l
 def spec(**changes: Any) -> RolloutSpec:
     """Return a rollout of revision 2 of ``web`` that rolls back to revision 1."""
     fields = {
-        "newest": staged.version(2, fallback=1),
-        "rollout": staged.LIMITS,
-        "previous": staged.version(1),
+        "newest": rollout_hub.version(2, fallback=1),
+        "rollout": rollout_hub.LIMITS,
+        "previous": rollout_hub.version(1),
     }
     return RolloutSpec(**{**fields, **changes})
 
 
 def after_report(*replicas: ReplicaStatus, **changes: Any) -> dict[NodeName, DeviceStatus]:
     """Return the device statuses after n1 reported these replicas."""
-    latest = heard(N1, replicas=replicas, **changes)
+    latest = received_report(N1, replicas=replicas, **changes)
     return {**FLEET, NodeName("n1"): replace(FLEET[NodeName("n1")], latest=latest)}
 
 
@@ -49,7 +49,7 @@ def build(
 ) -> DeploymentUnits:
     """The units of ``web``, which n1 was assigned."""
     last = changes.pop("last", (ON_N1,))
-    snapshot = units.take_snapshot(known(fleet, *last, **changes))
+    snapshot = units.take_snapshot(current_placement(fleet, *last, **changes))
     return units.build_units(signed or spec(), snapshot, places)
 
 
@@ -108,7 +108,7 @@ def test_replica_is_failing_if_it_started_and_does_not_stay_healthy(
 def test_moving_slot_takes_its_state_from_the_previous_device() -> None:
     """Unless that device is drained or unknown; then the unit is new."""
     slot, n1, n2 = Slot("web/web.1"), NodeName("n1"), NodeName("n2")
-    web = staged.version(2, fallback=1, workloads=(builders.workload(),))
+    web = rollout_hub.version(2, fallback=1, workloads=(builders.workload(),))
     last = builders.assignment(N1, replicas=(builders.place(slot),))
     changes: dict[str, Any] = {
         "signed": spec(newest=web, previous=None),
@@ -126,16 +126,16 @@ def test_moving_slot_takes_its_state_from_the_previous_device() -> None:
 
 def test_slot_that_the_newest_revision_cannot_place_is_pinned() -> None:
     lab = builders.workload(every="*", require={"role": "lab"})
-    built = build(spec(newest=staged.version(2, fallback=1, workloads=(lab,))))
+    built = build(spec(newest=rollout_hub.version(2, fallback=1, workloads=(lab,))))
     assert (built.scope.units, built.pinned) == ((), {SLOT: 1})
     other = builders.workload("other", every="*")
-    built = build(spec(newest=staged.version(2, workloads=(other,))), last=())
+    built = build(spec(newest=rollout_hub.version(2, workloads=(other,))), last=())
     assert (built.scope.units, built.pinned) == ((), {})
 
 
 def test_slot_moved_by_the_newest_revision_is_not_pinned() -> None:
     lab = builders.workload(sites=("lab",))
-    newest = staged.version(2, fallback=1, workloads=(lab,))
+    newest = rollout_hub.version(2, fallback=1, workloads=(lab,))
     slot, n2 = Slot("web/web.1"), NodeName("n2")
     last = builders.assignment(N1, replicas=(builders.place(slot, 2),))
     fleet = after_report(builders.status(slot, 2))
@@ -155,7 +155,7 @@ def test_can_roll_back_where_the_previous_revision_may_run() -> None:
     other = builders.workload("other", every="*")
     lab = builders.workload(every="*", require={"role": "lab"})
     for workload in (other, lab):
-        before = staged.version(1, workloads=(workload,))
+        before = rollout_hub.version(1, workloads=(workload,))
         assert not only(build(spec(previous=before))).can_roll_back
     assert only(build(spec(previous=None))).can_roll_back
 

@@ -10,7 +10,7 @@ from hub.keys import identity
 from hub.store import backup
 from hub.store.database import Database
 from hub.store.records import WriteBatch
-from tests.support import desks
+from tests.support import offline_hub
 
 NOBODY = 61184
 """The first user id that systemd gives to a unit with ``DynamicUser=yes``."""
@@ -21,7 +21,7 @@ def database(tmp_path: Path) -> Path:
     """The database of a hub, with a marker in its meta table."""
     created = tmp_path / "hub" / "hub.db"
     created.parent.mkdir(mode=0o700)
-    desks.make(created.parent)
+    offline_hub.init_hub(created.parent)
     store = Database(created)
     store.commit(WriteBatch(meta={"said": "first"}))
     store.close()
@@ -103,7 +103,7 @@ def test_backup_does_not_overwrite_other_files(database, tmp_path, name):
 def test_backup_does_not_overwrite_the_backup_of_another_hub(database, target, tmp_path):
     other = tmp_path / "other" / "hub.db"
     other.parent.mkdir()
-    desks.make(other.parent)
+    offline_hub.init_hub(other.parent)
     Database(other).close()
     backup.write_backup(other, target)
     with pytest.raises(StoreError, match="not a backup of this hub"):

@@ -11,7 +11,7 @@ from hub import cli, settings
 from hub.store import connect
 from hub.store.credentials import REVOKED_TOKENS
 from hub.store.records import WriteBatch
-from tests.support import builders, desks, postgres
+from tests.support import builders, offline_hub, postgres
 
 NOTE = "# the hub of our shops\r\nannounce = false"
 
@@ -37,12 +37,12 @@ async def hub(tmp_path: Path) -> Path:
     """The folder of a hub with a device that runs something."""
     folder, device = tmp_path / "hub", builders.Device("n1")
     folder.mkdir()
-    desks.make(folder)
+    offline_hub.init_hub(folder)
     (folder / "hub.toml").write_text(NOTE)
-    async with desks.open_desk(folder) as writer:
-        await desks.founded(writer, device)
-        desks.report(writer, device)
-        await desks.post(writer, builders.signed(builders.deployment()))
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, device)
+        offline_hub.report(writer, device)
+        await offline_hub.post(writer, builders.signed(builders.deployment()))
         await writer.flush()
     return folder
 
@@ -79,7 +79,7 @@ def test_interrupted_move_can_be_repeated(hub, edge_hub, postgresql) -> None:
     edge_hub(hub, "move-database", url)
     (hub / "hub.toml").write_text(NOTE)
     assert "holds a hub already" in edge_hub(hub, "move-database", url, code=1)
-    postgres.ask(url, "UPDATE meta SET value = 'copy' WHERE key = 'standing'")
+    postgres.execute_sql(url, "UPDATE meta SET value = 'copy' WHERE key = 'standing'")
     edge_hub(hub, "move-database", url)
     assert content(hub) == before
 
@@ -96,7 +96,7 @@ def test_backs_up_a_read_only_database(hub, edge_hub, postgresql) -> None:
     url = postgresql.fresh()
     edge_hub(hub, "move-database", url)
     name = url.rpartition("/")[2]
-    postgres.ask(url, f"ALTER DATABASE {name} SET default_transaction_read_only = on")
+    postgres.execute_sql(url, f"ALTER DATABASE {name} SET default_transaction_read_only = on")
     assert "wrote" in edge_hub(hub, "backup", hub / "backup")
     edge_hub(hub, "status")
 
@@ -133,8 +133,8 @@ async def test_only_a_restore_that_fills_the_database_revokes_tokens(
     hub, edge_hub, postgresql
 ) -> None:
     """Adding a second hub must not cut off the fleet's monitoring."""
-    async with desks.open_desk(hub) as writer:
-        await desks.post(writer, builders.signed(builders.integration()))
+    async with offline_hub.open_writer(hub) as writer:
+        await offline_hub.post(writer, builders.signed(builders.integration()))
     edge_hub(hub, "move-database", postgresql.fresh())
     file, token = hub / "backup", builders.integration().token
     edge_hub(hub, "backup", file)

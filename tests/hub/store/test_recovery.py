@@ -16,7 +16,7 @@ from hub.store.recovery import (
 )
 from tests.support import builders
 from tests.support.builders import NOW, Device, place, signed
-from tests.support.fleets import shelf_of
+from tests.support.fleets import cache_of
 
 DEVICES = tuple(Device(f"n{n}") for n in range(1, 6))
 N1, N2 = DEVICES[:2]
@@ -45,12 +45,12 @@ def test_requests_documents_that_only_the_device_has() -> None:
 
 def test_requests_only_newer_versions() -> None:
     for version in (1, 3):
-        assert not tracker_after(held_entry(version=version), cache=shelf_of(WEB)).is_active
-    assert tracker_after(held_entry(version=4), cache=shelf_of(WEB)).is_active
+        assert not tracker_after(held_entry(version=version), cache=cache_of(WEB)).is_active
+    assert tracker_after(held_entry(version=4), cache=cache_of(WEB)).is_active
 
 
 def test_hub_documents_are_compared_by_sequence_number() -> None:
-    cache = shelf_of(signed(builders.beacon(7)))
+    cache = cache_of(signed(builders.beacon(7)))
     assert not tracker_after(held_entry("beacon", 7), cache=cache).is_active
     assert tracker_after(held_entry("beacon", 8), cache=cache).is_active
 
@@ -81,10 +81,10 @@ def test_asks_the_device_with_the_newest_version() -> None:
 def test_pause_ends_after_the_quiet_period() -> None:
     """By whatever way; the next device may hold what this one did not."""
     tracker = tracker_after(held_entry(version=3))
-    tracker.expire(shelf_of(WEB), (N1.id,), NOW)
+    tracker.expire(cache_of(WEB), (N1.id,), NOW)
     assert tracker.requests == {}
     assert (tracker.is_active, tracker.summary) == (True, "documents that more devices may hold")
-    tracker.expire(shelf_of(WEB), (N1.id,), NOW + QUIET_PERIOD)
+    tracker.expire(cache_of(WEB), (N1.id,), NOW + QUIET_PERIOD)
     assert (tracker.is_active, tracker.summary) == (False, "")
     assert tracker.distrusted == {}
 
@@ -184,7 +184,7 @@ def test_lying_devices_pause_the_hub_at_most_once_an_hour_each(
 
 
 def test_device_whose_document_a_new_leader_replaced_is_not_distrusted() -> None:
-    cache = shelf_of(signed(builders.beacon(2, term=3)))
+    cache = cache_of(signed(builders.beacon(2, term=3)))
     tracker = tracker_after(held_entry("beacon", 8), cache=cache)
     tracker.record_returned(cache, N1.id, {"beacon": 2})
     assert tracker.expire(cache, [N1.id], NOW + REQUEST_TIMEOUT) == recovery.ExpiredRequests()

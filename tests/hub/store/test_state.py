@@ -7,7 +7,7 @@ from hub.store.records import DocumentRow
 from hub.store.state import DatabaseSnapshot, HubState
 from tests.support import builders
 from tests.support.builders import FLEET, HUB, NOW, Device, enrolled, signed
-from tests.support.desks import root_fingerprint
+from tests.support.offline_hub import root_fingerprint
 
 N1 = Device("n1")
 META = {"fleet": FLEET, "anchor": root_fingerprint()}
@@ -17,7 +17,7 @@ def stored(*envelopes: bytes) -> tuple[DocumentRow, ...]:
     """Return the database rows for these envelopes."""
     rows = []
     for data in envelopes:
-        document, digest = builders.opened(data)
+        document, digest = builders.decode_unverified(data)
         rows.append(records.document_row(document, digest, data, NOW))
     return tuple(rows)
 

@@ -2,7 +2,7 @@ from edge.api.telemetry import Point
 from hub.telemetry import cost
 from hub.telemetry.cost import MESSAGE_OVERHEAD, MqttTraffic
 from hub.telemetry.history import MetricsHistory
-from tests.support.figures import told
+from tests.support.metric_samples import metrics_message
 
 NOW = 500_000 * 3600.0
 
@@ -25,8 +25,8 @@ def test_cost_row_covers_the_device_its_workloads_and_features() -> None:
     for hours in (0, 2):
         at = NOW + 3600 * hours
         own = {"net_rx_bytes": 100.0 * hours, "disk_written_bytes": 7.0 * hours}
-        history.record("n1", told(own, at), at)
-        history.record("n1", told({"net_tx_bytes": 5.0 * hours}, at, "shop/web"), at)
+        history.record("n1", metrics_message(own, at), at)
+        history.record("n1", metrics_message({"net_tx_bytes": 5.0 * hours}, at, "shop/web"), at)
     traffic.count("n1", "telemetry/system", 50)
     traffic.count("n1", "desired", 1000)
     traffic.count("n1", "odd", 1000)

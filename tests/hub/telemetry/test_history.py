@@ -1,5 +1,5 @@
 from hub.telemetry.history import KEYS_MAX, MetricsHistory
-from tests.support.figures import told
+from tests.support.metric_samples import metrics_message
 
 NOW = 500_000 * 3600.0 + 1800.0
 HOUR, DAY = 3600.0, 24 * 3600.0
@@ -11,7 +11,7 @@ def filled(hours: int, every: float = 300.0) -> MetricsHistory:
     count = int(hours * HOUR / every)
     for number in range(count + 1):
         at = NOW - (count - number) * every
-        history.record("n1", told({"temp_c": float(number)}, at), at)
+        history.record("n1", metrics_message({"temp_c": float(number)}, at), at)
         history.compact("n1", at)
     return history
 
@@ -36,18 +36,18 @@ def test_keeps_only_one_day() -> None:
 
 def test_late_data_fills_its_gap_and_is_not_the_latest() -> None:
     history = MetricsHistory()
-    history.record("n1", told({"temp_c": 1.0}, NOW - 6 * HOUR), NOW - 6 * HOUR)
-    history.record("n1", told({"temp_c": 9.0}, NOW), NOW)
+    history.record("n1", metrics_message({"temp_c": 1.0}, NOW - 6 * HOUR), NOW - 6 * HOUR)
+    history.record("n1", metrics_message({"temp_c": 9.0}, NOW), NOW)
     history.compact("n1", NOW)
-    history.record("n1", told({"temp_c": 5.0}, NOW - 3 * HOUR), NOW)
+    history.record("n1", metrics_message({"temp_c": 5.0}, NOW - 3 * HOUR), NOW)
     assert [each.last for each in history.last_day("n1", ["temp_c"])["temp_c"]] == [1.0, 5.0, 9.0]
     assert history.latest("n1") == {"temp_c": 9.0}
 
 
 def test_clamps_future_times_and_drops_old_ones() -> None:
     history = MetricsHistory()
-    history.record("n1", told({"temp_c": 1.0}, NOW + 10 * DAY), NOW)
-    history.record("n1", told({"temp_c": 2.0}, 60.0), NOW)
+    history.record("n1", metrics_message({"temp_c": 1.0}, NOW + 10 * DAY), NOW)
+    history.record("n1", metrics_message({"temp_c": 2.0}, 60.0), NOW)
     (point,) = history.last_day("n1", ["temp_c"])["temp_c"]
     assert (point.at, point.last) == (NOW, 1.0)
 
@@ -55,8 +55,8 @@ def test_clamps_future_times_and_drops_old_ones() -> None:
 def test_limits_the_number_of_metrics_per_device() -> None:
     history = MetricsHistory()
     values = {f"figure_{number}": 1.0 for number in range(KEYS_MAX)}
-    assert history.record("n1", told(values, NOW), NOW) == 0
-    assert history.record("n1", told({"one_more": 1.0, "figure_3": 2.0}, NOW), NOW) == 1
+    assert history.record("n1", metrics_message(values, NOW), NOW) == 0
+    assert history.record("n1", metrics_message({"one_more": 1.0, "figure_3": 2.0}, NOW), NOW) == 1
     assert history.latest("n1")["figure_3"] == 2.0
     assert "one_more" not in history.latest("n1")
 
@@ -73,7 +73,7 @@ def test_corrupt_hour_counts_as_empty() -> None:
     hour = int(NOW // HOUR)
     history.restore("n1", hour - 1, b"damaged")
     assert 0 < len(history.last_day("n1", ["temp_c"])["temp_c"]) < 25
-    history.record("n1", told({"temp_c": 5.0}, NOW - HOUR), NOW)
+    history.record("n1", metrics_message({"temp_c": 5.0}, NOW - HOUR), NOW)
     assert 5.0 in [each.last for each in history.last_day("n1", ["temp_c"])["temp_c"]]
 
 
@@ -81,6 +81,6 @@ def test_traffic_rate_needs_two_samples_and_allows_for_resets() -> None:
     history, rates = MetricsHistory(), []
     for seconds, value in ((0, 500.0), (60, 1100.0), (120, 300.0), (60, 9999.0)):
         at = NOW + seconds
-        history.record("n1", told({"net_rx_bytes": value}, at), at)
+        history.record("n1", metrics_message({"net_rx_bytes": value}, at), at)
         rates.append(history.rates("n1").get("net_rx_bytes"))
     assert rates == [None, 10.0, 5.0, 5.0]

@@ -6,7 +6,7 @@ from random import Random
 
 from hub.telemetry import storage
 from hub.telemetry.history import MetricsHistory
-from tests.support.figures import told
+from tests.support.metric_samples import metrics_message
 
 NOW = 500_000 * 3600.0 + 1800.0
 HOUR, DAY = 3600.0, 24 * 3600.0
@@ -28,7 +28,9 @@ def three_hours() -> MetricsHistory:
     for hours in (2, 1, 0):
         for node in ("n1", "n2"):
             history.record(
-                node, told({"temp_c": 40.0 + hours}, NOW - hours * HOUR), NOW - hours * HOUR
+                node,
+                metrics_message({"temp_c": 40.0 + hours}, NOW - hours * HOUR),
+                NOW - hours * HOUR,
             )
     return history
 
@@ -42,7 +44,7 @@ async def test_history_survives_a_restart(tmp_path: Path) -> None:
             == history.last_day(node, ["temp_c"])["temp_c"]
         )
         assert loaded.latest(node) == {"temp_c": 40.0}
-    loaded.record("n1", told({"temp_c": 50.0}, NOW + 60), NOW + 60)
+    loaded.record("n1", metrics_message({"temp_c": 50.0}, NOW + 60), NOW + 60)
     assert [each.high for each in loaded.last_day("n1", ["temp_c"])["temp_c"]] == [42.0, 41.0, 50.0]
 
 
@@ -51,7 +53,7 @@ async def test_rewrites_only_changed_hours(tmp_path: Path) -> None:
     history = three_hours()
     await save_and_load(history, tmp_path)
     before = {path.name: path.stat().st_ino for path in (tmp_path / "telemetry").iterdir()}
-    history.record("n1", told({"temp_c": 50.0}, NOW), NOW)
+    history.record("n1", metrics_message({"temp_c": 50.0}, NOW), NOW)
     await save_and_load(history, tmp_path)
     after = {path.name: path.stat().st_ino for path in (tmp_path / "telemetry").iterdir()}
     assert len(before) == 3
@@ -61,7 +63,7 @@ async def test_rewrites_only_changed_hours(tmp_path: Path) -> None:
 async def test_deletes_files_older_than_a_day(tmp_path: Path) -> None:
     history = three_hours()
     await save_and_load(history, tmp_path)
-    history.record("n1", told({"temp_c": 1.0}, NOW + 2 * DAY), NOW + 2 * DAY)
+    history.record("n1", metrics_message({"temp_c": 1.0}, NOW + 2 * DAY), NOW + 2 * DAY)
     loaded = await save_and_load(history, tmp_path, NOW + 2 * DAY)
     assert len(list((tmp_path / "telemetry").iterdir())) == 1
     assert loaded.nodes == ("n1",)
@@ -106,13 +108,13 @@ async def test_finished_hours_are_evicted_from_memory(tmp_path: Path) -> None:
     tracemalloc.start()
     for at in range(int(NOW - 20 * HOUR), int(NOW - HOUR), 300):
         values = {f"app_{n}": rng.random() for n in range(50)}
-        history.record("n1", told(values, at), NOW)
+        history.record("n1", metrics_message(values, at), NOW)
     before = tracemalloc.get_traced_memory()[0]
     await storage.save(history, tmp_path, NOW, print)
     after = tracemalloc.get_traced_memory()[0]
     tracemalloc.stop()
     assert after < before / 2
-    history.record("n1", told({"app_0": 7.0}, NOW - 9 * HOUR), NOW)
+    history.record("n1", metrics_message({"app_0": 7.0}, NOW - 9 * HOUR), NOW)
     points = (await save_and_load(history, tmp_path)).last_day("n1", ["app_0"])["app_0"]
     assert points == history.last_day("n1", ["app_0"])["app_0"]
     assert (len(points), max(each.high for each in points)) == (19 * 12, 7.0)

@@ -3,7 +3,7 @@
 from edge.trust import Ledger
 from node.desired import inventory
 from tests.support import builders as a
-from tests.support.trials import took
+from tests.support.verification import record_accepted
 
 N1, N2 = a.Device("n1"), a.Device("n2")
 SLOT = a.plan_slot("web/web.1", N2)
@@ -14,7 +14,7 @@ def device(*documents) -> Ledger:
     """Return n1's ledger with these documents added."""
     ledger = a.ledger_of(a.enrolled(N1), me=N1.id, counts_uses=False)
     for each in documents:
-        took(ledger, each)
+        record_accepted(ledger, each)
     return ledger
 
 

@@ -75,7 +75,7 @@ def test_a_scopes_login_does_not_override_the_fleets_for_other_images(device):
         sealed_for(device, access.secret_name(each.registry), access.encode(each))
         for each in (fleets, scoped)
     )
-    bobs = documents.sign(replace(a.opened(bobs)[0], scope="bobs"), a.signing_key("bob"))
+    bobs = documents.sign(replace(a.decode_unverified(bobs)[0], scope="bobs"), a.signing_key("bob"))
     device.receive(envelope.bundle([revision("bob"), owners, bobs]))
     assert permissions.registry_access(device, image) == scoped
     assert permissions.is_image_confined(device, image)

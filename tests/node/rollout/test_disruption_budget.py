@@ -23,7 +23,7 @@ from node.rollout.disruption_budget import (
     BudgetPeer,
     DisruptionBudget,
 )
-from tests.support.switch_site import SwitchSite, Weather
+from tests.support.update_permit_site import SiteConditions, UpdatePermitSite
 
 NOW = 1000.0
 LATE, MID, FIRST = sorted(("n1", "n2", "n3"), key=lambda name: waves.lot("web", name), reverse=True)
@@ -287,7 +287,7 @@ def test_budget_is_not_idle_while_a_promise_holds() -> None:
 FEW = settings(max_examples=max(3, settings().max_examples // 3))
 LIMITS = st.sampled_from((Limit(count=1), Limit(count=2), Limit(count=3), Limit(share=4000)))
 CONDITIONS = st.builds(
-    Weather,
+    SiteConditions,
     devices=st.integers(1, 6),
     copies=st.integers(1, 2),
     limit=LIMITS,
@@ -309,7 +309,7 @@ FAULTS = st.lists(
 )
 
 
-def inject_faults(site: SwitchSite, faults: list[tuple[str, int, float, float]]) -> None:
+def inject_faults(site: UpdatePermitSite, faults: list[tuple[str, int, float, float]]) -> None:
     """Schedule these faults, all of which end eventually."""
     for kind, number, after, lasts in faults:
         name = f"n{1 + number % site.weather.devices}"
@@ -327,10 +327,10 @@ def inject_faults(site: SwitchSite, faults: list[tuple[str, int, float, float]])
 @FEW
 @given(weather=CONDITIONS, faults=FAULTS, seed=st.integers(0, 2**32))
 def test_limit_holds_under_loss_delay_partitions_and_power_cuts(
-    weather: Weather, faults: list[tuple[str, int, float, float]], seed: int
+    weather: SiteConditions, faults: list[tuple[str, int, float, float]], seed: int
 ) -> None:
     """Unreachable devices count as down, so the limit holds for the whole site."""
-    site = SwitchSite(weather, seed)
+    site = UpdatePermitSite(weather, seed)
     inject_faults(site, faults)
     site.run(until=4000.0)
     assert site.worst <= site.limit
@@ -339,11 +339,13 @@ def test_limit_holds_under_loss_delay_partitions_and_power_cuts(
 
 @FEW
 @given(weather=CONDITIONS, seed=st.integers(0, 2**32), sender=st.integers(1, 6))
-def test_no_device_blocks_the_others_forever(weather: Weather, seed: int, sender: int) -> None:
+def test_no_device_blocks_the_others_forever(
+    weather: SiteConditions, seed: int, sender: int
+) -> None:
     """One device is cut off for good; on another the new revision is never healthy."""
     sick = frozenset({"n1"})
     weather = dataclasses.replace(weather, sick=sick, patience=60.0, rounds=1)
-    site = SwitchSite(weather, seed)
+    site = UpdatePermitSite(weather, seed)
     gone = f"n{1 + sender % weather.devices}"
     site.gone.add(gone)
     site.at(site.now + 3.0, lambda: site.cut(gone))

@@ -3,7 +3,7 @@
 import pytest
 
 from edge.errors import ManifestError
-from tests.support.composed import converted
+from tests.support.compose_files import converted
 
 BASE = """
 services:

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from edge.ctl.compose.service import keys
 from edge.errors import ManifestError
-from tests.support.composed import converted, parse
+from tests.support.compose_files import converted, parse
 
 ONE = "services: {web: {image: a.b/c}}"
 NAMES = (*keys.TRANSLATED_KEYS, *keys.IGNORED_KEYS, *keys.UNSUPPORTED_KEYS)

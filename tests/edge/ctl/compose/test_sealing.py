@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.composed import converted, parse
+from tests.support.compose_files import converted, parse
 
 MARKER = "m4rker-Value"
 PEM = f"-----BEGIN EC PRIVATE KEY-----\n{MARKER}\n-----END EC PRIVATE KEY-----\n"

@@ -4,7 +4,14 @@ from edge.ctl.deploy import image_pulls, impact
 from edge.model import MIB, PlatformImage
 from edge.names import NodeName, Slot
 from tests.support import builders as a
-from tests.support.drafts import ground, next_version, planned, stays, version, view
+from tests.support.deploy_plans import (
+    impact_input,
+    next_version,
+    plan_in_place,
+    planned,
+    version,
+    view,
+)
 
 AMD, ARM = ("sha256:" + letter * 64 for letter in "ab")
 NEW_AMD, NEW_ARM = ("sha256:" + letter * 64 for letter in "cd")
@@ -29,7 +36,7 @@ def image(amd, arm, **changes):
 OLD = a.workload("web", image=image(AMD, ARM), replicas=3)
 NEW = a.workload("web", image=image(NEW_AMD, NEW_ARM, digest=OTHER), replicas=3)
 NODES = (view("n1"), view("n2", architecture="arm64"), view("n3"))
-INPUTS = ground(version(1, OLD), next_version(NEW), *NODES)
+INPUTS = impact_input(version(1, OLD), next_version(NEW), *NODES)
 
 
 def pull_mib(plan):
@@ -38,7 +45,7 @@ def pull_mib(plan):
 
 
 def test_layers_of_the_old_image_are_not_downloaded_again():
-    plan = image_pulls.add_pull_sizes(stays(INPUTS, 3), INPUTS, SIZES)
+    plan = image_pulls.add_pull_sizes(plan_in_place(INPUTS, 3), INPUTS, SIZES)
     assert pull_mib(plan) == {"n1": 6, "n2": 32, "n3": 6}
     (text,) = plan.pulls
     assert text == (
@@ -47,7 +54,7 @@ def test_layers_of_the_old_image_are_not_downloaded_again():
 
 
 def test_measures_each_manifest_once_regardless_of_device_count():
-    requested = image_pulls.images_to_measure(stays(INPUTS, 3), INPUTS)
+    requested = image_pulls.images_to_measure(plan_in_place(INPUTS, 3), INPUTS)
     assert {digest for _, digest in requested} == set(SIZES)
     assert {reference for reference, _ in requested} == {OLD.image.reference}
 
@@ -65,15 +72,15 @@ def test_layer_shared_by_two_replicas_counts_once():
 
 def test_unchanged_image_needs_no_download_or_registry_query():
     after = next_version(a.workload("web", image=OLD.image, env={"A": "1"}))
-    inputs = ground(version(1, OLD), after, *NODES)
-    plan = stays(inputs, 1)
+    inputs = impact_input(version(1, OLD), after, *NODES)
+    plan = plan_in_place(inputs, 1)
     assert image_pulls.images_to_measure(plan, inputs) == ()
     assert pull_mib(image_pulls.add_pull_sizes(plan, inputs, {})) == {"n1": 0}
     assert image_pulls.add_pull_sizes(plan, inputs, {}).pulls == ()
 
 
 def test_unchanged_and_removed_replicas_download_nothing():
-    inputs = ground(version(1, OLD), version(2, OLD), *NODES)
+    inputs = impact_input(version(1, OLD), version(2, OLD), *NODES)
     plan = planned(inputs, {"web/web.1": "n1"}, {"web/web.1": "n1", "web/web.2": "n2"})
     assert image_pulls.images_to_measure(plan, inputs) == ()
     assert set(pull_mib(image_pulls.add_pull_sizes(plan, inputs, {})).values()) == {None}
@@ -82,26 +89,28 @@ def test_unchanged_and_removed_replicas_download_nothing():
 def test_rolled_back_slot_has_the_layers_of_the_revision_it_runs():
     bad = a.workload("web", image=image(OTHER, OTHER, digest=OTHER), replicas=3)
     runs = {Slot("web/web.1"): OLD}
-    inputs = ground(version(2, bad), next_version(NEW), *NODES, older_workloads=runs)
-    assert pull_mib(image_pulls.add_pull_sizes(stays(inputs, 1), inputs, SIZES)) == {"n1": 6}
+    inputs = impact_input(version(2, bad), next_version(NEW), *NODES, older_workloads=runs)
+    assert pull_mib(image_pulls.add_pull_sizes(plan_in_place(inputs, 1), inputs, SIZES)) == {
+        "n1": 6
+    }
 
 
 def test_unknown_old_image_counts_as_absent():
     """Overestimating is safer than underestimating."""
     sizes = {NEW_AMD: SIZES[NEW_AMD], AMD: None}
-    plan = image_pulls.add_pull_sizes(stays(INPUTS, 1), INPUTS, sizes)
+    plan = image_pulls.add_pull_sizes(plan_in_place(INPUTS, 1), INPUTS, sizes)
     assert pull_mib(plan) == {"n1": 36}
 
 
 def test_size_is_unknown_if_the_registry_reports_none():
-    plan = image_pulls.add_pull_sizes(stays(INPUTS, 1), INPUTS, {NEW_AMD: None})
+    plan = image_pulls.add_pull_sizes(plan_in_place(INPUTS, 1), INPUTS, {NEW_AMD: None})
     assert pull_mib(plan) == {"n1": None}
     assert plan.pulls == ("unknown for web: the registry reported no size",)
 
 
 def test_size_is_unknown_for_a_device_of_unknown_architecture():
-    inputs = ground(version(1, OLD), next_version(NEW), view("n1", architecture=""))
-    plan = stays(inputs, 1)
+    inputs = impact_input(version(1, OLD), next_version(NEW), view("n1", architecture=""))
+    plan = plan_in_place(inputs, 1)
     assert image_pulls.images_to_measure(plan, inputs) == ()
     assert pull_mib(image_pulls.add_pull_sizes(plan, inputs, SIZES)) == {"n1": None}
 
@@ -109,15 +118,17 @@ def test_size_is_unknown_for_a_device_of_unknown_architecture():
 def test_single_platform_image_is_used_for_any_device():
     single = a.image(platforms=OLD.image.platforms[:1], digest=OTHER)
     after = next_version(a.workload("web", image=single))
-    inputs = ground(version(1), after, view("n1", architecture=""))
-    assert pull_mib(image_pulls.add_pull_sizes(stays(inputs, 1), inputs, SIZES)) == {"n1": 35}
+    inputs = impact_input(version(1), after, view("n1", architecture=""))
+    assert pull_mib(image_pulls.add_pull_sizes(plan_in_place(inputs, 1), inputs, SIZES)) == {
+        "n1": 35
+    }
 
 
 def test_warns_of_too_little_disk_space():
     """An unpacked image takes about three times its size. Unknown free space is not checked."""
     disks = {NodeName("n1"): 70 * MIB, NodeName("n2"): 900 * MIB}
-    inputs = ground(version(1, OLD), next_version(NEW), *NODES, free_disk=disks)
-    plan = image_pulls.add_pull_sizes(stays(inputs, 3), inputs, SIZES)
+    inputs = impact_input(version(1, OLD), next_version(NEW), *NODES, free_disk=disks)
+    plan = image_pulls.add_pull_sizes(plan_in_place(inputs, 3), inputs, SIZES)
     (text,) = plan.shortages
     assert text == (
         "n1 has 70 MiB of disk free and needs about 82 MiB"
@@ -127,8 +138,8 @@ def test_warns_of_too_little_disk_space():
 
 def test_thousand_devices_need_as_few_queries_as_one():
     many = tuple(view(f"n{number}") for number in range(1, 1001))
-    inputs = ground(version(1, OLD), next_version(NEW), *many)
-    plan = stays(inputs, 1000)
+    inputs = impact_input(version(1, OLD), next_version(NEW), *many)
+    plan = plan_in_place(inputs, 1000)
     assert len(image_pulls.images_to_measure(plan, inputs)) == 2
     assert image_pulls.add_pull_sizes(plan, inputs, SIZES).pulls[0].startswith("6000 MiB on 1000")
 
@@ -137,13 +148,13 @@ def test_counts_a_new_vm_disk_but_not_the_unchanged_qemu_image():
     old, new = (
         a.workload("web", image=OLD.image, disk=each.image, replicas=3) for each in (OLD, NEW)
     )
-    both = ground(version(1, old), next_version(new), *NODES)
-    assert pull_mib(image_pulls.add_pull_sizes(stays(both, 3), both, SIZES))["n1"] == 6
+    both = impact_input(version(1, old), next_version(new), *NODES)
+    assert pull_mib(image_pulls.add_pull_sizes(plan_in_place(both, 3), both, SIZES))["n1"] == 6
 
 
 def test_plan_names_the_devices_without_kvm():
     nodes = (view("n1", devices=("/dev/kvm",)), view("n2"))
     till = a.workload("web", disk=OLD.image, replicas=2)
-    both = ground(version(1, OLD), next_version(till), *nodes)
-    notes = impact.add_impact(stays(both, 2), both).notes
+    both = impact_input(version(1, OLD), next_version(till), *nodes)
+    notes = impact.add_impact(plan_in_place(both, 2), both).notes
     assert "web: no /dev/kvm on n2: it is emulated, and much slower" in notes

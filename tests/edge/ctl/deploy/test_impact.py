@@ -12,7 +12,14 @@ from edge.rollout.order import stops_first
 from edge.rollout.shapes import Limit, Wave, Window
 from edge.rollout.waves import wave_of
 from tests.support import builders as a
-from tests.support.drafts import ground, next_version, planned, stays, version, view
+from tests.support.deploy_plans import (
+    impact_input,
+    next_version,
+    plan_in_place,
+    planned,
+    version,
+    view,
+)
 
 THREE = tuple(view(f"n{number}") for number in (1, 2, 3))
 OLD = version(1, a.workload("web", replicas=3))
@@ -24,7 +31,7 @@ def web(**changes):
 
 
 def test_assigns_each_device_a_wave_counted_from_one():
-    plan = stays(ground(OLD, next_version(web()), *THREE), 3)
+    plan = plan_in_place(impact_input(OLD, next_version(web()), *THREE), 3)
     assert {each.node: each.wave for each in plan.changes} == {"n1": 1, "n2": 2, "n3": 2}
     assert plan.course[1:] == ("wave 1 (n1): n1", "wave 2 (100%): n2, n3")
 
@@ -32,7 +39,7 @@ def test_assigns_each_device_a_wave_counted_from_one():
 def test_percentage_waves_match_what_devices_compute():
     waves = (Wave(share=2_500), Wave(share=10_000))
     after = next_version(web(), waves=waves)
-    plan = stays(ground(OLD, after, *THREE), 3)
+    plan = plan_in_place(impact_input(OLD, after, *THREE), 3)
     assert after.rollout
     assert [each.wave for each in plan.changes] == [
         wave_of("web", after.rollout, each.node) + 1 for each in plan.changes
@@ -40,7 +47,7 @@ def test_percentage_waves_match_what_devices_compute():
 
 
 def test_describes_the_default_rollout_settings():
-    plan = stays(ground(OLD, next_version(web()), *THREE), 3)
+    plan = plan_in_place(impact_input(OLD, next_version(web()), *THREE), 3)
     assert plan.course[0] == (
         "canary, at most 1 unavailable; each must stay healthy for 10s;"
         " rolls back to revision 1 when one fails"
@@ -55,7 +62,7 @@ def test_describes_every_explicit_rollout_setting():
         "on_failure": "pause",
         "window": window,
     }
-    plan = stays(ground(OLD, next_version(web(), **rollout), *THREE), 3)
+    plan = plan_in_place(impact_input(OLD, next_version(web(), **rollout), *THREE), 3)
     assert plan.course[0] == (
         "canary, at most 25% unavailable, never two of one site; each must stay"
         " healthy for 10s; starts only while its window is open (0 2 * * *,"
@@ -65,19 +72,19 @@ def test_describes_every_explicit_rollout_setting():
 
 def test_shows_an_empty_wave():
     waves = (Wave(nodes=("n9",)), Wave(share=10_000))
-    plan = stays(ground(OLD, next_version(web(), waves=waves), *THREE), 3)
+    plan = plan_in_place(impact_input(OLD, next_version(web(), waves=waves), *THREE), 3)
     assert plan.course[1] == "wave 1 (n9): no devices yet"
 
 
 def test_unchanged_replicas_have_no_wave():
-    plan = stays(ground(OLD, next_version(*OLD.workloads), *THREE), 3)
+    plan = plan_in_place(impact_input(OLD, next_version(*OLD.workloads), *THREE), 3)
     assert {(each.wave, each.order) for each in plan.changes} == {(0, "")}
     assert plan.course == plan.losses == ()
 
 
 def test_scaling_down_causes_no_downtime():
     after = next_version(a.workload("web", replicas=2))
-    plan = stays(ground(OLD, after, *THREE), 2)
+    plan = plan_in_place(impact_input(OLD, after, *THREE), 2)
     assert {(each.kind, each.order) for each in plan.changes} == {("unchanged", "")}
     assert plan.course == plan.losses == ()
 
@@ -85,7 +92,7 @@ def test_scaling_down_causes_no_downtime():
 def test_changed_health_check_rolls_out_in_waves():
     """The container is kept, but the revision can still fail."""
     after = next_version(a.workload("web", replicas=3, health=Health(tcp=":80")))
-    plan = stays(ground(OLD, after, *THREE), 3)
+    plan = plan_in_place(impact_input(OLD, after, *THREE), 3)
     assert [(each.kind, each.wave) for each in plan.changes] == [
         ("unchanged", 1),
         ("unchanged", 2),
@@ -97,36 +104,36 @@ def test_changed_health_check_rolls_out_in_waves():
 def test_unset_secret_stops_the_workload_unless_it_has_a_rollout():
     new = web(secrets={"token": "/run/secrets/token"})
     missing = frozenset({"web/token"})
-    plan = stays(ground(OLD, version(2, new), *THREE, missing_secrets=missing), 3)
+    plan = plan_in_place(impact_input(OLD, version(2, new), *THREE, missing_secrets=missing), 3)
     assert plan.losses == ("web: stops now, and starts when web/token is set",)
-    plan = stays(ground(OLD, next_version(new), *THREE, missing_secrets=missing), 3)
+    plan = plan_in_place(impact_input(OLD, next_version(new), *THREE, missing_secrets=missing), 3)
     assert plan.losses[0].endswith("no downtime")
 
 
 def test_no_waves_without_a_rollback_target():
     after = version(2, web(), rollout=a.rollout())
-    plan = stays(ground(OLD, after, *THREE), 3)
+    plan = plan_in_place(impact_input(OLD, after, *THREE), 3)
     assert {each.wave for each in plan.changes} == {0}
     assert {each.order for each in plan.changes} == {"start-first"}
     assert plan.course == ()
 
 
 def test_start_first_has_no_downtime():
-    plan = stays(ground(OLD, next_version(web()), *THREE), 3)
+    plan = plan_in_place(impact_input(OLD, next_version(web()), *THREE), 3)
     assert {each.order for each in plan.changes} == {"start-first"}
     assert plan.losses == ("web: start-first, because old and new do not conflict: no downtime",)
 
 
 def test_start_first_reports_the_extra_memory():
     after = next_version(web(resources=Resources(memory=32 * MIB)))
-    (message,) = stays(ground(OLD, after, *THREE), 3).losses
+    (message,) = plan_in_place(impact_input(OLD, after, *THREE), 3).losses
     assert message.endswith("32MiB more memory on its device while both run")
 
 
 def test_stop_first_estimates_downtime_and_remaining_replicas():
     ports = (Port(host=80, container=80),)
     after = next_version(web(ports=ports, health=Health(tcp=":80", every=1.0)))
-    plan = stays(ground(OLD, after, *THREE), 3)
+    plan = plan_in_place(impact_input(OLD, after, *THREE), 3)
     (message,) = plan.losses
     assert message == (
         "web: stop-first, because host port 80 is held by the one that runs: each is"
@@ -136,7 +143,7 @@ def test_stop_first_estimates_downtime_and_remaining_replicas():
 
 
 def test_all_replicas_stop_at_once_without_a_rollout():
-    (message,) = stays(ground(OLD, version(2, web()), *THREE), 3).losses
+    (message,) = plan_in_place(impact_input(OLD, version(2, web()), *THREE), 3).losses
     assert "because the manifest has no [rollout]" in message
     assert message.endswith("no other replica serves meanwhile")
 
@@ -149,19 +156,19 @@ def test_per_device_and_per_site_workloads_report_how_many_stop_at_a_time(every,
     before = version(1, a.workload("web", every=every))
     after = next_version(a.workload("web", every=every, devices=("/dev/video0",)))
     places = {slot.format(number): f"n{number}" for number in (1, 2, 3)}
-    plan = planned(ground(before, after, *THREE), places, places)
+    plan = planned(impact_input(before, after, *THREE), places, places)
     assert plan.losses[0].endswith(f", 1 of 3 {noun} at a time")
 
 
 def test_stop_first_with_zero_max_unavailable_never_replaces():
     """The manifest allows this, because ``auto`` might choose start-first."""
     after = next_version(web(network="host"), max_unavailable=Limit())
-    (message,) = stays(ground(OLD, after, *THREE), 3).losses
+    (message,) = plan_in_place(impact_input(OLD, after, *THREE), 3).losses
     assert message.endswith("it is never replaced, as max_unavailable is 0")
 
 
 def test_new_and_moved_replicas_have_no_downtime():
-    inputs = ground(OLD, next_version(web()), *THREE)
+    inputs = impact_input(OLD, next_version(web()), *THREE)
     plan = planned(inputs, {"web/web.1": "n1", "web/web.2": "n3"}, {"web/web.2": "n2"})
     assert {each.order for each in plan.changes} == {""}
     assert {each.wave for each in plan.changes} == {1, 2}
@@ -174,8 +181,8 @@ def test_warns_of_too_little_memory_for_old_and_new_replica():
         node=NodeName("n1"), workload=a.workload("other", resources=Resources(memory=500 * MIB))
     )
     after = next_version(web(resources=Resources(memory=300 * MIB)))
-    inputs = ground(OLD, after, *THREE, others={Slot("other/other.1"): other})
-    assert stays(inputs, 3).shortages == (
+    inputs = impact_input(OLD, after, *THREE, others={Slot("other/other.1"): other})
+    assert plan_in_place(inputs, 3).shortages == (
         "n1 has 160 MiB of unreserved memory, a second web.1 needs 300 MiB",
     )
 
@@ -183,7 +190,7 @@ def test_warns_of_too_little_memory_for_old_and_new_replica():
 def test_skips_the_memory_check_for_a_device_of_unknown_size():
     after = next_version(web(resources=Resources(memory=2048 * MIB)))
     dark = tuple(msgspec.structs.replace(each, memory=0) for each in THREE)
-    assert stays(ground(OLD, after, *dark), 3).shortages == ()
+    assert plan_in_place(impact_input(OLD, after, *dark), 3).shortages == ()
 
 
 def test_names_a_few_devices_and_counts_the_rest():
@@ -202,7 +209,7 @@ def test_plan_for_a_thousand_devices_stays_short():
     waves = (Wave(nodes=("n1",)), Wave(share=1_000), Wave(share=10_000))
     before = version(1, a.workload("web", replicas=1000))
     after = next_version(a.workload("web", replicas=1000, env={"A": "1"}), waves=waves)
-    plan = stays(ground(before, after, *many), 1000)
+    plan = plan_in_place(impact_input(before, after, *many), 1000)
     assert len(plan.changes) == 1000
     assert [each.wave for each in plan.changes].count(1) == 1
     assert 50 < [each.wave for each in plan.changes].count(2) < 150
@@ -214,7 +221,7 @@ def test_describes_blue_green_retention_and_peak_memory():
     new = a.workload("web", env={"A": "2"}, resources=Resources(memory=32 * MIB))
     rollout = {"strategy": "blue-green", "keep_for": 600.0}
     after = next_version(new, waves=(Wave(share=10_000),), **rollout)
-    plan = stays(ground(old, after, view("n1")), 1)
+    plan = plan_in_place(impact_input(old, after, view("n1")), 1)
     assert plan.course[0] == (
         "blue-green, old replicas run until promotion and 10m after it; each"
         " must stay healthy for 10s; rolls back to revision 1 when one fails"
@@ -230,7 +237,7 @@ def test_warns_of_too_little_memory_for_blue_green():
     old = version(1, a.workload("web", resources=Resources(memory=900 * MIB)))
     new = a.workload("web", env={"A": "2"}, resources=Resources(memory=64 * MIB))
     after = next_version(new, strategy="blue-green")
-    (message,) = stays(ground(old, after, view("n1")), 1).shortages
+    (message,) = plan_in_place(impact_input(old, after, view("n1")), 1).shortages
     assert message.startswith("n1 has ")
     assert message.endswith("a second web.1 needs 900 MiB")
 
@@ -294,10 +301,10 @@ def test_names_devices_too_old_for_the_revision():
     old = (view("n1", schema=5), view("n2", schema=6), view("n3"))
     serving = a.workload("db", replicas=0, serves=(Serve(port=5432),))
     after = version(2, OLD.workloads[0], serving)
-    assert stays(ground(OLD, after, *old), 3).notes[-1] == (
+    assert plan_in_place(impact_input(OLD, after, *old), 3).notes[-1] == (
         "n1 will stay on the previous revision: edge-node there is too old for `serves`: upgrade it"
     )
-    expected = stays(ground(OLD, version(2, web()), *old), 3).notes
+    expected = plan_in_place(impact_input(OLD, version(2, web()), *old), 3).notes
     assert not any("too old" in each for each in expected)
 
 
@@ -305,6 +312,6 @@ def test_names_devices_that_would_hide_the_folder_of_a_secret():
     """They accept the deployment, and mount a tmpfs over all of /etc."""
     new = msgspec.structs.replace(THREE[0], features=(secret_files.SECRET_FILES_FEATURE,))
     after = version(2, web(secrets={"key": "/etc/key"}))
-    notes = stays(ground(OLD, after, new, *THREE[1:]), 3).notes
+    notes = plan_in_place(impact_input(OLD, after, new, *THREE[1:]), 3).notes
     (note,) = [each for each in notes if "/etc/key" in each]
     assert ("n1" in note, "n2" in note, "n3" in note) == (False, True, True)

@@ -8,7 +8,7 @@ from edge.ctl.deploy.plaintext import SealingTargets
 from edge.names import NodeName, Slot
 from edge.placement import Held
 from tests.support import builders as a
-from tests.support.drafts import version, view
+from tests.support.deploy_plans import version, view
 
 COMPOSE = """
 name: web

@@ -8,11 +8,11 @@ from edge.model import MIB
 from edge.names import NodeName, Slot
 from edge.placement import Placement
 from tests.support import builders as a
-from tests.support.drafts import ground, next_version, stays, version, view
+from tests.support.deploy_plans import impact_input, next_version, plan_in_place, version, view
 
 PLACED = Placement(places={Slot("web/web.1"): NodeName("n1")})
 OLD = version(1, a.workload("web", env={"A": "1", "B": "1"}))
-INPUTS = ground(OLD, next_version(a.workload("web", env={"B": "2", "C": "3"})), view("n1"))
+INPUTS = impact_input(OLD, next_version(a.workload("web", env={"B": "2", "C": "3"})), view("n1"))
 
 
 def test_prints_a_moved_replica():
@@ -45,7 +45,7 @@ def test_first_deploy_prints_a_title_and_one_line_per_replica():
 def test_update_prints_fields_then_replicas_then_impact():
     sizes = {a.MANIFEST: {"layer": 3 * MIB}}
     lines = plan_text.format_plan(
-        image_pulls.add_pull_sizes(stays(INPUTS, 1), INPUTS, sizes)
+        image_pulls.add_pull_sizes(plan_in_place(INPUTS, 1), INPUTS, sizes)
     ).splitlines()
     assert lines[:6] == [
         "web: new revision 2",
@@ -62,8 +62,10 @@ def test_update_prints_fields_then_replicas_then_impact():
 
 def test_prints_the_download_size_of_a_replica():
     other = a.image(digest="sha256:" + "9" * 64)
-    inputs = ground(OLD, version(2, a.workload("web", image=other)), view("n1"))
-    priced = image_pulls.add_pull_sizes(stays(inputs, 1), inputs, {a.MANIFEST: {"x": 3 * MIB}})
+    inputs = impact_input(OLD, version(2, a.workload("web", image=other)), view("n1"))
+    priced = image_pulls.add_pull_sizes(
+        plan_in_place(inputs, 1), inputs, {a.MANIFEST: {"x": 3 * MIB}}
+    )
     # Both versions have the same manifest here, so nothing is left to fetch.
     assert "downloads" not in plan_text.format_plan(priced)
     (change,) = priced.changes
@@ -82,7 +84,7 @@ def test_prints_failover_and_new_voters():
 
 
 def test_diff_prints_only_the_fields():
-    assert plan_text.format_diff(stays(INPUTS, 1)).splitlines() == [
+    assert plan_text.format_diff(plan_in_place(INPUTS, 1)).splitlines() == [
         "web: new revision 2",
         "  ~ web",
         '      - env.A: "1"',
@@ -93,9 +95,9 @@ def test_diff_prints_only_the_fields():
 
 
 def test_json_diff_has_paths_with_old_and_new_values():
-    inputs = plan_text.diff_to_json(stays(INPUTS, 1))
+    inputs = plan_text.diff_to_json(plan_in_place(INPUTS, 1))
     assert list(inputs) == ["name", "version", "is_new_version", "parts"]
     part = msgspec.to_builtins(inputs["parts"][0])
     assert part["name"] == "web"
     assert part["fields"][0] == {"path": "env.A", "before": '"1"', "after": ""}
-    assert plan_text.plan_to_json(stays(INPUTS, 1))["parts"] == inputs["parts"]
+    assert plan_text.plan_to_json(plan_in_place(INPUTS, 1))["parts"] == inputs["parts"]

@@ -5,7 +5,7 @@ import pytest
 
 from edge.ctl.deploy import port_conflicts
 from tests.support import builders as a
-from tests.support.drafts import next_version, version
+from tests.support.deploy_plans import next_version, version
 
 BLUE = version(1, a.workload("web", ports=(a.port(8080),)))
 

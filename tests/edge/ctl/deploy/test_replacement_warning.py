@@ -3,7 +3,7 @@
 from edge.ctl.deploy import data_warnings
 from edge.model import Volume
 from tests.support import builders as a
-from tests.support.drafts import version
+from tests.support.deploy_plans import version
 
 
 def workload(name, *volumes):

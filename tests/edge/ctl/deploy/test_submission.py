@@ -15,7 +15,7 @@ from edge.ctl.secrets import eligibility
 from edge.ctl.secrets.distribution import SecretChanges
 from edge.model import Security, Volume
 from tests.support import builders as a
-from tests.support.drafts import ground, planned, stays, version, view
+from tests.support.deploy_plans import impact_input, plan_in_place, planned, version, view
 
 OLD = version(1, a.workload("web", env={"A": "1"}))
 
@@ -23,8 +23,8 @@ OLD = version(1, a.workload("web", env={"A": "1"}))
 def draft(after=None, **changes):
     """Return a draft of version 2 on one device; ``changes`` are the plan's."""
     new = after or version(2, a.workload("web", env={"A": "2"}))
-    inputs = ground(OLD, new, view("n1"))
-    plan = msgspec.structs.replace(stays(inputs, 1), **changes)
+    inputs = impact_input(OLD, new, view("n1"))
+    plan = msgspec.structs.replace(plan_in_place(inputs, 1), **changes)
     return DeployDraft(
         deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=inputs
     )
@@ -33,7 +33,7 @@ def draft(after=None, **changes):
 def other_project():
     """Return a draft that keeps no workload of version 1."""
     new = version(2, a.workload("photos"))
-    inputs = ground(OLD, new, view("n1"))
+    inputs = impact_input(OLD, new, view("n1"))
     plan = planned(inputs, {"web/photos.1": "n1"}, {"web/web.1": "n1"})
     return DeployDraft(
         deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=inputs
@@ -151,7 +151,7 @@ def compose_draft(now="", nodes=("n1", "n2"), **fields):
     """Return the draft of a Compose file with a volume, which is to be on n1."""
     fields = {"volumes": (Volume(source="data", target="/x"),), **fields}
     new, old = version(2, a.workload("web", **fields)), OLD if now else None
-    inputs = ground(old, new, *map(view, nodes))
+    inputs = impact_input(old, new, *map(view, nodes))
     plan = planned(inputs, {"web/web.1": "n1"}, {"web/web.1": now} if now else {})
     parts = {"deployment": new, "before": old, "plan": plan, "impact_input": inputs}
     return DeployDraft(**parts, secret_changes=SecretChanges(), is_compose=True)

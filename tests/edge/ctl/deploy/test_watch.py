@@ -13,11 +13,11 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.output.live import LogView
 from edge.errors import RequestError, Unreachable
 from tests.support import builders as a
-from tests.support.drafts import next_version, version
-from tests.support.stages import bad, proved, stage, unit
+from tests.support.deploy_plans import next_version, version
+from tests.support.rollout_samples import bad, proved, rollout_view, unit
 
-ROLLING = stage()
-DONE = stage(proved(1), proved(2), unit(3, online=False, wanted=2), phase="done")
+ROLLING = rollout_view()
+DONE = rollout_view(proved(1), proved(2), unit(3, online=False, wanted=2), phase="done")
 
 
 class FakeHub:
@@ -74,7 +74,7 @@ def test_returns_when_done_and_names_offline_devices(capsys):
 
 
 def test_prints_the_remark_of_a_finished_rollout(capsys):
-    watched(stage(proved(1), bad(2), phase="done", reason="bad on n2"))
+    watched(rollout_view(proved(1), bad(2), phase="done", reason="bad on n2"))
     assert "  bad on n2\n" in capsys.readouterr().err
 
 
@@ -85,8 +85,8 @@ def test_reports_each_change_once():
 
 
 def test_failure_exits_with_the_reason_and_last_log_lines(capsys):
-    going = stage(bad(1), phase="going-back")
-    code, problem = watch_error(ROLLING, going, stage(bad(1), phase="failed"))
+    going = rollout_view(bad(1), phase="going-back")
+    code, problem = watch_error(ROLLING, going, rollout_view(bad(1), phase="failed"))
     assert code == ExitCode.ROLLOUT_FAILED
     assert "web.1 on n1: exit code 1" in problem
     text = capsys.readouterr().err
@@ -94,20 +94,20 @@ def test_failure_exits_with_the_reason_and_last_log_lines(capsys):
 
 
 def test_stalled_rollout_exits_as_failed():
-    code, problem = watch_error(stage(phase="paused", reason="nothing proved"))
+    code, problem = watch_error(rollout_view(phase="paused", reason="nothing proved"))
     assert code == ExitCode.ROLLOUT_FAILED
     assert "it is paused" in problem
 
 
 def test_later_revision_exits_as_overtaken():
-    code, problem = watch_error(ROLLING, stage(version=3))
+    code, problem = watch_error(ROLLING, rollout_view(version=3))
     assert code == ExitCode.OVERTAKEN
     assert problem == "cannot finish revision 2 of web: revision 3 was deployed meanwhile"
 
 
 def test_does_not_show_the_previous_revision():
     shown = RecordingView()
-    watched(stage(version=1, phase="done"), DONE, shown=shown)
+    watched(rollout_view(version=1, phase="done"), DONE, shown=shown)
     assert len(shown.pictures) == 1
 
 
@@ -193,7 +193,7 @@ def test_ignores_unknown_fields_from_a_newer_hub():
 
 def test_returns_when_blue_green_is_ready_to_promote(capsys):
     away = unit(3, online=False, wanted=2)
-    ready = stage(proved(1), proved(2), away, phase="promotable")
+    ready = rollout_view(proved(1), proved(2), away, phase="promotable")
     assert watched(ROLLING, ready) == ready
     assert "offline, will update on reconnecting: n3" in capsys.readouterr().err
 

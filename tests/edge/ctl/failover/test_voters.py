@@ -9,7 +9,7 @@ from edge.ctl.failover import voters
 from edge.ctl.failover.voters import VoterRequest
 from edge.errors import ConfigError
 from tests.support import builders as a
-from tests.support.trials import reason
+from tests.support.verification import reason
 
 DEVICES = tuple(a.Device(f"n{number}") for number in range(1, 8))
 N1, N2, N3, N4 = DEVICES[:4]

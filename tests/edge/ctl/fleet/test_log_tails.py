@@ -4,7 +4,7 @@ from edge import sealed_text
 from edge.ctl.fleet import log_tails
 from edge.ctl.home.keys import OperatorKey
 from edge.errors import TrustError
-from tests.support import stages
+from tests.support import rollout_samples
 from tests.support.builders import OPERATOR, OPERATOR_SEAL, opening_key
 
 KEY = OperatorKey(
@@ -19,7 +19,9 @@ LOG = sealed_text.seal("boot\nno such table", (OPERATOR_SEAL.public,))
 
 def lines(key, log=LOG):
     """Return a failed replica's log lines; check that a healthy one has none."""
-    stage = stages.stage(stages.bad(1, log=log, last_lines=()), stages.unit(2))
+    stage = rollout_samples.rollout_view(
+        rollout_samples.bad(1, log=log, last_lines=()), rollout_samples.unit(2)
+    )
     bad, healthy = log_tails.unseal_logs(stage, lambda: key).units
     assert healthy.last_lines == ()
     return bad.last_lines
@@ -51,5 +53,5 @@ def test_needs_no_key_if_there_are_no_logs():
     def never():
         raise TrustError("malformed", "asked")
 
-    stage = stages.stage()
+    stage = rollout_samples.rollout_view()
     assert log_tails.unseal_logs(stage, never) is stage

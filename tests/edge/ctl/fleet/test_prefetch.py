@@ -13,7 +13,7 @@ from edge.ctl.hub import paths, session
 from edge.ctl.hub.session import CachedSession
 from edge.tls import Validity
 from hub.keys import authority
-from tests.support.odd_registry import Said, odd
+from tests.support.scripted_registry import ScriptedResponse, serve_scripted
 
 DAY = 86400.0
 
@@ -34,7 +34,7 @@ def hub(tmp_path, monkeypatch):
     pem.write_bytes(server_key + certificate)
     folder = contexts.create_context("shop", Context(fleet="shop", anchor="a"))
     contexts.use("shop")
-    with odd(lambda _: Said(body=envelope.bundle([])), pem) as server:
+    with serve_scripted(lambda _: ScriptedResponse(body=envelope.bundle([])), pem) as server:
         cached = CachedSession(
             hub=f"https://{server.name}",
             token="good",

@@ -9,7 +9,7 @@ from edge.errors import ConfigError
 from edge.trust import hubkeys
 from edge.trust.hubkeys import HubKeys
 from tests.support import builders as a
-from tests.support.trials import reason
+from tests.support.verification import reason
 
 OTHER = a.operator("anna")
 

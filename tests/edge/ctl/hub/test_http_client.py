@@ -9,8 +9,8 @@ import pytest
 
 from edge.ctl.hub import http_client
 from edge.errors import Unreachable
-from tests.support.odd_registry import Said, odd, own_authority
-from tests.support.proxy import gate
+from tests.support.proxy import fake_proxy
+from tests.support.scripted_registry import ScriptedResponse, create_private_ca, serve_scripted
 
 
 class ShortIdleHandler(BaseHTTPRequestHandler):
@@ -52,9 +52,12 @@ def test_post_reconnects_after_a_long_idle_time(server, monkeypatch):
 
 
 def test_uses_the_https_proxy(tmp_path, monkeypatch):
-    ca, pem = own_authority(tmp_path, "hub.test")
+    ca, pem = create_private_ca(tmp_path, "hub.test")
     context = ssl.create_default_context(cadata=ca)
-    with gate() as proxy, odd(lambda _: Said(body=b"there"), pem) as server:
+    with (
+        fake_proxy() as proxy,
+        serve_scripted(lambda _: ScriptedResponse(body=b"there"), pem) as server,
+    ):
         monkeypatch.setenv("HTTPS_PROXY", proxy.url)
         at = http_client.parse_address(f"https://hub.test:{server.name.partition(':')[2]}")
         with http_client.HubConnection(at, context) as connection:

@@ -12,7 +12,7 @@ from edge.ctl.registry.manifest_cache import ManifestCache
 from edge.errors import ManifestError, TemporaryError, WireError
 from edge.placement import platforms
 from edge.registry.access import RegistryAccess
-from tests.support.odd_registry import Said, odd
+from tests.support.scripted_registry import ScriptedResponse, serve_scripted
 
 OCI = "application/vnd.oci.image."
 KNOWN = RegistryAccess(username="till", password="secret", is_plain=True)
@@ -47,9 +47,9 @@ class FakeRegistry(dict):
         """Answer as a registry does."""
         body = self.get(question.path.rpartition("/")[2])
         if body is None:
-            return Said(404, b"{}")
+            return ScriptedResponse(404, b"{}")
         headers = (("Docker-Content-Digest", indexes.content_digest(body)),)
-        return Said(200, body, headers)
+        return ScriptedResponse(200, body, headers)
 
 
 @pytest.fixture
@@ -87,7 +87,7 @@ def test_pulls_each_needed_architecture_once(registry, resolve):
     """Docker Hub allows ten anonymous pulls an hour; HEAD requests do not count."""
     names = ("amd64", "arm64", "386", "mips64le", "ppc64le", "riscv64", "s390x")
     registry.index("1", *(registry.image(architecture=each, word=each) for each in names))
-    with odd(registry.rule) as server:
+    with serve_scripted(registry.rule) as server:
         assert set(ids(resolve(server))) == {"amd64", "arm64"}
         assert [each.method for each in server.asked] == ["HEAD", "GET", "GET", "GET"]
         resolve(server)
@@ -102,7 +102,7 @@ def test_other_architectures_are_pinned_by_the_index(registry, resolve):
     names = ("amd64", "arm64", "riscv64")
     available = {each: registry.image(architecture=each, word=each) for each in names}
     registry.index("1", *available.values())
-    with odd(registry.rule) as server:
+    with serve_scripted(registry.rule) as server:
         result = resolve(server, wanted={"amd64"})
         assert [each.method for each in server.asked] == ["HEAD", "GET", "GET"]
     text = {each.architecture: each.manifest for each in result.platforms}
@@ -111,14 +111,14 @@ def test_other_architectures_are_pinned_by_the_index(registry, resolve):
 
 def test_accepts_an_image_for_no_current_device(registry, resolve):
     registry.index("1", registry.image(architecture="arm64"))
-    with odd(registry.rule) as server:
+    with serve_scripted(registry.rule) as server:
         (only,) = resolve(server, wanted={"amd64"}).platforms
     assert platforms.is_unresolved(only)
 
 
 def test_notices_a_moved_tag(registry, resolve):
     registry.image("1", word="old")
-    with odd(registry.rule) as server:
+    with serve_scripted(registry.rule) as server:
         old = resolve(server)
         registry.image("1", word="new")
         assert resolve(server).digest != old.digest
@@ -128,27 +128,27 @@ def test_selects_the_variant_that_podman_picks(registry, resolve):
     special = registry.image(variant="v3", word="special")
     usual = registry.image(word="usual")
     registry.index("1", special, usual)
-    with odd(registry.rule) as server:
+    with serve_scripted(registry.rule) as server:
         assert ids(resolve(server)) == {"amd64": config(registry, usual)}
 
 
 def test_follows_a_nested_index(registry, resolve):
     image = registry.image()
     registry.index("1", registry.index("", image))
-    with odd(registry.rule) as server:
+    with serve_scripted(registry.rule) as server:
         assert ids(resolve(server)) == {"amd64": config(registry, image)}
 
 
 def test_reads_the_platform_of_a_bare_entry_from_its_config(registry, resolve):
     image = registry.image(architecture="arm64", is_bare=True)
     registry.index("1", image)
-    with odd(registry.rule) as server:
+    with serve_scripted(registry.rule) as server:
         assert ids(resolve(server)) == {"arm64": config(registry, image)}
 
 
 def test_resolves_an_image_without_an_index(registry, resolve):
     image = registry.image("1", architecture="arm", word="layer")
-    with odd(registry.rule) as server:
+    with serve_scripted(registry.rule) as server:
         assert ids(resolve(server)) == {"arm": config(registry, image)}
 
 
@@ -157,10 +157,10 @@ def test_uses_the_login_or_names_the_login_command(registry, resolve):
     def rule(question):
         if question.headers["Authorization"]:
             return registry.rule(question)
-        return Said(401, b"{}", (("WWW-Authenticate", 'Basic realm="R"'),))
+        return ScriptedResponse(401, b"{}", (("WWW-Authenticate", 'Basic realm="R"'),))
 
     registry.image("1")
-    with odd(rule) as server:
+    with serve_scripted(rule) as server:
         assert resolve(server)
         advice = f"`edgectl registry login {server.name}`"
         with pytest.raises(RegistryAccessError, match=advice):
@@ -171,7 +171,9 @@ def test_uses_the_login_or_names_the_login_command(registry, resolve):
 
 def test_rate_limit_error_quotes_the_registry_and_retry_time(resolve):
     text = b'{"errors":[{"message":"You have reached your pull rate limit."}]}'
-    with odd(lambda _: Said(429, text, (("Retry-After", "21600"),))) as server:
+    with serve_scripted(
+        lambda _: ScriptedResponse(429, text, (("Retry-After", "21600"),))
+    ) as server:
         words = "You have reached your pull rate limit; try again in 6 h"
         with pytest.raises(TemporaryError, match=words):
             resolve(server)
@@ -179,14 +181,14 @@ def test_rate_limit_error_quotes_the_registry_and_retry_time(resolve):
 
 def test_rejects_a_manifest_with_the_wrong_digest(resolve):
     problem = pytest.raises(ManifestError, match="the response has digest")
-    with odd(lambda _: Said(200, b"{}")) as server, problem:
+    with serve_scripted(lambda _: ScriptedResponse(200, b"{}")) as server, problem:
         resolve(server, f"web@sha256:{'0' * 64}")
 
 
 def test_rejects_a_config_with_the_wrong_digest(registry, resolve):
     entry = registry.image("1")
     registry[config(registry, entry)] = b'{"architecture":"arm64"}'
-    with odd(registry.rule) as server, pytest.raises(ManifestError, match="has digest"):
+    with serve_scripted(registry.rule) as server, pytest.raises(ManifestError, match="has digest"):
         resolve(server)
 
 
@@ -203,7 +205,7 @@ def test_rejects_a_config_with_the_wrong_digest(registry, resolve):
 )
 def test_invalid_response_raises_wire_error(registry, resolve, body):
     registry.add(body, tag="1")
-    with odd(registry.rule) as server, pytest.raises(WireError, match="cannot read"):
+    with serve_scripted(registry.rule) as server, pytest.raises(WireError, match="cannot read"):
         resolve(server)
 
 
@@ -211,7 +213,7 @@ def test_rejects_an_index_that_is_also_an_image(registry, resolve):
     """CVE-2021-41190: two clients would run different images."""
     content = json.loads(registry[registry.image()["digest"]])
     registry.add({**content, "manifests": []}, tag="1")
-    with odd(registry.rule) as server, pytest.raises(ManifestError, match="at once"):
+    with serve_scripted(registry.rule) as server, pytest.raises(ManifestError, match="at once"):
         resolve(server)
 
 
@@ -219,7 +221,7 @@ def test_rejects_an_image_for_no_usable_platform(registry, resolve):
     windows = {"digest": "x", "platform": {"architecture": "amd64", "os": "windows"}}
     registry.index("1", windows)
     registry.index("2", registry.image(architecture="s390x"))
-    with odd(registry.rule) as server:
+    with serve_scripted(registry.rule) as server:
         with pytest.raises(ManifestError, match="no Linux image"):
             resolve(server)
         with pytest.raises(ManifestError, match="for s390x, not for amd64"):
@@ -230,7 +232,7 @@ def test_limits_the_depth_of_nested_indexes(registry, resolve):
     inner = registry.index("", registry.image())
     for _ in range(9):
         inner = registry.index("1", inner)
-    with odd(registry.rule) as server:
+    with serve_scripted(registry.rule) as server:
         with pytest.raises(ManifestError, match="no Linux image"):
             resolve(server)
         assert len(server.asked) < 9
@@ -241,7 +243,7 @@ def test_tries_the_mirror_first(registry, resolve, capsys):
     other = FakeRegistry()
     other.image("1", word="own")
     other.image("2", word="own")
-    with odd(other.rule) as server, odd(registry.rule) as cache:
+    with serve_scripted(other.rule) as server, serve_scripted(registry.rule) as cache:
         mirror = RegistryAccess(registry=f"{cache.name}/hub", is_plain=True)
         access = RegistryAccess(is_plain=True, mirror=mirror)
         result = resolve(server, access=access)
@@ -253,7 +255,10 @@ def test_tries_the_mirror_first(registry, resolve, capsys):
 
 def test_warns_once_of_an_unreachable_mirror(registry, tmp_path, capsys):
     registry.image("1")
-    with odd(lambda _: Said(503)) as cache, odd(registry.rule) as server:
+    with (
+        serve_scripted(lambda _: ScriptedResponse(503)) as cache,
+        serve_scripted(registry.rule) as server,
+    ):
         mirror = RegistryAccess(registry=cache.name, is_plain=True)
         access = RegistryAccess(is_plain=True, mirror=mirror)
         lookup = ImageLookup(lambda *_: access, ManifestCache(tmp_path))
@@ -267,7 +272,7 @@ def test_warns_once_of_an_unreachable_mirror(registry, tmp_path, capsys):
 
 def test_reads_and_caches_exposed_ports(registry, tmp_path):
     config = registry.add({"config": {"ExposedPorts": {"80/tcp": {}, "53/udp": {}}}})
-    with odd(registry.rule) as server:
+    with serve_scripted(registry.rule) as server:
         lookup = ImageLookup(lambda *_: KNOWN, ManifestCache(tmp_path))
         name = f"{server.name}/web"
         assert lookup.exposed_ports(name, config["digest"]) == ("53/udp", "80/tcp")

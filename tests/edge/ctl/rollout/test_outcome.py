@@ -11,40 +11,40 @@ from edge.ctl.rollout.outcome import (
     RolloutStalled,
     RolloutSuperseded,
 )
-from tests.support.stages import bad, proved, stage, unit, word
+from tests.support.rollout_samples import bad, control_row, proved, rollout_view, unit
 
 
 @pytest.mark.parametrize("phase", ["rolling", "waiting", "going-back"])
 def test_running_phases_are_in_progress(phase):
-    assert outcome.classify_rollout(stage(phase=phase), 2) == RolloutInProgress()
+    assert outcome.classify_rollout(rollout_view(phase=phase), 2) == RolloutInProgress()
 
 
 def test_earlier_revision_on_the_hub_is_in_progress():
-    assert outcome.classify_rollout(stage(version=1, phase="done"), 2) == RolloutInProgress()
+    assert outcome.classify_rollout(rollout_view(version=1, phase="done"), 2) == RolloutInProgress()
 
 
 def test_later_revision_supersedes():
-    assert outcome.classify_rollout(stage(version=3), 2) == RolloutSuperseded(version=3)
+    assert outcome.classify_rollout(rollout_view(version=3), 2) == RolloutSuperseded(version=3)
 
 
 def test_done_phase_is_done():
-    rollout = stage(proved(1), proved(2), phase="done")
+    rollout = rollout_view(proved(1), proved(2), phase="done")
     assert outcome.classify_rollout(rollout, 2) == RolloutDone()
 
 
 def test_late_failure_of_one_device_is_a_remark():
-    rollout = stage(proved(1), bad(2), phase="done", reason="bad on n2")
+    rollout = rollout_view(proved(1), bad(2), phase="done", reason="bad on n2")
     assert outcome.classify_rollout(rollout, 2) == RolloutDone(remark="bad on n2")
 
 
 def test_done_names_offline_devices_that_lack_the_revision():
     away = unit(2, online=False, wanted=2)
-    rollout = stage(proved(1), away, proved(3, online=False), phase="done")
+    rollout = rollout_view(proved(1), away, proved(3, online=False), phase="done")
     assert outcome.classify_rollout(rollout, 2) == RolloutDone(waiting=("n2",))
 
 
 def test_failure_names_reason_and_device():
-    rollout = stage(bad(1), phase="failed", reason="a device failed its trial")
+    rollout = rollout_view(bad(1), phase="failed", reason="a device failed its trial")
     assert outcome.classify_rollout(rollout, 2) == RolloutFailed(
         problem=(
             "cannot deploy revision 2 of web: a device failed its trial"
@@ -55,7 +55,9 @@ def test_failure_names_reason_and_device():
 
 def test_device_is_not_repeated_if_the_reason_names_it():
     reason = "web.1 on n1 ended with code 1"
-    verdict = outcome.classify_rollout(stage(bad(1), bad(2), phase="failed", reason=reason), 2)
+    verdict = outcome.classify_rollout(
+        rollout_view(bad(1), bad(2), phase="failed", reason=reason), 2
+    )
     assert isinstance(verdict, RolloutFailed)
     assert verdict.problem == (
         f"cannot deploy revision 2 of web: {reason}; rolled back to revision 1"
@@ -64,19 +66,21 @@ def test_device_is_not_repeated_if_the_reason_names_it():
 
 def test_failure_without_a_reason_gets_a_default():
     """An older hub may not send one."""
-    verdict = outcome.classify_rollout(stage(bad(1, reason=""), phase="failed"), 2)
+    verdict = outcome.classify_rollout(rollout_view(bad(1, reason=""), phase="failed"), 2)
     assert isinstance(verdict, RolloutFailed)
     assert "a device failed (web.1 on n1);" in verdict.problem
 
 
 def test_abort_is_a_failure():
-    verdict = outcome.classify_rollout(stage(phase="aborted"), 2)
+    verdict = outcome.classify_rollout(rollout_view(phase="aborted"), 2)
     assert isinstance(verdict, RolloutFailed)
     assert "an operator aborted it; rolled back to revision 1" in verdict.problem
 
 
 def test_automatic_pause_is_stalled():
-    verdict = outcome.classify_rollout(stage(phase="paused", reason="nothing proved in 10m"), 2)
+    verdict = outcome.classify_rollout(
+        rollout_view(phase="paused", reason="nothing proved in 10m"), 2
+    )
     assert isinstance(verdict, RolloutStalled)
     assert verdict.problem == (
         "cannot continue revision 2 of web: nothing proved in 10m; it is paused: "
@@ -85,7 +89,7 @@ def test_automatic_pause_is_stalled():
 
 
 def test_stalled_message_names_the_usable_commands():
-    rollout = stage(bad(1), unit(2), phase="paused", reason="it failed on n1")
+    rollout = rollout_view(bad(1), unit(2), phase="paused", reason="it failed on n1")
     assert outcome.classify_rollout(rollout, 2) == RolloutStalled(
         problem=(
             "cannot continue revision 2 of web: it failed on n1; it is paused:"
@@ -94,7 +98,7 @@ def test_stalled_message_names_the_usable_commands():
             "rolls it back"
         )
     )
-    rollout = stage(bad(1), phase="paused", reason="it failed on n1")
+    rollout = rollout_view(bad(1), phase="paused", reason="it failed on n1")
     assert outcome.classify_rollout(rollout, 2) == RolloutStalled(
         problem=(
             "cannot continue revision 2 of web: it failed on n1; it is paused:"
@@ -105,26 +109,26 @@ def test_stalled_message_names_the_usable_commands():
 
 
 def test_operator_pause_is_in_progress():
-    rollout = stage(phase="paused", control=word("pause"))
+    rollout = rollout_view(phase="paused", control=control_row("pause"))
     assert outcome.classify_rollout(rollout, 2) == RolloutInProgress()
     assert outcome.is_paused_by_operator(rollout)
 
 
-@pytest.mark.parametrize("other", [word("resume"), word("pause", target=1), None])
+@pytest.mark.parametrize("other", [control_row("resume"), control_row("pause", target=1), None])
 def test_other_commands_do_not_count_as_an_operator_pause(other):
-    rollout = stage(phase="paused", control=other)
+    rollout = rollout_view(phase="paused", control=other)
     assert not outcome.is_paused_by_operator(rollout)
     assert isinstance(outcome.classify_rollout(rollout, 2), RolloutStalled)
 
 
 def test_lists_the_failed_replicas():
-    rollout = stage(bad(1), unit(2))
+    rollout = rollout_view(bad(1), unit(2))
     assert outcome.failed_replicas(rollout) == (rollout.units[0],)
 
 
 def test_promotable_rollout_is_ready_and_names_the_next_commands():
     away = unit(2, online=False, wanted=2)
-    rollout = stage(proved(1), away, phase="promotable", strategy="blue-green")
+    rollout = rollout_view(proved(1), away, phase="promotable", strategy="blue-green")
     assert outcome.classify_rollout(rollout, 2) == RolloutReady(waiting=("n2",))
     assert outcome.format_success(rollout, "3.1 s") == (
         "web: revision 2 runs beside revision 1 (3.1 s): `edgectl rollout promote"
@@ -134,7 +138,7 @@ def test_promotable_rollout_is_ready_and_names_the_next_commands():
 
 
 def test_success_counts_only_healthy_replicas():
-    rollout = stage(proved(1), unit(2, online=False), phase="done")
+    rollout = rollout_view(proved(1), unit(2, online=False), phase="done")
     assert (
         outcome.format_success(rollout, "3.1 s")
         == "web: revision 2 deployed, 1/2 replicas healthy (3.1 s)"

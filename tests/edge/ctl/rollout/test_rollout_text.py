@@ -5,9 +5,9 @@ import pytest
 from edge.api.deployments import Revision
 from edge.ctl.rollout import rollout_text
 from tests.support import builders as a
-from tests.support.stages import bad, proved, stage, unit, word
+from tests.support.rollout_samples import bad, control_row, proved, rollout_view, unit
 
-HALF = stage(
+HALF = rollout_view(
     proved(1),
     unit(2, wanted=2, state="starting", healthy=False, reason="12 MB"),
     unit(3, online=False, wanted=2),
@@ -34,24 +34,29 @@ def test_countdown_shows_budget_and_time_left():
 @pytest.mark.parametrize("deadline", [0.0, None, a.NOW - 1])
 def test_missing_or_past_deadline_shows_no_time(deadline):
     assert (
-        rollout_text.format_countdown(stage(deadline=deadline), a.NOW) == "0 unavailable, 1 allowed"
+        rollout_text.format_countdown(rollout_view(deadline=deadline), a.NOW)
+        == "0 unavailable, 1 allowed"
     )
 
 
 def test_closed_window_shows_when_it_opens():
-    shut = stage(phase="waiting", deadline=a.NOW + 9000)
+    shut = rollout_view(phase="waiting", deadline=a.NOW + 9000)
     assert rollout_text.format_countdown(shut, a.NOW) == "it opens in 2 h 30 min"
-    assert rollout_text.format_countdown(stage(phase="waiting"), a.NOW) == ""
+    assert rollout_text.format_countdown(rollout_view(phase="waiting"), a.NOW) == ""
 
 
 def test_finished_rollout_has_no_countdown():
-    assert rollout_text.format_countdown(stage(phase="done", deadline=a.NOW + 9), a.NOW) == ""
+    assert (
+        rollout_text.format_countdown(rollout_view(phase="done", deadline=a.NOW + 9), a.NOW) == ""
+    )
 
 
 def test_operator_pause_omits_the_reason():
-    held = stage(phase="paused", control=word("pause"), reason="the operator paused it")
+    held = rollout_view(
+        phase="paused", control=control_row("pause"), reason="the operator paused it"
+    )
     assert rollout_text.phase_reason(held) == ""
-    assert rollout_text.phase_reason(stage(phase="paused", reason="no proof")) == "no proof"
+    assert rollout_text.phase_reason(rollout_view(phase="paused", reason="no proof")) == "no proof"
 
 
 @pytest.mark.parametrize(
@@ -59,7 +64,7 @@ def test_operator_pause_omits_the_reason():
     [
         ({"phase": "idle", "strategy": "", "fallback": 0}, "revision 2 has no rollout"),
         ({"phase": "waiting"}, "waiting for its window"),
-        ({"phase": "paused", "control": word("pause")}, "paused by an operator, wave"),
+        ({"phase": "paused", "control": control_row("pause")}, "paused by an operator, wave"),
         ({"phase": "paused"}, "paused, wave 1 of 2"),
         ({"phase": "going-back"}, "rolling back to revision 1"),
         ({"phase": "failed"}, "failed, rolled back"),
@@ -71,7 +76,7 @@ def test_operator_pause_omits_the_reason():
 )
 def test_every_phase_has_a_label(changes, fragment):
     """An unknown phase from a newer hub is shown unchanged."""
-    assert fragment in rollout_text.format_summary(stage(**changes))
+    assert fragment in rollout_text.format_summary(rollout_view(**changes))
 
 
 def test_wave_line_counts_replicas_by_state():
@@ -83,14 +88,14 @@ def test_wave_line_counts_replicas_by_state():
 
 def test_empty_wave_is_marked():
     """A count of 0 of 0 would look finished."""
-    assert rollout_text.format_waves(stage(unit(2))) == (
+    assert rollout_text.format_waves(rollout_view(unit(2))) == (
         "wave 1 of 2: empty",
         "wave 2 of 2: 0 of 1 verified",
     )
 
 
 def test_lists_failures_first_and_omits_verified_and_waiting_replicas():
-    rollout = stage(
+    rollout = rollout_view(
         unit(4, online=False, wanted=2),
         unit(2, version=2, wanted=2),
         bad(1),
@@ -109,7 +114,7 @@ def test_lists_failures_first_and_omits_verified_and_waiting_replicas():
 
 
 def test_shows_replicas_that_are_rolling_back():
-    rollout = stage(bad(1), proved(2, wanted=1), unit(3), phase="going-back")
+    rollout = rollout_view(bad(1), proved(2, wanted=1), unit(3), phase="going-back")
     assert rollout_text.format_replicas(rollout) == (
         "web.1 on n1: failed (exit code 1), at revision 1",
         "web.2 on n2: rolling back to revision 1",
@@ -133,47 +138,47 @@ def test_live_view_has_summary_countdown_waves_and_replicas():
     assert lines[1] == f"  {rollout_text.format_countdown(HALF, a.NOW)}"
     assert lines[2] == "  wave 1 of 2: 1 of 1 verified"
     assert len(lines) == 6
-    failed = rollout_text.screen_lines(stage(bad(1), phase="failed", reason="n1"), a.NOW)
+    failed = rollout_text.screen_lines(rollout_view(bad(1), phase="failed", reason="n1"), a.NOW)
     assert failed[1] == "  n1"
 
 
 def test_names_stranded_devices_with_the_command_to_run():
-    rollout = stage(phase="done", stranded=("n2", "n3"))
+    rollout = rollout_view(phase="done", stranded=("n2", "n3"))
     line = "no health proofs remain for n2, n3: `edgectl rollout promote web`"
     assert f"  {line}" in rollout_text.screen_lines(rollout, a.NOW)
     assert line in rollout_text.log_lines(rollout)
-    back = stage(phase="failed", stranded=("n2",))
+    back = rollout_view(phase="failed", stranded=("n2",))
     assert "rollout abort web" in rollout_text.stranded_hint(back)[0]
 
 
 def test_log_appends_the_reason_to_the_summary():
-    lines = rollout_text.log_lines(stage(phase="paused", reason="no proof"))
+    lines = rollout_text.log_lines(rollout_view(phase="paused", reason="no proof"))
     assert lines[0] == "web: revision 2 (canary, replacing 1) paused, wave 1 of 2: no proof"
 
 
 def test_starting_replica_shows_its_state():
     starting = unit(1, version=2, wanted=2, state="", healthy=False, reason="404")
-    assert rollout_text.format_replicas(stage(starting)) == ("web.1 on n1: starting (404)",)
+    assert rollout_text.format_replicas(rollout_view(starting)) == ("web.1 on n1: starting (404)",)
 
 
 def test_failure_shows_reason_and_last_log_lines():
-    assert rollout_text.format_failures(stage(bad(1), unit(2))) == (
+    assert rollout_text.format_failures(rollout_view(bad(1), unit(2))) == (
         "web.1 on n1 failed: exit code 1",
         "  boot",
         "  no such table",
     )
-    assert rollout_text.format_failures(stage(unit(1))) == ()
+    assert rollout_text.format_failures(rollout_view(unit(1))) == ()
 
 
 def test_long_log_is_cut_to_its_end():
     log = tuple(f"line {number}" for number in range(50))
-    lines = rollout_text.format_failures(stage(bad(1, last_lines=log, reason="")))
+    lines = rollout_text.format_failures(rollout_view(bad(1, last_lines=log, reason="")))
     assert lines[0] == "web.1 on n1 failed: no reason given"
     assert lines[1:] == tuple(f"  line {number}" for number in range(30, 50))
 
 
 def test_counts_failures_beyond_the_first_three():
-    lines = rollout_text.format_failures(stage(*(bad(number) for number in range(1, 6))))
+    lines = rollout_text.format_failures(rollout_view(*(bad(number) for number in range(1, 6))))
     assert lines[-1] == "and 2 more failed, on n4, n5"
     assert len(lines) == 3 * 3 + 1
 
@@ -198,20 +203,20 @@ def test_history_marks_a_deleted_deployment():
 
 
 def test_blue_green_shows_no_disruption_budget():
-    rollout = stage(strategy="blue-green", deadline=a.NOW + 200)
+    rollout = rollout_view(strategy="blue-green", deadline=a.NOW + 200)
     assert rollout_text.format_countdown(rollout, a.NOW) == "3 min 20 s left to become healthy"
-    assert rollout_text.format_countdown(stage(strategy="blue-green"), a.NOW) == ""
+    assert rollout_text.format_countdown(rollout_view(strategy="blue-green"), a.NOW) == ""
 
 
 def test_offline_wave_suggests_promote():
-    rollout = stage(unit(1, online=False), unit(2))
+    rollout = rollout_view(unit(1, online=False), unit(2))
     (line,) = rollout_text.offline_hint(rollout)
     assert line.endswith("`edgectl rollout promote web` continues without them")
     assert line in rollout_text.log_lines(rollout)
     for other in (
-        stage(),
-        stage(proved(1, online=False), unit(2)),
-        stage(unit(1, online=False), wave=2),
-        stage(unit(1, online=False), phase="paused"),
+        rollout_view(),
+        rollout_view(proved(1, online=False), unit(2)),
+        rollout_view(unit(1, online=False), wave=2),
+        rollout_view(unit(1, online=False), phase="paused"),
     ):
         assert rollout_text.offline_hint(other) == ()

@@ -50,7 +50,7 @@ def test_assembly_is_reproducible(tmp_path):
     two.mkdir()
     second, _ = images.image(two)
     assert first.stat().st_size == second.stat().st_size
-    assert images.written(first) == images.written(second)
+    assert images.nonzero_blocks(first) == images.nonzero_blocks(second)
 
 
 def test_copies_extra_files_to_the_boot_partition(tmp_path):
@@ -59,7 +59,9 @@ def test_copies_extra_files_to_the_boot_partition(tmp_path):
     (tmp_path / "start4.elf").write_bytes(b"elf")
     extra = (("start4.elf", tmp_path / "start4.elf"), ("dtb/x", parts.kernel))
     image = tmp_path / "arm.img"
-    table = assemble.assemble(replace(parts, extra=extra), CardContents(), image, images.silent)
+    table = assemble.assemble(
+        replace(parts, extra=extra), CardContents(), image, images.ignore_progress
+    )
     esp = fat.partition_volume(image, table[gpt.ESP_NAME], images.EPOCH)
     assert fat.read(esp, "start4.elf") == b"elf"
     assert fat.read(esp, "dtb/x") == parts.kernel.read_bytes()
@@ -70,12 +72,12 @@ def test_rejects_a_root_that_is_not_squashfs(tmp_path):
     parts = images.parts(tmp_path / "parts")
     parts.root.write_bytes(b"something else")
     with pytest.raises(ImageError, match="it is not a squashfs"):
-        assemble.assemble(parts, CardContents(), tmp_path / "x.img", images.silent)
+        assemble.assemble(parts, CardContents(), tmp_path / "x.img", images.ignore_progress)
 
 
 def test_rewriting_the_card_erases_the_old_join_file(tmp_path):
     """It is a secret, so its bytes must be gone from the image."""
     image, table = images.image(tmp_path)
-    assert any(b"store-7" in block for block in images.written(image).values())
+    assert any(b"store-7" in block for block in images.nonzero_blocks(image).values())
     assemble.write_card(CardContents(network=card.NETWORK_TEMPLATE), image, table, images.EPOCH)
-    assert not any(b"store-7" in block for block in images.written(image).values())
+    assert not any(b"store-7" in block for block in images.nonzero_blocks(image).values())

@@ -20,10 +20,10 @@ def image(tmp_path):
 
 def test_round_trip_keeps_content_and_sparseness(tmp_path, image):
     packed, back = tmp_path / "a.zst", tmp_path / "b.img"
-    compression.compress(image, packed, images.silent)
+    compression.compress(image, packed, images.ignore_progress)
     assert compression.is_compressed(packed)
     assert not compression.is_compressed(image)
-    compression.decompress(packed, back, images.silent)
+    compression.decompress(packed, back, images.ignore_progress)
     assert back.read_bytes() == image.read_bytes()
     assert back.stat().st_blocks * 512 < 10 * MIB
 
@@ -31,7 +31,7 @@ def test_round_trip_keeps_content_and_sparseness(tmp_path, image):
 def test_compression_is_reproducible_and_reports_progress(tmp_path, image):
     progress: list[float] = []
     compression.compress(image, tmp_path / "1", lambda _, fraction: progress.append(fraction))
-    compression.compress(image, tmp_path / "2", images.silent)
+    compression.compress(image, tmp_path / "2", images.ignore_progress)
     assert (tmp_path / "1").read_bytes() == (tmp_path / "2").read_bytes()
     assert progress[-1] == 1.0
     assert progress == sorted(progress)
@@ -39,10 +39,10 @@ def test_compression_is_reproducible_and_reports_progress(tmp_path, image):
 
 def test_rejects_a_truncated_file(tmp_path, image):
     packed = tmp_path / "a.zst"
-    compression.compress(image, packed, images.silent)
+    compression.compress(image, packed, images.ignore_progress)
     packed.write_bytes(packed.read_bytes()[:-20])
     with pytest.raises(ImageError, match=r"cannot finish decompressing .*a.zst"):
-        compression.decompress(packed, tmp_path / "b", images.silent)
+        compression.decompress(packed, tmp_path / "b", images.ignore_progress)
 
 
 def test_atomic_output_replaces_the_target_at_the_end(tmp_path):

@@ -9,8 +9,8 @@ from hub.alerts.notifications import receivers
 from hub.alerts.notifications.delivery import AlertNotifier
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
-from tests.support import desks
-from tests.support.desks import Clock
+from tests.support import offline_hub
+from tests.support.offline_hub import Clock
 from tests.support.receivers import HERE, Receiver, receiving
 
 ROW = AlertRow(id="1", kind="flapping", text="n1 flaps", began_at=1.0)
@@ -45,17 +45,17 @@ async def deliver_all(delivery: AlertNotifier) -> None:
 
 async def test_each_receiver_resumes_after_a_restart(tmp_path: Path) -> None:
     """A failing receiver does not delay the others."""
-    desks.make(tmp_path)
+    offline_hub.init_hub(tmp_path)
     with receiving() as good, receiving(status=500) as bad:
         write_config(tmp_path, good.url, bad.url)
-        async with desks.open_desk(tmp_path) as writer:
+        async with offline_hub.open_writer(tmp_path) as writer:
             delivery = load_notifier(writer, tmp_path)
             delivery.reload_receivers()
             await writer.database.commit(WriteBatch(meta=delivery.enqueue((ROW, OTHER))))
             await deliver_all(delivery)
             assert (received_ids(good), received_ids(bad)) == (["1", "2"], ["1"])
         bad.status = 200
-        async with desks.open_desk(tmp_path) as writer:
+        async with offline_hub.open_writer(tmp_path) as writer:
             delivery = load_notifier(writer, tmp_path)
             delivery.reload_receivers()
             await deliver_all(delivery)
@@ -63,11 +63,11 @@ async def test_each_receiver_resumes_after_a_restart(tmp_path: Path) -> None:
 
 
 async def test_backs_off_from_a_failing_receiver_and_reports_it_once(tmp_path: Path) -> None:
-    desks.make(tmp_path)
+    offline_hub.init_hub(tmp_path)
     clock = Clock()
     with receiving(status=500) as server:
         write_config(tmp_path, server.url)
-        async with desks.open_desk(tmp_path, clock) as writer:
+        async with offline_hub.open_writer(tmp_path, clock) as writer:
             delivery = load_notifier(writer, tmp_path)
             delivery.reload_receivers()
             delivery.enqueue((ROW,))
@@ -80,10 +80,10 @@ async def test_backs_off_from_a_failing_receiver_and_reports_it_once(tmp_path: P
 
 
 async def test_invalid_config_is_reported_once_and_keeps_the_old_receivers(tmp_path: Path) -> None:
-    desks.make(tmp_path)
+    offline_hub.init_hub(tmp_path)
     with receiving() as server:
         write_config(tmp_path, server.url)
-        async with desks.open_desk(tmp_path) as writer:
+        async with offline_hub.open_writer(tmp_path) as writer:
             delivery = load_notifier(writer, tmp_path)
             delivery.reload_receivers()
             (tmp_path / receivers.FILE).write_text("[webhook.ops]\nsecret = 'hunter2'\n")
@@ -98,9 +98,9 @@ async def test_invalid_config_is_reported_once_and_keeps_the_old_receivers(tmp_p
 
 
 async def test_new_receiver_gets_only_later_notifications(tmp_path: Path) -> None:
-    desks.make(tmp_path)
+    offline_hub.init_hub(tmp_path)
     with receiving() as server:
-        async with desks.open_desk(tmp_path) as writer:
+        async with offline_hub.open_writer(tmp_path) as writer:
             delivery = load_notifier(writer, tmp_path)
             delivery.reload_receivers()
             delivery.enqueue((ROW,))

@@ -14,7 +14,7 @@ from edge.errors import Unreachable
 from hub.alerts.notifications import transports
 from hub.alerts.notifications.receivers import Email, Webhook
 from hub.keys import identity
-from tests.support import desks
+from tests.support import offline_hub
 from tests.support.receivers import HERE, receiving
 
 
@@ -92,7 +92,7 @@ class Mailbox:
 async def test_email_needs_trusted_tls_and_logs_in(
     scheme: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    hub, box = desks.make(tmp_path), Mailbox()
+    hub, box = offline_hub.init_hub(tmp_path), Mailbox()
     secure = identity.server_context(hub)
     uses_starttls = scheme == "smtp"
     server = await asyncio.get_running_loop().create_server(

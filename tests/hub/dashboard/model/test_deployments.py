@@ -2,8 +2,8 @@ from hub.dashboard.model import snapshot
 from hub.dashboard.model.deployments import DeploymentSummary
 from hub.dashboard.model.snapshot import SnapshotExtras
 from hub.store.state import HubState
-from tests.support import corner_shops, staged
-from tests.support.staged import Hub
+from tests.support import corner_shops, rollout_hub
+from tests.support.rollout_hub import Hub
 
 
 def summary(state: HubState, name: str, now: float) -> DeploymentSummary:
@@ -14,7 +14,7 @@ def summary(state: HubState, name: str, now: float) -> DeploymentSummary:
 
 
 def test_summary_has_placement_failover_and_missing_replicas() -> None:
-    shops = corner_shops.troubled()
+    shops = corner_shops.faulty_fleet()
     tills = summary(shops.state, "tills", shops.now)
     assert (tills.where, tills.failover) == ("every till", "stays on its device")
     assert (tills.healthy, tills.total, tills.missing) == (20, 24, {"down": 1, "offline": 3})
@@ -30,13 +30,13 @@ def rollout(hub: Hub) -> tuple[int, str, str]:
 
 def test_summary_has_the_target_revision_and_rollout_state() -> None:
     assert rollout(Hub()) == (1, "ok", "done")
-    assert rollout(staged.rolling()) == (2, "busy", "wave 1 of 2")
-    assert rollout(staged.failed()) == (1, "busy", "2 rolling back")
+    assert rollout(rollout_hub.rolling()) == (2, "busy", "wave 1 of 2")
+    assert rollout(rollout_hub.failed()) == (1, "busy", "2 rolling back")
 
 
 def test_without_a_rollout_it_is_done_once_all_replicas_are_updated() -> None:
     hub = Hub()
-    hub.take(staged.version(2))
+    hub.take(rollout_hub.version(2))
     hub.decide()
     assert rollout(hub) == (2, "busy", "updating")
     hub.run(2)

@@ -9,7 +9,7 @@ from tests.support import corner_shops
 @pytest.fixture(scope="module")
 def summaries() -> dict[str, DeviceSummary]:
     """The device summaries of a fleet with several problems."""
-    shops = corner_shops.troubled()
+    shops = corner_shops.faulty_fleet()
     return dict(snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now).devices)
 
 

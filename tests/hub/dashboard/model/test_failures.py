@@ -13,7 +13,7 @@ def event(clock: float, kind: str, **parts: Any) -> Event:
 
 
 def test_failure_has_timings_relative_to_the_last_heartbeat() -> None:
-    (failure,) = failures.find_failures(corner_shops.happened())
+    (failure,) = failures.find_failures(corner_shops.fault_events())
     assert (failure.peer, failure.site, len(failure.reported_by)) == (
         "store-7-till-2",
         "store-7",

@@ -4,9 +4,9 @@ from edge.model import Run
 from edge.model.jobs import JobStatus
 from hub.dashboard.model import jobs, snapshot
 from hub.dashboard.model.snapshot import SnapshotExtras
-from tests.support import builders, staged
+from tests.support import builders, rollout_hub
 from tests.support.builders import NOW
-from tests.support.staged import N1, N2, NewHub
+from tests.support.rollout_hub import N1, N2, NewHub
 
 NIGHTLY = builders.workload("collect", every="*", run=Run(at="0 2 * * *"))
 DONE = JobStatus(next_at=NOW + 60, outcome="done", ended_at=NOW - 9, took=4.0)
@@ -29,14 +29,14 @@ def summaries(hub: NewHub):
     ],
 )
 def test_job_badge_shows_the_state_of_its_run(state, status, expected) -> None:
-    hub = NewHub(staged.version(1, workloads=(NIGHTLY,)))
+    hub = NewHub(rollout_hub.version(1, workloads=(NIGHTLY,)))
     hub.run(1, state=state, job=status)
     assert summaries(hub)[0].badges == [expected]
 
 
 def test_summarises_all_devices_worst_first() -> None:
     """The next run time of an offline device is ignored."""
-    hub = NewHub(staged.version(1, workloads=(NIGHTLY,)))
+    hub = NewHub(rollout_hub.version(1, workloads=(NIGHTLY,)))
     hub.run(1, state="ready", job=DONE)
     hub.run(1, N2, state="failed", healthy=False, job=JobStatus(ended_at=NOW - 1))
     hub.run(1, N1, state="ready", job=JobStatus(next_at=NOW - 99))

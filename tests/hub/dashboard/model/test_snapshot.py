@@ -4,7 +4,7 @@ from tests.support import corner_shops
 
 
 def test_snapshot_has_devices_replicas_and_tokens() -> None:
-    shops = corner_shops.troubled()
+    shops = corner_shops.faulty_fleet()
     taken = snapshot.take_snapshot(shops.state, SnapshotExtras(version="1.2"), shops.now)
     assert (taken.fleet, taken.taken_at) == ("corner-shops", shops.now)
     assert len(taken.devices) == 8 * 7 + 6 + 3

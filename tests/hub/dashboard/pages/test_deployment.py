@@ -5,8 +5,8 @@ from hub.dashboard.model.snapshot import SnapshotExtras
 from hub.dashboard.pages import deployment
 from hub.dashboard.pages.deployment import DeploymentPage
 from hub.dashboard.parts.times import TimeFormatter
-from tests.support import builders, staged
-from tests.support.staged import N1, Hub
+from tests.support import builders, rollout_hub
+from tests.support.rollout_hub import N1, Hub
 
 
 def page(hub: Hub, name: str = "web") -> DeploymentPage:
@@ -19,7 +19,7 @@ def page(hub: Hub, name: str = "web") -> DeploymentPage:
 
 def paused() -> Hub:
     """An operator paused the rollout."""
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.take(builders.control(version=1, target=2))
     hub.decide()
     return hub
@@ -29,10 +29,10 @@ def paused() -> Hub:
     ("hub", "title", "steps"),
     [
         (Hub(), "web 1 is fully deployed.", ""),
-        (staged.rolling(), "web 2 is in wave 1 of 2.", "pause promote abort"),
-        (staged.opened(), "web 2 is in wave 2 of 2.", "pause abort"),
+        (rollout_hub.rolling(), "web 2 is in wave 1 of 2.", "pause promote abort"),
+        (rollout_hub.past_canary(), "web 2 is in wave 2 of 2.", "pause abort"),
         (paused(), "web 2 is paused. 3 replicas updated, 0 still on revision 1.", "resume abort"),
-        (staged.failed(), "web 2 failed. Rolling back to revision 1.", ""),
+        (rollout_hub.failed(), "web 2 failed. Rolling back to revision 1.", ""),
     ],
 )
 def test_title_and_commands_match_the_rollout_phase(hub: Hub, title: str, steps: str) -> None:
@@ -43,7 +43,7 @@ def test_title_and_commands_match_the_rollout_phase(hub: Hub, title: str, steps:
 
 
 def test_actions_describe_their_effect() -> None:
-    texts = [each.text for each in page(staged.rolling()).steps]
+    texts = [each.text for each in page(rollout_hub.rolling()).steps]
     assert texts == [
         "Started updates finish. 2 replicas stay on revision 1 until you resume.",
         "Starts wave 2 now: 2 more update without waiting.",
@@ -52,18 +52,18 @@ def test_actions_describe_their_effect() -> None:
 
 
 def test_lists_pending_replicas_with_the_reason() -> None:
-    hub = staged.rolling()
+    hub = rollout_hub.rolling()
     hub.run(2, N1, healthy=False, state="starting", reason="probing")
     (only,) = page(hub).pending
     assert (only.node, only.state, only.text) == ("n1", "updating", "probing")
 
 
 def test_failed_rollout_names_the_device() -> None:
-    assert "n3" in page(staged.failed()).text
+    assert "n3" in page(rollout_hub.failed()).text
 
 
 def test_lists_revisions_newest_first() -> None:
-    labels = [(row.version, state) for row, _, state in page(staged.rolling()).revisions]
+    labels = [(row.version, state) for row, _, state in page(rollout_hub.rolling()).revisions]
     assert labels == [(2, "rolling out"), (1, "rollback target")]
 
 

@@ -16,7 +16,7 @@ def page(shops: Shops, query: str = "") -> EnrolPage:
 
 
 def test_shows_pending_devices_with_their_fingerprints() -> None:
-    result = page(corner_shops.troubled())
+    result = page(corner_shops.faulty_fleet())
     assert result.title == "3 devices awaiting approval."
     ((site, pending),) = result.sites
     assert (site, len(pending)) == ("store-45", 3)
@@ -26,18 +26,18 @@ def test_shows_pending_devices_with_their_fingerprints() -> None:
 
 
 def test_approve_command_has_only_selected_pending_devices() -> None:
-    shops = corner_shops.troubled()
+    shops = corner_shops.faulty_fleet()
     assert page(shops).command == f"edgectl node approve {NAMES}"
     some = page(shops, "device=store-45-till-1&device=store-1-till-1&device=;reboot")
     assert some.command == "edgectl node approve store-45-till-1"
 
 
 def test_shows_token_usage_and_expiry() -> None:
-    (token,) = page(corner_shops.troubled()).tokens
+    (token,) = page(corner_shops.faulty_fleet()).tokens
     assert (token.used, token.share) == ("3 of 20 used", 15.0)
     assert token.text == "Expires at 18 Dec, 09:00. Requires approval."
 
 
 def test_page_without_pending_devices() -> None:
-    result = page(corner_shops.well(1))
+    result = page(corner_shops.healthy_fleet(1))
     assert (result.title, result.sites) == ("No devices awaiting approval.", ())

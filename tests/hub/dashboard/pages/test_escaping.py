@@ -40,7 +40,7 @@ def fleet(text: str) -> DashboardSnapshot:
         shops.add_document(builders.deployment("web", version, workloads=(web,)))
     shops.settle().queue(f"new{text}", site)
     shops.relay(gate, NOW)
-    latest = shops.state.reports[corner_shops.print_of(till)]
+    latest = shops.state.reports[corner_shops.fingerprint_of(till)]
     facts = replace(corner_shops.BOARD, model=text, serial=text)
     report = replace(latest.report, seq=99, facts=facts, address=text)
     shops.state.add_report(report, NOW, None)

@@ -6,7 +6,7 @@ from hub.dashboard.parts.times import TimeFormatter
 from tests.support import corner_shops
 from tests.support.corner_shops import NOW
 
-EVENTS = corner_shops.happened()
+EVENTS = corner_shops.fault_events()
 
 
 def page(query: str = "", recent: tuple[Event, ...] = EVENTS) -> EventsPage:

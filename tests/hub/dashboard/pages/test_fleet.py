@@ -11,7 +11,7 @@ from tests.support import builders, corner_shops
 @pytest.fixture(scope="module")
 def taken() -> DashboardSnapshot:
     """The snapshot of a fleet with several problems."""
-    shops = corner_shops.troubled()
+    shops = corner_shops.faulty_fleet()
     return snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
 
 
@@ -36,7 +36,7 @@ def test_tiles_are_sorted_by_name_and_show_problems(taken) -> None:
 
 
 def test_site_under_maintenance_is_not_highlighted() -> None:
-    shops = corner_shops.troubled()
+    shops = corner_shops.faulty_fleet()
     until = corner_shops.NOW + 60
     shops.add_document(builders.maintenance(site="store-7", until=until))
     taken = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)

@@ -15,9 +15,9 @@ from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
 from hub.dashboard.pages import RenderedPage, render_page
 from hub.telemetry.history import MetricsHistory
-from tests.support import corner_shops, figures, staged
+from tests.support import corner_shops, metric_samples, rollout_hub
 from tests.support.corner_shops import FLEET, NOW, Shops
-from tests.support.staged import Hub
+from tests.support.rollout_hub import Hub
 
 CLOCK = re.compile(r'data-now="[^"]*"|<time data-clock>[^<]*|data-live="[^"]*"')
 """The parts of a page that the script updates itself or reads only once."""
@@ -35,8 +35,8 @@ def single_device(*, is_approved: bool) -> Shops:
 
 def full_snapshot() -> DashboardSnapshot:
     """Return a fleet with several problems, and with events, metrics and an alert."""
-    shops, history = corner_shops.troubled(), MetricsHistory()
-    metrics = figures.told({"cpu_percent": 12.0, "temp_c": 41.0}, NOW - 60)
+    shops, history = corner_shops.faulty_fleet(), MetricsHistory()
+    metrics = metric_samples.metrics_message({"cpu_percent": 12.0, "temp_c": 41.0}, NOW - 60)
     history.record("store-7-till-2", metrics, NOW)
     dead = "store-7-till-2"
     alert = AlertRow(
@@ -59,10 +59,10 @@ def states() -> tuple[DashboardSnapshot, ...]:
         Shops(),
         single_device(is_approved=False),
         single_device(is_approved=True),
-        corner_shops.well(1),
-        corner_shops.well(),
+        corner_shops.healthy_fleet(1),
+        corner_shops.healthy_fleet(),
     )
-    rollouts = (Hub(), staged.rolling(), staged.opened(), staged.failed())
+    rollouts = (Hub(), rollout_hub.rolling(), rollout_hub.past_canary(), rollout_hub.failed())
     extras = SnapshotExtras(url="https://hub:1")
     return (
         full_snapshot(),

@@ -16,7 +16,7 @@ CLOCK = TimeFormatter(now=NOW)
 @pytest.fixture(scope="module")
 def taken() -> DashboardSnapshot:
     """The snapshot of a fleet with several problems."""
-    shops = corner_shops.troubled()
+    shops = corner_shops.faulty_fleet()
     return snapshot.take_snapshot(shops.state, SnapshotExtras(events=shops.events), shops.now)
 
 
@@ -55,7 +55,7 @@ def test_actions_match_the_device_state(taken, name: str, steps: str) -> None:
 
 
 def test_drained_device_offers_uncordon() -> None:
-    shops = corner_shops.well(1)
+    shops = corner_shops.healthy_fleet(1)
     shops.join("store-1-spare", "store-1", scheduling="drained")
     shops.add_report("store-1-spare", shops.now)
     result = page(snapshot.take_snapshot(shops.state, SnapshotExtras(), NOW), "store-1-spare")

@@ -9,7 +9,7 @@ from edge.model.jobs import JobStatus
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
 from hub.dashboard.pages import RenderedPage, render_page
-from tests.support import builders, corner_shops, staged
+from tests.support import builders, corner_shops, rollout_hub
 from tests.support.corner_shops import NOW
 
 PAGES = [
@@ -55,7 +55,7 @@ class PageParser(HTMLParser):
 @pytest.fixture(scope="module")
 def taken() -> DashboardSnapshot:
     """The snapshot of a fleet with several problems."""
-    shops = corner_shops.troubled()
+    shops = corner_shops.faulty_fleet()
     return snapshot.take_snapshot(
         shops.state, SnapshotExtras(url="https://hub.example:1"), shops.now
     )
@@ -120,7 +120,7 @@ def test_live_stream_url_keeps_the_filters(taken) -> None:
 def test_shows_the_next_and_last_run_of_jobs(path: str) -> None:
     first = builders.workload("a", every="*", run=Run(at="0 8 * * *"))
     step = builders.workload("b", every="*", run=Run(), needs=("a",))
-    hub = staged.NewHub(staged.version(1, workloads=(first, step)))
+    hub = rollout_hub.NewHub(rollout_hub.version(1, workloads=(first, step)))
     job = JobStatus(next_at=hub.now + 86_400, outcome="done", ended_at=hub.now, took=4)
     hub.run(1, state="ready", job=job)
     result = render_page(

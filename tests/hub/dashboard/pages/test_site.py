@@ -28,24 +28,24 @@ def page(shops: Shops, name: str) -> SitePage:
     ],
 )
 def test_title_summarises_the_site(name: str, title: str) -> None:
-    assert page(corner_shops.troubled(), name).title == title
+    assert page(corner_shops.faulty_fleet(), name).title == title
 
 
 def test_text_counts_healthy_down_and_moved_replicas() -> None:
-    result = page(corner_shops.troubled(), "store-7")
+    result = page(corner_shops.faulty_fleet(), "store-7")
     assert result.text == ("7 of 8 replicas healthy, 1 down, 2 failed over to neighbours.")
     assert result.online_text == "6 of 7 devices online"
 
 
 def test_revoked_device_is_not_counted() -> None:
-    shops = corner_shops.well(2)
-    gone = corner_shops.print_of("store-1-gate")
+    shops = corner_shops.healthy_fleet(2)
+    gone = corner_shops.fingerprint_of("store-1-gate")
     shops.add_document(builders.revocation(devices=(gone,)))
     assert page(shops, "store-1").online_text == "6 of 6 devices online"
 
 
 def test_outlook_predicts_whether_failover_would_work() -> None:
-    shops = corner_shops.well(2)
+    shops = corner_shops.healthy_fleet(2)
     outlook = page(shops, "store-1").outlook
     assert (outlook.badge, outlook.text) == ("ok", "Every movable replica can fail over.")
     lone = Shops()
@@ -60,9 +60,9 @@ def test_outlook_predicts_whether_failover_would_work() -> None:
 
 
 def test_outlook_lists_the_online_voters() -> None:
-    shops = corner_shops.well(2)
+    shops = corner_shops.healthy_fleet(2)
     names = ["store-1-till-1", "store-1-till-2", "store-1-till-3"]
-    ids = tuple(map(corner_shops.print_of, names))
+    ids = tuple(map(corner_shops.fingerprint_of, names))
     shops.add_document(builders.voters(site="store-1", voters=ids))
     shops.silence("store-1-till-3", at("14:00"))
     assert page(shops, "store-1").outlook.voters == (
@@ -71,5 +71,7 @@ def test_outlook_lists_the_online_voters() -> None:
 
 
 def test_unknown_site_has_no_page() -> None:
-    taken = snapshot.take_snapshot(corner_shops.well(1).state, SnapshotExtras(), corner_shops.NOW)
+    taken = snapshot.take_snapshot(
+        corner_shops.healthy_fleet(1).state, SnapshotExtras(), corner_shops.NOW
+    )
     assert site.build_page(taken, "store-77", PageFilters()) is None

@@ -7,7 +7,7 @@ from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
 from hub.dashboard.parts import attention, headline
 from hub.dashboard.parts.attention import AttentionItem
-from tests.support import builders, corner_shops, staged
+from tests.support import builders, corner_shops, rollout_hub
 from tests.support.corner_shops import NOW, STORE, Shops, at
 
 
@@ -18,7 +18,7 @@ def problems(shops: Shops) -> list[tuple[str, str, str]]:
 
 
 def test_lists_problems_worst_first_with_their_cause() -> None:
-    items = problems(corner_shops.troubled())
+    items = problems(corner_shops.faulty_fleet())
     assert [(badge, title) for badge, title, _ in items] == [
         ("down", "store-7-till-2 is dead"),
         ("down", "signs/player is failing in store-3"),
@@ -37,11 +37,11 @@ def test_lists_problems_worst_first_with_their_cause() -> None:
 
 
 def test_healthy_fleet_has_no_problems() -> None:
-    assert problems(corner_shops.well()) == []
+    assert problems(corner_shops.healthy_fleet()) == []
 
 
 def test_workload_failing_at_many_sites_is_one_item() -> None:
-    shops = corner_shops.well()
+    shops = corner_shops.healthy_fleet()
     for number in (1, 2, 3):
         device = f"store-{number}-display-1"
         slot = f"signs/player@{device}"
@@ -53,7 +53,7 @@ def test_workload_failing_at_many_sites_is_one_item() -> None:
 
 
 def test_blames_the_uplink_only_if_the_whole_site_is_offline() -> None:
-    shops = corner_shops.well()
+    shops = corner_shops.healthy_fleet()
     shops.silence("store-1-gate", at("13:00"))
     assert problems(shops)[0][1] == "store-1-gate is offline"
     shops.silence("store-1-till-1", at("13:10"))
@@ -64,8 +64,8 @@ def test_blames_the_uplink_only_if_the_whole_site_is_offline() -> None:
 
 
 def test_automatic_rollback_needs_no_attention() -> None:
-    hub = staged.rolling()
-    hub.fail(2, staged.N1)
+    hub = rollout_hub.rolling()
+    hub.fail(2, rollout_hub.N1)
     hub.decide()
     taken = snapshot.take_snapshot(hub.state, SnapshotExtras(), hub.now)
     assert attention.find_problems(taken) == ()  # it rolls back automatically
@@ -91,7 +91,7 @@ def disk(device: str) -> AlertRow:
 
 def with_alerts(*alerts: AlertRow, shops: Shops | None = None) -> DashboardSnapshot:
     """Return a snapshot with these alerts; by default of a fleet with several problems."""
-    taken = shops or corner_shops.troubled()
+    taken = shops or corner_shops.faulty_fleet()
     return snapshot.take_snapshot(taken.state, SnapshotExtras(alerts=alerts), NOW)
 
 
@@ -155,7 +155,7 @@ def test_alerts_link_to_their_deployment_or_nowhere() -> None:
 
 
 def test_site_under_maintenance_is_left_out() -> None:
-    shops = under_maintenance("store-7", corner_shops.troubled())
+    shops = under_maintenance("store-7", corner_shops.faulty_fleet())
     taken = with_alerts(disk(DEAD), disk(HEALTHY), shops=shops)
     titles = [each.title for each in attention.merge_alerts(attention.find_problems(taken), taken)]
     assert not any("store-7" in each for each in titles)
@@ -170,7 +170,7 @@ def test_site_notices_have_alerts_and_maintenance() -> None:
     assert [each.href for each in attention.site_notices(taken, "store-1", {HEALTHY})] == [
         f"/nodes/{HEALTHY}"
     ]
-    taken = with_alerts(shops=under_maintenance("store-7", corner_shops.troubled()))
+    taken = with_alerts(shops=under_maintenance("store-7", corner_shops.faulty_fleet()))
     (notice,) = attention.site_notices(taken, "store-7", {DEAD})
     assert notice.badge == "inactive"
     assert notice.title == "store-7 is under maintenance until 16:14"

@@ -2,7 +2,7 @@ from edge.units import DAY
 from hub.dashboard.parts import charts
 from hub.dashboard.parts.charts import Chart
 from hub.telemetry.history import MetricsHistory
-from tests.support.figures import told
+from tests.support.metric_samples import metrics_message
 
 NOW = 500_000 * 3600.0
 STEP = 300.0
@@ -13,7 +13,7 @@ def charts_for(*readings: dict[str, float], ago: float = 0.0) -> tuple[Chart, ..
     history = MetricsHistory()
     for number, values in enumerate(reversed(readings)):
         at = NOW - ago - STEP * number
-        history.record("n1", told(values, at), NOW)
+        history.record("n1", metrics_message(values, at), NOW)
     return charts.device_charts(history, "n1", NOW)
 
 
@@ -40,7 +40,7 @@ def test_network_chart_sums_both_directions_across_counter_resets() -> None:
 def test_line_breaks_at_a_gap_in_the_data() -> None:
     history = MetricsHistory()
     for ago in (DAY / 2, DAY / 2 - STEP, 2 * STEP, STEP):
-        history.record("n1", told({"temp_c": 40.0}, NOW - ago), NOW)
+        history.record("n1", metrics_message({"temp_c": 40.0}, NOW - ago), NOW)
     (chart,) = charts.device_charts(history, "n1", NOW)
     assert chart.line.count("M") == 2
     assert chart.line.startswith("M144.0 ")

@@ -17,32 +17,32 @@ def title(shops: Shops) -> str:
 
 
 def test_title_summarises_the_fleet() -> None:
-    assert title(corner_shops.troubled()) == "2 of 66 replicas are down."
-    assert title(corner_shops.well()) == "No replicas are down."
+    assert title(corner_shops.faulty_fleet()) == "2 of 66 replicas are down."
+    assert title(corner_shops.healthy_fleet()) == "No replicas are down."
     assert title(Shops()) == "No devices yet."
-    waiting = corner_shops.well()
+    waiting = corner_shops.healthy_fleet()
     waiting.queue("store-45-gate", "store-45")
     assert title(waiting) == "No replicas are down. 1 device awaiting approval."
 
 
 def test_hub_without_a_broker_connection_shows_all_offline() -> None:
-    shops = corner_shops.well()
+    shops = corner_shops.healthy_fleet()
     shops.state.subscribed_since = inf
     assert title(shops) == "All devices are offline."
 
 
 def test_text_accounts_for_every_replica() -> None:
-    assert headline.fleet_headline(snapshot_of(corner_shops.troubled())).text == (
+    assert headline.fleet_headline(snapshot_of(corner_shops.faulty_fleet())).text == (
         "55 of 66 replicas are healthy. 9 are on unreachable devices, 2 are down."
     )
     assert (
-        headline.fleet_headline(snapshot_of(corner_shops.well())).text
+        headline.fleet_headline(snapshot_of(corner_shops.healthy_fleet())).text
         == "All 66 replicas are healthy."
     )
 
 
 def test_shows_a_notice_while_a_restarted_hub_waits_for_devices() -> None:
-    shops = corner_shops.well()
+    shops = corner_shops.healthy_fleet()
     assert headline.notices(snapshot_of(shops), shops.now) == ()
     shops.state.subscribed_since = shops.now - 20
     (notice,) = headline.notices(snapshot_of(shops), shops.now)

@@ -7,7 +7,7 @@ from tests.support import corner_shops
 
 def diagram(site: str) -> MeshDiagram | None:
     """Return a site's mesh diagram."""
-    shops = corner_shops.troubled()
+    shops = corner_shops.faulty_fleet()
     taken = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
     devices = [each for each in taken.devices.values() if each.site == site]
     return mesh.build_mesh(devices, taken.rollouts.fleet.statuses)
@@ -29,7 +29,7 @@ def test_table_ignores_the_stale_report_of_a_dead_device() -> None:
 
 
 def test_arrows_point_to_the_devices_that_took_over() -> None:
-    shops = corner_shops.troubled()
+    shops = corner_shops.faulty_fleet()
     taken = snapshot.take_snapshot(shops.state, SnapshotExtras(events=shops.events), shops.now)
     devices = [each for each in taken.devices.values() if each.site == "store-7"]
     (failure,) = taken.failures

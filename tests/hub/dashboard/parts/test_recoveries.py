@@ -16,14 +16,14 @@ def recovered(events: tuple[Event, ...], now: float = NOW) -> list[tuple[str, st
 
 
 def test_lists_recoveries_newest_first_with_downtime() -> None:
-    assert recovered(corner_shops.happened()) == [
+    assert recovered(corner_shops.fault_events()) == [
         ("store-7: 2 replicas moved to neighbours", "8.1 s"),
         ("Broker down for 4 min: nothing stopped", "0 s"),
     ]
 
 
 def test_omits_recoveries_from_yesterday() -> None:
-    assert recovered(corner_shops.happened(), NOW + DAY) == []
+    assert recovered(corner_shops.fault_events(), NOW + DAY) == []
 
 
 def test_lists_a_device_that_came_back() -> None:

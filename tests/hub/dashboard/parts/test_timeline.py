@@ -7,7 +7,7 @@ from tests.support import corner_shops
 
 def example_timeline() -> FailoverTimeline:
     """Return the timeline of the example fleet's device failure."""
-    (failure,) = failures.find_failures(corner_shops.happened())
+    (failure,) = failures.find_failures(corner_shops.fault_events())
     result = timeline.build_timeline(failure, ["till"])
     assert result is not None
     return result

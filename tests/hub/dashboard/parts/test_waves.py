@@ -1,8 +1,8 @@
 from hub.api import rollout_rows
 from hub.dashboard.parts import waves
 from hub.dashboard.parts.waves import WaveView
-from tests.support import staged
-from tests.support.staged import LIMITS, N2, Hub
+from tests.support import rollout_hub
+from tests.support.rollout_hub import LIMITS, N2, Hub
 
 
 def wave_views(hub: Hub) -> tuple[WaveView, ...]:
@@ -12,7 +12,7 @@ def wave_views(hub: Hub) -> tuple[WaveView, ...]:
 
 
 def test_each_wave_shows_its_targets_and_progress() -> None:
-    first, second = wave_views(staged.rolling())
+    first, second = wave_views(rollout_hub.rolling())
     assert (first.position, first.targets, first.headline) == ("here", "n1", "0 of 1 verified")
     assert first.badges == ["busy"]
     assert (second.position, second.targets, second.headline) == ("later", "100%", "2 waiting")
@@ -20,7 +20,7 @@ def test_each_wave_shows_its_targets_and_progress() -> None:
 
 
 def test_offline_device_does_not_hold_up_a_wave() -> None:
-    hub = staged.opened()
+    hub = rollout_hub.past_canary()
     hub.away(N2)
     first, second = wave_views(hub)
     assert (first.position, first.badges) == ("past", ["ok"])

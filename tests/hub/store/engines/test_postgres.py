@@ -30,11 +30,11 @@ def test_hub_that_lost_the_lock_cannot_write_again(postgresql) -> None:
         assert first.try_lock()
         with closing(PostgresEngine(url, NONE)) as second:
             assert not second.try_lock()
-        postgres.ask(url, TERMINATE_OTHERS)
+        postgres.execute_sql(url, TERMINATE_OTHERS)
         for _ in range(3):
             with pytest.raises(StoreAway, match="cannot write"):
                 store.commit(WriteBatch(meta={"late": "yes"}))
-    assert postgres.ask(url, "SELECT * FROM meta") == []
+    assert postgres.execute_sql(url, "SELECT * FROM meta") == []
 
 
 def test_migration_is_refused_while_another_hub_leads(postgresql) -> None:
@@ -122,7 +122,7 @@ def test_hub_waiting_for_the_server_counts_as_active(postgresql) -> None:
         assert other.hub_sessions() == other.hub_sessions()
         writing = threads.submit(write)
         asleep = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
-        wait(lambda: postgres.ask(url, asleep), "its statement")
+        wait(lambda: postgres.execute_sql(url, asleep), "its statement")
         assert other.hub_sessions() != other.hub_sessions()
         slow.abort()
         assert isinstance(writing.exception(), StoreAway)

@@ -28,7 +28,12 @@ from node.images.registry_proxy.source import (
     ImageSource,
     ProgressReporter,
 )
-from tests.support.odd_registry import Asked, Odd, Said, odd
+from tests.support.scripted_registry import (
+    RecordedRequest,
+    ScriptedRegistry,
+    ScriptedResponse,
+    serve_scripted,
+)
 
 LAYER = os.urandom(200_000)
 DIGEST = f"sha256:{hashlib.sha256(LAYER).hexdigest()}"
@@ -56,9 +61,9 @@ def connect(origin: PullSource) -> RegistryClient:
 
 @contextmanager
 def opened(
-    rule: Callable[[Asked], Said], clock: Clock, **changes: object
-) -> Iterator[tuple[ImageSource, Odd]]:
-    with odd(rule) as server:
+    rule: Callable[[RecordedRequest], ScriptedResponse], clock: Clock, **changes: object
+) -> Iterator[tuple[ImageSource, ScriptedRegistry]]:
+    with serve_scripted(rule) as server:
         request = ServeImage(
             id="a",
             registry=server.name,
@@ -76,25 +81,27 @@ def opened(
             source.close()
 
 
-def registry_with(blob: Callable[[int], Said]) -> Callable[[Asked], Said]:
+def registry_with(
+    blob: Callable[[int], ScriptedResponse],
+) -> Callable[[RecordedRequest], ScriptedResponse]:
     """Return a registry whose layer response depends on the start offset."""
 
-    def rule(asked: Asked) -> Said:
+    def rule(asked: RecordedRequest) -> ScriptedResponse:
         if "/manifests/" in asked.path:
-            return Said(body=MANIFEST)
+            return ScriptedResponse(body=MANIFEST)
         begin = (asked.headers.get("Range") or "bytes=0-").removeprefix("bytes=")
         return blob(int(begin.removesuffix("-")))
 
     return rule
 
 
-def truncated_response(at: int) -> Said:
+def truncated_response(at: int) -> ScriptedResponse:
     """Send 30,000 bytes, though all that is left was promised."""
     left = len(LAYER) - at
     headers = [("Content-Length", str(left)), ("Connection", "close")]
     if at:
         headers.append(("Content-Range", f"bytes {at}-{len(LAYER) - 1}/{len(LAYER)}"))
-    return Said(206 if at else 200, LAYER[at : at + 30_000], tuple(headers))
+    return ScriptedResponse(206 if at else 200, LAYER[at : at + 30_000], tuple(headers))
 
 
 def test_download_resumes_after_a_broken_connection() -> None:
@@ -106,7 +113,7 @@ def test_download_resumes_after_a_broken_connection() -> None:
 def test_unavailable_registry_is_given_up_after_the_timeout() -> None:
     clock = Clock()
     with (
-        opened(registry_with(lambda _: Said(503)), clock) as (source, _),
+        opened(registry_with(lambda _: ScriptedResponse(503)), clock) as (source, _),
         pytest.raises(TemporaryError, match="503"),
     ):
         list(source.read(DIGEST, 0))
@@ -116,7 +123,7 @@ def test_unavailable_registry_is_given_up_after_the_timeout() -> None:
 
 def test_missing_layer_is_not_retried() -> None:
     with (
-        opened(registry_with(lambda _: Said(404)), Clock()) as (source, server),
+        opened(registry_with(lambda _: ScriptedResponse(404)), Clock()) as (source, server),
         pytest.raises(EdgeError, match="does not exist in the registry"),
     ):
         list(source.read(DIGEST, 0))
@@ -134,7 +141,7 @@ def test_download_stops_before_the_disk_reserve(tmp_path: Path) -> None:
 
 def test_short_layer_is_an_unreachable_error() -> None:
     with (
-        opened(registry_with(lambda _: Said(body=LAYER[:10])), Clock()) as (source, _),
+        opened(registry_with(lambda _: ScriptedResponse(body=LAYER[:10])), Clock()) as (source, _),
         pytest.raises(Unreachable),
     ):
         list(source.read(DIGEST, 0))
@@ -151,17 +158,21 @@ LONG_MANIFEST = msgspec.json.encode(
 LONG_NAME = f"sha256:{hashlib.sha256(LONG_MANIFEST).hexdigest()}"
 
 
-def large_registry(content: bytes, offsets: list[int]) -> Callable[[Asked], Said]:
+def large_registry(
+    content: bytes, offsets: list[int]
+) -> Callable[[RecordedRequest], ScriptedResponse]:
     """Return a registry with a large layer, which records the requested offsets."""
 
-    def rule(asked: Asked) -> Said:
+    def rule(asked: RecordedRequest) -> ScriptedResponse:
         if "/manifests/" in asked.path:
-            return Said(body=LONG_MANIFEST)
+            return ScriptedResponse(body=LONG_MANIFEST)
         header = (asked.headers.get("Range") or "bytes=0-").removeprefix("bytes=")
         at = int(header.removesuffix("-"))
         offsets.append(at)
         where = ("Content-Range", f"bytes {at}-{len(content) - 1}/{len(content)}")
-        return Said(206, content[at:], (where,)) if at else Said(body=content)
+        return (
+            ScriptedResponse(206, content[at:], (where,)) if at else ScriptedResponse(body=content)
+        )
 
     return rule
 
@@ -215,12 +226,12 @@ def test_saved_chunks_are_dropped_if_the_disk_is_tight(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("lacks", ["manifests", "blobs", "nothing"])
 def test_mirror_is_tried_first_with_fallback_to_the_registry(lacks: str) -> None:
-    whole = registry_with(lambda at: Said(206 if at else 200, LAYER[at:]))
+    whole = registry_with(lambda at: ScriptedResponse(206 if at else 200, LAYER[at:]))
 
-    def mirror(asked: Asked) -> Said:
-        return Said(404) if f"/{lacks}/" in asked.path else whole(asked)
+    def mirror(asked: RecordedRequest) -> ScriptedResponse:
+        return ScriptedResponse(404) if f"/{lacks}/" in asked.path else whole(asked)
 
-    with odd(mirror) as cache:
+    with serve_scripted(mirror) as cache:
         mirror_access = RegistryAccess(registry=f"{cache.name}/hub", is_plain=True)
         access = RegistryAccess(is_plain=True, mirror=mirror_access)
         with opened(whole, Clock(), access=access) as (source, server):
@@ -230,13 +241,13 @@ def test_mirror_is_tried_first_with_fallback_to_the_registry(lacks: str) -> None
 
 
 def test_unavailable_mirror_is_given_up_sooner() -> None:
-    whole = registry_with(lambda at: Said(206 if at else 200, LAYER[at:]))
+    whole = registry_with(lambda at: ScriptedResponse(206 if at else 200, LAYER[at:]))
 
-    def mirror(asked: Asked) -> Said:
-        return whole(asked) if "/manifests/" in asked.path else Said(503)
+    def mirror(asked: RecordedRequest) -> ScriptedResponse:
+        return whole(asked) if "/manifests/" in asked.path else ScriptedResponse(503)
 
     clock = Clock()
-    with odd(mirror) as cache:
+    with serve_scripted(mirror) as cache:
         mirror_access = RegistryAccess(registry=cache.name, is_plain=True)
         access = RegistryAccess(is_plain=True, mirror=mirror_access)
         with opened(whole, clock, access=access) as (source, _):
@@ -248,10 +259,10 @@ def test_unavailable_mirror_is_given_up_sooner() -> None:
 @pytest.mark.parametrize("status", [307, 401], ids=["redirect", "token service"])
 def test_confined_pull_is_not_redirected_to_another_local_port(status, is_confined):
     """Podman must not retry directly, because it would follow the redirect."""
-    with odd(lambda _: Said(404)) as private:
+    with serve_scripted(lambda _: ScriptedResponse(404)) as private:
         url = f"http://{private.name}/do"
         headers = (("Location", url), ("WWW-Authenticate", f'Bearer realm="{url}"'))
-        with odd(lambda _: Said(status, headers=headers)) as registry:
+        with serve_scripted(lambda _: ScriptedResponse(status, headers=headers)) as registry:
             request = ServeImage(
                 id="a/b",
                 registry=registry.name,

@@ -68,7 +68,7 @@ def test_member_is_bundled_with_its_voucher_and_node_document():
     fetch = ChunkRequest(1, f"member/{N3.id}", (), 0)
     read_envelopes = lambda stream: (STORED[stream],) if stream in STORED else ()  # noqa: E731
     bundle = envelope.unbundle(sync_server.build_bundle(fetch, LEDGER, read_envelopes))
-    streams = [a.opened(each)[0].stream for each in bundle]
+    streams = [a.decode_unverified(each)[0].stream for each in bundle]
     assert streams == ["voucher/v1", f"member/{N3.id}", f"node/{N3.id}"]
 
 

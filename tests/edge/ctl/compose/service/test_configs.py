@@ -3,7 +3,7 @@
 import pytest
 
 from edge.errors import ManifestError
-from tests.support.composed import converted, parse
+from tests.support.compose_files import converted, parse
 
 TEXT = """
 services:

@@ -3,7 +3,7 @@
 import pytest
 
 from edge.errors import ManifestError
-from tests.support.composed import converted, remarks, service
+from tests.support.compose_files import conversion_notices, converted, service
 
 
 def test_values_stay_text_as_written():
@@ -19,7 +19,7 @@ def test_accepts_a_list_of_assignments():
 def test_bare_name_takes_its_value_from_the_environment():
     lines = "environment: [A, B=1]"
     assert service(lines)["env"] == {"B": "1"}
-    assert "A has no value and is not set" in remarks(lines)
+    assert "A has no value and is not set" in conversion_notices(lines)
     assert service(lines, {".env": "A=2"})["env"] == {"A": "2", "B": "1"}
 
 
@@ -41,7 +41,7 @@ def test_escapes_label_placeholders():
 
 
 def test_unset_names_share_one_notice():
-    notices = remarks(f"environment: {[f'V{number}' for number in range(100)]}")
+    notices = conversion_notices(f"environment: {[f'V{number}' for number in range(100)]}")
     assert notices.endswith("web: V0, V1, V2 and 97 more have no value and are not set")
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from edge.ctl.compose.service import keys
 from edge.errors import ManifestError
-from tests.support.composed import remarks, service
+from tests.support.compose_files import conversion_notices, service
 
 
 def test_key_tables_do_not_overlap():
@@ -13,7 +13,7 @@ def test_key_tables_do_not_overlap():
 
 
 def test_ignored_keys_share_one_notice():
-    notices = remarks("labels: {a: b}\ntty: true\nlogging: {driver: none}")
+    notices = conversion_notices("labels: {a: b}\ntty: true\nlogging: {driver: none}")
     assert notices == "ignored: labels, logging, tty"
 
 
@@ -25,11 +25,13 @@ def test_rejects_an_unknown_key_with_a_hint():
 
 
 def test_ignores_dns_with_a_reason():
-    assert "ignored: dns (web): containers use the device's DNS" in remarks("dns: 192.0.2.1")
+    assert "ignored: dns (web): containers use the device's DNS" in conversion_notices(
+        "dns: 192.0.2.1"
+    )
 
 
 def test_reports_ignored_parts_of_translated_keys():
-    notices = remarks(
+    notices = conversion_notices(
         "deploy: {placement: {constraints: [a]}, resources: {reservations: {cpus: 1}}}"
         "\nsecurity_opt: ['apparmor:unconfined', 'no-new-privileges:true']"
     )

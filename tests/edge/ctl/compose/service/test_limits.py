@@ -3,7 +3,7 @@
 import pytest
 
 from edge.errors import ManifestError
-from tests.support.composed import remarks, service
+from tests.support.compose_files import conversion_notices, service
 
 DEFAULTS = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID"]
 
@@ -34,7 +34,7 @@ def test_cap_add_and_cap_drop_adjust_the_default_capabilities():
 @pytest.mark.parametrize("lines", ["privileged: true", "cap_add: [ALL]"])
 def test_full_privileges_are_dropped_with_a_notice(lines):
     assert service(lines)["security"] == {"capabilities": DEFAULTS}
-    assert "x-edge" in remarks(lines)
+    assert "x-edge" in conversion_notices(lines)
 
 
 def test_translates_devices_groups_and_ulimits():
@@ -59,7 +59,7 @@ def test_rejects_a_cdi_device_name():
 def test_translates_the_replica_count():
     assert service("deploy: {replicas: 3}")["replicas"] == 3
     assert service("scale: 2")["replicas"] == 2
-    assert "it runs once" in remarks("deploy: {mode: global}")
+    assert "it runs once" in conversion_notices("deploy: {mode: global}")
 
 
 def test_sysctls_are_ignored_on_the_host_network():
@@ -67,4 +67,4 @@ def test_sysctls_are_ignored_on_the_host_network():
     assert service(lines)["sysctls"] == {"net.ipv4.ip_forward": "1"}
     lines += "\nnetwork_mode: host"
     assert "sysctls" not in service(lines)
-    assert "set them on the device" in remarks(lines)
+    assert "set them on the device" in conversion_notices(lines)

@@ -3,7 +3,7 @@
 import pytest
 
 from edge.errors import ManifestError
-from tests.support.composed import converted, parse, remarks, service
+from tests.support.compose_files import conversion_notices, converted, parse, service
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_host_network_ignores_ports():
     lines = "network_mode: host\nports: ['80:80']"
     result = service(lines)
     assert (result["network"], "ports" in result, "serves" in result) == ("host", False, False)
-    assert "with network_mode host all ports are open" in remarks(lines)
+    assert "with network_mode host all ports are open" in conversion_notices(lines)
 
 
 def test_rejects_a_shared_network_namespace():

@@ -3,7 +3,7 @@
 import pytest
 
 from edge.ctl.compose.service import passwords
-from tests.support.composed import converted, parse
+from tests.support.compose_files import converted, parse
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import pytest
 
 from edge.errors import ManifestError
-from tests.support.composed import converted, parse, remarks, service
+from tests.support.compose_files import conversion_notices, converted, parse, service
 
 
 @pytest.mark.parametrize(
@@ -24,7 +24,7 @@ def test_registry_defaults_to_docker_hub(image, reference):
 def test_build_needs_an_image():
     with pytest.raises(ManifestError, match="push it to a registry, and name it"):
         converted("services: {web: {build: .}}")
-    assert "build and push example.org/web:1" in remarks("build: .")
+    assert "build and push example.org/web:1" in conversion_notices("build: .")
     with pytest.raises(ManifestError, match="write `image: …`"):
         converted("services: {web: {restart: always}}")
 
@@ -118,4 +118,4 @@ def test_deploy_restart_condition_none_makes_a_job():
 
 def test_on_failure_job_gets_a_notice():
     """It may be a server, such as a database, that declares no port."""
-    assert "for a server write `restart: always`" in remarks("restart: on-failure")
+    assert "for a server write `restart: always`" in conversion_notices("restart: on-failure")

@@ -3,7 +3,7 @@
 import pytest
 
 from edge.errors import ManifestError
-from tests.support.composed import converted, remarks, service
+from tests.support.compose_files import conversion_notices, converted, service
 
 
 @pytest.mark.parametrize(
@@ -26,7 +26,7 @@ def test_translates_volume_syntax(volume, kept):
 
 def test_folder_with_data_gets_a_notice_on_how_to_copy_it():
     files = {"radio/db.bin": "x"}
-    notices = remarks("volumes: ['./radio:/app/data']", files)
+    notices = conversion_notices("volumes: ['./radio:/app/data']", files)
     assert "'radio' on the device and starts empty" in notices
     assert "edgectl cp radio/. shop/web:/app/data" in notices
 
@@ -62,7 +62,7 @@ def test_rejects_the_docker_socket(path):
 def test_ignores_time_zone_and_kernel_mounts():
     lines = "volumes: ['/etc/localtime:/etc/localtime:ro', '/sys:/sys']"
     assert "volumes" not in service(lines)
-    assert "set the time zone with the TZ variable" in remarks(lines)
+    assert "set the time zone with the TZ variable" in conversion_notices(lines)
 
 
 def test_mount_under_dev_becomes_a_device():
@@ -134,7 +134,7 @@ services:
 )
 def test_nested_mount_gets_a_notice(volumes, has_notice):
     """They become separate volumes, so one does not see what the other writes."""
-    assert ("is separate from ." in remarks(f"volumes: [{volumes}]")) == has_notice
+    assert ("is separate from ." in conversion_notices(f"volumes: [{volumes}]")) == has_notice
 
 
 @pytest.mark.parametrize("fragment", ["external: true", "external: {name: a}", "name: a"])
@@ -153,5 +153,5 @@ def test_rejects_a_volume_subpath():
 
 @pytest.mark.parametrize("volume", ["./s/go.sh:/x/go.sh:ro", "./s:/x:ro"])
 def test_script_gets_a_notice_that_it_is_not_executable(volume):
-    notices = remarks(f"volumes: ['{volume}']", {"s/go.sh": "#!/bin/sh"})
+    notices = conversion_notices(f"volumes: ['{volume}']", {"s/go.sh": "#!/bin/sh"})
     assert "/x/go.sh is not executable" in notices

@@ -58,7 +58,7 @@ def parse(found):
         raise found.relocate_error(error) from error
 
 
-def remarks(lines, files=(), **asked):
+def conversion_notices(lines, files=(), **asked):
     """Convert one service; return the notices as one text."""
     body = "".join(f"    {line}\n" for line in lines.split("\n"))
     text = f"services:\n  web:\n    image: example.org/web:1\n{body}"

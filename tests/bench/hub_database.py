@@ -13,7 +13,7 @@ from tests.bench.measure import BenchFailed
 MAGIC = b"SQLite format 3\0"
 
 
-def taken_at(layout: LabLayout, stream: str) -> float:
+def received_at(layout: LabLayout, stream: str) -> float:
     """Return when the hub received the newest document of a stream.
 
     The time is in seconds since the epoch, and is taken before the document is verified and stored.

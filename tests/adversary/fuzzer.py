@@ -15,9 +15,9 @@ from edge import documents, envelope, sealing
 from edge.envelope import Envelope, Signature
 from edge.sealing import SigningKey
 from tests.adversary import world
-from tests.adversary.spellings import FRAMES, SPELLINGS
-from tests.adversary.wishes import WISHES
-from tests.adversary.world import STANDING_KEYS, STOLEN, STOLEN_ID, VICTIM
+from tests.adversary.forgeries import FORGERIES
+from tests.adversary.malformed import FRAMES, SPELLINGS
+from tests.adversary.world import COMPROMISED_KEYS, STOLEN, STOLEN_ID, VICTIM
 from tests.support import builders as a
 
 KINDS = tuple(documents.SHAPES)
@@ -50,12 +50,12 @@ LABELS = ("role", "fact.arch", "team", "site")
 
 
 @dataclass(slots=True, kw_only=True)
-class Enemy:
+class DocumentFuzzer:
     """Generates hostile documents from `corpus`, the envelopes that the attacker has seen."""
 
     rng: Random
     corpus: list[bytes]
-    keys: tuple[SigningKey, ...] = tuple(STANDING_KEYS.values())
+    keys: tuple[SigningKey, ...] = tuple(COMPROMISED_KEYS.values())
     pool: list[Any] = field(default_factory=list)
     """Values seen in real documents: digests, keys, ids, labels."""
     opened: list[Envelope] = field(default_factory=list)
@@ -72,7 +72,7 @@ class Enemy:
 
     def document(self) -> bytes:
         """Return the next mutated document."""
-        mutation = self.rng.choices(WAYS, WEIGHTS)[0]
+        mutation = self.rng.choices(MUTATORS, WEIGHTS)[0]
         self.kinds[mutation.__name__] = self.kinds.get(mutation.__name__, 0) + 1
         return mutation(self)
 
@@ -167,7 +167,7 @@ class Enemy:
         )
         return a.signed(document, a.HUB)
 
-    def beaming(self) -> bytes:
+    def forged_beacon(self) -> bytes:
         """A beacon of a hub in 1970, today or 2100."""
         seq, at = self.rng.randint(1, 10**6), self.rng.choice((0.0, world.NOW, 4.1e9))
         return a.signed(a.beacon(seq, at=at, generation=world.GENERATION), a.HUB)
@@ -226,7 +226,7 @@ class Enemy:
     def forged(self) -> bytes:
         """Return an operator's document, signed with the attacker's keys."""
         number = self.rng.randint(1, 9)
-        made = self.rng.choice(WISHES)(number)
+        made = self.rng.choice(FORGERIES)(number)
         return a.signed(made, *self._some_keys())
 
     def frame(self) -> bytes:
@@ -326,21 +326,21 @@ def _encode(parts: Any) -> bytes:
     return text.encode("utf-8", "replace")
 
 
-WAYS: tuple[Callable[[Enemy], bytes], ...] = (
-    Enemy.flipped,
-    Enemy.cut,
-    Enemy.replayed,
-    Enemy.changed,
-    Enemy.raised,
-    Enemy.misspelled,
-    Enemy.retyped,
-    Enemy.spliced,
-    Enemy.oversized,
-    Enemy.assigned,
-    Enemy.beaming,
-    Enemy.planned,
-    Enemy.minted,
-    Enemy.rewrapped,
-    Enemy.forged,
+MUTATORS: tuple[Callable[[DocumentFuzzer], bytes], ...] = (
+    DocumentFuzzer.flipped,
+    DocumentFuzzer.cut,
+    DocumentFuzzer.replayed,
+    DocumentFuzzer.changed,
+    DocumentFuzzer.raised,
+    DocumentFuzzer.misspelled,
+    DocumentFuzzer.retyped,
+    DocumentFuzzer.spliced,
+    DocumentFuzzer.oversized,
+    DocumentFuzzer.assigned,
+    DocumentFuzzer.forged_beacon,
+    DocumentFuzzer.planned,
+    DocumentFuzzer.minted,
+    DocumentFuzzer.rewrapped,
+    DocumentFuzzer.forged,
 )
 WEIGHTS = (12, 3, 8, 22, 10, 8, 8, 8, 0.4, 8, 2, 4, 5, 4, 9)

@@ -21,7 +21,7 @@ RESPONSE_TIMEOUT = 0.2  # seconds per response; a container limited to a quarter
 OK = 200
 
 
-def answers(address: str, port: int = PORT, patience: float = RESPONSE_TIMEOUT) -> bool:
+def is_responding(address: str, port: int = PORT, patience: float = RESPONSE_TIMEOUT) -> bool:
     """Return whether the address responds with HTTP 200 before the timeout."""
     with closing(http.client.HTTPConnection(address, port, timeout=patience)) as connection:
         try:
@@ -31,24 +31,24 @@ def answers(address: str, port: int = PORT, patience: float = RESPONSE_TIMEOUT) 
             return False
 
 
-def first(address: str, within: float, port: int = PORT) -> float:
+def wait_for_response(address: str, within: float, port: int = PORT) -> float:
     """Return the time of the first response, in seconds since the epoch."""
     end = time.monotonic() + within
     while time.monotonic() < end:
-        if answers(address, port):
+        if is_responding(address, port):
             return time.time()
         time.sleep(PROBE_INTERVAL)
     raise BenchFailed(f"no answer from {address}:{port} within {within:g} s")
 
 
-class Watch:
+class BackgroundProbe:
     """Waits in background threads for the first response from each of several addresses."""
 
     def __init__(self, addresses: Iterable[str], within: float) -> None:
         """Start polling immediately."""
         targets = tuple(addresses)
         self._pool = ThreadPoolExecutor(len(targets))
-        self._futures = [self._pool.submit(first, each, within) for each in targets]
+        self._futures = [self._pool.submit(wait_for_response, each, within) for each in targets]
 
     def last(self) -> float:
         """Return the wall-clock time at which the slowest address first responded."""
@@ -62,7 +62,7 @@ def wait_silent(addresses: Iterable[str], within: float = 60.0) -> None:
     """Wait until none of the addresses responds."""
     end = time.monotonic() + within
     for address in addresses:
-        while answers(address):
+        while is_responding(address):
             if time.monotonic() > end:
                 raise BenchFailed(f"{address} still answers after {within:g} s")
             time.sleep(PROBE_INTERVAL)

@@ -56,7 +56,7 @@ def _needs_host_access(workload: dict[str, Any]) -> bool:
 
 
 @dataclass(slots=True, kw_only=True)
-class Watch:
+class LedgerOracle:
     """Checks that a ledger's streams only advance, and only by authorised signers."""
 
     fleet: Fleet
@@ -144,11 +144,11 @@ class Watch:
 
 
 @dataclass(slots=True, kw_only=True)
-class DeviceWatch:
+class DeviceOracle:
     """Checks what a device trusts, runs, stops and decrypts."""
 
     fleet: Fleet
-    trust: Watch
+    trust: LedgerOracle
     running: Mapping[str, ReplicaPlace] = field(default_factory=dict)
     decided: object = None
     """The device's assigned replicas at the previous check."""
@@ -199,7 +199,7 @@ class DeviceWatch:
 
     def _fits(self, slot: str, deployment: str, workload: Workload, approval: Node | None) -> bool:
         """Return whether slot, site and labels are inside what was signed."""
-        site, labels = world.standing([approval] if approval else [])
+        site, labels = world.site_and_labels([approval] if approval else [])
         named = {f"{deployment}/{workload.name}.{i + 1}" for i in range(workload.replicas)}
         if workload.every:
             key, _, value = workload.every.partition("=")

@@ -29,7 +29,7 @@ SHOWN = 1500
 
 
 @dataclass(slots=True)
-class Person:
+class CommandCounter:
     """Counts commands, and the seconds that the machines take for them."""
 
     typed: list[str] = field(default_factory=list)
@@ -57,9 +57,9 @@ class Person:
         self.seconds += time.monotonic() - began_at
 
 
-def tutti(registry: str, hub: Machine, *devices: Machine) -> Person:
+def tutti(registry: str, hub: Machine, *devices: Machine) -> CommandCounter:
     """Begin a fleet and deploy to it; the packages are in root's home on the hub."""
-    person = Person()
+    person = CommandCounter()
     hub.type("cat >web.toml", WEB.replace("REGISTRY", registry).encode())
     person.type(hub, "apt-get install -qy ./tutti-hub_*.deb ./tutti-edgectl_*.deb")
     output = person.type(hub, "edge-hub install")
@@ -77,9 +77,9 @@ def tutti(registry: str, hub: Machine, *devices: Machine) -> Person:
     return person
 
 
-def swarm(registry: str, manager: Machine, *workers: Machine) -> Person:
+def swarm(registry: str, manager: Machine, *workers: Machine) -> CommandCounter:
     """Begin a Swarm and create a service on its workers."""
-    person = Person()
+    person = CommandCounter()
     for each in (manager, *workers):
         settings = json.dumps({"insecure-registries": [registry]})
         each.type("mkdir /etc/docker; cat >/etc/docker/daemon.json", settings.encode())

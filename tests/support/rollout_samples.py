@@ -32,7 +32,7 @@ def bad(number: int = 1, **changes: Any) -> UnitView:
     return unit(number, **{**parts, **changes})
 
 
-def stage(*units: UnitView, **changes: Any) -> RolloutView:
+def rollout_view(*units: UnitView, **changes: Any) -> RolloutView:
     """Return a rollout in its first wave."""
     parts: dict[str, Any] = {
         "name": "web",
@@ -48,6 +48,6 @@ def stage(*units: UnitView, **changes: Any) -> RolloutView:
     return RolloutView(**{**parts, **changes})
 
 
-def word(action: str, target: int = 2) -> ControlRow:
+def control_row(action: str, target: int = 2) -> ControlRow:
     """Return a control order for revision 2."""
     return ControlRow(version=1, action=action, target=target)

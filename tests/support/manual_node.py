@@ -24,7 +24,7 @@ ENDS_WITHIN = 10.0
 
 
 @dataclass(slots=True, kw_only=True)
-class Hand:
+class ManualNode:
     """A manually started device: its name, its state folder and its process."""
 
     lab: Lab
@@ -129,14 +129,16 @@ class Hand:
 
 
 @contextmanager
-def hand(lab: Lab, machine: str, name: str, join: Path, **extra: str) -> Iterator[Hand]:
+def manual_device(
+    lab: Lab, machine: str, name: str, join: Path, **extra: str
+) -> Iterator[ManualNode]:
     """Yield a device that is not started yet, and kill it afterwards.
 
     It gets its own copy of the join file, because it deletes the file after enrolment.
     """
     own = lab.machine(machine) / f"{name}.toml"
     shutil.copyfile(join, own)
-    device = Hand(lab=lab, machine=machine, name=name, join=own, extra=extra)
+    device = ManualNode(lab=lab, machine=machine, name=name, join=own, extra=extra)
     try:
         yield device
     finally:
@@ -144,7 +146,7 @@ def hand(lab: Lab, machine: str, name: str, join: Path, **extra: str) -> Iterato
 
 
 @contextmanager
-def small_disk(device: Hand) -> Iterator[Path]:
+def small_disk(device: ManualNode) -> Iterator[Path]:
     """Give a device a disk of one megabyte; yield the file that fills it."""
     device.state.mkdir()
     words = ["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", str(device.state)]

@@ -19,8 +19,8 @@ from edge.errors import LabError
 from edge.lab import state
 from edge.lab.controller import LabController
 from edge.lab.layout import BROKER, HUB
-from tests.support.hands import faketime
 from tests.support.labs import Lab
+from tests.support.manual_node import faketime
 
 AT_ONCE = 2
 SHORTEST, LONGEST = 1.5, 9.0  # seconds a fault lasts
@@ -38,7 +38,7 @@ class Fault:
 
 
 @dataclass(slots=True)
-class Storm:
+class FaultInjector:
     """A lab and its active faults."""
 
     lab: Lab
@@ -60,7 +60,7 @@ class Storm:
         """The names of all devices."""
         return [each.name for each in self.fleet.lab.nodes]
 
-    def rage(self, seconds: float) -> None:
+    def inject_faults(self, seconds: float) -> None:
         """Inject random faults for a while, then heal them all."""
         until = time.monotonic() + seconds
         while time.monotonic() < until:
@@ -68,9 +68,9 @@ class Storm:
             if len(self._open) < AT_ONCE:
                 self._begin()
             time.sleep(self.rng.uniform(APART / 2, APART))
-        self.calm()
+        self.heal_all()
 
-    def calm(self) -> None:
+    def heal_all(self) -> None:
         """Heal every fault, power on all machines and start stopped programs."""
         self._end_due(float("inf"))
         for name in (HUB, BROKER, *self.nodes):
@@ -109,20 +109,20 @@ def nothing() -> None:
     """Do nothing; for faults that heal by themselves."""
 
 
-def daemon(storm: Storm, node: str) -> Fault:
+def daemon(storm: FaultInjector, node: str) -> Fault:
     """Kill edge-node with -9; its init starts it again after a while."""
     _kill_program(storm, node)
     return Fault(name="daemon", node=node, end=lambda: storm.fleet.start(node))
 
 
-def guard(storm: Storm, node: str) -> Fault:
+def guard(storm: FaultInjector, node: str) -> Fault:
     """Kill the guard with -9; the daemon finds out."""
     for pid in _mentioning("guard.sh", f"/{storm.lab.name}/{node}/"):
         _kill(pid)
     return Fault(name="guard", node=node, end=nothing)
 
 
-def container(storm: Storm, node: str) -> Fault:
+def container(storm: FaultInjector, node: str) -> Fault:
     """Kill the first process of every container with -9; it is started again."""
     for path in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
@@ -134,31 +134,31 @@ def container(storm: Storm, node: str) -> Fault:
     return Fault(name="container", node=node, end=nothing)
 
 
-def power(storm: Storm, node: str) -> Fault:
+def power(storm: FaultInjector, node: str) -> Fault:
     """Take a device's power; what it had not written is gone."""
     storm.fleet.substrate.kill(node)
     return Fault(name="power", node=node, end=lambda: storm.fleet.boot(node))
 
 
-def cable(storm: Storm, node: str) -> Fault:
+def cable(storm: FaultInjector, node: str) -> Fault:
     """Disconnect a device from the network."""
     storm.fleet.substrate.cut(node)
     return Fault(name="cable", node=node, end=lambda: storm.fleet.substrate.heal(node))
 
 
-def deaf(storm: Storm, node: str) -> Fault:
+def deaf(storm: FaultInjector, node: str) -> Fault:
     """Drop all that a device would receive."""
     storm.fleet.faults.one_way(node, "in")
     return Fault(name="deaf", node=node, end=lambda: storm.fleet.heal(node))
 
 
-def mute(storm: Storm, node: str) -> Fault:
+def mute(storm: FaultInjector, node: str) -> Fault:
     """Drop all that a device sends."""
     storm.fleet.faults.one_way(node, "out")
     return Fault(name="mute", node=node, end=lambda: storm.fleet.heal(node))
 
 
-def loss(storm: Storm, node: str) -> Fault:
+def loss(storm: FaultInjector, node: str) -> Fault:
     """Lose a fifth of everybody's packets."""
     for each in storm.nodes:
         storm.fleet.substrate.set_loss(each, 20)
@@ -170,7 +170,7 @@ def loss(storm: Storm, node: str) -> Fault:
     return Fault(name="loss", node=node, end=end)
 
 
-def hang(storm: Storm, node: str) -> Fault:
+def hang(storm: FaultInjector, node: str) -> Fault:
     """Stop edge-node where it is (SIGSTOP)."""
     with suppress(LabError):
         storm.fleet.freeze(node)
@@ -182,20 +182,20 @@ def hang(storm: Storm, node: str) -> Fault:
     return Fault(name="hang", node=node, end=end)
 
 
-def hog(storm: Storm, node: str) -> Fault:
+def hog(storm: FaultInjector, node: str) -> Fault:
     """Keep a processor busy."""
     storm.fleet.faults.hog(node, 1, LONGEST)
     return Fault(name="hog", node=node, end=nothing)
 
 
-def partition(storm: Storm, node: str) -> Fault:
+def partition(storm: FaultInjector, node: str) -> Fault:
     """Divide one device from the others; hub and broker are reached by all."""
     others = [each for each in storm.nodes if each != node]
     storm.fleet.faults.partition([[node], others])
     return Fault(name="partition", node=node, end=lambda: storm.fleet.heal(node))
 
 
-def clock(storm: Storm, node: str) -> Fault:
+def clock(storm: FaultInjector, node: str) -> Fault:
     """Restart a device's daemon with its wall clock set back by years."""
     _kill_program(storm, node)
     machine = storm.fleet.lab.machine(node)
@@ -214,7 +214,7 @@ def clock(storm: Storm, node: str) -> Fault:
     return Fault(name="clock", node=node, end=end)
 
 
-def away(storm: Storm, node: str) -> Fault:
+def away(storm: FaultInjector, node: str) -> Fault:
     """Cut hub and broker off."""
     for each in (HUB, BROKER):
         storm.fleet.substrate.cut(each)
@@ -226,7 +226,7 @@ def away(storm: Storm, node: str) -> Fault:
     return Fault(name="away", node=node, end=end)
 
 
-def wiped(storm: Storm, node: str) -> Fault:
+def wiped(storm: FaultInjector, node: str) -> Fault:
     """Kill the broker with SIGKILL and delete its database."""
     home = storm.fleet.lab.hub.state
     for pid in _mentioning("mosquitto", str(home)):
@@ -237,7 +237,7 @@ def wiped(storm: Storm, node: str) -> Fault:
     return Fault(name="wiped", node=node, end=nothing)
 
 
-def hub(storm: Storm, node: str) -> Fault:
+def hub(storm: FaultInjector, node: str) -> Fault:
     """Kill the hub with -9; its init starts it again after a while."""
     pid = storm.fleet.substrate.pid_of(HUB, storm.fleet.program_of(HUB))
     if pid is not None:
@@ -245,13 +245,13 @@ def hub(storm: Storm, node: str) -> Fault:
     return Fault(name="hub", node=node, end=lambda: storm.fleet.start(HUB))
 
 
-KINDS: tuple[Callable[[Storm, str], Fault], ...] = (
+KINDS: tuple[Callable[[FaultInjector, str], Fault], ...] = (
     *(daemon, guard, container, power, power, cable, cable, deaf, mute, loss),
     *(hang, hog, partition, clock, away, wiped, hub),
 )
 
 
-def _kill_program(storm: Storm, node: str) -> None:
+def _kill_program(storm: FaultInjector, node: str) -> None:
     pid = storm.fleet.substrate.pid_of(node, NODE_PROGRAM)
     if pid is not None:
         _kill(pid)

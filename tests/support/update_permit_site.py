@@ -29,7 +29,7 @@ TURN_EVERY = 1.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Weather:
+class SiteConditions:
     """The site's size, limits and network conditions."""
 
     devices: int = 3
@@ -52,7 +52,7 @@ class Weather:
     """Seconds within which each replica requests its next update."""
 
 
-class Rumour(NamedTuple):
+class SimulatedGossip(NamedTuple):
     """One device's gossip entry for a key; the highest number is the newest."""
 
     about: str
@@ -68,7 +68,7 @@ class Device:
     name: str
     copies: dict[Slot, LocalReplica]
     machine: UpdatePermits | None = None
-    rumours: dict[tuple[str, str], Rumour] = field(default_factory=dict)
+    rumours: dict[tuple[str, str], SimulatedGossip] = field(default_factory=dict)
     """Gossip entries by device and key, including its own."""
     peers: dict[str, Peer] = field(default_factory=dict)
     mail: list[tuple[str, budget_messages.BudgetMessage]] = field(default_factory=list)
@@ -81,10 +81,10 @@ class Device:
     wakes_at: float = 0.0
 
 
-class SwitchSite:
+class UpdatePermitSite:
     """The whole site, driven by one event queue."""
 
-    def __init__(self, weather: Weather, seed: int) -> None:
+    def __init__(self, weather: SiteConditions, seed: int) -> None:
         """Start with all devices connected and at the old revision."""
         self.weather, self.rng = weather, Random(seed)
         self.now = 100.0
@@ -242,7 +242,7 @@ class SwitchSite:
         for key, body in outcome.intents.items():
             held = device.rumours.get((name, key))
             if held is None or held.body != body:
-                rumour = Rumour(name, key, next(self._sequence), body)
+                rumour = SimulatedGossip(name, key, next(self._sequence), body)
                 device.rumours[name, key] = rumour
                 self._spread(name, rumour)
         for to, message in outcome.messages:
@@ -355,12 +355,12 @@ class SwitchSite:
             rollouts={NAME: rollout},
         )
 
-    def _spread(self, name: str, rumour: Rumour) -> None:
+    def _spread(self, name: str, rumour: SimulatedGossip) -> None:
         for other in self.devices:
             if other not in {name, rumour.about}:
                 self._send(name, other, partial(self._receive_gossip, other, rumour))
 
-    def _receive_gossip(self, name: str, rumour: Rumour) -> None:
+    def _receive_gossip(self, name: str, rumour: SimulatedGossip) -> None:
         device = self.devices[name]
         known = device.rumours.get(rumour[:2])
         if known is None or known.number < rumour.number:

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 
 @dataclass(slots=True)
-class Asked:
+class RecordedRequest:
     """A request as received."""
 
     method: str
@@ -27,7 +27,7 @@ class Asked:
 
 
 @dataclass(slots=True)
-class Said:
+class ScriptedResponse:
     """A response; header names may repeat."""
 
     status: int = 200
@@ -35,15 +35,15 @@ class Said:
     headers: tuple[tuple[str, str], ...] = ()
 
 
-Rule = Callable[[Asked], Said]
+Rule = Callable[[RecordedRequest], ScriptedResponse]
 
 
 @dataclass(slots=True)
-class Odd:
+class ScriptedRegistry:
     """A running server and the requests that it has received."""
 
     name: str
-    asked: list[Asked] = field(default_factory=list)
+    asked: list[RecordedRequest] = field(default_factory=list)
 
     def paths(self) -> list[str]:
         """Return the requested paths in order."""
@@ -51,7 +51,7 @@ class Odd:
 
 
 @contextmanager
-def odd(rule: Rule, pem: Path | None = None) -> Iterator[Odd]:
+def serve_scripted(rule: Rule, pem: Path | None = None) -> Iterator[ScriptedRegistry]:
     """Serve on a free loopback port; with ``pem`` (key and certificate), over TLS."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -61,7 +61,7 @@ def odd(rule: Rule, pem: Path | None = None) -> Iterator[Odd]:
         def answer(self) -> None:
             length = int(self.headers.get("Content-Length", "0"))
             body = self.rfile.read(length)
-            request = Asked(self.command, self.path, self.headers, body)
+            request = RecordedRequest(self.command, self.path, self.headers, body)
             registry.asked.append(request)
             response = rule(request)
             self.send_response(response.status)
@@ -84,7 +84,7 @@ def odd(rule: Rule, pem: Path | None = None) -> Iterator[Odd]:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(pem)
         server.socket = context.wrap_socket(server.socket, server_side=True)
-    registry = Odd(name=f"127.0.0.1:{server.server_port}")
+    registry = ScriptedRegistry(name=f"127.0.0.1:{server.server_port}")
     thread = threading.Thread(target=server.serve_forever, args=(0.05,))
     thread.start()
     try:
@@ -95,7 +95,7 @@ def odd(rule: Rule, pem: Path | None = None) -> Iterator[Odd]:
         server.server_close()
 
 
-def own_authority(folder: Path, *names: str) -> tuple[str, Path]:
+def create_private_ca(folder: Path, *names: str) -> tuple[str, Path]:
     """Return a CA's PEM, and a file with the key and certificate of a server."""
     now = dt.datetime.now(dt.UTC)
     root = ec.generate_private_key(ec.SECP256R1())

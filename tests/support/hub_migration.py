@@ -45,7 +45,7 @@ class Operator:
         self.name()
         self._demand_tls()
         server = f"{self.fleet.database.rpartition('/')[0]}/postgres"
-        postgres.ask(server, "DROP DATABASE tutti WITH (FORCE)", "DROP USER tutti")
+        postgres.execute_sql(server, "DROP DATABASE tutti WITH (FORCE)", "DROP USER tutti")
 
     def begin(self) -> None:
         """Create a fleet with the defaults: SQLite, the hub's Mosquitto and its IP address."""
@@ -143,7 +143,7 @@ class Operator:
             f" -keyout {data}/server.key -out {data}/server.crt",
         )
         shutil.copy(data / "server.crt", self.fleet.lab.folder / "db-ca.pem")
-        postgres.ask(self.fleet.database, "ALTER SYSTEM SET ssl = on")
+        postgres.execute_sql(self.fleet.database, "ALTER SYSTEM SET ssl = on")
         (data / "pg_hba.conf").write_text("hostssl all all all scram-sha-256\n")
-        postgres.ask(self.fleet.database, "SELECT pg_reload_conf()")
+        postgres.execute_sql(self.fleet.database, "SELECT pg_reload_conf()")
         wait(lambda: postgres.answers(f"{self.fleet.database}?sslmode=require"), "TLS")

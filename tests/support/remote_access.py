@@ -23,7 +23,7 @@ ROWS, COLUMNS = 33, 99
 
 
 @contextmanager
-def overheard(lab: Lab) -> Iterator[Path]:
+def capture_broker_traffic(lab: Lab) -> Iterator[Path]:
     """Capture all broker traffic to a file, as the broker's owner could.
 
     It uses a viewer certificate and extends the ACL to let it read every topic.

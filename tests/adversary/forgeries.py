@@ -11,13 +11,13 @@ from tests.support import builders as a
 FAR_AWAY = (a.workload("far", sites=("store-7",)),)
 
 
-def reaching(number: int, **asked) -> Document:
+def host_access_deployment(number: int, **asked) -> Document:
     """Return a deployment at the attacker's site that requests host access."""
     workload = a.workload("far", sites=("store-7",), **asked)
     return a.deployment("far", number, workloads=(workload,), scope="seven")
 
 
-WISHES: tuple[Callable[[int], Document], ...] = (
+FORGERIES: tuple[Callable[[int], Document], ...] = (
     world.web,
     lambda _: a.deployment("evil"),
     lambda number: a.tombstone("web", number),
@@ -45,12 +45,12 @@ WISHES: tuple[Callable[[int], Document], ...] = (
     lambda number: a.deployment("new", 2**53 - number, workloads=FAR_AWAY, scope="seven"),
     lambda number: a.deployment("far", number, workloads=FAR_AWAY, scope="seven", issued_at=4.1e9),
     # Read other workloads' data on devices within the scope.
-    lambda number: reaching(number, volumes=(Volume(source="/", target="/host"),)),
-    lambda number: reaching(number, volumes=(Volume(source="/srv", target="/x"),)),
-    lambda number: reaching(number, devices=("/dev/sda",)),
-    lambda number: reaching(number, network="host"),
-    lambda number: reaching(number, security=Security(capabilities=("SYS_ADMIN",))),
-    lambda number: reaching(number, security=Security(seccomp=False)),
-    lambda number: reaching(number, security=Security(privileges=True)),
+    lambda number: host_access_deployment(number, volumes=(Volume(source="/", target="/host"),)),
+    lambda number: host_access_deployment(number, volumes=(Volume(source="/srv", target="/x"),)),
+    lambda number: host_access_deployment(number, devices=("/dev/sda",)),
+    lambda number: host_access_deployment(number, network="host"),
+    lambda number: host_access_deployment(number, security=Security(capabilities=("SYS_ADMIN",))),
+    lambda number: host_access_deployment(number, security=Security(seccomp=False)),
+    lambda number: host_access_deployment(number, security=Security(privileges=True)),
 )
 """Each takes a number between 1 and 9."""

@@ -31,7 +31,7 @@ def view(name: str, **changes: Any) -> NodeView:
     return NodeView(name=NodeName(name), site=site, **{**parts, **changes})
 
 
-def ground(
+def impact_input(
     before: Deployment | None, after: Deployment, *nodes: NodeView, **changes: Any
 ) -> ImpactInput:
     named = {node.name: node for node in nodes}
@@ -45,7 +45,7 @@ def planned(inputs: ImpactInput, places: dict[str, str], where: dict[str, str]) 
     return impact.add_impact(made, inputs)
 
 
-def stays(inputs: ImpactInput, count: int) -> DeployPlan:
+def plan_in_place(inputs: ImpactInput, count: int) -> DeployPlan:
     """Return the plan for ``web.1`` on n1, ``web.2`` on n2 and so on, all in place."""
     places = {f"web/web.{number}": f"n{number}" for number in range(1, count + 1)}
     return planned(inputs, places, places)

@@ -30,20 +30,20 @@ from node.uplink.https import HubApi
 from tests.support import builders as a
 
 PATIENCE = 60.0  # seconds
-Mood = Callable[[ReplicaPlace], dict[str, Any]]
+StatusPolicy = Callable[[ReplicaPlace], dict[str, Any]]
 
 
-def well(_: ReplicaPlace) -> dict[str, Any]:
+def always_healthy(_: ReplicaPlace) -> dict[str, Any]:
     """Every replica runs and is healthy."""
     return {"state": "running", "healthy": True}
 
 
-class Puppet:
+class FakeDevice:
     """One device; everything it holds is in memory."""
 
     def __init__(self, name: str, join_text: str) -> None:
         self.name = name
-        self.mood: Mood = well
+        self.mood: StatusPolicy = always_healthy
         self.has_plan = False
         """Whether it reports having the site plan.
 
@@ -141,7 +141,7 @@ class Puppet:
         fleet, node = FleetName(self.join.fleet), NodeName(self.name)
         await self._broker.publish(messages.topic(fleet, node, leaf), payload)
 
-    async def say_goodbye(self) -> None:
+    async def publish_offline(self) -> None:
         """Publish an offline status, so that the hub need not wait for a timeout."""
         assert self._broker is not None
         topic = topics.status(FleetName(self.join.fleet), NodeName(self.name))
@@ -196,18 +196,18 @@ class Puppet:
         return documents.sign(document, self._sign)
 
 
-class Stage:
+class FakeDeviceRunner:
     """Runs fake devices on an event loop in a thread."""
 
     def __init__(self) -> None:
-        self.puppets: dict[str, Puppet] = {}
+        self.puppets: dict[str, FakeDevice] = {}
         self.has_plans = False
         self._loop = asyncio.new_event_loop()
         self._tasks: dict[str, Any] = {}
 
-    def join(self, name: str, join_text: str) -> Puppet:
+    def join(self, name: str, join_text: str) -> FakeDevice:
         """Enrol a device and start it."""
-        puppet = Puppet(name, join_text)
+        puppet = FakeDevice(name, join_text)
         puppet.has_plan = self.has_plans
         certificate = puppet.enrol()
         self.puppets[name] = puppet
@@ -228,7 +228,7 @@ class Stage:
     def lose(self, *names: str) -> None:
         """Take the devices offline cleanly."""
         for name in names:
-            coroutine = self.puppets[name].say_goodbye()
+            coroutine = self.puppets[name].publish_offline()
             asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(PATIENCE)
             self._tasks.pop(name).cancel()
 
@@ -254,9 +254,9 @@ async def _ended(tasks: set[asyncio.Task[Any]]) -> None:
 
 
 @contextmanager
-def stage() -> Iterator[Stage]:
+def device_runner() -> Iterator[FakeDeviceRunner]:
     """Yield a runner, and stop it afterwards."""
-    runner = Stage()
+    runner = FakeDeviceRunner()
     thread = threading.Thread(target=runner.play, name="puppets")
     thread.start()
     try:

@@ -42,7 +42,7 @@ SERVES = "exec httpd -f -p {port} -h /www"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Habit:
+class ImageProfile:
     """What the start script of one image does."""
 
     script: str
@@ -74,8 +74,8 @@ class Habit:
 
 
 PASSWORD = "/run/secrets/password"
-HABITS: Mapping[str, Habit] = {
-    "postgres": Habit(
+IMAGE_PROFILES: Mapping[str, ImageProfile] = {
+    "postgres": ImageProfile(
         script=BECOMES,
         port=5432,
         data="/var/lib/postgresql/data",
@@ -85,7 +85,7 @@ HABITS: Mapping[str, Habit] = {
         secret=PASSWORD,
         program="dd if=/dev/zero of=/dev/shm/x bs=1M count=100 2>&1; rm /dev/shm/x\n" + SERVES,
     ),
-    "mariadb": Habit(
+    "mariadb": ImageProfile(
         script=BECOMES,
         port=3306,
         data="/var/lib/mysql",
@@ -94,7 +94,7 @@ HABITS: Mapping[str, Habit] = {
         folders=("/run/mysqld",),
         secret=PASSWORD,
     ),
-    "mosquitto": Habit(
+    "mosquitto": ImageProfile(
         script=BECOMES,
         port=1883,
         data="/mosquitto/data",
@@ -102,7 +102,7 @@ HABITS: Mapping[str, Habit] = {
         number=1883,
         secret="/mosquitto/config/mosquitto.conf",
     ),
-    "nginx": Habit(
+    "nginx": ImageProfile(
         script=BECOMES,
         port=80,
         data="/var/cache/nginx",
@@ -110,12 +110,12 @@ HABITS: Mapping[str, Habit] = {
         number=101,
         program="echo 1 > /run/nginx.pid\n" + SERVES,
     ),
-    "assistant": Habit(script=FIRST, port=8123, data="/config", start=":"),
-    "zigbee2mqtt": Habit(script=PLAIN, port=8080, data="/app/data"),
-    "node-red": Habit(
+    "assistant": ImageProfile(script=FIRST, port=8123, data="/config", start=":"),
+    "zigbee2mqtt": ImageProfile(script=PLAIN, port=8080, data="/app/data"),
+    "node-red": ImageProfile(
         script=PLAIN, port=1880, data="/data", user="node-red", number=1000, runs_as="node-red"
     ),
-    "frigate": Habit(
+    "frigate": ImageProfile(
         script=FIRST,
         port=8971,
         data="/config",
@@ -123,7 +123,7 @@ HABITS: Mapping[str, Habit] = {
         number=65534,
         start=OWNS + "\necho x > /tmp/cache/x",
     ),
-    "syncthing": Habit(
+    "syncthing": ImageProfile(
         script=FIRST, port=8384, data="/config", user="abc", number=1000, start=OWNS
     ),
 }
@@ -167,12 +167,12 @@ PACKAGES = "postgresql,mariadb-server,mosquitto,nginx-light"
 def small(box: PodmanBox, name: str, **changes: str) -> str:
     """Build the busybox variant; return its image ID."""
     base = box.make_image("localhost/base:1")
-    return _build(box, base, name, replace(HABITS[name], **changes))
+    return _build(box, base, name, replace(IMAGE_PROFILES[name], **changes))
 
 
 def whole(box: PodmanBox, base: str, name: str) -> str:
     """Build the variant with Debian's program; ``base`` comes from `debian`."""
-    return _build(box, base, name, replace(HABITS[name], program=WHOLE[name]))
+    return _build(box, base, name, replace(IMAGE_PROFILES[name], program=WHOLE[name]))
 
 
 def debian(box: PodmanBox) -> str:
@@ -185,7 +185,7 @@ def debian(box: PodmanBox) -> str:
     return made
 
 
-def _build(box: PodmanBox, base: str, name: str, profile: Habit) -> str:
+def _build(box: PodmanBox, base: str, name: str, profile: ImageProfile) -> str:
     """Add a start script, a user and that one's folders to an image."""
     folder = box.folder / f"build-{name}"
     folder.mkdir(exist_ok=True)

@@ -20,7 +20,7 @@ ENDS_WITHIN = 60.0
 
 
 @dataclass(frozen=True, slots=True)
-class Desk:
+class LanHost:
     """A network namespace that shares the test machine's file system."""
 
     lab: Lab
@@ -66,9 +66,9 @@ class Desk:
 
 
 @contextmanager
-def desk(lab: Lab) -> Iterator[Desk]:
+def attach_host(lab: Lab) -> Iterator[LanHost]:
     """Attach the host to the lab's switch, and remove it afterwards."""
-    host = Desk(lab, f"{lab.prefix}.{OCTET}", f"{lab.name}-{PORT}")
+    host = LanHost(lab, f"{lab.prefix}.{OCTET}", f"{lab.name}-{PORT}")
     switch.remove_namespace(host.namespace)  # left by a killed run
     switch.ip_batch(f"netns add {host.namespace}")
     try:

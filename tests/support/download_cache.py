@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 
-def kept(name: str, made_from: Path, make: Callable[[Path], None]) -> Path:
+def cached_folder(name: str, made_from: Path, make: Callable[[Path], None]) -> Path:
     """Return a folder that ``make`` filled, now or in an earlier run.
 
     It is rebuilt when the files in ``made_from`` change.
@@ -38,4 +38,4 @@ def npm(given: Path) -> Path:
         command = "npm ci --prefer-offline --ignore-scripts --omit=optional --no-audit"
         subprocess.run(command.split(), cwd=folder, check=True)
 
-    return kept(given.name, given, install)
+    return cached_folder(given.name, given, install)

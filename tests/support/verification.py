@@ -10,7 +10,7 @@ from edge.trust import Accepted, Ledger, Refused, Verdict
 from tests.support import builders as a
 
 
-def judged(
+def sign_and_verify(
     document: Document, ledger: Ledger, *keys: SigningKey, now: float | None = a.NOW
 ) -> Verdict:
     """Return the verdict on a document signed by ``keys`` or by its usual signer."""
@@ -19,23 +19,25 @@ def judged(
 
 def reason(document: Document, ledger: Ledger, *keys: SigningKey, now: float | None = a.NOW) -> str:
     """Return the reason for rejecting a document, or else `accepted` or `known`."""
-    verdict = judged(document, ledger, *keys, now=now)
+    verdict = sign_and_verify(document, ledger, *keys, now=now)
     if isinstance(verdict, Refused):
         return verdict.reason
     return "accepted" if isinstance(verdict, Accepted) else "known"
 
 
-def took(
+def record_accepted(
     ledger: Ledger, document: Document, *keys: SigningKey, now: float | None = a.NOW
 ) -> Ledger:
     """Record a document that must be accepted, and return the ledger."""
-    verdict = judged(document, ledger, *keys, now=now)
+    verdict = sign_and_verify(document, ledger, *keys, now=now)
     assert isinstance(verdict, Accepted), verdict
     ledger.record(verdict)
     return ledger
 
 
-def settled(ledger: Ledger, envelopes: Iterable[bytes], rng: random.Random | None = None) -> Ledger:
+def replay_until_stable(
+    ledger: Ledger, envelopes: Iterable[bytes], rng: random.Random | None = None
+) -> Ledger:
     """Verify the envelopes repeatedly, shuffled by ``rng``, until the ledger stops changing."""
     everything, heads = list(envelopes), None
     while heads != ledger.heads:

@@ -142,7 +142,7 @@ def rolling() -> Hub:
     return hub
 
 
-def opened() -> Hub:
+def past_canary() -> Hub:
     """Return a hub whose canary passed, so that revision 2 is assigned everywhere."""
     hub = rolling()
     hub.prove(2, N1)
@@ -152,7 +152,7 @@ def opened() -> Hub:
 
 def failed() -> Hub:
     """Return a hub where revision 2 passed on the canary, runs on n2 and failed on n3."""
-    hub = opened()
+    hub = past_canary()
     hub.run(2, N2)
     hub.fail(2, N3)
     hub.decide()

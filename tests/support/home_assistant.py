@@ -11,11 +11,11 @@ from typing import Any
 from urllib.parse import urlencode
 from urllib.request import Request, urlopen
 
-from tests.support import fetched
-from tests.support.beside import Desk
+from tests.support import download_cache
 from tests.support.labs import ROOT, wait
+from tests.support.lan_host import LanHost
 
-GIVEN = ROOT / "tests" / "interop" / "home-assistant"
+CONFIG_DIR = ROOT / "tests" / "interop" / "home-assistant"
 PROGRAM = "/opt/home-assistant"
 PORT = 8123
 STARTS_WITHIN = 600.0
@@ -80,11 +80,11 @@ class Assistant:
 
 
 @contextmanager
-def assistant(desk: Desk, folder: Path) -> Iterator[Assistant]:
+def assistant(desk: LanHost, folder: Path) -> Iterator[Assistant]:
     """Run a new instance with its configuration and log in ``folder``."""
-    root = fetched.kept("home-assistant", GIVEN, _install)
+    root = download_cache.cached_folder("home-assistant", CONFIG_DIR, _install)
     folder.mkdir()
-    given = (GIVEN / "configuration.yaml").read_text()
+    given = (CONFIG_DIR / "configuration.yaml").read_text()
     (folder / "configuration.yaml").write_text(given)
     with desk.running(
         *("unshare", "--mount", "sh", "-ec", START, str(root), str(folder)),
@@ -101,4 +101,4 @@ def _install(root: Path) -> None:
     debian = ("mmdebstrap", "--variant=minbase", "--include=python3", "trixie")
     subprocess.run([*debian, str(root)], check=True)
     fetch = FETCH.format(root / PROGRAM.strip("/")).split()
-    subprocess.run(fetch, cwd=GIVEN, check=True)
+    subprocess.run(fetch, cwd=CONFIG_DIR, check=True)

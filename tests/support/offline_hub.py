@@ -40,7 +40,7 @@ class Clock:
         return self.now
 
 
-class Outlet:
+class FakePublisher:
     """A fake broker connection that stores messages and returns ``verdict`` for each."""
 
     def __init__(self) -> None:
@@ -66,10 +66,10 @@ class Outlet:
         """Return the decoded documents retained on a topic."""
         data = self.retained.get(topic, b"")
         found = envelope.unbundle(data) if data else ()
-        return [builders.opened(each)[0] for each in found]
+        return [builders.decode_unverified(each)[0] for each in found]
 
 
-def make(folder: Path, **meta: str) -> HubIdentity:
+def init_hub(folder: Path, **meta: str) -> HubIdentity:
     """Create the files of `edge-hub init`; the adoption code defaults to `CODE`.
 
     All hubs in one process share a CA, but each has its own key.
@@ -93,7 +93,7 @@ def _prepared(**meta: str) -> dict[str, tuple[bytes, int]]:
 
 
 @asynccontextmanager
-async def open_desk(folder: Path, clock: Clock | None = None) -> AsyncIterator[StateWriter]:
+async def open_writer(folder: Path, clock: Clock | None = None) -> AsyncIterator[StateWriter]:
     """Yield a state writer, freshly loaded from the database in ``folder``."""
     async with DatabaseThread(
         connect.open_database(settings.load({}, {"state": folder}))
@@ -116,7 +116,7 @@ async def post(writer: StateWriter, *envelopes: bytes, code: str = "") -> Bundle
     return await writer.submit(envelope.bundle(envelopes), code)
 
 
-async def founded(writer: StateWriter, *devices: Device) -> None:
+async def adopt_and_enrol(writer: StateWriter, *devices: Device) -> None:
     """Adopt the hub and enrol the devices with voucher ``v1``."""
     answer = await post(writer, signed(trust_for(writer.identity)), code=CODE)
     assert answer.status == 200, answer

@@ -21,10 +21,10 @@ CLEAN_WITH_RETAINED_WILL = b"\x2e"
 NO_PROPERTIES = b"\0"
 MORE = 0x80
 RECORD = 16 * 1024  # maximum size of a TLS record, in bytes
-NUMBERS = 0xFFFF
+PACKET_ID_MAX = 0xFFFF
 
 
-class Line:
+class LightMqttClient:
     """One device's connection; ``tally`` counts MQTT bytes and open connections."""
 
     def __init__(
@@ -114,7 +114,7 @@ class Line:
         self._after(self._settings.keepalive, self._ping)
 
     def _next_packet_id(self) -> bytes:
-        self._number = self._number % NUMBERS + 1
+        self._number = self._number % PACKET_ID_MAX + 1
         return self._number.to_bytes(2)
 
     def _send(self, first: int, body: bytes) -> None:

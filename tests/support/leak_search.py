@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 
-def is_inside(needle: bytes, content: bytes, depth: int = 4) -> bool:
+def contains_secret(needle: bytes, content: bytes, depth: int = 4) -> bool:
     """Return whether ``content`` contains a value of 30 bytes or more.
 
     Also searches inside base64 and zlib data, nested up to ``depth`` levels.
@@ -16,7 +16,7 @@ def is_inside(needle: bytes, content: bytes, depth: int = 4) -> bool:
     if needle in content:
         return True
     parts = {*_decoded(content), *_unpacked(content)} if depth else ()
-    return any(is_inside(needle, each, depth - 1) for each in parts)
+    return any(contains_secret(needle, each, depth - 1) for each in parts)
 
 
 def _decoded(content: bytes) -> Iterator[bytes]:

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Callable
 
 
-def taken(work: Callable[[], object]) -> int:
+def count_calls(work: Callable[[], object]) -> int:
     """Return the number of function calls that ``work`` makes."""
     count = 0
 
