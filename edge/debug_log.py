@@ -18,15 +18,18 @@ if TYPE_CHECKING:
 
 LEVELS = ("info", "debug")
 VARIABLE = "EDGE_LOG_LEVEL"
+MAX_LINE_CHARS = 3000  # less than a page, which a writable pipe accepts without blocking
 OPTION_HELP = f"Use debug to log requests to stderr (default: ${VARIABLE}, or info)."
 
 _logger: "logging.Logger | None" = None
 
 
-def configure(level: str | None) -> None:
+def configure(level: str | None, *, may_block: bool = True) -> None:
     """Set the log level; None takes it from the environment.
 
     An unknown value is only a warning, so that a typo cannot keep a remote device down.
+    A daemon sets ``may_block`` to False: it drops lines while stderr is not being read,
+    because a stalled journal must not freeze it.
     """
     global _logger  # noqa: PLW0603 - one switch for the whole process
     level = (level or os.environ.get(VARIABLE) or "info").lower()
@@ -38,13 +41,21 @@ def configure(level: str | None) -> None:
 
         handler = logging.StreamHandler()
         handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+        if not may_block:
+            handler.addFilter(_is_stderr_writable)
         _logger = logging.getLogger("tutti")
         _logger.handlers, _logger.propagate = [handler], False
         _logger.setLevel(logging.DEBUG)
 
 
+def _is_stderr_writable(_record: object) -> bool:
+    import select  # noqa: PLC0415 - only while the log is on
+
+    return sys.stderr is not None and bool(select.select((), (sys.stderr,), (), 0)[1])
+
+
 def debug(component: str, message: str, *args: object) -> None:
-    """Log ``message % args`` on one line; control characters from peers are escaped."""
+    """Log ``message % args`` as one line, with control characters escaped."""
     if _logger is not None:
-        line = (message % args).encode("unicode_escape").decode()
+        line = (message % args).encode("unicode_escape").decode()[:MAX_LINE_CHARS]
         _logger.getChild(component).debug("%s", line)

@@ -33,7 +33,7 @@ Command = Callable[[argparse.Namespace, Settings], int]
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run one command and exit with its code."""
     options = parser().parse_args(arguments)
-    debug_log.configure(options.log_level)
+    debug_log.configure(options.log_level, may_block=False)
     os.umask(PRIVATE_UMASK)
     try:
         _check_unknown_variables(settings.READER.unknown_variables(os.environ), options)

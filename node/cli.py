@@ -51,7 +51,7 @@ SETTING_FLAGS = {
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run one command and exit with its code."""
     options = parser().parse_args(arguments)
-    debug_log.configure(options.log_level)
+    debug_log.configure(options.log_level, may_block=False)
     try:
         _check_unknown_variables(settings.READER.unknown_variables(os.environ), options)
         flags = {name: getattr(options, name, None) for name in SETTING_FLAGS}

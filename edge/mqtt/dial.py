@@ -14,6 +14,7 @@ from functools import partial
 from threading import Thread
 from typing import NamedTuple
 
+from edge.debug_log import debug
 from edge.errors import EdgeError, TrustError, Unreachable
 
 # Data that stays unacknowledged this long means that the path is dead; even at 20 %
@@ -107,6 +108,7 @@ async def open_socket(
     endpoint = f"{target.host}:{target.port}"
     last_error: EdgeError = Unreachable(f"cannot resolve {target.host}: no address")
     for family, address in await resolve(target, within):
+        debug("mqtt", "connecting to %s at %s", endpoint, address[0])
         try:
             async with asyncio.timeout(within):
                 plain = _marked(socket.socket(family, socket.SOCK_STREAM), target.mark)
@@ -118,6 +120,7 @@ async def open_socket(
             last_error = TrustError("certificate-chain", problem)
         except (OSError, ValueError) as error:
             last_error = Unreachable(f"cannot connect to {endpoint}: {error}")
+        debug("mqtt", "%s", last_error)
     raise last_error
 
 

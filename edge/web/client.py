@@ -105,6 +105,7 @@ def new_connection(
 ) -> http.client.HTTPConnection:
     """Return an unopened connection; with TLS it is tunnelled through the proxy."""
     peer = (proxy.host, proxy.port) if proxy else (host, port)
+    debug("http", "connecting to %s:%s%s", host, port, " through a proxy" if proxy else "")
     if context is None:
         return http.client.HTTPConnection(*peer, timeout)
     connection = http.client.HTTPSConnection(*peer, timeout=timeout, context=context)
@@ -191,6 +192,9 @@ def as_unreachable(problem: str, *also: type[Exception]) -> Iterator[None]:
     try:
         yield
     except caught as error:
+        # The text of other errors may quote a URL.
+        reason = describe_error(error) if isinstance(error, OSError) else type(error).__name__
+        debug("http", "%s: %s", problem, reason)
         raise Unreachable(f"{problem}: {describe_error(error)}") from error
 
 

@@ -75,6 +75,12 @@ class PodmanCall(NamedTuple):
     body: object = None
     within: float = REPLY_TIMEOUT
 
+    def __str__(self) -> str:
+        """Describe the request for the debug log; of its body, only the name and the image."""
+        body = self.body if isinstance(self.body, dict) else {}
+        shown = {**self.query, **{key: body[key] for key in ("name", "image") if key in body}}
+        return " ".join((self.method, self.path, *(f"{k}={v}" for k, v in shown.items())))
+
 
 HELPER_SUFFIX = "__"
 """Name suffix of temporary helper containers, such as those that copy a volume."""
@@ -160,7 +166,7 @@ class PodmanApi:
             body = msgspec.json.encode(body)
         send = getattr(self._session, request.method.lower())
         more = {"data": body} if body is not None else {}
-        debug("podman", "%s %s %s", request.method, request.path, dict(request.query))
+        debug("podman", "%s", request)
         reply = send(
             request.path,
             params=dict(request.query),
@@ -169,7 +175,7 @@ class PodmanApi:
             stream=True,
             **more,
         )
-        debug("podman", "%s %s: %s", request.method, request.path, reply.status_code)
+        debug("podman", "%s: %s", request, reply.status_code)
         try:
             return PodmanReply(reply.status_code, _read(reply))
         finally:

@@ -30,7 +30,7 @@ def run(program: str, *args: str, text: str = "") -> subprocess.CompletedProcess
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise RuntimeFailure(f"cannot run {program}: {error}") from error
-    debug(program, "exit code %s", result.returncode)
+    debug(program, "%s %s: exit code %s", program, args[0], result.returncode)
     return result
 
 

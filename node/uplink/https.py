@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from edge import envelope
+from edge.debug_log import debug
 from edge.errors import RequestError
 from edge.web import addresses, client
 
@@ -94,6 +95,7 @@ class HubApi:
         self, method: str, path: str, body: bytes | None, headers: Mapping[str, str] | None = None
     ) -> tuple[int, bytes]:
         def attempt(address: str) -> tuple[int, bytes]:
+            debug("http", "connecting to %s:%s", address, self._port)
             raw = socket.create_connection((address, self._port), IDLE_TIMEOUT)
             with raw, client.deadline(raw, REQUEST_TIMEOUT):
                 return self._exchange(raw, method, path, body, headers or {})

@@ -34,7 +34,7 @@ def test_the_debug_log_shows_requests_but_no_secrets(tmp_path, monkeypatch):
 
     assert "/v1/documents: 20" in client_log
     for request in (
-        "tutti.podman: POST /containers/create: 201",
+        "tutti.podman: POST /containers/create name=",
         "tutti.nft: | ",
         "tutti.mqtt: PUBLISH",
         "tutti.mqtt: received",
