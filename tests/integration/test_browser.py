@@ -106,17 +106,17 @@ def test_rollout_page_follows_pause_and_promote(fleet, visitor):
     fleet.edgectl("deploy", fleet.manifest("tills", TILLS), "--yes")
     page = visitor.look("/deployments/tills")
     headline = page.get_by_role("heading", level=1)
-    expect(headline).to_have_text("tills 1 is fully deployed.")
+    expect(headline).to_have_text("Revision 1 of tills is deployed.")
     newer = TILLS.replace('"1" }', '"2" }')
     words = ("--yes", "--timeout", "1s")
     fleet.edgectl("deploy", fleet.manifest("tills", newer), *words, code=EXIT_TIMEOUT)
-    expect(headline).to_have_text("tills 2 is in wave 1 of 2.")
+    expect(headline).to_have_text("Revision 2 of tills is in wave 1 of 2.")
     expect(page.locator("#units")).to_contain_text("healthy on revision 2, still in")
     run_copied_command(fleet, page, "edgectl rollout pause tills")
-    expect(headline).to_contain_text("tills 2 is paused.")
+    expect(headline).to_contain_text("Revision 2 of tills is paused.")
     page.get_by_text("Promote", exact=True).click()
     run_copied_command(fleet, page, "edgectl rollout promote tills")
-    expect(headline).to_have_text("tills 2 is in wave 2 of 2.")
+    expect(headline).to_have_text("Revision 2 of tills is in wave 2 of 2.")
 
 
 def test_site_page_shows_measured_failover_times_live(fleet, visitor):

@@ -17,15 +17,15 @@ PHASE_LABELS: dict[Phase, tuple[Badge, str]] = {
     "waiting": ("inactive", "waiting for its window"),
     "paused": ("inactive", "paused"),
     "promotable": ("new", "awaiting promotion"),
-    "going-back": ("busy", "{version} rolling back"),
-    "failed": ("warning", "{version} rolled back"),
-    "aborted": ("warning", "{version} aborted"),
+    "going-back": ("busy", "revision {version} rolling back"),
+    "failed": ("warning", "revision {version} rolled back"),
+    "aborted": ("warning", "revision {version} aborted"),
     "done": ("ok", "done"),
 }
 FAILOVER_LABELS = {
-    "none": "stays on its device",
-    "available": "moves at once",
-    "strict": "moves, never runs twice",
+    "none": "none",
+    "available": "automatic",
+    "strict": "automatic (never runs twice)",
 }
 
 

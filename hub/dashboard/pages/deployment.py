@@ -28,7 +28,7 @@ HEADLINES = {
     "going-back": "{new} failed. Rolling back to revision {old}.",
     "failed": "{new} was rolled back to revision {old}.",
     "aborted": "{new} was aborted. All replicas run revision {old}.",
-    "done": "{new} is fully deployed.",
+    "done": "{new} is deployed.",
 }
 ACTIVE_PHASES = frozenset({"rolling", "waiting", "paused", "promotable"})
 
@@ -114,7 +114,7 @@ def _title(
     updated, left = waves.update_counts(row)
     opens = f" It opens at {clock.short_time(row.deadline)}." if row.deadline else ""
     return HEADLINES[phase].format(
-        new=f"{row.name} {row.version}",
+        new=f"Revision {row.version} of {row.name}",
         old=row.fallback,
         wave=row.wave,
         waves=row.waves,

@@ -106,7 +106,7 @@ def _pending_device(
 def _token(token: VoucherRow, clock: TimeFormatter) -> TokenLine:
     labels = join_some(f"{key}={value}" for key, value in sorted(token.labels.items()))
     is_full, is_over = token.used >= token.uses, token.closes_at <= clock.now
-    status = "Used up." if is_full else f"Expires at {clock.exact_time(token.closes_at)[:-3]}."
+    status = "Used up." if is_full else f"Expires {clock.exact_time(token.closes_at)[:-3]}."
     status = f"Expired at {clock.short_time(token.closes_at)}." if is_over else status
     status += " Requires approval." if token.approve else ""
     return TokenLine(

@@ -126,7 +126,7 @@ def _failing(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         is_one_site = len({each.site for each, _ in failures}) == 1
         place = f"in {device.site}" if is_one_site else f"on {len(failures)} devices"
         ended = "failed" if row.job else describe_exits(row)
-        why = f": {row.reason}" if row.reason else ""
+        why = f"{'. Status' if row.job else ''}: {row.reason}" if row.reason else ""
         named = device.short_name if is_one_site else device.name
         yield AttentionItem(
             badge="down",

@@ -16,10 +16,10 @@ def summary(state: HubState, name: str, now: float) -> DeploymentSummary:
 def test_summary_has_placement_failover_and_missing_replicas() -> None:
     shops = corner_shops.faulty_fleet()
     tills = summary(shops.state, "tills", shops.now)
-    assert (tills.where, tills.failover) == ("every till", "stays on its device")
+    assert (tills.where, tills.failover) == ("every till", "none")
     assert (tills.healthy, tills.total, tills.missing) == (20, 24, {"down": 1, "offline": 3})
     payments = summary(shops.state, "payments", shops.now)
-    assert payments.failover == "moves, never runs twice"
+    assert payments.failover == "automatic (never runs twice)"
 
 
 def rollout(hub: Hub) -> tuple[int, str, str]:
@@ -31,7 +31,7 @@ def rollout(hub: Hub) -> tuple[int, str, str]:
 def test_summary_has_the_target_revision_and_rollout_state() -> None:
     assert rollout(Hub()) == (1, "ok", "done")
     assert rollout(rollout_hub.rolling()) == (2, "busy", "wave 1 of 2")
-    assert rollout(rollout_hub.failed()) == (1, "busy", "2 rolling back")
+    assert rollout(rollout_hub.failed()) == (1, "busy", "revision 2 rolling back")
 
 
 def test_without_a_rollout_it_is_done_once_all_replicas_are_updated() -> None:

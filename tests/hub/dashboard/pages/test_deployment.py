@@ -28,11 +28,15 @@ def paused() -> Hub:
 @pytest.mark.parametrize(
     ("hub", "title", "steps"),
     [
-        (Hub(), "web 1 is fully deployed.", ""),
-        (rollout_hub.rolling(), "web 2 is in wave 1 of 2.", "pause promote abort"),
-        (rollout_hub.past_canary(), "web 2 is in wave 2 of 2.", "pause abort"),
-        (paused(), "web 2 is paused. 3 replicas updated, 0 still on revision 1.", "resume abort"),
-        (rollout_hub.failed(), "web 2 failed. Rolling back to revision 1.", ""),
+        (Hub(), "Revision 1 of web is deployed.", ""),
+        (rollout_hub.rolling(), "Revision 2 of web is in wave 1 of 2.", "pause promote abort"),
+        (rollout_hub.past_canary(), "Revision 2 of web is in wave 2 of 2.", "pause abort"),
+        (
+            paused(),
+            "Revision 2 of web is paused. 3 replicas updated, 0 still on revision 1.",
+            "resume abort",
+        ),
+        (rollout_hub.failed(), "Revision 2 of web failed. Rolling back to revision 1.", ""),
     ],
 )
 def test_title_and_commands_match_the_rollout_phase(hub: Hub, title: str, steps: str) -> None:

@@ -35,7 +35,7 @@ def test_approve_command_has_only_selected_pending_devices() -> None:
 def test_shows_token_usage_and_expiry() -> None:
     (token,) = page(corner_shops.faulty_fleet()).tokens
     assert (token.used, token.share) == ("3 of 20 used", 15.0)
-    assert token.text == "Expires at 18 Dec, 09:00. Requires approval."
+    assert token.text == "Expires 18 Dec, 09:00. Requires approval."
 
 
 def test_page_without_pending_devices() -> None:
