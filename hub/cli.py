@@ -370,7 +370,7 @@ def _print_info(options: argparse.Namespace, config: Settings, info: dict[str, o
         print(json.dumps(info))
         return
     for key, value in info.items():
-        print(f"{key:12} {value}")
+        print(f"{key:12} {('yes' if value else 'no') if isinstance(value, bool) else value}")
     if not info.get("fleet"):
         proof = f"--fingerprint {info['fingerprint']}"
         url = shlex.quote(config.url)

@@ -1,4 +1,4 @@
-"""``edge-node``: run the device daemon, or show its status.
+"""Run the device daemon, or show its status.
 
 Exit codes: 0 ok, 1 failure (also if the daemon has written no status), 2 usage,
 4 not allowed (the fleet refused this device), 5 hub unreachable.

@@ -187,7 +187,8 @@ class _Daemon:
                 "weak", "kernel", "cannot enforce process limits: no pids cgroup controller"
             )
         self._count_start()
-        self.agent.emit_event("started", self.device.name, f"start {self.counters.boot}")
+        text = f"edge-node started (start {self.counters.boot})"
+        self.agent.emit_event("started", self.device.name, text)
         async with asyncio.TaskGroup() as group:
             tasks = [
                 group.create_task(each)

@@ -107,7 +107,7 @@ def format_status(status: dict[str, Any]) -> str:
         f"node    {status['name']} ({status['device']}), fleet {status['fleet']}",
         f"hub     {status['hub']}",
         f"site    {status['site']}  labels {labels or '-'}",
-        f"docs    trust {status['trust']}, generation {status['generation']}",
+        f"trust   version {status['trust']}, generation {status['generation']}",
     ]
     if status.get("trouble"):
         lines.append(f"podman  {status['trouble']}")
@@ -176,7 +176,7 @@ def _site_lines(site: dict[str, Any]) -> list[str]:
         left = "" if lease is None else f", lease for {lease:g} s"
         why = slot["homeless"] or slot["waits"]
         reason = f": {why}" if why else ""
-        holder = slot["holder"] or "unassigned"
+        holder = f"on {slot['holder']}" if slot["holder"] else "unassigned"
         lines.append(f"owner   {slot['slot']} {holder}, term {slot['term']}{left}{reason}")
     switches = site.get("switches", {}).items()
     return lines + [f"update  {name}: {why}" for name, why in sorted(switches)]

@@ -244,7 +244,10 @@ def _sites(fleet: DoctorInput) -> Iterator[Finding]:
         yield warning("sites", text, advice)
 
 
-UNSCHEDULABLE_ADVICE = "fix what excludes these devices, or add a suitable device"
+UNSCHEDULABLE_ADVICE = (
+    "fix the reason shown, or add a suitable device;"
+    " a new device gets secrets only after edgectl node approve"
+)
 
 
 QUOTED_COMMAND = re.compile(r"`(edgectl [^`]+)`")

@@ -201,7 +201,7 @@ class MqttConnection:
         reason_code = ReasonCode(PacketTypes.DISCONNECT, identifier=code)
         self._perform(lambda: self._client.disconnect(reason_code))
         await asyncio.wait({self.ended}, timeout=DISCONNECT_TIMEOUT)
-        self.end("cannot stay connected: closed by this client")
+        self.end("closed by this client")
 
     def end(self, reason: str, code: int = 0) -> None:
         """Close the socket and wake all waiters; only the first call has an effect."""
@@ -319,12 +319,12 @@ class MqttConnection:
         self, _: mqtt.Client, __: object, flags: mqtt.DisconnectFlags, code: ReasonCode, ___: object
     ) -> None:
         if flags.is_disconnect_packet_from_server:
-            reason = f"the broker reports {str(code).lower()}"
+            reason = f"closed by the broker, which reports {str(code).lower()}"
         elif not code.value:
             reason = "closed by this client"
         else:
-            reason = self._socket.failure or "the broker closed the connection"
-        self.end(f"cannot stay connected: {reason}", code.value)
+            reason = ": ".join(filter(None, ("connection lost", self._socket.failure)))
+        self.end(reason, code.value)
 
     def _on_message(self, _: mqtt.Client, __: object, message: mqtt.MQTTMessage) -> None:
         self._messages += 1

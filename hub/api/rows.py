@@ -293,7 +293,7 @@ def _waiting(place: ReplicaPlace) -> ReplicaStatus:
         version=place.version,
         state="waiting",
         term=place.term,
-        reason="assigned, and not reported yet",
+        reason="scheduled; waiting for the device to report",
     )
 
 

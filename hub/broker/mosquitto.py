@@ -296,4 +296,4 @@ async def evict(
             raise Unreachable(f"cannot close the connection of {name}: {reason}")
         await client.disconnect(with_will=False)
     finally:
-        client.end("cannot stay connected: closed by the hub")
+        client.end("closed by the hub")

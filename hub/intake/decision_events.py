@@ -24,6 +24,11 @@ MAX_LISTED_NAMES = 10
 """Devices or slots listed in one event."""
 MAX_PLACEMENT_EVENTS = 100
 """Limit per decision, so that a thousand new devices do not push out other events."""
+DOCUMENT_LABELS = {
+    "deployment": "deployment revision",
+    "tombstone": "deletion as revision",
+    "voucher": "join token version",
+}
 
 
 class PendingEvent(Struct, frozen=True, kw_only=True):
@@ -67,7 +72,7 @@ def for_accepted(ledger: Ledger, accepted: Iterable[Document]) -> Iterator[Pendi
         names = sorted(ledger.operators[key].name for key in keys & ledger.operators.keys())
         if names:
             parts["operator"] = join_some(names)
-        text = f"accepted {kind} version {version}"
+        text = f"accepted {DOCUMENT_LABELS.get(kind, f'{kind} version')} {version}"
         yield PendingEvent(kind="accepted", subject=document.stream, text=text, parts=parts)
 
 

@@ -51,9 +51,10 @@ def from_device(event: DeviceEvent, node: str, site: str, now: float) -> Event:
 
 def presence_event(before: Presence, after: Presence, node: str, site: str, now: float) -> Event:
     """Return the event for a device that went offline or came back."""
-    silent_for = text_utils.pluralise(round(now - before.at), "second")
+    seconds = round(now - before.at)
+    online = f"online after {text_utils.pluralise(seconds, 'second')}" if seconds else "online"
     kind = "heard" if after.is_online else "silent"
-    text = f"online after {silent_for}" if after.is_online else "connection lost"
+    text = online if after.is_online else "connection lost"
     return _node_event(kind, text, node, site, now)
 
 

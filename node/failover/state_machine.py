@@ -322,7 +322,7 @@ class FailoverMachine:
         if self._is_synced:
             return {}
         return {
-            slot: "checking with the neighbours first"
+            slot: "checking whether another device runs it"
             for slot in self._owned_slots(inputs)
             if not self._is_running(inputs, slot)
         }

@@ -450,7 +450,8 @@ class Reconciler(Struct, kw_only=True):
         before = {status.slot: status.restarts for status in self.statuses}
         for status in plan.statuses:
             if status.restarts > before.get(status.slot, status.restarts):
-                self.agent.emit_event("restarted", status.slot, f"restart {status.restarts}")
+                text = f"container restarted (restart {status.restarts})"
+                self.agent.emit_event("restarted", status.slot, text)
         if plan.statuses != self.statuses:
             self.statuses = plan.statuses
             self.report_due.set()

@@ -84,7 +84,7 @@ def find_container(context: CallContext, slot: str) -> Container:
     matches = [each for each in context.agent.observed.containers if each.slot == slot]
     if not matches:
         name = context.agent.device.name
-        raise ConfigError(f"cannot find {slot} on {name}: it has no container there")
+        raise ConfigError(f"cannot find a container of {slot} on {name}; it may not have run yet")
     return max(matches, key=lambda each: (each.is_running, each.version, each.term))
 
 

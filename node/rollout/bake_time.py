@@ -373,7 +373,7 @@ def _failure_reason(
     if sample.is_unhealthy:
         return f"unhealthy{why}"
     if sample.failures >= FAILURES_MAX:
-        return f"failed {sample.failures} times{why}"
+        return f"did not stay up in {sample.failures} attempts{why}"
     begun_at = timer.begun_at
     if begun_at is not None and now >= begun_at + criteria.deadline:
         return f"not healthy within {criteria.deadline:g} s{why}"

@@ -309,7 +309,7 @@ class HubConnection(Struct, kw_only=True):
                 self.reconnected.set()
                 self.on_state(is_connected=True, is_passed_on=self._proxy is not None)
             case Disconnected():
-                self.state = event.reason
+                self.state = f"unreachable via the broker: {event.reason}"
                 self._since = asyncio.get_running_loop().time()
                 self._reads = replace(self._reads, schema=schemas.FIRST_SCHEMA)
                 self._settle_events(reads_parts=None)

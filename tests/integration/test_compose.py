@@ -239,7 +239,7 @@ def test_runs_with_a_usb_device_bind_mount_and_host_network(lab):
     hardware.host_path(lab, "/run/udev/stick").write_text("known")
     wait_for_hardware(lab, "mine/house.yaml", "--on", "n1")
     output = deploy(lab, "mine/house.yaml", "--on", "n1")
-    assert "home: it will run unprivileged" in output
+    assert "home: privileged is ignored" in output
     for port in (1883, 8080, 8123, 1880):
         assert wait(lambda p=port: lab.fetch("n1", port=p), str(port)) == str(port)
     assert can_read_device(lab, "house/radio", "/dev/ttyACM0")

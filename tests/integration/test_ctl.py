@@ -323,10 +323,10 @@ def test_plan_explains_failover(scenario):
 def test_strict_deployment_sets_the_site_voters(scenario):
     manifest = scenario.manifest("till", failover='"strict"')
     plan = scenario.rows("plan", manifest)
-    assert plan["voters"] == ["n1, n2, n3 vote at store-7 from now on"]
+    assert plan["voters"] == ["n1, n2, n3 will be the voters of site store-7"]
     assert "needs 2 of 3 voters (n1, n2, n3)" in plan["prospects"][0]
     assert scenario.rows("site", "voters", "store-7")["version"] == 0
-    assert "n1, n2, n3 vote at store-7" in scenario.ec("deploy", manifest).stderr
+    assert "n1, n2, n3 will be the voters of site store-7" in scenario.ec("deploy", manifest).stderr
     assert scenario.rows("plan", manifest)["voters"] == []
 
 

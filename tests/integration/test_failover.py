@@ -164,7 +164,7 @@ def test_failover_times_appear_in_events_and_why(fleet):
     explanations = json.loads(fleet.edgectl("why", "shop", "-o", "json").stdout)
     steps = next(each["steps"] for each in explanations if each["now"].startswith("healthy"))
     kinds = [each["text"].split()[0].rstrip(":") for each in steps]
-    assert kinds.index("accepted") < kinds.index("dead") < kinds.index("takeover")
+    assert kinds.index("accepted") < kinds.index("dead") < kinds.index("taken")
 
 
 @pytest.mark.long

@@ -32,7 +32,7 @@ def test_a_failing_revision_runs_only_on_the_canary() -> None:
     shop.until(lambda: shop.phase() == "failed")
     shop.until(lambda: shop.count(1) == 6)
     assert {each.node for each in shop.world.container_runs if each.version == 2} == {"n2"}
-    assert "web/web@n2 failed at revision 2 on n2: failed 2 times" in shop.told()
+    assert "web/web@n2 failed at revision 2 on n2: did not stay up in 2 attempts" in shop.told()
 
 
 def test_a_failure_on_one_device_rolls_back_all_devices() -> None:

@@ -101,7 +101,8 @@ def forwarded(lab: Lab, *words: str) -> Iterator[str]:
     ) as forward:
         try:
             assert forward.stderr is not None
-            yield next(word for word in forward.stderr.readline().split() if "://" in word)
+            words = tuple(forward.stderr.readline().split())
+            yield "http://" + next(word for word in words if word.startswith("127.0.0.1:"))
         finally:
             forward.send_signal(signal.SIGINT)
 

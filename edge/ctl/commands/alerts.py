@@ -35,7 +35,7 @@ def alerts(opts: GlobalOptions, *, is_all: bool, is_watched: bool) -> None:
         view = Listing(
             fetch=fetch,
             data=lambda row: tables.pick_fields(row, FIELDS),
-            table=lambda rows: format_alerts(rows, time.time()),
+            table=lambda rows: format_alerts(rows, time.time()) if rows or is_watched else "",
             key=("id",),
         )
         listing.show(opts, view, is_watched=is_watched)

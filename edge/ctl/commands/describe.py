@@ -94,7 +94,7 @@ def _pairs(*pairs: tuple[str, str]) -> Iterable[str]:
 
 def _format_node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
     seen = f"{tables.format_age(row.last_seen, now)} ago" if row.last_seen else "never"
-    approval = "by its token, without secrets" if row.approved else "not yet"
+    approval = "for workloads (by its join token), not for secrets" if row.approved else "not yet"
     pairs = [
         ("name", row.name),
         ("id", row.id),

@@ -118,7 +118,7 @@ def show_links(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     if rows or opts.is_json:
         opts.print_result(rows, links.format_links(rows))
     elif result.responses:
-        terminal.print_message("no tunnels: devices create them once a workload has `serves`")
+        terminal.print_message("no tunnels: devices create them once a workload with `serves` runs")
 
 
 def _fetch_deployments(fleet: Fleet) -> Mapping[str, Deployment]:

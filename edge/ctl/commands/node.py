@@ -190,7 +190,7 @@ def _set_scheduling(
             terminal.print_message(f"{device.name} is {scheduling} already")
         else:
             documents.append(document)
-    _submit(fleet, documents, lambda document: document.scheduling)
+    _submit(fleet, documents, lambda _: "draining" if scheduling == "drained" else scheduling)
 
 
 def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[MemberDevice, ...]:

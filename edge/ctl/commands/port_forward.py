@@ -37,8 +37,8 @@ def port_forward(opts: GlobalOptions, workload: str, ports: str) -> None:
         row = targets.pick_replica(call_client.candidate_replicas(fleet, workload), workload)
         call_client.verified_member(fleet, row.node)
         fleet.operator  # noqa: B018 - asks for its passphrase now, not in a thread
-        url = f"http://{LOOPBACK}:{listener.getsockname()[1]}"
-        terminal.print_message(f"forwarding {url} to port {remote} of {row.slot} on {row.node}")
+        bound = f"{LOOPBACK}:{listener.getsockname()[1]}"
+        terminal.print_message(f"forwarding {bound} to port {remote} of {row.slot} on {row.node}")
         while True:
             connection = listener.accept()[0]
             body = PortForwardRequest(slot=row.slot, port=remote)

@@ -102,7 +102,7 @@ def format_runs(rows: Iterable[RunRow], now: float) -> str:
             str(row.attempts or ""),
             str(row.code) if row.outcome == "done" or row.code else "",
             f"{row.took:.0f}s" if row.took else "",
-            tables.format_age(row.at, now),
+            f"{tables.format_age(row.at, now)} ago" if row.at else "",
             "" if row.outcome == "done" else row.text.removeprefix(f"{row.run} "),
         )
         for row in rows

@@ -53,7 +53,7 @@ def token() -> None:
     default=DEFAULT_LIFETIME,
     help="How long the token is valid (default: 24h).",
 )
-@click.option("--approve", is_flag=True, help="Require `node approve` to run work.")
+@click.option("--approve", is_flag=True, help="Devices run workloads only after `node approve`.")
 @click.option("--hub", "hubs", multiple=True, help="Hub URL for devices; repeatable.")
 @click.option("--replaces", type=NAME, help="Revoke and replace this device.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")

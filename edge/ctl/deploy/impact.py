@@ -49,7 +49,7 @@ def update_order(workload: Workload, rollout: Rollout | None) -> UpdateOrder:
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         return UpdateOrder(order="start-first", why="both run until promotion")
     is_explicit = rollout.order == "start-first"
-    why = "the manifest sets it" if is_explicit else "old and new do not conflict"
+    why = "the manifest sets it" if is_explicit else "old and new replicas can run together"
     return UpdateOrder(order="start-first", why=why)
 
 
@@ -260,8 +260,8 @@ def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
         prefix = f"{name}: {update.order}, because {update.why}"
         if update.order == "start-first":
             memory = _extra_memory(inputs, name)
-            note = f"; {units.exact_size(memory)} more memory on its device while both run"
-            yield f"{prefix}: no downtime{note if memory else ''}"
+            note = f"; needs {units.exact_size(memory)} more memory on its device during the update"
+            yield f"{name}: no downtime (start-first: {update.why}){note if memory else ''}"
             continue
         at_once = _max_unavailable(plan, rollout, count)
         if not at_once:

@@ -22,9 +22,9 @@ DeploymentsByName = Mapping[str, Deployment]
 ALL_WORKLOADS = "*"
 """As in ``shop/*``: all workloads of a deployment may call its own services."""
 CALL_TEMPLATES: Mapping[ChangeKind, str] = {
-    "unchanged": "calls: {who} may call {service} on {ports}",
-    "new": "opens: {who} may call {service} on {ports}",
-    "removed": "closes: {who} may no longer call {service} on {ports}",
+    "unchanged": "network policy: {who} may connect to {service} on {ports}",
+    "new": "network policy: {who} may now connect to {service} on {ports}",
+    "removed": "network policy: {who} may no longer connect to {service} on {ports}",
 }
 
 

@@ -21,11 +21,11 @@ def check_schedulable(draft: DeployDraft, *, allow_unplaced: bool) -> None:
     if draft.plan.hopeless and not allow_unplaced:
         reasons = join_some(draft.plan.unplaced, separator="; ") or "no device is available"
         names = ", ".join(draft.plan.hopeless)
-        problem = f"cannot deploy {draft.plan.name}: {names} would run nowhere"
-        message = f"{problem}: {reasons}; nothing was signed"
+        problem = f"{names} would run nowhere: {reasons}; nothing was signed"
         if draft.secret_changes.awaits_approval:
-            message += f"; these devices are not approved: {approval_prompt.APPROVAL_ADVICE}"
-        raise CommandExit(ExitCode.ROLLOUT_FAILED, message)
+            cause = "devices are not approved to receive its secrets"
+            problem = f"{cause} ({approval_prompt.APPROVAL_ADVICE}); {problem}"
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot deploy {draft.plan.name}: {problem}")
 
 
 def confirm_data_location(draft: DeployDraft, *, is_yes: bool, advice: str) -> None:

@@ -41,7 +41,7 @@ def plan_failover(
 def _describe_voters(opened: Fleet, site: str, names: tuple[str, ...]) -> str:
     """Describe a site's new voters, with advice if the set is not ideal."""
     devices = len(voters.site_members(opened.ledger, site))
-    summary = f"{', '.join(names)} vote at {site} from now on"
+    summary = f"{', '.join(names)} will be the voters of site {site}"
     return "; ".join((summary, *voters.quorum_notes(len(names), devices)[1:]))
 
 

@@ -23,6 +23,10 @@ DEVICE_EVENT_KINDS = frozenset(
     {"silent", "heard", "dead", "alive", "leaving", "takeover", "placed", "started"}
 )
 """Event kinds that describe a device's state."""
+SENTENCE_KINDS = frozenset(
+    {"placed", "takeover", "served", "started", "restarted", "trial", "proved", "bad", "went back"}
+)
+"""Event kinds whose text is clear without the kind before it."""
 
 
 class DecisionStep(Struct, frozen=True, kw_only=True):
@@ -75,11 +79,11 @@ def _rank(row: ReplicaRow) -> tuple[bool, bool, int]:
 def _explain_replica(
     row: ReplicaRow, others: Iterable[ReplicaRow], events: Iterable[Event]
 ) -> Explanation:
-    where = f"on {row.node}" if row.node else "nowhere"
+    state = f"{format_state(row)} on {row.node}" if row.node else "not scheduled"
     is_healthy = row.healthy and row.state in WELL
     return Explanation(
         subject=row.slot,
-        now=f"{format_state(row)} {where}, revision {row.revision}",
+        now=f"{state}, revision {row.revision}",
         waits_for="" if is_healthy else row.reason,
         elsewhere=tuple(_describe_copy(row, other) for other in others),
         steps=_steps(_history(row, sort_chronologically(events))),
@@ -101,15 +105,17 @@ def explain_device(
 ) -> Explanation:
     """Explain what a device runs; ``refusals`` says why other workloads do not."""
     slots = [each.slot for each in replicas if each.node == row.name]
-    runs = f"runs {join_some(slots, 10)}" if slots else "has nothing to run"
+    verb = "last ran" if row.state in {"dead", "offline"} else "runs"
+    runs = f"{verb} {join_some(slots, 10)}" if slots else "has nothing to run"
     state = f"{row.state} ({row.reason})" if row.reason else row.state
+    state = row.reason if row.reason.startswith(row.state) else state
     why = [f"{what}: {text}" for what, text in sorted(refusals.items())]
     relevant = [each for each in sort_chronologically(events) if each.kind in DEVICE_EVENT_KINDS]
     return Explanation(
         subject=row.name,
         now=f"{state}, {runs}",
         waits_for="" if slots else join_some(why, 10, "; ") or "nothing is deployed",
-        steps=_steps(relevant),
+        steps=_steps(relevant, with_slots=True),
     )
 
 
@@ -191,11 +197,12 @@ def observing_devices(events: Iterable[Event]) -> list[str]:
     return sorted({e.node for e in events if e.cause.split(" ")[0] in DEVICE_EVENT_KINDS})
 
 
-def _steps(events: Iterable[Event]) -> tuple[DecisionStep, ...]:
+def _steps(events: Iterable[Event], *, with_slots: bool = False) -> tuple[DecisionStep, ...]:
     """Return events as steps, without repetitions."""
     unique: dict[tuple[str, str], DecisionStep] = {}
     for event in events:
         by, text = event.node if _is_from_device(event) else "hub", _event_text(event)
+        text = f"{event.slot}: {text}" if with_slots and event.slot else text
         unique.pop((by, text), None)
         unique[by, text] = DecisionStep(at=happened_at(event), by=by, text=text)
     steps = tuple(unique.values())
@@ -208,8 +215,9 @@ def _steps(events: Iterable[Event]) -> tuple[DecisionStep, ...]:
 def _event_text(event: Event) -> str:
     """Format an event's kind, peer, text and operator, without repeating any."""
     peer = event.peer if event.peer not in event.text else ""
-    what = f"{event.kind} {peer}".rstrip()
-    if event.text.startswith(what):
+    what = "remote call" if event.kind == "called" else f"{event.kind} {peer}".rstrip()
+    if event.text.startswith(what) or what in SENTENCE_KINDS:
         what = ""
     text = ": ".join(part for part in (what, event.text) if part)
-    return f"{text}, signed by {event.operator}" if event.operator else text
+    is_named = not event.operator or "signed by" in text
+    return text if is_named else f"{text}, signed by {event.operator}"

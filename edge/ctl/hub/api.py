@@ -52,6 +52,7 @@ from edge.errors import ConfigError, RequestError, TrustError, Unreachable, Wire
 from edge.sealing import Signer
 
 OK, NOT_MODIFIED, UNAUTHORISED, NOT_FOUND = 200, 304, 401, 404
+HUB_ERROR_PREFIX = "the hub returned an error: "
 SUCCESS_RESULTS = frozenset({"accepted", "known"})
 SESSION_MARGIN = 30.0  # seconds; a token this close to expiry is not used
 BUNDLE_BUDGET = envelope.BUNDLE_MAX - 1024  # bytes; the rest is the frame
@@ -491,8 +492,9 @@ def _require_ok(reply: HttpReply) -> HttpReply:
         failure = msgspec.json.decode(reply.body, type=Error).error
         reason, problem = failure.reason, failure.problem
     except (msgspec.MsgspecError, RecursionError):
-        reason, problem = "refused", f"the hub answered {reply.status}"
-    raise RequestError(reply.status, reason, f"cannot query the hub: {problem}")
+        reason, problem = "refused", f"HTTP status {reply.status}"
+    prefix = "" if problem.startswith("there is no ") else HUB_ERROR_PREFIX
+    raise RequestError(reply.status, reason, prefix + problem)
 
 
 def _too_old(what: str) -> ConfigError:

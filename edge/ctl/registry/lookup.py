@@ -289,8 +289,8 @@ def explain_registry_error(reference: Reference, error: EdgeError) -> EdgeError:
             advice = f"to allow plain HTTP, run `{login} --plain-http`"
             return RegistryAccessError(image, f"{error}; {advice}")
         case Unreachable():
-            problem = f"cannot reach registry {registry}: {error}; is it up?"
-            return TemporaryError(problem)
+            detail = re.sub(r"^cannot reach https?://" + re.escape(f"{registry}: "), "", str(error))
+            return TemporaryError(f"cannot reach registry {registry}: {detail}; is it up?")
     return error
 
 

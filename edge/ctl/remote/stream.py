@@ -12,7 +12,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Self
 
-from edge.ctl.hub.api import HubClient
+from edge.ctl.hub.api import HUB_ERROR_PREFIX, HubClient
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import EdgeError, RequestError, WireError
 from edge.remote import channel, frames
@@ -202,6 +202,6 @@ class CallStream:
 def _call_error(node: str, error: RequestError) -> EdgeError:
     """Translate the hub's rejection of a frame into the error for the call."""
     if error.reason in {"not-connected", "no-call"}:
-        problem = str(error).removeprefix("cannot query the hub: ")
+        problem = str(error).removeprefix(HUB_ERROR_PREFIX)
         return CommandExit(ExitCode.UNREACHABLE, f"cannot connect to {node}: {problem}")
     return error

@@ -165,7 +165,7 @@ def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
 
 
 def format_volume_size(row: VolumeRow) -> str:
-    text = "not counted" if row.size is None else units.exact_size(row.size)
+    text = "unknown" if row.size is None else units.exact_size(row.size)
     return f"{text}B" if text.isdecimal() else text
 
 

@@ -44,8 +44,8 @@ def describe_drain(
         subject = f"{row.deployment}/{row.replica} on {row.node}"
         stored = join_some(data.get(row.slot, ()))
         if row.slot in staying:
-            why = f"its data is in {stored}" if stored else "a co-located replica has data"
-            notes.append(f"{subject} stays there: {why}")
+            why = f"it has data in volume {stored}" if stored else "a co-located replica has data"
+            notes.append(f"{row.deployment}/{row.replica} stays on {row.node}: {why}")
             continue
         notes.append(f"{subject} {_drain_behaviour(row, deployments)}")
         if stored:

@@ -15,7 +15,7 @@ from edge.ctl.hub.rollout_views import RolloutView, UnitView
 from edge.names import Slot, replica_of
 
 ROLLED_BACK_PHASES = frozenset({"failed", "aborted"})
-DEFAULT_FAILURE_REASON = "a device failed"
+DEFAULT_FAILURE_REASON = "a replica failed"
 
 
 class RolloutInProgress(msgspec.Struct, frozen=True, kw_only=True):

@@ -184,17 +184,20 @@ def _phase(rollout: RolloutView) -> str:
         return f"rolling back to revision {rollout.fallback}"
     if rollout.phase == "failed" and not rollout.fallback:
         return "failed"
+    if rollout.phase == "done" and not all(each.node for each in rollout.units):
+        return "has unscheduled replicas"
     return PHASE_LABELS.get(rollout.phase, rollout.phase)
 
 
 def _wave(rollout: RolloutView, number: int) -> str:
-    counts = Counter(_replica_state(rollout, each) for each in rollout.units if each.wave == number)
+    members = (each for each in rollout.units if each.wave == number)
+    counts = Counter(_replica_state(rollout, e) if e.node else "unscheduled" for e in members)
     wave, verified = f"wave {number} of {rollout.waves}", f"{counts['proved']} of {counts.total()}"
     if not counts:
         return f"{wave}: empty"
     line = f"{wave}: {verified} verified" if rollout.strategy else f"{verified} healthy"
-    extras = (f"{counts[key]} {key}" for key in ("failed", "updating", "offline") if counts[key])
-    return ", ".join((line, *extras))
+    shown = ("failed", "updating", "offline", "unscheduled")
+    return ", ".join((line, *(f"{counts[key]} {key}" for key in shown if counts[key])))
 
 
 def _replica_state(rollout: RolloutView, unit: UnitView) -> str:
@@ -217,7 +220,8 @@ def _format_replica(rollout: RolloutView, unit: UnitView) -> str:
     at = f"revision {unit.version}" if unit.version else "no revision"
     match _replica_state(rollout, unit):
         case "failed":
-            return f"{_label(unit)}: failed{why}, at {at}"
+            now = f"; now at {at}" if unit.version not in {0, rollout.version} else ""
+            return f"{_label(unit)}: revision {rollout.version} failed{why}{now}"
         case "offline":
             gets = f"; updates to {unit.wanted} on reconnecting"
             is_behind = unit.wanted not in {0, unit.version}

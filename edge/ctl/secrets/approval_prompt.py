@@ -20,7 +20,7 @@ from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
 from edge.documents import Node
 from edge.text_utils import join_some
 
-APPROVAL_ADVICE = "if they are yours, add --yes, or run `edgectl node approve` for each"
+APPROVAL_ADVICE = "if the devices are yours, add --yes, or run `edgectl node approve` for each"
 
 
 def make_approval_prompt(rows: Iterable[NodeRow], *, is_yes: bool) -> ApprovalPrompt:
@@ -74,11 +74,11 @@ def _require_approval(
         seen, now = opened.store.first_seen, opened.now()
         if why := approval.bulk_rejection_reason(device, opened.ledger, seen, now):
             advice = f"if it is yours, run `edgectl node approve {device.name}`"
-            raise CommandExit(ExitCode.FAILURE, f"cannot label {device.name}: {why}; {advice}")
+            raise CommandExit(ExitCode.FAILURE, f"cannot use {device.name}: {why}; {advice}")
     ask = make_approval_prompt(rows.nodes, is_yes=is_yes)
     if devices and not ask(devices):
         names = join_some(device.name for device in devices)
-        problem = f"cannot label {names}: not approved yet"
+        problem = f"cannot use {names}: not approved yet"
         raise CommandExit(ExitCode.FAILURE, f"{problem}; {APPROVAL_ADVICE}")
 
 

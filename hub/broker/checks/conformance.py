@@ -166,7 +166,7 @@ class CheckSuite(Struct, kw_only=True):
         topic = topics.event(self.fleet, PROBE_A)
         will = LastWill(topic=topic, payload=self._token(), retain=False)
         async with self._connect(PROBE_A, index=-1, will=will) as client:
-            client.connection.end("cannot stay connected: closed to test the last will")
+            client.connection.end("closed to test the last will")
         return bool(await self.inbox.count(will.payload)), ""
 
     async def _retained(self) -> CheckOutcome:

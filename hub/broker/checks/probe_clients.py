@@ -83,4 +83,4 @@ async def connect_probe(
         yield ProbeClient(connection, inbox)
         await connection.disconnect(with_will=False)
     finally:
-        connection.end("cannot stay connected: closed by the hub")
+        connection.end("closed by the hub")

@@ -194,7 +194,7 @@ def test_extracts_the_quoted_command_as_advice():
 def test_reports_an_unscheduled_replica_without_a_device():
     (result,) = issues(replicas=(replica(node="", state="waiting"),))
     assert " on " not in result.text
-    assert "excludes these devices" in result.advice
+    assert "add a suitable device" in result.advice
 
 
 def test_uses_the_command_in_a_replicas_reason_as_advice():

@@ -142,7 +142,7 @@ async def test_an_acknowledgement_postpones_the_ping():
     await link.connection.publish("t", b"x", 0, retain=False)
     pinged_at = await until_pinged(link)
     assert pinged_at >= answered_at + 0.99 > connected_at + 1.2
-    assert "cannot stay connected" in await until_ended(link)  # the ping was not answered
+    assert "connection lost" in await until_ended(link)  # the ping was not answered
     link.broker.close()
 
 

@@ -77,7 +77,7 @@ def test_missing_sample_restarts_the_bake_time():
     ("sample", "reason"),
     [
         (UNHEALTHY, "unhealthy: answered 500"),
-        (CRASHED, "failed 2 times: ended with exit code 1"),
+        (CRASHED, "did not stay up in 2 attempts: ended with exit code 1"),
         (replace(CRASHED, failures=1), ""),
         (STARTING, ""),
     ],

@@ -22,7 +22,7 @@ DEFAULT_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
 """Granted to every service: most images start as root, chown their data folder and then
 switch to another user."""
 ALL_CAPABILITIES = "ALL"
-PRIVILEGE_ADVICE = "list what it needs under x-edge: devices, security"
+PRIVILEGE_ADVICE = "list the devices and capabilities it needs under x-edge (devices, security)"
 SECCOMP_OFF = ("seccomp:unconfined", "seccomp=unconfined")
 NO_NEW_PRIVILEGES = "no-new-privileges"
 """A security option that is already the default for every container."""
@@ -98,7 +98,7 @@ def _security(service: ComposeService) -> Iterator[TranslationOutcome]:
     if "read_only" in fields and (is_on := fields["read_only"].as_bool()):
         yield ManifestField(("security", "read_only"), is_on, fields["read_only"])
     if "privileged" in fields and fields["privileged"].as_bool():
-        yield ComposeNotice(f"it will run unprivileged: {PRIVILEGE_ADVICE}", fields["privileged"])
+        yield ComposeNotice(f"privileged is ignored: {PRIVILEGE_ADVICE}", fields["privileged"])
     for each in service.list_field("security_opt"):
         if each.text() in SECCOMP_OFF:
             yield ManifestField(("security", "seccomp"), "unconfined", each)

@@ -155,7 +155,7 @@ def test_reports_an_unreachable_hub_and_makes_the_browser_retry() -> None:
         assert b"&lt;b&gt;" in body
         with pytest.raises(http.client.RemoteDisconnected):
             browser.get("/live/")
-        hub.error = RequestError(404, "not-found", "cannot query the hub: no such page")
+        hub.error = RequestError(404, "not-found", "the hub returned an error: no such page")
         assert browser.get("/nodes/gone")[0] == 404
 
 

@@ -107,7 +107,7 @@ def test_unset_secret_stops_the_workload_unless_it_has_a_rollout():
     plan = plan_in_place(impact_input(OLD, version(2, new), *THREE, missing_secrets=missing), 3)
     assert plan.losses == ("web: stops now, and starts when web/token is set",)
     plan = plan_in_place(impact_input(OLD, next_version(new), *THREE, missing_secrets=missing), 3)
-    assert plan.losses[0].endswith("no downtime")
+    assert plan.losses[0].startswith("web: no downtime")
 
 
 def test_no_waves_without_a_rollback_target():
@@ -121,13 +121,13 @@ def test_no_waves_without_a_rollback_target():
 def test_start_first_has_no_downtime():
     plan = plan_in_place(impact_input(OLD, next_version(web()), *THREE), 3)
     assert {each.order for each in plan.changes} == {"start-first"}
-    assert plan.losses == ("web: start-first, because old and new do not conflict: no downtime",)
+    assert plan.losses == ("web: no downtime (start-first: old and new replicas can run together)",)
 
 
 def test_start_first_reports_the_extra_memory():
     after = next_version(web(resources=Resources(memory=32 * MIB)))
     (message,) = plan_in_place(impact_input(OLD, after, *THREE), 3).losses
-    assert message.endswith("32MiB more memory on its device while both run")
+    assert message.endswith("32MiB more memory on its device during the update")
 
 
 def test_stop_first_estimates_downtime_and_remaining_replicas():
@@ -228,8 +228,8 @@ def test_describes_blue_green_retention_and_peak_memory():
     )
     (message,) = plan.losses
     assert message == (
-        "web: start-first, because both run until promotion: no downtime;"
-        " 64MiB more memory on its device while both run"
+        "web: no downtime (start-first: both run until promotion);"
+        " needs 64MiB more memory on its device during the update"
     )
 
 
@@ -262,7 +262,9 @@ def order(rollout=None, **changes):
 )
 def test_update_order_matches_the_rule_on_devices(changes):
     clash = stops_first(a.workload("web", **changes))
-    expected = ("stop-first", clash) if clash else ("start-first", "old and new do not conflict")
+    expected = (
+        ("stop-first", clash) if clash else ("start-first", "old and new replicas can run together")
+    )
     assert order(**changes) == expected
 
 

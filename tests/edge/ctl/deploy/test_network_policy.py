@@ -30,7 +30,7 @@ def call_lines(before, after, name):
     return [
         line.strip()
         for line in plan_text.format_plan(planned(before, after, name)).splitlines()
-        if line.startswith(("  calls:", "  opens:", "  closes:", "  note:"))
+        if line.startswith(("  network policy:", "  note:"))
     ]
 
 
@@ -42,8 +42,12 @@ def test_deployment_without_services_lists_no_calls():
 
 def test_calls_within_a_deployment_are_listed_as_one_rule():
     shop = fleet(shop={"db": {"serves": SQL}, "web": {}, "till": {}})
-    assert call_lines({}, shop, "shop") == ["opens: all of shop may call db on 5432"]
-    assert call_lines(shop, shop, "shop") == ["calls: all of shop may call db on 5432"]
+    assert call_lines({}, shop, "shop") == [
+        "network policy: all of shop may now connect to db on 5432"
+    ]
+    assert call_lines(shop, shop, "shop") == [
+        "network policy: all of shop may connect to db on 5432"
+    ]
 
 
 def test_calls_of_a_workload_to_itself_are_not_listed():
@@ -54,29 +58,33 @@ def test_ports_open_and_close_individually():
     ports = (Serve(port=53, protocol="udp"), *SQL)
     more = fleet(shop={"db": {"serves": ports}, "web": {}})
     assert call_lines(CLOSED, more, "shop") == [
-        "calls: all of shop may call db on 5432",
-        "opens: all of shop may call db on 53/udp",
+        "network policy: all of shop may connect to db on 5432",
+        "network policy: all of shop may now connect to db on 53/udp",
     ]
     assert call_lines(more, CLOSED, "shop")[-1] == (
-        "closes: all of shop may no longer call db on 53/udp"
+        "network policy: all of shop may no longer connect to db on 53/udp"
     )
 
 
 def test_call_opens_only_once_both_sides_allow_it():
     half = CLOSED | {"shop": OPEN["shop"]}
     assert call_lines(CLOSED, half, "shop") == [
-        "calls: all of shop may call db on 5432",
+        "network policy: all of shop may connect to db on 5432",
         NOT_CALLED,
     ]
-    assert call_lines(half, OPEN, "reports") == ["opens: daily may call shop/db on 5432"]
+    assert call_lines(half, OPEN, "reports") == [
+        "network policy: daily may now connect to shop/db on 5432"
+    ]
     half = CLOSED | {"reports": OPEN["reports"]}
-    assert call_lines(half, OPEN, "shop")[-1] == ("opens: reports/daily may call db on 5432")
+    assert call_lines(half, OPEN, "shop")[-1] == (
+        "network policy: reports/daily may now connect to db on 5432"
+    )
 
 
 def test_lists_callers_that_lose_access():
     after = OPEN | {"shop": CLOSED["shop"]}
     assert call_lines(OPEN, after, "shop")[1:] == [
-        "closes: reports/daily may no longer call db on 5432",
+        "network policy: reports/daily may no longer connect to db on 5432",
         NOT_ACCEPTED,
     ]
 
@@ -113,7 +121,7 @@ def test_rejects_a_new_service_address_conflict():
 
 def test_lists_the_calls_that_a_deletion_breaks():
     assert network_policy.calls_lost_by_delete(OPEN, "shop") == (
-        "closes: reports/daily may no longer call shop/db on 5432",
+        "network policy: reports/daily may no longer connect to shop/db on 5432",
     )
     assert network_policy.calls_lost_by_delete(OPEN, "reports") == ()
     assert network_policy.calls_lost_by_delete(CLOSED, "shop") == ()
@@ -126,7 +134,7 @@ def test_reports_whether_a_function_is_open_to_the_lan():
     opened = fleet(shop={"hook": {"run": POSTED, "ports": ports}})
     advice = 'to the LAN: to open it, add ports = ["8095:8095"] to [workload.hook]'
     assert call_lines({}, closed, "shop") == [
-        "opens: all of shop may call hook on 8095",
+        "network policy: all of shop may now connect to hook on 8095",
         f"note: hook is closed {advice}",
     ]
     assert call_lines(old, closed, "shop")[-1] == f"note: hook is no longer open {advice}"

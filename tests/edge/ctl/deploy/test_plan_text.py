@@ -57,7 +57,7 @@ def test_update_prints_fields_then_replicas_then_impact():
     ]
     assert lines[6] == ("  ~ changed   web.1                on n1  wave 1, start-first")
     assert lines[7].startswith("  rollout: canary, at most 1 unavailable")
-    assert lines[-1].startswith("  downtime: web: start-first")
+    assert lines[-1].startswith("  downtime: web: no downtime (start-first")
 
 
 def test_prints_the_download_size_of_a_replica():

@@ -111,8 +111,8 @@ def test_prints_only_changed_calls(capsys):
     closed = ("a/b may not call web/web",)
     submission.confirm(draft(calls=calls, call_notes=closed), is_yes=True)
     assert capsys.readouterr().err.splitlines() == [
-        "opens: all of shop may call web on 81",
-        "closes: all of shop may no longer call web on 82",
+        "network policy: all of shop may now connect to web on 81",
+        "network policy: all of shop may no longer connect to web on 82",
         "note: a/b may not call web/web",
     ]
 

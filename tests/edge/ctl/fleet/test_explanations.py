@@ -53,10 +53,10 @@ def test_history_has_the_deploy_placement_failure_and_takeover():
     assert explanation.waits_for == ""
     assert [(each.by, each.text) for each in explanation.steps] == [
         ("hub", "accepted: event 2, signed by ada"),
-        ("hub", "placed: event 3"),
+        ("hub", "event 3"),
         ("n2", "dead n1: event 5"),
         ("n2", "takeover n1: event 6"),
-        ("n2", "served: event 7"),
+        ("n2", "event 7"),
     ]
 
 
@@ -89,7 +89,7 @@ def test_explains_a_moving_replica_once():
 def test_unhealthy_replica_shows_what_it_waits_for():
     row = replica(node="", state="waiting", healthy=False, reason="needs label gpu=1")
     (explanation,) = explanations.explain_replicas([row], ())
-    assert explanation.now == "waiting nowhere, revision 3"
+    assert explanation.now == "not scheduled, revision 3"
     assert explanation.waits_for == "needs label gpu=1"
 
 
@@ -98,7 +98,7 @@ def test_merges_repeated_events_into_one_step():
     again = [event(n, "unhealthy", slot=SLOT, node="n2", text="no") for n in range(99)]
     events = [event(0, "placed", slot=SLOT), *again]
     (explanation,) = explanations.explain_replicas([replica()], events)
-    assert [each.text for each in explanation.steps] == ["placed: event 0", "unhealthy: no"]
+    assert [each.text for each in explanation.steps] == ["event 0", "unhealthy: no"]
 
 
 def test_long_history_keeps_its_start_and_end():

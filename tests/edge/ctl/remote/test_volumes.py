@@ -37,7 +37,7 @@ def test_reports_devices_that_could_not_list_their_volumes():
     assert listing.unheard["n2"] == "it is offline"
     assert listing.unheard["n3"] == "this device's edge-node is too old"
     assert "cannot parse" in listing.unheard["n4"]
-    assert "not counted" in volumes.format_volumes(listing)
+    assert "unknown" in volumes.format_volumes(listing)
 
 
 @pytest.mark.parametrize(

@@ -82,7 +82,7 @@ def test_waits_until_the_hub_has_placed_all_replicas():
 def test_device_that_cannot_run_it_fails_the_deploy():
     bad = row(2, state="failed", healthy=False, reason="no image for arm")
     assert classify(status(row(1), bad)) == RolloutFailed(
-        problem="cannot deploy revision 2 of web: a device failed (web.2 on n2: no image for arm)"
+        problem="cannot deploy revision 2 of web: a replica failed (web.2 on n2: no image for arm)"
     )
     assert log_lines(row(1), bad)[0] == "web: revision 2 failed"
 

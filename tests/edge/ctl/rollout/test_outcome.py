@@ -68,7 +68,7 @@ def test_failure_without_a_reason_gets_a_default():
     """An older hub may not send one."""
     verdict = outcome.classify_rollout(rollout_view(bad(1, reason=""), phase="failed"), 2)
     assert isinstance(verdict, RolloutFailed)
-    assert "a device failed (web.1 on n1);" in verdict.problem
+    assert "a replica failed (web.1 on n1);" in verdict.problem
 
 
 def test_abort_is_a_failure():

@@ -105,7 +105,7 @@ def test_lists_failures_first_and_omits_verified_and_waiting_replicas():
         unit(7, online=False),
     )
     assert rollout_text.format_replicas(rollout) == (
-        "web.1 on n1: failed (exit code 1), at revision 1",
+        "web.1 on n1: revision 2 failed (exit code 1); now at revision 1",
         "web.2 on n2: healthy, in bake time",
         "web.6 on n6: pending",
         "web.4 on n4: offline at revision 1; updates to 2 on reconnecting",
@@ -116,7 +116,7 @@ def test_lists_failures_first_and_omits_verified_and_waiting_replicas():
 def test_shows_replicas_that_are_rolling_back():
     rollout = rollout_view(bad(1), proved(2, wanted=1), unit(3), phase="going-back")
     assert rollout_text.format_replicas(rollout) == (
-        "web.1 on n1: failed (exit code 1), at revision 1",
+        "web.1 on n1: revision 2 failed (exit code 1); now at revision 1",
         "web.2 on n2: rolling back to revision 1",
     )
 
