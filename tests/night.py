@@ -72,6 +72,11 @@ PARTS = {
         "one hub: crashes, restores, moves and external brokers",
         integration("moved_hub hub hub_address hub_restores external_brokers"),
     ),
+    "runtime": Part(
+        10,
+        "container hardening, secret files and mDNS",
+        integration("hardening secret_files peers"),
+    ),
     "hubs": Part(20, "leader election among several hubs", integration("hubs_lab")),
     "operator": Part(
         10,

@@ -187,6 +187,7 @@ def test_keyboard_skips_the_menu_and_opens_the_search(fleet, visitor):
     expect(page.locator("#found")).to_have_text(re.compile("^1 of "))
 
 
+@pytest.mark.long
 def test_pages_work_without_javascript(fleet, visitor):
     page = visitor.look("/", java_script_enabled=False)
     page.get_by_role("searchbox").fill(NEW_DEVICE)

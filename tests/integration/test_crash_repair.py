@@ -78,6 +78,7 @@ async def test_restart_policy_does_not_undo_a_stop(device, web):
     assert not (await device.one(replica(web))).is_running
 
 
+@pytest.mark.long
 async def test_recreates_a_container_whose_conmon_died(device, web):
     """Podman would report it as running forever."""
     wanted = replica(web, command=SLEEP)
@@ -92,6 +93,7 @@ async def test_recreates_a_container_whose_conmon_died(device, web):
     assert fresh.id != lost.id
 
 
+@pytest.mark.long
 async def test_recovers_a_paused_container(device, web):
     wanted = replica(web, command=SLEEP)
     paused = await device.running(wanted)

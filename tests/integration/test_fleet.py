@@ -330,6 +330,7 @@ def test_telemetry_is_plain_json_for_dashboards(fleet):
     assert shown.count("online") == 3
 
 
+@pytest.mark.long
 def test_home_assistant_finds_every_device(fleet):
     """It uses the issued certificate and the advertised topics."""
     files = fleet.folder / "home"
@@ -383,6 +384,7 @@ def test_a_restarted_daemon_adopts_its_containers(fleet):
     assert again == started
 
 
+@pytest.mark.long
 def test_fleet_recovers_from_a_wiped_broker_without_restarts(fleet):
     before = [fleet.containers(node, "web") for node in NODES]
     database = next(fleet.machine("hub").rglob("mosquitto.db"), None)

@@ -53,6 +53,7 @@ async def test_kernel_enforces_resource_limits(device, web):
     assert cgroup_value(pid, "cpu", "cpu.cfs_quota_us", "cpu.max").split()[0] == "25000"
 
 
+@pytest.mark.long
 async def test_recreates_a_container_over_its_storage_limit(device, web):
     """Named volumes are neither counted nor removed."""
     words = "head -c 3m /dev/zero | tee /files/kept > /var/log; exec sleep 1000"
@@ -79,6 +80,7 @@ async def test_recreates_a_container_over_its_storage_limit(device, web):
     assert (await device.running(wanted)).id != first.id
 
 
+@pytest.mark.long
 async def test_process_limit_applies_by_default(device, web):
     pid = (await device.running(replica(web))).pid
     assert cgroup_value(pid, "pids", "pids.max", "pids.max") == "256"
@@ -122,6 +124,7 @@ async def test_the_host_network_is_used_only_when_asked(device, web):
     assert inside == device_net
 
 
+@pytest.mark.long
 async def test_a_container_without_a_network_has_none(device, web):
     """Only the loopback interface is there."""
     container = await device.running(replica(web, network="none", command=SLEEP))
@@ -130,6 +133,7 @@ async def test_a_container_without_a_network_has_none(device, web):
     assert await device.runtime.address(container.id) == ""
 
 
+@pytest.mark.long
 async def test_a_read_only_root_is_read_only(device, web):
     """A hardening that a manifest may add; memory that is shared is no file of it."""
     wanted = replica(web, security=Security(read_only=True), command=SLEEP)
@@ -153,6 +157,7 @@ async def test_volumes_outlive_their_containers(device, web, tmp_path):
     assert "tutti-web_files" in device.box.podman("volume", "ls", "-q")
 
 
+@pytest.mark.long
 async def test_logs_are_bounded(device, web):
     """A chatty workload must not fill the disk."""
     script = "head -c 4000000 /dev/zero | tr '\\0' x | fold -w 80; sleep 1000"
@@ -162,6 +167,7 @@ async def test_logs_are_bounded(device, web):
     assert 0 < Path(path.strip()).stat().st_size <= 1.1 * log_config.DEFAULT_LOG.size
 
 
+@pytest.mark.long
 async def test_applies_tmpfs_shm_ulimits_groups_and_hostname(device, web):
     container = await device.running(
         replica(

@@ -101,6 +101,7 @@ async def test_devices_are_notified_before_a_deploy_is_signed(hub):
             continue
 
 
+@pytest.mark.long
 async def test_secret_reaches_its_device_before_the_assignment(hub):
     certificate = hub.enrol(N1)
     hub.accept(builders.node(N1, issued_at=time.time()))
@@ -121,6 +122,7 @@ async def test_secret_reaches_its_device_before_the_assignment(hub):
         assert (await device.assigned()).replicas[0].slot == "web/web.1"
 
 
+@pytest.mark.long
 async def test_a_revoked_device_is_cut_off(hub):
     """It is disconnected and cannot return; other devices are unaffected."""
     first, second = hub.enrol(N1), hub.enrol(N2)
@@ -315,6 +317,7 @@ async def test_works_with_an_external_broker(external_hub):
             await neighbour.report()
 
 
+@pytest.mark.long
 def test_sigterm_ends_long_polls_and_exits_promptly(hub):
     path = "/v1/events?after=1000000&wait=60"
     waiting = threading.Thread(target=lambda: hub.ask("GET", path))

@@ -172,6 +172,7 @@ def test_finds_a_device_on_an_ipv6_only_lan():
             ip("-n", namespace, "address", "add", f"{address}/24", "dev", "eth0")
 
 
+@pytest.mark.long
 def test_finds_a_device_that_starts_later():
     with mdns_browser(ONE, FIRST) as one:
         one.ask(SECOND)
@@ -180,6 +181,7 @@ def test_finds_a_device_that_starts_later():
             assert one.next(20) == SECOND_AT
 
 
+@pytest.mark.long
 def test_forged_answers_use_bounded_memory_and_output():
     """Foreign TXT, our own name, goodbyes, years of TTL: 48,000 records a minute."""
     lie = ["nsenter", f"--net=/run/netns/{OTHER}", sys.executable, "-c", FORGER]
@@ -202,6 +204,7 @@ def test_forged_answers_use_bounded_memory_and_output():
         liar.wait()
 
 
+@pytest.mark.long
 def test_waits_for_the_network_to_come_up():
     ip("-n", ONE, "link", "set", "eth0", "down")
     try:

@@ -45,6 +45,7 @@ async def test_a_new_value_reaches_the_running_container(device, web):
     assert after.process_key == before.process_key
 
 
+@pytest.mark.long
 async def test_a_container_cannot_write_its_secrets(device, web):
     """Root inside included."""
     container = await device.running(with_secrets(web, {"token": "/run/secrets/token"}))
@@ -88,6 +89,7 @@ async def test_secret_variable_reaches_only_the_program_and_its_probe(device, bo
     assert await Prober(device.runtime).probe(container, asked) == ""
 
 
+@pytest.mark.long
 async def test_changed_secret_variable_recreates_the_container(device, web):
     """A program reads its variables once."""
     before = await device.running(with_secrets(web, {"token": "$TOKEN"}))
@@ -125,6 +127,7 @@ async def power_cut(device: Device, container: Container) -> None:
     device.history = {}
 
 
+@pytest.mark.long
 async def test_variables_work_in_an_image_without_a_shell(device, shell_less):
     """For the program and its health check, as any user, also after a power cut."""
     value = VALUES["token"] + b" $HOME `x` \\n \xff\n  second line"
@@ -152,6 +155,7 @@ async def test_variables_work_in_an_image_without_a_shell(device, shell_less):
     assert len(device.box.podman("ps", "-aq").split()) == 1
 
 
+@pytest.mark.long
 async def test_variables_with_dots_survive_beside_secret_ones(device, box):
     """Debian's /bin/sh drops them, and Elasticsearch is configured by them."""
     archive = box.folder / "dash.tar"
@@ -199,6 +203,7 @@ async def test_a_secret_file_does_not_hide_its_folder(device, web):
     )
 
 
+@pytest.mark.long
 async def test_readable_secrets_are_read_like_plain_files(device, web):
     """Any user can read them; other secrets stay private to the image's user."""
     secrets = {
@@ -224,6 +229,7 @@ async def test_readable_secrets_are_read_like_plain_files(device, web):
         device.box.podman(*as_user, "/etc/token")
 
 
+@pytest.mark.long
 async def test_a_folder_that_hides_nothing_is_rotated_atomically(device, web):
     """A program that has the old file open reads the old value to its end."""
     secrets = {"token": "/keys/token"}
@@ -240,6 +246,7 @@ async def test_removing_a_replica_removes_its_secrets(device, web):
     assert list(device.vault.root.iterdir()) == []
 
 
+@pytest.mark.long
 async def test_secrets_of_an_unknown_user_are_refused(device, web):
     workload = Workload(name="web", image=web, user="nobody-here", command=SLEEP)
     wanted = a_replica(workload=workload)
