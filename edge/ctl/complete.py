@@ -16,7 +16,7 @@ from edge.lab import layout, state
 
 
 def matching_names(kind: str, ctx: click.Context, prefix: str) -> list[str]:
-    """Return the names of a kind that begin with what was typed."""
+    """Return the cached names of one kind (such as devices) that start with ``prefix``."""
     try:
         return sorted(name for name in NAME_SOURCES[kind](ctx) if name.startswith(prefix))
     except EdgeError:

@@ -109,11 +109,11 @@ def _hubs(fleet: DoctorInput) -> Iterator[Finding]:
 
 def _recovery(fleet: DoctorInput) -> Iterator[Finding]:
     if fleet.hub_asks_for:
-        text = f"paused while it recovers {fleet.hub_asks_for} from the devices"
+        text = f"the hub is paused while it recovers {fleet.hub_asks_for} from the devices"
         advice = "wait a minute; then redeploy what `edgectl events` reports as lost"
         yield warning("hub", text, advice)
     if not fleet.are_hub_keys_backed_up:
-        text = "its keys are not backed up: if its disk fails, devices must re-enrol"
+        text = "the hub's keys are not backed up: if its disk fails, devices must re-enrol"
         advice = "edgectl hub adopt URL --fingerprint F, as shown by edge-hub status"
         yield warning("hub", text, advice)
 
@@ -149,7 +149,7 @@ def broker_finding(check: BrokerCheck) -> Finding:
 
 def _documents(fleet: DoctorInput) -> Iterator[Finding]:
     advice = (
-        "deploy or set again whatever a removed operator signed; "
+        "redeploy the deployments and set the secrets that a removed operator signed; "
         "after a hub restore, the rest is recovered from the devices"
     )
     for text in fleet.documents[:LISTED_MAX]:
@@ -157,15 +157,15 @@ def _documents(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 STATE_ADVICE = {
-    "offline": "check its power and network; run edge-node status on the device",
-    "dead": "check its power and network; movable replicas have failed over",
-    "partitioned": "check the network between it and its neighbours",
-    "cut from hub": "check its uplink; it keeps running but gets no updates",
-    "relayed": "check its uplink; it keeps running but gets no updates",
+    "offline": "check the device's power and network; run edge-node status on the device",
+    "dead": "check the device's power and network; movable replicas have failed over",
+    "partitioned": "check the network between the device and its neighbours",
+    "cut from hub": "check the device's uplink; it keeps running but gets no updates",
+    "relayed": "check the device's uplink; it keeps running but gets no updates",
     "pending": "edgectl node approve NAME, if you recognise the device",
-    "leaving": "it has handed over its replicas and rejoins when edge-node starts",
-    "drained": "edgectl node uncordon NAME, when it should run replicas again",
-    "cordoned": "edgectl node uncordon NAME, when it should accept new replicas",
+    "leaving": "the device has handed over its replicas and rejoins when edge-node starts",
+    "drained": "edgectl node uncordon NAME, when the device should run replicas again",
+    "cordoned": "edgectl node uncordon NAME, when the device should accept new replicas",
 }
 """Device state that causes a warning → advice."""
 
@@ -226,7 +226,7 @@ def _alerts(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 def _sites(fleet: DoctorInput) -> Iterator[Finding]:
-    """Report sites with more devices than a site plan can hold."""
+    """Report sites with more devices than a site's failover plan can hold."""
     sites: dict[str, list[NodeRow]] = {}
     for row in fleet.nodes:
         if row.state not in {"revoked", "pending"} and row.schema:
@@ -293,7 +293,7 @@ def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
         yield warning("deployments", text, advice)
     if len(refused) > LISTED_MAX:
         names = _list_names(name for name, _ in refused[LISTED_MAX:])
-        text = f"the same applies to {names}"
+        text = f"the next revision of {names} would also be refused"
         yield warning("deployments", text, "edgectl plan FILE shows the reason")
 
 

@@ -1,7 +1,7 @@
-"""Prints a table of hub rows once, or continuously with ``--watch``.
+"""Prints a table of rows from the hub (such as devices) once, or live with ``--watch``.
 
-On a terminal the table is redrawn in place. Otherwise each new or changed row is
-printed, so that the output can be read line by line.
+On a terminal the table is redrawn in place. Otherwise each new or changed row is printed, so that
+the output can be read line by line.
 """
 
 import sys
@@ -26,7 +26,7 @@ WATCH_OPTION = click.option(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Listing(Generic[Row]):
-    """How to fetch rows, and how to format them as data and as a table."""
+    """The callbacks of a list command: fetch its rows, and format them as JSON or a table."""
 
     fetch: FetchRows[Row]
     data: Callable[[Row], Mapping[str, Any]]

@@ -43,7 +43,7 @@ COMMANDS = {
     "secret": (f"{PACKAGE}.secret:secret", "Manage encrypted secrets."),
     "registry": (f"{PACKAGE}.registry:registry", "Manage registry logins and mirrors."),
     "node": (f"{PACKAGE}.node:node", "Approve, label, cordon, drain or revoke devices."),
-    "site": (f"{PACKAGE}.site:site", "Manage a site's voters and DNS."),
+    "site": (f"{PACKAGE}.site:site", "Manage a site's lease quorum and DNS."),
     "dashboard": (f"{PACKAGE}.dashboard:dashboard", "Open the web dashboard."),
     "logs": (f"{PACKAGE}.logs:logs", "Print container logs."),
     "exec": (f"{PACKAGE}.exec:execute", "Run a command in a container."),
@@ -88,7 +88,7 @@ class LazyGroup(click.Group):
     """
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
-        """Return the names as COMMANDS lists them: in the order of typical use."""
+        """Return the command names in the order of typical use, as COMMANDS lists them."""
         return list(COMMANDS)
 
     def resolve_command(
@@ -154,7 +154,7 @@ def main(arguments: list[str] | None = None) -> None:
 
 
 def run(command: Callable[[], object]) -> int:
-    """Return the exit code of a command; print its error as one sentence."""
+    """Run a command and return its exit code; print any error as one sentence."""
     try:
         result = command()
     except click.ClickException as error:
@@ -185,7 +185,7 @@ def _report_interrupt(error: BaseException) -> int:
 
 
 NO_TERMINAL_ERROR = "cannot prompt without a terminal: confirm with --yes, see --help"
-HUB_DOWN_HINT = "devices keep running without it; run `edgectl doctor` to diagnose"
+HUB_DOWN_HINT = "devices keep running without the hub; run `edgectl doctor` to diagnose"
 BUG_HINT = "this is a bug in edgectl, set EDGE_DEBUG=1 for a traceback"
 
 

@@ -127,7 +127,7 @@ SELECTOR = SelectorParam()
 
 
 def completer(kind: str) -> Callable[..., list[str]]:
-    """Return click's shell completion callback for names of this kind."""
+    """Return click's shell completion callback for one kind of name, such as ``nodes``."""
 
     def ask(ctx: click.Context, _: click.Parameter, prefix: str) -> list[str]:
         from edge.ctl import complete

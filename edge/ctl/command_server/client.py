@@ -1,7 +1,7 @@
-"""Sends a command to the command server.
+"""Sends a command to the command server, a preloaded `edgectl` that starts faster.
 
-Every command pays for this module's imports. Until the server has taken over, it
-imports only what Python has loaded anyway.
+Every command pays for this module's imports. Until the server has taken over, the module imports
+only what Python has loaded anyway.
 """
 
 import _socket
@@ -27,7 +27,10 @@ SIGNAL_EXIT_BASE = 128
 
 
 def process_fingerprint() -> str:
-    """Describe the process attributes that are fixed at startup, for comparison."""
+    """Describe this process's attributes that are fixed at startup, such as its namespaces.
+
+    The command server runs a command only if its own description is the same.
+    """
     variables = os.environ.items()
     with open("/proc/self/limits", "rb") as file:  # noqa: PTH123 - see below
         limits = file.read()
@@ -47,7 +50,7 @@ def process_fingerprint() -> str:
 
 
 def socket_path() -> str:
-    """Return the command server's socket for this user and this home."""
+    """Return the command server's socket path for this user and edgectl home folder."""
     getenv = os.environ.get
     config = getenv("XDG_CONFIG_HOME") or f"{getenv('HOME')}/.config"
     folder = getenv("EDGE_HOME") or f"{getenv('XDG_RUNTIME_DIR') or config}/tutti"

@@ -43,7 +43,7 @@ STREAMS = 3
 
 
 class CommandRequest(Struct, frozen=True, kw_only=True):
-    """A command line with the context that it was typed in."""
+    """A client's command line, with the working directory and environment to run it in."""
 
     fingerprint: str
     """The client's startup attributes (`client.process_fingerprint`)."""
@@ -55,7 +55,7 @@ class CommandRequest(Struct, frozen=True, kw_only=True):
 
 
 def start() -> None:
-    """Start the command server, which runs while the agent holds a key."""
+    """Start the command server, which runs while the key agent holds an unlocked key."""
     address = Path(client.socket_path())
     if not agent.is_listening(address):
         with suppress(ConfigError):  # unlocking the key has succeeded anyway
@@ -63,7 +63,7 @@ def start() -> None:
 
 
 def stop() -> None:
-    """Wait for the agent to exit, then wake the server so that it exits too."""
+    """Wait for the key agent to exit, then wake the command server so that it exits too."""
     until = time.monotonic() + EXIT_TIMEOUT
     while agent.socket_path().exists() and time.monotonic() < until:
         time.sleep(EXIT_POLL)
@@ -182,7 +182,7 @@ def wait_for_child(peer: socket.socket, child: int) -> int:
 
 
 def _run_command(request: CommandRequest, descriptors: list[int]) -> None:
-    """Take on the client's context and run the command; never return."""
+    """Take over the client's streams, directory and environment; run the command and exit."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     for number, descriptor in enumerate(descriptors[:STREAMS]):

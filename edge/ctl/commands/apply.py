@@ -1,4 +1,4 @@
-"""`edgectl apply`, `pin` and `show`: apply, pin and export folders of manifests."""
+"""`edgectl apply`, `pin` and `show`: deploy a folder, pin image digests, print a manifest."""
 
 import shlex
 from pathlib import Path
@@ -21,7 +21,7 @@ from edge.errors import ConfigError
 @click.command()
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @click.option("--prune", is_flag=True, help="Delete deployments not in FOLDER.")
-@click.option("--adopt", is_flag=True, help="Take over another set's deployments.")
+@click.option("--adopt", is_flag=True, help="Take over deployments of another manifest set.")
 @click.option("--timeout", type=DURATION, help="How long to watch each deployment.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option(
@@ -42,9 +42,9 @@ def apply(  # noqa: PLR0913 - one parameter for each option
 ) -> None:
     """Deploy every changed manifest in FOLDER, and watch the rollouts.
 
-    All files are validated before anything is signed. A fleet.toml in FOLDER sets
-    device labels and site voters. With --prune, deployments of the same set that are no
-    longer in FOLDER are deleted.
+    All files are validated before anything is signed. A fleet.toml in FOLDER sets device labels and
+    each site's voters (the quorum for leases). With --prune, deployments that were applied from
+    this folder's set of manifests but are no longer in FOLDER are deleted.
     """
     manifest_folder = read_folder(folder)
     with errors_exit_with_1(exit_code=exit_code), open_fleet(opts.context) as fleet:

@@ -27,7 +27,7 @@ OMITTED_HUB_FIELDS = ("ca", "box")
 
 
 class BundleFile(Struct, frozen=True, kw_only=True):
-    """A file in the bundle: its name, its description and how to collect it."""
+    """A file in the support bundle: its name, its description and how to collect it."""
 
     name: str
     description: str
@@ -72,7 +72,7 @@ def support(opts: GlobalOptions, path: Path | None, nodes: tuple[str, ...]) -> N
 
 
 def _local_files(fleet: Fleet, opts: GlobalOptions) -> Iterator[BundleFile]:
-    """Yield the files that do not need the hub."""
+    """Yield the support bundle's files that can be collected without the hub."""
     machine = {
         "edgectl": __version__,
         "python": sys.version,
@@ -90,7 +90,7 @@ def _local_files(fleet: Fleet, opts: GlobalOptions) -> Iterator[BundleFile]:
 
 
 def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
-    """Yield the files from the hub, and from devices through the hub."""
+    """Yield the support bundle's files that come from the hub and from the devices."""
 
     def hub_info() -> object:
         info = msgspec.to_builtins(fleet.hub.info())
@@ -136,9 +136,9 @@ def _collect_data(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, object]]
 
 
 def _render(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
-    """Yield name and text of each file, and last the list of them all.
+    """Yield the name and text of each file in the bundle, then the table of contents.
 
-    A file that could not be collected is listed there with the reason.
+    A file that could not be collected is listed in the table of contents with the reason.
     """
     answers = dict(_collect_data(parts))
     quoted = _manifest_values(answers[DEPLOYMENTS])
@@ -156,12 +156,12 @@ def _render(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
         data = msgspec.to_builtins(answer, str_keys=True)
         allowed = scrub.select(data, bundle_fields.FILES[part.name], quoted)
         yield part.name, f"{tables.to_json(allowed)}\n"
-    lines.append(f"\nFields that may hold a secret or container output read {scrub.REMOVED}.")
+    lines.append(f"\nFields that may hold a secret or container output show {scrub.REMOVED}.")
     yield CONTENTS_FILE, "\n".join(lines)
 
 
 def _manifest_values(deployments: object) -> tuple[str, ...]:
-    """Return the removed values of manifests, which an error message may quote."""
+    """Return the values redacted from manifests, so they can be redacted from messages too."""
     if isinstance(deployments, EdgeError):
         return ()
     data = msgspec.to_builtins(deployments, str_keys=True)

@@ -95,8 +95,8 @@ def remove(name: str, *, yes: bool) -> None:
 def add(name: str, fleet: str, url: str, root: str) -> None:
     """Add a fleet that was created on another machine.
 
-    Only the root fingerprint is trusted. To sign here, create a key with `edgectl key
-    make` and add it with the fleet's root key (`edgectl operator add`).
+    Only the fingerprint of the fleet's root key (--root) is trusted. To sign here, create a key
+    with `edgectl key make` and add it with the fleet's root key (`edgectl operator add`).
     """
     if not names.is_name(fleet):
         raise ConfigError(f"cannot name a fleet {fleet!r}: use {names.NAME_RULE}")
@@ -118,13 +118,13 @@ def add(name: str, fleet: str, url: str, root: str) -> None:
 
 
 def _init_trust_store(folder: Path, added: Context, envelopes: Iterable[bytes]) -> None:
-    """Create the trust store from the chain that the root fingerprint verifies."""
+    """Create the local trust store from the fleet's key lists, verified by the root key."""
     store = trust_store.load(folder, added.fleet, added.anchor)
     for data in envelopes:
         verdict = store.verify_and_record(data, time.time())
         trust_store.require_valid(verdict, f"the trust document of {added.hub}")
     if store.ledger.trust is None:
-        raise ConfigError(f"cannot add the fleet: {added.hub} was not adopted yet")
+        raise ConfigError(f"cannot add the fleet: hub {added.hub} belongs to no fleet yet")
     store.save()
 
 

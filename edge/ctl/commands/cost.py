@@ -67,7 +67,7 @@ def _cells(cost: CostRow | WorkloadCost, measured_for: float) -> tuple[str, ...]
 
 
 def _monthly(size: float, measured_for: float) -> str:
-    """Project a size to a month; "" if the measurement is too short."""
+    """Extrapolate a byte count to a month; "" if it was measured too briefly."""
     if measured_for < PROJECTION_MIN_SECONDS:
         return ""
     return units.format_size(size * MONTH / measured_for)

@@ -55,7 +55,7 @@ def _parse_remote(text: str) -> tuple[str, str] | None:
 
 
 def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[CallStream, str]:
-    """Open the stream of a copy; also return the remote side's name for messages."""
+    """Open the copy's byte stream to the device; also return the remote name for messages."""
     if name.startswith(volumes.PREFIX) and name.count("/") > 1:  # no workload has two
         volume, node = volumes.parse_reference(name)
         if not node:

@@ -1,4 +1,4 @@
-"""`edgectl dashboard`: opens the web dashboard, and manages links to it."""
+"""`edgectl dashboard`: opens the web dashboard, and manages its share links."""
 
 import os
 import webbrowser
@@ -68,7 +68,7 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
 @dashboard.command("links")
 @with_global_options
 def list_links(opts: GlobalOptions) -> None:
-    """List the wall and phone links."""
+    """List the dashboard's share links for wall displays and phones."""
     with open_fleet(opts.context) as fleet:
         links = fleet.hub.links()
     rows = (
@@ -81,14 +81,14 @@ def list_links(opts: GlobalOptions) -> None:
 @click.argument("name")
 @with_global_options
 def revoke(opts: GlobalOptions, name: str) -> None:
-    """Revoke link NAME; anyone using it loses access."""
+    """Revoke dashboard share link NAME; anyone using it loses access."""
     with open_fleet(opts.context) as fleet:
         fleet.hub.revoke_link(name)
     terminal.print_message(f"revoked the link {name}")
 
 
 def _new_link(opts: GlobalOptions, fleet: Fleet, kind: str, name: str, lasts: float) -> None:
-    """Create a link on the hub and print it."""
+    """Create a dashboard share link on the hub and print it."""
     link = fleet.hub.create_link(LinkWish(name=name, shows=VIEW_BY_KIND[kind], lasts=lasts))
     opts.print_result(link, link.url)
     if opts.is_json:

@@ -115,7 +115,7 @@ def _collect(fleet: Fleet) -> DoctorInput:
 
 
 def _alerts(fleet: Fleet) -> tuple[AlertRow, ...]:
-    """Return the hub's open alerts; an older hub has no such endpoint."""
+    """Return the hub's active alerts; an older hub has no such endpoint."""
     try:
         response, _ = fleet.hub.alerts_since("", 0.0)
     except ConfigError:
@@ -142,7 +142,7 @@ def _broker_problem(fleet: Fleet) -> str:
     """Return why the broker is unreachable from here, or "" if it answers."""
     url = next((hub.broker for hub in fleet.trust.hubs), "")
     if not url:
-        return "the trust document lists no broker"
+        return "the fleet's signed configuration lists no broker"
     try:
         address = http_client.parse_address(f"https://{url.partition('://')[2]}", port=MQTT_PORT)
         context = tls.client_context(fleet.trust.ca.encode())

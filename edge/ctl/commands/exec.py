@@ -17,7 +17,7 @@ from edge.virtual_machines import CONSOLE_PROGRAM
 
 
 @click.command("exec", context_settings={"allow_interspersed_args": False})
-@click.option("--stdin", "-i", "has_input", is_flag=True, help="Pass stdin to it.")
+@click.option("--stdin", "-i", "has_input", is_flag=True, help="Pass stdin to the command.")
 @click.option("--tty", "-t", "has_terminal", is_flag=True, help="Allocate a terminal.")
 @click.argument("workload", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.argument("command", nargs=-1, metavar="-- COMMAND…")

@@ -29,7 +29,7 @@ def fleet() -> None:
     default=trust_chain.OPERATOR_LIFETIME,
     help="Lifetime of the operator's key (default: 365d).",
 )
-@click.option("--hub", help="Also adopt the hub at this URL.")
+@click.option("--hub", help="Also add the hub at this URL to the fleet.")
 @click.option("--fingerprint", help="The hub's fingerprint, from its installation.")
 @click.option("--site", type=NAME, help="Also print a join command for this site.")
 @click.option(
@@ -107,7 +107,7 @@ def _adopt_and_invite(
 @fleet.command()
 @with_global_options
 def show(opts: GlobalOptions) -> None:
-    """Show the fleet's root fingerprint and its hub."""
+    """Show the fingerprint of the fleet's root key, and the fleet's hub."""
     with open_fleet(opts.context) as fleet:
         trust = fleet.trust
         row = {
@@ -131,7 +131,7 @@ def trust() -> None:
 @trust.command("show")
 @with_global_options
 def show_trust(opts: GlobalOptions) -> None:
-    """Show the newest trust document on this machine."""
+    """Show the fleet's signed list of operator and hub keys, as last seen on this machine."""
     with open_fleet(opts.context) as fleet:
         document = fleet.trust
     row = {

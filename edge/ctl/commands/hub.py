@@ -1,4 +1,4 @@
-"""`edgectl hub`: adopts a hub into the fleet, or restores a lost one."""
+"""`edgectl hub`: adds (adopts) a hub to the fleet, or restores a lost hub."""
 
 import re
 import time
@@ -33,7 +33,7 @@ FINGERPRINT_PATTERN = re.compile(rf"({BYTE}(?::?{BYTE}){{31}})(?::(.{{1,128}}))?
 
 
 class _Adoption(Struct, frozen=True, kw_only=True):
-    """A hub and what is needed to adopt it."""
+    """A hub, with what is needed to add it to the fleet."""
 
     info: HubWord
     site: HubSite
@@ -45,7 +45,7 @@ fingerprint_option = click.option(
     "--fingerprint",
     required=True,
     metavar="FINGERPRINT[:CODE]",
-    help="As printed by `edge-hub init`.",
+    help="The hub's fingerprint, printed by `edge-hub init`.",
 )
 
 
@@ -115,15 +115,15 @@ def restore(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | No
         _await_start(fleet, addr)
         _save_hub_address(fleet, addr)
     terminal.print_message(f"restored the hub at {site.url}; devices upload the lost state")
-    terminal.print_message("watch it with: edgectl events --follow")
+    terminal.print_message("watch the recovery with: edgectl events --follow")
     _show(opts, site, fleet.trust.version)
 
 
 def _lost_keys(fleet: Fleet, root_key: Path | None) -> HubKeys:
-    """Decrypt the keys of the most recently adopted hub."""
+    """Decrypt the backed-up keys of the fleet's latest hub with the fleet's root key."""
     keys = hubkeys.unseal(fleet.trust.ca, fleet.root_key(root_key))
     if keys is None or all(each.key != keys.public for each in fleet.trust.hubs):
-        problem = "cannot restore the hub: its keys are not in the trust document"
+        problem = "cannot restore the hub: the fleet has no backup of the hub's keys"
         advice = "restore its backup, or adopt a new hub and let the devices join again"
         raise ConfigError(f"{problem}; {advice}")
     return keys
@@ -131,13 +131,13 @@ def _lost_keys(fleet: Fleet, root_key: Path | None) -> HubKeys:
 
 def _refuse_adopted(info: HubWord, addr: http_client.ServerAddress) -> None:
     if info.adopted:
-        problem = f"cannot restore the hub at {addr}: this one is adopted already"
-        advice = "move its folder aside and make a new one with `edge-hub init`"
+        problem = f"cannot restore the hub at {addr}: it already belongs to a fleet"
+        advice = "move the hub's state folder aside and create a new hub with `edge-hub init`"
         raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; {advice}")
 
 
 def _sign_move(fleet: Fleet, site: HubSite, root_key: Path | None) -> tuple[bytes, ...]:
-    """Return a signed trust document if the hub's address has changed."""
+    """Sign a new version of the fleet's trusted-key list if the hub's address has changed."""
     if fleet.trust.hubs == (site,):
         return ()
     version = fleet.store.next_version("trust")
@@ -172,7 +172,7 @@ def _show(opts: GlobalOptions, site: HubSite, version: int) -> None:
 
 
 def parse_fingerprint(text: str) -> tuple[str, str]:
-    """Return (fingerprint, one-time code); the code may be ""."""
+    """Split ``--fingerprint`` into the hub's fingerprint and its one-time code (or "")."""
     match = FINGERPRINT_PATTERN.fullmatch(text.strip())
     if match is None:
         problem = "cannot read the fingerprint: it is 64 hexadecimal digits"
@@ -195,9 +195,9 @@ def _check(info: HubWord, addr: http_client.ServerAddress, fleet: str) -> None:
 
 
 def _is_certified(connection: http_client.HubConnection, info: HubWord) -> bool:
-    """Return whether the hub's certificate is valid for this address.
+    """Return whether the hub's TLS certificate is valid for the address that was used.
 
-    A recent hub adds the address to its certificate once the root key has signed it.
+    A recent hub adds an address to its certificate once the fleet's root key has signed it.
     """
     try:
         connection.open()
@@ -212,7 +212,7 @@ def _is_certified(connection: http_client.HubConnection, info: HubWord) -> bool:
 
 
 def _await_certificate(connection: http_client.HubConnection) -> None:
-    """Wait until the hub presents a certificate for the name that root signed."""
+    """Wait until the hub's TLS certificate covers the address signed with the root key."""
     until = time.monotonic() + CERTIFICATE_TIMEOUT
     while True:
         try:
@@ -226,7 +226,7 @@ def _await_certificate(connection: http_client.HubConnection) -> None:
 
 
 def _site(info: HubWord, addr: http_client.ServerAddress) -> HubSite:
-    """Return the hub's entry for the trust document."""
+    """Return the hub's entry for the fleet's signed list of trusted keys."""
     should_probe = signed_address.has_hostname(info.url) and info.url != str(addr)
     is_reachable = should_probe and _answers_at_own_url(info)
     url, broker = signed_address.choose_urls(str(addr), info, is_advertised_ok=is_reachable)
@@ -246,7 +246,7 @@ def _answers_at_own_url(info: HubWord) -> bool:
 
 
 def _adopt(fleet: Fleet, hub: HubClient, adoption: _Adoption) -> None:
-    """Sign and submit a trust document that names the hub, unless nothing changes."""
+    """Add the hub to the fleet's signed list of trusted keys, unless nothing would change."""
     info = adoption.info
     if info.adopted:
         fleet.accept_trust(hub.trust_since(fleet.trust.version))
@@ -267,14 +267,16 @@ def _adopt(fleet: Fleet, hub: HubClient, adoption: _Adoption) -> None:
 
 
 def _back_up_keys(fleet: Fleet, hub: HubClient, root_key: Path | None) -> None:
-    """Store the hub's keys, sealed to root, in the trust document if not yet done."""
+    """Back up the hub's keys once, encrypted for the root key, in the fleet's signed key list."""
     box = hub.info().box
     if not box:
         return
     signer = fleet.root_key(root_key)
     keys = hubkeys.unseal(box, signer)
     if keys is None or keys.public != fleet.trust.hubs[0].key:
-        raise WireError(f"cannot back up the keys of {hub.address}: they do not match")
+        raise WireError(
+            f"cannot back up the keys of {hub.address}: the hub sent keys that do not match"
+        )
     version = fleet.store.next_version("trust")
     document = trust_chain.with_keys(fleet.trust, keys, version, fleet.now())
     sealed = documents.sign(document, signer)

@@ -83,7 +83,7 @@ def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
 @click.option("--ssh-key", type=PATH, help="Enable SSH with this public key.")
 @click.option("--firmware", is_flag=True, help="Include non-free firmware.")
 @RECIPES_OPTION
-@click.option("-o", "--output", type=PATH, required=True, help="Such as x.img[.zst].")
+@click.option("-o", "--output", type=PATH, required=True, help="Output file, such as x.img[.zst].")
 def build(  # noqa: PLR0913 - one parameter for each option
     name: str,
     *,

@@ -46,7 +46,7 @@ def _check(drive: BlockDevice, size: int) -> None:
 
 
 def _confirm(drive: BlockDevice, device: Path, yes_erase: str | None) -> None:
-    """Prompt twice, the second time for the name, unless ``--yes-erase`` gives it."""
+    """Confirm erasing: ask, then have the disk's name typed, unless ``--yes-erase`` gives it."""
     terminal.print_message(drive.title)
     for line in drive.contents or ("no recognised data",):
         terminal.print_message(f"  contains {line}")

@@ -38,7 +38,7 @@ PATH = click.Path(path_type=Path)
 @click.option(
     "--nodes", type=click.IntRange(1, NODES_MAX), default=1, help="Number of devices (default: 1)."
 )
-@click.option("--lab", "lab_name", help="Attach them to this lab (needs root).")
+@click.option("--lab", "lab_name", help="Attach the devices to this lab (needs root).")
 @click.option(
     "--memory",
     type=click.IntRange(256, 65536),

@@ -74,7 +74,7 @@ def disable(opts: GlobalOptions, name: str) -> None:
     if kind == HOME_ASSISTANT:
         # Revoked at once, it would miss the messages that remove its devices.
         advice = f"revoke it with `edgectl mqtt revoke {name}`"
-        terminal.print_message(f"its MQTT certificate is not revoked by this; {advice}")
+        terminal.print_message(f"the integration's MQTT certificate is still valid; {advice}")
 
 
 @integrations.command("list")
@@ -100,10 +100,11 @@ def list_integrations(opts: GlobalOptions) -> None:
 
 
 def _kind(fleet: Fleet, name: str) -> str | None:
-    """Return the kind of an integration, None if there never was one of this name.
+    """Return the kind of the named integration, or None if it never existed.
 
-    The hub's document may be one that this machine refuses: older than the version it
-    saw before a restore, or signed by a removed operator. It can still be disabled.
+    This machine may reject the hub's record of the integration: it may be older than the version
+    seen before a hub restore, or signed by a removed operator. The integration can still be
+    disabled.
     """
     stream = f"integration/{name}"
     known = fleet.ledger.integrations.get(name) or mqtt_certificates.hub_copy(fleet, stream)
@@ -153,4 +154,6 @@ def _print_home_assistant_steps(issued: mqtt_certificates.IssuedCertificate) -> 
     terminal.print_message(f"  client certificate {issued.certificate}, private key {key}")
     terminal.print_message(f"  broker certificate: custom, {authority}")
     expiry = tables.format_time(issued.expires_at)
-    terminal.print_message(f"devices then appear there; the certificate expires {expiry}")
+    terminal.print_message(
+        f"devices then appear in Home Assistant; the certificate expires {expiry}"
+    )

@@ -99,7 +99,7 @@ def down(name: str) -> None:
     """
     others = [each for each in state.list_labs(_home()) if each != name]
     LabFleet(LabController(state.recover(name, _home())), _log).down()
-    remaining = f"; others stay: {', '.join(others)} (see --name)" if others else ""
+    remaining = f"; other labs remain: {', '.join(others)} (see --name)" if others else ""
     _log(f"lab {name} is removed{remaining}")
 
 
@@ -115,9 +115,9 @@ def status(opts: GlobalOptions, name: str | None) -> None:
 @NAME_OPTION
 @MACHINE
 def kill(machine: str, name: str | None) -> None:
-    """Cut a machine's power.
+    """Cut a lab machine's power.
 
-    Its link drops first, then its processes and memory are gone.
+    Its network link drops first, then its processes and memory are gone.
     """
     _fleet(name).substrate.kill(machine)
     _log(f"{machine} is powered off")
@@ -241,10 +241,9 @@ def hog(machine: str, loops: int, seconds: float, name: str | None) -> None:
 @MACHINE
 @click.argument("command", nargs=-1, type=click.UNPROCESSED, required=True)
 def execute(machine: str, command: tuple[str, ...], name: str | None) -> None:
-    """Run a command on a machine.
+    """Run a command on a lab machine.
 
-    `podman` there is the machine's own. All arguments after MACHINE belong to the
-    command.
+    `podman` runs that machine's own Podman. All arguments after MACHINE belong to the command.
     """
     trailing_name, command = split_name_option(command)
     argv = _fleet(trailing_name or name).command(machine, command)

@@ -131,7 +131,9 @@ def drain(
         )
         staying = drain_status.slots_staying(views, current, deployments, drained)
         if staying and any(row.former_slots is None for row in node_rows):
-            problem = f"cannot drain: this hub would move {join_some(staying)} without its data"
+            problem = (
+                f"cannot drain: this older hub would move {join_some(staying)} without its data"
+            )
             raise CommandExit(
                 ExitCode.ROLLOUT_FAILED, f"{problem}; upgrade it, or {LEAVE_DATA_HINT}"
             )
@@ -175,7 +177,9 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
         terminal.print_message(f"it held {', '.join(held)}: rotate these secrets")
     for each in logins:
         command = error_responses.login_command(each)
-        terminal.print_message(f"it held the login for {each}: change it there, then {command}")
+        terminal.print_message(
+            f"it held the login for {each}: change the password at the registry, then {command}"
+        )
 
 
 def _set_scheduling(
@@ -194,7 +198,7 @@ def _set_scheduling(
 
 
 def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[MemberDevice, ...]:
-    """Return the named devices from verified documents; raise if one is unknown."""
+    """Return the named devices from their verified enrolment records; raise if one is unknown."""
     fleet.refresh(*DEVICE_STREAMS)
     known = {device.name: device for device in approval.devices(fleet.ledger)}
     for name in names:
@@ -225,10 +229,10 @@ def _approved_at_site(fleet: Fleet, site: str) -> tuple[MemberDevice, ...]:
 
 
 def _device_ids(fleet: Fleet, names: tuple[str, ...]) -> dict[str, str]:
-    """Return name → id of devices, including those that only the hub accepts.
+    """Return name → id of devices, including devices that only the hub accepts as members.
 
-    The hub may have admitted one with a token that is not trusted here. It could also
-    give a good device a bad one's name, so local knowledge takes precedence.
+    The hub may have admitted a device with a join token that this machine does not trust. The hub
+    could also give a good device a bad one's name, so locally verified names take precedence.
     """
     fleet.sync_trust()
     fleet.fetch(*DEVICE_STREAMS)
@@ -245,16 +249,16 @@ def _device_ids(fleet: Fleet, names: tuple[str, ...]) -> dict[str, str]:
 
 
 def _next_document(fleet: Fleet, device: MemberDevice) -> Node:
-    """Return a device's next node document; the first one also approves it."""
+    """Return the next version of a device's signed labels; the first version approves it."""
     if device.node is None:
         _warn_if_suspicious(fleet, device)
     if not _is_approved(fleet, device):
-        terminal.print_message(f"{device.name}: this also approves it ({device.id})")
+        terminal.print_message(f"{device.name}: this also approves the device ({device.id})")
     return fleet.next_node_document(device)
 
 
 def _is_approved(fleet: Fleet, device: MemberDevice) -> bool:
-    """Return whether another approval would add nothing, even for secrets."""
+    """Return whether a device is already approved for both workloads and secrets."""
     scopes = trust.approvers(fleet.ledger, device.id)
     has_document = device.node and device.node.member == device.enrolled.digest
     return bool(has_document and scopes & {"", fleet.own_operator.scope.name})

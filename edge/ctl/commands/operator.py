@@ -39,7 +39,7 @@ def operator() -> None:
 @click.argument("name")
 @click.option("--key", required=True, help="Signing key from `edgectl key make`.")
 @click.option("--seal", required=True, help="Encryption key from `edgectl key make`.")
-@click.option("--scope", "scope_name", default="", help="Name of the operator's scope.")
+@click.option("--scope", "scope_name", default="", help="Name of the operator's permission scope.")
 @click.option("--site", "sites", type=NAME, multiple=True, help="Limit to this site; repeatable.")
 @click.option("--label", "labels", multiple=True, help="Limit to key=value; repeatable.")
 @click.option("--host", is_flag=True, help="Allow workloads with host access.")
@@ -83,7 +83,7 @@ def add(  # noqa: PLR0913 - one parameter for each option
     )
     if host and not limits.name:
         problem = "cannot add --host to an operator without a scope"
-        raise ConfigError(f"{problem}: it has host access anyway; omit --host")
+        raise ConfigError(f"{problem}: such an operator has host access anyway; omit --host")
     now = time.time()
     entry = Operator(name=name, key=key, seal=seal, expires_at=now + expires, scope=limits)
     with open_fleet(opts.context) as fleet:
@@ -101,7 +101,7 @@ def add(  # noqa: PLR0913 - one parameter for each option
 @root_key
 @with_global_options
 def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
-    """Renew operator NAME for 365 days, with the same key and scope."""
+    """Renew operator NAME for 365 days, with the same key and permissions."""
     now = time.time()
     with open_fleet(opts.context) as fleet:
         signer = _sync_and_unlock_root(fleet, root_key)
@@ -117,7 +117,9 @@ def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
 
 @operator.command()
 @click.argument("name")
-@click.option("--revoke-tokens", is_flag=True, help="Revoke its tokens and devices.")
+@click.option(
+    "--revoke-tokens", is_flag=True, help="Revoke the operator's join tokens and devices."
+)
 @click.option("--delete-deployments", is_flag=True, help="Delete its deployments.")
 @root_key
 @with_global_options
@@ -157,10 +159,10 @@ def remove(
 
 
 def _find_leftovers(fleet: Fleet, key: str) -> OperatorLeftovers | None:
-    """Return what a key signed, or None if the hub cannot be queried.
+    """Return the documents that a key signed, or None if the hub cannot be queried.
 
-    Querying needs an operator key. Root needs none to remove a key, which may be
-    stolen.
+    Querying needs an operator key. Removing a key, which may be stolen, needs only the fleet's root
+    key.
     """
     if not fleet.trust.hubs:
         return None
@@ -178,13 +180,13 @@ def _find_leftovers(fleet: Fleet, key: str) -> OperatorLeftovers | None:
 
 
 def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
-    """Describe the MQTT certificates that the removal revokes; call it beforehand."""
+    """Describe the MQTT certificates that removing an operator revokes; call before removal."""
     if removed.scope.name:
         return []
     try:
         names = leftovers.certificate_names(fleet.hub.certificates(), removed.name)
     except EdgeError as error:
-        return [f"warning: its MQTT certificates may still be valid: {error}"]
+        return [f"warning: the operator's MQTT certificates may still be valid: {error}"]
     lines = [
         f"revoked its MQTT certificate {name}; to replace it: edgectl mqtt certificate {name}"
         for name in names
@@ -193,7 +195,7 @@ def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
 
 
 def _undo(fleet: Fleet, signed: OperatorLeftovers, *, tokens: bool, deployments: bool) -> None:
-    """Revoke and delete as the options ask; prompt on a terminal for the rest."""
+    """Revoke a removed operator's tokens and delete its deployments, if flagged or confirmed."""
     devices = pluralise(sum(map(len, signed.tokens.values())), "device")
     question = f"Revoke these tokens, and {devices} that joined with them?"
     if signed.tokens and (tokens or _confirm(question)):
@@ -231,14 +233,16 @@ def _check_host(fleet: Fleet, *, is_yes: bool) -> None:
         trust_chain.check_host_scope_supported(fleet.hub.info().schema, _devices(fleet))
     needed = "the hub and every device must run this version of Tutti, or a later one"
     terminal.print_message(f"warning: --host: {needed};")
-    terminal.print_message("  older ones reject all trust updates while an operator has --host;")
+    terminal.print_message(
+        "  older versions reject all trust updates while an operator has --host;"
+    )
     terminal.print_message("  this includes devices that have never reported, or join later")
     if is_yes:
         return
     if not sys.stdin.isatty():
         problem = "cannot ask whether the hub and every device are new enough"
         raise ConfigError(f"{problem} for --host; add --yes when they are")
-    click.confirm("Are they all new enough?", abort=True, err=True)
+    click.confirm("Are the hub and all devices new enough?", abort=True, err=True)
 
 
 def _devices(fleet: Fleet) -> tuple[NodeRow, ...]:
@@ -255,14 +259,14 @@ def _devices(fleet: Fleet) -> tuple[NodeRow, ...]:
 
 
 def _sync_and_unlock_root(fleet: Fleet, path: Path | None) -> SigningKey:
-    """Fetch the newest trust document and return the root key."""
+    """Fetch the fleet's newest list of trusted keys, and unlock the fleet's root key."""
     if fleet.trust.hubs:
         fleet.sync_trust()
     return fleet.root_key(path)
 
 
 def _publish(fleet: Fleet, document: Trust, signer: SigningKey) -> None:
-    """Sign and submit a trust document, or store it locally if there is no hub yet."""
+    """Sign and submit the fleet's list of trusted keys; store it locally if there is no hub."""
     sealed = documents.sign(document, signer)
     if fleet.trust.hubs:
         fleet.submit_signed([document], [sealed])

@@ -38,8 +38,7 @@ EXIT_CODE_OPTION = click.option(
 def plan(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code: bool) -> None:
     """Show what deploying FILE would change, and any problems.
 
-    If FILE is a folder, show the plan for each manifest that `edgectl apply` would
-    deploy.
+    If FILE is a folder, show a preview for each manifest that `edgectl apply` would deploy.
     """
     with errors_exit_with_1(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import data_warnings, manifests, plan_text
@@ -74,7 +73,7 @@ def diff(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code:
 def _plan_drafts(
     fleet: Fleet, file: Path, compose: ComposeOptions
 ) -> "tuple[Sequence[DeployDraft], Sequence[str]]":
-    """Return the drafts for a manifest or folder, and its other changes as text."""
+    """Return the unsigned deployments of a manifest or folder, and other changes as text."""
     fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version))
     if file.is_dir():
         from edge.ctl.apply import changeset, folder

@@ -215,9 +215,9 @@ def logout(opts: GlobalOptions, *, host: str, yes: bool) -> None:
 
 
 def _distribute(fleet: Fleet, distributor: SecretDistributor, access: RegistryAccess) -> int:
-    """Seal a login for its devices, and reseal the registries that it mirrors.
+    """Encrypt a registry login for its devices, and redo so for the registries that it mirrors.
 
-    Returns the number of documents submitted.
+    Returns the number of signed documents submitted.
     """
     known = registry_logins.decrypt_logins(fleet).values()
     mirrored = [new for old in known if (new := mirrors.with_mirror_login(old, access)) != old]
@@ -252,7 +252,7 @@ def _save_mirror(fleet: Fleet, access: RegistryAccess) -> None:
 
 
 def _current_access(fleet: Fleet, host: str) -> RegistryAccess:
-    """Return the stored access for a host; a path inherits its registry's TLS setup."""
+    """Return a registry's stored login and TLS settings; a path inherits its host's TLS."""
     known = registry_logins.decrypt_logins(fleet)
     candidates = (known[prefix] for prefix in login_prefixes(host) if prefix in known)
     inherited = next(candidates, RegistryAccess())

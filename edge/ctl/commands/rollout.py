@@ -83,8 +83,8 @@ def pause(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 def resume(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Resume the paused rollout of NAME, skipping what failed.
 
-    If too few devices remain to verify the new revision, the next wave starts
-    unverified, as with promote, and a failure there counts as a first failure.
+    If too few devices remain to health-check the new revision, the next wave starts without that
+    check, as with promote, and a failure in that wave counts as a first failure.
     """
     _sign_action(opts, name, "resume", is_yes=yes)
 
@@ -147,7 +147,7 @@ def history(opts: GlobalOptions, name: str) -> None:
 
 
 def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_yes: bool) -> None:
-    """Sign a control action for the newest rollout, unless it would change nothing."""
+    """Sign an order such as pause or abort for the newest rollout, unless it has no effect."""
     with open_fleet(opts.context) as fleet:
         newest = fleet.require_deployment(name)
         fleet.fetch(f"control/{name}")
@@ -194,7 +194,7 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
 def _control(
     fleet: Fleet, view: RolloutView, action: RolloutAction, *, is_unproved: bool
 ) -> Control:
-    """Return the next control document for a rollout."""
+    """Return the next signed order (pause, resume, promote or abort) for a rollout."""
     before = fleet.ledger.controls.get(view.name)
     return Control(
         fleet=fleet.context.fleet,

@@ -119,7 +119,7 @@ def _read(message: BinaryIO) -> bytes:
 
 
 def _node_of_run(fleet: Fleet, run: str, node: str) -> str:
-    """Return the device on which a run failed, which keeps its message."""
+    """Return the device on which a job run failed; that device keeps the run's input message."""
     rows = history.runs_from_events(_events(fleet, run.partition("@")[0]))
     nodes = [each.node for each in rows if each.run == run and node in {"", each.node}]
     if not nodes:

@@ -133,7 +133,7 @@ def list_secrets(opts: GlobalOptions) -> None:
 
 
 def _content(source: str) -> bytes:
-    """Read the value, plus one byte to detect that it is too long."""
+    """Read a secret's value, up to one byte over the size limit to detect an oversized one."""
     if source == "-":
         return sys.stdin.buffer.read(MAX_VALUE_BYTES + 1)
     content = files.read(Path(source), at_most=MAX_VALUE_BYTES + 1)
@@ -143,7 +143,7 @@ def _content(source: str) -> bytes:
 
 
 def prepare_sealing(fleet: Fleet, *, prefix: str, yes: bool) -> SecretDistributor:
-    """Fetch the documents needed to seal secrets, and return the sealer."""
+    """Fetch the documents needed to encrypt secrets for devices, and return the distributor."""
     fleet.sync_trust()
     distribution.fetch_devices_and_secrets(fleet, secrets=prefix)
     fleet.fetch("deployment/")
@@ -169,7 +169,7 @@ def _require_delivered(*parts: SecretChanges) -> None:
 
 
 def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
-    """Submit sealed secrets and print the notes; return the number of documents."""
+    """Submit encrypted secrets to the hub and print notes; return the number of documents."""
     if result.documents:
         fleet.submit(*result.documents)
     for note in result.notes:

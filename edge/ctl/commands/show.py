@@ -41,7 +41,7 @@ def get() -> None:
 def nodes(opts: GlobalOptions, *, labels: Selectors, is_watched: bool) -> None:
     """List devices.
 
-    Warns about any device that no trusted token admitted.
+    Warns about any device that did not join with a trusted join token.
     """
     prefetched = prefetch.start_for_nodes(opts.context)
     prefetch.start_for_nodes.cache_clear()  # a lab runs this repeatedly in one process
@@ -123,10 +123,10 @@ def filter_by_labels(rows: Sequence[NodeRow], labels: Selectors) -> Sequence[Nod
 
 
 def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
-    """Warn about devices that only the hub accepts as members.
+    """Warn about devices that the hub lists but whose enrolment cannot be verified here.
 
-    The documents are fetched after the rows, so a device that joins meanwhile is in
-    both.
+    Enrolment records are fetched after the device list, so a device that joins meanwhile causes no
+    warning.
     """
     if len(rows) > device_verification.SMALL_FLEET_MAX:
         fleet.fetch("revocation")

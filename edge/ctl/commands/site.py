@@ -1,4 +1,4 @@
-"""`edgectl site`: manages a site's voters and DNS."""
+"""`edgectl site`: manages a site's DNS and its voters (the quorum that grants leases)."""
 
 import click
 
@@ -12,12 +12,12 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import SiteSettings, Voters
 
-TOO_EARLY_HINT = "wait, or use --force once no lease of the previous version can be held"
+TOO_EARLY_HINT = "wait, or use --force once all leases granted by the previous voters have expired"
 
 
 @click.group()
 def site() -> None:
-    """Manage a site's voters and DNS."""
+    """Manage a site's lease quorum (voters) and DNS."""
 
 
 @site.command("voters")
@@ -32,7 +32,8 @@ def manage_voters(
 ) -> None:
     """Show or change the voters of SITE, one device at a time.
 
-    Voters grant the leases that strict replicas need in order to run.
+    Voters are the devices that form the site's quorum. They grant the leases that at-most-once
+    (`strict`) replicas need in order to run.
     """
     change = _parse_change(changes)
     with open_fleet(opts.context) as fleet:
@@ -75,7 +76,7 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
 
 
 def _parse_change(changes: dict[str, str | None]) -> VoterRequest | None:
-    """Return the requested change, or None to only show the voters."""
+    """Return the requested change to the site's lease quorum, or None to only show it."""
     given = {key: value for key, value in changes.items() if value is not None}
     if not given:
         return None
@@ -102,7 +103,7 @@ def _fetch_status(fleet: Fleet, site_name: str) -> VoterStatus:
 def _change(
     fleet: Fleet, status: VoterStatus, change: VoterRequest, *, is_forced: bool
 ) -> VoterStatus:
-    """Sign the new voter set, unless it is unchanged or the last change is pending."""
+    """Sign a site's new lease quorum, unless it is unchanged or a change is still pending."""
     document = _document(fleet, status, change)
     before = fleet.ledger.voters.get(status.site)
     if before is not None and set(before.voters) == set(document.voters):
@@ -130,7 +131,7 @@ def _document(fleet: Fleet, status: VoterStatus, change: VoterRequest) -> Voters
 
 
 def _format_voters(status: VoterStatus) -> str:
-    """Format the voters, which of them have this version, and what that means."""
+    """Format a site's lease quorum members, and whether each has received the member list."""
     if not status.version:
         return voter_status.describe_quorum(status)
     rows = [(name, _state(name, status)) for name in status.voters]
@@ -143,5 +144,5 @@ def _format_voters(status: VoterStatus) -> str:
 
 def _state(name: str, status: VoterStatus) -> str:
     if name in status.gone:
-        return "not an approved device of the site: replace it"
+        return "not an approved device of the site: replace this voter"
     return "received" if name in status.held_by else "pending"

@@ -67,7 +67,7 @@ def token() -> None:
 @click.option(
     "--packages",
     type=click.Path(path_type=Path),
-    help="Folder with the device packages' SHA256SUMS, for that command.",
+    help="Folder with the device packages' SHA256SUMS, for --print-join-command.",
 )
 @with_global_options
 def create(  # noqa: PLR0913 - one parameter for each option
@@ -148,7 +148,7 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
             question = f"Revoke {name}? It loses access, and its replicas move away."
             click.confirm(question, abort=True, err=True)
         fleet.submit(next_revocation(fleet, devices=(device,)))
-        terminal.print_message(f"{name}: revoked; approve the new one when it has joined")
+        terminal.print_message(f"{name}: revoked; approve the new device when it has joined")
     return document
 
 
@@ -192,7 +192,7 @@ def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
 
 
 def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, str]]:
-    """Return the packages whose digests are known here, if the hub has them.
+    """Return the edge-node packages that the hub serves and whose digests are known here.
 
     Raises `ConfigError` before an unusable token is created.
     """
@@ -202,11 +202,11 @@ def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, 
         terminal.print_message("this command requires edge-node to be installed on the device")
         return {}
     if sums is None:
-        raise ConfigError(f"cannot make the command: there is no {path}")
+        raise ConfigError(f"cannot build the join command: there is no {path}")
     known = join_command.parse_checksums(sums.decode(errors="replace"))
     on_hub = fleet.hub.packages()
     if missing := sorted({name for name, _ in known.values()} - set(on_hub)):
-        problem = f"cannot make the command: the hub has no {missing[0]}"
+        problem = f"cannot build the join command: the hub has no {missing[0]}"
         advice = "copy it to /var/lib/tutti-hub/packages, or use matching releases"
         raise ConfigError(f"{problem} (has: {', '.join(on_hub) or 'none'}); {advice}")
     return known
@@ -220,7 +220,7 @@ def _fetch_tokens(fleet: Fleet) -> None:
 def next_revocation(
     fleet: Fleet, devices: tuple[str, ...] = (), vouchers: tuple[str, ...] = ()
 ) -> Revocation:
-    """Return the next revocation list: the previous entries plus these."""
+    """Return the next revocation list: the previous entries plus these devices and tokens."""
     before = fleet.ledger.revocation
     return Revocation(
         fleet=fleet.context.fleet,

@@ -80,7 +80,7 @@ def _workloads(fleet: Fleet, name: str) -> Iterable[WorkloadUsage]:
 
 
 def _replicas(fleet: Fleet, name: str) -> tuple[ReplicaRow, ...]:
-    """Return the replicas that match a name, or else those on the device so named."""
+    """Return the replicas that match a name, or else the replicas on the device of that name."""
     try:
         return targets.matching_replicas(call_client.candidate_replicas(fleet, name), name)
     except CommandExit:

@@ -64,10 +64,10 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 @with_global_options
 def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool) -> None:
-    """Move a replica back to a volume that it left behind.
+    """Move a replica back to the device where it left a volume behind.
 
-    What the replica wrote in the meantime stays on its current device; nothing is
-    merged or deleted. This signs a new revision, and exits as `edgectl deploy` does.
+    What the replica wrote in the meantime stays on its current device; nothing is merged or
+    deleted. This signs a new revision, and exits as `edgectl deploy` does.
     """
     from edge.ctl.deploy import submission, watch
     from edge.ctl.deploy.reattach import draft_reattach
@@ -82,12 +82,12 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
         volume = next((each for each in left if each.name == row.name), None)
         if volume is None:
             problem = f"cannot reattach {row.name}: no replica moved away from it"
-            advice = "to use it, name it in `volumes` of a manifest"
+            advice = "to use the volume, list it in `volumes` of a manifest"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
         draft = draft_reattach(fleet, volume)
         terminal.print_message(
             f"{volume.slot} moves from {volume.runs_on} back to {volume.node};"
-            f" what it wrote on {volume.runs_on} stays there"
+            f" the data that it wrote on {volume.runs_on} stays there"
         )
         if not yes and sys.stdin.isatty():
             click.confirm("Move it?", abort=True, err=True)

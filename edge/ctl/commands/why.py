@@ -69,7 +69,7 @@ def _explain_device(fleet: Fleet, name: str) -> Iterator[Explanation]:
 
 
 def _refusals(fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]) -> dict[str, str]:
-    """Return why each signed workload is not on a device."""
+    """Return, for each deployed workload that is not on a device, the reason why."""
     fleet.refresh("deployment/")
     views = device_rows.node_views((row,), fleet.ledger)
     deployments = fleet.ledger.deployments.values()

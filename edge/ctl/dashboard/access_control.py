@@ -52,7 +52,7 @@ class DashboardAuth:
     """Cookie → the user who has it."""
 
     def log_in(self, request: BrowserRequest, cookie: str, link: str) -> bool:
-        """Open a session if the request has the link's secret; ``link`` replaces it."""
+        """Open a session if the request has the one-time login secret; ``link`` is the next one."""
         secret = request.path.removeprefix(LOGIN_PATH)
         if rejection_reason(request) or not _is_same(secret, self.link):
             return False
@@ -74,7 +74,7 @@ class DashboardAuth:
 
 
 def rejection_reason(request: BrowserRequest) -> str:
-    """Return why a request is rejected whatever its session, or "" if it is not."""
+    """Return why a request's host or origin is rejected, or "" if both are allowed."""
     host = request.headers.get("host", "").rpartition(":")
     if (host[0] or host[2]) not in ALLOWED_HOSTS:
         return "the host name is not 127.0.0.1"

@@ -178,7 +178,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
             self.wfile.write(part)
 
     def _report_hub_down(self, error: EdgeError, *, is_live: bool) -> None:
-        """Make the browser retry; a live page does so when its connection closes."""
+        """Report that the hub is down so the browser retries; close a live page's connection."""
         if is_live:
             self.close_connection = True
             return

@@ -1,11 +1,11 @@
-"""Device approval: which devices qualify in bulk, and the node documents for it.
+"""Device approval: which devices may be approved in bulk, and the signed approval itself.
 
-The chain root → operator → voucher → member proves that a device holds the join key. A
-leaked seed proves that too, so secrets also need a `node` document. A device is
-approved in bulk only if
+The signature chain root key → operator → join token → enrolment record proves that a device holds
+the join key. A thief with a leaked join key can prove that too, so receiving secrets also needs an
+operator's signed approval (a `node` document). A device is approved in bulk only if
 
-* its voucher was still open when this machine first saw the device,
-* no more devices used the voucher than it allows (a leak shows as one too many), and
+* its join token had not expired when this machine first saw the device,
+* no more devices used the join token than it allows (a leak shows as one too many), and
 * it was not revoked.
 
 Any other device is reported with the reason, for an operator to approve by name.
@@ -24,7 +24,7 @@ LABEL_RULE = "write key=value in letters, digits, '.', '_', '-' (and '/' in keys
 
 
 class MemberDevice(msgspec.Struct, frozen=True, kw_only=True):
-    """An enrolled device with its site and labels, from its approval or its voucher."""
+    """An enrolled device with its site and labels, from its approval or its join token."""
 
     enrolled: Enrolled
     site: str
@@ -44,7 +44,7 @@ class MemberDevice(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def devices(ledger: Ledger) -> tuple[MemberDevice, ...]:
-    """Return the members that were not revoked, sorted by name."""
+    """Return the enrolled devices that were not revoked, sorted by name."""
     members = (e for e in ledger.members.values() if not ledger.is_revoked(e.member.device))
     return tuple(sorted((_device(ledger, e) for e in members), key=lambda device: device.name))
 
@@ -62,14 +62,14 @@ def bulk_rejection_reason(
         )
     seen = first_seen.get(device.id, now)
     if not voucher.opens_at <= seen < voucher.closes_at:
-        return f"this machine first saw it after token {voucher.id} had expired"
+        return f"this machine first saw the device after token {voucher.id} had expired"
     return None
 
 
 def node_document(device: MemberDevice, version: int, scope: str, now: float) -> Node:
-    """Return a device's first or next node document, for an operator of ``scope``.
+    """Return the next version of a device's signed labels and approval (`node` document).
 
-    Site, labels and scheduling are unchanged.
+    ``scope`` is the signing operator's permission scope. Site, labels and scheduling are unchanged.
     """
     return Node(
         fleet=device.enrolled.member.fleet,
@@ -86,7 +86,10 @@ def node_document(device: MemberDevice, version: int, scope: str, now: float) ->
 
 
 def with_scheduling(node: Node, scheduling: Scheduling, *, leave_data: bool = False) -> Node:
-    """Return the document with new scheduling; ``leave_data`` lasts until the next."""
+    """Return a device's signed settings with a new scheduling state, such as cordoned.
+
+    ``leave_data`` applies until the scheduling state changes again.
+    """
     from edge.placement.volumes import LEAVE_DATA_LABEL
 
     labels = {key: value for key, value in node.labels.items() if key != LEAVE_DATA_LABEL}
@@ -96,7 +99,7 @@ def with_scheduling(node: Node, scheduling: Scheduling, *, leave_data: bool = Fa
 
 
 def with_label_changes(node: Node, changes: Iterable[str]) -> Node:
-    """Return the document with labels set (``key=value``) and removed (``key-``)."""
+    """Return a device's signed settings with labels set (``key=value``) or removed (``key-``)."""
     labels = dict(node.labels)
     for change in changes:
         if change.endswith("-") and LABEL_KEY.fullmatch(change[:-1]):

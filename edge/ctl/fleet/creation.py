@@ -1,8 +1,7 @@
-"""Creates a fleet on this machine: root key, operator key, first trust document.
+"""Creates a fleet on this machine: root key, operator key and signed list of trusted keys.
 
-Everything is written to a temporary folder and then renamed into place. A second `fleet
-init`, a full disk or a power cut therefore never damages an existing fleet or leaves a
-partial one.
+Everything is written to a temporary folder and then renamed into place. A second `fleet init`, a
+full disk or a power cut therefore never damages an existing fleet or leaves a partial one.
 """
 
 import shutil
@@ -33,7 +32,7 @@ class NewFleet:
 
 
 def create(settings: NewFleet, now: float, home: Path | None = None) -> Context:
-    """Make the fleet and its context, and make that current; return the context."""
+    """Create a fleet and its edgectl context, switch to the context and return it."""
     if not names.is_name(settings.fleet):
         raise ConfigError(f"cannot name a fleet {settings.fleet!r}: use {names.NAME_RULE}")
     check_name_available(settings.context, home)

@@ -1,8 +1,8 @@
-"""Builds the scheduler's input from signed documents and the hub's rows.
+"""Builds the scheduler's input from signed documents and the hub's status lists.
 
-Site, labels, scheduling and secrets come from documents that this machine verified.
-Memory, ports, presence and replica locations come from the hub. If those are wrong, the
-plan is inaccurate, but devices do not trust them.
+Site, labels, scheduling and secrets come from documents that this machine verified. Memory, ports,
+presence and replica locations come from the hub. If the hub's data is wrong, the deploy preview is
+inaccurate, but devices do not rely on that data.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -32,14 +32,14 @@ def node_views(rows: Iterable[NodeRow], ledger: Ledger) -> tuple[NodeView, ...]:
 def filter_by_labels(
     rows: Iterable[NodeRow], wanted: Collection[tuple[str, str]]
 ) -> tuple[NodeRow, ...]:
-    """Return the devices that have all these labels; ``site`` and ``fact.`` count."""
+    """Return the devices that have all these labels, including ``site`` and ``fact.*`` labels."""
     return tuple(row for row in rows if _labels(row).items() >= set(wanted))
 
 
 def add_labels(
     views: tuple[NodeView, ...], labels: Mapping[str, Mapping[str, str]]
 ) -> tuple[NodeView, ...]:
-    """Return the views with extra labels, given by device name."""
+    """Return the scheduler's device views with extra labels, given by device name."""
     return tuple(
         replace(view, labels={**view.labels, **labels[view.name]}) if view.name in labels else view
         for view in views
@@ -47,7 +47,7 @@ def add_labels(
 
 
 def with_labels(views: Iterable[NodeView], documents: Iterable[Node]) -> list[NodeView]:
-    """Return the views of the devices in these node documents, with their labels."""
+    """Return the scheduler's views of some devices, with the labels from these signed settings."""
     labels = {node.name: node.labels for node in documents}
     return [
         replace(
@@ -63,13 +63,13 @@ def with_labels(views: Iterable[NodeView], documents: Iterable[Node]) -> list[No
 def current_assignments(
     rows: Iterable[ReplicaRow], deployments: Iterable[Deployment]
 ) -> dict[Slot, Held]:
-    """Return the device of each replica slot, in the form that the scheduler takes."""
+    """Return the device that each replica is assigned to, in the scheduler's input format."""
     assigned = {Slot(row.slot): NodeName(row.node) for row in rows if row.node and row.wanted}
     return placement.held(deployments, assigned)
 
 
 def deployment_assignments(rows: Iterable[ReplicaRow], deployment: str) -> Mapping[Slot, NodeName]:
-    """Return the device that each slot of one deployment is assigned to."""
+    """Return the device that each replica of one deployment is assigned to."""
     return {
         Slot(row.slot): NodeName(row.node)
         for row in rows
@@ -89,7 +89,7 @@ def left_behind(
 def running_workloads(
     rows: Iterable[ReplicaRow], revisions: Iterable[Deployment]
 ) -> Mapping[Slot, Workload]:
-    """Return the workload of each slot that runs one of these revisions."""
+    """Return replica ID → workload, for the replicas that run one of these revisions."""
     known = {
         (each.name, each.version, workload.name): workload
         for each in revisions
@@ -140,7 +140,7 @@ def _view(row: NodeRow, device: approval.MemberDevice | None, held: Iterable[str
 
 
 def _scheduling(row: NodeRow, device: approval.MemberDevice | None) -> Scheduling:
-    """Return the scheduling state, from the hub if the device has no document here."""
+    """Return whether a device is cordoned or drained, from its signed settings or the hub."""
     if device is not None:
         return "active"
     states: tuple[Scheduling, ...] = ("cordoned", "drained")
@@ -148,7 +148,7 @@ def _scheduling(row: NodeRow, device: approval.MemberDevice | None) -> Schedulin
 
 
 def _secrets_by_device(ledger: Ledger) -> Mapping[str, list[str]]:
-    """Return device id → the secrets sealed to it."""
+    """Return device id → the secrets that were encrypted for that device."""
     held: dict[str, list[str]] = {}
     for name, recipients in ledger.secrets.items():
         for recipient in recipients:

@@ -1,8 +1,8 @@
-"""Decides which devices' documents `edgectl get nodes` has to verify.
+"""Decides which devices' signed enrolment records `edgectl get nodes` has to verify.
 
-In a small fleet all are verified every time. Ten thousand take seconds, so there a
-device is skipped if the hub's row matches what this machine verified before. Nothing is
-signed or sealed on that basis: it only affects the warnings of the list.
+In a small fleet all are verified every time. Ten thousand take seconds, so in a large fleet a
+device is skipped if the hub's entry matches what this machine verified before. Nothing is signed or
+encrypted on that basis: skipping only affects the warnings of the list.
 """
 
 from collections.abc import Collection, Sequence
@@ -26,7 +26,7 @@ def devices_to_verify(rows: Sequence[NodeRow], ledger: Ledger) -> frozenset[str]
 
 
 def device_streams(devices: Collection[str]) -> tuple[str, ...]:
-    """Return the document streams of these devices, in verification order."""
+    """Return the names of these devices' signed documents, in the order to verify them."""
     own = [f"{kind}/{each}" for each in sorted(devices) for kind in ("member", "node")]
     return ("voucher/", *own) if own else ()
 

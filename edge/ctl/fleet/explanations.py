@@ -68,7 +68,7 @@ def explain_replicas(
 
 
 def _rank(row: ReplicaRow) -> tuple[bool, bool, int]:
-    """Return the sort key that picks the serving copy of a replica."""
+    """Return the sort key that picks the active instance of a replica on several devices."""
     return row.state != "unknown", row.healthy, row.term
 
 
@@ -87,7 +87,7 @@ def _explain_replica(
 
 
 def _describe_copy(serving: ReplicaRow, other: ReplicaRow) -> str:
-    """Describe another copy: its device was lost, or it is starting or stopping."""
+    """Describe a replica's other instance: its device was lost, or it is starting or stopping."""
     if other.state == "unknown" and other.term < serving.term:
         return f"no longer on {other.node}: {other.reason}"
     return f"also on {other.node}: {format_state(other)}, revision {other.revision}"
@@ -145,7 +145,8 @@ def _elsewhere(rows: Sequence[ReplicaRow]) -> str:
 def _history(row: ReplicaRow, events: Sequence[Event]) -> Iterator[Event]:
     """Yield the events that led to a replica's device and state, oldest first.
 
-    The history starts at its assignment, with the deploy and the causes behind it.
+    The history starts where the replica was scheduled, preceded by the deploy and the events that
+    caused that decision.
     """
     # The hub duplicates a device's takeover event.
     unique = (e for e in events if e.kind != "takeover" or _is_from_device(e))
@@ -167,7 +168,7 @@ def _history(row: ReplicaRow, events: Sequence[Event]) -> Iterator[Event]:
 
 
 def _is_from_device(event: Event) -> bool:
-    """Return whether a device reported the event; its subject then starts with it."""
+    """Return whether a device reported the event; the subject then starts with its name."""
     return event.subject.startswith(f"{event.node} ")
 
 
@@ -184,15 +185,15 @@ def _causes(event: Event, events: Sequence[Event]) -> Iterator[Event]:
 
 
 def observing_devices(events: Iterable[Event]) -> list[str]:
-    """Return the devices that acted on their own observation of a neighbour.
+    """Return the devices that acted because they saw a neighbour's state change.
 
-    Such an observation is about a device, so it is not among a deployment's events.
+    Such a change is an event about a device, so it is not among a deployment's events.
     """
     return sorted({e.node for e in events if e.cause.split(" ")[0] in DEVICE_EVENT_KINDS})
 
 
 def _steps(events: Iterable[Event]) -> tuple[DecisionStep, ...]:
-    """Return events as steps, without repetitions."""
+    """Convert events to the steps that `edgectl why` shows, without repetitions."""
     unique: dict[tuple[str, str], DecisionStep] = {}
     for event in events:
         by, text = event.node if _is_from_device(event) else "hub", _event_text(event)

@@ -45,7 +45,7 @@ UNLOCK_HINT = ", or run `edgectl key unlock` at a terminal first"
 
 
 class Fleet(Struct, kw_only=True):
-    """An open context, through which commands read, sign and submit documents."""
+    """A handle on one fleet, through which commands read, sign and submit documents."""
 
     name: str
     context: Context
@@ -65,7 +65,7 @@ class Fleet(Struct, kw_only=True):
     """Connections opened in advance, for `new_hub_client`."""
 
     def __enter__(self) -> Self:
-        """Return itself; nothing is opened yet."""
+        """Return the fleet; the hub connection and keys are opened on first use."""
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -78,20 +78,20 @@ class Fleet(Struct, kw_only=True):
 
     @property
     def ledger(self) -> Ledger:
-        """Return the trust ledger: all that has been verified so far."""
+        """Return the store of all signed documents that have been verified so far."""
         return self.store.ledger
 
     @property
     def trust(self) -> Trust:
-        """Return the newest trust document."""
+        """Return the newest version of the fleet's signed list of operator and hub keys."""
         if self.ledger.trust is None:
-            problem = f"cannot use context {self.name!r}: its trust document is gone"
+            problem = f"cannot use context {self.name!r}: its list of trusted keys is missing"
             raise ConfigError(f"{problem}; restore {self.folder} from a backup")
         return self.ledger.trust
 
     @property
     def hub(self) -> HubClient:
-        """Return the hub; raise `ConfigError` when none was adopted."""
+        """Return the hub client; raise `ConfigError` if the fleet has no hub yet."""
         if self._hub is None:
             self._connection = self._new_connection()
             self._hub = HubClient(self._connection, self._credentials())
@@ -108,8 +108,8 @@ class Fleet(Struct, kw_only=True):
     ) -> None:
         """Start the hub requests that are needed soon, while imports continue.
 
-        Requests in ``prefetched`` are reused if they went to the same hub. Two connections
-        are opened for each of ``calls`` remote calls.
+        Requests in ``prefetched`` are reused if they went to the same hub. ``calls`` is the number
+        of remote calls (exec, logs…) to expect; two connections are opened for each.
         """
         with suppress(ConfigError):  # raised again when the hub is used
             if prefetched and self._matches_hub(prefetched.session) and self._connection:
@@ -122,7 +122,7 @@ class Fleet(Struct, kw_only=True):
                 self._spare.append(hub)
 
     def _matches_hub(self, cached: CachedSession) -> bool:
-        """Return whether a session is with the hub and CA that root now names."""
+        """Return whether a cached session is for the hub and CA that the fleet now trusts."""
         return (cached.hub, cached.ca) == (self.hub.address, self.trust.ca)
 
     @property
@@ -151,7 +151,7 @@ class Fleet(Struct, kw_only=True):
 
     @property
     def own_operator(self) -> Operator:
-        """Return this machine's operator from the trust document; raise if absent."""
+        """Return this machine's entry in the fleet's list of operators; raise if absent."""
         public = self.public_key
         for operator in self.trust.operators:
             if operator.key == public:
@@ -160,22 +160,22 @@ class Fleet(Struct, kw_only=True):
         raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem} with key {public}")
 
     def next_node_document(self, device: MemberDevice) -> Node:
-        """Return a device's next node document, with unchanged content."""
+        """Return the next version of a device's signed labels and approval, content unchanged."""
         version = self.store.next_version(f"node/{device.id}")
         return approval.node_document(device, version, self.own_operator.scope.name, self.now())
 
     def scope_of(self, name: str) -> str:
-        """Return the scope for a deployment: this operator's, or else its owner's."""
+        """Return the permission scope to sign a deployment in: the operator's, or its current."""
         head = self.ledger.head(f"deployment/{name}")
         return self.own_operator.scope.name or (head.scope if head else "")
 
     def own_deployments(self) -> tuple[Deployment, ...]:
-        """Return the deployments that this operator may sign, with their secrets."""
+        """Return the deployments that are within this operator's permission scope."""
         scope, known = self.own_operator.scope.name, self.ledger.deployments.values()
         return tuple(each for each in known if scope in {"", each.scope})
 
     def tombstone(self, name: str) -> Tombstone:
-        """Return the document that deletes a deployment."""
+        """Return the deletion record that, once signed, deletes a deployment."""
         stream = f"deployment/{name}"
         head = self.ledger.head(stream)
         return Tombstone(
@@ -188,13 +188,13 @@ class Fleet(Struct, kw_only=True):
         )
 
     def root_key(self, path: Path | None = None) -> SigningKey:
-        """Return the root key from its file; raise if it is not this fleet's.
+        """Return the fleet's root key from its file; raise if it is another fleet's.
 
-        Its passphrase is asked for once.
+        The key's passphrase is asked for once.
         """
         key = self._root or keys.unlock_root(path or self.folder / ROOT_KEY_FILE)
         if key.public not in self.trust.root.keys:
-            problem = f"cannot sign trust of fleet {self.context.fleet!r}"
+            problem = f"cannot change the trusted keys of fleet {self.context.fleet!r}"
             raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}: it is another fleet's root key")
         self._root = key
         return key
@@ -204,11 +204,11 @@ class Fleet(Struct, kw_only=True):
         return time.time()
 
     def sync_trust(self) -> None:
-        """Fetch newer trust documents; raise `TrustError` if one is forged."""
+        """Fetch updates to the fleet's trusted-key list; raise `TrustError` for a forgery."""
         self.accept_trust(self.hub.trust_since(self.trust.version))
 
     def accept_trust(self, newer: tuple[bytes, ...]) -> None:
-        """Verify and record trust documents; raise `TrustError` for a forgery."""
+        """Verify and store new versions of the trusted-key list; raise `TrustError` if forged."""
         for data in newer:
             before = self._signed_url
             verdict = self.store.verify_and_record(data, self.now())
@@ -228,16 +228,16 @@ class Fleet(Struct, kw_only=True):
         return next((hub.url for hub in self.trust.hubs), "")
 
     def fetch(self, *prefixes: str) -> None:
-        """Fetch and verify the newest documents under these prefixes, in order."""
+        """Fetch and verify the newest signed documents with these name prefixes, in order."""
         for prefix in prefixes:
             for data in self.hub.documents(prefix):
                 self._verify(data)
             for stream in self.store.missing_streams(prefix):
                 problem = f"the hub no longer has {stream}, which this machine saw"
-                self.problems.append(f"{problem}: restored from a backup, or hiding it")
+                self.problems.append(f"{problem}: it was restored from a backup, or is hiding it")
 
     def refresh(self, *prefixes: str) -> None:
-        """Fetch the newest trust and these documents, and warn about rejected ones."""
+        """Fetch the trusted keys and the named documents, and warn about rejected ones."""
         self.sync_trust()
         self.fetch(*prefixes)
         self.print_warnings()
@@ -250,7 +250,7 @@ class Fleet(Struct, kw_only=True):
         return self.ledger.deployments[name]
 
     def sign(self, document: Document) -> bytes:
-        """Return the envelope of a document, signed by the operator."""
+        """Sign a document with the operator's key and return the signed envelope."""
         return documents.sign(document, self.operator.signer)
 
     def submit(self, *drafts: Document) -> tuple[Result, ...]:
@@ -277,7 +277,7 @@ class Fleet(Struct, kw_only=True):
         for problem in self.problems[:PROBLEMS_SHOWN]:
             terminal.print_message(f"warning: {problem}")
         if (more := len(self.problems) - PROBLEMS_SHOWN) > 0:
-            terminal.print_message(f"warning: and {more} more like these")
+            terminal.print_message(f"warning: and {more} more similar warnings")
         self.problems.clear()
 
     def record_locally(self, data: bytes) -> None:
@@ -349,7 +349,7 @@ def open_fleet(name: str | None = None) -> Fleet:
 
 
 def check_hub_supports(drafts: Iterable[Document], hub: HubClient) -> None:
-    """Reject documents that the hub is too old for, before a version is used up."""
+    """Reject documents that the hub is too old for, before a version number is reserved."""
     needs = (schemas.required_schema(document) for document in drafts)
     number, name = max(needs, default=(schemas.FIRST_SCHEMA, ""))
     if number > schemas.FIRST_SCHEMA and number > hub.info().schema:
@@ -362,7 +362,7 @@ def _normalise_url(url: str) -> str:
 
 
 def _precheck(data: bytes, ledger: Ledger, now: float, document: Document) -> None:
-    """Reject locally what hub and devices would reject, before a version is used up."""
+    """Reject a document that hub and devices would reject, before its version is reserved."""
     if ledger.is_hidden(document.stream):
         problem = f"cannot sign {document.stream}: the hub lacks its newest version"
         raise TrustError("rolled-back", f"{problem}; run `edgectl doctor`")

@@ -21,7 +21,7 @@ from edge.trust import Ledger
 
 
 class OperatorLeftovers(msgspec.Struct, frozen=True, kw_only=True):
-    """The tokens, approvals and deployments of one key that are still in force."""
+    """The join tokens, device approvals and deployments that a removed operator signed."""
 
     tokens: dict[str, tuple[str, ...]]
     """Token id → the devices that joined with it."""
@@ -30,7 +30,7 @@ class OperatorLeftovers(msgspec.Struct, frozen=True, kw_only=True):
     deployments: tuple[str, ...]
 
     def lines(self) -> tuple[str, ...]:
-        """Return a line for each item, with the command that removes it."""
+        """Describe each token, approval and deployment, with the command that removes it."""
         tokens = (
             f"token {token}, used by {', '.join(names) or 'no device'}: "
             f"edgectl token revoke {token}"
@@ -74,9 +74,10 @@ def signed_by(ledger: Ledger, key: str) -> OperatorLeftovers:
 
 
 def certificate_names(rows: Iterable[CertificateRow], operator: str) -> list[str]:
-    """Return the valid MQTT certificates that removing an unscoped operator revokes.
+    """Return the valid MQTT certificates that are revoked when an operator is removed.
 
-    That includes those whose operator an earlier release did not record.
+    This applies to operators with unrestricted permissions. It includes certificates for which an
+    earlier release did not record the operator.
     """
     valid = (row for row in rows if not row.is_revoked)
     return sorted({r.name for r in valid if operator in r.operators or not r.operators})
@@ -95,9 +96,9 @@ def _joined(ledger: Ledger, token: str) -> tuple[str, ...]:
 
 
 def deployments_beyond_scope(envelopes: Iterable[bytes], ledger: Ledger) -> dict[str, str]:
-    """Return deployment → the host access that it needs and its signers cannot grant.
+    """Return deployment → the host access that it needs but its signers may not grant.
 
-    ``envelopes`` come from the hub; only those that the ledger trusts are checked.
+    ``envelopes`` are signed deployments from the hub; only those verified here are checked.
     """
     problems: dict[str, str] = {}
     for data in envelopes:

@@ -16,7 +16,7 @@ GetUnlockedKey = Callable[[], OperatorKey | None]
 
 
 def unseal_logs(rollout: RolloutView, unlocked: GetUnlockedKey) -> RolloutView:
-    """Add each replica's last log lines to a rollout, or why they are unreadable."""
+    """Add each replica's last log lines to a rollout's status, or why they cannot be read."""
     if not any(each.log for each in rollout.units):
         return rollout
     key = unlocked()

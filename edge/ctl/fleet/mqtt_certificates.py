@@ -62,7 +62,7 @@ def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificat
 
 
 def hub_copy(fleet: Fleet, stream: str) -> Document | None:
-    """Return the hub's newest document of a stream, unverified and possibly stale."""
+    """Return the hub's newest version of a signed document, unverified and possibly stale."""
     for data in fleet.hub.documents(stream):
         sealed = envelope.decode(data)
         document = documents.parse(sealed.payload_type, sealed.body)

@@ -28,7 +28,7 @@ class PrefetchedRequests(Struct, frozen=True, kw_only=True):
 
 @cache
 def start_for_deploy(context: str | None) -> PrefetchedRequests | None:
-    """Prefetch for a deploy and let devices prepare; None without a session.
+    """Prefetch a deploy's hub requests and let devices prepare; None without a cached session.
 
     Runs once for each context. Errors are reported later, when the fleet is opened.
     """
@@ -42,7 +42,7 @@ def start_for_deploy(context: str | None) -> PrefetchedRequests | None:
 
 @cache
 def start_for_nodes(context: str | None) -> PrefetchedRequests | None:
-    """Prefetch all pages of devices; in a large fleet that takes as long as imports."""
+    """Prefetch the whole device list, which in a large fleet takes as long as the imports."""
     if (cached := _connection(context)) is None:
         return None
     saved, connection = cached

@@ -1,7 +1,7 @@
-"""Builds the trust documents that root signs: the first one and each change.
+"""Builds each version of the fleet's list of trusted keys (the trust document).
 
-Each document is the previous one with one change and the next version, so nothing is
-lost. Root names only hubs and operators.
+The fleet's root key signs the list, which names only hubs and operators. Each version is the
+previous one with one change, so nothing is lost.
 """
 
 from collections.abc import Iterable
@@ -20,16 +20,16 @@ OPERATOR_LIFETIME = 365 * DAY
 
 
 def initial_document(fleet: str, root: str, operator: Operator, now: float) -> Trust:
-    """Return the fleet's first trust document: one root key, one operator, no hub."""
+    """Return the fleet's first list of trusted keys: one root key, one operator, no hub."""
     return Trust(
         fleet=fleet, version=1, issued_at=now, root=KeySet(keys=(root,)), operators=(operator,)
     )
 
 
 def with_hub(trust: Trust, hub: HubSite, ca: str, version: int, now: float) -> Trust:
-    """Return the next document, with this hub and its CA replacing the previous ones.
+    """Return the next trusted-key list, with this hub and its CA replacing the previous ones.
 
-    A different hub starts a new generation: it does not know its predecessor's state.
+    A different hub increments the generation counter: it does not know its predecessor's state.
     """
     is_other = any(each.key != hub.key for each in trust.hubs)
     generation = trust.generation + is_other
@@ -37,14 +37,17 @@ def with_hub(trust: Trust, hub: HubSite, ca: str, version: int, now: float) -> T
 
 
 def with_keys(trust: Trust, keys: HubKeys, version: int, now: float) -> Trust:
-    """Return the next document, with the hub's keys sealed to root after its CA."""
+    """Return the next trusted-key list, with a backup of the hub's keys.
+
+    The backup is encrypted for the fleet's root key and appended to the CA certificate.
+    """
     certificate = hubkeys.ca_certificate(trust.ca)
     ca = f"{certificate.rstrip()}\n{hubkeys.seal(keys, trust.root)}"
     return _next(trust, version, now, ca=ca)
 
 
 def with_operator(trust: Trust, operator: Operator, version: int, now: float) -> Trust:
-    """Return the next document, with an operator added, or renewed by name."""
+    """Return the next trusted-key list, with an operator added, or renewed by name."""
     taken = [each.name for each in trust.operators if each.key == operator.key]
     if taken and taken != [operator.name]:
         raise ConfigError(f"cannot add operator {operator.name!r}: {taken[0]!r} has that key")
@@ -54,10 +57,10 @@ def with_operator(trust: Trust, operator: Operator, version: int, now: float) ->
 
 
 def check_host_scope_supported(hub: int, nodes: Iterable[NodeRow]) -> None:
-    """Reject `Scope.host` if the hub or a device reads only the first schema.
+    """Reject granting an operator host access if the hub or a device is too old for it.
 
-    That field has no schema number, so no other check catches it. ``hub`` is the schema
-    number that the hub supports.
+    Too old means that it reads only the first document schema. `Scope.host` has no schema number,
+    so no other check catches it. ``hub`` is the schema number that the hub supports.
     """
     old = ["the hub"] if hub == schemas.FIRST_SCHEMA else []
     old += [e.name for e in nodes if e.schema == schemas.FIRST_SCHEMA and e.state != "revoked"]
@@ -67,7 +70,7 @@ def check_host_scope_supported(hub: int, nodes: Iterable[NodeRow]) -> None:
 
 
 def without_operator(trust: Trust, name: str, version: int, now: float) -> Trust:
-    """Return the next document without an operator; the last cannot be removed."""
+    """Return the next trusted-key list without an operator; the last one cannot be removed."""
     remaining = tuple(each for each in trust.operators if each.name != name)
     if len(remaining) == len(trust.operators):
         raise ConfigError(f"cannot remove operator {name!r}: no such operator")

@@ -118,7 +118,7 @@ def workload_usage(
 
 
 def sort_rows(rows: Iterable[UsageT], order: str | None) -> list[UsageT]:
-    """Sort rows by pressure, highest first; rows without the metric come last."""
+    """Sort usage rows by the chosen metric, worst first; rows without it come last."""
     if order is None:
         return list(rows)
 

@@ -48,7 +48,7 @@ class AgentSigner:
 
 
 class AgentOpener:
-    """An operator's sealing key that only the agent holds."""
+    """An operator's decryption key that only the key agent holds."""
 
     def __init__(self, path: Path, public: str) -> None:
         """Store the socket path; ``public`` is the operator's *signing* key."""
@@ -56,13 +56,13 @@ class AgentOpener:
         self._key = public
 
     def open(self, box: bytes) -> bytes:
-        """Decrypt a box that was sealed to the operator."""
+        """Decrypt a message (NaCl sealed box) that was encrypted for the operator."""
         request = keyring.OpenRequest(key=self._key, box=sealing.to_text(box))
         return sealing.from_text(_request_value(self._path, request))
 
 
 def socket_path() -> Path:
-    """Return where the agent listens for this user and this home."""
+    """Return the key agent's socket path for this user and edgectl home folder."""
     runtime = os.environ.get("XDG_RUNTIME_DIR")
     if runtime and not os.environ.get("EDGE_HOME"):
         return Path(runtime) / "tutti" / SOCKET

@@ -1,7 +1,7 @@
-"""Writes a join file to a private file or to stdout.
+"""Writes a join file (a device's enrolment credentials) to a private file or to stdout.
 
-Its key exists nowhere else. So the file is on disk before the token is submitted, and a
-failure to print it is reported as a lost key.
+The join token's private key exists nowhere else. So the file is on disk before the token is
+submitted to the hub, and a failure to print it is reported as a lost key.
 """
 
 import os
@@ -22,9 +22,9 @@ READABLE_BY_OTHERS = stat.S_IRGRP | stat.S_IROTH
 
 @contextmanager
 def write_during_submit(file: Path | None, text: str, token: str) -> Iterator[None]:
-    """Write the text to a new private file while the token is submitted.
+    """Write a join file with private permissions while its token is submitted to the hub.
 
-    The file is removed if submitting fails. Without a file, nothing happens.
+    The file is removed if submitting fails. Without a path, nothing happens.
     """
     if file is None:
         yield
@@ -43,7 +43,7 @@ def write_during_submit(file: Path | None, text: str, token: str) -> Iterator[No
 
 
 def print_join_file(text: str, token: str) -> None:
-    """Print the text; raise `StoreError` with a remedy if that fails."""
+    """Print a join file to stdout; raise `StoreError` with a remedy if that fails."""
     if path := _world_readable_stdout():
         problem = f"others on this machine may read {path}"
         advice = f"run `chmod 600 {path}`, and use --file next time"

@@ -1,8 +1,8 @@
 """The key agent's protocol and state: operator keys with an expiry time.
 
-The agent signs only Tutti documents, so a program of the same user cannot make it sign
-for another system. It also opens sealed boxes. It never returns a seed and holds no
-root key.
+The agent signs only Tutti documents, so a program of the same user cannot make it sign for another
+system. It also decrypts messages for the operator. It never returns a private key, and never holds
+the fleet's root key.
 """
 
 import binascii
@@ -37,14 +37,14 @@ class AddRequest(AgentRequest, frozen=True, tag="add"):
 
 
 class SignRequest(AgentRequest, frozen=True, tag="sign"):
-    """Sign the pre-authentication encoding of a document (base64url)."""
+    """A request to sign a document's DSSE pre-authentication encoding (base64url)."""
 
     key: KeyText
     message: str
 
 
 class OpenRequest(AgentRequest, frozen=True, tag="open"):
-    """Open a box (base64url) with the sealing half of an operator key."""
+    """A request to decrypt a NaCl sealed box (base64url) with an operator's key."""
 
     key: KeyText
     box: str
@@ -55,7 +55,7 @@ class ListRequest(AgentRequest, frozen=True, tag="show"):
 
 
 class LockRequest(AgentRequest, frozen=True, tag="forget"):
-    """Drop every key and exit."""
+    """A request that the key agent drop every key and exit."""
 
 
 class HeldKey(msgspec.Struct, frozen=True, kw_only=True):

@@ -41,8 +41,8 @@ NO_PASSPHRASE_HINT = ", or create an unencrypted key with --no-passphrase"  # no
 
 KeyKind = Literal["root", "operator"]
 MISSING_KEY_HINTS: dict[KeyKind, str] = {
-    "root": "name a copy with --root-key",
-    "operator": "make one here with `edgectl key make`",
+    "root": "pass a copy of the key with --root-key",
+    "operator": "create a key here with `edgectl key make`",
 }
 """What to suggest when the key is not on this machine."""
 
@@ -171,7 +171,7 @@ def new_passphrase(subject: str) -> str:
 
 @contextmanager
 def reuse_passphrase(passphrase: str | None) -> Iterator[None]:
-    """Answer passphrase prompts inside the block with one that was just typed."""
+    """Reuse a passphrase that was just typed for all prompts in the ``with`` block."""
     if passphrase is None or os.environ.get(PASSPHRASE_VARIABLE):
         yield
         return

@@ -1,9 +1,9 @@
-"""The local trust store: protects against a hub that rolls documents back.
+"""The local trust store: detects a hub that serves outdated signed documents.
 
-For each context it keeps the chain of trust documents, and the newest counter and
-digest of every other stream. A hub that was restored from a backup, or that lies,
-serves something older and is detected. No version number is signed twice, because it is
-saved here before the document is sent (`reserve`).
+For each context it keeps every version of the fleet's trusted-key list, and the newest version
+number and digest of every other document. A hub that was restored from a backup, or that lies,
+serves something older and is detected. No version number is signed twice, because it is saved here
+before the document is sent (`reserve`).
 """
 
 from collections.abc import Collection
@@ -30,7 +30,7 @@ HEADS_MAX = 256 * MIB  # bytes; some million streams
 
 
 class StoredHead(Value, frozen=True):
-    """The counter and digest of the newest document seen in a stream."""
+    """The version number and digest of the newest version seen of one signed document."""
 
     counter: tuple[int, ...]
     digest: str
@@ -38,7 +38,7 @@ class StoredHead(Value, frozen=True):
 
 
 class HeadsFile(Value, frozen=True):
-    """The content of ``heads.json``."""
+    """The content of ``heads.json``: the newest version seen of each signed document."""
 
     heads: dict[str, StoredHead] = {}  # noqa: RUF012 - msgspec copies it
     signed: dict[str, int] = {}  # noqa: RUF012
@@ -59,7 +59,7 @@ class CompletionNames(Value, frozen=True):
 
 
 class TrustStore(Struct, kw_only=True):
-    """What one context has verified and signed, with the resulting trust ledger."""
+    """The local record of the documents that this machine verified and signed for a fleet."""
 
     folder: Path
     ledger: Ledger
@@ -76,9 +76,9 @@ class TrustStore(Struct, kw_only=True):
     """Stream → the version that a removed operator used there, as the hub has it."""
 
     def verify_and_record(self, data: bytes, now: float) -> Accepted | Known | Refused:
-        """Verify an envelope, record it if it is valid, and return the verdict.
+        """Verify a signed document from the hub, store it if valid, and return the verdict.
 
-        The hub accepted it earlier, under the rules of that time.
+        The hub accepted the document earlier, under the rules of that time.
         """
         verdict = trust.judge(data, self.ledger, now, is_held=True)
         if isinstance(verdict, Refused):
@@ -98,14 +98,14 @@ class TrustStore(Struct, kw_only=True):
         return verdict
 
     def _approvals(self, document: Document) -> tuple[Word, ...]:
-        """Return the approvals of the device that a node document describes."""
+        """Return a device's operator approvals, if ``document`` holds its signed labels."""
         if not isinstance(document, Node):
             return ()
         approval = self.ledger.approvals.get(document.device)
         return approval.words if approval else ()
 
     def record_rejected(self, data: bytes) -> None:
-        """Record that the hub served a stream, although its document was rejected."""
+        """Record that the hub served a document, although this machine rejected it."""
         try:
             sealed = envelope.decode(data)
             document = documents.parse(sealed.payload_type, sealed.body)
@@ -116,7 +116,7 @@ class TrustStore(Struct, kw_only=True):
             self.used_versions[document.stream] = document.counter[0]
 
     def next_version(self, stream: str) -> int:
-        """Return a version above every one that was seen or signed here."""
+        """Return a document's next version number, above any seen or signed on this machine."""
         head = self.ledger.head(stream)
         seen = head.counter[0] if head else 0
         return max(seen, self.signed.get(stream, 0), self.used_versions.get(stream, 0)) + 1
@@ -138,12 +138,12 @@ class TrustStore(Struct, kw_only=True):
                 (self.folder / NAMES_FILE).write_bytes(msgspec.json.encode(after))
 
     def missing_streams(self, prefix: str) -> tuple[str, ...]:
-        """Return the streams seen earlier that the hub did not serve this time."""
+        """Return the names of documents seen earlier that the hub did not serve this time."""
         seen = {each for each in self.ledger.heads if each.startswith(prefix)}
         return tuple(sorted(seen - self.served))
 
     def save(self) -> None:
-        """Write chain and heads durably; another command's newer heads stay."""
+        """Write the trust store durably, keeping newer versions saved by another command."""
         with contexts.locked(self.folder / LOCK_FILE):
             if not self.is_chain_saved:
                 files.write(self.folder / TRUST_FILE, b"\n".join(self.chain))
@@ -170,7 +170,7 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
     for data in chain:
         verdict = trust.judge(data, ledger, None)
         if not isinstance(verdict, Accepted):
-            raise _damaged(folder / TRUST_FILE, "one of its documents is invalid")
+            raise _damaged(folder / TRUST_FILE, "a signed document in the file is invalid")
         ledger.record(verdict)
     stored = _read(folder)
     head, seen = ledger.head("trust"), stored.heads.get("trust")
@@ -188,7 +188,7 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
 
 
 def require_valid(verdict: Accepted | Known | Refused, subject: str) -> None:
-    """Raise `TrustError` if the verdict rejects a required document."""
+    """Raise `TrustError` if a required document failed verification."""
     if isinstance(verdict, Refused):
         raise TrustError(verdict.reason, f"cannot trust {subject}: {verdict.problem}")
 
@@ -196,7 +196,7 @@ def require_valid(verdict: Accepted | Known | Refused, subject: str) -> None:
 def _updated_names(
     before: CompletionNames, ledger: Ledger, served: Collection[str]
 ) -> CompletionNames:
-    """Return the completion names, updated from the streams that the hub served."""
+    """Return the shell completion names, updated from the documents that the hub served."""
     nodes, deployments = set(before.nodes), set(before.deployments)
     for name, device in ledger.names.items():
         if f"member/{device}" in served:
@@ -222,7 +222,7 @@ def _damaged(path: Path, why: str) -> StoreError:
 
 
 def _merged(store: TrustStore, stored: HeadsFile) -> HeadsFile:
-    """Merge with the file: the newer head, higher version and first name win."""
+    """Merge the trust store with its file: newer versions and a name's first owner win."""
     heads = dict(stored.heads)
     for stream, head in store.ledger.heads.items():
         before = heads.get(stream)

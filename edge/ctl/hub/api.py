@@ -90,7 +90,7 @@ class HubClient:
     def __init__(
         self, connection: HubConnection, credentials: HubCredentials | None = None
     ) -> None:
-        """Do not connect yet."""
+        """Store the connection and credentials without connecting yet."""
         self._connection = connection
         self._optional_credentials = credentials
         self._token = ""
@@ -121,7 +121,7 @@ class HubClient:
         return _decode(self._connection.get("/v1/hub"), HubWord)
 
     def hubs(self) -> tuple[HubRow, ...]:
-        """Return the leader and its followers; empty for an older, single hub."""
+        """Return the leading hub and its standbys; empty for an older, single hub."""
         reply = self._get_unchecked("/v1/hubs")
         return () if reply.status == NOT_FOUND else _decode(reply, Hubs).hubs
 
@@ -141,15 +141,15 @@ class HubClient:
             return None
 
     def trust_since(self, version: int) -> tuple[bytes, ...]:
-        """Return trust documents newer than ``version``, oldest first."""
+        """Return the fleet's signed key lists that are newer than ``version``, oldest first."""
         reply = self._connection.get(trust_path(version))
         return envelope.unbundle(_require_ok(reply).body)
 
     def post(self, sealed: Iterable[bytes], code: str = "", keys: str = "") -> tuple[Result, ...]:
-        """Submit documents in order; raise `RequestError` at the first rejection.
+        """Submit signed documents in order; raise `RequestError` at the first rejection.
 
-        ``code`` is the one-time code that adopts a hub. ``keys`` are those of a lost
-        hub, whose identity this one then takes.
+        ``code`` is the one-time code that adds a new hub to the fleet. ``keys`` are the keys of a
+        lost hub, whose identity this hub then takes.
         """
         optional = {"Tutti-Adoption": code, "Tutti-Hub-Keys": keys}
         headers = {name: value for name, value in optional.items() if value}
@@ -168,7 +168,7 @@ class HubClient:
         return tuple(results)
 
     def documents(self, prefix: str) -> Iterator[bytes]:
-        """Yield the newest document of each stream with a prefix, page by page."""
+        """Yield the newest version of each signed document whose name has this prefix."""
         after = ""
         for _ in range(PAGES_MAX):
             reply = self._get(documents_path(prefix, after))
@@ -176,7 +176,7 @@ class HubClient:
             after = reply.headers.get("tutti-next", "")
             if not after:
                 return
-        raise WireError(f"cannot read the documents {prefix!r}: the list has no end")
+        raise WireError(f"cannot read the documents {prefix!r}: the hub returns too many pages")
 
     def nodes(self) -> tuple[NodeRow, ...]:
         """Return all devices as the hub sees them."""
@@ -185,7 +185,8 @@ class HubClient:
     def nodes_since(self, etag: str, wait: float) -> tuple[tuple[NodeRow, ...] | None, str]:
         """Return all devices and an ETag; None if the first page has not changed.
 
-        In a fleet with several pages, some device on the first one is always reporting.
+        Watching the first page is enough: in a fleet with several pages, some device on it always
+        sends a new status.
         """
         page, etag = self._long_poll(NODES_PATH, Nodes, etag, wait)
         if page is None:
@@ -196,7 +197,7 @@ class HubClient:
                 return tuple(rows), etag
             page = _decode(self._get(nodes_path_after(page.next)), Nodes)
             rows += page.nodes
-        raise WireError("cannot read the devices: the list has no end")
+        raise WireError("cannot read the devices: the hub returns too many pages")
 
     def replicas(self, deployment: str = "") -> tuple[ReplicaRow, ...]:
         """Return all replicas, or one deployment's, as the hub sees them."""
@@ -231,7 +232,7 @@ class HubClient:
         return (self.unseal_logs(view) if view else None), etag
 
     def sealed_rollout(self, deployment: str) -> RolloutView | None:
-        """Return the state of a rollout without unsealing any container's output."""
+        """Return the status of a rollout without decrypting any container's output."""
         path = f"/v1/rollouts/{quote(deployment, safe='')}"
         return self._long_poll(path, RolloutView, "", 0.0)[0]
 
@@ -245,7 +246,7 @@ class HubClient:
         return _decode(self._get(path), tuple[Revision, ...])
 
     def revision(self, deployment: str, version: int) -> bytes:
-        """Return the signed envelope of one revision."""
+        """Return one revision of a deployment as its signed document."""
         return self._get(f"/v1/deployments/{quote(deployment, safe='')}/revisions/{version}").body
 
     def events(
@@ -296,7 +297,7 @@ class HubClient:
             after = page.next
             if not after:
                 return tuple(rows)
-        raise WireError("cannot read the metrics: the list has no end")
+        raise WireError("cannot read the metrics: the hub returns too many pages")
 
     def costs(self) -> Costs:
         """Return each device's network traffic and disk writes."""
@@ -307,7 +308,7 @@ class HubClient:
         return _decode(self._get("/v1/counters"), Counters).counters
 
     def check_broker(self) -> tuple[BrokerCheck, ...]:
-        """Ask the hub to test its broker, which takes some seconds."""
+        """Ask the hub to test its MQTT broker, which takes some seconds."""
         self.counters()  # renews the session
         path, signed = "/v1/broker/checks", self._auth_header()
         reply = self._connection.send("POST", path, None, signed, BROKER_CHECKS_TIMEOUT)
@@ -342,11 +343,11 @@ class HubClient:
         return _decode(self._send("POST", "/v1/links", msgspec.json.encode(request)), LinkMade)
 
     def links(self) -> tuple[LinkRow, ...]:
-        """Return the dashboard links that are still valid."""
+        """Return the dashboard share links that are still valid."""
         return _decode(self._get("/v1/links"), Links).links
 
     def revoke_link(self, name: str) -> None:
-        """Revoke a dashboard link."""
+        """Revoke a dashboard share link."""
         self._send("DELETE", f"/v1/links/{quote(name, safe='')}", None)
 
     def certificates(self) -> tuple[CertificateRow, ...]:
@@ -357,7 +358,7 @@ class HubClient:
         return _decode(reply, Certificates).certificates
 
     def revoke_certificates(self, name: str) -> None:
-        """Revoke every MQTT certificate of a name."""
+        """Revoke every MQTT certificate that was issued to the named client."""
         self.certificates()  # an older hub's 404 must not read as "no such name"
         self._send("DELETE", f"/v1/certificates/{quote(name, safe='')}", None)
 
@@ -372,13 +373,13 @@ class HubClient:
         self._connection.close()
 
     def send_frames(self, node: str, frames: Iterable[bytes]) -> None:
-        """Send encrypted frames of a remote call to a device."""
+        """Send encrypted frames of a remote call (exec, logs…) to a device through the hub."""
         body = msgspec.json.encode(Outbound(frames=tuple(frames)))
         path = f"/v1/nodes/{quote(node, safe='')}/calls"
         _require_ok(self._authenticated(lambda auth: self._connection.post(path, body, auth)))
 
     def receive_frames(self, node: str, call: bytes, after: int, wait: float) -> Inbound:
-        """Return a device's frames of a remote call, waiting up to ``wait`` seconds."""
+        """Return a device's frames of a remote call (exec, logs…); wait up to ``wait`` s."""
         path = f"/v1/nodes/{quote(node, safe='')}/calls/{call.hex()}"
         return _decode(self._get(f"{path}?after={after}&wait={wait:g}", wait=wait), Inbound)
 
@@ -418,7 +419,7 @@ class HubClient:
         return reply
 
     def _send(self, method: str, path: str, body: bytes | None) -> HttpReply:
-        """Send a change that needs a session but no signature."""
+        """Send a state-changing request that needs a session token but no signature."""
         self._get("/v1/links")  # renews the session, so that nothing is sent twice
         return _require_ok(self._connection.send(method, path, body, self._auth_header()))
 
@@ -434,7 +435,7 @@ class HubClient:
         """Answer the hub's challenge, and cache and return the session token."""
         challenge = _decode(self._connection.get("/v1/challenge"), Challenge)
         if challenge.hub not in self._credentials.hubs:
-            problem = f"cannot log in at {self.address}: root adopted a different hub"
+            problem = f"cannot log in at {self.address}: the fleet trusts a different hub"
             raise TrustError("wrong-hub", f"{problem}; see `edgectl hub adopt`")
         answer = documents.Session(
             fleet=self._credentials.fleet, nonce=challenge.nonce, hub=challenge.hub
@@ -455,7 +456,7 @@ class HubClient:
 
 
 def _batches(sealed: Iterable[bytes]) -> Iterator[list[bytes]]:
-    """Split documents into bundles within the hub's size and count limits."""
+    """Split signed documents into batches within the hub's size and count limits."""
     batch: list[bytes] = []
     size = 0
     for document in sealed:

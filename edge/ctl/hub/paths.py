@@ -6,13 +6,13 @@ NODES_PATH = "/v1/nodes?limit=1000"
 
 
 def deploy_prefetch_paths(trust_version: int) -> tuple[str, ...]:
-    """Return the paths that a deploy or a plan requests first."""
+    """Return the hub API paths that `edgectl deploy` and `edgectl plan` request first."""
     documents = documents_path("deployment/")
     return documents, trust_path(trust_version), NODES_PATH, replicas_path()
 
 
 def remote_prefetch_paths(name: str) -> tuple[str, ...]:
-    """Return the paths needed before a remote call to a deployment's replicas."""
+    """Return the hub API paths needed before exec, logs or cp on a deployment's replicas."""
     devices = documents_path("voucher/"), documents_path("revocation")
     return replicas_path(name.partition("/")[0]), *devices
 
@@ -23,16 +23,16 @@ def nodes_path_after(name: str) -> str:
 
 
 def trust_path(version: int) -> str:
-    """Return the path of the trust documents newer than ``version``."""
+    """Return the API path of the fleet's signed key lists that are newer than ``version``."""
     return f"/v1/trust?since={version}"
 
 
 def documents_path(prefix: str, after: str = "") -> str:
-    """Return the path of the newest documents of the streams with a prefix."""
+    """Return the API path of the newest signed documents whose names have a prefix."""
     return f"/v1/documents?prefix={quote(prefix, safe='')}&after={quote(after, safe='')}"
 
 
 def replicas_path(deployment: str = "") -> str:
-    """Return the path of all replicas, or of one deployment's."""
+    """Return the API path that lists all replicas, or those of one deployment."""
     query = f"?deployment={quote(deployment, safe='')}" if deployment else ""
     return f"/v1/replicas{query}"

@@ -1,7 +1,7 @@
-"""Chooses the hub address that root signs, which devices will use for years.
+"""Chooses the hub URL to sign with the fleet's root key; devices will use it for years.
 
-The operator typed an address that works. The hub's advertised URL is preferred if the
-typed one is loopback, or if it is a host name, which survives address changes.
+The operator typed an address that works. The hub's advertised URL is preferred if the typed address
+is loopback, or if the advertised URL has a host name, which survives address changes.
 """
 
 import ipaddress

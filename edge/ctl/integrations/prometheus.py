@@ -25,7 +25,7 @@ scrape_configs:
 
 
 def render_config(url: str, ca: str) -> str:
-    """Return the configuration for a hub; its paths are relative to the file."""
+    """Return the Prometheus configuration that scrapes a hub, with relative file paths."""
     parts = urlsplit(url)
     values = {
         "rules": RULES,

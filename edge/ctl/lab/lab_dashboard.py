@@ -20,7 +20,7 @@ ROOT = Path(__file__).parents[3]
 
 
 def start(lab: LabLayout) -> None:
-    """Start the server unless it is running; the hub must be up."""
+    """Start the lab's dashboard server unless it is running; the hub must be up."""
     if processes.load_record(_pid_file(lab)) is not None:
         return
     files.remove(_link_file(lab))
@@ -38,7 +38,7 @@ def start(lab: LabLayout) -> None:
 
 
 def wait_for_link(lab: LabLayout) -> str:
-    """Wait for an unused login link and return it."""
+    """Wait for the dashboard to write an unused one-time login link, and return it."""
     deadline = time.monotonic() + LINK_TIMEOUT
     while not (url := current_link(lab)):
         if time.monotonic() > deadline or processes.load_record(_pid_file(lab)) is None:

@@ -1,9 +1,9 @@
 """Runs a fleet on the lab's machines: a hub, its broker and self-enrolling devices.
 
-The programs are those of a real fleet, started as their units start them, and `edgectl`
-creates the keys in the caller's own home. Only the broker differs: the hub supervises
-Mosquitto through a script that runs it on its own machine, so hub and broker can be cut
-off, killed and booted separately.
+The programs are those of a real fleet, started as their systemd units start them, and `edgectl`
+creates the keys in the caller's own home. Only the broker differs: the hub supervises Mosquitto
+through a script that runs it on its own machine, so hub and broker can be cut off, killed and
+booted separately.
 """
 
 import io
@@ -149,7 +149,7 @@ class LabFleet:
         return argv, self._environment(machine)
 
     def program_of(self, name: str) -> str:
-        """Return the name of a machine's daemon; a single broker is the hub's child."""
+        """Return the name of a machine's daemon; the hub supervises a non-clustered broker."""
         self.lab.machine(name)
         broker = BROKER_PROGRAM if self._has_cluster else ""
         servers = {HUB: HUB_PROGRAM, BROKER: broker, DATABASE: DATABASE_PROGRAM}
@@ -222,7 +222,7 @@ class LabFleet:
         raise LabError(f"cannot bring up lab {self.lab.name}: see the logs in {logs}")
 
     def _init_fleet(self) -> None:
-        """Create the fleet's keys and its hub; join files follow after adoption."""
+        """Create the fleet's keys and initialise its hub; join files are created later."""
         if self.context in contexts.load().contexts:
             contexts.remove(self.context)
         self._log("edgectl fleet init, edge-hub init")
@@ -262,7 +262,7 @@ class LabFleet:
             ejabberd.check_installed()
 
     def _start_others(self) -> None:
-        """Set up further hubs and the cluster as an operator would, and start them."""
+        """Set up and start the additional hubs and the broker cluster, as an operator would."""
         first = ("--state", str(self.lab.hub.state))
         brokers = self.lab.machines_of_kind(BROKER) if self._has_cluster else ()
         if brokers and not self._rules.exists():

@@ -1,8 +1,8 @@
 """Merges the log lines of many containers in time order.
 
-One container's lines arrive in order, but lines of different containers can overtake
-each other by a device's sending delay. So each line is buffered briefly. The backlog is
-held until every source has sent its own, unless a device is down.
+One container's lines arrive in order, but lines of different containers can arrive out of order
+because devices send with a delay. So each line is buffered briefly. Past log lines are held until
+every source has sent all of its past lines, unless a device is down.
 """
 
 from collections.abc import Iterable
@@ -38,7 +38,7 @@ class LogMerger(Struct, kw_only=True):
         self._waiting += [(now, line) for line in lines]
 
     def mark_caught_up(self, log: LogTarget) -> None:
-        """Record that a source has sent its whole backlog, or never will."""
+        """Record that a log source has sent all of its past lines, or never will."""
         self.awaited.discard(log)
 
     def set_clock_offset(self, node: str, behind: float) -> None:
@@ -47,7 +47,7 @@ class LogMerger(Struct, kw_only=True):
             self._behind[node] = int(behind * NANOS_PER_SECOND)
 
     def pop_due(self, now: float, *, is_over: bool = False) -> list[LogLine]:
-        """Return the lines that are due, oldest first; at the end all of them."""
+        """Return the lines whose reorder delay is over, oldest first; all if ``is_over``."""
         if not self._has_begun and not is_over:
             if self.awaited and now < self.started_at + BACKLOG_TIMEOUT:
                 return []

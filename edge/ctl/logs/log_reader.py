@@ -19,7 +19,7 @@ GAP_NOTICE = "lines are missing here: they were rotated away before they were re
 
 
 class LogStream(Protocol):
-    """The bytes that a device sends in one log call."""
+    """The byte stream in which a device sends one log."""
 
     def take(self) -> bytes | None:
         """Return the next bytes, or None at a clean end; raise on an error."""
@@ -52,7 +52,7 @@ class LogReader:
         call: Callable[[LogTarget, DeviceLogsRequest], LogStream],
         on_update: Callable[[LogUpdate], None],
     ) -> None:
-        """Do not connect yet."""
+        """Store the log's source and request without connecting yet."""
         self._target = target
         self._request = request
         self._call = call

@@ -52,9 +52,10 @@ def check_connectivity(
     nodes: Iterable[NodeRow],
     between: tuple[str, str],
 ) -> tuple[Finding, ...]:
-    """Return a finding for each condition of a call that the hub's data can check.
+    """Check whether one workload can connect to another, using only the hub's data.
 
-    ``between`` holds the full names of caller and service (`resolve_endpoints`).
+    Returns one finding for each condition. ``between`` holds the full names of caller and service
+    (`resolve_endpoints`).
     """
     caller, service = between
     owner, _, name = service.partition("/")
@@ -72,7 +73,7 @@ def check_connectivity(
 
 
 def _check_policy(deployments: DeploymentsByName, caller: str, service: str) -> Iterator[Finding]:
-    """Yield the network policy result, and the names the caller has for the service."""
+    """Yield findings for the network policy, and for the service's host names."""
     if why := explanations.explain_denied(deployments, caller, service):
         yield problem("rule", why, "allow it in the manifest, then edgectl deploy")
         return
@@ -82,7 +83,7 @@ def _check_policy(deployments: DeploymentsByName, caller: str, service: str) -> 
     matches = [each for each in reached if each.service.name == service]
     names = " and ".join(each.name for each in matches)
     ports = join_some(map(revision_diff.format_served_port, matches[0].service.serves))
-    advice = f"`edgectl exec {caller} -- cat /etc/hosts` shows them there"
+    advice = f"`edgectl exec {caller} -- cat /etc/hosts` shows the names in the container"
     yield passed("names", f"{names}: {matches[0].address}, port {ports}", advice)
 
 
@@ -97,7 +98,7 @@ def _check_service(deployments: DeploymentsByName, service: str, called: Replica
     owner, _, name = service.partition("/")
     workloads = deployments[owner].workloads
     is_probed = any(each.health for each in workloads if each.name == name)
-    advice = f"it has no health check: `edgectl logs {service}` may show if it listens"
+    advice = f"the service has no health check: `edgectl logs {service}` may show if it listens"
     text = f"healthy: {_format_locations(healthy)}{others}"
     return passed("service", text, "" if is_probed else advice)
 
@@ -111,11 +112,11 @@ def _check_caller(caller: str, calling: ReplicaRows) -> Finding:
 def _check_reach(
     calling: ReplicaRows, called: ReplicaRows, nodes: Iterable[NodeRow], *, is_open: bool
 ) -> Iterator[Finding]:
-    """Yield a finding for callers with no healthy replica in reach.
+    """Yield a finding for callers that cannot reach any healthy replica of the service.
 
-    A service name resolves to replicas at the caller's site, and at other sites only if
-    the service ``is_open``. While any device of a site is too old for that, it resolves
-    only on the caller's own device.
+    A service name resolves to replicas at the caller's site, and at other sites only if the service
+    ``is_open``. While any device of a site is too old for that, the name resolves only on the
+    caller's own device.
     """
     since = schemas.FEATURE_SCHEMAS[schemas.NUMBERED]
     old = {row.site for row in nodes if 0 < row.schema < since}

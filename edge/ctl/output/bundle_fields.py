@@ -1,7 +1,7 @@
-"""The allowlist of the support bundle: which fields of each file may go in.
+"""The allowlist of the support bundle: which fields of each file may be included.
 
-A field that is not listed reads ``[removed]``. List a field only if it can hold neither
-a secret nor anything a container printed; list free text as `MESSAGE`.
+A field that is not listed is replaced by ``[removed]``. List a field only if it can hold neither a
+secret nor anything a container printed; list free text as `MESSAGE`.
 """
 
 from collections.abc import Mapping
@@ -22,7 +22,7 @@ PLAIN_MAPPING = EntriesRule(keep)
 
 
 def _fields(kept: str = "", /, **others: Rule) -> Mapping[str, Rule]:
-    """Return the rule for an object: ``kept`` names its plain fields."""
+    """Return the redaction rule for an object; ``kept`` lists the fields to keep as they are."""
     return dict.fromkeys(kept.split(), keep) | others
 
 

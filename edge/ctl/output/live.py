@@ -38,7 +38,7 @@ class LogView:
         self._printed: frozenset[str] = frozenset()
 
     def show(self, frame: Sequence[str], messages: Sequence[str]) -> None:  # noqa: ARG002
-        """Print the lines that were not there the last time."""
+        """Print the progress messages that are new since the previous call."""
         for line in messages:
             if line not in self._printed:
                 self._print_line(f"  {line}")

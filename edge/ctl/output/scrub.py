@@ -70,10 +70,10 @@ def redact(message: str, quoted: Sequence[str] = ()) -> str:
 
 
 def select(data: object, rule: Rule, quoted: Sequence[str] = ()) -> object:
-    """Return plain data with what ``rule`` allows; fields and their order stay.
+    """Return a copy of JSON data with only the values that the allowlist ``rule`` permits.
 
-    Data of another type than the rule expects is removed. ``quoted`` are values to
-    remove from messages.
+    All field names and their order stay. Data of another type than the rule expects is removed.
+    ``quoted`` are values to remove from messages.
     """
     if callable(rule):
         return rule(data)
@@ -96,7 +96,7 @@ def _rule_for(parent: Mapping[str, Rule] | EntriesRule, key: str, value: object)
 
 
 def keep(data: object) -> object:
-    """Keep a number, a switch or a short text, or a list of them."""
+    """Redaction rule: keep a number, a boolean or a short string, or a list of them."""
     if isinstance(data, list | tuple):
         return [keep(item) for item in data]
     if isinstance(data, Mapping):
@@ -105,21 +105,21 @@ def keep(data: object) -> object:
 
 
 def remove(data: object) -> object:
-    """Keep only whether there was a value."""
+    """Redaction rule: hide the value, and show only whether one was set."""
     if isinstance(data, list | tuple):
         return [REMOVED] * len(data)
     return REMOVED if data else data
 
 
 def keep_keys(data: object) -> object:
-    """Keep the keys of a mapping, such as the names of variables."""
+    """Redaction rule: keep only a mapping's keys, such as environment variable names."""
     if not isinstance(data, Mapping):
         return remove(data)
     return {redact(str(key)): REMOVED for key in data}
 
 
 def keep_program(data: object) -> object:
-    """Keep the program of a command: any argument may be a password."""
+    """Redaction rule: keep only a command's program, as any argument may be a password."""
     match data:
         case [str(program), *arguments] if PROGRAM.fullmatch(program):
             return [redact(program), *[REMOVED] * len(arguments)]
@@ -128,7 +128,7 @@ def keep_program(data: object) -> object:
 
 
 def keep_origin(data: object) -> object:
-    """Keep the scheme, host and port of a URL."""
+    """Redaction rule: keep only the scheme, host and port of a URL."""
     match = ORIGIN.fullmatch(data) if isinstance(data, str) else None
     if match is None:
         return remove(data)

@@ -70,15 +70,15 @@ def pick_fields(row: object, fields: Iterable[str]) -> dict[str, Any]:
 
 
 def replica_data(row: ReplicaRow) -> dict[str, Any]:
-    """Return a row of `edgectl ps -o json`; the fields of a service never change."""
+    """Return a replica's row for `edgectl ps -o json`; only jobs get extra fields."""
     return pick_fields(row, PS_FIELDS if row.job is None else JOB_FIELDS)
 
 
 def format_replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False) -> str:
     """Format the table of `edgectl ps`, with a reason where there is one.
 
-    A term above 1 means that a replica moved to another device. If none did, the TERM
-    column is left out.
+    The TERM column is a replica's takeover counter: above 1, the replica has moved to another
+    device. If no replica has moved, the column is left out.
     """
     replica_rows = tuple(rows)
     has_terms = is_wide or any(row.term > 1 for row in replica_rows)
@@ -189,7 +189,7 @@ def format_state(row: ReplicaRow) -> str:
 
 
 def format_scope(limits: Scope) -> str:
-    """Format an operator's scope; "" if it is unrestricted."""
+    """Format an operator's permission scope; "" if the operator is unrestricted."""
     if limits == Scope():
         return ""
     sites = ",".join(limits.sites) or "any site"

@@ -22,7 +22,7 @@ UNNAMED_ROOT = "…"
 
 
 class ByteStream(Protocol):
-    """The byte stream of a remote call."""
+    """The byte stream to a device over which `edgectl cp` sends or receives an archive."""
 
     def send(self, content: bytes) -> None:
         """Send bytes."""
@@ -32,7 +32,7 @@ class ByteStream(Protocol):
 
 
 class StreamFile:
-    """Adapts a call's stream to the file object that `tarfile` needs."""
+    """Adapts the byte stream to a device to the file object that `tarfile` needs."""
 
     def __init__(self, stream: ByteStream) -> None:
         """Start with an empty buffer."""
@@ -82,7 +82,7 @@ def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
             for member in _rooted_members(archive):
                 yield from _write(archive, member, target)
     except tarfile.TarError as error:
-        raise WireError(f"cannot read what the device sends: {error}") from error
+        raise WireError(f"cannot read the archive from the device: {error}") from error
     except OSError as error:
         problem = f"cannot write {error.filename or target}: {error.strerror or error}"
         raise ConfigError(problem) from error

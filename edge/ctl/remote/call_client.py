@@ -1,7 +1,7 @@
-"""Opens a remote call: finds the device's keys, handshakes and signs the command.
+"""Opens a remote call (exec, logs…): finds the device's keys, handshakes and signs.
 
-The keys come from the device's member document, which an operator's token vouches for.
-The hub can therefore neither impersonate the device nor read the call.
+The keys come from the device's enrolment record, which is backed by an operator's join token. The
+hub can therefore neither impersonate the device nor read the call.
 """
 
 import os
@@ -24,9 +24,9 @@ HANDSHAKE_TIMEOUT = 15.0
 
 
 def call(fleet: Fleet, node: str, name: str, body: Value) -> CallStream:
-    """Open a remote call and return its stream; raise if that fails.
+    """Open a remote call (exec, logs…) to a device and return its byte stream, or raise.
 
-    ``name`` is a key in `node.remote.handlers`, and ``body`` its type from
+    ``name`` is a key in `node.remote.handlers`, and ``body`` is the request, of a type from
     `edge.remote.bodies`. Several calls may run at once, each in its own thread.
     """
     member = verified_member(fleet, node)
@@ -57,7 +57,7 @@ def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
 
 
 def verified_member(fleet: Fleet, node: str) -> Member:
-    """Return a device's verified member document; raise if unknown or revoked."""
+    """Return a device's verified enrolment record; raise if it is unknown or revoked."""
     if fleet.ledger.member_named(node) is None:
         known = fleet.ledger.names.get(node)
         if known is None:
@@ -69,7 +69,7 @@ def verified_member(fleet: Fleet, node: str) -> Member:
     if enrolled is None:
         raise not_found(f"cannot find a device {node!r}; see `edgectl get nodes`")
     if fleet.ledger.is_revoked(enrolled.member.device):
-        raise CommandExit(ExitCode.NOT_ALLOWED, f"cannot call {node}: it was revoked")
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"cannot connect to {node}: the device was revoked")
     return enrolled.member
 
 

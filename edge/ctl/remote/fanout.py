@@ -1,4 +1,4 @@
-"""Sends one remote call to many devices, with limited concurrency and a timeout."""
+"""Sends the same request to many devices, with limited concurrency and a timeout."""
 
 from collections.abc import Collection, Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor, wait
@@ -39,12 +39,12 @@ def devices_by_priority(rows: Iterable[NodeRow]) -> tuple[str, ...]:
 
 
 def describe_devices(fleet: Fleet, named: Collection[str]) -> FanoutResult:
-    """Return the self-description of the named devices, or of up to `DEVICES_MAX`."""
+    """Return the status report of each named device, or of up to `DEVICES_MAX` devices."""
     skipped: dict[str, str] = {}
     names = tuple(named) or devices_by_priority(fleet.hub.nodes())
     if not named and (more := len(names) - DEVICES_MAX) > 0:
         names = names[:DEVICES_MAX]
-        skipped["the others"] = f"{more} were not queried; name the ones you need"
+        skipped["the others"] = f"{more} were not queried; name the devices that you need"
     request = DescribeRequest(events=EVENTS_PER_DEVICE)
     result = call_devices(fleet, names, "describe", request, TIMEOUT)
     return FanoutResult(responses=result.responses, errors={**skipped, **result.errors})
@@ -69,7 +69,7 @@ def call_devices(
             futures[pool.submit(_call_device, fleet, name, call, body)] = name
     done, late = wait(futures, within)
     pool.shutdown(wait=False, cancel_futures=True)
-    errors |= {futures[future]: f"it did not answer in {within:g} s" for future in late}
+    errors |= {futures[future]: f"the device did not answer in {within:g} s" for future in late}
     for future in done:
         name = futures[future]
         try:

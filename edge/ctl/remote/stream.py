@@ -32,10 +32,10 @@ PERMISSION_REASONS = frozenset({"out-of-scope", "not-authorised", "expired-key"}
 
 
 class FrameTransport:
-    """Carries a call's frames through the hub, on one connection for each direction."""
+    """Carries a remote call's frames through the hub, on one connection per direction."""
 
     def __init__(self, node: str, call: bytes, out: HubClient, back: HubClient) -> None:
-        """``call`` is the id of the call."""
+        """Store the device, the remote call's id, and a hub connection for each direction."""
         self.node = node
         self.call = call
         self._out, self._back = out, back
@@ -76,20 +76,20 @@ class CallStream:
         self._receiver.start()
 
     def __enter__(self) -> Self:
-        """Return itself."""
+        """Return the stream for use in a ``with`` block."""
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Close the call, unless the device already has."""
+        """Close the remote call, unless the device has already closed it."""
         self.close()
 
     @property
     def is_over(self) -> bool:
-        """Return whether the call has ended."""
+        """Return whether the remote call has ended."""
         return self._end is not None or self._failure is not None
 
     def send(self, content: bytes) -> None:
-        """Send bytes once the device has room for them; raise if the call is over."""
+        """Send bytes when flow control allows; raise if the remote call has ended."""
         for chunk in channel.split_chunks(content):
             while not self._encode_and_send(partial(self._encode_chunk, chunk)):
                 with self._changed:
@@ -136,14 +136,14 @@ class CallStream:
         self._encode_and_send(self._channel.encode_end_of_stream)
 
     def close(self) -> None:
-        """End the call here and on the device."""
+        """End the remote call on this machine and on the device."""
         if not self.is_over:
             with suppress(EdgeError):  # the device times out by itself
                 self._encode_and_send(lambda: self._channel.encode_end(CallEnd()))
         self._receiver.join(CLOSE_TIMEOUT)
 
     def _encode_chunk(self, chunk: bytes) -> bytes | None:
-        """Encode a chunk; return None if the call is over or the device has no room."""
+        """Encode a chunk; return None if the remote call ended or flow control blocks it."""
         if self.is_over or not self._channel.can_send(chunk):
             return None
         return self._channel.encode_chunk(chunk)
@@ -200,7 +200,7 @@ class CallStream:
 
 
 def _call_error(node: str, error: RequestError) -> EdgeError:
-    """Translate the hub's rejection of a frame into the error for the call."""
+    """Convert the hub's rejection of a frame into the remote call's error."""
     if error.reason in {"not-connected", "no-call"}:
         problem = str(error).removeprefix("cannot query the hub: ")
         return CommandExit(ExitCode.UNREACHABLE, f"cannot connect to {node}: {problem}")

@@ -65,7 +65,7 @@ def parse_reference(text: str) -> tuple[VolumeRequest, str]:
 
 
 def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> FleetVolumes:
-    """Return the volumes of these devices, or of all in the operator's scope."""
+    """Return the volumes of these devices, or of all devices that the operator may access."""
     fleet.refresh("deployment/")
     rows = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     if unknown := sorted({*nodes} - {each.name for each in rows}):
@@ -89,7 +89,7 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
 def with_left_behind(
     listing: FleetVolumes, nodes: Sequence[NodeRow], replicas: Sequence[ReplicaRow], ledger: Ledger
 ) -> FleetVolumes:
-    """Mark the unused volumes whose replica moved away as ``left-behind``."""
+    """Mark as ``left-behind`` each unused volume whose replica moved to another device."""
     left = {each.name for each in left_behind(listing, nodes, replicas, ledger)}
     left.update(detached_volumes(ledger.deployments, device_rows.node_views(nodes, ledger)))
     rows = (
@@ -102,7 +102,10 @@ def with_left_behind(
 def left_behind(
     listing: FleetVolumes, nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
 ) -> tuple[LeftBehindVolume, ...]:
-    """Return the volumes whose replica moved; older devices only list their volumes."""
+    """Return the volumes whose replica moved to another device.
+
+    Older devices do not report these, so their volume listings are used instead.
+    """
     by_node: dict[str, list[VolumeStatusRow]] = {}
     for row in listing.volumes:
         volume = VolumeStatusRow(deployment=row.deployment, volume=row.volume)
@@ -147,7 +150,7 @@ def _row(volume: ListedVolume, node: str, ledger: Ledger) -> VolumeRow:
 
 
 def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
-    """Return the only volume with a name; raise if another device may have one too."""
+    """Return the volume with this name; raise if several devices have one, or might have."""
     key = (wanted.deployment, wanted.volume)
     rows = [each for each in listing.volumes if (each.deployment, each.volume) == key]
     unlisted = join_some(
@@ -158,7 +161,7 @@ def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
     if not rows:
         raise not_found(f"cannot find {wanted.title}; see `edgectl volumes`")
     if len(rows) > 1 or unlisted:
-        why = f"others may have it, too ({unlisted})" if unlisted else "several have it"
+        why = f"others may have it, too ({unlisted})" if unlisted else "several devices have it"
         problem = f"cannot choose a device for {wanted.title}: {why}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one: {join_some(e.name for e in rows)}")
     return rows[0]
