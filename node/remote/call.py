@@ -1,4 +1,4 @@
-"""The context of a remote call: the request, its signers and its container."""
+"""What the handler of a remote call (exec, logs…) gets: request, signers and container."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -19,7 +19,7 @@ from node.runs.scheduler import JobScheduler
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CallContext:
-    """The parts of this device that remote call handlers use."""
+    """The parts of the device daemon that handlers of remote calls (exec, logs…) use."""
 
     agent: Agent
     runtime: Runtime
@@ -39,7 +39,7 @@ class CallContext:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoteCall:
-    """A remote command that has been verified and authorised."""
+    """An operator's remote command (exec, logs…) that has been verified and authorised."""
 
     name: str
     body: str
@@ -63,7 +63,7 @@ class RemoteCall:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HandlerSpec:
-    """The handler of one kind of remote call, and how the call is authorised."""
+    """The handler of one kind of remote call (such as exec), and how it is authorised."""
 
     serve: Callable[[RemoteCall, CallStream], Awaitable[None]]
     targets_container: bool = True
@@ -89,16 +89,19 @@ def find_container(context: CallContext, slot: str) -> Container:
 
 
 def job_subject(context: CallContext, slot: str) -> CallTarget:
-    """Return the authorisation subject of a job assigned to this device."""
+    """Return the deployment and workload that an operator must have access to, to run a job."""
     for replica in context.agent.replicas():
         if replica.slot == slot:
             return CallTarget(deployment=replica.deployment, workload=replica.workload)
     name = context.agent.device.name
-    raise ConfigError(f"cannot run {slot} on {name}: it is not assigned there")
+    raise ConfigError(f"cannot run {slot} on {name}: the job is not assigned to that device")
 
 
 def container_subject(context: CallContext, container: Container) -> CallTarget | None:
-    """Return a container's authorisation subject; None if its revision is unknown."""
+    """Return a container's deployment and workload, for checking an operator's permissions.
+
+    Returns None if the container's revision is unknown.
+    """
     replicas = (*context.agent.replicas(), *context.agent.blue_replicas())
     for replica in replicas:
         if container_spec.spec_digest(replica, context.host) == container.spec:
@@ -111,7 +114,7 @@ def container_subject(context: CallContext, container: Container) -> CallTarget 
 
 
 def assigned_replicas(context: CallContext) -> tuple[Replica, ...]:
-    """Return the replicas assigned to this device, including those without a lease."""
+    """Return the replicas assigned to this device, including those waiting for a lease."""
     agent = context.agent
     return (*filter(None, map(agent.replica, agent.assigned)), *agent.blue_replicas())
 
@@ -127,7 +130,7 @@ def volume_users(context: CallContext, volume: VolumeRequest) -> tuple[Replica, 
 
 
 def volume_subject(context: CallContext, volume: VolumeRequest) -> CallTarget:
-    """Return a volume's authorisation subject: its most privileged user."""
+    """Return the most privileged workload that uses a volume, for checking permissions."""
     workloads = [each.workload for each in volume_users(context, volume)]
     workloads += [
         each.workload

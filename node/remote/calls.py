@@ -1,4 +1,4 @@
-"""The entry point for remote calls; it imports the rest when the first arrives."""
+"""Receives remote calls (exec, logs…), and imports their handlers on the first one."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -19,7 +19,7 @@ class Uplink(Protocol):
     """The connection to the hub."""
 
     async def publish_call_frame(self, frame: bytes) -> bool:
-        """Publish a frame of a call; return whether the broker accepted it."""
+        """Publish a remote call's frame over MQTT; return whether the broker accepted it."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -42,14 +42,14 @@ class RemoteCallServer:
     _publish: Callable[[bytes], Awaitable[bool]] | None = None
 
     async def run(self, uplink: Uplink) -> None:
-        """Serve calls until cancelled."""
+        """Serve operators' remote calls (exec, logs…) until cancelled."""
         self._publish = uplink.publish_call_frame
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
             await asyncio.Event().wait()
 
     def receive(self, payload: bytes) -> None:
-        """Handle a frame that the hub forwarded."""
+        """Handle a frame of a remote call (exec, logs…) that the hub forwarded."""
         if self._tasks is None or self._publish is None:
             return
         if self._dispatcher is None:

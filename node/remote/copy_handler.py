@@ -62,7 +62,7 @@ async def _move_into_place(call: RemoteCall, staging: str, folder: str) -> None:
     """Sync the staged upload to disk, then move it to its target."""
     await podman_api.run_in_thread(os.sync)  # or a rename may reach the disk before the content
     if not await _run(call, MOVE_SCRIPT, staging, folder):
-        raise RuntimeFailure(f"cannot move what was copied to {folder}")
+        raise RuntimeFailure(f"cannot move the copied files to {folder}")
 
 
 async def receive_archive(stream: CallStream) -> AsyncIterator[bytes]:

@@ -37,7 +37,7 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
 
 
 def _without_output(status: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the status without the last lines of containers that failed."""
+    """Return the device's status without the last log lines of failed containers."""
     failures = [each | {"log": ""} for each in status.get("bad", ())]
     return {**status, "bad": failures}
 

@@ -1,8 +1,8 @@
-"""Dispatches remote calls: handshake, authorisation, and one task for each call.
+"""Dispatches remote calls (exec, logs…): handshake, authorisation, one task per call.
 
-Anyone gets an answer to a handshake. That costs a signature, so handshakes are
-rate-limited and their table is bounded. A command is valid only if operators signed it
-for this very call; a replay fails because the call's key is gone.
+Every handshake is answered, whoever sent it. An answer costs a signature, so handshakes are
+rate-limited and the number of pending ones is bounded. A command is valid only if operators signed
+it for this very call; a replay fails because the call's key is gone.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ IDLE_TIMEOUT = 150.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PendingCall:
-    """A call that has finished its handshake and awaits its command."""
+    """A remote call (exec, logs…) that has finished its handshake and awaits its command."""
 
     operator: str
     """The operator's ephemeral public key."""
@@ -52,7 +52,7 @@ class PendingCall:
 
 @dataclass(slots=True, kw_only=True)
 class ActiveCall:
-    """A call that is being served."""
+    """A remote call (exec, logs…) that this device is serving."""
 
     stream: CallStream
     task: asyncio.Task[None] | None = None
@@ -93,7 +93,7 @@ class CallDispatcher:
         if frame.call in self.pending or frame.call in self.active:
             return
         if not self._rate.take(now):
-            raise TrustError("too-many", "cannot answer so many handshakes")
+            raise TrustError("too-many", "cannot answer the handshake: rate limit exceeded")
         operator = handshake.decode_greeting(frame.content)
         ephemeral = EphemeralKey(os.urandom(handshake.KEY_BYTES))
         signer = self.context.agent.device.identity.sign
@@ -110,13 +110,13 @@ class CallDispatcher:
         self.tasks.create_task(self._send(answer))
 
     def _send_unknown(self, call: bytes) -> None:
-        """Reply that a call is unknown, or its operator would wait forever."""
+        """Reply that a remote call is unknown, so that the client does not wait forever."""
         if self._rate.take(self.clock()):
             answer = CallFrame(call=call, kind=frames.UNKNOWN, content=b"")
             self.tasks.create_task(self._send(answer))
 
     def _start_call(self, frame: CallFrame) -> None:
-        """Decrypt a call's first frame, the command, and start its task."""
+        """Decrypt the command in a remote call's first frame, and start the call's task."""
         pending = self.pending[frame.call]
         if self.clock() > pending.expires_at:
             del self.pending[frame.call]
@@ -152,7 +152,7 @@ class CallDispatcher:
     async def _run(
         self, call_id: bytes, active: ActiveCall, pending: PendingCall, data: bytes
     ) -> None:
-        """Serve one call and always send its result."""
+        """Serve one remote call, and always send its result to the client."""
         try:
             async with asyncio.TaskGroup() as group:
                 watchdog = group.create_task(self._cancel_when_idle(active))
@@ -167,7 +167,7 @@ class CallDispatcher:
             del self.active[call_id]
 
     async def _cancel_when_idle(self, active: ActiveCall) -> None:
-        """Cancel a call whose client has disappeared."""
+        """Cancel a remote call whose client has disappeared."""
         while True:
             left = active.last_frame_at + IDLE_TIMEOUT - self.clock()
             if left <= 0 and active.task is not None:
@@ -177,7 +177,7 @@ class CallDispatcher:
 
     async def _outcome(self, stream: CallStream, pending: PendingCall, data: bytes) -> CallEnd:
         if not data:
-            problem = f"cannot serve more than {CALLS_MAX} calls at once; close some"
+            problem = f"cannot serve more than {CALLS_MAX} remote sessions at once; close some"
             return CallEnd(reason="busy", problem=problem)
         try:
             allowed = permission.verify_command(
@@ -198,7 +198,7 @@ class CallDispatcher:
         return CallEnd()
 
     def _authorise(self, allowed: VerifiedCommand) -> tuple[HandlerSpec, RemoteCall]:
-        """Check the signers' scope, log the call, and return it with its handler."""
+        """Check the signers' permissions, log the remote call, and return it with its handler."""
         command, context = allowed.command, self.context
         handler = HANDLERS.get(command.call)
         if handler is None:

@@ -31,7 +31,7 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
 
 
 def _with_secret_variables(call: RemoteCall, request: ExecRequest) -> ExecRequest:
-    """Give the command the secret variables that the container's program has.
+    """Add the container's secret environment variables to an exec command.
 
     They are not passed to Podman, which would store them in its database.
     """

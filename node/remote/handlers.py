@@ -27,7 +27,7 @@ Handler = Callable[[RemoteCall, CallStream], Awaitable[None]]
 
 
 def _changing_volumes(handler: Handler) -> Handler:
-    """Return a handler after which the device reports its volumes again."""
+    """Wrap a handler so that the device reports its volumes to the hub again afterwards."""
 
     async def serve(call: RemoteCall, stream: CallStream) -> None:
         try:

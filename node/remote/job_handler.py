@@ -23,7 +23,7 @@ DEFAULT_FAILURE_CODE = 1
 
 
 async def serve(call: RemoteCall, stream: CallStream) -> None:
-    """Start a run, stream its output, and send its exit code last.
+    """Start a job run, stream its output to the operator, and send its exit code last.
 
     The run continues if the operator disconnects.
     """
@@ -51,12 +51,12 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
 
 
 async def _payload(stream: CallStream) -> bytes:
-    """Read the operator's whole input."""
+    """Read the whole input message that the operator sends for the job."""
     content = b""
     while (piece := await stream.take()) is not None:
         content += piece
         if len(content) > MESSAGE_MAX:
-            raise RuntimeFailure(f"cannot accept more than {MESSAGE_MAX} bytes")
+            raise RuntimeFailure(f"cannot accept a job input of more than {MESSAGE_MAX} bytes")
     return content
 
 
@@ -69,7 +69,7 @@ async def _send_exit_code(run: JobRun, stream: CallStream) -> None:
 
 
 class _Output:
-    """The output of all attempts of one run, whose containers share a log."""
+    """Reads the output of all attempts of one job run, whose containers share a log."""
 
     def __init__(self, call: RemoteCall, run: str, store: Path) -> None:
         self._context, self._store = call.context, store

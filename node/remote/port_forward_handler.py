@@ -23,7 +23,7 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
         address = egress.container_address(signed.workload, address)
     if not address:
         problem = f"cannot forward to {container.slot}: it has no network address"
-        advice = 'it has to be running, and without network = "none"'
+        advice = 'the container has to be running, and without network = "none"'
         raise ConfigError(f"{problem}; {advice}")
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT):

@@ -1,7 +1,8 @@
 """Handles ``restart``: stops a container and waits for the daemon to start it.
 
-The reconcile loop notices the exit and starts the container as after any other exit, with its
-lease, its secrets and its neighbours' update permit. So a restart needs no logic of its own.
+The reconcile loop notices the exit and starts the container as after any other exit, with the usual
+checks for leases, secrets and the neighbours' permission to update. So a restart needs no logic of
+its own.
 """
 
 import asyncio
@@ -65,5 +66,5 @@ def _state(context: CallContext, before: Container) -> str:
     statuses = (e for e in context.agent.observed.statuses if e.slot == before.slot)
     status = next(statuses, None)
     if status is None:
-        return "it is no longer assigned here"
+        return "the replica is no longer assigned to this device"
     return f"it is {status.state}" + (f" ({status.reason})" if status.reason else "")

@@ -61,14 +61,14 @@ class CallStream:
         return chunk
 
     async def end(self, result: CallEnd) -> None:
-        """Send the result of the call; nothing can be sent afterwards."""
+        """Send the remote call's final result; nothing can be sent afterwards."""
         async with self._send_lock:
             await self._send_frame(self._channel.encode_end(result))
 
     def receive(self, part: bytes) -> CallEnd | None:
-        """Handle an encrypted frame; return it if it ends the call.
+        """Handle an encrypted frame from the operator; return it if it ends the remote call.
 
-        Raises `WireError` for a frame that breaks the call.
+        Raises `WireError` for a frame that violates the protocol.
         """
         message = self._channel.receive(part)
         match message:
@@ -95,4 +95,4 @@ class CallStream:
 
     async def _send_frame(self, part: bytes) -> None:
         if not await self._publish(part):
-            raise Unreachable("cannot continue the call: the hub is unreachable")
+            raise Unreachable("cannot continue the remote session: the hub is unreachable")

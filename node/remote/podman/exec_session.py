@@ -97,7 +97,10 @@ class ExecSession:
             await asyncio.sleep(POLL_INTERVAL)
 
     async def exit_code(self) -> int:
-        """Return the exit code; raise once Podman has dropped the session (soon)."""
+        """Return the command's exit code; raise if Podman already dropped the session.
+
+        Podman drops a session soon after its command ends.
+        """
         async with asyncio.timeout(EXIT_CODE_TIMEOUT):
             while True:
                 state = await self._inspect()

@@ -105,10 +105,10 @@ async def volume_path(context: CallContext, volume: VolumeRequest) -> Path | Non
 
 
 async def _choose_helper(context: CallContext, volume: VolumeRequest) -> HelperContainer:
-    """Return a helper container with the user that will work with the files.
+    """Return the settings of a helper container that runs as the owner of a volume's files.
 
-    That is the owner of the volume's folder. Before the first start there is none: the
-    helper then mirrors the workload, and the volume is seeded from its image.
+    Before the workload's first start the volume has no owner. The helper then copies the workload's
+    settings, and the volume is filled from the workload's image.
     """
     helper_name = f"{container_spec.PREFIX}-carrier-{os.urandom(6).hex()}{HELPER_SUFFIX}"
     path = await volume_path(context, volume)
@@ -133,7 +133,8 @@ async def _has_image(context: CallContext, image: str) -> bool:
 async def _remove(context: CallContext, helper: str) -> None:
     """Remove a helper container and its `STAGING_FOLDER` volume.
 
-    Podman's option to remove anonymous volumes would remove an adopted one as well.
+    Podman's option to remove anonymous volumes is not used: it would also remove an anonymous
+    volume that Tutti keeps for a replica.
     """
     path, mounts = f"/containers/{helper}", []
     with suppress(EdgeError):  # one that a power cut damaged is removed anyway

@@ -21,7 +21,7 @@ DISK_USAGE_TIMEOUT = 40.0
 
 
 async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
-    """Send the volumes in the operator's scope, including those not yet created."""
+    """Send the volumes that the operator may access, including those not yet created."""
     request, context = call.decode_body(ListVolumesRequest), call.context
     await helper_containers.remove_stale(context)
     inventory = await helper_containers.inventory(context)
@@ -72,7 +72,7 @@ def _is_in_use(
     volume: stored_volumes.ImageVolume,
     inventory: stored_volumes.VolumeListing,
 ) -> bool:
-    """Return whether the slot's container mounts it, or the slot's next one will."""
+    """Return whether a replica's container mounts an image's volume, or its next one will."""
     containers = [e for e in context.agent.observed.containers if e.slot == volume.slot]
     if containers:
         return any(volume.data in each.volumes for each in containers)
@@ -85,7 +85,10 @@ def _is_in_use(
 
 
 def _declared_volumes(context: CallContext) -> set[VolumeRequest]:
-    """Return the volumes of assigned replicas; a job's are created by its first run."""
+    """Return the volumes that this device's replicas declare, even if not yet created.
+
+    A job's volumes are created by its first run.
+    """
     return {
         VolumeRequest(deployment=replica.deployment, volume=each.source)
         for replica in calls.assigned_replicas(context)
