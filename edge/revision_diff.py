@@ -36,7 +36,7 @@ class FieldDiff(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SectionDiff(msgspec.Struct, frozen=True, kw_only=True):
-    """An added, removed or changed workload, ``[rollout]`` table or ``together``."""
+    """A section that differs between two revisions: a workload, rollout or co-location setting."""
 
     name: str
     kind: DiffKind
@@ -44,7 +44,10 @@ class SectionDiff(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def diff_revisions(before: Deployment | None, after: Deployment) -> tuple[SectionDiff, ...]:
-    """Return the changed sections, workloads by name; none for a first deploy."""
+    """Return the sections that differ between two revisions; none for a first deploy.
+
+    Workloads are sorted by name.
+    """
     if before is None:
         return ()
     old = {each.name: each for each in before.workloads}
@@ -96,7 +99,7 @@ def format_host_port(port: Port) -> str:
 
 
 def format_served_port(served: Serve) -> str:
-    """Format a served port in manifest syntax."""
+    """Format a container port that other workloads connect to, in manifest syntax."""
     return f"{served.port}{'' if served.protocol == 'tcp' else '/udp'}"
 
 

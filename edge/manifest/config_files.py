@@ -1,6 +1,7 @@
-"""Config files that are signed with a manifest, and ``@{label}`` placeholders.
+"""Config files that are embedded in a deployment, and their ``@{label}`` placeholders.
 
-`parse` sees only the manifest. The caller supplies the files through `with_files`.
+A device replaces each placeholder with the value of its own label. `parse` sees only the manifest;
+the caller supplies the files through `with_files`.
 """
 
 from collections.abc import Callable, Mapping
@@ -57,7 +58,7 @@ def _check_target(target: str, taken: Mapping[str, str], folders: set[str], plac
 
 
 def placeholder_labels(texts: Mapping[str, str], place: Place) -> tuple[str, ...]:
-    """Return the label keys used as ``@{key}``; raise for an invalid key."""
+    """Return the device label keys used in ``@{key}`` placeholders; raise for an invalid key."""
     keys = substitution.referenced_labels(texts.values())
     for key in keys:
         if not names.LABEL_KEY.fullmatch(key) or key.startswith(FACT_PREFIX):
@@ -99,6 +100,6 @@ def _read_text(file: FileDraft, read: FileReader) -> str:
     except UnicodeDecodeError:
         text = "\0"
     if "\0" in text:
-        problem = f"cannot sign {file.source}: it is no text in UTF-8"
+        problem = f"cannot sign {file.source}: the file has no text in UTF-8"
         raise file.place.error(f"{problem}; convert it, or put it into an image")
     return text

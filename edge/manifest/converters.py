@@ -227,7 +227,10 @@ def parse_label(value: object) -> tuple[str, str]:
 
 
 def parse_every(value: object) -> str:
-    """Return ``"key=value"``, ``"site"``, or ``"*"`` for all devices."""
+    """Parse ``every``, which runs one replica per matching device or per site.
+
+    The value is a label ``"key=value"``, ``"site"``, or ``"*"`` for all devices.
+    """
     if value == "all":
         raise invalid_value(value, 'write "*" for all devices, "site" for one in each site')
     if value not in (slot_kinds.EVERY_DEVICE, slot_kinds.EVERY_SITE):
@@ -252,7 +255,10 @@ def parse_env_name(value: object) -> str:
 
 
 def parse_secret_variable(value: object) -> str:
-    """Return a secret's target variable, ``"$DB_PASSWORD"``; a shell sets it."""
+    """Parse the environment variable that receives a secret, such as ``"$DB_PASSWORD"``.
+
+    The name must be valid in a shell, because a shell sets the variable.
+    """
     text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
     if not re.fullmatch(_SHELL_VARIABLE, text):
         raise invalid_value(text, 'write a variable such as "$DB_PASSWORD", or a path')

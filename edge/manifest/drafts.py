@@ -61,7 +61,7 @@ class Draft:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WaveDraft:
-    """One rollout wave as written: exactly one of count, share and label is set."""
+    """One rollout wave as written in the manifest: a device count, a percentage or a label."""
 
     count: int = 0
     """The number of devices, including those of earlier waves."""
@@ -73,7 +73,7 @@ class WaveDraft:
 
     @property
     def is_whole(self) -> bool:
-        """Return whether the wave covers the whole fleet."""
+        """Return whether the rollout wave covers the whole fleet."""
         return self.share == WHOLE
 
 

@@ -76,7 +76,7 @@ def read_secrets(table: TomlTable) -> dict[str, str]:
 
 
 def secret_folders(table: TomlTable) -> set[str]:
-    """Return the folders that secret mounts replace; empty except for a VM."""
+    """Return the folders that a virtual machine's secrets are mounted over; none otherwise."""
     files = _file_targets(read_secrets(table)) if "disk" in table else ()
     return {_folder(each) for each in files}
 
@@ -109,7 +109,7 @@ def _check_folder(file: str, place: Place) -> None:
 
 
 def _check_neighbours(file: str, files: list[str], targets: list[str], place: Place) -> None:
-    """Raise if the folder of ``file`` and another mount are nested."""
+    """Raise if a secret file's folder is inside another mount, or contains one."""
     folder = _folder(file)
     for other in {_folder(other) for other in files} - {folder}:
         if _is_inside(folder, other) or _is_inside(other, folder):

@@ -89,11 +89,13 @@ def bound(written: Manifest, node: str, text: str) -> Manifest:
     for draft in written.workloads:
         at, template = place.at("workload", draft.name), draft.template
         if template.every:
-            problem = f"cannot pin it to {node}: it is {slot_kinds.describe_replicas(template)}"
+            problem = (
+                f"cannot pin the workload to {node}: it is {slot_kinds.describe_replicas(template)}"
+            )
             raise at.at("every").error(problem)
         if template.require.get(NODE_LABEL, node) != node:
             required = f"{NODE_LABEL}={template.require[NODE_LABEL]}"
-            problem = f"cannot pin it to {node}: it asks for {required}"
+            problem = f"cannot pin the workload to {node}: it asks for {required}"
             raise at.at("require").error(problem)
         require = {**template.require, NODE_LABEL: node}
         template = msgspec.structs.replace(template, require=require)
@@ -111,7 +113,7 @@ def _check_shared_disks(drafts: list[Draft], top: Place, *, is_together: bool) -
 
 
 def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
-    """Return why a function could never reach its MQTT broker, or ""."""
+    """Return why an MQTT-triggered job (a function) could never reach its broker, or ""."""
     if function.run is None or not function.run.topic:
         return ""
     from edge.runs import mqtt_trigger  # noqa: PLC0415 - few manifests have a function
@@ -135,7 +137,7 @@ def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
 
 
 def _check_colocation(drafts: list[Draft], top: Place) -> None:
-    """Raise if ``together`` workloads cannot share a device or fail over as a group."""
+    """Raise if workloads with ``together = true`` cannot share a device or fail over together."""
     active = [(each.template, top.at("workload", each.name)) for each in drafts]
     active = [(each, at) for each, at in active if each.every or each.replicas]
     for index, (workload, place) in enumerate(active):
@@ -176,7 +178,10 @@ def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | 
 
 
 def _resolve_needs(drafts: list[Draft], root: TomlTable, *, is_together: bool) -> list[Draft]:
-    """Validate ``needs``; a step without placement keys inherits its placement."""
+    """Validate the ``needs`` dependencies between workloads.
+
+    A dependent job without placement settings inherits those of the workload that it needs.
+    """
     from edge.runs import dependencies  # noqa: PLC0415 - few manifests have any
 
     written = fields.expect_table(root.content["workload"], root.place)

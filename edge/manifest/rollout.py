@@ -176,7 +176,7 @@ def _check_waves_grow(table: TomlTable, waves: tuple[WaveDraft, ...]) -> None:
             problem = "cannot shrink a wave: each wave includes the earlier ones"
             raise place.error(f"{problem}, so write a larger one")
         if step.count and share:
-            problem = "cannot use a count after a percentage: either could be"
+            problem = "cannot use a count after a percentage: either wave could be"
             raise place.error(f"{problem} larger; write counts first")
         count, share = step.count or count, step.share or share
 
@@ -212,7 +212,7 @@ def parse_time_zone(value: object) -> str:
     """Return the name of a time zone that this machine knows."""
     text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
     if text.rpartition("/")[2] in MACHINE_LOCAL_ZONES:
-        problem = "it differs from device to device"
+        problem = "this time zone differs from device to device"
         raise invalid_value(text, f'{problem}, write a time zone such as "Europe/Berlin"')
     if not windows.is_zone(text):
         raise invalid_value(text, 'no such time zone, write one such as "Europe/Berlin"')

@@ -1,4 +1,4 @@
-"""Reads the sub-tables and lists of a workload: resources, health, run and so on."""
+"""Parses a workload's nested settings: resources, health check, job schedule and others."""
 
 import re
 
@@ -112,7 +112,7 @@ def read_health(table: TomlTable) -> Health | None:
     inner = table.subtable("health", field_keys(Health) | HEALTH_KEY_HINTS)
     probes = [probe for probe in PROBE_KINDS if probe in inner]
     if len(probes) != 1 or inner.content[probes[0]] in ("", []):
-        problem = "cannot use this probe: write exactly one of http, tcp, command"
+        problem = "cannot use this health check: write exactly one of http, tcp, command"
         raise inner.place.error(problem)
     if probes != ["command"] and table.content.get("network") == "none":
         problem = 'cannot probe over the network with network = "none"'
@@ -194,7 +194,7 @@ def read_needs(table: TomlTable, name: str) -> tuple[str, ...]:
     dependencies = table.read_list("needs", _need)
     for index, dependency in enumerate(dependencies):
         if dependency.partition(":")[0] == name:
-            raise table.place.at("needs", index).error("cannot depend on itself")
+            raise table.place.at("needs", index).error("cannot make a workload depend on itself")
     return dependencies
 
 
@@ -218,7 +218,7 @@ def _parse_cron(value: object) -> str:
     """Return a cron expression with normalised whitespace."""
     text = " ".join(scalars.parse_text(value, scalars.SHORT_TEXT_MAX).split())
     if crontab.read(text).is_never:
-        raise scalars.invalid_value(text, "it is never due, no year has such a day")
+        raise scalars.invalid_value(text, "this schedule is never due, no year has such a day")
     return text
 
 
@@ -280,7 +280,7 @@ def read_hosts(table: TomlTable) -> dict[str, str]:
 
 
 def read_calls(table: TomlTable, deployment: str) -> tuple[str, ...]:
-    """Return the workloads of other deployments that this workload calls."""
+    """Return the workloads of other deployments that this workload may connect to."""
     callees = _workload_refs(table, "calls", deployment)
     if callees and table.content.get("network") == "none":
         problem = 'cannot call other workloads with network = "none"'
@@ -289,10 +289,10 @@ def read_calls(table: TomlTable, deployment: str) -> tuple[str, ...]:
 
 
 def read_accepts(table: TomlTable, deployment: str) -> tuple[str, ...]:
-    """Return the workloads of other deployments that may call this workload."""
+    """Return the workloads of other deployments that may connect to this workload."""
     callers = _workload_refs(table, "accepts", deployment)
     if callers and not _has_port(table):
-        problem = "cannot be called without a port"
+        problem = "cannot accept connections without a port"
         raise table.error("accepts", f"{problem}: write serves = [ … ] as well")
     return callers
 
@@ -314,10 +314,10 @@ def read_publish(table: TomlTable) -> Publish:
 
 
 def read_reach(table: TomlTable) -> Reach:
-    """Return from where a workload may be called: its site, or the whole fleet."""
+    """Return from where other workloads may connect to this one: its site or the whole fleet."""
     scope = table.read("reach", scalars.choice_parser(REACH_CHOICES), REACH_CHOICES[0])
     if scope != "site" and not _has_port(table):
-        problem = "cannot be called from other sites without a port"
+        problem = "cannot accept connections from other sites without a port"
         raise table.error("reach", f"{problem}: write serves = [ … ] as well")
     return scope
 

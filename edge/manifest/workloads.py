@@ -1,8 +1,8 @@
-"""Parses and validates one ``[workload.NAME]`` table into a `Draft`.
+"""Parses and validates one ``[workload.NAME]`` table of a manifest.
 
-Contradictions are errors and are never resolved silently. Examples: ``every`` with
-``replicas`` or failover, a lease without ``strict``, published ports without a network
-namespace, two probes, or secrets in a system folder.
+Contradictions are errors and are never resolved silently. Examples: ``every`` with ``replicas`` or
+failover, a lease without ``failover = "strict"``, published ports without a network namespace, two
+health checks, or secrets in a system folder.
 """
 
 import re
@@ -153,7 +153,7 @@ def _images(table: TomlTable) -> tuple[str, str]:
         problem = "cannot use `qemu` without `disk`: it is only for virtual machines"
         raise table.error("qemu", f'{problem}; remove it, or write disk = "…"')
     if "image" not in table:
-        raise table.place.error('cannot run it without an image: write image = "…"')
+        raise table.place.error('cannot run a workload without an image: write image = "…"')
     table.read("image", references.reference, None)
     return str(table.content["image"]), ""
 
@@ -207,7 +207,7 @@ def _scale(table: TomlTable) -> Scale | None:
         raise inner.place.error("cannot autoscale without a maximum: write max = 4")
     maximum = inner.read("max", scalars.int_parser(1, REPLICAS_MAX), minimum)
     if minimum > maximum:
-        raise inner.error("min", f"cannot be above `max`: write {maximum} or less")
+        raise inner.error("min", f"cannot set `min` above `max`: write {maximum} or less")
     problem = "cannot autoscale"
     if "run" in table:
         raise inner.place.error(f"{problem} for a job: write a number")
@@ -251,7 +251,7 @@ def _lease(table: TomlTable) -> float:
 
 
 def _require(table: TomlTable) -> dict[str, str]:
-    """Return the required labels; reject one that contradicts ``every``."""
+    """Return the device labels that a workload requires; reject one that contradicts `every`."""
     labels = _labels(table, "require")
     every = table.read("every", converters.parse_every, "")
     key, has_label, word = every.partition("=")
@@ -345,7 +345,7 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
 
 
 def _check_secret_selectors(table: TomlTable, workload: Workload) -> None:
-    """Raise if a device could obtain a secret through a fact that it reports itself."""
+    """Raise if a device could obtain a secret by matching a label that it reports itself."""
     if not workload.secrets:
         return
     for key, labels in (("every", [workload.every]), ("require", workload.require)):

@@ -19,7 +19,7 @@ def clash(workload: Workload, rollout: Rollout) -> str:
 
 
 def never_beside(workload: Workload, order: Order = "auto") -> str:
-    """Return why old and new containers cannot run side by side, ports aside, or ""."""
+    """Return why old and new containers cannot run side by side, or ""; ignores port clashes."""
     if workload.failover == "strict":
         return "strict work never runs twice"
     if order == "stop-first":

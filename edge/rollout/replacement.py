@@ -41,7 +41,8 @@ def _is_same_image(old: PlatformImage, new: PlatformImage | None) -> bool:
 def container_spec(workload: Workload) -> tuple[Workload, bool]:
     """Return the settings that define a workload's container, except its image.
 
-    The result is the workload with all other fields reset, and whether it is strict.
+    The result is the workload with all other fields reset, and whether it has at-most-once
+    (``strict``) failover.
     """
     spec = msgspec.structs.replace(
         workload,

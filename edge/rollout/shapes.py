@@ -21,7 +21,7 @@ Share = Annotated[int, Meta(ge=0, le=WHOLE)]
 
 
 class Wave(Value, frozen=True):
-    """A group of devices that update together, chosen by name or by a share of all."""
+    """A rollout wave: devices that update together, chosen by name or as a percentage."""
 
     nodes: Annotated[tuple[Name, ...], Meta(max_length=1024)] = ()
     share: Share = 0
@@ -29,7 +29,7 @@ class Wave(Value, frozen=True):
 
 
 class Limit(Value, frozen=True):
-    """A number of replicas or a share of them; the unused field is 0."""
+    """A rollout's ``max_unavailable``: a replica count or a fraction; the unused field is 0."""
 
     count: Counter = 0
     share: Share = 0

@@ -1,8 +1,8 @@
 """Assigns devices to rollout waves; hub, devices and edgectl get the same result.
 
-A device's *lot* is a hash bucket below 10,000, computed from the device and deployment
-names, so it cannot be chosen and anyone can verify it. A wave with a share of 2,500
-holds the devices whose bucket is below 2,500, including those of earlier waves.
+Each device has a hash bucket below 10,000, computed from the device and deployment names, so it
+cannot be chosen and anyone can verify it. A wave with a share of 2,500 (25 %) holds the devices
+whose bucket is below 2,500, including those of earlier waves.
 """
 
 import hashlib
@@ -19,9 +19,10 @@ def lot(deployment: str, node: str) -> int:
 
 
 def wave_of(deployment: str, rollout: Rollout, node: str) -> int:
-    """Return the index of the first wave that includes the device, by name or share.
+    """Return the index of the first rollout wave that includes the device.
 
-    Waves are counted from 0. The last wave includes every device.
+    A wave includes devices by name or by percentage. Waves are counted from 0. The last wave
+    includes every device.
     """
     bucket = lot(deployment, node)
     matching = (
@@ -33,7 +34,7 @@ def wave_of(deployment: str, rollout: Rollout, node: str) -> int:
 
 
 def finder(deployment: str, rollout: Rollout) -> Callable[[str], int]:
-    """Return a faster `wave_of` for many devices, which indexes the names once."""
+    """Return a function that finds a device's rollout wave, optimised for many lookups."""
     last = len(rollout.waves) - 1
     named: dict[str, int] = {}
     for index, wave in enumerate(rollout.waves):

@@ -38,7 +38,7 @@ def own_delay(window: Window, node: str) -> float:
 
 
 def began_at(window: Window, at: float) -> float | None:
-    """Return when the window that is open at ``at`` opened, None if it is closed."""
+    """Return the start time of the maintenance window that is open at ``at``, None if closed."""
     zone = load_zone(window.zone)
     if zone is None:
         return None
@@ -53,7 +53,7 @@ def began_at(window: Window, at: float) -> float | None:
 
 
 def opens_next(window: Window, after: float) -> float | None:
-    """Return the first opening time later than ``after``, None for never."""
+    """Return when the maintenance window next opens after ``after``, None for never."""
     return next_occurrence(
         after, window.zone, lambda day: _openings(window.opens, window.zone, day)
     )

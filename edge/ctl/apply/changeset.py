@@ -30,7 +30,7 @@ from edge.text_utils import join_some, pluralise
 
 
 class ChangeSet(Struct, frozen=True, kw_only=True):
-    """The documents that applying a folder would sign."""
+    """The changes that `edgectl apply` would sign to make the fleet match a folder."""
 
     drafts: tuple[DeployDraft, ...]
     """One draft per manifest, including the unchanged ones."""
@@ -41,7 +41,7 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
 
     @property
     def changed_drafts(self) -> tuple[DeployDraft, ...]:
-        """Return the drafts that change something."""
+        """Return the prepared deploys that differ from what the fleet already has."""
         drafts = self.drafts
         return tuple(d for d in drafts if d.plan.is_new_version or d.voters or d.changed_secrets)
 
@@ -91,7 +91,7 @@ def compute_changes(
 
 
 def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
-    """Return tombstones for deployments of this set that have left the folder."""
+    """Return deletion records for this folder's deployments whose manifests were removed."""
     in_folder = {each.name for each in folder.manifests}
     known, set_name = opened.ledger.deployments, folder.fleet.set
     signed = {name for name, each in known.items() if each.set == set_name}
@@ -107,7 +107,7 @@ def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
 
 
 def ownership_conflict(change: ChangeSet, folder: ManifestFolder) -> str:
-    """Return a message if the folder would change another set's deployments, or ""."""
+    """Return an error message if the folder would change another folder's deployments, or ""."""
     conflicts = join_some(
         f"{each.before.name} belongs to set {each.before.set!r}"
         for each in change.changed_drafts
@@ -158,10 +158,10 @@ def confirm(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
 
 
 def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> None:
-    """Sign and submit all documents at once, labels first: placement depends on them.
+    """Sign and submit all changes at once; device labels go first, as placement uses them.
 
-    Several manifests may need the same device or site document; it is submitted once.
-    Only the later steps of a voter change are submitted separately.
+    Several manifests may need the same device or site document; it is submitted once. If a site's
+    lease quorum members (voters) change in several steps, the later steps are submitted separately.
     """
     time_limit = watch.DEFAULT_TIMEOUT if timeout is None else timeout
     documents: list[Document] = [*change.nodes]
@@ -179,7 +179,7 @@ def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> N
 def watch_deployments(
     opened: Fleet, drafts: Sequence[DeployDraft], timeout: float | None, *, allow_unplaced: bool
 ) -> None:
-    """Watch each deployment to its end; then raise if any of them failed."""
+    """Watch each deployment until its rollout finishes; then raise if any of them failed."""
     failed: list[CommandExit] = []
     for draft in drafts:
         try:

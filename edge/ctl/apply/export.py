@@ -92,7 +92,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _escaped(texts: Mapping[str, str]) -> dict[str, str]:
-    """Escape ``@{`` in values signed by a release without label placeholders."""
+    """Escape ``@{`` in values from old releases, so it is not read as a label placeholder."""
     return {name: text.replace("@{", "@@{") for name, text in texts.items()}
 
 

@@ -1,4 +1,4 @@
-"""Parses ``fleet.toml``: a folder's target fleet, device labels and site voters."""
+"""Parses ``fleet.toml``: the target fleet, device labels and each site's quorum members."""
 
 from collections.abc import Mapping
 
@@ -73,7 +73,7 @@ def _labels(content: dict[str, object], place: Place) -> dict[str, str]:
 
 
 def check_fleet(settings: FleetFile, fleet: str, *, file: str) -> None:
-    """Raise if the folder is meant for another fleet."""
+    """Raise if the folder's ``fleet.toml`` names another fleet than the selected one."""
     if settings.fleet not in {"", fleet}:
         problem = f"cannot use this folder for fleet {fleet!r}: it is for"
         advice = "select that fleet with --context"

@@ -32,7 +32,10 @@ class ManifestFolder(Struct, frozen=True, kw_only=True):
 
 
 def read_folder(path: Path) -> ManifestFolder:
-    """Read a folder, and apply its ``images.lock`` if it sets ``images_from``."""
+    """Read a folder of manifests, with image digests from ``images.lock`` if it uses one.
+
+    It does so if its ``fleet.toml`` sets ``images_from``.
+    """
     folder, file = read_unpinned(path), path / pins.FILE_NAME
     if not folder.fleet.images_from:
         return folder
@@ -48,13 +51,16 @@ def check_single_deploy(file: Path, fleet: str) -> None:
     settings = _fleet(file.parent)
     fleet_file.check_fleet(settings, fleet, file=str(file))
     if settings.images_from:
-        problem = "cannot deploy it alone: the images of its folder are pinned"
+        problem = "cannot deploy this file alone: the images of its folder are pinned"
         advice = f"run `edgectl apply {shlex.quote(str(file.parent))}`"
         raise ManifestError(f"{problem}; {advice}", file=str(file))
 
 
 def read_unpinned(path: Path) -> ManifestFolder:
-    """Read a folder without applying pins; raise one `ManifestError` for all errors."""
+    """Read a folder of manifests, ignoring the image digests in its ``images.lock``.
+
+    Raises one `ManifestError` that lists all errors.
+    """
     files = sorted(file for file in path.glob("[!.]*") if file.is_file())
     paths = [e for e in files if e.suffix == ".toml" and e.name != fleet_file.FILE_NAME]
     composed, others = _split_yaml([e for e in files if e.suffix in manifests.YAML_SUFFIXES])

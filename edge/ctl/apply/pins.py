@@ -36,7 +36,7 @@ def format_lock_file(pins: ImagePins) -> str:
 
 
 def pins_from_deployments(wanted: Iterable[Manifest], staged: Iterable[Deployment]) -> ImagePins:
-    """Return the digests that ``staged`` deployments run for the manifests' tags."""
+    """Return the digest that the staging deployments run for each image tag in the manifests."""
     known: dict[str, set[str]] = {}
     workloads = (each for deployment in staged for each in deployment.workloads)
     for image in (image for each in workloads for image in each.images):
@@ -47,14 +47,14 @@ def pins_from_deployments(wanted: Iterable[Manifest], staged: Iterable[Deploymen
             digests = known.get(_tag(name), set())
             if len(digests) != 1:
                 how = "runs it with several digests" if digests else "does not run it"
-                problem = f"cannot pin {name}: the folder of `images_from` {how}"
+                problem = f"cannot pin {name}: the staging folder (`images_from`) {how}"
                 raise manifest.image_error(parsed, name, f"{problem}; apply it there")
             (digests_by_tag[_tag(name)],) = digests
     return digests_by_tag
 
 
 def apply_pins(parsed: Manifest, pins: ImagePins) -> Manifest:
-    """Return the manifest with a digest added to each tag; raise if one is unpinned."""
+    """Return the manifest with each image tag's digest from ``images.lock``; raise if missing."""
 
     def pin(name: str) -> str:
         if not name or not (tag := _tag(name)):

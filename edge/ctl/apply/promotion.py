@@ -16,7 +16,10 @@ LOCK_FILE_MODE = 0o644  # like other files in git
 
 
 def pin_images(opened: Fleet, path: Path) -> ImagePins:
-    """Write and return a folder's pins; ``opened`` is the staging fleet."""
+    """Write the image digests that staging runs to a folder's ``images.lock``; return them.
+
+    ``opened`` is the session with the staging fleet.
+    """
     target = folder.read_unpinned(path)
     if not target.fleet.images_from:
         advice = f'write images_from = "../staging" into its {fleet_file.FILE_NAME}'

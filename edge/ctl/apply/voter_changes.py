@@ -1,4 +1,4 @@
-"""Changes each site's lease voters to those in ``fleet.toml``, one voter at a time."""
+"""Changes each site's lease quorum members (voters) to match ``fleet.toml``, one at a time."""
 
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,7 +19,7 @@ POLL_INTERVAL = 0.5  # seconds; a device reports within about one
 
 
 class VoterChange(Struct, frozen=True, kw_only=True):
-    """The steps that change the voters of one site."""
+    """The steps that change one site's lease quorum members (voters), one member per step."""
 
     site: str
     before: tuple[str, ...]
@@ -35,9 +35,9 @@ def plan_voter_changes(
     rows: Sequence[NodeRow],
     approvals: Sequence[Node],
 ) -> Iterator[VoterChange]:
-    """Yield a change for each site whose voters differ from ``wanted``.
+    """Yield a change for each site whose lease quorum members (voters) differ from ``wanted``.
 
-    ``approvals`` are node documents that are submitted together with the change.
+    ``approvals`` are the signed device approvals that are submitted together with the change.
     """
     if not wanted:
         return
@@ -54,14 +54,19 @@ def plan_voter_changes(
         if not steps:
             continue
         if not authority.covers_device(opened.own_operator.scope, site, {}):
-            problem = f"cannot set the voters of site {site!r}: it is outside your scope"
+            problem = (
+                f"cannot set the voters of site {site!r}: the site is outside your permission scope"
+            )
             raise CommandExit(ExitCode.NOT_ALLOWED, problem)
         before = voter_status.site_voter_status(ledger, site).voters
         yield VoterChange(site=site, before=before, after=names, steps=steps)
 
 
 def wait_for_majority(opened: Fleet, site: str, timeout: float) -> None:
-    """Wait until a majority holds the current voter list, so the next may be signed."""
+    """Wait until a majority of a site's quorum members has the current list of members.
+
+    Only then is it safe to sign the next change to that list.
+    """
     deadline, last_reason = time.monotonic() + timeout, ""
     while why := voter_status.pending_reason(
         voter_status.site_voter_status(opened.ledger, site, opened.hub.nodes())
@@ -76,7 +81,10 @@ def wait_for_majority(opened: Fleet, site: str, timeout: float) -> None:
 
 
 def submit_remaining_steps(opened: Fleet, voter_change: VoterChange, timeout: float) -> None:
-    """Submit the steps after the first, each once a majority holds the previous one."""
+    """Submit the remaining changes to a site's lease quorum members, one at a time.
+
+    Each change waits until a majority of the members has received the previous one.
+    """
     for step in voter_change.steps[1:]:
         wait_for_majority(opened, voter_change.site, timeout)
         opened.submit(initial_voters.next_voters_document(opened, voter_change.site, step))

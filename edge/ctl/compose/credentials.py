@@ -1,7 +1,7 @@
 """Heuristics that recognise credentials in variables, files and command lines.
 
-They are wider than `is_secret` in `service.passwords`, whose variables are
-always sealed. A false positive costs little: the program gets the same value.
+They match more than `is_secret` in `service.passwords`, whose variables always become encrypted
+secrets. A false positive costs little: the program gets the same value.
 """
 
 import posixpath
@@ -60,9 +60,9 @@ def is_credential(name: str, value: str) -> bool:
 
 
 def may_be_credential(name: str, value: str) -> bool:
-    """Return whether a variable is named like an attribute of a credential.
+    """Return whether a variable may be part of a credential, such as ``AWS_ACCESS_KEY_ID``.
 
-    An example is ``AWS_ACCESS_KEY_ID``. Paths and small numbers never count.
+    Paths and small numbers never count.
     """
     words = _normalized(name)
     if name in WORKING_DIR_VARIABLES or _is_harmless(value) or _SMALL_NUMBER.fullmatch(value):
@@ -128,5 +128,9 @@ def _is_harmless(value: str) -> bool:
 
 
 def _normalized(name: str) -> str:
-    """Return ``db.apiKey`` as ``DB_API_KEY``, without words such as ``MONKEY``."""
+    """Return a variable name in upper snake case, ready for matching credential keywords.
+
+    ``db.apiKey`` becomes ``DB_API_KEY``. Harmless words that contain a keyword, such as ``MONKEY``
+    or ``BYPASS``, are masked.
+    """
     return _LOOKALIKE.sub("X", _WORD_BREAK.sub("_", name).upper().strip("_"))

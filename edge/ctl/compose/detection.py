@@ -42,7 +42,7 @@ def _is_service(node: YamlNode) -> bool:
 
 
 def included_files(text: str, file: str) -> tuple[frozenset[str], bool]:
-    """Return the files that a Compose file includes, and whether it has more keys."""
+    """Return the files under a Compose file's ``include``, and whether it has other keys too."""
     try:
         root = yaml_parser.parse_yaml(text, file)
     except ManifestError:  # reported when the file is converted

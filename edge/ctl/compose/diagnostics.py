@@ -17,7 +17,7 @@ NOT_COLOCATED_NOTICE = (
 )
 IGNORED_VARIABLES = {
     "COMPOSE_FILE": "list further files under `include`",
-    "COMPOSE_PROFILES": "choose them with --profile",
+    "COMPOSE_PROFILES": "choose profiles with --profile",
     "COMPOSE_PROJECT_NAME": "write `name: …` at the top",
 }
 """Variables that configure Compose itself, each with its replacement here."""

@@ -32,7 +32,7 @@ def convert(text: str, file: str, files: ProjectFiles, options: ComposeOptions) 
     result = project.convert(text, request, files)
     manifest_text = toml.format_manifest(result.content)
     if (size := len(manifest_text.encode())) > MAX_MANIFEST_BYTES:
-        problem = f"cannot use this: with its env files it converts to {size} bytes"
+        problem = f"cannot use this Compose file: with its env files it converts to {size} bytes"
         advice = "mount large settings as files instead"
         raise ManifestError(f"{problem}, at most {MAX_MANIFEST_BYTES}; {advice}", file=file)
     with _compose_errors(result):
@@ -81,14 +81,14 @@ def _secret_value(secret: SecretSource, files: ProjectFiles) -> bytes:
         why = error.strerror or error
         raise secret.at.error(f"cannot read {secret.file}: {why}") from error
     if len(content) > FILE_MAX:
-        problem = f"cannot seal {secret.file}: it has {len(content)} bytes"
+        problem = f"cannot use {secret.file} as a secret: it has {len(content)} bytes"
         raise secret.at.error(f"{problem}, and a secret holds at most {FILE_MAX}")
     return content
 
 
 @contextmanager
 def _compose_errors(result: ConversionResult) -> Iterator[None]:
-    """Relocate a manifest error to the Compose file."""
+    """Make manifest errors raised in this block point to the line in the Compose file."""
     try:
         yield
     except ManifestError as error:

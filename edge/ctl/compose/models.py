@@ -32,7 +32,7 @@ class ProjectFiles(Protocol):
 
 
 class ManifestField(msgspec.Struct, frozen=True):
-    """One translated workload value, with its source in the Compose file."""
+    """One manifest setting translated from a Compose key, with its position in that file."""
 
     path: KeyPath
     value: object
@@ -144,9 +144,10 @@ class ComposeService(msgspec.Struct, frozen=True, kw_only=True):
 def build_table(
     parts: Iterable[ManifestField],
 ) -> tuple[dict[str, object], dict[KeyPath, YamlCursor]]:
-    """Return the workload table made of ``parts``, and the source of each value.
+    """Assemble translated settings into a manifest's workload table.
 
-    A later value replaces an earlier one at the same path.
+    Also returns each value's position in the Compose file. A later value replaces an earlier one at
+    the same key path.
     """
     table: dict[str, object] = {}
     origins: dict[KeyPath, YamlCursor] = {}

@@ -57,7 +57,7 @@ _HOST_PORT = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*):(\d{2,5})(?![\d.:])", re.
 
 
 class ConversionRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """The inputs of a conversion other than the Compose file's text."""
+    """The file name and options for converting a Compose file to a manifest."""
 
     file: str
     """The Compose file's path; other files are resolved relative to it."""
@@ -165,7 +165,9 @@ def _select_services(
     for key, at in fields.items():
         if key not in TOP_LEVEL_KEYS and not key.startswith("x-"):
             if at.is_map and at.get("image") is not None:
-                raise at.error("cannot run this here: write it under `services:`")
+                raise at.error(
+                    "cannot run a service defined at the top level: write it under `services:`"
+                )
             raise keys.unsupported_key_error(key, at, {}, TOP_LEVEL_KEYS)
     section = top.get("services")
     if section is None:
@@ -302,7 +304,7 @@ def _inline_files(outcomes: Sequence[TranslationOutcome]) -> dict[str, str]:
 def _translate(
     name: str, at: YamlCursor, project: ComposeProject
 ) -> tuple[list[TranslationOutcome], list[ManifestError]]:
-    """Return the outcomes and the errors of translating one service."""
+    """Translate one Compose service; return its manifest settings and notices, and its errors."""
     fields = {key: each for key, each in at.fields().items() if not each.is_empty}
     service = ComposeService(name=name, at=at, fields=fields, project=project)
     outcomes: list[TranslationOutcome] = []

@@ -1,9 +1,8 @@
-"""Turns variables and mounted files that hold credentials into sealed secrets.
+"""Turns Compose variables and mounted files that hold credentials into encrypted secrets.
 
-This runs after translation and never rejects a file. A value that cannot become a
-secret without changing what the program sees stays in the manifest, with a warning.
-These secrets are optional: `edge.ctl.deploy.plaintext` reverts them for devices that
-cannot handle them.
+This runs after translation and never rejects a file. A value that cannot become a secret without
+changing what the program sees stays in the manifest, with a warning. These secrets are optional:
+`edge.ctl.deploy.plaintext` reverts them to plain text for devices that cannot receive them.
 """
 
 import posixpath
@@ -53,7 +52,7 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_file(self) -> bool:
-        """Return whether it is a file rather than a variable."""
+        """Return whether this entry is a mounted file rather than an environment variable."""
         return self.field.path[0] == "files"
 
     @property
@@ -65,7 +64,7 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
 def seal_credentials(
     outcomes: Mapping[str, Sequence[TranslationOutcome]], project: ComposeProject
 ) -> dict[str, list[TranslationOutcome]]:
-    """Return each workload's outcomes with its credentials turned into secrets."""
+    """Return each workload's translated settings, with credentials turned into secrets."""
     result = {name: list(each) for name, each in outcomes.items()}
     entries = [e for name, own in result.items() for e in _entries(name, own, project)]
     known = _secret_values(outcomes, entries, project)
@@ -128,7 +127,7 @@ def _secret_values(
     entries: Sequence[PlaintextEntry],
     project: ComposeProject,
 ) -> dict[str, str]:
-    """Return value → name for all secrets, and for variables named like one."""
+    """Return value → name for all secrets, and for variables whose name suggests a secret."""
     names = {
         each.text.strip(): each.key
         for each in entries
@@ -158,7 +157,7 @@ def _holds_credential(
 def _contains_secret(
     text: str, origin: YamlCursor, known: Mapping[str, str], project: ComposeProject
 ) -> bool:
-    """Return whether a text holds a credential, by its form or a source variable."""
+    """Return whether a text looks like a credential or was interpolated from a secret."""
     nodes = origin.walk(ENTRIES_MAX)  # a command line may be a list
     for name in (name for cursor in nodes for name in environment.interpolated_names(cursor)):
         value = project.variables.get(name, "")
@@ -169,10 +168,10 @@ def _contains_secret(
 
 
 def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
-    """Return an unused name that does not depend on the value.
+    """Return an unused secret name for a variable or file, independent of its value.
 
-    The prefix of a file's name makes it readable for every user in the container, as
-    signed files are.
+    A file's secret name gets a prefix that makes the file readable by every user in the container,
+    like an ordinary config file.
     """
     prefix = READABLE_PREFIX if entry.is_file else ""
     stem = syntax.to_name(f"{prefix}{entry.workload}-{posixpath.basename(entry.key)}")
@@ -184,7 +183,7 @@ def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
 def _seal_or_warn(
     outcomes: list[TranslationOutcome], entry: PlaintextEntry, name: str, project: ComposeProject
 ) -> list[TranslationOutcome]:
-    """Return a workload's outcomes with the entry as a secret, or with a warning."""
+    """Turn one variable or file of a workload into a secret, or add a warning if impossible."""
     at, target = entry.field.at, entry.key if entry.is_file else f"${entry.key}"
     path = entry.field.path
     others = [e for e in outcomes if not (isinstance(e, ManifestField) and e.path == path)]
@@ -200,10 +199,10 @@ def _seal_or_warn(
 
 
 def _obstacle(entry: PlaintextEntry, outcomes: Sequence[TranslationOutcome]) -> str:
-    """Return why a secret would not behave like the entry, and the remedy; or ""."""
+    """Return why a variable or file cannot become a secret, with the remedy; "" if it can."""
     as_file = "pass it as a file under `secrets`"
     if "x-edge" in entry.field.at.path:
-        return "x-edge is taken as written; move it to `environment` or `volumes`"
+        return "x-edge is taken as written; move the value to `environment` or `volumes`"
     if entry.is_file and substitution.PLACEHOLDER.search(entry.text):
         return f"a secret cannot use @{{label}}; split the credential off and {as_file}"
     if not entry.is_file and not passwords.is_shell_name(entry.key):
@@ -233,7 +232,7 @@ def _rejection(
 def _command_warnings(
     outcomes: Sequence[TranslationOutcome], known: Mapping[str, str], project: ComposeProject
 ) -> Iterator[ComposeNotice]:
-    """Yield a warning for each command line with a credential: none can be sealed."""
+    """Warn of each command line that contains a credential; commands cannot be encrypted."""
     commands: dict[str, list[ManifestField]] = {}
     for part in _fields(outcomes):
         if part.path[0] in COMMAND_FIELDS:

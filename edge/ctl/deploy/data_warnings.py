@@ -17,7 +17,10 @@ from edge.text_utils import join_some
 def add_data_warnings(
     plan: DeployPlan, inputs: ImpactInput, default_failover: Collection[str]
 ) -> DeployPlan:
-    """Add the warnings to a plan; ``default_failover`` workloads omit `failover`."""
+    """Return the deploy preview with warnings about data that could be lost or exposed.
+
+    ``default_failover`` names the workloads whose manifest does not set `failover`.
+    """
     warnings = (
         *plan.warnings,
         *_implicit_failover(inputs, default_failover),
@@ -71,7 +74,7 @@ def _moved(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str
 
 
 def _removed(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str]:
-    """Warn of the image volumes of workloads that are renamed or removed."""
+    """Warn that a renamed or removed workload leaves the data of its `VOLUME` paths behind."""
     remaining, mounted = inputs.new_workloads, _named_volumes(inputs.after.workloads)
     gone = {c.slot: c.before for c in changes if c.before and c.workload not in remaining}
     has_new = any(change.kind == "new" for change in changes)
@@ -131,7 +134,7 @@ def _unsealed(inputs: ImpactInput) -> Iterator[str]:
         if exposed := sorted(plain & sealed.get(workload.name, set())):
             yield (
                 f"{workload.name}: {join_some(exposed)} was a secret, and this revision signs"
-                " it in plain text; list it under `secrets` to keep it sealed"
+                " it in plain text; list it under `secrets` to keep it encrypted"
             )
 
 

@@ -28,7 +28,7 @@ PlatformImages = list[tuple[Image, PlatformImage]]
 
 
 def images_to_measure(plan: DeployPlan, inputs: ImpactInput) -> tuple[tuple[str, str], ...]:
-    """Return reference and manifest digest of each image whose layers matter."""
+    """Return (reference, manifest digest) of each image needed to estimate download sizes."""
     pairs = {
         (image.reference, platform.manifest)
         for each in plan.changes
@@ -39,7 +39,7 @@ def images_to_measure(plan: DeployPlan, inputs: ImpactInput) -> tuple[tuple[str,
 
 
 def add_pull_sizes(plan: DeployPlan, inputs: ImpactInput, sizes: LayersByManifest) -> DeployPlan:
-    """Return the plan with each device's download size, and any disk shortages.
+    """Return the deploy preview with each device's download size and any lack of disk space.
 
     If the old image's layers are unknown, all layers of the new image count.
     """
@@ -53,7 +53,7 @@ def add_pull_sizes(plan: DeployPlan, inputs: ImpactInput, sizes: LayersByManifes
 
 
 def _new_and_old(inputs: ImpactInput, change: SlotChange) -> tuple[PlatformImages, PlatformImages]:
-    """Return a slot's new images, and the old images that they replace."""
+    """Return a replica's new images, and the old images that they replace."""
     if change.kind in KINDS_WITHOUT_PULL or _has_same_images(inputs, change):
         return [], []
     current = inputs.current_workload(change) if change.kind == "changed" else None
@@ -76,7 +76,7 @@ def _has_same_images(inputs: ImpactInput, change: SlotChange) -> bool:
 
 
 def _platform(inputs: ImpactInput, change: SlotChange, image: Image) -> PlatformImage | None:
-    """Return the platform image that the slot's device would pull, None if unknown."""
+    """Return the image variant that the replica's device would pull, None if unknown."""
     node = inputs.nodes.get(NodeName(change.node))
     if len(image.platforms) == 1:
         return image.platforms[0]

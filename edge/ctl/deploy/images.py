@@ -37,9 +37,9 @@ def image_resolver(opened: Fleet) -> ImageResolver:
 def volumes_by_workload(
     opened: Fleet, workloads: Collection[Workload], declared: VolumePaths
 ) -> VolumePaths:
-    """Return workload name → the `VOLUME` paths that get an image volume.
+    """Return workload name → the `VOLUME` paths of its image that get an automatic volume.
 
-    ``declared`` has the paths by image ID. Other images are read from the cache; no
+    ``declared`` maps image IDs to their `VOLUME` paths. Other images are read from the cache; no
     registry is contacted. Workloads without such paths are left out.
     """
     missing = _image_names(workloads).keys() - declared.keys()
@@ -56,7 +56,10 @@ class ManifestImages:
     """Resolves the images of one manifest; the lookups start on construction."""
 
     def __init__(self, opened: Fleet, parsed: Manifest) -> None:
-        """Start the lookups; `resolve_workloads` supplies the architectures later."""
+        """Start looking up the images in their registries, in the background.
+
+        `resolve_workloads` supplies the CPU architectures later.
+        """
         self._opened = opened
         self._manifest = parsed
         self._names = {name: manifest.reference(name) for name in manifest.images(parsed)}
@@ -111,7 +114,7 @@ class ManifestImages:
     def _check_disks(
         self, images: Mapping[str, Image], logins: Mapping[str, RegistryAccess]
     ) -> None:
-        """Raise if a new ``disk`` image contains no disk."""
+        """Raise if a virtual machine's new ``disk`` image contains no disk file."""
         seen = [each.disk for each in self._deployed]
         for name in sorted({each.disk for each in self._manifest.workloads} - {""}):
             if images[name] not in seen and self._resolver.lacks_disk(images[name], logins):
@@ -124,7 +127,7 @@ class ManifestImages:
     def _with_exposed(
         self, workloads: tuple[Workload, ...], logins: Mapping[str, RegistryAccess]
     ) -> tuple[Workload, ...]:
-        """Add the image's exposed ports to the workloads that serve ``exposed``."""
+        """Add the image's `EXPOSE` ports to each workload whose ``serves`` lists ``exposed``."""
         wanted = {each.name for each in self._manifest.workloads if each.is_exposed}
         ids = {
             each.name: next(
@@ -163,7 +166,7 @@ class ManifestImages:
 
 
 def _image_names(workloads: Iterable[Workload]) -> dict[str, str]:
-    """Return image ID → image name, for the workloads that can have image volumes."""
+    """Return image ID → image name, for workloads whose `VOLUME` paths can get a volume."""
     return {
         platform.image_id: each.image.reference
         for each in workloads

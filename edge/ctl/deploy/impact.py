@@ -34,20 +34,20 @@ HEALTHY_WITHOUT_PROBE_AFTER = 1.0
 
 
 class UpdateOrder(msgspec.Struct, frozen=True, kw_only=True):
-    """The order in which a replica is replaced, and the reason for it."""
+    """Whether a replica is updated start-first or stop-first, and why."""
 
     order: Literal["start-first", "stop-first"]
     why: str
 
 
 def update_order(workload: Workload, rollout: Rollout | None) -> UpdateOrder:
-    """Return how a replica of ``workload`` is replaced under the rollout, if any."""
+    """Return whether a workload's replicas are updated start-first or stop-first, and why."""
     if rollout is None:
         return UpdateOrder(order="stop-first", why="the manifest has no [rollout]")
     if clash := order.clash(workload, rollout):
         return UpdateOrder(order="stop-first", why=clash)
     if strategies.get_strategy(rollout.strategy).has_two_sets:
-        return UpdateOrder(order="start-first", why="both run until promotion")
+        return UpdateOrder(order="start-first", why="old and new replicas both run until promotion")
     is_explicit = rollout.order == "start-first"
     why = "the manifest sets it" if is_explicit else "old and new do not conflict"
     return UpdateOrder(order="start-first", why=why)
@@ -91,7 +91,7 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
 
     @property
     def rollout(self) -> Rollout | None:
-        """Return the rollout settings; they apply only with a rollback target."""
+        """Return the rollout settings, or None if there is no revision to roll back to."""
         return self.after.rollout if self.after.fallback else None
 
     def unset_secrets(self, workload: Workload) -> list[str]:
@@ -106,7 +106,7 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
         return {each.name: each for each in workloads}
 
     def current_workload(self, change: SlotChange) -> Workload | None:
-        """Return the workload that a slot currently runs."""
+        """Return the workload definition that a replica runs before the deploy."""
         return self.older_workloads.get(change.slot, self.old_workloads.get(change.workload))
 
     @cached_property
@@ -116,7 +116,7 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
 
 
 def add_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
-    """Return the plan with waves, update orders, downtime and related warnings."""
+    """Return the deploy preview with rollout waves, update orders, downtime and warnings."""
     changes = tuple(_with_wave_and_order(inputs, each) for each in plan.changes)
     staged = msgspec.structs.replace(plan, changes=changes)
     return msgspec.structs.replace(
@@ -135,7 +135,7 @@ def add_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
 
 
 def _fresh_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
-    """Warn where a new replica starts beside the one that holds the image volumes."""
+    """Warn if a new replica gets empty `VOLUME` paths because the old one is still running."""
     beside = {each.workload for each in plan.changes if each.order == "start-first"}
     for name in sorted(beside):
         old = inputs.old_image_volumes.get(name, ())
@@ -150,7 +150,7 @@ def _fresh_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
 
 
 def _unmounted_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
-    """Warn where a changed workload no longer mounts one of its image volumes."""
+    """Warn if a changed workload no longer mounts a `VOLUME` path of its previous image."""
     changed = {each.workload for each in plan.changes if each.node}
     for name in sorted(changed & inputs.old_image_volumes.keys()):
         new = inputs.image_volumes.get(name, ())
@@ -174,12 +174,12 @@ def _too_old_devices(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     unmoved = _devices(inputs, (each for each in plan.changes if each.node == each.before))
     old = [each.name for each in unmoved if 0 < each.schema < number]
     if old and plan.is_new_version:
-        why = f"edge-node there is too old for `{name}`: upgrade it"
+        why = f"their edge-node is too old for `{name}`: upgrade it"
         yield f"{join_some(old)} will stay on the previous revision: {why}"
 
 
 def _hidden_by_secrets(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
-    """Yield a warning where a device is too old to mount a secret file alone."""
+    """Warn of devices whose older edge-node hides a folder when it mounts a secret file in it."""
     for name, workload in sorted(inputs.new_workloads.items()):
         paths = secret_files.paths_needing_feature(workload)
         views = _devices(inputs, (each for each in plan.changes if each.workload == name))
@@ -214,7 +214,7 @@ def _with_wave_and_order(inputs: ImpactInput, change: SlotChange) -> SlotChange:
 
 
 def _health_check_changed(inputs: ImpactInput, change: SlotChange) -> bool:
-    """Return whether a kept container must pass a changed health check."""
+    """Return whether a replica keeps its container but gets a different health check."""
     current = inputs.current_workload(change)
     return current is not None and current.health != inputs.new_workloads[change.workload].health
 
@@ -265,7 +265,7 @@ def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             continue
         at_once = _max_unavailable(plan, rollout, count)
         if not at_once:
-            yield f"{prefix}: it is never replaced, as max_unavailable is 0"
+            yield f"{prefix}: the old replica is never replaced, as max_unavailable is 0"
             continue
         serve = _serving(workload, placed[name], at_once)
         yield f"{prefix}: each is down for about {_format_downtime(workload)}{serve}"

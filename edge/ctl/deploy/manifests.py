@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 MAX_FILE_BYTES = MIB
 """The largest file that is read; the parsers have lower limits of their own."""
-TOO_LARGE_MESSAGE = f"it is larger than {MAX_FILE_BYTES} bytes"
+TOO_LARGE_MESSAGE = f"the file is larger than {MAX_FILE_BYTES} bytes"
 MAX_LISTED_FILES = 100
 """A mounted folder with this many files is not configuration, so listing stops."""
 STDIN_NAME = "stdin"
@@ -119,7 +119,7 @@ class ProjectFolder:
         except (ValueError, RuntimeError) as error:  # a NUL character, or a symlink loop
             raise OSError(EINVAL, "invalid path") from error
         if not path.is_relative_to(self._folder.resolve()):
-            raise PermissionError(EACCES, "it is not in the folder of the manifest")
+            raise PermissionError(EACCES, "the file is not in the folder of the manifest")
         return path
 
 
@@ -131,7 +131,10 @@ def draft_from_file(
     is_dry: bool,
     is_yes: bool = False,
 ) -> DeployDraft:
-    """Load, resolve and plan a manifest; registry and hub are queried in parallel."""
+    """Load a manifest, resolve its images to digests, and preview the deploy.
+
+    The registries and the hub are queried in parallel.
+    """
     parsed = load_manifest(file, options)
     lookup = ManifestImages(opened, parsed)
     templates = [each.template for each in parsed.workloads]
@@ -151,7 +154,7 @@ def draft_from_file(
 def draft_from_request(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> DeployDraft:
-    """Draft a deploy, with the secrets that come from a Compose file."""
+    """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft = planner.draft_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     return replace(draft, changed_secrets=_changed_secrets(opened, request, is_dry=is_dry))
@@ -184,9 +187,9 @@ def build_request(
 def _apply_fallback(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> DeployRequest:
-    """Return the request without the optional secrets that its devices cannot take.
+    """Return the request with auto-detected secrets in plain text where devices require that.
 
-    Prints a warning for each of them.
+    Prints a warning for each such secret.
     """
     if not request.optional_secrets:
         return request
@@ -247,7 +250,7 @@ def _changed_secrets(opened: Fleet, request: DeployRequest, *, is_dry: bool) -> 
 
 
 def plan_with_pull_sizes(opened: Fleet, draft: DeployDraft) -> DeployPlan:
-    """Add download sizes from the registries to the plan, except on a first deploy."""
+    """Add image download sizes to the deploy preview, except on a first deploy."""
     if draft.before is None:
         return draft.plan
     from edge.ctl.deploy import image_pulls  # only `edgectl plan` needs it

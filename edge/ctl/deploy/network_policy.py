@@ -1,7 +1,7 @@
-"""Network policy in a plan: which service calls a deploy allows or blocks.
+"""Previews network policy changes: which connections a deploy allows or blocks.
 
-Only calls that involve the deployment are listed: those to its services, and those that
-it makes to other deployments.
+Only connections that involve the deployment are listed: those to its services, and those that it
+makes to other deployments.
 """
 
 from collections.abc import Iterator, Mapping
@@ -31,7 +31,7 @@ CALL_TEMPLATES: Mapping[ChangeKind, str] = {
 def add_call_changes(
     plan: DeployPlan, before: DeploymentsByName, deployment: Deployment
 ) -> DeployPlan:
-    """Return the plan with the calls that are allowed once the deployment is signed."""
+    """Return the deploy preview with the connections between workloads that it will allow."""
     after = {**before, deployment.name: deployment}
     name = deployment.name
     notes = (*policy_notes(after, name), *_function_notes(before.get(name), deployment))
@@ -41,7 +41,7 @@ def add_call_changes(
 def diff_calls(
     before: DeploymentsByName, after: DeploymentsByName, name: str
 ) -> tuple[CallChange, ...]:
-    """Return the new, unchanged and removed calls for a deploy of ``name``."""
+    """Return the allowed connections that deploying ``name`` adds, keeps and removes."""
     old, new = _allowed_calls(before, name), _allowed_calls(after, name)
     return tuple(
         CallChange(caller=caller, service=service, ports=ports, kind=kind)
@@ -51,7 +51,7 @@ def diff_calls(
 
 
 def format_calls(calls: tuple[CallChange, ...], name: str) -> tuple[str, ...]:
-    """Format calls for the user, grouping the callers of each service."""
+    """Format allowed connections for the user, grouping the clients of each service."""
     callers: dict[tuple[ChangeKind, str, str], list[str]] = {}
     for call in calls:
         key = (call.kind, _short(call.service, name), join_some(call.ports))
@@ -65,7 +65,7 @@ def format_calls(calls: tuple[CallChange, ...], name: str) -> tuple[str, ...]:
 
 
 def policy_notes(after: DeploymentsByName, name: str) -> tuple[str, ...]:
-    """Return notes on declared calls that will be blocked or go elsewhere."""
+    """Return notes on declared connections that will be blocked or reach another service."""
     closed = (
         explanations.explain_denied(after, caller, service)
         for caller, service in sorted(_declared_calls(after))
@@ -75,7 +75,7 @@ def policy_notes(after: DeploymentsByName, name: str) -> tuple[str, ...]:
 
 
 def calls_lost_by_delete(before: DeploymentsByName, name: str) -> tuple[str, ...]:
-    """Return a line for each call that stops working if ``name`` is deleted."""
+    """Return a line for each connection between workloads that deleting ``name`` breaks."""
     after = {each: before[each] for each in before if each != name}
     changes = diff_calls(before, after, name)
     lost = tuple(each for each in changes if deployment_of(each.caller) != name)

@@ -1,10 +1,10 @@
-"""Falls back to plain text for Compose credentials that a device cannot take sealed.
+"""Deploys Compose credentials in plain text if a device cannot receive them encrypted.
 
-Earlier releases signed these values in plain text, so their workloads run on devices
-that are not approved for secrets, and on an edge-node that would hide the folder of a
-sealed file. Such a workload keeps running, with a warning. A value that the earlier
-revision has sealed never falls back: the hub reports what devices support, and must not
-be able to expose a secret that way.
+Earlier releases signed these values in plain text. So their workloads may run on devices that are
+not approved for secrets, or on an older edge-node that hides the folder of a secret file. Such a
+workload keeps running, with a warning. A value that was encrypted in the previous revision never
+falls back to plain text: the hub reports what devices support, and must not be able to expose a
+secret that way.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -22,7 +22,7 @@ from edge.text_utils import join_some
 
 
 class SealedContent(Struct, frozen=True, kw_only=True):
-    """The fields of a `DeployRequest` that the plain-text fallback needs."""
+    """The workloads and secret values of a deploy, before or after the plain-text fallback."""
 
     name: str
     workloads: tuple[Workload, ...]
@@ -32,7 +32,7 @@ class SealedContent(Struct, frozen=True, kw_only=True):
 
 
 class SealingTargets(Struct, frozen=True, kw_only=True):
-    """The devices of the fleet, and which of them cannot take the optional secrets."""
+    """The fleet's devices, and which are too old or not approved to receive secrets."""
 
     nodes: tuple[NodeView, ...]
     current: Mapping[Slot, Held] = {}
@@ -45,7 +45,10 @@ class SealingTargets(Struct, frozen=True, kw_only=True):
 def fall_back_to_plaintext(
     content: SealedContent, before: Deployment | None, targets: SealingTargets
 ) -> tuple[SealedContent, tuple[str, ...]]:
-    """Return the content that can run on the targets, and warnings about it."""
+    """Turn auto-detected secrets back into plain text where devices cannot receive them.
+
+    Returns the resulting workloads and secrets, and warnings for the user.
+    """
     optional = content.optional_secrets
     earlier = {each.name: each for each in before.workloads} if before else {}
     movable = {
@@ -90,7 +93,7 @@ def _unsealed(workload: Workload, names: Collection[str], content: SealedContent
 
 
 def _hosts(plain: SealedContent, targets: SealingTargets) -> dict[str, set[str]]:
-    """Return the devices that each workload would run on without being sealed."""
+    """Return the devices that each workload would run on if it had no encrypted secrets."""
     secrets = {f"{plain.name}/{n}" for each in plain.workloads for n in each.secrets}
     nodes = [
         node
@@ -120,7 +123,7 @@ def _eligible(workload: Workload, targets: SealingTargets) -> set[str]:
 def _obstacle(hosts: set[str], targets: SealingTargets) -> str:
     """Return why the devices cannot take the secrets, and the remedy; or ""."""
     if outdated := join_some(sorted(hosts & targets.outdated)):
-        problem = f"sealing needs a newer edge-node on {outdated}, and a current hub"
+        problem = f"encrypted secrets need a newer edge-node on {outdated}, and a current hub"
         return f"{problem}; upgrade, then deploy again"
     if unapproved := join_some(sorted(hosts & targets.unapproved)):
         problem = f"no operator approved {unapproved} for secrets"
@@ -131,7 +134,7 @@ def _obstacle(hosts: set[str], targets: SealingTargets) -> str:
 def _risks(
     workload: Workload, optional: Collection[str], earlier: Workload | None, targets: SealingTargets
 ) -> Iterator[str]:
-    """Yield warnings about the optional secrets that a workload has sealed."""
+    """Yield warnings about a workload's auto-detected credentials that stay encrypted."""
     names = [name for name in workload.secrets if name in optional]
     outdated = join_some(sorted(_eligible(workload, targets) & targets.outdated))
     if names and outdated:

@@ -1,11 +1,10 @@
-"""The plan of a deploy: what would change for each replica slot.
+"""The deploy preview (`edgectl plan`): what would change for each replica.
 
-- A *new* slot is not placed yet, a *moved* one changes device, a *changed* one gets a
-  new container on the same device, an *unchanged* one keeps its container, and a
-  *removed* one stops. `edge.rollout.replacement` decides which containers are kept, as
-  on the device.
-- A slot that cannot be scheduled has a reason for each device. A workload with no
-  schedulable replica is listed in `hopeless`, and rejected before signing.
+- A *new* replica is not scheduled yet, a *moved* one changes device, a *changed* one gets a new
+  container on the same device, an *unchanged* one keeps its container, and a *removed* one stops.
+  `edge.rollout.replacement` decides which containers are kept, as on the device.
+- A replica that cannot be scheduled has a reason for each device. A workload with no schedulable
+  replica is listed in `hopeless`, and rejected before signing.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -28,7 +27,7 @@ ChangeKind = Literal["new", "moved", "changed", "unchanged", "removed"]
 
 
 class SlotChange(msgspec.Struct, frozen=True, kw_only=True):
-    """The planned change of one slot; ``node`` is its new device, "" if removed."""
+    """The planned change of one replica; ``node`` is its new device, "" if it is removed."""
 
     slot: Slot
     workload: str
@@ -44,7 +43,7 @@ class SlotChange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CallChange(msgspec.Struct, frozen=True, kw_only=True):
-    """A caller's permission to reach some ports of a service, and how it changes."""
+    """A workload's permission to connect to a service's ports: new, unchanged or removed."""
 
     caller: str
     """``reports/daily``, or ``shop/*`` for all of a deployment."""
@@ -101,9 +100,10 @@ def make_plan(
     where: Mapping[Slot, NodeName],
     runs: Mapping[Slot, Workload] = NO_WORKLOADS,
 ) -> DeployPlan:
-    """Return the plan; ``where`` is the current device of each slot.
+    """Return the deploy preview: which replicas are added, moved, changed or removed.
 
-    ``runs`` has the workloads of slots that rolled back from the previous revision.
+    ``where`` maps each replica ID to its current device. ``runs`` has the workloads of the replicas
+    that rolled back from the previous revision.
     """
     old = {each.name: each for each in before.workloads} if before else {}
     current = {slot: runs.get(slot, old.get(workload_of(slot))) for slot in where}
@@ -148,7 +148,7 @@ def _changes(
 
 
 def _is_kept(old: Workload | None, new: Workload | None) -> bool:
-    """Return whether a device keeps its existing container for a slot."""
+    """Return whether a device keeps a replica's existing container in the new revision."""
     if old is None or new is None:
         return False
     return old is new or replacement.keeps_container(old, new)

@@ -21,7 +21,7 @@ PLAN_FIELDS = (
 
 
 def format_plan(plan: DeployPlan) -> str:
-    """Format a plan: its changes, problems, notes and warnings."""
+    """Format the deploy preview as text: its changes, problems, notes and warnings."""
     lines = [_title(plan), *_parts(plan.parts), *map(_change, plan.changes)]
     lines += [f"  ! {each}" for each in (*plan.unplaced, *plan.secrets)]
     lines += [f"  rollout: {each}" for each in plan.course]
@@ -99,7 +99,10 @@ def _location(before: str, node: str) -> str:
 
 
 def format_failover(plan: DeployPlan) -> list[str]:
-    """Return lines on new voters and on failover; each warning gets its own line."""
+    """Return the deploy preview's lines on failover and on new lease quorum members.
+
+    Each warning gets its own line.
+    """
     lines = [f"voters: {each}" for each in plan.voters]
     for prediction in plan.prospects:
         text, separator, warning = prediction.partition("; warning: ")

@@ -1,9 +1,8 @@
 """Plans a deploy: builds the next revision and predicts its effects.
 
-The same steps serve a manifest and a rollback to an old revision: secrets are sealed
-(or only predicted, in a dry run), placement is predicted with the hub's own function,
-and rollout waves are resolved against the current fleet. Only sealed secrets are signed
-here.
+The same steps serve a manifest and a rollback to an old revision. Secrets are encrypted for their
+devices (a dry run only predicts that), placement is predicted with the hub's own function, and
+rollout waves are resolved against the current fleet. Only the encrypted secrets are signed here.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -91,14 +90,14 @@ class DeployDraft(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def fetch_fleet_state(opened: Fleet, name: str, workloads: Iterable[Workload]) -> FleetStatus:
-    """Fetch what planning needs: trust, deployments, status, and secrets if used."""
+    """Fetch what a deploy preview needs: trusted keys, deployments, status and any secrets."""
     return fetch_fleet_state_for_all(opened, {name: workloads})
 
 
 def fetch_fleet_state_for_all(
     opened: Fleet, wanted: Mapping[str, Iterable[Workload]]
 ) -> FleetStatus:
-    """Fetch what planning needs for several deployments, given by name."""
+    """Fetch the fleet state that is needed to preview deploys of the named deployments."""
     opened.sync_trust()
     for name, workloads in wanted.items():
         if any(each.secrets or each.failover == "strict" for each in workloads):
@@ -116,7 +115,10 @@ def fetch_fleet_state_for_all(
 def draft_deploy(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool = False
 ) -> DeployDraft:
-    """Return the next revision and its plan; a dry run never prompts or decrypts."""
+    """Return the next revision, unsigned, with a preview of its effects.
+
+    A dry run never prompts or decrypts.
+    """
     deployment = _next_revision(opened, request)
     before = opened.ledger.deployments.get(request.name)
     if before is None or before.workloads != deployment.workloads:
@@ -156,7 +158,10 @@ def _seal_secrets(
     *,
     is_dry: bool,
 ) -> SecretChanges:
-    """Return the documents that its secrets need; a dry run only predicts them."""
+    """Return the device approvals and encrypted secrets that a deployment needs.
+
+    A dry run only predicts them.
+    """
     logins = () if is_dry else registry_logins.logins_for_deployment(opened, deployment)
     if logins:
         opened.fetch(*DEVICE_STREAMS)
@@ -238,7 +243,7 @@ def _revision_to_deploy(
     rows: FleetStatus,
     fleet: Sequence[RolloutDevice],
 ) -> tuple[Deployment, bool]:
-    """Return the new revision, with its rollout, and True; or the current one and False."""
+    """Return the revision to deploy, and whether it is new rather than the current one."""
     before = opened.ledger.deployments.get(deployment.name)
     control = opened.ledger.controls.get(deployment.name)
     fallback = wave_resolution.rollback_target(before, rows.replicas, control)
@@ -260,7 +265,10 @@ def _image_volumes(
 def _with_site_conflicts(
     opened: Fleet, plan: DeployPlan, inputs: FailoverInput, *, is_new: bool
 ) -> DeployPlan:
-    """Add a note for each contested site-wide port; raise if it is another scope's."""
+    """Add a note for each site-wide port that another workload also publishes.
+
+    Raises if that workload belongs to another permission scope.
+    """
     site_of = {view.name: view.site for view in inputs.nodes}
     nodes = {slot: held.node for slot, held in inputs.others.items()}
     nodes.update(inputs.places)
@@ -284,13 +292,13 @@ def _needs_new_revision(opened: Fleet, before: Deployment, deployment: Deploymen
 
 
 def _check_scope(opened: Fleet, deployment: Deployment) -> None:
-    """Raise if the name, placement or privileges exceed the operator's scope."""
+    """Raise if a deployment's name, placement or privileges exceed the operator's permissions."""
     scope, owner = opened.own_operator.scope, opened.ledger.owner(deployment.stream)
     if not authority.covers_name(scope, owner, deployment.scope):
         raise _refusal(deployment, "it belongs to another scope; choose another name")
     for workload in deployment.workloads:
         if not authority.covers_workload(scope, workload):
-            problem = f"workload {workload.name!r} reaches beyond your scope"
+            problem = f"workload {workload.name!r} exceeds your permission scope"
             raise _refusal(deployment, f"{problem}; limit it with {_scope_selectors(scope)}")
     if (refused := trust.overreach(deployment, [scope])) is not None:
         problem = f"cannot sign {deployment.stream}: {refused.problem}"
@@ -299,7 +307,7 @@ def _check_scope(opened: Fleet, deployment: Deployment) -> None:
 
 
 def _scope_selectors(scope: Scope) -> str:
-    """Return the manifest settings that keep a workload within a scope."""
+    """Return the manifest settings that keep a workload within an operator's permission scope."""
     labels = tuple(f"{key}={value}" for key, value in sorted(scope.labels.items()))
     fields = {"sites": scope.sites, "require": labels}
     return " and ".join(
@@ -326,10 +334,11 @@ def _check_conflicts(
 
 
 def check_network_scope(deployment: Deployment, scope: Scope) -> None:
-    """Raise `TrustError` for a probe, topic or site-wide port that devices deny.
+    """Raise `TrustError` if a deployment's network use exceeds the operator's permissions.
 
-    Devices enforce these limits when they connect or open a port. They still accept the
-    document, so that deployments signed earlier keep loading.
+    This covers health check addresses, MQTT topics and site-wide ports. Devices enforce these
+    limits when they connect or open a port. They still accept the deployment, so that deployments
+    signed earlier keep loading.
     """
     has_host_access = host_access.has_host_access(scope)
     for problem in egress.denied_destinations(deployment, has_host_access=has_host_access):
@@ -347,7 +356,10 @@ def check_network_scope(deployment: Deployment, scope: Scope) -> None:
 def check_site_ports(
     deployment: Deployment, scope: Scope, clashes: Iterable[SitePortConflict]
 ) -> None:
-    """Raise `TrustError` if a scoped operator would take another scope's port."""
+    """Raise `TrustError` if a restricted operator publishes a site-wide port that is taken.
+
+    Only ports of deployments in another permission scope count.
+    """
     for clash in clashes:
         if scope.name and clash.other.scope != scope.name:
             raise _refusal(deployment, clash.problem)

@@ -48,9 +48,9 @@ class SitePortConflict(NamedTuple):
 def find_site_conflicts(
     deployments: Iterable[Deployment], new: Deployment, sites: Mapping[str, str]
 ) -> Iterator[SitePortConflict]:
-    """Yield the site-wide ports of ``new`` that another workload has as well.
+    """Yield each site-wide port of deployment ``new`` that another workload also publishes.
 
-    ``sites`` maps each placed slot, those of ``new`` included, to its device's site.
+    ``sites`` maps each scheduled replica, those of ``new`` included, to its device's site.
     """
     placed: dict[tuple[str, str], set[str]] = {}
     for slot, site in sites.items():

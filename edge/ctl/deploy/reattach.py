@@ -1,7 +1,7 @@
-"""Plans the revision that moves a replica back to a volume that it left behind.
+"""Prepares a revision that moves a replica back to the device that has its volume.
 
-A device gives up a replica only for a reason that an operator signed. So this signs the
-current revision again, unchanged except for the one move.
+A device stops running a replica only on an operator's signed instruction. So the current revision
+is signed again, unchanged except for that one move.
 """
 
 from msgspec.structs import replace
@@ -17,7 +17,10 @@ from edge.placement.left_behind import LeftBehindVolume
 
 
 def draft_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDraft:
-    """Return the next revision; raise `CommandExit` if it would not move the replica."""
+    """Return an unsigned revision that moves a replica back to the device with its volume.
+
+    Raises `CommandExit` if the replica would not move.
+    """
     name = deployment_of(volume.slot)
     current = opened.ledger.deployments[name]
     opened.fetch(*DEVICE_STREAMS)  # listing volumes did not fetch their labels
@@ -51,7 +54,7 @@ def draft_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDraft:
 
 
 def _refusal(draft: DeployDraft, volume: LeftBehindVolume) -> str:
-    """Return why the device of a volume cannot take its replica."""
+    """Return why a replica cannot be scheduled on the device that holds its volume."""
     load, deployment = Load(), draft.deployment
     scheduling = draft.impact_input.nodes[volume.node].scheduling
     if scheduling != "active":

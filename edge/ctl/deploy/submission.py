@@ -29,9 +29,10 @@ def check_schedulable(draft: DeployDraft, *, allow_unplaced: bool) -> None:
 
 
 def confirm_data_location(draft: DeployDraft, *, is_yes: bool, advice: str) -> None:
-    """Report which devices get a Compose file's data, and require confirmation.
+    """Print which devices will store a Compose project's volumes, and require confirmation.
 
-    On a terminal the user is asked next. ``advice`` explains how to choose a device.
+    Without a terminal this needs ``--yes``; on a terminal, `confirm` asks afterwards. ``advice``
+    explains how to choose a device.
     """
     changes = _auto_placed_data(draft)
     if not changes:
@@ -47,7 +48,7 @@ def confirm_data_location(draft: DeployDraft, *, is_yes: bool, advice: str) -> N
 
 
 def _auto_placed_data(draft: DeployDraft) -> list[SlotChange]:
-    """Return the replicas with data whose device was picked by the hub alone."""
+    """Return the replicas with volumes for which the hub, not the user, chose the device."""
     if not draft.is_compose or not draft.plan.is_new_version:
         return []
     if len(draft.impact_input.nodes) == 1:
@@ -67,9 +68,9 @@ def _auto_placed_data(draft: DeployDraft) -> list[SlotChange]:
 
 
 def confirm(draft: DeployDraft, *, is_yes: bool, is_shown: bool = False) -> None:
-    """On a terminal, show the plan and ask; otherwise print only notes and warnings.
+    """On a terminal, show the deploy preview and ask; otherwise print notes and warnings.
 
-    ``is_shown`` always prints the whole plan, for commands that have no manifest.
+    ``is_shown`` always prints the whole preview, for commands that have no manifest.
     """
     is_asked = draft.plan.is_new_version and not is_yes and sys.stdin.isatty()
     if is_asked or is_shown:
@@ -100,7 +101,10 @@ def _print_notes(draft: DeployDraft) -> None:
 
 
 def submit_once(opened: Fleet, documents: Iterable[Document]) -> None:
-    """Submit the first document of each stream: one both labels and approves a device."""
+    """Submit documents to the hub, keeping only the first for each object.
+
+    Duplicates arise because the same document both labels and approves a device.
+    """
     by_stream: dict[str, Document] = {}
     for document in documents:
         by_stream.setdefault(document.stream, document)
@@ -109,7 +113,7 @@ def submit_once(opened: Fleet, documents: Iterable[Document]) -> None:
 
 
 def submit_draft(opened: Fleet, draft: DeployDraft) -> None:
-    """Sign the draft's documents and submit them in one request."""
+    """Sign the documents of a prepared deploy, and send them to the hub in one request."""
     documents: list[Document] = [*draft.secret_changes.documents, *draft.voters]
     deployment = draft.deployment
     if draft.plan.is_new_version:

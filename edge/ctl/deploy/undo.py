@@ -38,10 +38,10 @@ def undo_target(newest: Deployment, rows: Iterable[Revision], requested: int | N
 def reapply_rollout(
     deployment: Deployment, fleet: Sequence[RolloutDevice], fallback: int
 ) -> Deployment:
-    """Return a revision with its own rollout settings resolved for the current fleet.
+    """Return a revision with its rollout waves recomputed for the fleet's current devices.
 
-    Waves keep only the devices that still exist, because an empty wave could never
-    pass. Without rollout settings, all devices update at once.
+    Waves keep only the devices that still exist, because an empty wave could never pass. Without
+    rollout settings, all devices update at once.
     """
     if deployment.rollout is None:
         return deployment

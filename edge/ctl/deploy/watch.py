@@ -73,7 +73,7 @@ class LongPoller(Generic[T]):
 def all_at_once_poller(
     hub: HubClient, name: str, workloads: Sequence[Workload]
 ) -> PollFunction[RolloutView]:
-    """Return a poll function for a deployment without rollout waves."""
+    """Return a function that long-polls the progress of a deploy without rollout waves."""
 
     def ask(etag: str, wait: float) -> tuple[RolloutView | None, str]:
         status, etag = hub.status(name, etag, wait)
@@ -104,7 +104,7 @@ def wait_until_deployed(
 
 
 def has_staged_rollout(deployment: Deployment) -> bool:
-    """Return whether it rolls out in waves, which needs a rollback target."""
+    """Return whether a deployment rolls out in waves, which needs a revision to roll back to."""
     return deployment.rollout is not None and deployment.fallback > 0
 
 
@@ -174,7 +174,7 @@ def wait_until_deleted(hub: HubClient, name: str, version: int, timeout: float) 
 def wait_until_drained(
     hub: HubClient, nodes: frozenset[str], timeout: float, staying: Collection[str] = ()
 ) -> None:
-    """Wait until only ``staying`` slots remain on the online drained devices."""
+    """Wait until the online drained devices run only the replicas listed in ``staying``."""
     log, deadline = LogView(), time.monotonic() + timeout
     lines: tuple[str, ...] = ()
     while time.monotonic() < deadline:

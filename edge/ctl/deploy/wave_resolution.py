@@ -1,10 +1,10 @@
-"""Resolves a manifest's rollout waves to devices, and picks the rollback target.
+"""Assigns devices to a manifest's rollout waves, and picks the revision to roll back to.
 
-Counts and labels become device names. Counts choose among devices that already run the
-deployment and will keep it, because only they can verify the new revision soon; if
-there are none, among those that will run it. They take the lowest hash buckets, so the
-same devices go first each time. Percentages stay percentages. A wave that adds no
-device is dropped.
+A wave written as a count or a label becomes a list of device names. A count chooses among the
+devices that already run the deployment and will keep it, because only they can soon show that the
+new revision is healthy. If there are none, it chooses among the devices that will run it. Devices
+are ordered by a hash of their name, so the same ones go first each time. Percentages stay
+percentages. A wave that adds no device is dropped.
 """
 
 from collections import Counter
@@ -40,7 +40,10 @@ class RolloutDevice(NamedTuple):
 def rollout_devices(
     views: Iterable[NodeView], places: Mapping[Slot, NodeName], where: Mapping[Slot, NodeName]
 ) -> tuple[RolloutDevice, ...]:
-    """Return the devices in ``places``; ``where`` is the current placement."""
+    """Return the devices that will run the deployment, for assigning them to rollout waves.
+
+    ``places`` is the planned placement of the replicas, and ``where`` the current one.
+    """
     after, current = set(places.values()), set(where.values())
     return tuple(
         RolloutDevice(view.name, view.site, view.labels, is_running=view.name in current)

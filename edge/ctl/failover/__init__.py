@@ -1,1 +1,1 @@
-"""Failover in edgectl: predicts it for a plan, and manages a site's lease voters."""
+"""Failover in edgectl: predicts it before a deploy, and manages each site's lease quorum."""

@@ -1,4 +1,7 @@
-"""Chooses the initial voters that a deploy signs for sites with ``strict`` replicas."""
+"""Chooses a site's first lease quorum members (voters) during a deploy.
+
+A site needs them once it has an at-most-once (``strict``) replica.
+"""
 
 from collections.abc import Mapping
 
@@ -11,7 +14,7 @@ from edge.documents import Voters
 
 
 class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """The initial voter documents to submit, and the plan's notes on failover."""
+    """A deploy's failover predictions, and the first lease quorum lists that it must submit."""
 
     documents: tuple[Voters, ...]
     voters: tuple[str, ...]
@@ -21,10 +24,11 @@ class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
 def plan_failover(
     opened: Fleet, inputs: FailoverInput, named: Mapping[str, tuple[str, ...]]
 ) -> FailoverPlan:
-    """Choose voters for sites that get ``strict`` replicas, and predict failover.
+    """Predict failover, and choose lease quorum members (voters) for sites that need them.
 
-    If there are such replicas, device and voter documents must already be fetched.
-    ``named`` has the voter names of sites whose voters are set explicitly.
+    A site needs voters if it gets an at-most-once (``strict``) replica. In that case the device
+    documents and voter lists must already be fetched. ``named`` has the voter names of sites whose
+    voters are set explicitly.
     """
     sites = prediction.strict_sites(inputs)
     rest = {*sites} - named.keys()
@@ -39,14 +43,14 @@ def plan_failover(
 
 
 def _describe_voters(opened: Fleet, site: str, names: tuple[str, ...]) -> str:
-    """Describe a site's new voters, with advice if the set is not ideal."""
+    """Describe a site's new lease quorum members, with advice if their number is not ideal."""
     devices = len(voters.site_members(opened.ledger, site))
     summary = f"{', '.join(names)} vote at {site} from now on"
     return "; ".join((summary, *voters.quorum_notes(len(names), devices)[1:]))
 
 
 def next_voters_document(opened: Fleet, site: str, devices: tuple[str, ...]) -> Voters:
-    """Return the next version of a site's voter list, unsigned."""
+    """Return the next version of a site's list of lease quorum members (voters), unsigned."""
     return Voters(
         fleet=opened.context.fleet,
         site=site,

@@ -1,9 +1,9 @@
 """Predicts and describes how each workload fails over at its sites.
 
-It covers where replicas go if one device fails while all others are online, how many
-devices must be connected, and what a voter majority is. The takeover order is shared
-with the devices. The other rules mirror `node.failover.takeover_order` and
-`node.lease.protocol` without importing them; tests keep them in step.
+It covers where replicas go if one device fails while all others are online, how many devices must
+be connected, and how many quorum members a lease needs. The code that ranks standby devices is
+shared with the devices. The other rules mirror `node.failover.takeover_order` and
+`node.lease.protocol` without importing them; tests keep them consistent.
 """
 
 from collections.abc import Iterator, Mapping
@@ -21,7 +21,10 @@ from edge.text_utils import join_some
 
 
 class PredictedTakeover(msgspec.Struct, frozen=True, kw_only=True):
-    """The device that would take over a slot; if none, "" and each device's reason."""
+    """The standby device that a replica would fail over to.
+
+    If there is none, the name is "", and each device has a reason why it is unsuitable.
+    """
 
     slot: Slot
     standby: NodeName
@@ -40,7 +43,7 @@ class SiteSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     """Deployments whose workloads are co-located on one device."""
 
     def colocated_slots(self, slot: Slot) -> tuple[Slot, ...]:
-        """Return the slots that are co-located with ``slot``, including it, sorted."""
+        """Return the sorted IDs of a replica and of all replicas that must share its device."""
         if deployment_of(slot) not in self.colocated:
             return (slot,)
         siblings = (e for e in self.running if deployment_of(e) == deployment_of(slot))
@@ -49,9 +52,9 @@ class SiteSnapshot(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def predict_takeovers(site: SiteSnapshot, lost: NodeName) -> tuple[PredictedTakeover, ...]:
-    """Return where each movable slot goes if the device ``lost`` fails.
+    """Return the device that each replica fails over to if the device ``lost`` goes down.
 
-    Slots are assigned one by one, as on the devices, so no two get the same port.
+    Replicas are assigned one by one, as on the devices, so no two get the same port.
     """
     holders = {slot: member.node for slot, member in site.running.items()}
     loads: dict[NodeName, Load] = {}
@@ -80,7 +83,7 @@ def _predict_takeover(
     loads: Mapping[NodeName, Load],
     holders: Mapping[Slot, NodeName],
 ) -> PredictedTakeover:
-    """Return the first eligible device for a group of co-located slots."""
+    """Return the first device that can take over a group of co-located replicas."""
     slot, held = slots[0], site.running[slots[0]]
     first, *others = (
         Ask(deployment=deployment_of(each), workload=site.running[each].workload) for each in slots
@@ -133,7 +136,7 @@ def describe_failover(inputs: FailoverInput) -> tuple[str, ...]:
 
 
 def strict_sites(inputs: FailoverInput) -> frozenset[str]:
-    """Return the sites that will have a ``strict`` replica, and so need voters."""
+    """Return the sites that will run an at-most-once (``strict``) replica and need a quorum."""
     strict = [w for w in inputs.deployment.workloads if w.failover == "strict"]
     if not strict:
         return frozenset()
@@ -186,7 +189,7 @@ def _on_site(site: SiteSnapshot, slots: tuple[Slot, ...], workload: Workload) ->
 
 
 def _describe_strict(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
-    """Describe ``strict`` failover, which needs a lease from the site's voters."""
+    """Describe at-most-once (``strict``) failover, which needs a lease from the site's quorum."""
     voters, count, need = site.voters, len(site.voters), majority(len(site.voters))
     if not count:
         return f"does not run: {site.name} has no voters; see `edgectl site voters`"
@@ -211,7 +214,7 @@ def _describe_strict(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
 
 
 def _describe_split_brain(site_size: int, workload: str) -> str:
-    """Describe what a network split means for ``available`` failover."""
+    """Describe the split-brain risk of a workload with ``failover = "available"``."""
     if site_size == TWO:
         return (
             "warning: with only two devices, a network split looks like a failure,"
@@ -248,7 +251,7 @@ def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
 
 
 def _sites(inputs: FailoverInput) -> tuple[SiteSnapshot, ...]:
-    """Return the sites, each with its approved devices, which count in a split."""
+    """Return each site with its approved devices; only those count in a network split."""
     running: dict[Slot, Held] = dict(inputs.others)
     workloads = {replica.name: replica for replica in inputs.deployment.workloads}
     for slot, name in inputs.places.items():

@@ -1,6 +1,6 @@
-"""The status of a site's voters: the list, its quorum, and which devices hold it.
+"""The status of a site's lease quorum: its members (voters), and which have the newest list.
 
-A new voter list must wait until a majority of the current voters holds the current one.
+A new voter list must wait until a majority of the current voters has received the current one.
 After that, no device can collect a majority under the previous list, because
 `edge.ctl.failover.voters` allows only one change per version.
 """
@@ -16,7 +16,7 @@ from edge.trust import Ledger, authority
 
 
 class VoterStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """The voters of a site, as printed by `edgectl site voters -o json`."""
+    """A site's lease quorum members (voters), as printed by `edgectl site voters -o json`."""
 
     site: str
     version: int = 0
@@ -33,7 +33,7 @@ class VoterStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def site_voter_status(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -> VoterStatus:
-    """Return a site's voter status, from the newest document and device reports."""
+    """Return a site's lease quorum members, and which have received the newest member list."""
     document = ledger.voters.get(site)
     if document is None:
         return VoterStatus(site=site)
@@ -53,7 +53,7 @@ def site_voter_status(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -
 
 
 def sites_needing_voters(ledger: Ledger, rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
-    """Return the sites that have voters or ``strict`` replicas."""
+    """Return the sites that have a lease quorum or at-most-once (``strict``) replicas."""
     strict = {
         (each.name, workload.name)
         for each in ledger.deployments.values()
@@ -67,10 +67,10 @@ def sites_needing_voters(ledger: Ledger, rows: Iterable[ReplicaRow]) -> tuple[st
 def choose_initial_voters(
     ledger: Ledger, operator: Operator, sites: Iterable[str]
 ) -> dict[str, tuple[str, ...]]:
-    """Return site → device ids of the initial voters, for sites that have none.
+    """Return site → device IDs of the first lease quorum members, for sites that have none.
 
-    Sites outside the operator's scope or without approved devices are skipped; the
-    failover prediction then reports that ``strict`` replicas cannot run there.
+    Sites outside the operator's permission scope or without approved devices are skipped. The
+    failover prediction then reports that at-most-once (``strict``) replicas cannot run there.
     """
     voters_by_site: dict[str, tuple[str, ...]] = {}
     for site in sorted(set(sites) - ledger.voters.keys()):
@@ -84,7 +84,7 @@ def choose_initial_voters(
 def voter_names(
     ledger: Ledger, sites: Iterable[str], initial: Mapping[str, tuple[str, ...]]
 ) -> dict[str, tuple[str, ...]]:
-    """Return site → names of its voters, including those about to be signed."""
+    """Return site → names of its lease quorum members, including those about to be signed."""
     known = {each.member.device: each.member.name for each in ledger.members.values()}
     by_site: dict[str, tuple[str, ...]] = {}
     for site in sorted(set(sites)):
@@ -96,19 +96,19 @@ def voter_names(
 
 
 def pending_reason(status: VoterStatus) -> str:
-    """Return why the next voter change must wait, or ""."""
+    """Return why the next change to a site's lease quorum members must wait, or ""."""
     if len(status.held_by) >= status.majority:
         return ""
     lacking = sorted(set(status.voters) - set(status.held_by))
     reached = f"reached {len(status.held_by)} of {len(status.voters)} voters"
     return (
-        f"version {status.version} {reached} and {status.majority} must hold it first"
+        f"voter list version {status.version} {reached} and {status.majority} must hold it first"
         f" (not yet: {', '.join(lacking)})"
     )
 
 
 def describe_quorum(status: VoterStatus) -> str:
-    """Describe how many voters a lease needs, and how many may fail."""
+    """Describe how many of a site's quorum members must grant a lease, and how many may fail."""
     count, names = len(status.voters), ", ".join(status.voters)
     if not count:
         return f"site {status.site} has no voters: no strict replica can run there"
@@ -127,7 +127,7 @@ def describe_quorum(status: VoterStatus) -> str:
 
 
 def describe_voter_change(before: VoterStatus, after: VoterStatus) -> str:
-    """Describe which voters are added and removed between two versions."""
+    """Describe which lease quorum members were added and removed between two lists."""
     if not before.version:
         return f"site {after.site}: {', '.join(after.voters)} vote"
     new, old = set(after.voters), set(before.voters)

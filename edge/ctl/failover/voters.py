@@ -1,11 +1,13 @@
-"""Chooses and validates the voters that grant leases to ``strict`` replicas.
+"""Chooses and validates a site's voters: the quorum members that grant leases.
 
-- The first voter list may name any devices of the site. Each later version adds or
-  removes one, so majorities of two consecutive versions always share a voter.
-- A voter is an approved member of the site. A *witness* is simply a cordoned device,
-  which votes but runs nothing.
-- With n voters a lease needs n // 2 + 1 of them. An even number tolerates no more
-  failures than the odd number below it.
+An at-most-once (``strict``) replica runs only while it holds such a lease.
+
+- The first voter list may name any devices of the site. Each later version adds or removes one, so
+  majorities of two consecutive versions always share a voter.
+- A voter is an approved device of the site. A *witness* is simply a cordoned device, which votes
+  but runs nothing.
+- With n voters a lease needs n // 2 + 1 of them. An even number tolerates no more failures than the
+  odd number below it.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -23,7 +25,10 @@ VOTERS_MAX = 15  # the limit of `edge.documents.Voters`
 
 
 class VoterRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """A requested change of voters, by device name; at most one field is set."""
+    """A request to set, add or remove a site's lease quorum members, by device name.
+
+    At most one field is set.
+    """
 
     named: tuple[str, ...] = ()
     added: str = ""
@@ -36,13 +41,13 @@ def site_members(ledger: Ledger, site: str) -> tuple[MemberDevice, ...]:
 
 
 def default_voters(devices: Iterable[MemberDevice]) -> tuple[str, ...]:
-    """Return the ids of a site's first voters: all its devices, or the first five."""
+    """Return the IDs of a site's default lease quorum members: its first five devices at most."""
     ordered = sorted(devices, key=lambda each: each.name)
     return tuple(each.id for each in ordered[:MAX_INITIAL_VOTERS])
 
 
 def majority(count: int) -> int:
-    """Return how many of ``count`` voters must grant a lease."""
+    """Return how many of ``count`` quorum members must agree to grant a lease."""
     return count // 2 + 1
 
 
@@ -53,10 +58,10 @@ def resolve_voters(
     devices: Sequence[MemberDevice],
     names: Mapping[str, str],
 ) -> tuple[str, ...]:
-    """Return the ids of the requested voters; raise `ConfigError` if invalid.
+    """Return the device IDs of a site's lease quorum members after the requested change.
 
-    ``names`` maps name → id for every device ever known, so that a revoked device can
-    still be removed.
+    Raises `ConfigError` if the request is invalid. ``names`` maps name → ID for every device ever
+    known, so that a revoked device can still be removed.
     """
     current = before.voters if before else ()
     if request.named:
@@ -72,7 +77,7 @@ def resolve_voters(
 def transition_steps(
     before: Sequence[str], after: Sequence[str], online: Collection[str]
 ) -> tuple[tuple[str, ...], ...]:
-    """Return the voter lists that lead from ``before`` to ``after``, one change each.
+    """Return the quorum member lists that lead from ``before`` to ``after``, one change each.
 
     ``online`` devices are added first and removed last, so a majority stays reachable.
     """
@@ -88,7 +93,7 @@ def transition_steps(
 
 
 def quorum_notes(voters: int, devices: int) -> tuple[str, ...]:
-    """Describe the fault tolerance of ``voters`` voters at a site of ``devices``."""
+    """Describe how many failures a quorum of ``voters`` out of ``devices`` devices tolerates."""
     need, lost = majority(voters), voters - majority(voters)
     notes = [f"a lease needs {need} of {voters} voters: {lost or 'none'} may fail"]
     if voters == 2:  # noqa: PLR2004 - the most common question
@@ -99,7 +104,7 @@ def quorum_notes(voters: int, devices: int) -> tuple[str, ...]:
     elif voters % 2 == 0:
         notes.append(f"use an odd number: {voters - 1} voters tolerate as many faults")
     if devices > voters and voters < MAX_INITIAL_VOTERS:
-        notes.append(f"{devices - voters} devices of the site have no vote")
+        notes.append(f"{devices - voters} devices of the site are not in the lease quorum")
     return tuple(notes)
 
 
@@ -129,7 +134,7 @@ def _without(
 
 
 def _check(before: Voters | None, wanted: Sequence[str], names: Mapping[str, str]) -> None:
-    """Raise for a voter list that every device would reject."""
+    """Raise for a new list of lease quorum members that devices would reject."""
     if len(wanted) > VOTERS_MAX:
         raise ConfigError(f"cannot have {len(wanted)} voters: at most {VOTERS_MAX}")
     if len(set(wanted)) < len(wanted):

@@ -130,14 +130,14 @@ def entries_by_architecture(entries: Iterable[OciDescriptor]) -> dict[str, OciDe
 
 
 def needed_architectures(available: Collection[str], wanted: Collection[str]) -> frozenset[str]:
-    """Return the ``available`` architectures that the ``wanted`` devices would run."""
+    """Return those of an image's architectures that the fleet's devices would run."""
     return frozenset(_best_match(each, available) for each in wanted) - {""}
 
 
 def merge_with_signed(image: Image, known: Iterable[Image], old: Collection[str] = ()) -> Image:
-    """Merge an image with the platforms already signed for the same digest.
+    """Merge a freshly resolved image with the already deployed image of the same digest.
 
-    This avoids needless changes: the signed platforms are kept while they suit every
+    This avoids needless changes: the deployed list of platforms is kept while it suits every
     device. Devices with an architecture in ``old`` need the image ID to be signed.
     """
     by_arch = {each.architecture: each for each in image.platforms}

@@ -124,7 +124,7 @@ class ImageLookup:
         return indexes.volume_paths(body)
 
     def lacks_disk(self, name: str, digest: str) -> bool:
-        """Return whether the layers of one manifest are known to hold no disk."""
+        """Return whether an image's layers are known to contain no virtual machine disk."""
         return self._query(name, lambda repo: repo.lacks_disk(digest))
 
     def _query(self, image: str, ask: Callable[["_Repository"], T]) -> T:
@@ -215,7 +215,7 @@ class _Repository:
         """Return the image entries of an index and of its nested indexes."""
         if listing.manifests is not None and listing.config is not None:
             # CVE-2021-41190: readers would disagree about what it is.
-            raise _UnusableImageError("it is an index and an image at once")
+            raise _UnusableImageError("its manifest is both an index and an image")
         entries: list[OciDescriptor] = []
         for entry in (listing.manifests or ())[:ENTRIES_MAX]:
             if entry.media_type not in indexes.INDEX_TYPES:
@@ -249,7 +249,7 @@ class _Repository:
         return self._checked(digest, lambda: self._client.small_blob(self.repository, digest))
 
     def lacks_disk(self, digest: str) -> bool:
-        """Return whether no layer contains a disk, reading as little as possible."""
+        """Return whether no layer contains a VM disk, reading as little as possible."""
         for layer in reversed(indexes.decode_response(self.manifest(digest), OciManifest).layers):
             with self._client.blob(self.repository, layer.digest) as blob:
                 if may_contain_disk(blob.read):
@@ -317,10 +317,11 @@ class _LimitedReader(io.BytesIO):
 
 
 def may_contain_disk(read: Callable[[int], bytes], at_most: int = MAX_LAYER_SCAN_BYTES) -> bool:
-    """Return False only if the whole layer was read and has no file in /disk.
+    """Return whether an image layer may contain a virtual machine disk (a file in /disk).
 
-    The disk is usually the first file, so even a layer of gigabytes costs one read. If
-    this check is inconclusive, the device reports a missing disk later.
+    The result is False only if the whole layer was read. The disk is usually the first file, so
+    even a layer of gigabytes costs one read. If this check is inconclusive, the device reports a
+    missing disk later.
     """
     try:
         with tarfile.open(fileobj=_LimitedReader(read, at_most), mode="r|*") as layer:

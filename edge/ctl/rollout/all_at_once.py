@@ -1,12 +1,10 @@
 """Presents a deploy without rollout settings as a rollout of one wave.
 
-Its devices report no bake time, so the replica states decide:
+Such a deploy has no period for which replicas must stay healthy, so their states decide:
 
-- Done: every expected replica runs the revision, and passes its health check if it has
-  one.
-- Failed: a device reported that it cannot run the replica, or a crash loop, with the
-  last log lines. Devices of the first release do not report that; there, too many
-  restarts count as failure.
+- Done: every expected replica runs the revision, and passes its health check if it has one.
+- Failed: a device reported that it cannot run the replica, or a crash loop, with the last log
+  lines. Devices of the first release do not report that; there, too many restarts count as failure.
 """
 
 from collections.abc import Mapping, Sequence
@@ -27,7 +25,7 @@ A current device reports after three; the margin lets it collect the last log li
 
 
 def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> RolloutView:
-    """Return the rollout state of the newest revision, with one unit per replica."""
+    """Derive the newest revision's rollout progress from the status of its replicas."""
     failing = {(each.slot, each.node): each for each in status.failures}
     jobs = _awaited_jobs(workloads)
     replicas = tuple(
@@ -58,7 +56,7 @@ def _awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
 def _unit(
     row: ReplicaRow, version: int, failing: Mapping[tuple[str, str], FailureRow], *, is_job: bool
 ) -> UnitView:
-    """Convert a replica row; without a health check, running counts as healthy."""
+    """Return a replica's rollout progress; without a health check, running counts as healthy."""
     is_up = row.revision == version and row.state in WELL and row.healthy
     is_current = row.revision == row.wanted == version and row.node != ""
     failure = None if row.healthy else failing.get((row.slot, row.node))
@@ -83,7 +81,7 @@ def _unit(
 
 
 def _is_decided(status: Status, workloads: Sequence[Workload]) -> bool:
-    """Return whether the hub has placed, or explained, every replica asked for."""
+    """Return whether the hub has scheduled every replica, or reported why it cannot."""
     placed = [workload_of(each.slot) for each in status.expected]
     failed = [each.workload for each in status.unplaced]
     return all(

@@ -1,14 +1,14 @@
 """Validates and describes rollout commands: pause, resume, promote and abort.
 
-A command is signed only if it would change something; otherwise `rejection_reason`
-explains why not and what to do. The hub's rollout state is used only for prompts and
-messages. The command's ``target`` is the newest revision that this machine verified.
+A command is signed only if it would change something; otherwise `rejection_reason` explains why not
+and what to do. The hub's rollout state is used only for prompts and messages. The command's
+``target`` is the newest revision that this machine verified.
 
-A resume continues without the failed devices. If too few remain to produce health
-proofs, the next wave could never start, so the resume also opens that wave, like a
-promote (`lacks_health_proofs`). If an operator paused before the failure, an explicit
-promote is required, because that resume may have been planned or scheduled before
-anyone saw the failure.
+A wave starts once enough devices of earlier waves have confirmed that the revision is healthy (a
+"health proof"). A resume continues without the failed devices. If too few remain to confirm, the
+next wave could never start, so the resume also starts that wave, like a promote
+(`lacks_health_proofs`). If an operator paused before the failure, an explicit promote is required,
+because that resume may have been planned or scheduled before anyone saw the failure.
 """
 
 from collections.abc import Mapping
@@ -41,10 +41,10 @@ def rejection_reason(
     is_kept: bool = False,
     is_unproved: bool = False,
 ) -> str:
-    """Return why the command would have no effect, or "" if it would have one.
+    """Return why a pause, resume, promote or abort would have no effect; "" if it has one.
 
-    ``newest`` is the latest signed revision. ``is_kept`` is the result of
-    `keeps_old_replicas`, and ``is_unproved`` that of `lacks_health_proofs`.
+    ``newest`` is the latest signed revision. ``is_kept`` is the result of `keeps_old_replicas`, and
+    ``is_unproved`` that of `lacks_health_proofs`.
     """
     problem, advice = _problem(rollout, action, newest)
     if not problem and action == "resume" and is_unproved and is_paused_by_operator(rollout):
@@ -70,7 +70,7 @@ def keeps_old_replicas(rollout: RolloutView, newest: Deployment, now: float) -> 
 
 
 def lacks_health_proofs(rollout: RolloutView, newest: Deployment) -> bool:
-    """Return whether too few devices remain to approve a paused rollout's next wave.
+    """Return whether a paused rollout has too few healthy devices left to start its next wave.
 
     Offline devices count only while nothing has failed.
     """
@@ -88,7 +88,7 @@ def lacks_health_proofs(rollout: RolloutView, newest: Deployment) -> bool:
 def describe_intent(
     rollout: RolloutView, action: RolloutAction, *, is_unproved: bool = False
 ) -> str:
-    """Describe what the command will do, for the confirmation prompt."""
+    """Describe what a pause, resume, promote or abort will do, for the confirmation prompt."""
     subject = f"{rollout.name}: revision {rollout.version}"
     match action:
         case "pause":
@@ -98,12 +98,14 @@ def describe_intent(
             same = f"with wave {rollout.wave} of {rollout.waves}"
             return f"{subject} will continue {forced if is_unproved else same}"
         case "promote" if rollout.stranded:
-            return f"{subject} will reach {format_stranded(rollout)} without health proofs"
+            return (
+                f"{subject} will reach {format_stranded(rollout)} without waiting for health checks"
+            )
         case "promote" if rollout.phase == "promotable":
             old = f"revision {rollout.fallback} is kept for a while, then removed"
             return f"{subject} will go live; {old}"
         case "promote":
-            return f"{subject} will continue {_next(rollout)} without health proofs"
+            return f"{subject} will continue {_next(rollout)} without waiting for health checks"
         case "abort":
             back = f"will roll back to revision {rollout.fallback}"
             return f"{subject} will be aborted: {_format_updated(rollout)} {back}"
@@ -112,7 +114,7 @@ def describe_intent(
 def describe_result(
     rollout: RolloutView, action: RolloutAction, *, is_unproved: bool = False
 ) -> str:
-    """Describe the effect of the command, once the hub has accepted it."""
+    """Describe the effect of a pause, resume, promote or abort that the hub has accepted."""
     subject = f"{rollout.name}: revision {rollout.version}"
     match action:
         case "pause":
@@ -135,10 +137,10 @@ def wave_to_open(
     *,
     is_unproved: bool = False,
 ) -> int:
-    """Return the last wave, counted from 0, that the command opens without proofs.
+    """Return the last wave, from 0, that a command starts without waiting for health checks.
 
-    A promote opens the next wave, or only the already open ones if devices are
-    stranded. A resume without enough proofs does the same. Other commands repeat the
+    A promote starts the next wave. If devices in the started waves are still blocked, it releases
+    only those waves. A resume with too few healthy devices does the same. Other commands repeat the
     value of ``before``, because each command replaces the previous one on the devices.
     """
     carried = before.wave if before is not None and before.target == rollout.version else 0
@@ -151,12 +153,12 @@ def wave_to_open(
 
 
 def format_stranded(rollout: RolloutView) -> str:
-    """List a few of the devices for which no health proofs are available."""
+    """List a few devices whose update is blocked because no other device can confirm health."""
     return join_some(rollout.stranded)
 
 
 def _is_rescue(rollout: RolloutView, action: RolloutAction) -> bool:
-    """Return whether the command unblocks devices that lack health proofs."""
+    """Return whether the command releases devices that wait for others to confirm health."""
     is_back = rollout.phase in {"going-back", "failed"}
     return bool(rollout.stranded) and action == ("abort" if is_back else "promote")
 
@@ -164,7 +166,7 @@ def _is_rescue(rollout: RolloutView, action: RolloutAction) -> bool:
 def _problem(rollout: RolloutView, action: RolloutAction, newest: int) -> tuple[str, str]:
     """Return what prevents the command and what to do about it, or empty strings."""
     if rollout.version < newest:
-        return "the hub has not started it yet", "try again in a moment"
+        return "the hub has not started the rollout yet", "try again in a moment"
     if rollout.version > newest:
         problem = f"the hub reports revision {rollout.version} but does not serve it"
         return problem, "run `edgectl doctor`"
@@ -172,7 +174,7 @@ def _problem(rollout: RolloutView, action: RolloutAction, newest: int) -> tuple[
         advice = "that needs a [rollout] table and an earlier revision"
         return "no rollout is in progress", advice
     if not rollout.fallback:
-        problem = "it has no rollback target, so it was deployed everywhere at once"
+        problem = "the revision has no rollback target, so it was deployed everywhere at once"
         return problem, "`edgectl deploy` another revision"
     if rollout.phase in FINISHED_PHASES and not _is_rescue(rollout, action):
         return FINISHED_PHASES[rollout.phase]
@@ -196,9 +198,9 @@ def _wrong_phase(rollout: RolloutView, action: RolloutAction) -> tuple[str, str]
 
 
 def _too_early_to_promote(rollout: RolloutView) -> tuple[str, str]:
-    """Return why a promote would neither open a wave nor switch revisions."""
+    """Return why a promote would neither start a rollout wave nor switch blue to green."""
     if rollout.phase == "waiting":
-        return "its window is closed", f"devices start when it opens; {WATCH_ADVICE}"
+        return "its maintenance window is closed", f"devices start when it opens; {WATCH_ADVICE}"
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         if rollout.phase == "paused":
             return "it is paused", "`edgectl rollout resume {name}` continues it"
@@ -208,16 +210,16 @@ def _too_early_to_promote(rollout: RolloutView) -> tuple[str, str]:
 
 def _failed_while_paused(rollout: RolloutView) -> tuple[str, str]:
     """Return the error for resuming a rollout that failed while it was paused."""
-    problem = f"{_why_no_proofs(rollout)} while paused, and too few can verify it"
+    problem = f"{_why_no_proofs(rollout)} while paused, and too few devices can confirm its health"
     promote = "`edgectl rollout promote {name}` continues anyway"
     return problem, promote + ", `edgectl rollout abort {name}` rolls it back"
 
 
 def _why_no_proofs(rollout: RolloutView) -> str:
-    """Return why no device can produce a health proof for the revision."""
+    """Return why no device can confirm that the new revision passed its health checks."""
     nodes = sorted({each.node for each in failed_replicas(rollout)})
     if not nodes:
-        return f"no device of wave {rollout.wave} can verify it"
+        return f"no device of wave {rollout.wave} can confirm that the revision is healthy"
     return f"it failed on {join_some(nodes)}"
 
 

@@ -84,7 +84,7 @@ def slots_staying(
     deployments: Mapping[str, Deployment],
     names: frozenset[str],
 ) -> tuple[Slot, ...]:
-    """Return the replicas that the hub leaves on drained devices, with their data."""
+    """Return the replicas that stay on drained devices because their data is stored there."""
     on_drained = {slot: held for slot, held in current.items() if held.node in names}
     counts = replica_counts.count_replicas(current)
     sized = [
@@ -98,7 +98,7 @@ def slots_staying(
 def eviction_warnings(
     nodes: Iterable[NodeView], current: Mapping[Slot, Held], deployments: Mapping[str, Deployment]
 ) -> tuple[str, ...]:
-    """Warn of replicas with data that the relabelled ``nodes`` may no longer run."""
+    """Warn of replicas with volumes that a label change would evict from their device."""
     by_name = {node.name: node for node in nodes}
     warnings = []
     for slot, held in sorted(current.items()):
@@ -122,7 +122,7 @@ def remaining_replicas(rows: Iterable[ReplicaRow], names: frozenset[str]) -> tup
 
 
 def rows_for_slots(rows: Iterable[ReplicaRow], slots: Iterable[str]) -> tuple[ReplicaRow, ...]:
-    """Return the rows of these slots on any device, including their replacements."""
+    """Return the status rows for these replica IDs on any device, including replacements."""
     wanted = set(slots)
     return tuple(row for row in rows if row.slot in wanted)
 

@@ -34,16 +34,16 @@ def fetch_revision(
     revision = verify_chain(newest, documents, opened.ledger, opened.now())
     if not isinstance(revision, Deployment) or revision.version != number:
         problem = f"cannot trust revision {number} of {newest.name}"
-        raise TrustError("wrong-version", f"{problem}: the hub returned another one")
+        raise TrustError("wrong-version", f"{problem}: the hub returned a different revision")
     return revision
 
 
 def running_fallback(
     opened: Fleet, newest: Deployment | None, rows: Iterable[ReplicaRow]
 ) -> tuple[Deployment, ...]:
-    """Return the rollback target if some replicas still run it.
+    """Return the revision to roll back to, if some replicas still run it.
 
-    The result is empty if the hub no longer has that revision; a plan works without it.
+    The result is empty if the hub no longer has that revision; a deploy preview works without it.
     """
     if newest is None or not newest.fallback:
         return ()
@@ -75,10 +75,10 @@ def was_rolled_back(opened: Fleet, newest: Deployment) -> bool:
 def verify_ancestor(
     data: bytes, child: RevisionDocument, ledger: Ledger, now: float | None = None
 ) -> RevisionDocument:
-    """Verify that ``data`` is the parent of ``child``; raise `TrustError` if not.
+    """Verify that ``data`` is the signed revision before ``child``; raise `TrustError` if not.
 
-    With ``now`` (epoch seconds), any earlier revision is accepted if its signers are
-    still operators.
+    With ``now`` (epoch seconds), any earlier revision is accepted if its signers are still
+    operators.
     """
     verdict = trust.judge(data, _reset_history(ledger, child), now, is_held=True)
     if isinstance(verdict, Refused):
@@ -97,10 +97,10 @@ def verify_ancestor(
 def verify_chain(
     newest: Deployment, documents: Iterable[bytes], ledger: Ledger, now: float
 ) -> RevisionDocument:
-    """Verify and return the last of ``documents``: older revisions, newest first.
+    """Verify a chain of older revisions, given newest first, and return the oldest.
 
-    Raises `TrustError` if neither the parent chain nor a current operator's signature
-    authenticates it.
+    Raises `TrustError` if neither the parent digests nor a current operator's signature
+    authenticate it.
     """
     revision: RevisionDocument = newest
     last, is_chained = b"", True
@@ -113,9 +113,10 @@ def verify_chain(
 
 
 def _reset_history(ledger: Ledger, child: RevisionDocument) -> Ledger:
-    """Return the trust ledger with this deployment's history reset, but its owner kept.
+    """Return the store of verified documents without this deployment's revision history.
 
-    Otherwise every old revision would be rejected as a replay.
+    The deployment's owner is kept. With the history, every old revision would be rejected as a
+    replay.
     """
     head = ledger.head(child.stream)
     owned = Head(counter=(0,), digest=ZERO_DIGEST, scope=head.scope if head else "")

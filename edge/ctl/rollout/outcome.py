@@ -31,7 +31,7 @@ class RolloutDone(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RolloutReady(msgspec.Struct, frozen=True, kw_only=True):
-    """Blue-green is ready to promote; ``waiting`` devices are offline."""
+    """A blue-green rollout is ready to be promoted; ``waiting`` lists the offline devices."""
 
     waiting: tuple[str, ...] = ()
 
@@ -49,7 +49,7 @@ class RolloutStalled(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RolloutSuperseded(msgspec.Struct, frozen=True, kw_only=True):
-    """A later revision was signed."""
+    """The rollout was superseded, because a later revision was deployed."""
 
     version: int
 
@@ -132,7 +132,7 @@ def _stalled_message(rollout: RolloutView) -> str:
 
 
 def _why(rollout: RolloutView, otherwise: str) -> str:
-    """Return the hub's reason, plus the first failed device if it names none."""
+    """Return the hub's reason for a stopped rollout, adding a failed device if none is named."""
     reason = rollout.reason or otherwise
     unnamed = [each for each in failed_replicas(rollout) if each.node not in reason]
     if not unnamed or len(unnamed) < len(failed_replicas(rollout)):

@@ -1,8 +1,8 @@
 """Formats rollout progress: a summary line, one line per wave, then the replicas.
 
-Countdowns appear only in the live view, so that the log output stays short. Replicas
-that are verified or still waiting for their wave are only counted in the wave's line. A
-deploy without a strategy has no bake time, and lists all replicas.
+Countdowns appear only in the live view, so that the log output stays short. Replicas that passed
+their health checks or still wait for their wave are only counted in the wave's line. A deploy
+without a rollout strategy lists all replicas.
 """
 
 import re
@@ -41,15 +41,15 @@ _SWITCHES_USER = (
 LOG_HINTS = (
     (
         re.compile(rf"(?:{_SWITCHES_USER}).*{_REFUSED}", re.IGNORECASE),
-        "its entrypoint tries to switch user: set that user in `user`",
+        "the image's entrypoint tries to switch user: set that user in `user`",
     ),
     (
         re.compile(rf"(?:mkdir|touch|creat).*{_REFUSED}", re.IGNORECASE),
-        "its user cannot write there: add that folder to `tmpfs` or `volumes`",
+        "the container's user cannot write to a folder: add that folder to `tmpfs` or `volumes`",
     ),
     (
         re.compile(rf"/dev/(?!shm|std|fd|pts|null).*{_REFUSED}", re.IGNORECASE),
-        "it switched to a user that cannot open the device: set that user in `user`",
+        "the container switched to a user that cannot open the device: set that user in `user`",
     ),
     (
         re.compile(r"\b(?:only|must) (?:be )?run as (?:pid|process) 1\b", re.IGNORECASE),
@@ -57,11 +57,11 @@ LOG_HINTS = (
     ),
     (
         re.compile(r"shared memory|/dev/shm", re.IGNORECASE),
-        "it ran out of shared memory: raise `shm_size`",
+        "the container ran out of shared memory: raise `shm_size`",
     ),
     (
         re.compile(r"read-only file ?system", re.IGNORECASE),
-        "it writes to a read-only path: add that folder to `tmpfs` or `volumes`",
+        "the container writes to a read-only path: add that folder to `tmpfs` or `volumes`",
     ),
 )
 
@@ -77,12 +77,12 @@ def format_summary(rollout: RolloutView) -> str:
 
 
 def phase_reason(rollout: RolloutView) -> str:
-    """Return the hub's reason for the current phase, or ""."""
+    """Return the hub's explanation of the rollout's current phase, or ""."""
     return "" if is_paused_by_operator(rollout) else rollout.reason
 
 
 def format_countdown(rollout: RolloutView, now: float) -> str:
-    """Return the disruption budget in use and the time left; "" once finished."""
+    """Format how many replicas are unavailable and the time left; "" once the rollout ends."""
     left = (rollout.deadline or 0.0) - now
     if rollout.phase == "waiting":
         return f"it opens in {units.format_duration(left)}" if left > 0 else ""
@@ -97,32 +97,34 @@ def format_countdown(rollout: RolloutView, now: float) -> str:
 
 
 def stranded_hint(rollout: RolloutView) -> tuple[str, ...]:
-    """Return a hint line if some devices are blocked for lack of health proofs."""
+    """Return a hint if devices cannot update because no other device can confirm health."""
     if not rollout.stranded:
         return ()
     action = "abort" if rollout.phase in ROLLBACK_PHASES else "promote"
     names = control.format_stranded(rollout)
-    return (f"no health proofs remain for {names}: `edgectl rollout {action} {rollout.name}`",)
+    return (
+        f"no healthy device is left to unblock {names}: `edgectl rollout {action} {rollout.name}`",
+    )
 
 
 def offline_hint(rollout: RolloutView) -> tuple[str, ...]:
-    """Return a hint line if all devices that could verify the revision are offline."""
+    """Return a hint if all devices that could health-check the new revision are offline."""
     if rollout.phase != "rolling" or rollout.wave >= rollout.waves or rollout.stranded:
         return ()
     pending = [e for e in rollout.units if e.wave <= rollout.wave and not (e.proved or e.bad)]
     if not pending or any(each.online for each in pending):
         return ()
     step = f"`edgectl rollout promote {rollout.name}` continues without them"
-    return (f"all devices that could verify it are offline: {step}",)
+    return (f"all devices that could health-check the revision are offline: {step}",)
 
 
 def format_waves(rollout: RolloutView) -> tuple[str, ...]:
-    """Return a line for each wave."""
+    """Return a progress line for each rollout wave."""
     return tuple(_wave(rollout, number) for number in range(1, rollout.waves + 1))
 
 
 def format_replicas(rollout: RolloutView) -> tuple[str, ...]:
-    """Return a line for each replica that needs mentioning, failures first."""
+    """Return a line for each replica whose rollout progress is worth showing, failures first."""
     ranks = {"failed": 0, "updating": 1, "back": 2, "offline": 3}
     if not rollout.strategy:
         ranks["proved"] = 4
@@ -132,7 +134,7 @@ def format_replicas(rollout: RolloutView) -> tuple[str, ...]:
 
 
 def log_lines(rollout: RolloutView) -> tuple[str, ...]:
-    """Return the lines for log output; the caller prints those that are new."""
+    """Return rollout progress as lines for a log; the caller prints only the new ones."""
     head = ": ".join(part for part in (format_summary(rollout), phase_reason(rollout)) if part)
     return (head, *_details(rollout))
 

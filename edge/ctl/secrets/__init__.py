@@ -1,1 +1,1 @@
-"""Secrets in edgectl: chooses the recipients, and seals each value for them."""
+"""Secrets in edgectl: chooses the devices that get each secret, and encrypts it for them."""

@@ -1,8 +1,8 @@
 """Asks the user to approve new devices before they get secrets or labels.
 
-A leaked join file adds devices that look like any other. The prompt shows name, site,
-join time and the id that the device itself displays, so the user can tell them apart
-before anything is sealed to them.
+Anyone with a leaked join token can add devices that look like any other. The prompt shows name,
+site, join time and the ID that the device itself displays, so the user can recognise a device
+before any secret is encrypted for it.
 """
 
 import sys
@@ -42,16 +42,16 @@ def make_approval_prompt(rows: Iterable[NodeRow], *, is_yes: bool) -> ApprovalPr
 
 
 def describe_device(device: MemberDevice, joined_at: float) -> str:
-    """Return the details that identify a device; its own status shows the same id."""
+    """Format the details that identify a device, including the ID that it displays itself."""
     when = f" {tables.format_time(joined_at)} UTC" if joined_at else ""
     token = device.enrolled.member.voucher
     return f"{device.name} at {device.site}: {device.id}, joined{when} with {token}"
 
 
 def label_documents(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> tuple[Node, ...]:
-    """Return node documents for the devices that lack one of their wanted labels.
+    """Return a label update for each device that lacks one of its requested labels.
 
-    The first node document also approves a device, so the user must confirm it.
+    A device's first signed labels also approve the device, so the user must confirm them.
     """
     if not rows.labels:
         return ()

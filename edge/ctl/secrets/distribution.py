@@ -1,8 +1,8 @@
-"""Builds the documents that get each secret to every device that needs it.
+"""Builds the documents that deliver each secret to every device that needs it.
 
-For a deployment these are an approval for each recipient that has none, and a sealed
-copy for every device and operator that lacks the newest version. A value is decrypted,
-from the copy sealed to this operator, only if a copy is missing.
+These are an approval for each receiving device that has none, and an encrypted copy for every
+device and operator that lacks the newest version. A value is decrypted, from this operator's own
+copy, only if a copy is missing.
 """
 
 from collections.abc import Iterable, Mapping
@@ -25,7 +25,7 @@ from edge.text_utils import pluralise
 
 
 class SecretChanges(Struct, kw_only=True):
-    """The approvals and sealed secrets to submit, in order, with notes for the user."""
+    """The device approvals and encrypted secrets to submit, in order, with notes for the user."""
 
     documents: list[Document] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
@@ -50,7 +50,7 @@ class SecretChanges(Struct, kw_only=True):
 
 
 class SecretDistributor(Struct, kw_only=True):
-    """Builds `SecretChanges` for several secrets, approving each device only once."""
+    """Encrypts secrets for the devices that need them, approving each device only once."""
 
     holders: SecretEligibility
     approved: set[str] = field(default_factory=set)
@@ -59,7 +59,7 @@ class SecretDistributor(Struct, kw_only=True):
     """Short name → secret value that comes with the deployment."""
 
     def seal_for_deployment(self, deployment: Deployment) -> SecretChanges:
-        """Return the approvals and sealed copies that a deployment still needs."""
+        """Return the device approvals and encrypted secret copies that a deployment still needs."""
         changes = SecretChanges(notes=list(recipients.fact_selector_problems(deployment)))
         existing = self._existing(changes, deployment)
         self.holders.prompt_for_recipients(deployment, existing)
@@ -78,7 +78,7 @@ class SecretDistributor(Struct, kw_only=True):
         return changes
 
     def preview(self, deployment: Deployment) -> SecretChanges:
-        """Predict `seal_for_deployment` without the operator's key, for a plan."""
+        """Predict which secrets a deploy would encrypt for which devices, without decrypting."""
         changes = SecretChanges(notes=list(recipients.fact_selector_problems(deployment)))
         existing, new = self._existing(changes, deployment), set()
         for name in recipients.secret_names(deployment):
@@ -96,7 +96,7 @@ class SecretDistributor(Struct, kw_only=True):
     def seal_new_value(
         self, value: PlainSecret, deployment: Deployment | None, name: str
     ) -> SecretChanges:
-        """Seal a new value for all of its recipients."""
+        """Encrypt a secret's new value for every device and operator that should have it."""
         changes = SecretChanges()
         devices = self._recipients(changes, deployment, name) if deployment else ()
         self._approve(changes, devices, value.scope)
@@ -106,7 +106,7 @@ class SecretDistributor(Struct, kw_only=True):
     def share_value(
         self, value: PlainSecret, devices: Iterable[MemberDevice], title: str
     ) -> SecretChanges:
-        """Seal an existing value for those devices and operators that lack it."""
+        """Encrypt a secret's current value for the devices and operators that lack a copy."""
         changes = SecretChanges()
         known = tuple(devices)
         keys = self.recipient_keys(known, value.scope)
@@ -126,7 +126,7 @@ class SecretDistributor(Struct, kw_only=True):
         return changes
 
     def recipient_keys(self, devices: Iterable[MemberDevice], scope: str) -> dict[str, str]:
-        """Return recipient → sealing key of devices and of a scope's operators."""
+        """Return the public encryption keys of these devices and of the permitted operators."""
         keys = {each.id: each.enrolled.member.keys.seal for each in devices}
         return keys | sealed.operator_keys(self._opened.trust, scope, self._opened.now())
 
@@ -177,7 +177,7 @@ class SecretDistributor(Struct, kw_only=True):
         changes.notes.append(f"sealed {title or value.name} for {pluralise(count, 'device')}")
 
     def _new_value(self, name: str, scope: str, keys: Iterable[str]) -> PlainSecret | None:
-        """Return the value that comes with the deployment, None if it is unchanged."""
+        """Return the secret value supplied with this deploy, None if the value is unchanged."""
         content = self.given.get(name.partition("/")[2])
         if content is None:
             return None
@@ -197,7 +197,7 @@ class SecretDistributor(Struct, kw_only=True):
         )
 
     def _value(self, name: str, scope: str) -> PlainSecret:
-        """Return a secret's newest value, from the copy sealed to this operator."""
+        """Return a secret's newest value, by decrypting this operator's own copy."""
         opened = self._opened
         version = sealed.newest_version(sealed.copy_versions(opened.ledger, name, scope))
         box = opened.boxes.get(name)
@@ -217,10 +217,9 @@ def fetch_devices_and_secrets(opened: Fleet, *, secrets: str = "") -> None:
 
 
 def views_after_submit(views: Iterable[NodeView], changes: SecretChanges) -> tuple[NodeView, ...]:
-    """Return the devices as the hub will see them once ``changes`` are submitted.
+    """Return the devices as the hub will see them once the secret changes are submitted.
 
-    A secret that was never set counts as sealed, because setting it is all that is
-    left.
+    A secret that was never set counts as delivered, because the user only has to set it.
     """
     approved = {each.name for each in changes.documents if isinstance(each, Node)}
     approved |= changes.to_approve

@@ -1,8 +1,8 @@
 """Decides which devices may hold secrets: only those that an operator approved.
 
-A join key may have leaked, so nothing is sealed to a device until an operator approves
-its exact keys. New devices that pass the checks in `edge.ctl.fleet.approval` are shown
-to the user, who approves or declines them all together.
+A join token may have leaked, so no secret is encrypted for a device until an operator approves its
+exact keys. New devices that pass the checks in `edge.ctl.fleet.approval` are shown to the user, who
+approves or declines them all together.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -29,7 +29,10 @@ ApprovalPrompt = Callable[[Sequence[MemberDevice]], bool]
 
 
 class FleetStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """Unsigned status from the hub; it only chooses among already allowed devices."""
+    """Device and replica status as the hub reports it, unsigned.
+
+    It is used only to choose among devices that are already allowed to hold a secret.
+    """
 
     nodes: tuple[NodeRow, ...]
     replicas: tuple[ReplicaRow, ...]
@@ -84,13 +87,16 @@ class SecretEligibility(Struct, kw_only=True):
     def eligible_devices(
         self, devices: Iterable[MemberDevice], scope: str
     ) -> tuple[MemberDevice, ...]:
-        """Return the devices that may hold a scope's secrets; prompt for new ones."""
+        """Return the devices that may hold the secrets of a permission scope.
+
+        Asks the user to approve new devices.
+        """
         candidates = [each for each in devices if self.denial_reason(each, scope) is None]
         self.prompt_for_approval(each for each in candidates if self.needs_approval(each, scope))
         return tuple(each for each in candidates if self.denial_reason(each, scope) is None)
 
     def unapproved_devices(self) -> tuple[MemberDevice, ...]:
-        """Return the devices that no current operator has approved for any scope."""
+        """Return the devices that no current operator has approved, in any permission scope."""
         return tuple(
             device
             for device in self.members.values()
@@ -125,7 +131,8 @@ class SecretEligibility(Struct, kw_only=True):
         needing |= self._denied_without_substitute(deployment, name, holding)
         denied = needing - holding
         known = {
-            node: self.denial_reason(self.members[node], deployment.scope) or "it was not selected"
+            node: self.denial_reason(self.members[node], deployment.scope)
+            or "the device was not selected"
             for node in sorted(denied)
         }
         return known | dict.fromkeys(self._non_members(deployment, name), REASON_NOT_MEMBER)
@@ -133,11 +140,11 @@ class SecretEligibility(Struct, kw_only=True):
     def _denied_without_substitute(
         self, deployment: Deployment, name: str, holding: set[str]
     ) -> set[str]:
-        """Return the denied devices that were to get a secret and have no substitute.
+        """Return the devices that are denied a needed secret and that no other device replaces.
 
-        They run nothing yet, because replicas wait for a device that holds their
-        secrets. While some device holds it, only missing approvals count; other devices
-        may never become eligible.
+        They run nothing yet, because replicas wait for a device that holds their secrets. While
+        some device holds the secret, only missing approvals count; other devices may never become
+        eligible.
         """
         eligible = self._allowed(deployment.scope)
         refused = {
@@ -161,13 +168,13 @@ class SecretEligibility(Struct, kw_only=True):
         return {name: why for name, why in sorted(reasons.items()) if why}
 
     def needs_approval(self, device: MemberDevice, scope: str) -> bool:
-        """Return whether no current operator approved the device for this scope."""
+        """Return whether the device still needs an operator's approval in this permission scope."""
         return not trust.approvers(self.opened.ledger, device.id) & {"", scope}
 
     def denial_reason(self, device: MemberDevice, scope: str) -> str | None:
-        """Return why a device may not get a scope's secrets, None if it may.
+        """Return why a device may not get the secrets of a permission scope, None if it may.
 
-        An approval within a scope is valid only for that scope's secrets.
+        An approval within one scope is valid only for that scope's secrets.
         """
         if device.name in self.untrusted:
             return self.untrusted[device.name]
@@ -183,15 +190,16 @@ class SecretEligibility(Struct, kw_only=True):
         return None
 
     def approval_scope(self, device: MemberDevice) -> str:
-        """Return the scope of a bulk approval, which never exceeds the join token's.
+        """Return the permission scope in which to approve a device when approving all at once.
 
-        Otherwise a scoped token would give access to the secrets of the whole fleet.
+        It is never wider than the scope of the device's join token. Otherwise a restricted token
+        would give access to the secrets of the whole fleet.
         """
         voucher = self.opened.ledger.vouchers[device.enrolled.member.voucher]
         return self.opened.own_operator.scope.name or voucher.scope
 
     def _allowed(self, scope: str) -> dict[str, MemberDevice]:
-        """Return the devices that may hold a scope's secrets, by name; cached."""
+        """Return the devices that may hold the secrets of a permission scope, by name; cached."""
         if scope not in self.allowed:
             eligible = (d for d in self.members.values() if self.denial_reason(d, scope) is None)
             self.allowed[scope] = {device.name: device for device in eligible}
@@ -209,7 +217,7 @@ class SecretEligibility(Struct, kw_only=True):
         return f"{why}; {_approve_advice(device)}" if why else None
 
     def _non_members(self, deployment: Deployment, name: str) -> list[str]:
-        """Return devices that run a consumer of the secret but are no longer members.
+        """Return devices that run a workload with the secret but whose enrolment is now invalid.
 
         Such devices were admitted by an operator who has since been removed.
         """
@@ -232,7 +240,7 @@ def _approve_advice(device: MemberDevice) -> str:
 
 
 def load_eligibility(opened: Fleet, rows: FleetStatus, prompt: ApprovalPrompt) -> SecretEligibility:
-    """Build a `SecretEligibility` from the newest device documents."""
+    """Return the rules for which devices may get secrets, from the newest signed approvals."""
     ledger = opened.ledger
     candidates = RecipientCandidates(
         nodes=device_rows.add_labels(device_rows.node_views(rows.nodes, ledger), rows.labels),

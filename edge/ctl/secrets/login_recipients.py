@@ -19,7 +19,7 @@ from edge.registry import access
 
 
 def login_prefixes(deployments: Iterable[Deployment]) -> tuple[str, ...]:
-    """Return each registry and path prefix whose login the images could use, sorted."""
+    """Return the registries and repository prefixes whose login could apply to the images."""
     workloads = (workload for each in deployments for workload in each.workloads)
     names = (image.reference for workload in workloads for image in workload.images)
     return tuple(sorted({prefix for name in names for prefix in access.login_prefixes(name)}))

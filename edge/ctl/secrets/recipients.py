@@ -1,14 +1,13 @@
 """Chooses a secret's recipients: devices that run its workload, and their standbys.
 
-Only signed documents decide, never a device or the hub alone. Site and labels come from
-the operator's `node` document, or from the enrolment voucher before there is one.
-``fact.`` labels are ignored, because a device could claim any. The hub's status
-(memory, ports, placement) only chooses among devices that are already allowed.
+Only signed documents decide, never a device or the hub alone. A device's site and labels are those
+that an operator signed, or until then those of its join token. ``fact.`` labels are ignored,
+because a device reports them itself and could claim any. The hub's status (memory, ports,
+placement) only chooses among devices that are already allowed.
 
-A per-device workload goes to every matching device. A workload with ``replicas`` goes
-to the devices that placement chooses, plus ``takers`` standbys in placement order,
-preferring devices that already hold the secret. A per-site workload is the same, with
-that many standbys at each site.
+A per-device workload goes to every matching device. A workload with ``replicas`` goes to the
+devices that placement chooses, plus ``takers`` standbys in placement order, preferring devices that
+already hold the secret. A per-site workload is the same, with that many standbys at each site.
 """
 
 from collections.abc import Iterable, Mapping
@@ -35,7 +34,7 @@ class RecipientCandidates(msgspec.Struct, frozen=True, kw_only=True):
 def choose_recipients(
     deployment: Deployment, name: str, candidates: RecipientCandidates
 ) -> tuple[NodeName, ...]:
-    """Return the devices that secret ``name`` (its short name) is sealed to, sorted."""
+    """Return the sorted devices that get a copy of a secret; ``name`` is its short name."""
     names: set[NodeName] = set()
     deployment = replica_counts.at_max_scale(deployment)  # autoscaling cannot seal secrets later
     for workload in _consumers(deployment, name):
@@ -49,7 +48,7 @@ def current_consumers(
     devices: Mapping[str, MemberDevice],
     running: Iterable[tuple[str, str]],
 ) -> set[str]:
-    """Return the devices that run a consumer of the secret and may keep doing so.
+    """Return the devices that run a workload with this secret and are still allowed to.
 
     ``devices`` is keyed by name; ``running`` has (workload, device) pairs.
     """
@@ -66,7 +65,7 @@ def current_consumers(
 def per_device_consumers(
     deployment: Deployment, name: str, devices: Iterable[MemberDevice]
 ) -> set[str]:
-    """Return the devices matched by a per-device workload that uses the secret."""
+    """Return the devices that need a secret for a workload that runs on every matching device."""
     consumers = [e for e in _consumers(deployment, name) if slot_kinds.is_per_device(e)]
     return {d.name for d in devices if any(is_eligible(workload, d) for workload in consumers)}
 
@@ -76,12 +75,12 @@ def _consumers(deployment: Deployment, name: str) -> list[Workload]:
 
 
 def is_eligible(workload: Workload, device: MemberDevice) -> bool:
-    """Return whether signed site and labels allow the workload on the device."""
+    """Return whether a device's operator-signed site and labels match a workload's selectors."""
     return placement.eligible(workload, site=device.site, labels=device.labels) is None
 
 
 def fact_selector_problems(deployment: Deployment) -> tuple[str, ...]:
-    """Return a message for each workload with secrets that selects by a fact."""
+    """Return an error for each workload with secrets that requires a device-reported label."""
     return tuple(
         f"{workload.name}: cannot hold secrets, because it requires {key}; "
         "devices report facts themselves, so select them by a label instead"
@@ -139,7 +138,7 @@ def _places(
     nodes: Iterable[NodeView],
     current: Mapping[Slot, Held],
 ) -> Iterable[NodeName]:
-    """Return where placement puts the workload, or will once its data is available."""
+    """Return the devices that the workload is scheduled on, or will be once its data is there."""
     placed = placement.assign([deployment], nodes, current)
     awaited = {each.slot: each.waits_for for each in placed.unplaced if each.waits_for}
     places = {**placed.places, **awaited}
@@ -169,7 +168,7 @@ def _first_placed(
 
 
 def _with_secrets(node: NodeView, secrets: frozenset[str]) -> NodeView:
-    """Return the device as if it held the secrets, which are about to be sealed."""
+    """Return the device's status as if it already held the secrets that it is about to get."""
     return replace(node, sealed=node.sealed | secrets, labels=_signed_labels(node), ready=True)
 
 

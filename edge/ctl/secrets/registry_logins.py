@@ -1,8 +1,8 @@
-"""The fleet's registry logins, sealed like secrets for the devices that may pull.
+"""The fleet's registry logins, encrypted like secrets for the devices that may pull images.
 
-Each is a secret under a name that no deployment can have (`edge.registry.access`), so
-hub and broker forward it but cannot read it. Nothing waits for a login: a device that
-lacks one reports that when it pulls.
+Each is a secret under a name that no deployment can have (`edge.registry.access`), so hub and
+broker forward it but cannot read it. Nothing waits for a login: a device that lacks one reports
+that when it pulls.
 """
 
 from collections.abc import Iterable
@@ -36,7 +36,7 @@ def fetch_logins(opened: Fleet, images: Iterable[str]) -> None:
 
 
 def decrypt_logins(opened: Fleet) -> dict[str, RegistryAccess]:
-    """Return the logins sealed to this operator, by registry or repository prefix.
+    """Decrypt this operator's copies of the registry logins, by registry or repository prefix.
 
     Decrypting needs the operator's key, which may prompt for its passphrase.
     """
@@ -46,7 +46,7 @@ def decrypt_logins(opened: Fleet) -> dict[str, RegistryAccess]:
 
 
 def logins_for_scope(opened: Fleet, scope: str) -> dict[str, RegistryAccess]:
-    """Return the logins that devices use for the images of a scope."""
+    """Return the registry logins that devices use for the deployments of a permission scope."""
     logins = decrypt_logins(opened)
 
     def scope_of(prefix: str) -> str:
@@ -108,7 +108,7 @@ def logins_for_deployment(opened: Fleet, deployment: Deployment) -> tuple[str, .
 def share_login(
     distributor: SecretDistributor, registry: str, deployments: Iterable[Deployment]
 ) -> SecretChanges:
-    """Seal a registry's login for the devices that may need it and lack it."""
+    """Encrypt a registry's login for the devices that may need it and have no copy."""
     opened, name = distributor.holders.opened, access.secret_name(registry)
     box = opened.boxes.get(name)
     if box is None or opened.own_operator.scope.name not in {"", box.scope}:
@@ -136,7 +136,7 @@ def share_login(
 def replace_login(
     distributor: SecretDistributor, login: RegistryAccess, deployments: Iterable[Deployment]
 ) -> SecretChanges:
-    """Seal a new login for the devices that may need it or hold the old one.
+    """Encrypt a new registry login for the devices that may need it or hold the old one.
 
     A logout also replaces the old login in this way.
     """
@@ -178,7 +178,7 @@ def _devices(
 
 
 def _decrypt(opened: Fleet, name: str) -> RegistryAccess | None:
-    """Decrypt a login that was sealed to this operator, None if that fails."""
+    """Decrypt this operator's copy of a registry login; return None if that fails."""
     box = opened.boxes[name]
     try:
         content = trust.open_secret(box, opened.operator.opener, opened.ledger)

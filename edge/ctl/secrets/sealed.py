@@ -1,9 +1,9 @@
-"""Creates sealed secrets: a value is signed, then encrypted, then signed again.
+"""Encrypts (seals) secrets: a value is signed, then encrypted, then signed again.
 
-The inner document names secret, version and recipient, so one box cannot be passed off
-as another. The outer document repeats these for hub and broker, which see nothing else.
-All copies of one value share a version number: the operators' copies record it, and a
-new recipient gets the same one.
+The inner document names the secret, version and recipient, so one ciphertext cannot be passed off
+as another. The outer document repeats these for hub and broker, which see nothing else. All copies
+of one value share a version number: the operators' copies record it, and a new recipient gets the
+same one.
 """
 
 from collections.abc import Iterable, Mapping
@@ -58,23 +58,26 @@ def check_value(content: bytes) -> bytes:
 
 
 def operator_keys(trust: Trust, scope: str, now: float) -> dict[str, str]:
-    """Return recipient → sealing key for operators who may read a scope's secrets."""
+    """Return the public encryption keys of the operators with access to a permission scope."""
     return {f"{OPERATOR_PREFIX}{each.key}": each.seal for each in readers(trust, scope, now)}
 
 
 def seal_secret(
     value: PlainSecret, recipients: Mapping[str, str], signer: Signer, now: float
 ) -> tuple[Secret, ...]:
-    """Return one sealed document per recipient (id → sealing key), sorted by id."""
+    """Encrypt a secret once for each recipient, and return the copies sorted by recipient ID.
+
+    ``recipients`` maps each ID to its public encryption key.
+    """
     return tuple(_seal(value, each, recipients[each], signer, now) for each in sorted(recipients))
 
 
 def copy_versions(ledger: Ledger, name: str, scope: str) -> dict[str, int]:
-    """Return recipient → version for the copies of a secret that belong to ``scope``.
+    """Return the version of a secret that each recipient has, within one permission scope.
 
-    A secret may be set before its deployment exists. An operator who later takes that
-    name must not get values that were set for others, so a copy belongs to the scope in
-    which it was set.
+    A secret may be set before its deployment exists. An operator who later takes that deployment
+    name must not get values that were set for others, so a copy belongs to the scope in which it
+    was set.
     """
     return {
         recipient: version
@@ -84,7 +87,7 @@ def copy_versions(ledger: Ledger, name: str, scope: str) -> dict[str, int]:
 
 
 def other_scope_message(name: str, scope: str) -> str:
-    """Return the message for a secret that exists but belongs to another scope."""
+    """Return the message for a secret that was set in a different permission scope."""
     whose = f"scope {scope!r}" if scope else "the whole fleet"
     problem = f"{name} was set before its deployment belonged to {whose}"
     return f"{problem}; set it again if this deployment should have it"
@@ -93,15 +96,15 @@ def other_scope_message(name: str, scope: str) -> str:
 def recipients_without(
     heads: Mapping[str, int], version: int, recipients: Iterable[str]
 ) -> tuple[str, ...]:
-    """Return the recipients that hold no copy of this version, sorted.
+    """Return the sorted recipients that have no copy of this version of a secret.
 
-    ``heads`` is recipient → version of the newest copy.
+    ``heads`` maps each recipient to the version of its newest copy.
     """
     return tuple(sorted(each for each in recipients if heads.get(each, 0) < version))
 
 
 def newest_version(heads: Mapping[str, int]) -> int:
-    """Return the newest version operators hold of a secret, 0 when it was never set."""
+    """Return the newest version of a secret that any operator has, 0 if it was never set."""
     return max((n for key, n in heads.items() if key.startswith(OPERATOR_PREFIX)), default=0)
 
 

@@ -19,7 +19,7 @@ SECRETS_DIR = "/run/secrets"
 
 
 def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
-    """Yield a service's configs as files, and its secrets as sealed secrets."""
+    """Translate a Compose service's configs into files, and its secrets into encrypted ones."""
     project = service.project
     for name, target, at in _references(service, "configs"):
         source = _definition(project.configs, name, at)
@@ -56,7 +56,7 @@ def _references(service: ComposeService, key: str) -> Iterator[tuple[str, str, Y
             continue
         source, target = entry.get("source"), entry.get("target")
         if source is None:
-            raise entry.error("cannot mount this without a name in `source`")
+            raise entry.error("cannot mount a config or secret without a name in `source`")
         name = source.text()
         yield name, name if target is None else target.text(), entry
 

@@ -18,7 +18,7 @@ from edge.ctl.compose.service import passwords, syntax
 
 
 def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
-    """Yield the variables; ``environment`` overrides ``env_file``."""
+    """Yield a Compose service's environment variables; ``environment`` overrides ``env_file``."""
     env: dict[str, tuple[str, YamlCursor]] = {}
     for at in _files(service):
         env |= {name: (text, at) for name, text in _read_env_file(service, at).items()}

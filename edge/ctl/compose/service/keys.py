@@ -27,13 +27,13 @@ TRANSLATED_KEYS = frozenset(_TRANSLATED.split())
 IGNORED_KEYS = frozenset(_IGNORED.split())
 """Keys that are ignored with a notice, because programs run without them."""
 UNSUPPORTED_KEYS = {
-    "credential_spec": "it is for Windows",
-    "isolation": "it is for Windows",
+    "credential_spec": "this key is only for Windows containers",
+    "isolation": "this key is only for Windows containers",
     "external_links": "write x-edge: { calls: [deployment/workload] }",
     "models": "run the model as a service of its own",
-    "post_start": "run it in `command`, before the program",
-    "pre_start": "run it in `command`, before the program",
-    "pre_stop": "let the program do this when it receives `stop_signal`",
+    "post_start": "run the hook in `command`, before the main program",
+    "pre_start": "run the hook in `command`, before the main program",
+    "pre_stop": "let the program run the hook when it receives `stop_signal`",
     "provider": "only services with an image can run",
     "use_api_socket": "there is no Docker on a device",
     "volumes_from": "list the volumes under `volumes`",

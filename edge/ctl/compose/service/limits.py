@@ -29,7 +29,7 @@ NO_NEW_PRIVILEGES = "no-new-privileges"
 
 
 def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
-    """Yield limits, capabilities and devices."""
+    """Translate a Compose service's resource limits, Linux capabilities and device files."""
     yield from _resources(service)
     yield from _replicas(service)
     yield from _security(service)

@@ -1,4 +1,4 @@
-"""Translates a service's published ports, served ports, DNS aliases and hosts."""
+"""Translates a Compose service's ``ports``, ``expose``, DNS aliases and ``extra_hosts``."""
 
 import re
 from collections.abc import Iterator
@@ -51,7 +51,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
 
 
 def _hosts(service: ComposeService) -> Iterator[TranslationOutcome]:
-    """Yield ``extra_hosts`` entries; the device has two built-in names."""
+    """Yield the /etc/hosts entries of ``extra_hosts``; the host device has two built-in names."""
     at = service.fields.get("extra_hosts")
     if at is None:
         return

@@ -1,7 +1,7 @@
 """Recognises environment variables that hold passwords, and names their secrets.
 
-A manifest's `env` is signed but not encrypted, so the whole fleet can read it. The
-variables recognised here are always sealed; `edge.ctl.compose.sealing` finds more.
+A manifest's `env` is signed but not encrypted, so the whole fleet can read it. The variables
+recognised here always become encrypted secrets; `edge.ctl.compose.sealing` finds more.
 """
 
 import re
@@ -55,7 +55,7 @@ def disambiguate_secrets(
 
 
 def _renamed(outcome: TranslationOutcome, workload: str, ambiguous: set[str]) -> TranslationOutcome:
-    """Prefix an ambiguous secret name in an outcome with the workload's name."""
+    """Prefix a secret's name with its workload's, if another workload uses the same name."""
     if isinstance(outcome, SecretSource) and outcome.name in ambiguous:
         return replace(outcome, name=syntax.to_name(f"{workload}-{outcome.name}"))
     if isinstance(outcome, ManifestField) and outcome.path[:-1] == ("secrets",):

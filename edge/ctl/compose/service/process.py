@@ -64,7 +64,7 @@ def _image(service: ComposeService) -> Iterator[TranslationOutcome]:
         if build is not None:
             problem = "cannot build an image: build it, push it to a registry"
             raise build.error(f"{problem}, and name it under `image`")
-        raise service.at.error("cannot run it without an image: write `image: …`")
+        raise service.at.error("cannot run the service without an image: write `image: …`")
     yield ManifestField(("image",), _reference(image.text()), image)
     if build is not None:
         advice = f"build and push {image.text()} before you deploy it"
@@ -90,7 +90,7 @@ def _health(at: YamlCursor | None) -> Iterator[TranslationOutcome]:
     command = [] if test is None else _test(test)
     if is_off or test is None or not command:
         if not is_off and test is None and fields.keys() - {"disable"}:
-            yield IgnoredKey("healthcheck", at, "it has no `test`")
+            yield IgnoredKey("healthcheck", at, "the health check has no `test`")
         return
     for word in command:
         yield ManifestField(("health", "command", APPEND), word, test)
@@ -114,7 +114,7 @@ def _test(at: YamlCursor) -> list[str]:
             return rest
         case "CMD-SHELL" if len(rest) == 1:
             return ["sh", "-c", *rest]
-    raise at.error('cannot read this test: write ["CMD", "program", "argument"]')
+    raise at.error('cannot read this health check test: write ["CMD", "program", "argument"]')
 
 
 def _restart_policy(service: ComposeService) -> Iterator[TranslationOutcome]:
@@ -130,7 +130,7 @@ def _restart_policy(service: ComposeService) -> Iterator[TranslationOutcome]:
         yield ManifestField(("run", "retries"), retries, place)
         yield ManifestField(("run", "timeout"), JOB_TIMEOUT, place)
         if policy == "on-failure" and service.name not in service.project.awaited_jobs:
-            notice = f"it runs as a job that others wait for, limited to {JOB_TIMEOUT}"
+            notice = f"the service runs as a job that others wait for, limited to {JOB_TIMEOUT}"
             yield ComposeNotice(f"{notice}; for a server write `restart: always`", place)
     yield from _needs(service)
 

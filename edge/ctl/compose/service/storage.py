@@ -36,7 +36,7 @@ _SUFFIX = re.compile(r"\.[A-Za-z][A-Za-z0-9]{1,9}\Z")
 
 
 class ComposeMount(msgspec.Struct, frozen=True, kw_only=True):
-    """One entry of ``volumes``."""
+    """One entry of a Compose service's ``volumes``: a named volume or a bind mount."""
 
     source: str
     target: str
@@ -150,7 +150,7 @@ def _parse_long_mount(at: YamlCursor) -> ComposeMount:
         raise at.error(f'cannot mount a {kind}: write "bind" or "volume"')
     source, target = at.get("source"), at.get("target")
     if target is None or source is None:
-        raise at.error("cannot mount this without `source` and `target`")
+        raise at.error("cannot mount a volume without `source` and `target`")
     if (part := at.get("volume", "subpath")) is not None:
         problem = "cannot mount a part of a volume"
         raise part.error(f"{problem}: mount all of it, or use a separate volume")
@@ -262,7 +262,7 @@ def _local_mount(service: ComposeService, mount: ComposeMount) -> Iterator[Trans
 def _file(
     service: ComposeService, name: str, target: str, at: YamlCursor
 ) -> Iterator[TranslationOutcome]:
-    """Yield a signed file, with a notice if it is a script: it is not executable."""
+    """Embed a bind-mounted file in the manifest; warn that a script will not be executable."""
     yield ManifestField(("files", target), service.project.relative_path(name), at)
     with suppress(OSError):  # reported at signing
         if service.project.files.read(name).startswith(b"#!"):
@@ -307,7 +307,7 @@ def _is_signable(service: ComposeService, name: str, sizes: Mapping[str, int]) -
 def _tmpfs_volume(at: YamlCursor) -> ManifestField:
     target = at.get("target")
     if target is None:
-        raise at.error("cannot mount this without `target`")
+        raise at.error("cannot mount a tmpfs without `target`")
     size = at.get("tmpfs", "size")
     suffix = f":size={syntax.to_size(size)}" if size is not None else ""
     return ManifestField(("tmpfs", APPEND), f"{posixpath.normpath(target.text())}{suffix}", at)

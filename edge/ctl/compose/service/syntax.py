@@ -57,4 +57,4 @@ def to_arguments(at: YamlCursor) -> list[str]:
     try:
         return shlex.split(at.text())
     except ValueError as error:
-        raise at.invalid("a quotation mark in it is not closed") from error
+        raise at.invalid("a quotation mark in the command is not closed") from error
