@@ -1,7 +1,7 @@
-"""A function's message queue on disk; a message stays until its run has finished.
+"""The on-disk message queue of a function (a job that runs once per incoming message).
 
-A message is durable once `put` returns. The last hundred that finally failed are kept,
-so that operators can inspect and rerun them.
+A message is durable once `put` returns, and stays until its run has finished. The last hundred
+messages whose runs failed every retry are kept, so that operators can inspect and rerun them.
 """
 
 from contextlib import suppress
@@ -24,7 +24,7 @@ TOPIC_MAX = 65_535
 
 
 class QueuedMessage(Struct, frozen=True, kw_only=True):
-    """One message in a function's queue."""
+    """One queued message that will trigger a run of a job."""
 
     number: int
     topic: str
@@ -34,12 +34,12 @@ class QueuedMessage(Struct, frozen=True, kw_only=True):
 
     @property
     def is_too_large(self) -> bool:
-        """Return whether it exceeds the size limit for function messages."""
+        """Return whether the message exceeds the size limit for messages that trigger a job."""
         return len(self.payload) > MESSAGE_MAX
 
 
 class FunctionInbox:
-    """The messages of one function, oldest first."""
+    """The queue of messages that trigger one job (a function), oldest first."""
 
     def __init__(self, folder: Path, *, after: int = 0) -> None:
         """Load the queue; message numbers up to ``after`` were already used."""
@@ -55,7 +55,7 @@ class FunctionInbox:
 
     @property
     def first(self) -> int:
-        """Return the number of the next message, or 0."""
+        """Return the sequence number of the oldest queued message, or 0 if the queue is empty."""
         return next(iter(self._waiting), 0)
 
     @property
@@ -65,7 +65,7 @@ class FunctionInbox:
         return len(self._waiting) >= WAITING_MAX or size >= BYTES_MAX
 
     def mark_subscribed(self) -> None:
-        """Record the first subscription, so later ones resume the broker's session."""
+        """Record that the MQTT topic was subscribed, so reconnects resume the broker's session."""
         self.is_new = False
         with suppress(OSError):  # otherwise the first message creates it
             files.make_folder(self._folder)

@@ -25,7 +25,7 @@ IdleStatus = tuple[ReplicaState, bool, str]
 
 
 class JobState(Struct, frozen=True, kw_only=True):
-    """The current state of one job, as input for the reconcile planner."""
+    """The current state of one job, used to decide whether to start or stop its container."""
 
     attempt: JobAttempt | None = None
     """The attempt that is due or running, or None."""
@@ -46,7 +46,7 @@ class JobState(Struct, frozen=True, kw_only=True):
 
 
 def derive_state(record: JobRecord, job: JobConfig, now: JobObservation) -> JobState:
-    """Derive a job's state from its record, config and observation."""
+    """Derive a job's state from its run history, its settings and its container's state."""
     due_in = _due_in(job, now)
     next_at = round(now.wall + due_in) if due_in is not None and now.has_clock else 0
     status = _status(record, job, float(next_at))
@@ -131,7 +131,7 @@ def _due_in(job: JobConfig, now: JobObservation) -> float | None:
 def _idle_status(
     record: JobRecord, job: JobConfig, now: JobObservation, due_in: float | None
 ) -> IdleStatus:
-    """Return the status of a job that has no open run."""
+    """Return the status of a job that is neither running nor due to start."""
     if job.run.at and not windows.is_zone(job.run.zone):
         problem = f"time zone {job.run.zone} is not installed on this device"
         return "failed", False, f"{problem}: update its tzdata, or use another zone"
@@ -156,7 +156,7 @@ def _idle_status(
 def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleStatus | None:
     """Return the status of a job that is waiting for a precondition, or None."""
     awaits_voters = job.is_strict and job.note is None
-    if awaited := job.trouble or ("waiting for the voters" if awaits_voters else ""):
+    if awaited := job.trouble or ("waiting for the voters (lease quorum)" if awaits_voters else ""):
         return "waiting", False, awaited
     if job.run.at and not now.has_clock:
         return "waiting", True, "waiting for clock sync"
@@ -172,7 +172,7 @@ def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> I
 
 
 def _deciding_run(record: JobRecord, job: JobConfig) -> JobRun | None:
-    """Return the run that determines the status: the last, or this revision's."""
+    """Return the run that determines a job's status: the latest, or the current revision's."""
     if job.is_once and job.step is None:
         name = state_machine.revision_run_name(job.name, job.version)
         return next((each for each in record.runs if each.name == name), None)

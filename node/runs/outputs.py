@@ -32,7 +32,7 @@ class JobOutputs(Struct, kw_only=True):
     _has_unsaved: asyncio.Event = field(default_factory=asyncio.Event)
 
     def watch(self, folders: Iterable[str]) -> None:
-        """Measure exactly these folders from now on."""
+        """Set the job output folders whose size is monitored, replacing the previous ones."""
         self.sizes = {each: self.sizes.get(each, 0) for each in folders}
         self.saved = {e: why for e, why in self.saved.items() if e in self.sizes}
         self._unsaved &= self.sizes.keys()
@@ -42,7 +42,7 @@ class JobOutputs(Struct, kw_only=True):
             self._has_any.clear()
 
     def discard(self, folder: str, size: int) -> None:
-        """Delete an oversized output, but remember its size while it is watched."""
+        """Delete an oversized output folder, but keep reporting its size while it is monitored."""
         self.sizes[folder] = size
         run_files.remove(folder)
 
@@ -52,7 +52,7 @@ class JobOutputs(Struct, kw_only=True):
         self._has_unsaved.set()
 
     async def save(self) -> None:
-        """Sync all queued folders."""
+        """Flush all queued job output folders to disk."""
         self._has_unsaved.clear()
         for folder in sorted(self._unsaved):
             problem = ""
@@ -65,7 +65,7 @@ class JobOutputs(Struct, kw_only=True):
                 self.saved[folder] = problem
 
     async def run(self, on_change: Callable[[], None]) -> None:
-        """Measure and sync until cancelled."""
+        """Keep measuring job output folders and flushing finished ones to disk, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_counting(on_change))
             while await self._has_unsaved.wait():
@@ -82,7 +82,7 @@ class JobOutputs(Struct, kw_only=True):
             took = time.thread_time() - began
 
     def measure(self) -> bool:
-        """Measure the folders; return whether another one has exceeded the limit."""
+        """Measure the job output folders; return whether one has newly exceeded the size limit."""
         within = [each for each, size in self.sizes.items() if size <= MAX_OUTPUT_BYTES]
         self.sizes |= {each: run_files.folder_size(each) for each in within}
         return any(self.sizes[each] > MAX_OUTPUT_BYTES for each in within)

@@ -52,7 +52,7 @@ class JobRun(
 
     @property
     def is_open(self) -> bool:
-        """Return whether it is running or due to start."""
+        """Return whether this run of the job is in progress or due to start."""
         return self.state in OPEN_STATES
 
 
@@ -60,7 +60,7 @@ class JobRecord(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
-    """The last runs of one job, oldest first; at most the last one is open."""
+    """The latest runs of one job, oldest first; only the last one can be unfinished."""
 
     runs: Annotated[tuple[JobRun, ...], Meta(max_length=MAX_RUNS)] = ()
     handled: Seconds = 0.0

@@ -1,8 +1,8 @@
-"""The job scheduler: stores each job's record and decides which attempt is due.
+"""The job scheduler: stores each job's run history and decides which attempt is due.
 
-There is one file per slot. A record is saved before it is acted on, and nothing starts
-while that fails. A workflow step finishes only once its output is synced to disk; a
-power cut before that counts as an interruption, whatever Podman reports.
+There is one history file per job replica. It is saved before it is acted on, and nothing starts
+while saving fails. A workflow step finishes only once its output is synced to disk; a power cut
+before that counts as an interruption, whatever Podman reports.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -32,11 +32,11 @@ from node.runs.workflow import Workflow
 
 
 class ActionFailure(Protocol):
-    """The part of the reconciler's restart record that the scheduler reads."""
+    """The last failure of a container action (such as a start), as the job scheduler reads it."""
 
     @property
     def problem(self) -> str:
-        """Return why the last action on it failed."""
+        """Return why the last action on the replica's container failed."""
 
 
 class JobEventEmitter(Protocol):
@@ -57,7 +57,7 @@ BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 
 class JobScheduler(Struct, kw_only=True):
-    """Schedules all jobs and functions on this device."""
+    """Schedules this device's jobs: one-off, cron and message-triggered (functions)."""
 
     folder: Path
     node: str
@@ -99,10 +99,10 @@ class JobScheduler(Struct, kw_only=True):
         busy: AbstractSet[str],
         failures: Mapping[str, ActionFailure],
     ) -> tuple[Replica, ...]:
-        """Advance all jobs; return the replicas, each job with its due attempt.
+        """Update the state of all jobs; return the replicas, each job with its due attempt.
 
-        ``busy`` are slots with an action in progress; ``failures`` hold the last
-        errors.
+        ``busy`` are the replicas with a container action in progress. ``failures`` has the last
+        error of each replica.
         """
         desired = tuple(replicas)
         jobs = {each.slot: each for each in desired if each.workload.run}
@@ -140,7 +140,7 @@ class JobScheduler(Struct, kw_only=True):
             self._write(slot, state_machine.mark_started(self._record(slot), version, self.now()))
 
     def start_note(self, slot: Slot) -> str:
-        """Return the note that voters record before a ``strict`` job starts."""
+        """Return the text that the lease quorum stores before an at-most-once job starts."""
         job = self._jobs.get(slot)
         run = self._record(slot).open_run if job and job.is_strict else None
         return voter_notes.started_note(run.name, run.attempts + 1) if run else ""
@@ -168,7 +168,7 @@ class JobScheduler(Struct, kw_only=True):
         return self._record(slot).runs[-1].name
 
     def message_of(self, slot: Slot, name: str) -> TriggerMessage:
-        """Return the message of a run; raise `ConfigError` if it is gone."""
+        """Return the message that triggered a run; raise `ConfigError` if it was deleted."""
         number = state_machine.message_number(name)  # more messages are kept than runs
         message = self.inbox(slot).read(number) if number else None
         if message is None:
@@ -224,13 +224,13 @@ class JobScheduler(Struct, kw_only=True):
         return replace(replica, attempt=attempt, message=self._message(replica.slot))
 
     def _message(self, slot: Slot) -> TriggerMessage | None:
-        """Return the message of a job's open run, or None."""
+        """Return the message that triggered a job's unfinished run, or None."""
         run = self._record(slot).open_run
         message = self.inbox(slot).read(run.letter) if run and run.letter else None
         return TriggerMessage(topic=message.topic, payload=message.payload) if message else None
 
     def inbox(self, slot: Slot) -> FunctionInbox:
-        """Return a function's message queue."""
+        """Return the queue of messages that trigger a job."""
         if slot not in self._inboxes:
             # A message that reused a finished run's number would count as done.
             last = max((each.letter for each in self._record(slot).runs), default=0)
@@ -253,7 +253,7 @@ class JobScheduler(Struct, kw_only=True):
         return inbox.first
 
     def _job_configs(self, jobs: Iterable[Replica]) -> Iterator[tuple[Slot, JobConfig]]:
-        """Yield each job's slot and config, including its workflow state."""
+        """Yield each job's replica ID and settings, including its workflow state."""
         by_deployment: dict[str, list[Replica]] = {}
         for each in jobs:
             by_deployment.setdefault(each.deployment, []).append(each)

@@ -49,7 +49,7 @@ MESSAGE_TOO_LARGE = f"its message has more than {MESSAGE_MAX // 1024} KiB: send 
 
 
 class JobConfig(Struct, frozen=True, kw_only=True):
-    """A job as signed and assigned to this device, with its current inputs."""
+    """The settings of a job on this device, and the inputs that can trigger its next run."""
 
     name: str
     """``night/backup``."""
@@ -79,7 +79,7 @@ class JobConfig(Struct, frozen=True, kw_only=True):
 
     @property
     def is_once(self) -> bool:
-        """Return whether it runs once per revision."""
+        """Return whether the job runs once per deployed revision."""
         return (self.first or self.run).is_once
 
 
@@ -111,14 +111,14 @@ class JobEvent(Struct, frozen=True, kw_only=True):
 
 
 class JobTransition(Struct, frozen=True, kw_only=True):
-    """A job's new record, and the events that describe the change."""
+    """A job's updated run history, and the events that describe the change."""
 
     record: JobRecord
     events: tuple[JobEvent, ...] = ()
 
 
 def advance(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTransition:
-    """Advance a job's state machine by one observation."""
+    """Update a job's run history from the current time and its container's state."""
     if now.is_busy or (job.is_strict and job.note is None):
         return JobTransition(record=record)
     machine = _StateMachine(record=record, job=job, now=now)
@@ -139,7 +139,7 @@ def advance(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTransi
 
 
 def mark_started(record: JobRecord, version: int, now: JobObservation) -> JobRecord:
-    """Return the record to save before the job's process is started."""
+    """Return the job's run history with a new attempt; save it before starting the process."""
     run = record.open_run
     if run is None or run.state != "due":
         return record
@@ -159,7 +159,7 @@ def mark_started(record: JobRecord, version: int, now: JobObservation) -> JobRec
 def add_manual_run(
     record: JobRecord, job: JobConfig, now: JobObservation, message: int = 0
 ) -> JobRecord:
-    """Return the record with a new run that an operator requested."""
+    """Return the job's run history with a new run that an operator requested."""
     if message:
         name = _message_run_name(job, message)
         return record.with_run(JobRun(name=name, version=job.version, letter=message))
@@ -182,7 +182,7 @@ def message_number(name: str) -> int:
 
 
 def next_message_at(record: JobRecord, now: JobObservation) -> float:
-    """Return when the next message's run may start, in seconds since boot."""
+    """Return when a job may process its next queued message, in seconds since boot."""
     last = record.runs[-1] if record.runs else None
     if last is None or last.since > now.since_boot:
         return now.since_boot
@@ -224,7 +224,7 @@ class _StateMachine(Struct, kw_only=True):
     events: list[JobEvent] = field(default_factory=list)
 
     def merge_previous_owner(self) -> None:
-        """Apply the runs that finished on the job's previous device."""
+        """Add the runs that finished on the job's previous device to its history."""
         ended, is_scheduled = self.job.ended, bool(self.job.run.at)
         if is_scheduled and ended > self.now.wall + MAX_CLOCK_SETBACK:
             return  # that time is in the future
@@ -242,7 +242,7 @@ class _StateMachine(Struct, kw_only=True):
         return run.name == revision_run_name(self.job.name, self.job.ended)
 
     def merge_voter_note(self) -> None:
-        """Apply the attempt that another device started under its lease."""
+        """Add to the history an attempt that another device recorded with the lease quorum."""
         note = voter_notes.parse_note(self.job.note or "")
         if note is None or not note.run.startswith(f"{self.job.name}@"):
             return
@@ -281,7 +281,7 @@ class _StateMachine(Struct, kw_only=True):
             self.record = self.record.with_run(run)
 
     def check_open_run(self, run: JobRun) -> None:
-        """Update the open run from its container's state."""
+        """Update the job's unfinished run from its container's state."""
         if run.state == "due":
             own = revision_run_name(self.job.name, self.job.version)
             is_of_version = run.name == revision_run_name(self.job.name, run.version)
@@ -302,7 +302,7 @@ class _StateMachine(Struct, kw_only=True):
             self._end(run, container)
 
     def run_once(self) -> None:
-        """Open this revision's single run, unless it has already had one."""
+        """Create the single run of a run-once job, unless this revision already had one."""
         job = self.job
         name = revision_run_name(job.name, job.version)
         is_over = self.record.has_run(name) or self.record.ended == job.version
@@ -310,14 +310,14 @@ class _StateMachine(Struct, kw_only=True):
             self.record = self.record.with_run(JobRun(name=name, version=job.version))
 
     def open_step(self) -> None:
-        """Open the run of a workflow step that is due."""
+        """Create the run of a workflow step whose dependencies have finished."""
         job = self.job
         if job.step == "due" and self.record.open_run is None:
             run = JobRun(name=f"{job.name}@{job.workflow_run}", version=job.version)
             self.record = self.record.with_run(run)
 
     def open_message(self) -> None:
-        """Open the run of the next message."""
+        """Create a run for the next message in the job's queue."""
         job, number = self.job, self.job.next_message
         if not number or self.record.open_run is not None or job.has_pending_steps:
             return
@@ -331,7 +331,7 @@ class _StateMachine(Struct, kw_only=True):
                 self._close(replace(run, state="failed", reason=MESSAGE_TOO_LARGE))
 
     def schedule(self) -> None:
-        """Open a scheduled run that is due; skip it if another is still running."""
+        """Create a scheduled run that is due; skip it if another run is still in progress."""
         job, now = self.job, self.now
         if not now.has_clock:
             return
@@ -373,7 +373,7 @@ class _StateMachine(Struct, kw_only=True):
             reason = container.exit_reason or f"ended with exit code {code}"
             self._fail(run, run.reason or reason)
         elif container.has_never_run and not container.started_at:
-            self._fail(run, self.now.problem or "it could not be started")
+            self._fail(run, self.now.problem or "the job could not be started")
         else:
             self._fail(run, INTERRUPTED)
 

@@ -1,7 +1,7 @@
-"""The note in which voters record a ``strict`` job's last attempt.
+"""The text in which a site's lease quorum stores the last attempt of an at-most-once job.
 
-``night/backup@2026-12-18T02:00Z#1`` means that attempt 1 has started. A trailing ``!``
-means that the run has finished.
+``night/backup@2026-12-18T02:00Z#1`` means that attempt 1 has started. A trailing ``!`` means that
+the run has finished.
 """
 
 from typing import NamedTuple
@@ -10,7 +10,7 @@ FINISHED_SUFFIX = "!"
 
 
 class VoterNote(NamedTuple):
-    """The last attempt of a job that was started on any device."""
+    """The last attempt of a job that any device started, as stored by the lease quorum."""
 
     run: str
     attempts: int
@@ -18,17 +18,17 @@ class VoterNote(NamedTuple):
 
 
 def started_note(run: str, attempt: int) -> str:
-    """Return the note to record before an attempt starts."""
+    """Return the text that the lease quorum stores before an attempt of a job starts."""
     return f"{run}#{attempt}"
 
 
 def finished_note(run: str, attempts: int) -> str:
-    """Return the note that says that a run must not be tried again."""
+    """Return the text that the lease quorum stores so that no device repeats a finished run."""
     return f"{started_note(run, attempts)}{FINISHED_SUFFIX}"
 
 
 def parse_note(text: str) -> VoterNote | None:
-    """Parse a note; return None if it is empty or invalid."""
+    """Parse the last job attempt that the lease quorum stored; None if empty or invalid."""
     run, _, number = text.removesuffix(FINISHED_SUFFIX).rpartition("#")
     if not run or not (number.isascii() and number.isdecimal()):
         return None

@@ -62,7 +62,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
         return False
 
     def first_job(self, name: str) -> str:
-        """Return the job that starts the workflow of a step."""
+        """Return the first job of the workflow (dependency chain) that the named job belongs to."""
         seen: set[str] = set()
         while name in self.needs and name not in seen:
             seen.add(name)
