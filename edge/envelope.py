@@ -92,7 +92,7 @@ def sign(payload_type: str, payload: bytes, keys: Sequence[sealing.Signer]) -> b
 
 
 def encode(envelope: Envelope) -> bytes:
-    """Return the canonical encoding of ``envelope``."""
+    """Return the canonical JSON bytes of a signed (DSSE) envelope."""
     return msgspec.json.encode(envelope)
 
 
@@ -141,19 +141,19 @@ def _signers(envelope: Envelope, body: bytes) -> frozenset[str]:
 
 
 class Bundle(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Several envelopes sent in one message; each is verified separately."""
+    """A batch of signed documents sent in one message; each is verified separately."""
 
     documents: tuple[msgspec.Raw, ...]
 
 
 def bundle(envelopes: Iterable[bytes]) -> bytes:
-    """Return several encoded envelopes as one message, in their order."""
+    """Combine several encoded signed documents into one batch message, in order."""
     raw = tuple(msgspec.Raw(each) for each in envelopes)
     return msgspec.json.encode(Bundle(documents=raw))
 
 
 def unbundle(data: bytes) -> tuple[bytes, ...]:
-    """Split a bundle into encoded envelopes; raise `WireError` if over a limit."""
+    """Split a batch message into its signed documents; raise `WireError` if over a limit."""
     if len(data) > BUNDLE_MAX:
         raise WireError(f"cannot read a bundle of {len(data)} bytes: too large")
     try:

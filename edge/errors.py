@@ -36,7 +36,7 @@ class ManifestError(EdgeError):
     """
 
     def __init__(self, problem: str, *, path: str = "", file: str = "", line: int = 0) -> None:
-        """Store the parts separately, so that callers can add the file name."""
+        """Store the problem and its location separately, so callers can add the file name."""
         super().__init__(problem)
         self.problem = problem
         self.path = path
@@ -50,11 +50,11 @@ class ManifestError(EdgeError):
 
 
 class ConfigError(EdgeError):
-    """The set-up on this machine is incomplete or contradictory."""
+    """This machine's configuration (a setting, key or folder) is missing or invalid."""
 
 
 class KeyMissing(ConfigError):  # noqa: N818 - reads as the state it names
-    """The key that would sign is not on this machine."""
+    """The private key needed for signing is not on this machine."""
 
 
 class StoreError(ConfigError):
@@ -74,7 +74,7 @@ class WireError(EdgeError):
 
 
 class TrustError(EdgeError):
-    """Verification failed; ``reason`` is the code under which that is counted."""
+    """A signature, permission or certificate check failed; ``reason`` is the error code."""
 
     def __init__(self, reason: str, problem: str) -> None:
         """Store the reason code separately from the message."""
@@ -101,7 +101,7 @@ class LabMissing(LabError):  # noqa: N818 - reads as the state it names
 
 
 class ImageError(EdgeError):
-    """An image cannot be made, changed, written or booted on this machine."""
+    """An operating system image cannot be built, changed, written or booted."""
 
 
 class TemporaryError(EdgeError):

@@ -24,7 +24,7 @@ FORMAT_FILE, FORMAT_MAX = "format", 16
 
 
 def write(path: Path, content: bytes, *, mode: int = PRIVATE_MODE) -> None:
-    """Replace ``path`` with ``content`` durably; raise `StoreError` if it cannot be."""
+    """Atomically replace a file, with fsync; raise `StoreError` on failure."""
     try:
         make_folder(path.parent)
         _replace(path, content, mode)
@@ -103,7 +103,7 @@ def read_small(path: str) -> str:
 
 
 def check_format(folder: Path, supported: int, program: str) -> None:
-    """Raise `StoreError` if a folder's format is newer than ``supported``.
+    """Raise `StoreError` if a state folder's format version is newer than ``supported``.
 
     A release that changes the format first writes the new number to the folder.
     """
@@ -113,7 +113,7 @@ def check_format(folder: Path, supported: int, program: str) -> None:
 
 
 def newer_format_error(path: Path | str, found: str, reads: object, program: str) -> StoreError:
-    """Return the error for state that a newer release wrote."""
+    """Return the error for stored state whose format is too new for this release."""
     problem = f"cannot use {path}: it has format {found}, this {program} reads {reads}"
     advice = "install the newer release again, or restore a backup from before it"
     return StoreError(f"{problem}; {advice}")

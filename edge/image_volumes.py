@@ -1,6 +1,6 @@
 """Which of an image's `VOLUME` paths get a volume of their own.
 
-Devices and `edgectl` apply the same rule, so a plan describes what a device will do.
+Devices and `edgectl` apply the same rule, so a deploy preview matches what a device does.
 """
 
 import posixpath

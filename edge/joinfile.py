@@ -1,7 +1,7 @@
 """The join file, with which a new device finds, verifies and joins its fleet.
 
 It is plain TOML, so a device can read it with the standard library. It contains the
-seed of a join key: anyone with the file can add devices until the enrolment voucher
+seed of a join key: anyone with the file can add devices until its join token (voucher)
 expires. `parse` rejects a file that is damaged or combines two fleets: the voucher must
 belong to the same fleet and name the seed's public key. `edge.trust` verifies later,
 against the root fingerprint, that an operator signed the voucher.
@@ -48,7 +48,7 @@ class JoinFile:
 def parse(text: str) -> JoinFile:
     """Parse a join file; raise `ConfigError` if it is invalid."""
     if len(text.encode(errors="replace")) > JOIN_MAX:
-        raise _unusable(f"it is larger than {JOIN_MAX} bytes")
+        raise _unusable(f"the file is larger than {JOIN_MAX} bytes")
     try:
         table = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
@@ -57,7 +57,7 @@ def parse(text: str) -> JoinFile:
         raise _unusable(f"it is damaged ({error})") from error
     unexpected = sorted(table.keys() ^ FIELDS)
     if unexpected:
-        raise _unusable(f"it has an unknown or missing key ({unexpected[0]!r})")
+        raise _unusable(f"the file has an unknown or missing key ({unexpected[0]!r})")
     join = JoinFile(
         fleet=_fleet(table["fleet"]),
         root=_root(table["root"]),
@@ -71,7 +71,7 @@ def parse(text: str) -> JoinFile:
 
 
 def render(join: JoinFile) -> str:
-    """Return the text of a join file, with a header comment on its terms.
+    """Return the text of a join file, with a header comment on the join token's limits.
 
     Raises `ConfigError` for a file that `parse` would reject.
     """
@@ -95,7 +95,7 @@ def render(join: JoinFile) -> str:
 
 
 def voucher(join: JoinFile) -> Voucher:
-    """Return the enrolment voucher, unverified; raise `ConfigError` if unreadable."""
+    """Return the join file's join token, unverified; raise `ConfigError` if unreadable."""
     try:
         sealed = envelope.decode(join.voucher)
         document = documents.parse(sealed.payload_type, sealed.body)
@@ -108,7 +108,7 @@ def voucher(join: JoinFile) -> Voucher:
 
 def _check(join: JoinFile, terms: Voucher) -> None:
     if terms.fleet != join.fleet:
-        raise _unusable(f"it has a voucher of fleet {terms.fleet!r}, not {join.fleet!r}")
+        raise _unusable(f"the file has a join token of fleet {terms.fleet!r}, not {join.fleet!r}")
     if terms.key != sealing.SigningKey(join.seed).public:
         raise _unusable("its voucher belongs to another seed")
 
@@ -116,20 +116,20 @@ def _check(join: JoinFile, terms: Voucher) -> None:
 def _fleet(value: object) -> str:
     text = _text(value, "fleet")
     if not names.is_name(text):
-        raise _unusable(f"its fleet has no name in valid form: {text[:80]!r} ({names.NAME_RULE})")
+        raise _unusable(f"'fleet' has no name in valid form: {text[:80]!r} ({names.NAME_RULE})")
     return text
 
 
 def _root(value: object) -> str:
     text = _text(value, "root")
     if not DIGEST.fullmatch(text):
-        raise _unusable("its 'root' contains no fingerprint (sha256: and 64 digits)")
+        raise _unusable("'root' contains no fingerprint (sha256: and 64 digits)")
     return text
 
 
 def _hubs(value: object) -> tuple[str, ...]:
     if not isinstance(value, list) or len(value) > HUBS_MAX:
-        raise _unusable(f"its 'hubs' contains no list of at most {HUBS_MAX} addresses")
+        raise _unusable(f"'hubs' contains no list of at most {HUBS_MAX} addresses")
     return tuple(_hub(each) for each in value)
 
 
@@ -141,7 +141,7 @@ def _hub(value: object) -> str:
     except ValueError:
         is_hub = False
     if not is_hub or not re.fullmatch(r"[!#-&(-~]+", text):
-        raise _unusable(f"its hub {text[:80]!r} has no https:// address in valid form")
+        raise _unusable(f"hub {text[:80]!r} has no https:// address in valid form")
     return text.rstrip("/")
 
 
@@ -149,28 +149,28 @@ def _seed(value: object) -> bytes:
     try:
         seed = sealing.from_text(_text(value, "seed"))
     except ValueError as error:
-        raise _unusable("its seed is damaged") from error
+        raise _unusable("the join key's seed is damaged") from error
     if len(seed) != sealing.SEED_BYTES:
-        raise _unusable(f"its seed has {len(seed)} bytes, not {sealing.SEED_BYTES}")
+        raise _unusable(f"the join key's seed has {len(seed)} bytes, not {sealing.SEED_BYTES}")
     return seed
 
 
 def _floors(value: object) -> dict[str, int]:
     if not isinstance(value, dict) or len(value) > FLOORS_MAX:
-        raise _unusable(f"its 'floors' contains no table of at most {FLOORS_MAX} streams")
+        raise _unusable(f"'floors' contains no table of at most {FLOORS_MAX} minimum versions")
     for stream, low in value.items():
         if not STREAM.fullmatch(stream):
-            raise _unusable(f"its 'floors' entry {stream[:80]!r} names no stream")
+            raise _unusable(f"'floors' entry {stream[:80]!r} names no stream (signed document)")
         if type(low) is not int or not 0 <= low <= names.COUNTER_MAX:
             raise _unusable(
-                f"its 'floors' entry {stream!r} contains no counter (an integer from 0)"
+                f"'floors' entry {stream!r} contains no counter (a version number from 0)"
             )
     return value
 
 
 def _text(value: object, key: str) -> str:
     if not isinstance(value, str):
-        raise _unusable(f"its {key!r} contains no text: it must be a string")
+        raise _unusable(f"{key!r} contains no text: it must be a string")
     return value
 
 

@@ -1,4 +1,4 @@
-"""Name types and validation for fleets, sites, nodes, deployments and replica slots.
+"""Name types and validation for fleets, sites, nodes, deployments and replica IDs (slots).
 
 Fleets, sites, nodes, deployments and workloads share one alphabet (``[a-z0-9-]``, DNS
 label rules), so a name works unescaped as an MQTT topic level, certificate CN,
@@ -73,37 +73,37 @@ def is_label(key: str, value: str) -> bool:
 
 
 def numbered_slot(deployment: str, workload: str, index: int) -> Slot:
-    """Return the slot of replica ``index``, counted from 1: ``web/web.2``."""
+    """Return the ID of replica number ``index``, counted from 1: ``web/web.2``."""
     return Slot(f"{deployment}/{workload}.{index}")
 
 
 def node_slot(deployment: str, workload: str, node: str) -> Slot:
-    """Return the slot of an ``every`` workload on one node: ``sensor/reader@n1``."""
+    """Return the replica ID of a one-per-device workload: ``sensor/reader@n1``."""
     return Slot(f"{deployment}/{workload}@{node}")
 
 
 def site_slot(deployment: str, workload: str, site: str) -> Slot:
-    """Return the slot of a one-per-site workload: ``iot/broker~shop-7``."""
+    """Return the replica ID of a one-per-site workload: ``iot/broker~shop-7``."""
     return Slot(f"{deployment}/{workload}~{site}")
 
 
 def deployment_of(slot: str) -> str:
-    """Return the name of the deployment that a replica slot belongs to."""
+    """Return the deployment name in a replica ID: ``shop`` for ``shop/web.2``."""
     return slot.partition("/")[0]
 
 
 def replica_of(slot: str) -> str:
-    """Return a slot's replica name: ``web.2``, ``reader@n1`` or ``broker~shop-7``."""
+    """Return a replica ID without its deployment: ``web.2`` for ``shop/web.2``."""
     return slot.partition("/")[2]
 
 
 def workload_of(slot: str) -> str:
-    """Return the name of the workload that a replica slot belongs to."""
+    """Return the workload name in a replica ID: ``web`` for ``shop/web.2``."""
     return parts_of(slot)[0]
 
 
 def parts_of(slot: str) -> tuple[str, str, str]:
-    """Split a slot into workload, separator and suffix: ``web``, ``.``, ``2``."""
+    """Split a replica ID into workload, separator and suffix: ``web``, ``.``, ``2``."""
     replica = replica_of(slot)
     for separator in ".@~":
         workload, matched, suffix = replica.partition(separator)
@@ -113,6 +113,6 @@ def parts_of(slot: str) -> tuple[str, str, str]:
 
 
 def slot_order(slot: str) -> tuple[str, int, str]:
-    """Return a sort key that puts ``web.10`` after ``web.2``."""
+    """Return a sort key for replica IDs that puts ``web.10`` after ``web.2``."""
     stem, _, index = slot.rpartition(".")
     return (stem, int(index), "") if index.isdigit() else (slot, 0, slot)

@@ -37,5 +37,5 @@ class TokenBucket:
         return True
 
     def refund(self) -> None:
-        """Put back a token that was spent on what turned out to be legitimate."""
+        """Return one token to the bucket, for a request that should not count to the limit."""
         self.tokens = min(self.rate.burst, self.tokens + 1.0)

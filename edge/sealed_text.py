@@ -12,7 +12,7 @@ from edge.model import SealedText
 
 
 def seal(text: str, readers: Iterable[str]) -> SealedText | None:
-    """Encrypt text for the owners of the given sealing keys.
+    """Encrypt text so that only the owners of the given public keys can read it.
 
     Returns None if the text is empty or there is no valid reader.
     """
@@ -27,7 +27,7 @@ def seal(text: str, readers: Iterable[str]) -> SealedText | None:
 
 
 def unseal(sealed: SealedText, public: str, opener: sealing.Opener) -> str:
-    """Decrypt sealed text; ``public`` is the reader's sealing key.
+    """Decrypt text that `seal` encrypted; ``public`` is the reader's public encryption key.
 
     Raises `TrustError` if the text was not sealed to this key, or is damaged.
     """

@@ -55,7 +55,7 @@ class Signer(Protocol):
 
 
 class Opener(Protocol):
-    """Decrypts boxes that were sealed to an X25519 key."""
+    """Decrypts libsodium sealed boxes (data encrypted to an X25519 public key)."""
 
     def open(self, box: bytes) -> bytes:
         """Decrypt a sealed box; raise `TrustError` if it is for another key."""
@@ -65,13 +65,13 @@ class SigningKey:
     """An Ed25519 private key, made from its 32-byte seed."""
 
     def __init__(self, seed: bytes) -> None:
-        """Expand the seed once; signing is then cheap."""
+        """Derive the key pair from the seed once, so that signing is fast."""
         public, self._secret = sodium.crypto_sign_seed_keypair(seed)
         self.seed = seed
         self.public = to_text(public)
 
     def __repr__(self) -> str:
-        """Never show the private half."""
+        """Return a representation that omits the private key."""
         return f"SigningKey({self.public})"
 
     def sign(self, message: bytes) -> bytes:
@@ -79,7 +79,7 @@ class SigningKey:
         return sodium.crypto_sign(message, self._secret)[: sodium.crypto_sign_BYTES]
 
     def open(self, box: bytes) -> bytes:
-        """Decrypt a box sealed to `exchange_of` this key, or raise `TrustError`."""
+        """Decrypt data encrypted to this key's X25519 form; raise `TrustError` on failure."""
         private = sodium.crypto_sign_ed25519_sk_to_curve25519(self._secret)
         return _open_sealed_box(box, sodium.crypto_scalarmult_base(private), private)
 
@@ -88,14 +88,14 @@ class OpeningKey:
     """An X25519 private key that decrypts sealed boxes, made from a 32-byte seed."""
 
     def __init__(self, seed: bytes) -> None:
-        """Expand the seed once."""
+        """Derive the key pair from the 32-byte seed."""
         public, self._secret = sodium.crypto_box_seed_keypair(seed)
         self._public = public
         self.seed = seed
         self.public = to_text(public)
 
     def __repr__(self) -> str:
-        """Never show the private half."""
+        """Return a representation that omits the private key."""
         return f"OpeningKey({self.public})"
 
     def open(self, box: bytes) -> bytes:
@@ -119,7 +119,7 @@ class PairKey:
         return sodium.crypto_box_easy_afternm(content, nonce, self._key)
 
     def open(self, nonce: bytes, box: bytes) -> bytes | None:
-        """Decrypt a box from the peer; return None if it is not authentic."""
+        """Decrypt a message from the peer; return None if it is not authentic."""
         try:
             return sodium.crypto_box_open_easy_afternm(box, nonce, self._key)
         except (CryptoError, ValueError, TypeError):
@@ -195,7 +195,7 @@ def unlock(key: bytes, box: bytes) -> bytes:
 
 
 def new_key() -> bytes:
-    """Return a fresh key for `lock`."""
+    """Return a random 32-byte key for symmetric encryption with `lock`."""
     return sodium.randombytes(sodium.crypto_secretbox_KEYBYTES)
 
 

@@ -27,7 +27,7 @@ def readable_paths(workload: Workload) -> frozenset[str]:
 
 
 def paths_needing_feature(workload: Workload) -> tuple[str, ...]:
-    """Return the secret files that cannot work if their whole folder is mounted.
+    """Return the secret files that must be mounted singly, not with their whole folder.
 
     Devices without `SECRET_FILES_FEATURE` always mount the folder, and so do virtual
     machines.

@@ -65,7 +65,7 @@ class SettingsReader:
         return {key: self.check(key, value, source) for key, value in table.items()}
 
     def unknown_variables(self, environment: Mapping[str, str]) -> tuple[str, ...]:
-        """Return a message for each variable that has the prefix but is no setting."""
+        """Return a message for each prefixed environment variable that names no setting."""
         known = sorted(name.upper() for name in self.names)
         suffixes = (e.removeprefix(self.prefix) for e in environment if e.startswith(self.prefix))
         unknown = sorted(set(suffixes).difference(known))

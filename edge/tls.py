@@ -3,7 +3,7 @@
 * Only TLS 1.3 is allowed. OpenSSL verifies the chain and the host name (an address must
   be an IP SAN) in strict mode, so a device's certificate cannot pose as a server's.
 * OpenSSL does not check dates, because boards without a clock boot in 1970.
-  `check_validity` checks them against max(clock, floor) instead; callers run it on
+  `check_validity` checks them against max(clock, newest signed time); callers run it on
   every connection before they send any data.
 * A device stores an Ed25519 seed, never a key file. The PEM is passed to OpenSSL
   through an anonymous in-memory file.
@@ -84,14 +84,14 @@ def identified_context(ca_pem: bytes, certificate: bytes, key: bytes) -> ssl.SSL
 
 
 def device_context(ca_pem: bytes, certificate: bytes, seed: bytes) -> ssl.SSLContext:
-    """Return an `identified_context` for the Ed25519 key with this 32-byte seed."""
+    """Return a mutual TLS client context for the Ed25519 key with this 32-byte seed."""
     return identified_context(ca_pem, certificate, ed25519_private_pem(seed))
 
 
 def unverified_context() -> ssl.SSLContext:
     """Return a context without certificate verification, to fetch signed data.
 
-    Use it only for the first trust document, and send nothing secret through it.
+    Use it only to fetch the fleet's signed key list for the first time; send no secrets.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3

@@ -18,7 +18,7 @@ def root(fleet: FleetName) -> str:
 
 
 def trust(fleet: FleetName) -> str:
-    """Return the topic of the newest trust document."""
+    """Return the topic of the fleet's signed list of operator and hub keys."""
     return f"{root(fleet)}/fleet/trust"
 
 
@@ -28,7 +28,7 @@ def revocation(fleet: FleetName) -> str:
 
 
 def beacon(fleet: FleetName) -> str:
-    """Return the topic of the hub's heartbeat, which confirms its data is current."""
+    """Return the topic of the hub's periodic signed heartbeat."""
     return f"{root(fleet)}/fleet/beacon"
 
 
@@ -43,22 +43,22 @@ def soon(fleet: FleetName) -> str:
 
 
 def desired(fleet: FleetName, node: NodeName) -> str:
-    """Return the topic of a node's assignment and the documents that it lacks."""
+    """Return the topic on which a node receives its assigned replicas and their specs."""
     return f"{root(fleet)}/nodes/{node}/desired"
 
 
 def plan(fleet: FleetName, node: NodeName) -> str:
-    """Return the topic of a node's site plan and the documents it depends on."""
+    """Return the topic on which a node receives its site's failover plan."""
     return f"{root(fleet)}/nodes/{node}/plan"
 
 
 def wanted(fleet: FleetName, node: NodeName) -> str:
-    """Return the topic on which the hub requests lost documents from a node."""
+    """Return the topic on which a restored hub asks a node for signed documents it lost."""
     return f"{root(fleet)}/nodes/{node}/wanted"
 
 
 def documents(fleet: FleetName, node: NodeName) -> str:
-    """Return the topic on which a node submits the documents the hub requested."""
+    """Return the topic on which a node uploads signed documents that the hub asked for."""
     return f"{root(fleet)}/nodes/{node}/documents"
 
 
@@ -115,17 +115,17 @@ def versions(fleet: FleetName, node: NodeName) -> str:
 
 
 def home_assistant(fleet: FleetName, node: NodeName) -> str:
-    """Return a node's Home Assistant discovery topic, outside the fleet's root."""
+    """Return a node's Home Assistant discovery topic, which has no fleet prefix."""
     return f"{HOME_ASSISTANT}/device/{fleet}-{node}/config"
 
 
 def call(fleet: FleetName, node: NodeName) -> str:
-    """Return the topic of encrypted remote calls from operators to a node."""
+    """Return the topic of operators' encrypted remote calls (exec, logs…) to a node."""
     return f"{root(fleet)}/nodes/{node}/call"
 
 
 def answer(fleet: FleetName, node: NodeName) -> str:
-    """Return the topic of a node's encrypted responses to remote calls."""
+    """Return the topic of a node's encrypted responses to remote calls (exec, logs…)."""
     return f"{root(fleet)}/nodes/{node}/answer"
 
 

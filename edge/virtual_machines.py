@@ -17,7 +17,7 @@ HTTP_PORT = 80
 
 
 def forwarded_ports(workload: Workload) -> tuple[Serve, ...]:
-    """Return the ports forwarded to a guest: published, served or probed ones."""
+    """Return the ports forwarded to a VM guest: published, service and health check ports."""
     ports = {(each.container, each.protocol) for each in workload.ports}
     ports |= {(each.port, each.protocol) for each in workload.serves}
     if workload.health and workload.health.http:

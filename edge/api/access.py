@@ -26,6 +26,6 @@ class Certificates(Struct, frozen=True, kw_only=True):
 
 
 class RevokedIntegrations(Struct, frozen=True, kw_only=True):
-    """Enabled integrations whose token the hub refuses."""
+    """Enabled integrations (such as Prometheus) whose access token has been revoked."""
 
     names: tuple[str, ...] = ()

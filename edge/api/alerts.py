@@ -24,7 +24,7 @@ class AlertRow(Struct, frozen=True, kw_only=True):
     subjects: Annotated[
         tuple[str, ...], doc(f"affected devices, deployments, …; the first {SUBJECTS_MAX}")
     ] = ()
-    count: Annotated[Counter, doc("total number of subjects")] = 0
+    count: Annotated[Counter, doc("total number of affected devices, deployments, …")] = 0
     sites: Annotated[tuple[str, ...], doc(f"affected sites; the first {SUBJECTS_MAX}")] = ()
 
 

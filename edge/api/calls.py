@@ -1,4 +1,4 @@
-"""API types for remote calls to devices: encrypted frames in base64."""
+"""API types for remote calls (exec, logs…) to devices: encrypted frames in base64."""
 
 from typing import Annotated
 
@@ -11,22 +11,24 @@ FRAMES_MAX = 64
 
 
 class Outbound(Struct, frozen=True, kw_only=True):
-    """Frames that an operator's client sends to a device."""
+    """Encrypted messages of a remote call (exec, logs…) that a client sends to a device."""
 
     frames: Annotated[
         tuple[bytes, ...],
-        Meta(min_length=1, max_length=FRAMES_MAX, description="encrypted; of one call"),
+        Meta(
+            min_length=1, max_length=FRAMES_MAX, description="encrypted frames of one remote call"
+        ),
     ]
 
 
 class Inbound(Struct, frozen=True, kw_only=True):
-    """Frames received from a device."""
+    """Encrypted messages of a remote call (exec, logs…) received from a device."""
 
     frames: tuple[bytes, ...] = ()
     last: Annotated[Counter, doc("last frame number; pass it as `after` next time")] = 0
 
 
 class Passed(Struct, frozen=True, kw_only=True):
-    """Confirms that the hub forwarded the frames."""
+    """Confirms that the hub forwarded a remote call's messages to the device."""
 
     frames: Annotated[Counter, doc("number of frames")]

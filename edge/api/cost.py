@@ -35,5 +35,5 @@ class CostRow(Struct, frozen=True, kw_only=True):
 class Costs(Struct, frozen=True, kw_only=True):
     """Network traffic and disk writes of all devices, sorted by name."""
 
-    counted_at: Annotated[Timestamp, doc("start of the counts by feature")]
+    counted_at: Annotated[Timestamp, doc("when the hub began counting traffic by feature")]
     nodes: tuple[CostRow, ...] = ()

@@ -52,16 +52,16 @@ class Expected(Struct, frozen=True, kw_only=True):
 
 
 class UnplacedRow(Struct, frozen=True, kw_only=True):
-    """An unschedulable replica, or an `every` workload that matches no device."""
+    """An unschedulable replica, or a one-per-device workload that matches no device."""
 
-    slot: Annotated[str, doc("empty if no device has the label")] = ""
+    slot: Annotated[str, doc("replica ID; empty if no device matches the workload")] = ""
     workload: str = ""
     reasons: Annotated[dict[str, str], doc("device → why it cannot run there")] = {}
     problem: Annotated[str, doc("the reasons in one sentence")] = ""
 
 
 class SealedTextRow(SealedText, frozen=True, forbid_unknown_fields=False):
-    """Encrypted text, with its key sealed to each authorised reader."""
+    """Encrypted text, with a copy of its key encrypted for each authorised reader."""
 
 
 def sealed_log_row(log: SealedText | None) -> SealedTextRow | None:
@@ -98,7 +98,7 @@ class Revision(Struct, frozen=True, kw_only=True):
 
     version: Counter
     issued_at: Timestamp = 0.0
-    deleted: Annotated[bool, doc("whether this is a deletion")] = False
+    deleted: Annotated[bool, doc("whether this revision deletes the deployment")] = False
     is_newest: bool = False
     workloads: Annotated[Counter, doc("number of workloads")] = 0
 
@@ -114,9 +114,9 @@ class UnitRow(Struct, frozen=True, kw_only=True):
     wanted: Annotated[Counter, doc("its desired revision")] = 0
     state: str = ""
     healthy: bool = False
-    proved: Annotated[bool, doc("whether the new revision stayed healthy for its bake time")] = (
-        False
-    )
+    proved: Annotated[
+        bool, doc("whether the new revision stayed healthy for the required period")
+    ] = False
     bad: Annotated[bool, doc("whether the new revision failed")] = False
     online: bool = True
     reason: str = ""
@@ -130,7 +130,7 @@ class ControlRow(Struct, frozen=True, kw_only=True):
 
     version: Counter
     action: str
-    target: Annotated[Counter, doc("the revision it applies to")]
+    target: Annotated[Counter, doc("the revision that the command applies to")]
 
 
 class RolloutRow(Struct, frozen=True, kw_only=True):
@@ -139,12 +139,12 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     name: str
     version: Counter
     fallback: Annotated[Counter, doc("the revision to roll back to")] = 0
-    strategy: Annotated[str, doc("empty without rollout limits")] = ""
+    strategy: Annotated[str, doc("the rollout strategy; empty if all replicas update at once")] = ""
     phase: Annotated[
         str,
         Meta(
             description="`waiting` for its window until `deadline`; `promotable` when "
-            "both sets of a blue-green rollout run and await the operator; `idle` "
+            "a blue-green rollout runs both revisions and awaits the operator; `idle` "
             "without rollout limits",
             extra_json_schema={"enum": ROLLOUT_PHASES},
         ),
@@ -162,7 +162,7 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     stranded: Annotated[
         tuple[str, ...],
         doc(
-            "devices that must change but lack the health proofs to do so; "
+            "devices that cannot update until earlier waves report healthy; "
             "a promote updates them, as does an abort during a rollback"
         ),
     ] = ()

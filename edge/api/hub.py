@@ -14,30 +14,30 @@ class HubWord(Struct, frozen=True, kw_only=True):
 
     fleet: str = ""
     key: str
-    ca: Annotated[str, doc("its CA certificate, PEM")]
+    ca: Annotated[str, doc("the hub's CA certificate, PEM")]
     url: str
     broker: str
     version: str = ""
     adopted: bool = False
-    asks_for: Annotated[str, doc("what a restored hub requests from devices")] = ""
-    schema: Annotated[Counter, doc("the highest document schema version it supports")] = 1
+    asks_for: Annotated[str, doc("the documents that a restored hub requests from devices")] = ""
+    schema: Annotated[Counter, doc("the highest document schema version the hub supports")] = 1
     learns_names: Annotated[
-        bool, doc("whether it adds the root-signed name to its certificate")
+        bool, doc("whether the hub adds its root-signed host name to its certificate")
     ] = False
-    box: Annotated[str, doc("its keys, sealed to root, until trust contains them; PEM")] = ""
+    box: Annotated[str, doc("the hub's keys, encrypted to the root key, until backed up; PEM")] = ""
 
 
 class HubRow(Struct, frozen=True, kw_only=True):
     """One of the hubs that share a database."""
 
-    address: Annotated[str, doc("where the other hubs reach it")]
+    address: Annotated[str, doc("the address at which other hubs reach this hub")]
     role: Annotated[str, doc("`leader`, `follower`, or `silent` (connected but hung)")]
     since: Timestamp = 0.0
     term: Annotated[Counter, doc("the leader's election term")] = 0
 
     @property
     def summary(self) -> str:
-        """Return the hub's address and role, to be followed by "since" and a time."""
+        """Return the hub's address and role, as the start of a status line."""
         roles = {"leader": f"leads in term {self.term}", "follower": "follows"}
         return f"{self.address} {roles.get(self.role, f'is {self.role}')}"
 
@@ -55,7 +55,7 @@ class Packages(Struct, frozen=True, kw_only=True):
 
 
 class Result(Struct, frozen=True, kw_only=True):
-    """The outcome of submitting one document."""
+    """The outcome of submitting one signed document to the hub."""
 
     kind: str = ""
     stream: str = ""
@@ -67,7 +67,7 @@ class Result(Struct, frozen=True, kw_only=True):
 
 
 class Results(Struct, frozen=True, kw_only=True):
-    """The outcomes of submitting a bundle, in the order of its documents."""
+    """The outcome of each signed document in a submitted batch, in order."""
 
     results: tuple[Result, ...]
 
@@ -93,7 +93,7 @@ class Challenge(Struct, frozen=True, kw_only=True):
 
 
 class Token(Struct, frozen=True, kw_only=True):
-    """The session token issued for a signed challenge."""
+    """The session token that the hub issues after an operator logs in."""
 
     token: str
     expires_in: Annotated[float, doc("seconds")]
@@ -103,7 +103,7 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An entry in the fleet's event log; empty fields are omitted."""
 
     id: Annotated[Counter, doc("increases with each event")] = 0
-    at: Annotated[float, doc("when the hub received it, in seconds since the epoch")]
+    at: Annotated[float, doc("when the hub received the event, in seconds since the epoch")]
     kind: Annotated[str, doc("the event type; see docs/observability.md")]
     subject: str
     text: str
@@ -112,11 +112,11 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ] = 0.0
     site: str = ""
     node: Annotated[str, doc("the acting or affected device; empty for the hub")] = ""
-    peer: Annotated[str, doc("the other device: the failed one, or the slot's last owner")] = ""
+    peer: Annotated[str, doc("the other device: the failed one, or the replica's last host")] = ""
     deployment: str = ""
-    slot: Annotated[str, doc("replica slot, such as web/web.2")] = ""
+    slot: Annotated[str, doc("replica ID, such as web/web.2")] = ""
     version: Annotated[Counter, doc("the deployment's revision")] = 0
-    term: Annotated[Counter, doc("the slot's ownership term")] = 0
+    term: Annotated[Counter, doc("the replica's takeover counter")] = 0
     cause: Annotated[
         str,
         doc(
@@ -124,7 +124,7 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
             "subject of an earlier event on the same device"
         ),
     ] = ""
-    operator: Annotated[str, doc("the operator who requested it")] = ""
+    operator: Annotated[str, doc("the operator who requested the action")] = ""
     dead_after: Annotated[
         float,
         doc(
@@ -132,8 +132,10 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
             "until it was declared dead, by the clock of `node`"
         ),
     ] = 0.0
-    taken_after: Annotated[float, doc("… until the slot was taken over")] = 0.0
-    served_after: Annotated[float, doc("… until the replica served again")] = 0.0
+    taken_after: Annotated[float, doc("seconds from the last heartbeat until the takeover")] = 0.0
+    served_after: Annotated[float, doc("seconds from the last heartbeat until service resumed")] = (
+        0.0
+    )
     run: Annotated[str, doc("the name of a job run, the same for all attempts")] = ""
     outcome: Annotated[
         str,

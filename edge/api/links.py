@@ -35,7 +35,7 @@ class LinkRow(Struct, frozen=True, kw_only=True):
 
     name: str
     shows: LinkScope
-    operator: Annotated[str, doc("its owner; it is revoked with them")]
+    operator: Annotated[str, doc("the link's owner; removing that operator revokes the link")]
     made_at: Timestamp
     ends_at: Timestamp
 

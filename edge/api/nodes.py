@@ -41,11 +41,14 @@ class FactsRow(Facts, frozen=True, forbid_unknown_fields=False):
 
 
 class VolumeStatusRow(VolumeStatus, frozen=True, forbid_unknown_fields=False):
-    """A volume on a device; ``slot`` is the replica that used it last."""
+    """A volume on a device; ``slot`` is the ID of the replica that used it last."""
 
 
 class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
-    """A device; `edgectl get nodes -o json` has the first eight fields."""
+    """A device's status as the hub's API returns it.
+
+    `edgectl get nodes -o json` prints the first eight fields.
+    """
 
     name: str
     id: str
@@ -55,38 +58,44 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     ]
     state: Annotated[str, Meta(extra_json_schema={"enum": NODE_STATES})]
     address: str = ""
-    revisions: Annotated[dict[str, Counter], doc("deployment → the newest revision it has")] = {}
+    revisions: Annotated[
+        dict[str, Counter], doc("deployment → its newest revision on the device")
+    ] = {}
     last_seen: Timestamp = 0.0
     facts: FactsRow | None = None
     scheduling: Annotated[str, doc("active, cordoned or drained")] = "active"
     approved: bool = True
-    reporting: Annotated[bool, doc("whether it is connected to the hub")] = True
-    sealed: Annotated[tuple[str, ...], doc("names of the secrets it can read")] = ()
-    voucher: Annotated[str, doc("the join token it enrolled with")] = ""
-    member: Annotated[str, doc("digest of its member document")] = ""
-    node_version: Annotated[Counter, doc("version of its node document, 0 for none")] = 0
-    held: Annotated[dict[str, Counter], doc("stream → stored document version")] = {}
-    alarm: Annotated[str, doc("a problem with its identity")] = ""
-    reason: Annotated[str, doc("the evidence for its state")] = ""
-    joined_at: Annotated[Timestamp, doc("when it joined, by its oldest certificate on record")] = (
-        0.0
-    )
-    schema: Annotated[Counter, doc("the schema version it supports, 0 if unknown")] = 0
-    version: Annotated[str, doc("its edge-node version, empty if not reported")] = ""
+    reporting: Annotated[bool, doc("whether the device is connected to the hub")] = True
+    sealed: Annotated[tuple[str, ...], doc("names of the secrets the device can read")] = ()
+    voucher: Annotated[str, doc("the join token the device enrolled with")] = ""
+    member: Annotated[str, doc("digest of the device's enrolment record")] = ""
+    node_version: Annotated[
+        Counter, doc("version of the device's signed labels and approval, 0 for none")
+    ] = 0
+    held: Annotated[dict[str, Counter], doc("document name → version stored on the device")] = {}
+    alarm: Annotated[str, doc("a problem with the device's identity, such as a cloned key")] = ""
+    reason: Annotated[str, doc("why the device is in this state")] = ""
+    joined_at: Annotated[
+        Timestamp, doc("when the device joined, by its oldest certificate on record")
+    ] = 0.0
+    schema: Annotated[Counter, doc("the schema version the device supports, 0 if unknown")] = 0
+    version: Annotated[str, doc("the device's edge-node version, empty if not reported")] = ""
     # Not in `facts`, where the first release's `edgectl` rejects unknown fields.
-    device_marks: Annotated[str, doc("short hashes of its other names in /dev")] = ""
-    unlimited: Annotated[tuple[str, ...], doc("resources that its kernel cannot limit")] = ()
-    trouble: Annotated[str, doc("why it cannot run containers; empty if it can")] = ""
-    firewall: Annotated[str, doc("the firewall that blocks its containers, if any")] = ""
+    device_marks: Annotated[str, doc("short hashes of the /dev names not listed in full")] = ""
+    unlimited: Annotated[
+        tuple[str, ...], doc("resources that the device's kernel cannot limit")
+    ] = ()
+    trouble: Annotated[str, doc("why the device cannot run containers; empty if it can")] = ""
+    firewall: Annotated[str, doc("the firewall that blocks the device's containers, if any")] = ""
     volumes: Annotated[
         tuple[VolumeStatusRow, ...] | None,
-        doc("the volumes it has, null if it does not report them"),
+        doc("the device's volumes, null if it does not report them"),
     ] = None
     former_slots: Annotated[
-        tuple[str, ...] | None, doc("replicas that last ran there and are now unassigned")
+        tuple[str, ...] | None, doc("replicas that last ran on the device and are now unassigned")
     ] = None
     features: Annotated[
-        tuple[str, ...], doc("what its edge-node supports beyond its schema version")
+        tuple[str, ...], doc("optional features that the device's edge-node supports")
     ] = ()
 
 
@@ -94,7 +103,7 @@ class Nodes(Struct, frozen=True, kw_only=True):
     """A page of devices, by name."""
 
     nodes: tuple[NodeRow, ...] = ()
-    next: Annotated[str, doc("`after` of the next page, or empty")] = ""
+    next: Annotated[str, doc("cursor to pass as `after` for the next page, or empty")] = ""
 
 
 class NeighbourRow(Struct, frozen=True, kw_only=True):
@@ -104,7 +113,9 @@ class NeighbourRow(Struct, frozen=True, kw_only=True):
     peer: Annotated[str, doc("the observed device")]
     site: str
     state: Annotated[str, doc("unknown, alive, suspect, dead or leaving")]
-    path: Annotated[str, doc("`peer` or `broker` if it is reachable only indirectly")] = ""
+    path: Annotated[
+        str, doc("`peer` or `broker` if the neighbour is reachable only indirectly")
+    ] = ""
     has_hub: Annotated[bool, doc("whether `peer` reports a hub connection")] = False
     reason: str = ""
     at: Timestamp = 0.0
@@ -123,13 +134,18 @@ class JobRow(Struct, frozen=True, kw_only=True, gc=False):
     run: str = ""
     outcome: Annotated[str, doc("`done`, `failed` or `interrupted`")] = ""
     ended_at: Timestamp = 0.0
-    took: Annotated[float, doc("seconds of its last attempt")] = 0.0
+    took: Annotated[float, doc("duration of the last attempt in seconds")] = 0.0
     done_at: Timestamp = 0.0
-    turn: Annotated[str, doc("a step's state in the newest run: `waiting`, `passed over`")] = ""
+    turn: Annotated[
+        str, doc("a workflow step's state in the newest run: `waiting`, `passed over`")
+    ] = ""
 
 
 class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
-    """A replica; `edgectl ps -o json` has the first ten fields, and more of a job."""
+    """A replica's status as the hub's API returns it.
+
+    `edgectl ps -o json` prints the first ten fields, and for a job also its run status.
+    """
 
     deployment: str
     workload: str
@@ -148,9 +164,11 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     address: str = ""
     since: Timestamp = 0.0
     slot: str = ""
-    term: Annotated[Counter, doc("increases with each new owner")] = 0
+    term: Annotated[Counter, doc("increases each time the replica changes device")] = 0
     restarts: Counter = 0
-    reason: Annotated[str, doc("why it is in that state, and why it does not fail over")] = ""
+    reason: Annotated[
+        str, doc("why the replica is in that state, and why it does not fail over")
+    ] = ""
     device: Annotated[str, doc("id of the device")] = ""
     wanted: Annotated[Counter, doc("assigned revision, 0: none")] = 0
     scale: Annotated[str, doc("with autoscaling: the replica count and load")] = ""
@@ -159,7 +177,7 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Replicas(Struct, frozen=True, kw_only=True):
-    """Replicas as assigned and reported, by slot."""
+    """The assignment and reported status of replicas, sorted by replica ID."""
 
     replicas: tuple[ReplicaRow, ...] = ()
 
@@ -170,11 +188,11 @@ class VoucherRow(Struct, frozen=True, kw_only=True):
     id: str
     site: str
     labels: dict[str, str] = {}
-    uses: Annotated[Counter, doc("how many devices may join with it")]
-    used: Annotated[Counter, doc("how many have joined")]
+    uses: Annotated[Counter, doc("how many devices may join with the token")]
+    used: Annotated[Counter, doc("how many devices have joined")]
     opens_at: Timestamp
     closes_at: Timestamp
-    approve: Annotated[bool, doc("whether its devices wait for an approval")] = False
+    approve: Annotated[bool, doc("whether joining devices need an operator's approval")] = False
     revoked: bool = False
 
 

@@ -24,7 +24,7 @@ class Telemetry(Struct, frozen=True, kw_only=True):
     """
 
     node: str
-    at: Annotated[Timestamp, doc("time of its last metrics, 0 for never")]
+    at: Annotated[Timestamp, doc("time of the device's last metrics, 0 for never")]
     latest: dict[str, float] = {}
     series: Annotated[
         dict[str, tuple[Point, ...]], doc("key → the last day's points, oldest first, with gaps")
@@ -37,13 +37,15 @@ class FiguresRow(Struct, frozen=True, kw_only=True):
     node: str
     site: str
     state: Annotated[str, Meta(extra_json_schema={"enum": NODE_STATES})]
-    at: Annotated[Timestamp, doc("time of its last metrics, 0 for never")]
+    at: Annotated[Timestamp, doc("time of the device's last metrics, 0 for never")]
     latest: dict[str, float] = {}
-    speeds: Annotated[dict[str, float], doc("per-second rates of its network counters")] = {}
+    speeds: Annotated[
+        dict[str, float], doc("per-second rates of the device's network counters")
+    ] = {}
 
 
 class Figures(Struct, frozen=True, kw_only=True):
     """A page of devices with their latest metrics, sorted by name."""
 
     nodes: tuple[FiguresRow, ...] = ()
-    next: Annotated[str, doc("`after` of the next page, or empty")] = ""
+    next: Annotated[str, doc("cursor to pass as `after` for the next page, or empty")] = ""

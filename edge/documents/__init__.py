@@ -1,4 +1,4 @@
-"""Signed documents: their types, payload types, streams and encoding.
+"""Signed documents: their types, payload types, revision histories and encoding.
 
 A stream is the sequence of versions of one document, such as ``deployment/web``.
 

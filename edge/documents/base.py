@@ -31,12 +31,12 @@ class Document(model.Value, frozen=True):
 
     @property
     def stream(self) -> str:
-        """Return the name of this document's version sequence, or "" for none."""
+        """Return the name shared by all versions of this document, or "" if unversioned."""
         return ""
 
     @property
     def counter(self) -> tuple[int, ...]:
-        """Return the document's position in its stream; larger is newer.
+        """Return the document's position in its revision history; larger is newer.
 
         It defaults to ``version``; documents signed by machines override it.
         """

@@ -39,7 +39,7 @@ SHAPES: Mapping[str, type[Document]] = MappingProxyType(
 
 
 def identity(part: model.Value) -> str:
-    """Return the ``sha256:<hex>`` digest of a part's canonical encoding."""
+    """Return the ``sha256:<hex>`` digest of a struct's canonical JSON encoding."""
     encoded = msgspec.json.encode(part, order="deterministic")
     return f"sha256:{hashlib.sha256(encoded).hexdigest()}"
 

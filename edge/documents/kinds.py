@@ -19,7 +19,7 @@ RESERVED = ("config", "claim", "grant")
 
 
 class StoredKind(Struct, frozen=True, kw_only=True):
-    """The storage rules for documents whose streams share a prefix."""
+    """The storage rules for one kind of signed document, such as ``deployment``."""
 
     types: tuple[type[Document], ...]
     versions: int = 1
@@ -68,16 +68,16 @@ _RANKS = {prefix: rank for rank, prefix in enumerate(STORED_KINDS)}
 
 
 def verification_rank(stream: str) -> int:
-    """Return the position of a stream's kind in the verification order."""
+    """Return the position of a document's kind in the order of verification."""
     return _RANKS[stream.partition("/")[0]]
 
 
 def in_verification_order(streams: Iterable[str]) -> list[str]:
-    """Sort streams so that each follows the streams needed to verify it."""
+    """Sort document names so that each follows the documents needed to verify it."""
     return sorted(streams, key=lambda each: (verification_rank(each), each))
 
 
 def versions_to_keep(stream: str) -> int:
-    """Return how many versions of a stream the hub keeps, or `KEEP_ALL`."""
+    """Return how many versions of the named document the hub keeps, or `KEEP_ALL`."""
     kind = STORED_KINDS.get(stream.partition("/")[0])
     return kind.versions if kind else 1

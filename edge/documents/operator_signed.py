@@ -34,7 +34,7 @@ class Deployment(Document, frozen=True, tag="deployment"):
 
     @property
     def stream(self) -> str:
-        """Return the deployment's own stream, shared with its tombstone."""
+        """Return the name of the deployment's revision history, which includes deletions."""
         return f"deployment/{self.name}"
 
 
@@ -49,7 +49,7 @@ class Tombstone(Document, frozen=True, tag="tombstone"):
 
     @property
     def stream(self) -> str:
-        """Return the stream of the deleted deployment."""
+        """Return the name of the deleted deployment's revision history."""
         return f"deployment/{self.name}"
 
 
@@ -76,12 +76,12 @@ class Control(Document, frozen=True, tag="control"):
 
     @property
     def stream(self) -> str:
-        """Return the stream of rollout commands for this deployment."""
+        """Return the name of the history of this deployment's rollout commands."""
         return f"control/{self.name}"
 
 
 class Voucher(Document, frozen=True, tag="voucher"):
-    """An enrolment voucher: lets a join key add some devices within a time window."""
+    """A join token: lets its holder enrol a limited number of devices within a time window."""
 
     id: Id
     key: KeyText
@@ -100,12 +100,12 @@ class Voucher(Document, frozen=True, tag="voucher"):
 
     @property
     def stream(self) -> str:
-        """Return the voucher's own stream: one id, one content."""
+        """Return the name under which this join token is stored; its content never changes."""
         return f"voucher/{self.id}"
 
     @property
     def counter(self) -> tuple[int, ...]:
-        """Return 1: a voucher never changes."""
+        """Return version 1, because a join token is never updated."""
         return (1,)
 
 
@@ -126,12 +126,12 @@ class Node(Document, frozen=True, tag="node"):
 
     @property
     def stream(self) -> str:
-        """Return the device's own stream."""
+        """Return the name of the revision history of this device's labels and approval."""
         return f"node/{self.device}"
 
 
 class Voters(Document, frozen=True, tag="voters"):
-    """The devices of a site that vote on the leases of ``strict`` replicas.
+    """A site's quorum members, which grant the leases of at-most-once (``strict``) replicas.
 
     A majority must agree. Each version adds or removes at most one voter, so that the
     majorities of consecutive versions overlap.
@@ -145,7 +145,7 @@ class Voters(Document, frozen=True, tag="voters"):
 
     @property
     def stream(self) -> str:
-        """Return the stream of the site."""
+        """Return the name of the revision history of this site's quorum member list."""
         return f"voters/{self.site}"
 
 
@@ -161,7 +161,7 @@ class Maintenance(Document, frozen=True, tag="maintenance"):
 
     @property
     def stream(self) -> str:
-        """Return the stream of the site."""
+        """Return the name of the revision history of this site's maintenance window."""
         return f"maintenance/{self.site}"
 
 
@@ -177,7 +177,7 @@ class SiteSettings(Document, frozen=True, tag="site"):
 
     @property
     def stream(self) -> str:
-        """Return the stream of the site."""
+        """Return the name of the revision history of this site's settings."""
         return f"site/{self.site}"
 
 
@@ -196,12 +196,12 @@ class Secret(Document, frozen=True, tag="secret"):
 
     @property
     def stream(self) -> str:
-        """Return one stream for each secret and recipient."""
+        """Return the name of this secret's revision history; each recipient has its own."""
         return f"secret/{self.name}/{self.recipient}"
 
 
 class SecretValue(Document, frozen=True, tag="secret-value"):
-    """The plaintext of a `Secret`; also signed, so that re-wrapping is detected."""
+    """The decrypted content of a `Secret`; signed, so it cannot be reused for another one."""
 
     name: SecretName
     version: Counter
@@ -211,7 +211,7 @@ class SecretValue(Document, frozen=True, tag="secret-value"):
 
 
 class Revocation(Document, frozen=True, tag="revocation"):
-    """The list of revoked devices and vouchers; each version includes the last."""
+    """The list of revoked devices and join tokens; new versions only add entries."""
 
     version: Counter
     issued_at: Seconds
@@ -220,7 +220,7 @@ class Revocation(Document, frozen=True, tag="revocation"):
 
     @property
     def stream(self) -> str:
-        """Return the one revocation stream."""
+        """Return the name of the revocation list's revision history."""
         return "revocation"
 
 
@@ -238,7 +238,7 @@ class Integration(Document, frozen=True, tag="integration"):
 
     @property
     def stream(self) -> str:
-        """Return the integration's own stream."""
+        """Return the name of this integration's revision history."""
         return f"integration/{self.name}"
 
 
@@ -251,7 +251,7 @@ class Session(Document, frozen=True, tag="session"):
 
 
 class Command(Document, frozen=True, tag="command"):
-    """An operator's signed remote call to one device; encrypted, and never stored.
+    """An operator's signed remote call (exec, logs…) to one device; encrypted, and never stored.
 
     It includes the key that the device generated for this call, so it is valid only
     once and only for minutes (`edge.remote`).

@@ -1,4 +1,4 @@
-"""The trust document, in which the root key authorises operators and hubs."""
+"""The fleet's list of authorised operator and hub keys, signed by its root key."""
 
 from typing import Annotated
 
@@ -29,7 +29,7 @@ class Scope(model.Value, frozen=True):
 
 
 class Operator(model.Value, frozen=True):
-    """A person authorised to deploy: signing key, sealing key, scope and expiry."""
+    """A person authorised to deploy: signing key, encryption key, permissions and expiry."""
 
     name: Short
     key: KeyText
@@ -47,7 +47,7 @@ class HubSite(model.Value, frozen=True):
 
 
 class Trust(Document, frozen=True, tag="trust"):
-    """The fleet's authorised keys; version N+1 is also signed by N's root keys."""
+    """The fleet's authorised keys; the previous version's root keys must sign each update."""
 
     version: Counter
     issued_at: Seconds
@@ -64,5 +64,5 @@ class Trust(Document, frozen=True, tag="trust"):
 
     @property
     def stream(self) -> str:
-        """Return the one trust stream."""
+        """Return the name of the revision history of the fleet's list of authorised keys."""
         return "trust"

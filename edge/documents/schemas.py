@@ -43,12 +43,12 @@ class SchemaFeature(Struct, frozen=True, cache_hash=True):
 
     @property
     def name(self) -> str:
-        """Return the field name for messages, with its value if only that is new."""
+        """Return the feature's name for messages: its field, plus the value if that is new."""
         value = self.values[0] if len(self.values) == 1 else None
         return f'{self.field} = "{value}"' if value else self.called or self.field
 
     def is_used(self, part: object) -> bool:
-        """Return whether a document part uses this feature."""
+        """Return whether a struct in a document uses this schema feature."""
         if not isinstance(part, self.shape):
             return False
         value = getattr(part, self.field)
@@ -106,13 +106,13 @@ def supported_schemas() -> range:
 
 
 def required_schema(part: msgspec.Struct) -> tuple[int, str]:
-    """Return the schema version that a part needs, and the field that needs it."""
+    """Return the lowest schema version that can encode a struct, and the field needing it."""
     used = _used((part,), _searches(tuple(FEATURE_SCHEMAS)))
     return max(((FEATURE_SCHEMAS[each], each.name) for each in used), default=(FIRST_SCHEMA, ""))
 
 
 def max_plan_members(numbers: Iterable[int]) -> int:
-    """Return how many devices a site plan may list, given their schema versions."""
+    """Return how many devices a site's failover plan may list, given their schema versions."""
     are_new = all(number >= FEATURE_SCHEMAS[LARGE_SITES] for number in numbers)
     return PLAN_MEMBERS_MAX if are_new else PLAN_MEMBERS_MAX_V1
 
@@ -132,7 +132,7 @@ def encode_capabilities(
 
 
 def reported_features(entries: Iterable[str]) -> tuple[str, ...]:
-    """Return the features in `Report.schemas` that have no schema version."""
+    """Return the optional feature names that a device lists in `Report.schemas`."""
     return tuple(e.removeprefix(FEATURE_PREFIX) for e in entries if e.startswith(FEATURE_PREFIX))
 
 
@@ -158,7 +158,7 @@ def _parse_release(entries: tuple[str, ...]) -> str:
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True):
-    """The schema versions that a hub announces, so that devices report in them."""
+    """A hub's announcement of the schema versions that devices may use in status reports."""
 
     schema: int
     """The version that the hub and all devices support."""
@@ -182,7 +182,9 @@ def decode_notice(payload: bytes) -> Notice:
 
 
 def downgrade_report(report: Report, supported: Notice) -> Report:
-    """Downgrade a report for all readers, or only for the hub if that drops replicas.
+    """Convert a status report to an older schema version that its readers support.
+
+    If the version for all readers would drop replicas, the hub's version is used.
 
     The hub would assume that a replica missing from the report is not running.
     """

@@ -31,7 +31,7 @@ class DeviceKeys(model.Value, frozen=True):
 
 
 class Member(Document, frozen=True, tag="member"):
-    """A device's identity; signed by the join key and by the device itself."""
+    """A device's enrolment record, signed by the join token's key and by the device."""
 
     device: Id
     name: Name
@@ -41,12 +41,12 @@ class Member(Document, frozen=True, tag="member"):
 
     @property
     def stream(self) -> str:
-        """Return the device's own stream."""
+        """Return the name of the revision history of this device's enrolment record."""
         return f"member/{self.device}"
 
 
 class Report(Document, frozen=True, tag="report"):
-    """A device's status report: its replicas, stored documents and facts."""
+    """A device's status report: its replicas, stored document versions and hardware."""
 
     node: Name
     device: Id
@@ -74,12 +74,12 @@ class Report(Document, frozen=True, tag="report"):
 
     @property
     def stream(self) -> str:
-        """Return the stream of the device it comes from."""
+        """Return the name shared by all status reports of this device."""
         return f"report/{self.device}"
 
     @property
     def counter(self) -> tuple[int, ...]:
-        """Return (boot, seq)."""
+        """Return (boot count, sequence number), which orders a device's status reports."""
         return (self.boot, self.seq)
 
 
@@ -99,12 +99,12 @@ class CertificateRequest(Document, frozen=True, tag="certificate-request"):
 
     @property
     def stream(self) -> str:
-        """Return the stream of the subject."""
+        """Return the name shared by all certificate requests for this subject."""
         return f"certificate/{self.subject}"
 
     @property
     def counter(self) -> tuple[int, ...]:
-        """Return the serial."""
+        """Return the serial number, which orders a subject's certificate requests."""
         return (self.serial,)
 
 
@@ -120,20 +120,23 @@ class Assignment(Document, frozen=True, tag="assignment"):
 
     @property
     def stream(self) -> str:
-        """Return the stream of the node it is for."""
+        """Return the name shared by all replica assignments for this node."""
         return f"assignment/{self.device}"
 
     @property
     def counter(self) -> tuple[int, ...]:
-        """Return (generation, term, seq): root's generation outranks any hub."""
+        """Return the assignment's version: (hub generation, leader term, sequence number).
+
+        The generation comes first, because the fleet's root key sets it and no hub can.
+        """
         return (self.generation, self.term, self.seq)
 
 
 class SiteMember(model.Value, frozen=True):
-    """A device in a site plan, with the data that decides if it can take over work.
+    """A device in a site's failover plan, with the data that decides if it can take over.
 
-    Its identity and keys come from its member document. Its labels and scheduling state
-    come from its node document or its voucher.
+    Its identity and keys come from its enrolment record. Its labels and scheduling state come from
+    its operator approval or its join token.
     """
 
     name: Name
@@ -154,7 +157,7 @@ class SiteMember(model.Value, frozen=True):
 
 
 class PlanSlot(model.Value, frozen=True):
-    """A replica slot that can fail over, with its last known owner and term."""
+    """A replica that can fail over, with its last known device and takeover counter."""
 
     slot: Annotated[SlotName, Since(8, text="~")]
     node: Name
@@ -199,12 +202,12 @@ class Plan(Document, frozen=True, tag="plan"):
 
     @property
     def stream(self) -> str:
-        """Return the stream of the site."""
+        """Return the name of the revision history of this site's failover plan."""
         return f"plan/{self.site}"
 
     @property
     def counter(self) -> tuple[int, ...]:
-        """Return (generation, term, seq)."""
+        """Return the failover plan's version: (hub generation, leader term, sequence number)."""
         return (self.generation, self.term, self.seq)
 
 
@@ -219,10 +222,10 @@ class Beacon(Document, frozen=True, tag="beacon"):
 
     @property
     def stream(self) -> str:
-        """Return the one beacon stream."""
+        """Return the name shared by all heartbeats of the hub."""
         return "beacon"
 
     @property
     def counter(self) -> tuple[int, ...]:
-        """Return (generation, term, seq)."""
+        """Return the heartbeat's version: (hub generation, leader term, sequence number)."""
         return (self.generation, self.term, self.seq)

@@ -20,7 +20,7 @@ Short = Annotated[str, Meta(max_length=SUBJECT_MAX)]
 
 
 class DeviceEventFields(TypedDict, total=False):
-    """The fields that a device can set; `edge.api.hub.Event` documents each."""
+    """The event fields that a device can set; `edge.api.hub.Event` documents each."""
 
     peer: str
     version: int
@@ -67,7 +67,7 @@ class EventDetails(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 class DeviceEvent(EventDetails, frozen=True, kw_only=True, omit_defaults=True):
     """An event as a device sends it; the broker authenticates the sender."""
 
-    at: Annotated[Seconds, Meta(description="by the clock of the device")]
+    at: Annotated[Seconds, Meta(description="event time by the device's clock")]
     kind: Annotated[str, Meta(max_length=KIND_MAX)]
     subject: Short
     text: Annotated[str, Meta(max_length=EVENT_BYTES_MAX)]
@@ -75,7 +75,7 @@ class DeviceEvent(EventDetails, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def fields_from_subject(subject: str) -> EventFields:
-    """Derive the slot and deployment fields from an event's subject."""
+    """Derive the replica ID and deployment name from an event's subject."""
     if SLOT.fullmatch(subject):
         return EventFields(slot=subject, deployment=deployment_of(subject))
     stream, _, rest = subject.partition("/")

@@ -19,7 +19,7 @@ class EventFilter(Struct, frozen=True, kw_only=True):
     """The earliest time of occurrence, in seconds since the epoch."""
 
     def matches(self, event: Event) -> bool:
-        """Return whether an event matches; older hubs do not filter."""
+        """Return whether an event matches; applied by clients, since older hubs do not filter."""
         return (
             self.site in {"", event.site}
             and self.node in {"", event.node, event.peer}

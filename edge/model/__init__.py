@@ -361,7 +361,7 @@ class Workload(Value, frozen=True):
 
 
 class ReplicaPlace(Value, frozen=True):
-    """A replica as assigned by the hub: its slot, revision and ownership term."""
+    """A replica as assigned by the hub: its ID, revision and takeover counter."""
 
     slot: Annotated[SlotName, Since(8, text="~")]
     deployment: Name
@@ -461,7 +461,7 @@ class Facts(Value, frozen=True):
 
 
 class Held(Value, frozen=True):
-    """The newest document version that a device has stored for one stream."""
+    """The newest version of one signed document that a device has stored."""
 
     stream: Short
     version: Counter
@@ -469,7 +469,7 @@ class Held(Value, frozen=True):
 
 
 class SealedText(Value, frozen=True):
-    """Encrypted text, with its key sealed to each authorised reader."""
+    """Encrypted text, with a copy of its key encrypted for each authorised reader."""
 
     box: Annotated[str, Meta(max_length=8192)]
     """Nonce and box (XSalsa20-Poly1305), base64url."""
@@ -478,7 +478,7 @@ class SealedText(Value, frozen=True):
 
 
 class Failure(Value, frozen=True):
-    """A revision that failed its bake time on a device; advisory only."""
+    """A new revision that did not stay healthy on a device; for information only."""
 
     slot: Annotated[SlotName, Since(8, text="~")]
     deployment: Name

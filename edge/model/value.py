@@ -11,7 +11,7 @@ class Value(
     omit_defaults=True,
     gc=False,
 ):
-    """Base class of document parts: frozen, strict and canonically encoded."""
+    """Base class of the structs in signed documents: immutable, with no unknown fields."""
 
 
 class Since(msgspec.Struct, frozen=True, gc=False):

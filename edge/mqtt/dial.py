@@ -68,7 +68,7 @@ class LimitedSocket:
         return content
 
     def send(self, content: bytes | bytearray, /) -> int:
-        """Send as much as fits; raises the same errors as a socket."""
+        """Send as many bytes as the socket accepts; raises the same errors as a socket."""
         sent = self._inner.send(content)
         self.bytes_moved += sent
         return sent

@@ -9,7 +9,7 @@ from enum import Enum
 from msgspec import Struct
 
 MQTT5_REQUIRED_MESSAGE = (
-    "it speaks MQTT 3.1.1 only, and Tutti needs MQTT 5: "
+    "the broker speaks MQTT 3.1.1 only, and Tutti needs MQTT 5: "
     "use Mosquitto 2, ejabberd, EMQX, VerneMQ or HiveMQ"
 )
 
@@ -21,7 +21,7 @@ class Connected(Struct, frozen=True, kw_only=True):
 
 
 class Disconnected(Struct, frozen=True, kw_only=True):
-    """The connection ended, or an attempt failed for a new reason."""
+    """The MQTT connection ended, or a connection attempt failed with a different error."""
 
     reason: str
     is_refusal: bool = False

@@ -17,13 +17,16 @@ class Question(Struct, frozen=True, omit_defaults=True):
     """A hub's request to a device for documents that the hub has lost."""
 
     streams: Annotated[
-        tuple[str, ...], Meta(description="streams a restored hub lost, at most 256")
+        tuple[str, ...],
+        Meta(description="names of the documents that a restored hub lost, at most 256"),
     ]
     behind: Annotated[
         int, Meta(description="for a restored device: the boot count that it must exceed")
     ] = 0
-    schema: Annotated[int, Meta(description="as in fleet/reads, which a broker may have lost")] = 0
-    hub: Annotated[int, Meta(description="as in fleet/reads")] = 0
+    schema: Annotated[
+        int, Meta(description="schema version for reports; repeats topic fleet/reads")
+    ] = 0
+    hub: Annotated[int, Meta(description="the hub's schema version; repeats topic fleet/reads")] = 0
 
 
 class Versions(Struct, frozen=True):

@@ -1,7 +1,7 @@
 """The scheduler: assigns replicas to devices, and explains any that do not fit.
 
-The hub uses it to decide, edgectl to plan, and nodes to check their assignments. It
-guarantees that every replica slot is either placed or explained, never both; that a
+The hub uses it to decide, edgectl to preview, and nodes to check their assignments. It
+guarantees that every replica is either placed or explained, never both; that a
 running replica stays where it is while allowed; and that the result does not depend on
 the order of the input.
 """

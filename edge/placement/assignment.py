@@ -1,4 +1,4 @@
-"""The scheduling algorithm: each replica slot gets a device, or a reason per device.
+"""The scheduling algorithm: assigns each replica to a device, or explains why none fits.
 
 1. Deployments outside the request keep their resources.
 2. Placed replicas stay while the filters allow it. Unchanged ones go first, so a new
@@ -7,7 +7,7 @@
    are spread out. A replica goes where its data is (`edge.placement.locality`). With
    ``failover = "none"`` it goes nowhere else, and a drain does not move it.
 4. Jobs that share a volume with a service are placed last, next to that service.
-5. Unplaced slots are explained against the resulting state of the fleet.
+5. Unschedulable replicas are explained against the resulting state of the fleet.
 
 Rerunning it on its own result changes nothing, and neither does adding a device.
 """
@@ -40,7 +40,7 @@ from edge.text_utils import join_some
 
 
 class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
-    """An unschedulable replica slot, with the reason for each candidate device."""
+    """An unschedulable replica, with the reason why each candidate device was rejected."""
 
     slot: Slot
     reasons: Mapping[NodeName, str]
@@ -49,7 +49,7 @@ class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Unmatched(msgspec.Struct, frozen=True, kw_only=True):
-    """An `every` workload that matches no device or site, and so has no slots."""
+    """A per-device or per-site workload that matches none, and so has no replicas."""
 
     deployment: str
     workload: str
@@ -57,7 +57,7 @@ class Unmatched(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Placement(msgspec.Struct, frozen=True, kw_only=True):
-    """The scheduler's result: a device for each replica slot, or reasons."""
+    """The scheduler's result: a device for each replica, or why it is unschedulable."""
 
     places: Mapping[Slot, NodeName]
     unplaced: tuple[Unplaced, ...] = ()
@@ -70,9 +70,9 @@ NodesByName = Mapping[NodeName, NodeView]
 
 
 class _Group(msgspec.Struct, frozen=True, kw_only=True):
-    """The slots of one workload, each with its candidate devices.
+    """The replicas of one workload, each with its candidate devices.
 
-    They also represent the slots of all workloads that are co-located with it.
+    They also stand for the replicas of all workloads that are co-located with it.
     """
 
     ask: Ask
@@ -82,14 +82,14 @@ class _Group(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_follower(self) -> bool:
-        """Return whether it is a job that has to run beside a service."""
+        """Return whether the workload is a job that must run on a service's device."""
         job = self.ask.workload
         services = volumes.followed_services(self.sharers, job)
         return bool(services) and not slot_kinds.is_per_device(job)
 
     @property
     def order(self) -> int:
-        """Return the placement priority: slots with the fewest candidates go first."""
+        """Return the scheduling priority: replicas with the fewest candidates go first."""
         return "@~.".index(slot_kinds.slot_separator(self.ask.workload))
 
 
@@ -121,13 +121,13 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
             self.places[sibling] = name
 
     def settle(self, ask: Ask, places: Mapping[Slot, NodeName]) -> None:
-        """Record placements that were already added to the loads."""
+        """Record replica placements whose resources are already reserved."""
         self.places.update(places)
         for slot, name in places.items() if ask.beside else ():
             self.places.update((each, name) for each, _ in colocation.colocated_slots(ask, slot))
 
     def previous_node(self, slot: Slot, ask: Ask) -> NodeName | None:
-        """Return the device that has this slot, or most of its co-located slots."""
+        """Return the device that has this replica, or most of its co-located replicas."""
         if not ask.beside:
             held = self.current.get(slot)
             return held.node if held else None
@@ -142,10 +142,10 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
 def assign(
     requests: Iterable[Request], nodes: Iterable[NodeView], current: Mapping[Slot, Held]
 ) -> Placement:
-    """Schedule the replica slots of ``requests`` on ``nodes``.
+    """Schedule the replicas of ``requests`` on ``nodes``.
 
     ``current`` is the present placement. Deployments in it that are not in ``requests``
-    keep their resources and are not part of the result. A slot that is no longer
+    keep their resources and are not part of the result. A replica that is no longer
     requested (fewer replicas, a removed label) reserves nothing.
     """
     by_name = {node.name: node for node in sorted(nodes, key=lambda node: node.name)}
@@ -271,7 +271,7 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
             fleet.settle(ask, spread_replicas(tied.ask, [slot], beside[slot], fleet.loads, here))
             if slot not in fleet.places:
                 reasons = {
-                    name: f"it shares a volume with {names} there, but {why}"
+                    name: f"the job shares a volume with {names} on this device, but {why}"
                     for name, why in _reasons(fleet, tied.ask, beside[slot]).items()
                 }
                 fleet.blocked[slot] = Unplaced(slot=slot, reasons=reasons)
@@ -304,7 +304,7 @@ def _is_moved(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> bool:
 
 
 def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
-    """Return whether a drain would part a ``failover = "none"`` slot from its data."""
+    """Return whether a drain would part a ``failover = "none"`` replica from its data."""
     if ask.workload.failover != "none" or slot_kinds.is_per_device(ask.workload):
         return False
     name = fleet.previous_node(slot, ask)
@@ -339,7 +339,7 @@ def _with_previous(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> Ask:
 
 
 def _fill(fleet: _Fleet, group: _Group) -> None:
-    """Place the slots of a workload that have no device yet."""
+    """Schedule the replicas of a workload that have no device yet."""
     ask, new = group.ask, [slot for slot in group.slots if slot not in fleet.places]
     if not new:
         return
@@ -364,7 +364,7 @@ def _fill_among(
     nodes: NodesByName,
     shared: Collection[NodeName],
 ) -> None:
-    """Place slots with the same candidate devices: by their data, else spread out."""
+    """Place replicas with the same candidate devices: by their data, else spread out."""
     ask, new = group.ask, [slot for slot in slots if slot not in fleet.places]
     occupied = {fleet.places[slot] for slot in slots if slot in fleet.places}
     located = fleet.data.locate(ask, new, nodes, occupied=occupied, shared=shared)
@@ -392,7 +392,7 @@ def _place_at_data(fleet: _Fleet, ask: Ask, slot: Slot, location: locality.DataL
         is_away = not ask.stays and filters.unavailable_reason(ask, fleet.nodes[name])
         fleet.blocked[slot] = Unplaced(
             slot=slot,
-            reasons={name: why if is_away else f"its data is there, but {why}"},
+            reasons={name: why if is_away else f"the replica's data is on this device, but {why}"},
             waits_for=name if is_away else None,
         )
 
@@ -408,7 +408,7 @@ def _fit_for_jobs(group: _Group, nodes: NodesByName) -> NodesByName:
 
 
 def _unplaced(fleet: _Fleet, group: _Group) -> Iterator[Unplaced]:
-    """Yield the unschedulable slots; a workload's numbered slots share reasons."""
+    """Yield the unschedulable replicas; a workload's numbered replicas share reasons."""
     missing = [slot for slot in group.slots if slot not in fleet.places]
     if not missing:
         return
@@ -439,9 +439,9 @@ def _unmatched(groups: list[_Group], nodes: Mapping[NodeName, NodeView]) -> Iter
 
 
 def held(requests: Iterable[Request], places: Mapping[Slot, NodeName]) -> dict[Slot, Held]:
-    """Convert ``places`` into the ``current`` argument for the next `assign`.
+    """Convert a replica → device mapping into the ``current`` argument of `assign`.
 
-    Slots whose workload is not in ``requests`` are left out.
+    Replicas whose workload is not in ``requests`` are left out.
     """
     workloads = {
         f"{request.name}/{workload.name}": workload

@@ -1,7 +1,7 @@
 """Co-location (affinity): workloads that are placed, moved and failed over as one.
 
 All their replicas are on one device. For per-device and per-site workloads, the
-co-located slots have the same suffix: ``@n1``, ``~shop-7``.
+co-located replica IDs have the same suffix: ``@n1``, ``~shop-7``.
 """
 
 from collections.abc import Iterable, Iterator
@@ -22,15 +22,15 @@ class Request(Protocol):
 
     @property
     def workloads(self) -> tuple[Workload, ...]:
-        """Return its workloads."""
+        """Return the deployment's workloads."""
 
     @property
     def together(self) -> bool:
-        """Return whether its workloads must share a device."""
+        """Return whether all of the deployment's workloads must run on the same device."""
 
 
 def colocated_workloads(request: Request, workload: Workload) -> tuple[Workload, ...]:
-    """Return the workloads that share a device with one, itself included, by name."""
+    """Return ``workload`` and the workloads that must share its device, sorted by name."""
     if not request.together:
         return (workload,)
     members = (each for each in request.workloads if each.every or each.replicas)
@@ -65,26 +65,26 @@ def _numbers(workload: Workload) -> Iterable[int]:
 
 
 def colocated_slots(request: Ask, slot: Slot) -> Iterator[tuple[Slot, Ask]]:
-    """Yield a slot and its co-located slots, each with its scheduling request."""
+    """Yield the IDs and scheduling requests of a replica and those co-located with it."""
     yield slot, request
     for member in request.beside:
         yield sibling_slot(slot, member), member
 
 
 def sibling_slot(slot: Slot, other: Ask) -> Slot:
-    """Return the slot of ``other`` that must share a device with ``slot``."""
+    """Return the ID of the replica of ``other`` that must share a device with ``slot``."""
     _, separator, suffix = parts_of(slot)
     name = f"{other.workload.name}{separator}{other.copy or suffix}"
     return Slot(f"{deployment_of(slot)}/{name}")
 
 
 def replica_number(slot: str) -> int:
-    """Return a slot's replica number; 0 for a per-device or per-site slot."""
+    """Return the number in a replica ID; 0 for a per-device or per-site replica."""
     _, separator, suffix = parts_of(slot)
     return int(suffix) if separator == "." else 0
 
 
 def group_key(slot: str) -> str:
-    """Return the key that the co-located slots of a deployment have in common."""
+    """Return a key that is the same for all replicas that must share a device."""
     _, separator, suffix = parts_of(slot)
     return separator if separator == "." else f"{separator}{suffix}"

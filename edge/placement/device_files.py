@@ -4,7 +4,7 @@ The syntax is Docker's: ``/dev/ttyUSB0``, optionally with the path inside the co
 ``/dev/serial/by-id/usb-stick:/dev/ttyACM0``, and with permissions, ``:r``.
 
 A machine has hundreds of names in /dev. Its report lists the commonly requested ones
-(`LISTED_PATTERN`), and gives a three-character hash (a *mark*) for each of the others.
+(`COMMON_DEVICE_PATTERN`), and gives a three-character hash (a *mark*) for each of the others.
 About one absent name in a thousand collides with a reported hash; the machine itself
 then reports that the file is missing.
 """
@@ -63,7 +63,7 @@ def format_mapping(device: DeviceMapping) -> str:
 
 
 def hash_names(names: Iterable[str]) -> str:
-    """Return the concatenated hashes of device file names, for a report."""
+    """Return short hashes of /dev file names, concatenated for a device's status report."""
     hashes = sorted({_hash(each) for each in names})
     return "".join(hashes) if len(hashes) <= HASHES_MAX else TOO_MANY_HASHES
 

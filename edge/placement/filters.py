@@ -53,7 +53,7 @@ class Ask(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def stays(self) -> bool:
-        """Return whether the replica is already on the device."""
+        """Return whether the replica is already on the device being considered."""
         return self.was is not None
 
 

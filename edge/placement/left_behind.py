@@ -21,12 +21,12 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """Return the name that `edgectl volumes` commands take."""
+        """Return the volume's name as `edgectl volumes` commands accept it."""
         return f"{deployment_of(self.slot)}/{self.volume}@{self.node}"
 
     @property
     def summary(self) -> str:
-        """Return a sentence for alerts and `edgectl doctor`."""
+        """Return a sentence about the left-behind volume, for alerts and `edgectl doctor`."""
         return f"{self.slot} runs on {self.runs_on} without the data in {self.name}"
 
     @property
@@ -40,7 +40,10 @@ def find_left_behind(
     nodes: Iterable[NodeView],
     places: Mapping[Slot, NodeName],
 ) -> tuple[LeftBehindVolume, ...]:
-    """Return the left-behind volumes; ``places`` is where each replica is assigned."""
+    """Return the volumes that stayed on a device after their replica moved to another.
+
+    ``places`` maps each replica to its assigned device.
+    """
     stored = [(node, volume) for node in nodes for volume in node.volumes or ()]
     slots: dict[tuple[str, str], list[Slot]] = {}
     present: set[tuple[str, str, NodeName]] = set()
@@ -71,7 +74,7 @@ def find_left_behind(
 def detached_volumes(
     deployments: Mapping[str, Deployment], nodes: Iterable[NodeView]
 ) -> tuple[str, ...]:
-    """Return the image volumes that a rename or a fresh volume put out of use."""
+    """Return image (`VOLUME`) volumes left unused by a rename or a replacement volume."""
     names = []
     for node in nodes:
         for volume in node.volumes or ():

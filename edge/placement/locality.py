@@ -1,4 +1,4 @@
-"""Data locality: which device has the data of a replica that needs a device.
+"""Data locality: finds the device that has the volumes of a replica being scheduled.
 
 A volume can exist on several devices, for example after a failover. The first match
 wins:
@@ -40,20 +40,20 @@ class DataLocation(Struct, frozen=True, kw_only=True):
 
 
 def with_move(workload: Workload, slot: str, node: str, revision: int) -> Workload:
-    """Return a workload that moves one of its replicas to ``node``."""
+    """Return a copy of the workload, marked to move one of its replicas to ``node``."""
     move = {f"{MOVE_PREFIX}{revision}.{parts_of(slot)[2]}": node}
     return replace(workload, prefer={**workload.prefer, **move})
 
 
 def without_moves(workload: Workload) -> Workload:
-    """Return a workload as its manifest had it, so that no move is repeated."""
+    """Return a workload without its replica move markers, so that no move is repeated."""
     labels = workload.prefer.items()
     others = {key: value for key, value in labels if not key.startswith(MOVE_PREFIX)}
     return replace(workload, prefer=others)
 
 
 def requested_move(ask: Ask, slot: Slot) -> NodeName | None:
-    """Return where an operator moves a replica, unless that was carried out already."""
+    """Return the device that an operator asked to move a replica to, if still pending."""
     if not ask.workload.prefer and not ask.beside:
         return None
     for member_slot, member in colocation.colocated_slots(ask, slot):
@@ -74,7 +74,7 @@ class VolumeIndex:
         current: Mapping[Slot, Held],
         workloads: Mapping[str, Collection[str]],
     ) -> None:
-        """``workloads`` has the workload names of each deployment to be placed."""
+        """Index the volumes; ``workloads`` has each deployment's workload names."""
         self._nodes, self._current = nodes, current
         self._last = {s: name for name, e in nodes.items() for s in e.former_slots}
         self._used_by: dict[str, list[NodeName]] = {}
@@ -100,7 +100,7 @@ class VolumeIndex:
         occupied: Collection[NodeName],
         shared: Collection[NodeName],
     ) -> dict[Slot, DataLocation]:
-        """Return where the data of each slot is among ``nodes``, if it has any.
+        """Return which of ``nodes`` has the data of each replica that has data.
 
         ``occupied`` devices have a replica of this workload already. On ``shared``
         devices, another workload mounts one of its volumes.
@@ -131,7 +131,7 @@ class VolumeIndex:
         yield from self._history([(name, member.workload) for name, member in members])
 
     def last_location(self, slot: Slot, workload: Workload) -> NodeName | None:
-        """Return the device with a replica's newest data, wherever it is to run."""
+        """Return the device with a replica's newest data, even if it cannot run there."""
         return next((each.node for each in self._history([(slot, workload)])), None)
 
     def _history(self, members: Sequence[tuple[Slot, Workload]]) -> Iterator[DataLocation]:

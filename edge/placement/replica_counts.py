@@ -1,6 +1,6 @@
 """The current replica count of autoscaled workloads.
 
-The count is not stored: it is the number of the highest assigned slot. So it survives a
+The count is not stored: it is the number of the highest assigned replica. So it survives a
 hub restart and a new revision, and `edgectl` computes the same value.
 """
 
@@ -18,7 +18,7 @@ ReplicaCounts = Mapping[str, int]
 
 
 def count_replicas(slots: Iterable[str]) -> dict[str, int]:
-    """Return the replica count of each workload, from its highest numbered slot."""
+    """Return each workload's replica count, which is its highest replica number."""
     counts: dict[str, int] = {}
     for slot in slots:
         workload, separator, index = parts_of(slot)

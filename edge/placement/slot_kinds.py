@@ -1,4 +1,4 @@
-"""The three kinds of replica slot: numbered, per-device and per-site.
+"""The three kinds of replica ID (slot): numbered, per-device and per-site.
 
 ``web.2`` is one of N replicas in the fleet. ``reader@n1`` belongs to a device and never
 moves. ``broker~shop-7`` belongs to a site and moves among its devices.
@@ -14,7 +14,7 @@ EVERY_SITE = "site"
 
 
 def slot_separator(workload: Workload) -> str:
-    """Return the separator in a workload's slot names: ``.``, ``@`` or ``~``."""
+    """Return the separator in a workload's replica IDs: ``.``, ``@`` or ``~``."""
     if not workload.every:
         return "."
     return "~" if workload.every == EVERY_SITE else "@"
@@ -39,12 +39,12 @@ def is_per_device(workload: Workload) -> bool:
 
 
 def has_slot_kind(workload: Workload, slot: str) -> bool:
-    """Return whether a slot is of the kind that the workload has."""
+    """Return whether a replica ID is of the workload's kind: numbered, per-device or per-site."""
     return parts_of(slot)[1] == slot_separator(workload)
 
 
 def has_slot(workload: Workload, slot: str) -> bool:
-    """Return whether a slot belongs to the workload, within its replica limit."""
+    """Return whether a replica ID belongs to the workload, within its replica limit."""
     name, separator, suffix = parts_of(slot)
     if name != workload.name or separator != slot_separator(workload):
         return False
@@ -57,13 +57,13 @@ def max_replicas(workload: Workload) -> int:
 
 
 def is_autoscaled_slot(workload: Workload, slot: str) -> bool:
-    """Return whether a slot is above the minimum, and so subject to autoscaling."""
+    """Return whether a replica's number is above the minimum, so autoscaling controls it."""
     if workload.scale is None or not has_slot(workload, slot):
         return False
     return slot_separator(workload) == "." and int(parts_of(slot)[2]) > workload.replicas
 
 
 def is_allowed_at_site(slot: str, site: str) -> bool:
-    """Return whether a slot may run at a site; a per-site slot only at its own."""
+    """Return whether a replica may run at a site; a per-site replica only at its own."""
     _, separator, suffix = parts_of(slot)
     return separator != "~" or suffix == site

@@ -26,10 +26,10 @@ def spread_replicas(
     loads: Mapping[NodeName, Load],
     occupied: Iterable[NodeName],
 ) -> dict[Slot, NodeName]:
-    """Choose a device for as many slots as fit, and add them to ``loads``.
+    """Choose a device for as many replicas as fit, and reserve them in ``loads``.
 
     Co-located replicas are added to ``loads`` too, but are not part of the result.
-    ``occupied`` names the device of each replica that is already placed. If a slot does
+    ``occupied`` names the device of each replica that is already placed. If one does
     not fit, neither do those after it.
     """
     counts = Counter(occupied)

@@ -16,7 +16,7 @@ PLACEHOLDER = re.compile(r"@(@?)\{([^{}\n]*)\}")
 
 
 def referenced_labels(texts: Iterable[str]) -> tuple[str, ...]:
-    """Return the distinct labels that these texts refer to.
+    """Return the distinct label names in the ``@{label}`` placeholders of these texts.
 
     An escaped placeholder counts as `NODE_LABEL`, so that the text is still processed.
     """
@@ -40,7 +40,7 @@ def missing_label(workload: Workload, labels: Mapping[str, str]) -> str:
 
 
 def substitute_workload(workload: Workload, values: Mapping[str, str]) -> Workload:
-    """Return a workload with one device's values substituted in its env and files."""
+    """Return a workload with a device's label values substituted in its env and files."""
     if not workload.values:
         return workload
     return replace(

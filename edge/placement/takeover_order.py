@@ -1,10 +1,10 @@
-"""The order in which devices take over a replica slot when its device goes down.
+"""The order in which devices take over a replica when its device goes down.
 
 Devices decide by this order, and edgectl predicts failover with it. It must never
 change: devices of different releases have to agree on it without an election.
 
 Devices with fewer replicas of the same workload come first. Ties are broken by
-rendezvous hashing of (slot, device id). (Thaler, Ravishankar: "Using name-based
+rendezvous hashing of (replica ID, device id). (Thaler, Ravishankar: "Using name-based
 mappings to increase hit rates", 1998.)
 """
 
@@ -21,7 +21,7 @@ def sort_candidates(
     owners: Mapping[Slot, str],
     device_ids: Mapping[NodeName, str] | None = None,
 ) -> tuple[str, ...]:
-    """Return the eligible devices in the order in which they take over ``slot``.
+    """Return the eligible devices in the order in which they take over a replica.
 
     ``candidates`` and the values of ``owners`` are device ids, or else device names
     that ``device_ids`` maps to ids.
@@ -41,5 +41,5 @@ def sort_candidates(
 
 
 def rendezvous_weight(slot: str, device_id: str) -> bytes:
-    """Return the rendezvous hash of a device for a slot; the smallest comes first."""
+    """Return the rendezvous hash of a replica and a device; the smallest takes over first."""
     return hashlib.sha256(f"{slot}\n{device_id}".encode()).digest()

@@ -1,4 +1,4 @@
-"""The scheduler's view of a device: its facts, its state and its load.
+"""The scheduler's view of a device: its hardware, its state and its load.
 
 `NodeView` is the immutable input. `Load` is the scheduler's running total for one
 device, and is not part of the result.
@@ -29,7 +29,7 @@ _NOT_IN_VALUE = re.compile(r"[^A-Za-z0-9._-]+")
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """One device as the scheduler sees it.
 
-    While ``architecture`` is "", the facts are unknown and filter nothing, because the
+    While ``architecture`` is "", the hardware is unknown and filters nothing, because the
     device itself rejects what it cannot run.
     """
 
@@ -67,12 +67,12 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_known(self) -> bool:
-        """Return whether the device has ever reported its facts."""
+        """Return whether the device has ever reported its hardware details."""
         return bool(self.architecture)
 
 
 class Held(msgspec.Struct, frozen=True, kw_only=True):
-    """A slot's current device, and the workload definition it was placed with."""
+    """A replica's current device, and the workload definition it was scheduled with."""
 
     node: NodeName
     workload: Workload
@@ -88,19 +88,19 @@ class Load:
     ports: dict[tuple[int, str], list[tuple[Port, Slot]]] = field(default_factory=dict)
 
     def copy(self) -> "Load":
-        """Return an independent copy, for tentative reservations."""
+        """Return a copy of the device's reservations, for trying out a placement."""
         ports = {key: [*held] for key, held in self.ports.items()}
         return Load(memory=self.memory, replicas=self.replicas, ports=ports)
 
     def add(self, slot: Slot, workload: Workload) -> None:
-        """Reserve what a workload needs for ``slot``."""
+        """Reserve the memory and ports of one replica on the device."""
         self.memory += workload.reserved
         self.replicas += 1
         for port in workload.ports:
             self.ports.setdefault((port.host, port.protocol), []).append((port, slot))
 
     def holder(self, port: Port) -> Slot | None:
-        """Return the slot that holds a port conflicting with ``port``, if any."""
+        """Return the ID of the replica whose published port conflicts with ``port``, if any."""
         for other, slot in self.ports.get((port.host, port.protocol), ()):
             if ports.conflicts(port, other):
                 return slot
@@ -113,7 +113,7 @@ def free_memory(node: NodeView, load: Load) -> int:
 
 
 def facts_labels(facts: Facts) -> dict[str, str]:
-    """Convert a device's reported facts into ``fact.`` labels.
+    """Convert a device's reported hardware details into ``fact.`` labels.
 
     ``fact.memory_gib`` is rounded to whole GiB, because a board sold with 4 GB reports
     3.7. A fact that is not reported has no label.

@@ -38,7 +38,7 @@ def followed_services(workloads: Iterable[Workload], job: Workload) -> tuple[Wor
 
 
 def seeding_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[str]:
-    """Return the run-once jobs that write to ``volume``, or to any volume.
+    """Return the run-once jobs that write to ``volume`` (if not given, to any volume).
 
     Their result stays on their device, so they do not count as done on another one. All
     steps of a workflow count, because a step only runs after the ones before it.
@@ -74,5 +74,5 @@ def data_on_node(node: NodeView, slot: str, workload: Workload) -> tuple[str, ..
 
 
 def is_abandoned(node: NodeView) -> bool:
-    """Return whether an operator lets replicas leave their data on this device."""
+    """Return whether an operator allows replicas to leave this device without their data."""
     return node.scheduling == "drained" and LEAVE_DATA_LABEL in node.labels

@@ -39,7 +39,7 @@ class RegistryAccess(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
     @property
     def has_login(self) -> bool:
-        """Return whether it contains credentials."""
+        """Return whether these registry settings contain credentials."""
         return bool(self.username or self.identity_token)
 
     def __repr__(self) -> str:
@@ -56,7 +56,7 @@ ANONYMOUS = RegistryAccess()
 
 
 def login_prefixes(image: str) -> tuple[str, ...]:
-    """Return the prefixes of an image that a login may apply to, longest first.
+    """Return the image name prefixes under which to look up credentials, longest first.
 
     ``ghcr.io/team-a/till`` → itself, ``ghcr.io/team-a``, ``ghcr.io``. Some registries
     have an account per customer. Podman does the same (containers-auth.json(5)).
@@ -87,11 +87,11 @@ def select_access_for_scopes(
     known: Callable[[str], RegistryAccess | None],
     scope_of: Callable[[str], str],
 ) -> RegistryAccess | None:
-    """Return `select_access` for an image that deployments of ``scopes`` use.
+    """Return an image's registry credentials, given the permission scopes that use it.
 
-    ``scope_of`` returns the scope that sealed the login for a prefix. A scope's login
-    never overrides a fleet-wide one for an image that another scope uses. It still
-    applies where there is no other, because deployments may rely on it.
+    ``scope_of`` returns the operator scope that stored the login for a prefix. A scope's login
+    never overrides a fleet-wide one for an image that another scope uses. It still applies where
+    there is no other, because deployments may rely on it.
     """
 
     def preferred(prefix: str) -> RegistryAccess | None:

@@ -81,7 +81,7 @@ class BlobReader:
     """Streams a blob from an offset."""
 
     def __init__(self, response: RegistryResponse, at: int, size: int | None) -> None:
-        """``at`` is the offset of the next byte, ``size`` the total size."""
+        """Wrap a response; ``at`` is the offset of its next byte, ``size`` the blob's size."""
         self._response = response
         self.at = at
         self.size = size

@@ -1,4 +1,4 @@
-"""The protocol of remote calls to devices: handshake, encryption and flow control.
+"""The protocol of remote calls (exec, logs…): handshake, encryption and flow control.
 
 A call is one command to one device, with a byte stream in each direction. Hub and
 broker forward its frames and cannot read them (docs/adr/0014-calls.md). Everything here

@@ -1,4 +1,4 @@
-"""The JSON request and response bodies of remote calls, shared by both ends.
+"""The JSON request and response bodies of remote calls to devices (exec, logs, cp…).
 
 A device rejects a request with an unknown field, since ignoring it would change what
 the call does.
@@ -109,7 +109,7 @@ class ListedVolume(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VolumeListing(msgspec.Struct, frozen=True, kw_only=True):
-    """The volumes of a device that are within the operator's scope."""
+    """The volumes of a device that the operator has permission to see."""
 
     volumes: tuple[ListedVolume, ...] = ()
 
@@ -141,20 +141,23 @@ class DescribeRequest(Value, frozen=True):
 
 
 class CopyTarget(Value, frozen=True):
-    """Describes the destination path of a copy."""
+    """Information about the destination path of an `edgectl cp`, sent by the device."""
 
     is_folder: bool = False
     """If set, the copy is placed inside the folder under its own name."""
 
 
 class PortForwardRequest(ReplicaRequest, frozen=True):
-    """Connect to a port of a container; the stream is that connection."""
+    """A request to forward a TCP connection to a container's port."""
 
     port: Annotated[int, Meta(ge=1, le=65535)]
 
 
 class PingServiceRequest(ReplicaRequest, frozen=True):
-    """Connect to a service as this container would; returns `ConnectionAttempts`."""
+    """A request to test a container's connection to a service (`edgectl net ping`).
+
+    The response is `ConnectionAttempts`.
+    """
 
     service: ServiceName
 
@@ -187,7 +190,7 @@ def decode_body(body: str | bytes, shape: type[RequestT]) -> RequestT:
 
 
 def slot_of(body: str) -> str:
-    """Return the replica slot that a request body targets."""
+    """Return the ID of the replica that a remote call's request body targets."""
 
     class _Any(msgspec.Struct):
         slot: SlotName

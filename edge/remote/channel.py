@@ -27,7 +27,7 @@ DATA, CREDIT, FINISH, END = b"d", b"c", b"f", b"e"
 
 
 class CallEnd(msgspec.Struct, frozen=True, kw_only=True):
-    """The outcome of a call; an empty ``reason`` means success."""
+    """The outcome of a remote call (exec, logs…); an empty ``reason`` means success."""
 
     reason: str = ""
     problem: str = ""
@@ -40,7 +40,7 @@ class DataChunk(msgspec.Struct, frozen=True):
 
 
 class CreditGranted(msgspec.Struct, frozen=True):
-    """The peer has room for more data."""
+    """Flow control event: the peer has room for more data."""
 
 
 class EndOfStream(msgspec.Struct, frozen=True):
@@ -62,7 +62,10 @@ def chunk_cost(chunk: bytes) -> int:
 
 
 class CallChannel(msgspec.Struct, kw_only=True):
-    """One end of a call; ``is_device`` is in the nonce, to prevent reflection."""
+    """One end of the encrypted stream of a remote call (exec, logs…).
+
+    ``is_device`` is part of the nonce, so a message cannot be reflected to its sender.
+    """
 
     key: PairKey
     is_device: bool
@@ -76,7 +79,7 @@ class CallChannel(msgspec.Struct, kw_only=True):
     """Bytes consumed here and not yet granted again."""
 
     def can_send(self, chunk: bytes) -> bool:
-        """Return whether there is enough credit to send a chunk."""
+        """Return whether flow control allows sending this chunk now."""
         return self.send_credit >= chunk_cost(chunk)
 
     def encode_chunk(self, content: bytes) -> bytes:
@@ -85,14 +88,14 @@ class CallChannel(msgspec.Struct, kw_only=True):
         return self.seal(DATA + content)
 
     def consume(self, chunk: bytes) -> bytes:
-        """Record a consumed chunk; return a credit message if one is due, else b""."""
+        """Record that a chunk was read; return a flow control message if one is due, else b""."""
         self._consumed += chunk_cost(chunk)
         if self._consumed < WINDOW_BYTES // 4:
             return b""
         return self.encode_credit()
 
     def encode_credit(self) -> bytes:
-        """Return an encrypted credit message; with zero credit it is a keepalive."""
+        """Return an encrypted flow control message; with zero credit it is a keepalive."""
         amount, self._consumed = self._consumed, 0
         self._granted += amount
         return self.seal(CREDIT + amount.to_bytes(4, "big"))
@@ -102,7 +105,7 @@ class CallChannel(msgspec.Struct, kw_only=True):
         return self.seal(FINISH)
 
     def encode_end(self, outcome: CallEnd) -> bytes:
-        """Return the encrypted message that ends the call."""
+        """Return the encrypted message that ends the remote call and gives its outcome."""
         return self.seal(END + msgspec.json.encode(outcome))
 
     def seal(self, content: bytes) -> bytes:
@@ -154,7 +157,7 @@ def _end(kind: bytes, rest: bytes) -> CallEnd:
         if kind == END:
             return msgspec.json.decode(rest, type=CallEnd)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError("cannot read how a call ended") from error
+        raise WireError("cannot read the result of the remote call") from error
     raise WireError("cannot read call data: unknown message type")
 
 

@@ -1,4 +1,4 @@
-"""The frame format of remote calls, which is all that hub and broker can see.
+"""The frame format of remote calls (exec, logs…), which hub and broker forward.
 
 | bytes | content |
 |---|---|

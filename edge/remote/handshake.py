@@ -21,10 +21,10 @@ INTRODUCTION_TYPE = f"{envelope.TYPE_PREFIX}introduction.v1"
 
 
 class EphemeralKey:
-    """An X25519 key that is generated for one call."""
+    """An X25519 key that is generated for one remote call (exec, logs…)."""
 
     def __init__(self, private: bytes) -> None:
-        """``private`` is 32 random bytes, used for nothing else."""
+        """Create the key from ``private``, 32 random bytes that are used for nothing else."""
         self._private = private
         self.public = sealing.exchange_public(private)
 
@@ -46,12 +46,14 @@ def decode_greeting(content: bytes) -> str:
     """Return the operator's ephemeral key; raise `TrustError` if it is invalid."""
     public = sealing.to_text(content)
     if len(content) != KEY_BYTES or not sealing.can_seal(public):
-        raise TrustError("malformed", "cannot answer a greeting: it has no usable key")
+        raise TrustError(
+            "malformed", "cannot accept the remote call: its handshake has no valid key"
+        )
     return public
 
 
 def encode_introduction(call: bytes, peer_key: str, own_key: EphemeralKey, signer: Signer) -> bytes:
-    """Return the device's ephemeral key, signed for this call and peer key."""
+    """Return the device's handshake reply: its ephemeral key, signed for this session."""
     signature = signer.sign(_transcript(call, peer_key, own_key.public))
     return sealing.from_text(own_key.public) + signature
 

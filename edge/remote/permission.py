@@ -1,4 +1,4 @@
-"""Authorises remote calls by their signers, target device and scope.
+"""Authorises remote calls (exec, logs…) by signers, target device and permission scope.
 
 The rules are those for deployments, since an operator who may deploy a workload could
 make it do the same. A scope covers the containers of its own deployments on its own
@@ -21,7 +21,7 @@ from edge.trust.rule_input import VerificationInput
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VerifiedCommand:
-    """A command with valid signatures, and its signers."""
+    """An operator's remote command whose signatures were verified, with its signers."""
 
     command: Command
     operators: str
@@ -66,17 +66,19 @@ def verify_command(
         raise TrustError("wrong-kind", "call rejected: this is not a command")
     addressed_to = (document.fleet, document.device, document.nonce, document.key)
     if addressed_to != (ledger.fleet, ledger.me, nonce, key):
-        raise TrustError("wrong-recipient", "call rejected: it is for another call")
+        raise TrustError(
+            "wrong-recipient", "call rejected: the command was signed for another session"
+        )
     names = join_some(each.name for each in signed)
     return VerifiedCommand(command=document, operators=names, context=context)
 
 
 def require_authorised(permission: VerifiedCommand, subject: CallTarget | None) -> None:
-    """Raise `TrustError` unless enough signers cover the workload, or the device."""
+    """Raise `TrustError` unless enough signers may access the target workload or device."""
     ledger = permission.context.ledger
     if subject is None:
         covers: ScopeCheck = authority.is_fleet_wide
-        problem = "it requires an operator without a scope"
+        problem = "only an operator with fleet-wide permissions may do this"
     else:
         covers = _scope_check(ledger, subject)
         suffix = f"/{subject.workload.name}" if subject.workload else ""

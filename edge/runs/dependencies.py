@@ -67,7 +67,7 @@ def find_cycle(needed: Mapping[str, Iterable[str]]) -> tuple[str, ...]:
 
 
 def count_dependencies(workloads: Mapping[str, Workload], name: str) -> int:
-    """Return how many workloads one depends on, directly or indirectly."""
+    """Return how many other workloads the named workload depends on, even indirectly."""
     seen, pending = {name}, [name]
     while pending:
         known = workloads.get(pending.pop())
@@ -132,7 +132,7 @@ def _find_split_run(
 
 
 def root_job(name: str, workloads: Mapping[str, Workload]) -> str:
-    """Return the job that starts the run that a step belongs to."""
+    """Return the first job of the workflow (chain of dependent jobs) that a job is in."""
     unvisited = {other for other, each in workloads.items() if each.run is not None}
     while before := job_dependencies(workloads[name], unvisited):
         name = before[0].workload
@@ -154,9 +154,9 @@ def _find_not_colocated(workloads: Mapping[str, Workload]) -> DependencyProblem 
 def inherit_placement(
     workloads: Mapping[str, Workload], unplaced: Iterable[str]
 ) -> dict[str, Workload]:
-    """Give each step the placement of the first job that it depends on.
+    """Make each dependent job inherit the scheduling settings of the first job it needs.
 
-    ``unplaced`` names the workloads that have no placement settings of their own.
+    ``unplaced`` names the workloads that have no scheduling settings of their own.
     """
     job_names = [name for name, step in workloads.items() if step.run is not None]
     result, pending = dict(workloads), set(unplaced)

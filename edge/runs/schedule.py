@@ -42,10 +42,10 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
 
 
 def check_schedule(run: Run, handled: float, now: float, node: str) -> ScheduleStatus:
-    """Return what is due at ``now``, given that runs up to ``handled`` were handled.
+    """Return a job's due, missed and next runs; runs up to time ``handled`` are done.
 
-    Only the most recent scheduled time is run, and only if it is not older than
-    ``late``. Earlier ones are counted as missed and never made up.
+    Only the most recent scheduled time is run, and only if it is not older than ``late``. Earlier
+    ones are counted as missed and never made up.
     """
     delay = jitter(run, node)
     past = _times_backwards(run, now - delay, handled)
@@ -88,13 +88,13 @@ def schedule_problem(run: Run) -> str:
 
 
 def format_run_time(moment: float, *, exactly: bool = False) -> str:
-    """Format a time as in run names; ``exactly`` includes the seconds."""
+    """Format the timestamp that names a job run; ``exactly`` includes the seconds."""
     pattern = EXACT_RUN_TIME_FORMAT if exactly else RUN_TIME_FORMAT
     return datetime.fromtimestamp(max(0.0, moment), UTC).strftime(pattern)
 
 
 def parse_run_time(text: str) -> float:
-    """Parse the time in a run's name; return 0.0 if it is not a time."""
+    """Parse the timestamp that names a job run; return 0.0 if it is invalid."""
     try:
         return datetime.strptime(text, RUN_TIME_FORMAT).replace(tzinfo=UTC).timestamp()
     except ValueError:

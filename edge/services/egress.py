@@ -49,7 +49,7 @@ class EgressPolicy(Struct, frozen=True, kw_only=True):
         if zone == "overlay":
             if (address, port) in self.services:
                 return address, port
-            problem = "it is not a service that this workload may call"
+            problem = "the address is not a service that this workload may call"
             remedy = "add `calls` here and `accepts` to the service"
         elif self.has_host_access:
             return address, port
@@ -66,9 +66,10 @@ class EgressPolicy(Struct, frozen=True, kw_only=True):
 
 
 def container_address(workload: Workload, address: str) -> str:
-    """Return where a container listens, "" if nowhere; ``address`` is Podman's.
+    """Return the IP address at which a container listens, or "" if it has none.
 
-    Loopback is the container's only if it shares the device's network.
+    ``address`` is the one that Podman reports. A container listens on loopback only if it shares
+    the device's network.
     """
     return LOOPBACK if workload.network == "host" else address
 
@@ -107,7 +108,7 @@ def callable_services(
 
 
 def published_ports(mapped: Iterable[Port], address: str) -> dict[int, Endpoint]:
-    """Return `EgressPolicy.published` for one container."""
+    """Map each published host port of a container to its own address and port."""
     tcp = (each for each in mapped if each.protocol == "tcp")
     return {each.host: (address, each.container) for each in tcp} if address else {}
 

@@ -29,7 +29,7 @@ class Service(Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """Return its name in manifests: ``shop/db``."""
+        """Return the service's name as manifests write it: ``shop/db``."""
         return f"{self.deployment}/{self.workload}"
 
 
@@ -122,7 +122,7 @@ def extra_hosts(
 def allowed_callers(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> tuple[tuple[str, str], ...]:
-    """Return (deployment, workload) of all that may call a service, sorted."""
+    """Return the sorted (deployment, workload) pairs that may connect to a service."""
     service = _workload(deployments, f"{deployment}/{workload}")
     if service is None:
         return ()

@@ -18,13 +18,13 @@ AddressZone = Literal["loopback", "device", "overlay", "external"]
 
 
 class RedirectGuard:
-    """Keeps one registry from sending its client to the device or to containers.
+    """Blocks a registry's redirects to the device itself or to its containers (SSRF).
 
     The first connection goes to the registry itself, which may be on the device.
     """
 
     def __init__(self) -> None:
-        """Start before the first connection."""
+        """Create a guard that has seen no connection yet."""
         self._registry: tuple[str, int] | None = None
 
     def check(self, address: str, port: int) -> None:

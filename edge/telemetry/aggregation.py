@@ -15,7 +15,7 @@ from edge.telemetry import keys
 
 
 class SeriesSummary(NamedTuple):
-    """One series over a window; ``last`` holds the mean for ``mean`` series."""
+    """One metric's values over a time window; for averaged metrics ``last`` is the mean."""
 
     low: float
     last: float
@@ -23,7 +23,7 @@ class SeriesSummary(NamedTuple):
 
 
 class MetricsWindow(Struct, frozen=True, kw_only=True):
-    """The metrics of the ``lasts`` seconds that end at ``at``."""
+    """The metrics of one time window, which is ``lasts`` seconds long and ends at ``at``."""
 
     at: float
     lasts: float
@@ -38,7 +38,7 @@ def window_from_sample(values: Mapping[str, float], at: float, lasts: float) -> 
 def add_reading(
     before: Mapping[str, SeriesSummary], values: Mapping[str, float]
 ) -> dict[str, SeriesSummary]:
-    """Return the series of a sample, updated with one more reading."""
+    """Return the per-metric summaries, updated with one more reading of each metric."""
     series = dict(before)
     for key, value in values.items():
         early = series.get(key, SeriesSummary(value, value, value))

@@ -1,6 +1,6 @@
 """Authorisation: valid operator keys, signature thresholds and scopes (RBAC).
 
-A document needs as many operator signatures as root's threshold requires, *each* with a
+A document needs as many operator signatures as the fleet's threshold requires, *each* with a
 scope that covers all of it. A second signature never widens the first one's scope.
 
 A document that was accepted before (read from disk, or sent twice) only has to be
@@ -25,12 +25,15 @@ TIMESTAMP_MAX = 1e11
 
 
 def meets_threshold(keys: KeySet, signers: frozenset[str]) -> bool:
-    """Return whether enough distinct keys of the set signed."""
+    """Return whether a document has signatures from enough distinct keys of a key set."""
     return len(signers & frozenset(keys.keys)) >= keys.threshold
 
 
 def is_signed_by_hub(context: VerificationInput) -> bool:
-    """Return whether the fleet's hub signed; a former hub, if accepted earlier."""
+    """Return whether the fleet's hub signed a document.
+
+    For a document that was accepted earlier, a former hub counts too.
+    """
     ledger = context.ledger
     if context.was_accepted:
         return bool(context.signers & ledger.hubs)
@@ -48,7 +51,7 @@ def valid_operators(
     With ``now`` None, for documents accepted earlier, former operators count too.
     """
     if ledger.trust is None:
-        return not_authorised("no trust document has been received yet")
+        return not_authorised("no trust document (list of authorised keys) has been received yet")
     known = ledger.operators if now is None else _operators_by_key(ledger.trust)
     signed = tuple(known[key] for key in sorted(signers & known.keys()))
     if not signed:
@@ -60,7 +63,9 @@ def valid_operators(
     if now is None:
         return signed
     if ledger.is_hidden(TRUST_STREAM):
-        return not_authorised("the newest trust document is missing; send it first")
+        return not_authorised(
+            "the newest list of authorised keys (trust document) is missing; send it first"
+        )
     time = max(now, ledger.floor)
     valid = tuple(each for each in signed if each.expires_at > time)
     if len(valid) >= ledger.trust.operator_threshold:
@@ -69,9 +74,9 @@ def valid_operators(
 
 
 def are_current_operators(ledger: Ledger, signers: Iterable[str]) -> bool:
-    """Return whether enough of these keys belong to operators in the current trust.
+    """Return whether enough of these keys belong to the fleet's current operators.
 
-    Expiry is ignored: an operator's signature stays valid until root removes the key.
+    Expiry is ignored: an operator's signature stays valid until the key is removed.
     """
     if ledger.trust is None:
         return False
@@ -80,9 +85,10 @@ def are_current_operators(ledger: Ledger, signers: Iterable[str]) -> bool:
 
 
 def authorise(context: VerificationInput, covers: ScopeCheck, problem: str) -> Refused | None:
-    """Return None if enough signers have a scope that ``covers`` accepts.
+    """Return None if enough signers have permission for a document, else the rejection.
 
-    ``problem`` is the message to use if they signed but are out of scope.
+    ``covers`` tests a signer's permission scope. ``problem`` is the message to use if operators
+    signed but lack permission.
     """
     signed = valid_operators(context.ledger, context.signers, context.validity_time)
     if isinstance(signed, Refused):
@@ -98,7 +104,7 @@ def authorise(context: VerificationInput, covers: ScopeCheck, problem: str) -> R
 def signers_cover(ledger: Ledger, scope: str, signers: Iterable[str], covers: ScopeCheck) -> bool:
     """Return whether the signers of an accepted document are still authorised.
 
-    ``scope`` is the document's; only an unscoped operator signs for "". Root may have
+    ``scope`` is the document's; only an unscoped operator signs for "". The fleet may have
     raised the threshold since, so all signers together are always enough.
     """
     if not scope:
@@ -110,14 +116,14 @@ def signers_cover(ledger: Ledger, scope: str, signers: Iterable[str], covers: Sc
 
 
 def covers_device(scope: Scope, site: str, labels: Mapping[str, str]) -> bool:
-    """Return whether a scope covers a device at ``site`` with ``labels``."""
+    """Return whether an operator's permission scope includes a device's site and labels."""
     if scope.sites and site not in scope.sites:
         return False
     return scope.labels.items() <= labels.items()
 
 
 def covers_workload(scope: Scope, workload: Workload) -> bool:
-    """Return whether a workload's placement constraints keep it within a scope."""
+    """Return whether a workload can run only on devices in an operator's permission scope."""
     if scope.sites and not (workload.sites and frozenset(workload.sites) <= frozenset(scope.sites)):
         return False
     required = dict(workload.require)
@@ -128,15 +134,16 @@ def covers_workload(scope: Scope, workload: Workload) -> bool:
 
 
 def covers_name(scope: Scope, owner: str | None, name: str) -> bool:
-    """Return whether a scope may sign as ``name`` for a stream that ``owner`` owns.
+    """Return whether an operator with ``scope`` may sign a document for scope ``name``.
 
-    ``owner`` None means unowned. The empty scope may sign as any, and so transfer it.
+    ``owner`` is the permission scope that owns the document now, or None if there is none. A
+    fleet-wide operator may sign for any scope, and so transfer ownership.
     """
     return not scope.name or (scope.name == name and owner in {None, name})
 
 
 def is_fleet_wide(scope: Scope) -> bool:
-    """Return whether a scope is unlimited; a limited scope always has a name."""
+    """Return whether an operator's permissions cover the whole fleet (an unnamed scope)."""
     return not scope.name
 
 
@@ -151,7 +158,7 @@ def _too_few(
         expired = next(each for each in signed if each not in valid)
         expiry, today = _format_date(expired.expires_at), _format_date(time)
         problem = f"operator key {expired.name!r} expired on {expiry}; today is {today}"
-        advice = "root must renew it, unless this clock is wrong"
+        advice = "renew the key with the fleet's root key, unless this clock is wrong"
         return Refused(reason="expired", problem=f"{problem}: {advice}")
     return not_authorised(f"{trust.operator_threshold} operators must sign")
 

@@ -41,14 +41,17 @@ def device_id(sign_key: str) -> DeviceId:
 
 
 def verify_member(context: VerificationInput) -> Refused | None:
-    """Verify a member by the chain root → operator → voucher → join and device keys."""
+    """Verify a device's enrolment record against its chain of signatures.
+
+    The chain is: fleet root key → operator → join token → join key and device key.
+    """
     document = cast("Member", context.document)
     ledger = context.ledger
     refused = _check_any_member(context, document)
     if refused or context.is_known:
         return refused
     if ledger.is_hidden("revocation"):
-        problem = "the newest revocation was seen before, but is now missing"
+        problem = "the newest revocation list was seen before, but is now missing"
         return Refused(reason="rolled-back", problem=problem)
     before = ledger.members.get(document.device)
     voucher = ledger.vouchers.get(document.voucher)
@@ -59,26 +62,26 @@ def verify_member(context: VerificationInput) -> Refused | None:
 
 
 def _check_member_limit(context: VerificationInput) -> Refused | None:
-    """Limit the members that a device stores: its neighbours, not the whole fleet."""
+    """Limit the enrolment records on a device: it needs its neighbours', not the fleet's."""
     ledger = context.ledger
     is_new = cast("Member", context.document).device not in ledger.members
     if not ledger.me or not is_new or len(ledger.members) < MEMBERS_MAX:
         return None
-    problem = f"the limit of {MEMBERS_MAX} stored members is reached"
+    problem = f"the limit of {MEMBERS_MAX} stored device enrolments is reached"
     return Refused(reason="out-of-limits", problem=problem)
 
 
 def _check_any_member(context: VerificationInput, document: Member) -> Refused | None:
-    """Apply the checks that both new and known member documents must pass."""
+    """Apply the checks that both new and known enrolment records must pass."""
     ledger = context.ledger
     if ledger.is_revoked(document.device) and not context.is_replay:
         return Refused(reason="revoked", problem=f"{document.name} was revoked")
     if refused := _check_name_is_free(context, document):
         return refused
     if document.keys.sign not in context.signers:
-        return not_authorised("the device itself did not sign it")
+        return not_authorised("the enrolment record is not signed by the device")
     if document.voucher not in ledger.vouchers and not context.is_replay:
-        problem = f"no operator of this fleet signed voucher {document.voucher}"
+        problem = f"no operator of this fleet signed join token {document.voucher}"
         return Refused(reason="unknown-voucher", problem=problem)
     return None
 
@@ -108,28 +111,31 @@ def _is_listed(revocation: Revocation, document: Member) -> bool:
 
 
 def _check_member_update(context: VerificationInput, before: Enrolled) -> Refused | None:
-    """An update keeps its voucher, which gave it its site and can still revoke it."""
+    """Require an updated enrolment to keep its join token, which can still revoke it.
+
+    The token also gave the device its site.
+    """
     document = cast("Member", context.document)
     identity = (before.member.name, before.member.voucher)
     if (document.name, document.voucher) != identity:
-        problem = "a device cannot change its name or its voucher"
+        problem = "a device cannot change its name or its join token"
         return Refused(reason="wrong-member", problem=problem)
     if before.member.keys.sign not in context.signers:
-        return not_authorised("its old key did not sign it")
+        return not_authorised("the key change is not signed by the device's previous key")
     return None
 
 
 def _check_new_member(context: VerificationInput, voucher: Voucher | None) -> Refused | None:
-    """Verify a new member; on replay, its voucher may have been damaged since."""
+    """Verify a new enrolment; when reloading from disk, its join token may be damaged."""
     document = cast("Member", context.document)
     if context.is_replay and document.version > 1:
         return None  # the earlier versions, which had the chain, were not stored
     if document.device != device_id(document.keys.sign):
-        return Refused(reason="wrong-device", problem="its id does not match its key")
+        return Refused(reason="wrong-device", problem="the device id does not match its key")
     if voucher is None:
         return None
     if voucher.key not in context.signers:
-        return not_authorised("the join key did not sign it")
+        return not_authorised("the enrolment record is not signed by the join token's key")
     if context.is_replay:
         return None
     return _voucher_refusal(context, voucher) or _check_reserved_name(context, document)
@@ -145,7 +151,7 @@ def _check_reserved_name(context: VerificationInput, document: Member) -> Refuse
 
 
 def _voucher_refusal(context: VerificationInput, voucher: Voucher) -> Refused | None:
-    """A voucher's time window and use count apply only to new devices.
+    """A join token's time window and use count apply only to new devices.
 
     They do not apply to a device that the hub forgot: its certificate shows that it
     joined in time.
@@ -173,17 +179,17 @@ def _weak_key(document: Member) -> Refused | None:
     keys = document.keys
     if all(sealing.can_seal(each) for each in (keys.seal, keys.mesh, keys.wireguard)):
         return None
-    return Refused(reason="malformed", problem="one of its keys is insecure")
+    return Refused(reason="malformed", problem="one of the device's keys is insecure")
 
 
 def verify_report(context: VerificationInput) -> Refused | None:
-    """Verify that a report is signed by the key in the device's member document."""
+    """Verify that a status report is signed by the key that its device enrolled with."""
     document = cast("Report", context.document)
     return _from_device(context, document.device, document.node)
 
 
 def verify_certificate_request(context: VerificationInput) -> Refused | None:
-    """Verify a device's renewal request, or an operator's request for a viewer.
+    """Verify a request for a device's certificate renewal or for a read-only certificate.
 
     Even a known request is verified again, because the response is a new certificate.
     """
@@ -196,12 +202,12 @@ def verify_certificate_request(context: VerificationInput) -> Refused | None:
         return signed
     if any(authority.is_fleet_wide(each.scope) for each in signed):
         return None
-    problem = "a viewer sees every site: only an operator without a scope may ask"
+    problem = "only a fleet-wide operator may request a read-only certificate"
     return Refused(reason="out-of-scope", problem=problem)
 
 
 def verify_assignment(context: VerificationInput) -> Refused | None:
-    """Verify that an assignment is for this device and from the current hub."""
+    """Verify that a replica assignment is for this device and from the current hub."""
     document = cast("Assignment", context.document)
     enrolled = context.ledger.members.get(document.device)
     is_mine = context.ledger.me in {"", document.device}
@@ -211,34 +217,36 @@ def verify_assignment(context: VerificationInput) -> Refused | None:
 
 
 def verify_plan(context: VerificationInput) -> Refused | None:
-    """Verify a site plan from the hub; a device accepts only its own site's."""
+    """Verify a site's failover plan from the hub; a device accepts only its own site's."""
     document = cast("Plan", context.document)
     ledger = context.ledger
     if ledger.me and not context.was_accepted:
         site = ledger.site_of(ledger.me)
         if document.site != site:
-            problem = f"it is for site {document.site}, this is {site or 'unknown'}"
+            problem = f"the failover plan is for site {document.site}, not {site or 'this one'}"
             return Refused(reason="wrong-recipient", problem=problem)
     devices = [each.device for each in document.members]
     slots = [each.slot for each in document.slots]
     if len(set(devices)) < len(devices) or len(set(slots)) < len(slots):
-        return Refused(reason="malformed", problem="it lists a device or slot twice")
+        return Refused(
+            reason="malformed", problem="the failover plan lists a device or replica twice"
+        )
     return _from_hub(context, document.generation)
 
 
 def verify_beacon(context: VerificationInput) -> Refused | None:
-    """Verify that a hub beacon (heartbeat) is from the current hub."""
+    """Verify that a hub heartbeat is signed by the current hub."""
     return _from_hub(context, cast("Beacon", context.document).generation)
 
 
 def _from_hub(context: VerificationInput, generation: int) -> Refused | None:
     if not authority.is_signed_by_hub(context):
-        return not_authorised("it is not signed by a hub of this fleet")
+        return not_authorised("the document is not signed by a hub of this fleet")
     trusted = context.ledger.trust
     if context.was_accepted or (trusted and generation == trusted.generation):
         return None
     expected = trusted.generation if trusted else 0
-    problem = f"its hub generation is {generation}, expected {expected}"
+    problem = f"the document's hub generation is {generation}, expected {expected}"
     return Refused(reason="wrong-generation", problem=problem)
 
 
@@ -249,7 +257,7 @@ def _from_device(context: VerificationInput, device: str, name: str) -> Refused 
     if context.ledger.is_revoked(device):
         return Refused(reason="revoked", problem=f"{name} was revoked")
     if enrolled.member.keys.sign not in context.signers:
-        return not_authorised(f"{name} did not sign it")
+        return not_authorised(f"the document is not signed by {name}")
     return None
 
 

@@ -1,8 +1,8 @@
-"""Health proofs for rollout waves: signed reports from devices of earlier waves.
+"""Gates each rollout wave on signed health reports from devices of earlier waves.
 
 A hub can hide a report, but cannot forge one. So a device in a later wave trusts a
 revision once enough devices have reported it healthy themselves: half of the devices
-that the previous wave names, at most `PROOFS_MAX`, or one if that wave is a percentage.
+that the previous wave names, at most `HEALTHY_REPORTS_MAX`, or one if that wave is a percentage.
 """
 
 from collections.abc import Callable, Iterable
@@ -25,7 +25,7 @@ class Seen(NamedTuple):
 
 
 def seen(report: Report, deployment: str, version: int) -> Seen | None:
-    """Return a report's outcome for a revision, or None if it has none yet.
+    """Return whether a revision passed or failed in a device's status report, or None.
 
     A revision that failed for any of the device's replicas has not passed there.
     """
@@ -43,7 +43,7 @@ def seen(report: Report, deployment: str, version: int) -> Seen | None:
 
 
 def needed(deployment: str, rollout: Rollout, wave: int) -> int:
-    """Return how many health proofs are required before ``wave`` opens."""
+    """Return how many devices must report a revision healthy before a rollout wave starts."""
     if wave <= 0:
         return 0
     named = _named(deployment, rollout, wave - 1)
@@ -51,7 +51,7 @@ def needed(deployment: str, rollout: Rollout, wave: int) -> int:
 
 
 def is_enough(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]) -> bool:
-    """Return whether there are enough health proofs to update a device in ``wave``."""
+    """Return whether enough earlier devices are healthy for a rollout wave to start."""
     counts_from = _counting(deployment, rollout, wave)
     proved = {each.node for each in seen if each.proved}
     counted = [node for node in proved if counts_from(node) >= 0]
@@ -59,10 +59,10 @@ def is_enough(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]
 
 
 def pick(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]) -> tuple[str, ...]:
-    """Choose the devices whose reports accompany an assignment for ``wave``.
+    """Choose the devices whose health reports the hub sends to a device in ``wave``.
 
-    First come up to `BAD_MAX` on which the revision failed, which allow a rollback.
-    Then come `needed` healthy ones and a spare, at most `PROOFS_MAX`: from the nearest
+    First come up to `FAILURE_REPORTS_MAX` on which the revision failed, which allow a rollback.
+    Then come `needed` healthy ones and a spare, at most `HEALTHY_REPORTS_MAX`: from the nearest
     wave first, and in a fixed order within it, so that the same ones are sent each
     time.
     """
@@ -79,7 +79,7 @@ def pick(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]) -> 
 
 
 def _counting(deployment: str, rollout: Rollout, wave: int) -> Callable[[str], int]:
-    """Return a function from a device to the earlier wave its proof counts for, or -1.
+    """Return a function from a device to the earlier wave its health counts for, or -1.
 
     If the previous wave names devices, only those count. A percentage may contain no
     device in a small fleet, so then any earlier device counts.

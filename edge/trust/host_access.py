@@ -2,7 +2,7 @@
 
 A container normally has its own files, network and kernel privileges. Some fields open
 the host to it, and with the host every other workload there. An operator with a scope
-may sign those only with root's permission (`edge.documents.Scope.host`).
+may sign those only if the fleet's root key allows it (`edge.documents.Scope.host`).
 
 No container may mount Tutti's or Podman's own folders. This module knows their default
 paths; a device also checks its configured ones and symlinks
@@ -63,9 +63,9 @@ def is_host_path(source: str) -> bool:
 
 
 def overreach(document: Deployment, scopes: Iterable[Scope]) -> Refused | None:
-    """Return why these scopes do not permit a deployment's host access, or None.
+    """Return why the signers may not give a deployment access to the host, or None.
 
-    One scope with host access is enough.
+    One signer whose permission scope has host access is enough.
     """
     refused = check_protected_mounts(document)
     if refused is not None or any(has_host_access(each) for each in scopes):
@@ -75,7 +75,7 @@ def overreach(document: Deployment, scopes: Iterable[Scope]) -> Refused | None:
 
 
 def has_host_access(scope: Scope) -> bool:
-    """Return whether a scope grants host access; the unnamed scope always does."""
+    """Return whether an operator's permissions allow host access; fleet-wide ones do."""
     return scope.host or not scope.name
 
 

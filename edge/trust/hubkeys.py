@@ -1,12 +1,12 @@
-"""A backup of the hub's keys, encrypted to root inside the trust document.
+"""An encrypted backup of the hub's keys, inside the fleet's signed list of keys.
 
-Devices trust one hub key and one CA, and both are files on one machine. Root includes
-them in the trust document, sealed to itself, so every device, the broker and the
-operator's machine hold a copy. Only the root key can decrypt them.
+Devices trust one hub key and one CA, and both are files on one machine. So the fleet's list of
+authorised keys (the trust document) includes them, encrypted to the fleet's root key. Every device,
+the broker and the operator's machine hold a copy, which only the root key can decrypt.
 
-They are stored as PEM after the CA certificate in `Trust.ca`. TLS libraries skip blocks
-that are not certificates, so every release can read the document. A new field would
-lock out older releases, none of which can work without this document.
+They are stored as PEM after the CA certificate in `Trust.ca`. TLS libraries skip blocks that are
+not certificates, so every release can read the document. A new field would lock out older releases,
+none of which can work without this document.
 """
 
 import base64
@@ -32,7 +32,7 @@ class HubKeys:
 
     @property
     def public(self) -> str:
-        """Return the hub's public signing key, as listed in the trust document."""
+        """Return the hub's public signing key."""
         return SigningKey(self.sign).public
 
     @property
@@ -50,13 +50,13 @@ def parse(text: str) -> HubKeys:
 
 
 def seal(keys: HubKeys, root: KeySet) -> str:
-    """Encrypt the keys to each root key, and return them as PEM."""
+    """Encrypt the hub's private keys to each of the fleet's root keys; return PEM."""
     boxes = (sealing.seal(sealing.exchange_of(each), keys.sign + keys.ca) for each in root.keys)
     return "".join(f"{PEM_BEGIN}{base64.encodebytes(each).decode()}{PEM_END}" for each in boxes)
 
 
 def unseal(text: str, root: Opener) -> HubKeys | None:
-    """Decrypt the keys in a trust document's ``ca``; return None if it has none.
+    """Decrypt the hub key backup in PEM text (`Trust.ca`); return None if there is none.
 
     Raises `TrustError` if this root key cannot decrypt them.
     """
@@ -73,12 +73,12 @@ def unseal(text: str, root: Opener) -> HubKeys | None:
 
 
 def ca_certificate(text: str) -> str:
-    """Return only the CA certificate from a trust document's ``ca``."""
+    """Return the CA certificate from PEM text that may also hold the hub key backup."""
     return text.partition(PEM_BEGIN)[0]
 
 
 def has_sealed_keys(text: str) -> bool:
-    """Return whether a trust document's ``ca`` contains the hub's sealed keys."""
+    """Return whether PEM text (`Trust.ca`) contains the encrypted backup of the hub's keys."""
     return PEM_BEGIN in text
 
 
@@ -89,5 +89,5 @@ def _split(content: bytes) -> HubKeys:
 
 
 def _unusable() -> TrustError:
-    problem = "cannot use the hub's keys: they are damaged, or sealed to another root"
+    problem = "cannot use the hub's keys: they are damaged, or sealed to another root key"
     return TrustError("not-sealed-to-us", problem)

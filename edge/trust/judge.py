@@ -36,7 +36,7 @@ def judge(data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = Fal
     try:
         payload_type, body, signers = envelope.opened(data)
         if not signers:
-            return Refused(reason="unsigned", problem="it has no valid signature")
+            return Refused(reason="unsigned", problem="the document has no valid signature")
         document = documents.parse(payload_type, body)
     except WireError as error:
         return Refused(reason="malformed", problem=str(error))
@@ -54,11 +54,13 @@ def judge(data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = Fal
 def _refusal(context: VerificationInput) -> Refused | None:
     document, ledger = context.document, context.ledger
     if document.fleet != ledger.fleet:
-        problem = f"it is for fleet {document.fleet!r}, this is {ledger.fleet!r}"
+        problem = f"it is for fleet {document.fleet!r}, but this is fleet {ledger.fleet!r}"
         return Refused(reason="wrong-fleet", problem=problem)
     rule = RULES.get(type(document))
     if rule is None:
-        return Refused(reason="wrong-kind", problem="it is not valid on its own")
+        return Refused(
+            reason="wrong-kind", problem="this kind of document cannot be submitted on its own"
+        )
     if refused := rule(context) or _future_dated(context):
         return refused
     head = ledger.head(document.stream)
@@ -68,7 +70,7 @@ def _refusal(context: VerificationInput) -> Refused | None:
 
 
 def _future_dated(context: VerificationInput) -> Refused | None:
-    """Reject future dates, which would permanently raise the fleet's time floor.
+    """Reject future dates, which would permanently advance the fleet's earliest trusted time.
 
     The hub and edgectl know the time, and stop such documents from spreading. A
     device's clock may show any year after a boot, so devices skip this check.
@@ -77,7 +79,7 @@ def _future_dated(context: VerificationInput) -> Refused | None:
     if context.ledger.me or context.was_accepted or ahead <= CLOCK_SKEW_MAX:
         return None
     problem = (
-        f"it was signed {ahead / CLOCK_SKEW_MAX:.0f} days ahead of this clock; "
+        f"the document is dated {ahead / CLOCK_SKEW_MAX:.0f} days ahead of this clock; "
         "set the signer's clock, or this one, and sign it again"
     )
     return Refused(reason="future-dated", problem=problem)

@@ -1,4 +1,4 @@
-"""The trust ledger: the newest accepted document of each stream, and all identities.
+"""The store of verified documents (ledger): their newest versions, and all identities.
 
 The ledger is rebuilt at every start by verifying the stored envelopes again (replay),
 so data modified on disk or in a database is never trusted. On replay a document only
@@ -41,7 +41,7 @@ DocumentT = TypeVar("DocumentT", bound=Document)
 
 
 class Head(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """The newest accepted document of a stream."""
+    """The newest accepted version of one signed document."""
 
     counter: tuple[int, ...]
     digest: str
@@ -49,14 +49,17 @@ class Head(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Enrolled(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A device that joined: its member document and that document's digest."""
+    """A device that joined the fleet: its enrolment record and that record's digest."""
 
     member: Member
     digest: str
 
 
 class Word(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """One approval of a device: its signers, and the scope ("" for all secrets)."""
+    """One operator approval of a device: its signers and their permission scope.
+
+    The scope "" approves the device for all secrets.
+    """
 
     signers: tuple[str, ...]
     scope: str = ""
@@ -76,11 +79,11 @@ class Approval(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 @dataclass(slots=True, kw_only=True)
 class Ledger:
-    """The state that documents are verified against; only `record` adds to it.
+    """The store of verified documents, against which new documents are checked.
 
-    ``anchor`` is the fingerprint of the root keys that the first trust document must
-    have. ``me`` is the device's id on a device, and "" elsewhere. ``counts_uses`` is
-    set on the hub, which sees all members of a voucher.
+    Only `record` adds to it. ``anchor`` is the expected fingerprint of the fleet's first root keys.
+    ``me`` is the device's id on a device, and "" elsewhere. ``counts_uses`` is set on the hub,
+    which sees every device that uses a join token.
     """
 
     fleet: str
@@ -120,18 +123,18 @@ class Ledger:
     """All other documents: type → stream name without its prefix → the newest."""
 
     def newest(self, shape: type[DocumentT]) -> Mapping[str, DocumentT]:
-        """Return the newest documents of a type, by stream name without its prefix."""
+        """Return the newest documents of a type by name, such as ``web`` for a deployment."""
         by_name = cast("dict[str, DocumentT]", self.others.get(shape, {}))
         return MappingProxyType(by_name)
 
     @property
     def plans(self) -> Mapping[str, Plan]:
-        """Return the newest plan for each site."""
+        """Return the newest failover plan of each site."""
         return self.newest(Plan)
 
     @property
     def voters(self) -> Mapping[str, Voters]:
-        """Return the lease voters of each site."""
+        """Return each site's list of quorum members for leases."""
         return self.newest(Voters)
 
     @property
@@ -151,11 +154,11 @@ class Ledger:
 
     @property
     def plan(self) -> Plan | None:
-        """Return, on a device, the newest plan for the site it is at."""
+        """Return the newest failover plan of this device's site, if any."""
         return self.plans.get(self.site_of(self.me))
 
     def word_on(self, device: str) -> Node | Voucher | None:
-        """Return the source of a device's site and labels: node document or voucher."""
+        """Return the document that sets a device's site and labels: approval or join token."""
         if device in self.nodes:
             return self.nodes[device]
         enrolled = self.members.get(device)
@@ -167,7 +170,7 @@ class Ledger:
         return source.site if source else ""
 
     def may_run(self, device: str) -> bool:
-        """Return whether a member is allowed to run workloads.
+        """Return whether an enrolled device is allowed to run workloads.
 
         It needs an operator's approval only if its join token requires that. If the
         token's document is lost, the devices that joined with it are not affected.
@@ -176,23 +179,22 @@ class Ledger:
         return device in self.members and not (isinstance(source, Voucher) and source.approve)
 
     def head(self, stream: str) -> Head | None:
-        """Return the newest accepted version of a stream."""
+        """Return the newest accepted version of the named document."""
         return self.heads.get(stream)
 
     def owner(self, stream: str) -> str | None:
-        """Return the scope that owns a stream, or None if it has no document yet.
+        """Return the permission scope that owns the named document, or None if it is absent.
 
-        A version floor from the join file is a head without a document, and has no
-        owner.
+        A document known only by a minimum version from the join file has no owner.
         """
         head = self.heads.get(stream)
         return head.scope if head is not None and head.digest else None
 
     def is_hidden(self, stream: str) -> bool:
-        """Return whether a stream's newest document was accepted once but is missing.
+        """Return whether a document's newest version was accepted once but is missing.
 
         Its version is remembered but its content is not: the file was damaged, or the
-        sender is withholding it. This applies only to streams that decide who is
+        sender is withholding it. This applies only to documents that decide who is
         trusted, where building on an older version would undo the newest.
         """
         kind, _, device = stream.partition("/")  # for voters, a site
@@ -211,19 +213,19 @@ class Ledger:
         return document is None or document.counter < head.counter
 
     def is_revoked(self, device: str) -> bool:
-        """Return whether the device, or the voucher it joined with, was revoked."""
+        """Return whether the device, or the token that it joined with, was revoked."""
         if device in self.gone:
             return True
         enrolled = self.members.get(device) if self.closed else None
         return enrolled is not None and enrolled.member.voucher in self.closed
 
     def has_ended(self, name: str) -> bool:
-        """Return whether a deployment's newest document is its deletion."""
+        """Return whether a deployment has been deleted."""
         is_known = self.owner(f"deployment/{name}") is not None
         return is_known and name not in self.deployments
 
     def member_named(self, name: str) -> Enrolled | None:
-        """Return the member with this node name."""
+        """Return the enrolled device with this node name."""
         return self.members.get(self.names.get(name, ""))
 
     def record(self, accepted: Accepted | Known) -> None:
@@ -239,13 +241,13 @@ class Ledger:
         self._remember_signers(document, accepted.signers & self.operators.keys())
 
     def forget_secret(self, stream: str) -> None:
-        """Forget a sealed secret, but keep its version counter."""
+        """Drop an encrypted secret, but remember its version so that no older one is accepted."""
         name, _, recipient = stream.removeprefix("secret/").rpartition("/")
         self.revision += 1
         self.secrets.get(name, {}).pop(recipient, None)
 
     def take_over(self, other: "Ledger") -> None:
-        """Replace this ledger's state with one reloaded after a failed write."""
+        """Replace this store's contents with those reloaded after a failed write."""
         revision = self.revision + 1
         for name in (each.name for each in fields(self)):
             setattr(self, name, getattr(other, name))
@@ -316,5 +318,5 @@ class Ledger:
 
 
 def root_fingerprint(root: documents.KeySet) -> str:
-    """Return the digest of the root keys, which join files carry and people compare."""
+    """Return the fingerprint of the fleet's root keys, which identifies it in join files."""
     return documents.identity(root)

@@ -34,9 +34,9 @@ SiteAndLabels = tuple[str, dict[str, str]]
 
 
 def verify_revocation(context: VerificationInput) -> Refused | None:
-    """Verify a revocation: it needs an unscoped operator, and may only add entries."""
+    """Verify a revocation list: it needs a fleet-wide operator, and may only add entries."""
     document = cast("Revocation", context.document)  # the rule table pairs kind and rule
-    problem = "only an operator without a scope may revoke"
+    problem = "only a fleet-wide operator may revoke devices or join tokens"
     refused = authority.authorise(context, authority.is_fleet_wide, problem)
     before = context.ledger.revocation
     if refused or context.was_accepted or before is None:
@@ -49,25 +49,25 @@ def verify_revocation(context: VerificationInput) -> Refused | None:
 
 
 def verify_voucher(context: VerificationInput) -> Refused | None:
-    """Verify an enrolment voucher: within the signer's scope, with a valid window.
+    """Verify a join token: its signer has permission, and its time window is valid.
 
-    A device that the hub forgot may resubmit its voucher even if the signer is no
-    longer authorised. New devices are checked in `edge.trust.device_rules`.
+    A device that the hub forgot may resubmit its token even if the signer is no longer authorised.
+    New devices are checked in `edge.trust.device_rules`.
     """
     document = cast("Voucher", context.document)
     if context.is_held and context.ledger.counts_uses:
         context = msgspec.structs.replace(context, now=None)
     if document.closes_at <= document.opens_at:
-        return Refused(reason="malformed", problem="the voucher closes before it opens")
+        return Refused(reason="malformed", problem="the join token expires before it becomes valid")
     reach = _devices_check(document.scope, (document.site, document.labels))
     refused = authority.authorise(context, reach, _device_scope_problem(document.site))
     return refused or _check_labels(document.labels)
 
 
 def verify_node(context: VerificationInput) -> Refused | None:
-    """Verify an operator's approval of a known member, identified by its digest.
+    """Verify an operator's approval and labels for an enrolled device.
 
-    The scope must cover the device both before *and* after the change, or an operator
+    The operator's scope must cover the device both before *and* after the change, or an operator
     could take over another scope's devices. A device sees only the newest document
     about a neighbour, so there the scope must cover only the new state.
     """
@@ -79,10 +79,10 @@ def verify_node(context: VerificationInput) -> Refused | None:
 
 
 def verify_voters(context: VerificationInput) -> Refused | None:
-    """Verify a site's voter list; each version changes at most one voter."""
+    """Verify a site's list of lease quorum members; each version changes at most one."""
     document = cast("Voters", context.document)
     reach = _devices_check(document.scope, (document.site, {}))
-    problem = f"the voters of site {document.site!r} are beyond the scope"
+    problem = f"the lease quorum of site {document.site!r} is beyond the scope of the operator"
     refused = authority.authorise(context, reach, problem)
     if refused or context.was_accepted:
         return refused
@@ -90,14 +90,16 @@ def verify_voters(context: VerificationInput) -> Refused | None:
 
 
 def verify_site_document(context: VerificationInput) -> Refused | None:
-    """Verify a maintenance window or site settings: the scope must cover the site."""
+    """Verify a maintenance window or site settings: the signer needs access to the site."""
     document = cast("Maintenance | SiteSettings", context.document)
     reach = _devices_check(document.scope, (document.site, {}))
-    return authority.authorise(context, reach, f"site {document.site!r} is beyond the scope")
+    return authority.authorise(
+        context, reach, f"site {document.site!r} is beyond the scope of the operator"
+    )
 
 
 def verify_deployment(context: VerificationInput) -> Refused | None:
-    """Verify a deployment: the signer's scope must own its name and cover it."""
+    """Verify a deployment: its signers need permission for its name and its target devices."""
     document = cast("Deployment", context.document)
     names = [workload.name for workload in document.workloads]
     if len(set(names)) != len(names):
@@ -110,7 +112,7 @@ def verify_deployment(context: VerificationInput) -> Refused | None:
         refused = host_access.check_protected_mounts(document)
     for workload in document.workloads:
         covers = partial(authority.covers_workload, workload=workload)
-        beyond = f"workload {workload.name!r} reaches beyond the scope"
+        beyond = f"workload {workload.name!r} could run on devices beyond the scope of the operator"
         reach = _both(owns, covers)
         refused = refused or authority.authorise(context, reach, beyond)
         refused = refused or _host_problem(context, reach, workload)
@@ -125,14 +127,14 @@ def verify_tombstone(context: VerificationInput) -> Refused | None:
 
 
 def verify_control(context: VerificationInput) -> Refused | None:
-    """Verify a rollout command: it needs the same scope as the deployment."""
+    """Verify a rollout command: it needs the same permissions as the deployment."""
     document = cast("Control", context.document)
     owns = _owns(context, f"deployment/{document.name}", document.scope)
     return authority.authorise(context, owns, _ownership_problem(document.stream))
 
 
 def verify_secret(context: VerificationInput) -> Refused | None:
-    """Verify a sealed secret; a device accepts only those addressed to it.
+    """Verify an encrypted secret; a device accepts only those addressed to it.
 
     Its deployment may not be known yet, so `open_secret` compares the scopes again.
     """
@@ -147,10 +149,10 @@ def verify_secret(context: VerificationInput) -> Refused | None:
 
 
 def verify_integration(context: VerificationInput) -> Refused | None:
-    """Verify an integration: it sees every site, and only the hub accepts it."""
+    """Verify a monitoring integration: it needs a fleet-wide operator, and is for the hub."""
     if context.ledger.me:
-        return Refused(reason="wrong-recipient", problem="it is for the hub")
-    problem = "an integration sees every site: only an operator without a scope may add"
+        return Refused(reason="wrong-recipient", problem="only the hub accepts integrations")
+    problem = "only a fleet-wide operator may add an integration, which can read all sites"
     return authority.authorise(context, authority.is_fleet_wide, problem)
 
 
@@ -182,7 +184,7 @@ def _check_voters_site(context: VerificationInput, document: Voters) -> Refused 
     ledger = context.ledger
     if not ledger.me or document.site == ledger.site_of(ledger.me):
         return None
-    return Refused(reason="wrong-recipient", problem=f"it is for site {document.site}")
+    return Refused(reason="wrong-recipient", problem=f"the document is for site {document.site}")
 
 
 def _check_voter_changes(context: VerificationInput, document: Voters) -> Refused | None:
@@ -192,13 +194,13 @@ def _check_voter_changes(context: VerificationInput, document: Voters) -> Refuse
     """
     named, before = set(document.voters), context.ledger.voters.get(document.site)
     if len(named) < len(document.voters):
-        return Refused(reason="malformed", problem="it names a voter twice")
+        return Refused(reason="malformed", problem="the lease quorum lists a device twice")
     if before is None or document.version <= before.version:
         return None
     changes = len(named ^ set(before.voters))
     if changes <= document.version - before.version:
         return None
-    problem = f"it changes {changes} voters; each version adds or removes one at most"
+    problem = f"the update changes {changes} lease quorum members; change one at a time"
     return Refused(reason="out-of-limits", problem=problem)
 
 
@@ -217,14 +219,16 @@ def _wrong_member(context: VerificationInput, document: Node) -> Refused | None:
     if enrolled is None:
         return Refused(reason="unknown-device", problem=f"no member {document.device}")
     if enrolled.member.name != document.name or not _approves_member(context, document, enrolled):
-        return Refused(reason="wrong-member", problem="it approves another member")
+        return Refused(
+            reason="wrong-member", problem="the approval is for a different enrolment of the device"
+        )
     return None
 
 
 def _approves_member(context: VerificationInput, document: Node, enrolled: Enrolled) -> bool:
-    """Return whether the approved member is the known one or an earlier version of it.
+    """Return whether an approval names the device's current or an earlier enrolment.
 
-    A device may see only a neighbour's newest member document.
+    A device may see only a neighbour's newest enrolment record.
     """
     is_neighbour = context.ledger.me not in {"", document.device}
     is_later = is_neighbour and enrolled.member.version > 1
@@ -254,7 +258,7 @@ def _check_labels(labels: dict[str, str]) -> Refused | None:
 
 
 def _device_scope_problem(site: str) -> str:
-    return f"a device at site {site!r} with these labels is beyond the scope"
+    return f"a device at site {site!r} with these labels is beyond the scope of the operator"
 
 
 def _ownership_problem(stream: str) -> str:

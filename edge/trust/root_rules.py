@@ -1,6 +1,6 @@
-"""Verification rules for the trust document, which names root, operators and hubs.
+"""Verification rules for the fleet's signed list of root, operator and hub keys.
 
-Version N+1 must be signed by N's root keys and by its own. A document that root can
+Version N+1 must be signed by N's root keys and by its own. A document that its owner can
 only have signed by mistake is rejected too, because devices could not recover from it.
 """
 
@@ -18,34 +18,43 @@ from edge.trust.versions import VERSION_JUMP_MAX
 
 
 def verify_trust(context: VerificationInput) -> Refused | None:
-    """Verify a trust document against the previous one, or the first by its anchor."""
+    """Verify an update of the fleet's list of authorised keys against the previous version.
+
+    The first version is verified against the expected fingerprint of the root keys.
+    """
     document = cast("Trust", context.document)
     current = context.ledger.trust
     if not authority.meets_threshold(document.root, context.signers):
-        return not_authorised("its own root keys did not sign it")
+        return not_authorised("the fleet's key list is not signed by the root keys that it names")
     if current is None:
         return _check_anchor(document, context.ledger) or _check_plausible(document, 0)
     if not authority.meets_threshold(current.root, context.signers):
-        return not_authorised("the current root keys did not sign it")
+        return not_authorised("the fleet's key list is not signed by the current root keys")
     if document.generation < current.generation:
-        return Refused(reason="rolled-back", problem="its hub generation is older")
+        return Refused(
+            reason="rolled-back", problem="the fleet's key list goes back to an earlier hub"
+        )
     return _check_plausible(document, current.generation)
 
 
 def _check_anchor(document: Trust, ledger: Ledger) -> Refused | None:
     if root_fingerprint(document.root) == ledger.anchor:
         return None
-    problem = f"its root is {root_fingerprint(document.root)}, expected {ledger.anchor}"
+    problem = (
+        f"the root key fingerprint is {root_fingerprint(document.root)}, expected {ledger.anchor}"
+    )
     return not_authorised(problem)
 
 
 def _check_plausible(document: Trust, generation: int) -> Refused | None:
-    """Reject a document that root can only have signed by mistake."""
+    """Reject a key list that the root key's owner can only have signed by mistake."""
     if document.generation - generation > VERSION_JUMP_MAX:
-        return Refused(reason="counter-jump", problem="its hub generation jumps")
+        return Refused(
+            reason="counter-jump", problem="the hub generation number increases too much"
+        )
     operators = document.operators
     if operators and all(each.expires_at <= document.issued_at for each in operators):
-        problem = "every operator had expired when it was signed; check the clock"
+        problem = "all operator keys had expired when the key list was signed; check the clock"
         return Refused(reason="expired", problem=problem)
     problem = _duplicate_key_problem(document) or _scope_problem([each.scope for each in operators])
     return Refused(reason="malformed", problem=problem) if problem else None
@@ -72,7 +81,7 @@ def _scope_problem(scopes: list[Scope]) -> str:
         if limits.setdefault(scope.name, comparable) != comparable:
             if scope.name:
                 return f"two scopes are called {scope.name!r}"
-            return "a scope with limits needs a name"
+            return "an operator scope with site or label limits needs a name"
         if not all(is_label(key, value) for key, value in scope.labels.items()):
             return f"scope {scope.name!r} has an invalid label"
     return ""

@@ -1,4 +1,4 @@
-"""The input of a verification rule: document, signers, ledger and current time."""
+"""The input of a verification rule: document, signers, verified state and time."""
 
 from collections.abc import Callable
 
@@ -10,7 +10,7 @@ from edge.trust.verdict import Refused
 
 
 class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
-    """A document being verified, with its context; ``now`` is None on replay."""
+    """A document being verified, with its context; ``now`` is None if reloaded from storage."""
 
     document: Document
     digest: str
@@ -27,7 +27,7 @@ class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_known(self) -> bool:
-        """Return whether exactly this document is the head of its stream."""
+        """Return whether this document is identical to the newest accepted version."""
         head = self.ledger.head(self.document.stream)
         return head is not None and head.digest == self.digest
 
@@ -38,20 +38,23 @@ class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def time(self) -> float:
-        """Return the current time, but at least the floor (a clock may show 1970)."""
+        """Return the current time, but not earlier than the newest trusted timestamp.
+
+        The clock of a device may show 1970.
+        """
         return max(self.now or 0.0, self.ledger.floor)
 
     @property
     def issued_at(self) -> float:
-        """Return the signing time of a root or operator document, else 0."""
+        """Return the signing time of a document signed by an operator or root key, else 0."""
         return float(getattr(self.document, "issued_at", 0.0))
 
     @property
     def validity_time(self) -> float | None:
-        """Return when the keys must be valid, or None if that was checked before.
+        """Return the time at which to check key expiry, or None if already checked.
 
         A key cannot have signed after it expired, whatever the local clock shows. That
-        also limits how far an operator's wrong clock can push the time floor.
+        also limits how far an operator's wrong clock can advance the earliest trusted time.
         """
         return None if self.was_accepted else max(self.time, self.issued_at)
 

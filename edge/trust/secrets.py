@@ -16,7 +16,7 @@ from edge.trust.verdict import Refused
 def doubt(ledger: Ledger, device: str) -> Refused | None:
     """Return why a device must not be trusted, even if approved; else None.
 
-    A sender may withhold the newest revocation or node document. The ledger remembers
+    A sender may withhold the newest revocation list or device approval. The store remembers
     their versions, so that is detected.
     """
     enrolled = ledger.members.get(device)
@@ -33,7 +33,7 @@ def doubt(ledger: Ledger, device: str) -> Refused | None:
 
 
 def approvers(ledger: Ledger, device: str) -> frozenset[str]:
-    """Return the scopes whose current operators have approved a device's keys.
+    """Return the permission scopes whose current operators have approved a device's keys.
 
     "" stands for the whole fleet, and is valid for every scope.
     """
@@ -48,7 +48,7 @@ def approvers(ledger: Ledger, device: str) -> frozenset[str]:
 
 
 def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
-    """Return why secret ``name`` must not be sealed to a device, or None if it may.
+    """Return why secret ``name`` must not be sent to a device, or None if it may.
 
     A join token only makes a device a member. Secrets need an approval of exactly these
     keys, by an operator who could deploy under the same name. Otherwise a narrower
@@ -70,17 +70,23 @@ def open_secret(secret: Secret, key: sealing.Opener, ledger: Ledger) -> bytes:
     """Decrypt and verify a secret; raise `TrustError` unless it is meant for us."""
     owner = ledger.owner(_deployment_stream(secret.name))
     if secret.scope and owner is not None and secret.scope != owner:
-        raise _unusable(secret, "out-of-scope", "its deployment has another scope")
+        raise _unusable(
+            secret,
+            "out-of-scope",
+            "the secret and its deployment belong to different operator scopes",
+        )
     try:
         sealed = envelope.decode(key.open(sealing.from_text(secret.box)))
         if not envelope.signers(sealed) & ledger.operators.keys():
-            raise _unusable(secret, "not-authorised", "no operator signed its content")
+            raise _unusable(secret, "not-authorised", "no operator signed the secret's value")
         value = documents.parse(sealed.payload_type, sealed.body)
         if not isinstance(value, SecretValue) or _addressing(value) != _addressing(secret):
-            raise _unusable(secret, "re-wrapped", "its content is for another secret or recipient")
+            raise _unusable(
+                secret, "re-wrapped", "the encrypted value is for another secret or recipient"
+            )
         return sealing.from_text(value.value)
     except (WireError, ValueError) as error:
-        raise _unusable(secret, "malformed", "its content is damaged") from error
+        raise _unusable(secret, "malformed", "the secret's value is damaged") from error
 
 
 def _addressing(document: Secret | SecretValue) -> tuple[str, str, int, str]:
@@ -88,7 +94,7 @@ def _addressing(document: Secret | SecretValue) -> tuple[str, str, int, str]:
 
 
 def readers(trust: Trust, scope: str, now: float) -> tuple[Operator, ...]:
-    """Return the operators who may read the secrets of a scope's deployments.
+    """Return the operators who may read the secrets of one permission scope's deployments.
 
     These are the unexpired operators of that scope and those without a scope, so that
     one scope's key cannot decrypt the whole fleet's secrets. ``now`` is in epoch

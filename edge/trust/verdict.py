@@ -40,7 +40,7 @@ RejectReason = Literal[
 
 
 class Accepted(msgspec.Struct, frozen=True, kw_only=True):
-    """A valid new document; it has not been recorded yet."""
+    """Verification result: the document is valid and new, but not stored yet."""
 
     document: Document
     digest: str
@@ -49,7 +49,7 @@ class Accepted(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Known(msgspec.Struct, frozen=True, kw_only=True):
-    """A document that was accepted before; returned in case its file was lost."""
+    """Verification result: the document was accepted before; its file may need restoring."""
 
     document: Document
     digest: str

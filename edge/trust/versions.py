@@ -1,4 +1,4 @@
-"""Rollback protection: the version counter of a stream never decreases.
+"""Rollback protection: the version of a signed document never decreases.
 
 A newer version is accepted, and the same digest is already known. The same version with
 another digest is a conflict, which only the next version resolves. Jumps are limited,

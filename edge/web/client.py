@@ -52,7 +52,7 @@ class TimedReader(io.RawIOBase):
         timeout: float,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """``set_timeout`` limits the seconds that one read of the source may take."""
+        """Wrap a stream; ``set_timeout`` limits the seconds that one read may take."""
         super().__init__()
         self._source, self._set_timeout, self._clock = source, set_timeout, clock
         self._deadline = clock() + timeout
@@ -77,7 +77,7 @@ class TimedReader(io.RawIOBase):
         return count
 
     def close(self) -> None:
-        """Close the source as well."""
+        """Close this reader and the underlying stream."""
         self._source.close()
         super().close()
 
