@@ -18,7 +18,7 @@ TUNNEL_KINDS = frozenset({"wireguard", "ipip", "sit", "gre", "vti", "xfrm"})
 
 
 class InterfaceRole(IntEnum):
-    """What an interface connects to, the most useful first."""
+    """The kind of network that an interface connects to, in order of preference."""
 
     GATEWAY = 0  # a network with a default route
     LAN = 1
@@ -89,7 +89,7 @@ def external_addresses(state: NetworkState) -> tuple[str, ...]:
 
 
 def best_on_same_interface(state: NetworkState, address: str) -> str:
-    """Return the best address of the interface that has ``address``, or that one.
+    """Return the preferred address on the same interface as ``address``, else ``address``.
 
     For a loopback address, this is the machine's best address.
     """
@@ -102,7 +102,7 @@ def best_on_same_interface(state: NetworkState, address: str) -> str:
 
 
 def is_usable(address: str) -> bool:
-    """Return whether other machines can use it: not loopback, multicast or scoped."""
+    """Return whether other machines can use an address: not loopback, multicast or scoped."""
     try:
         ip = ipaddress.ip_address(address)
     except ValueError:

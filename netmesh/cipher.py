@@ -1,7 +1,7 @@
 """Encrypts mesh datagrams and signs gossip; includes a fake for simulations.
 
 Each pair of devices shares one key (X25519, libsodium's box). A datagram's header is
-its nonce, and is thereby authenticated. Keys come from the roster, so a device outside
+its nonce, and is thereby authenticated. Keys come from the site's device list, so a device outside
 it can neither send nor read mesh traffic.
 """
 
@@ -21,10 +21,10 @@ class Cipher(Protocol):
     """Encrypts and authenticates datagrams, and signs gossip entries."""
 
     def set_roster(self, roster: Roster) -> None:
-        """Use the keys of exactly these devices."""
+        """Load the public keys of the site's devices, and drop all other keys."""
 
     def seal(self, device: str, header: bytes, plain: bytes) -> bytes:
-        """Return the header plus the content, encrypted for a roster member."""
+        """Return a datagram: the header, plus the content encrypted for ``device``."""
 
     def open(self, device: str, datagram: bytes) -> bytes | None:
         """Decrypt a datagram from this device; return None if it is not authentic."""
@@ -33,7 +33,7 @@ class Cipher(Protocol):
         """Return this device's 64-byte signature."""
 
     def is_signed(self, device: str, message: bytes, signature: bytes) -> bool:
-        """Return whether a device of the roster signed it."""
+        """Return whether ``signature`` over ``message`` is valid for a device of the site."""
 
 
 class PairCipher:
@@ -47,7 +47,7 @@ class PairCipher:
         self._signers: Mapping[str, str] = {}
 
     def set_roster(self, roster: Roster) -> None:
-        """Derive the pairwise keys, reusing those that did not change."""
+        """Derive a shared key with each device of the site, reusing unchanged keys."""
         before, self._keys = self._keys, {}
         self._signers = {member.device: member.sign for member in roster.members.values()}
         for member in roster.members.values():
@@ -59,7 +59,7 @@ class PairCipher:
                 self._keys[member.device] = (member.mesh, pair)
 
     def seal(self, device: str, header: bytes, plain: bytes) -> bytes:
-        """Return header and box; the header is part of the nonce."""
+        """Return the header plus the encrypted content; the header is part of the nonce."""
         return header + self._keys[device][1].seal(_nonce(header), plain)
 
     def open(self, device: str, datagram: bytes) -> bytes | None:
@@ -74,7 +74,7 @@ class PairCipher:
         return self._signer.sign(message)
 
     def is_signed(self, device: str, message: bytes, signature: bytes) -> bool:
-        """Return whether the signature is valid for the device's key in the roster."""
+        """Return whether the signature is valid for the device's known public key."""
         public = self._signers.get(device, "")
         return sealing.is_signed(public, message, sealing.to_text(signature))
 
@@ -87,12 +87,12 @@ class FakeCipher:
     """
 
     def __init__(self, device: str) -> None:
-        """Sign as ``device``."""
+        """Create a fake cipher that signs as ``device``."""
         self._device = device
         self._members: frozenset[str] = frozenset()
 
     def set_roster(self, roster: Roster) -> None:
-        """Remember the roster's members."""
+        """Store the list of the site's devices, whose datagrams are accepted."""
         self._members = frozenset(roster.members)
 
     def seal(self, device: str, header: bytes, plain: bytes) -> bytes:  # noqa: ARG002
@@ -100,13 +100,13 @@ class FakeCipher:
         return header + b"\0" * AUTH_TAG_BYTES + plain
 
     def open(self, device: str, datagram: bytes) -> bytes | None:
-        """Return the content of a member's datagram."""
+        """Return a datagram's content, or None if its sender is not a device of the site."""
         if device not in self._members:
             return None
         return datagram[HEADER_BYTES + AUTH_TAG_BYTES :]
 
     def sign(self, message: bytes) -> bytes:
-        """Return a hash of device and message."""
+        """Return a fake signature: a hash of the device id and the message."""
         return _fake_signature(self._device, message)
 
     def is_signed(self, device: str, message: bytes, signature: bytes) -> bool:

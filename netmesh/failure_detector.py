@@ -5,8 +5,8 @@
 * The weight of a missed probe depends on the network: at a loss rate q it is ``-ln q``
   (Wald's sequential test; the phi detector is similar). On a clean LAN a handful is
   enough, at 50 % loss it takes thirty. q is measured while the device is healthy, and
-  is at least `LOSS_FLOOR`, because networks degrade without warning.
-* Declaring a device dead needs a score of `DEAD_SCORE`, and a silence longer than a
+  is at least `LOSS_RATE_MIN`, because networks degrade without warning.
+* Declaring a device dead needs a score of `DEAD_THRESHOLD`, and a silence longer than a
   busy device's pause. That time is shorter if others suspect the device too, and longer
   if this device is running late (Lifeguard: local health, suspicion timeouts).
 """
@@ -30,7 +30,7 @@ SILENCE_MIN = 0.8
 """Seconds for which a busy small device may be unresponsive although it is healthy."""
 SILENCE_MAX = 1.2
 """Seconds of silence required while no other device confirms the suspicion."""
-CONFIRMATIONS = 2  # needed to reduce SILENCE_MAX to SILENCE_MIN
+CONFIRMATIONS = 2  # needed to reduce the dead timeout to its minimum
 PROBING_MIN = 0.45  # seconds that this device must have probed without a reply
 ROUND_INTERVAL_MIN = 0.06  # seconds between two rounds of probes
 MISSES_REQUIRED: dict[PathKind, int] = {"direct": 3, "peer": 3, "broker": 2}
@@ -95,7 +95,7 @@ class FailureCheck(Struct, kw_only=True):
     is_suspect: bool = False
 
     def reset(self, now: float) -> None:
-        """Start over: the device sent something, though it has not replied yet."""
+        """Restart the failure check: the device sent traffic, though no reply to a probe."""
         self.began_at = now
         self.unanswered.clear()
 
@@ -104,13 +104,13 @@ class FailureCheck(Struct, kw_only=True):
         self.unanswered[via] = self.unanswered.get(via, 0) + 1
 
     def shift(self, seconds: float) -> None:
-        """Discount a pause of this device's own process."""
+        """Move the check's timers forward, so that a local pause does not count as silence."""
         self.began_at += seconds
         self.probing_since += seconds
 
     @property
     def score(self) -> float:
-        """Return the evidence for a failure: -ln of the chance of these misses by loss alone."""
+        """Return the failure score: -ln(probability that packet loss explains the misses)."""
         total = 0.0
         for via, count in self.unanswered.items():
             lost = 1 - (1 - self.loss) ** HOPS[via]

@@ -49,7 +49,7 @@ class GossipFeed(Struct):
             self.digest ^= _entry_hash(entry)
 
     def make_room(self) -> bool:
-        """Return whether one more key fits, evicting the oldest withdrawn if needed."""
+        """Return whether another key fits; if full, evict the oldest deleted entry."""
         if len(self.entries) < KEYS_MAX:
             return True
         withdrawn = [each for each in self.entries.values() if not each.body]
@@ -78,13 +78,13 @@ class GossipStore(Struct, kw_only=True):
     _next_supersede_at: float = float("-inf")
 
     def set_devices(self, devices: Iterable[str]) -> None:
-        """Set the site's devices, and drop the feeds of all others."""
+        """Set the site's devices, and drop the gossip entries of all other devices."""
         self.devices = {wire.id_hash(each): each for each in sorted({*devices, self.me})}
         known = set(self.devices.values())
         self.feeds = {name: feed for name, feed in self.feeds.items() if name in known}
 
     def announce(self, key: str, body: bytes) -> GossipEntry:
-        """Publish a signed entry of this device; an empty body withdraws it."""
+        """Publish a signed gossip entry about this device; an empty body deletes the entry."""
         self.sequence += 1
         about = wire.id_hash(self.me)
         message = _message(about, key, self.sequence, body)
@@ -117,7 +117,7 @@ class GossipStore(Struct, kw_only=True):
         return True
 
     def feed(self, device: str) -> GossipFeed:
-        """Return a device's feed, creating it if necessary."""
+        """Return a device's collection of gossip entries, creating it if necessary."""
         return self.feeds.setdefault(device, GossipFeed())
 
     def spread(self, gossip: Gossip) -> None:
@@ -159,20 +159,20 @@ class GossipStore(Struct, kw_only=True):
 
     @property
     def digest(self) -> int:
-        """Return the digest of all feeds."""
+        """Return a checksum of all gossip entries, for comparison with a peer's."""
         total = 0
         for feed in self.feeds.values():
             total ^= feed.digest
         return total
 
     def digest_pages(self) -> Iterator[tuple[tuple[bytes, int], ...]]:
-        """Yield the digest of each feed, in pages that fit one datagram."""
+        """Yield a checksum of each device's gossip entries, in pages that fit one datagram."""
         listed = [(h, self.feed(d).digest) for h, d in sorted(self.devices.items())]
         for start in range(0, len(listed), wire.DIGESTS_MAX):
             yield tuple(listed[start : start + wire.DIGESTS_MAX])
 
     def differing_entries(self, listed: Iterable[tuple[bytes, int]]) -> Iterator[GossipEntry]:
-        """Yield the entries of all feeds whose digest differs from a peer's."""
+        """Yield the gossip entries of each device whose checksum differs from a peer's."""
         for about, digest in listed:
             device = self.devices.get(about)
             if device is not None and self.feed(device).digest != digest:

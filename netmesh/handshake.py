@@ -1,4 +1,4 @@
-"""Sends handshakes to missing members: directly, via the broker and via neighbours.
+"""Sends handshakes to unreachable peers: directly, via the broker and via neighbours.
 
 One working path is enough. Retries back off, and slow down further the more members are
 missing, so traffic stays bounded.
@@ -26,7 +26,7 @@ class HandshakeSender(Struct, kw_only=True):
     """In the order of device ids."""
 
     def retry_now(self, now: float) -> None:
-        """Retry all missing members at once, because a new path is available."""
+        """Retry the handshake with all unreachable peers now, as a new path is available."""
         for neighbour in self.neighbours.values():
             neighbour.retry_handshake(now)
 

@@ -49,14 +49,14 @@ SUSPICION_PROBE_INTERVAL = 1.0  # seconds between probes caused by others
 
 
 class DeliverMessage(msgspec.Struct, frozen=True, kw_only=True):
-    """Effect: pass a member's message to the application."""
+    """An output of the state machine: deliver a peer's message to the application."""
 
     device: str
     body: bytes
 
 
 class ViewChanged(msgspec.Struct, frozen=True):
-    """Effect: the membership view has changed."""
+    """An output of the state machine: the site's membership view has changed."""
 
 
 MeshEffect = SendEffect | DeliverMessage | ViewChanged
@@ -96,7 +96,7 @@ class Membership:
     _heartbeat_at: float = float("inf")
 
     def __post_init__(self) -> None:
-        """Create the components, with an empty roster."""
+        """Create the gossip, transport and probing components, with no peers yet."""
         self.gossip = GossipStore(me=self.me.device, cipher=self.cipher, sequence=self.me.sequence)
         self.transport = MeshTransport(
             me=self.me.device,
@@ -191,7 +191,7 @@ class Membership:
         return [*self.transport.send(neighbour, wire.AppMessage(body), neighbour.route(now), 0)]
 
     def leave(self, now: float) -> list[MeshEffect]:
-        """Announce that this device is leaving, by flag and by gossip."""
+        """Announce to all peers that this device is leaving the site mesh."""
         self.transport.flags |= wire.IS_LEAVING
         # Bound to this session, so that it no longer applies after a restart.
         return self.announce(LEAVING_KEY, self.transport.session, now)

@@ -152,7 +152,7 @@ class Mesh(Struct, kw_only=True):
         self._submit_persistent("leave", lambda machine, now: machine.leave(now))
 
     def restart(self) -> None:
-        """Announce that the coming silence is only a restart of the daemon."""
+        """Announce a daemon restart, so that peers do not take the silence for a failure."""
         self._submit(lambda machine, now: machine.restart(now))
 
     def _submit_persistent(self, name: str, request: MeshRequest) -> None:

@@ -105,12 +105,12 @@ class Neighbour(Struct, kw_only=True):
 
     @property
     def device(self) -> str:
-        """Return its device id."""
+        """Return the neighbour's device id."""
         return self.entry.device
 
     @property
     def id_hash(self) -> bytes:
-        """Return the hash of its device id that identifies it in datagrams."""
+        """Return the hash of the neighbour's device id, which identifies it in datagrams."""
         return wire.id_hash(self.entry.device)
 
     @property
@@ -119,17 +119,17 @@ class Neighbour(Struct, kw_only=True):
 
     @property
     def is_reachable(self) -> bool:
-        """Return whether it is alive or only suspect."""
+        """Return whether the neighbour's state is alive or suspect, rather than dead."""
         return self.state in REACHABLE_STATES
 
     def is_heard_at(self, address: Address) -> bool:
-        """Return whether it is alive and sends directly from this address."""
+        """Return whether the neighbour is alive and sends directly from this address."""
         is_direct = self.path == "direct" and self.address == address
         return is_direct and self.state == "alive"
 
     @property
     def has_hub(self) -> bool:
-        """Return whether it reports that it is connected to the hub."""
+        """Return whether the neighbour reports that it is connected to the hub."""
         return bool(self.flags & wire.HAS_HUB)
 
     @property
@@ -171,18 +171,18 @@ class Neighbour(Struct, kw_only=True):
         return True
 
     def set_address(self, address: Address) -> None:
-        """Set the address it sends from; earlier ones remain known addresses."""
+        """Set the neighbour's current address, and keep the earlier ones as candidates."""
         if address != self.address:
             self.address = address
             self.add_known_address(address)
 
     def retry_handshake(self, now: float) -> None:
-        """If it is unreachable, make its next handshake due now and reset the back-off."""
+        """Make the next handshake with an unreachable neighbour due now, without back-off."""
         if not self.is_reachable:
             self.handshake_at, self.handshake_interval = now, FIRST_HANDSHAKE_INTERVAL
 
     def set_state(self, state: PeerState, reason: str, now: float) -> None:
-        """Change the state; ``since`` and ``reason`` stay if it is the same."""
+        """Set the neighbour's state; an unchanged state keeps its start time and reason."""
         if self.state != state:
             self.state, self.since, self.reason = state, now, reason
 

@@ -84,7 +84,7 @@ class Prober(Struct, kw_only=True):
 
     @property
     def deadline(self) -> float:
-        """Return when the next probe or reply is due, apart from failure checks."""
+        """Return when the next routine probe must be sent or a pending probe times out."""
         soonest = self.next_at
         for probe in self.pending.values():
             soonest = min(soonest, probe.due_at)
@@ -100,7 +100,7 @@ class Prober(Struct, kw_only=True):
                 neighbour.failure_check.shift(seconds)
 
     def probe_next(self, now: float) -> list[SendEffect]:
-        """Probe the next devices, if it is time."""
+        """Send probes to the next devices in the rotation, if the probe interval has passed."""
         if now < self.next_at:
             return []
         self.next_at = max(self.next_at + PROBE_INTERVAL, now + PROBE_INTERVAL / 2)
@@ -170,7 +170,7 @@ class Prober(Struct, kw_only=True):
         return []
 
     def advance(self, now: float) -> list[SendEffect]:
-        """Record timed-out probes, and send the next round of each failure check."""
+        """Record timed-out probes, and probe each unresponsive device again."""
         self._forget(now)
         sent: list[SendEffect] = []
         due = [each for each in self.pending.items() if each[1].due_at <= now]
@@ -192,7 +192,7 @@ class Prober(Struct, kw_only=True):
             del self.overdue[number]
 
     def is_dead(self, target: Neighbour, now: float) -> bool:
-        """Return whether a device under a failure check must be declared dead."""
+        """Return whether an unresponsive device has missed enough probes to be declared dead."""
         check, silent_for = target.failure_check, now - target.heard_at
         is_restarting = target.flags & wire.IS_RESTARTING and silent_for < RESTART_GRACE
         if check is None or is_restarting:

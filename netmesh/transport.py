@@ -24,7 +24,7 @@ GOSSIP_DATAGRAM_BYTES = 900  # small enough for the datagram to be forwarded
 
 
 class SendDatagram(msgspec.Struct, frozen=True, kw_only=True):
-    """Effect: send a datagram to an address."""
+    """An instruction to the I/O layer: send a datagram to a UDP address."""
 
     datagram: bytes
     address: Address
@@ -33,7 +33,7 @@ class SendDatagram(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SendByBroker(msgspec.Struct, frozen=True, kw_only=True):
-    """Effect: send a datagram to a device through the MQTT broker."""
+    """An instruction to the I/O layer: send a datagram to a device through the MQTT broker."""
 
     datagram: bytes
     device: str
@@ -54,7 +54,7 @@ class ReceivedDatagram(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True, kw_only=True)
 class MeshTransport:
-    """This device's end of the sessions with all neighbours."""
+    """Encrypts, routes and validates this device's datagrams to and from its neighbours."""
 
     me: str
     rng: Random
@@ -70,7 +70,7 @@ class MeshTransport:
     """Counts of rejected datagrams, by reason."""
 
     def __post_init__(self) -> None:
-        """Start a new session."""
+        """Choose a random session id for this run of the transport."""
         self.session = self.rng.randbytes(wire.SESSION_BYTES)
 
     def send(
@@ -81,7 +81,7 @@ class MeshTransport:
         room: int = PIGGYBACK_BYTES,
         gossip: tuple[Gossip, ...] = (),
     ) -> list[SendEffect]:
-        """Return the effects that send a message; none if there is no route."""
+        """Return the send instructions for a message to a peer; none if there is no route."""
         if route is None:
             return []
         forwarder = self.neighbours.get(route.device) if route.via == "peer" else None
@@ -98,7 +98,7 @@ class MeshTransport:
         return [SendDatagram(datagram=datagram, address=route.address, is_confirmed=is_confirmed)]
 
     def send_gossip(self, to: Neighbour, gossip: Iterable[Gossip], now: float) -> list[SendEffect]:
-        """Return the effects that send this gossip, in as many datagrams as needed."""
+        """Return the send instructions for this gossip, in as many datagrams as needed."""
         sent: list[SendEffect] = []
         for batch in _batches(gossip):
             sent += self.send(to, GossipOnly(), to.route(now), 0, batch)
@@ -107,7 +107,7 @@ class MeshTransport:
     def open(
         self, datagram: bytes, route: Route, now: float
     ) -> ReceivedDatagram | list[SendEffect]:
-        """Return an accepted datagram, or the effects that reply to a rejected one."""
+        """Decrypt and validate a datagram; if it is rejected, return any replies to send."""
         header = wire.decode_header(datagram)
         sender = self.by_id_hash.get(header.hint) if header else None
         if header is None or sender is None:

@@ -65,7 +65,7 @@ class Peer(Struct, frozen=True, kw_only=True):
 
 
 class MeshView(Struct, frozen=True, kw_only=True):
-    """A snapshot of the site; ``peers`` is the roster without this device."""
+    """A snapshot of the site's membership; ``peers`` are all devices except this one."""
 
     at: float
     peers: Mapping[str, Peer] = field(default_factory=lambda: MappingProxyType({}))

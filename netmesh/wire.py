@@ -51,7 +51,7 @@ Gossip = GossipEntry | Suspicion
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """The handshake that exchanges session ids; the only message that needs none."""
+    """The handshake message that exchanges session ids; it alone needs no session."""
 
 
 class Ping(msgspec.Struct, frozen=True, array_like=True, tag=2):
@@ -94,7 +94,7 @@ class GossipOnly(msgspec.Struct, frozen=True, array_like=True, tag=7):
 
 
 class SyncRequest(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """The sender's feed digests; the receiver replies with the entries that differ."""
+    """A gossip sync request with checksums; the receiver replies with differing entries."""
 
     feeds: Annotated[tuple[tuple[IdHash, Digest], ...], Meta(max_length=DIGESTS_MAX)]
 

@@ -44,7 +44,7 @@ def candidate_addresses(
     advertised: Iterable[str],
     port: int | None,
 ) -> tuple[Address, ...]:
-    """Return the usable addresses in a response; none if its properties differ."""
+    """Return the usable addresses in an mDNS response, if its TXT record is as expected."""
     if any(properties.get(key) != value for key, value in expected.items()) or not port:
         return ()
     usable = [address for address in advertised if addresses.is_usable(address)]
