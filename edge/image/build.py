@@ -20,7 +20,7 @@ from edge.image.layout.card import CardContents
 PROGRESS_STAGED = 0.85
 """Fraction of the build that is done once the image parts exist."""
 DEFAULT_WORK_DIR = "/var/tmp"  # noqa: S108 - only a random subdirectory is used
-"""Used unless TMPDIR is set. A build is too large for a tmpfs."""
+"""Where images are built unless TMPDIR is set. A build is too large for a tmpfs."""
 PACKAGES_SUFFIX, SBOM_SUFFIX, CHECKSUM_SUFFIX = ".packages", ".spdx.json", ".sha256"
 EMULATION_HINT = (
     "install the Debian packages qemu-user-static and arch-test; "
@@ -63,7 +63,7 @@ def build(
 
 
 def check_output_path(output: Path) -> None:
-    """Raise `ImageError` now, not after minutes, if ``output`` is not writable."""
+    """Raise `ImageError` if ``output`` is not writable, before a slow build starts."""
     if output.is_dir() or not output.parent.is_dir():
         raise ImageError(f"cannot write {output}: name a file in a folder that exists")
     if not os.access(output.parent, os.W_OK):
@@ -92,7 +92,7 @@ def check_emulation(architecture: Architecture) -> None:
 def write_image(
     parts: ImageParts, card: CardContents, output: Path, report: ProgressCallback
 ) -> BuildResult:
-    """Assemble ``parts`` into ``output`` and write its sidecar files."""
+    """Assemble a disk image at ``output``; write its checksum, package list and SBOM."""
     with work_directory() as folder, compression.atomic_output(output) as part:
         if output.suffix == compression.ZSTD_SUFFIX:
             raw = folder / "raw.img"
@@ -146,7 +146,7 @@ def work_directory() -> Iterator[Path]:
 
 
 def scale_progress(report: ProgressCallback, first: float, last: float) -> ProgressCallback:
-    """Return a callback that maps a step's progress to ``first``…``last``."""
+    """Return a callback that scales a step's progress (0 to 1) to ``first``…``last``."""
 
     def report_step(activity: str, fraction: float) -> None:
         report(activity, first + fraction * (last - first))

@@ -17,7 +17,10 @@ REBUILD_HINT = "build it again with `edgectl image build`"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CardUpdate:
-    """New files for a card; None keeps the old one. ``hubs`` go in the join file."""
+    """New join and network files for an image's configuration partition.
+
+    None keeps the old file. ``hubs`` replaces the hub addresses in the join file.
+    """
 
     join: str | None = None
     network: str | None = None
@@ -39,18 +42,20 @@ def read_partition_table(image: Path) -> PartitionTable:
         raise ImageError(f"cannot use {image}: it is not a Tutti image ({error})") from error
     names = {each.name for each in table.partitions}
     if gpt.ROOT_A_NAME not in names:
-        problem = f"it has no partition {gpt.ROOT_A_NAME}"
+        problem = f"partition {gpt.ROOT_A_NAME} is missing"
         raise ImageError(f"cannot use {image}: it is not a Tutti image ({problem})")
     if gpt.CARD_NAME not in names:
-        raise ImageError(f"cannot use {image}: it has no partition {gpt.CARD_NAME}; {REBUILD_HINT}")
+        raise ImageError(
+            f"cannot use {image}: partition {gpt.CARD_NAME} is missing; {REBUILD_HINT}"
+        )
     end = max(each.start + each.size for each in table.partitions)
     if image.stat().st_size < end:
-        raise ImageError(f"cannot use {image}: it is truncated; {REBUILD_HINT}")
+        raise ImageError(f"cannot use {image}: the file is truncated; {REBUILD_HINT}")
     return table
 
 
 def read_card(image: Path, table: PartitionTable) -> CardContents:
-    """Return the contents of the TUTTI partition, without validating them.
+    """Return the files of an image's configuration partition, without validating them.
 
     Raises:
         ImageError: the partition is damaged.
@@ -61,7 +66,7 @@ def read_card(image: Path, table: PartitionTable) -> CardContents:
         network = decode_text(fat.read(volume, card.NETWORK_FILE) or b"")
     except (ImageError, ValueError) as error:
         problem = f"cannot read partition {gpt.CARD_NAME} of {image}: it is damaged"
-        advice = "pass both --join and --network to recreate it"
+        advice = "pass both --join and --network to recreate the partition"
         raise ImageError(f"{problem}; {advice} ({error})") from error
     return CardContents(join=join, network=network)
 
@@ -69,10 +74,10 @@ def read_card(image: Path, table: PartitionTable) -> CardContents:
 def configure(
     image: Path, change: CardUpdate, now: float, report: ProgressCallback
 ) -> CardContents:
-    """Rewrite the card of a raw or compressed image; return the new card.
+    """Rewrite the configuration partition of a raw or compressed image; return its files.
 
-    The partition is reformatted, so no trace of an older join file or any other file
-    remains. The image is replaced atomically.
+    The partition is reformatted, so no trace of an older join file or any other file remains. The
+    image is replaced atomically.
 
     Raises:
         ConfigError: the new join or network file is invalid.

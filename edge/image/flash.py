@@ -26,7 +26,7 @@ from edge.units import MIB
 
 CHUNK_BYTES = 4 * MIB
 CHUNKS_PER_SYNC = 16
-"""Syncing keeps the reported progress from running ahead of the disk."""
+"""Chunks written between syncs, so that reported progress does not outrun the disk."""
 BLKRRPART, BLKFLSBUF = 0x125F, 0x1261
 """The ioctls in linux/fs.h that reread the partition table and flush buffers."""
 PROGRESS_WRITTEN = 0.7
@@ -51,7 +51,7 @@ def inspect_disk(device: Path) -> BlockDevice:
 
 
 def _probe_contents(device: Path) -> tuple[str, ...]:
-    """Probe the device directly, because lsblk knows only what udev has seen."""
+    """Probe the disk for file systems, because lsblk knows only what udev has seen."""
     try:
         table = gpt.parse(tools.run_command("sfdisk", "--json", device))
         return tuple(each.name or each.kind for each in table.partitions)
@@ -81,7 +81,7 @@ def flash(raw: Path, device: Path, report: ProgressCallback) -> str:
         problem = f"cannot write to {device}: {error.strerror}"
         raise ImageError(f"{problem}; the image on it is incomplete") from error
     if read != written:
-        problem = "the data read back differs from what was written; replace it"
+        problem = "the data read back differs from what was written; replace the disk"
         raise ImageError(f"cannot verify {device}: {problem}")
     return written
 
@@ -92,7 +92,7 @@ def _open(device: Path) -> Iterator[int]:
     try:
         disk = os.open(device, os.O_RDWR | os.O_EXCL | os.O_CLOEXEC)
     except OSError as error:
-        in_use = "it is in use: a partition is mounted or belongs to a volume"
+        in_use = "the disk is in use: a partition is mounted or belongs to a volume"
         reason = in_use if error.errno == errno.EBUSY else error.strerror
         raise ImageError(f"cannot write to {device}: {reason}") from error
     try:

@@ -19,7 +19,7 @@ from edge.image.qemu_command import VmFiles, VmHardware
 START_CHECK_DELAY = 0.5
 """Seconds to wait for QEMU to fail at start-up."""
 SHUTDOWN_TIMEOUT = 60.0
-"""Seconds. With TCG emulation on a busy machine, a shutdown takes half of this."""
+"""Seconds to wait for a shutdown. With emulation on a busy host, one takes half that."""
 KILL_TIMEOUT = 5.0
 POLL_INTERVAL = 0.1
 MAX_ERROR_CHARS = 2000
@@ -34,7 +34,10 @@ class QemuGuest:
     def __init__(
         self, image: Path, folder: Path, hardware: VmHardware, prefix: tuple[str, ...] = ()
     ) -> None:
-        """``prefix`` is a command that enters the namespace of ``hardware.tap``."""
+        """Set up a virtual machine that is powered off.
+
+        ``prefix`` is a command that enters the network namespace of ``hardware.tap``.
+        """
         self.folder = folder
         self.hardware = hardware
         self._image = image
@@ -81,7 +84,7 @@ class QemuGuest:
         return self._process is not None and self._process.poll() is None
 
     def kill(self) -> None:
-        """Cut the power immediately, so that nothing more is written."""
+        """Cut the virtual machine's power immediately, so that it writes nothing more."""
         if self._process is not None:
             self._process.kill()
             self._process.wait(KILL_TIMEOUT)

@@ -27,13 +27,13 @@ class BlockDevice:
     model: str = ""
     is_read_only: bool = False
     sector_size: int = SECTOR_BYTES
-    """In bytes. The partition table counts in sectors."""
+    """The disk's sector size in bytes. The partition table counts in sectors."""
     contents: tuple[str, ...] = ()
     mounted: tuple[str, ...] = ()
 
     @property
     def title(self) -> str:
-        """The path, model and size, for display."""
+        """The disk's path, model and size, for display."""
         model = f"{self.model}, " if self.model else ""
         return f"{self.path} ({model}{self.size / GIGABYTE:.1f} GB)"
 
@@ -56,30 +56,32 @@ def parse(output: bytes) -> BlockDevice:
 
 
 def refusal_reason(target: BlockDevice, image_bytes: int) -> str:
-    """Return why an image must not be written to ``target``, or "" if it may."""
+    """Return why an image must not be written to the disk ``target``, or "" if it may."""
     if target.kind not in WHOLE_DISK_TYPES:
-        return f"it is a {target.kind}, not a whole disk"
+        return f"the target is a {target.kind}, not a whole disk"
     return _busy_reason(target) or _unfit_reason(target, image_bytes + MIN_STATE_SIZE)
 
 
 def _busy_reason(target: BlockDevice) -> str:
     if system := sorted(SYSTEM_MOUNTS & set(target.mounted)):
-        return f"this machine runs from it ({', '.join(system)})"
+        return f"this machine runs from that disk ({', '.join(system)})"
     if target.mounted:
         mounts = ", ".join(sorted(target.mounted))
-        return f"it is in use; unmount {mounts} first"
+        return f"the disk is in use; unmount {mounts} first"
     return ""
 
 
 def _unfit_reason(target: BlockDevice, needed: int) -> str:
     if target.is_read_only:
-        return "it is read-only; check the card's write-protect switch"
+        return "the disk is read-only; check the card's write-protect switch"
     if target.sector_size != SECTOR_BYTES:
-        problem = f"its sectors have {target.sector_size} bytes, but images need {SECTOR_BYTES}"
-        return f"{problem}; reformat it (nvme format), or use another disk"
+        problem = (
+            f"the disk's sectors have {target.sector_size} bytes, but images need {SECTOR_BYTES}"
+        )
+        return f"{problem}; reformat the disk (nvme format), or use another disk"
     if target.size < needed:
         has, needs = target.size / GIGABYTE, needed / GIGABYTE
-        return f"it is too small: it has {has:.1f} GB, the device needs {needs:.1f} GB"
+        return f"the disk is too small: it has {has:.1f} GB, but {needs:.1f} GB are needed"
     return ""
 
 

@@ -26,9 +26,10 @@ PODMAN_PROFILE_PREFIX = "containers-default-"
 
 
 def loaded_podman_profiles(listing: Path = LOADED_PROFILES_FILE) -> tuple[str, ...]:
-    """Return the names of Podman's loaded profiles; none without AppArmor or root.
+    """Return the names of Podman's loaded AppArmor profiles.
 
-    There are several after a Podman upgrade: a container keeps its original profile.
+    The result is empty without AppArmor or without root privileges. There are several after a
+    Podman upgrade, because a container keeps its original profile.
     """
     try:
         lines = listing.read_text(encoding="utf-8", errors="replace").splitlines()

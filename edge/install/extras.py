@@ -21,7 +21,7 @@ EXTRA_MODULES = {
 
 
 class MissingExtraHandler:
-    """Context manager that turns a missing dependency into an exit with advice."""
+    """Context manager that exits with a pip install hint if a dependency is missing."""
 
     def __init__(self, program: str, extra: str) -> None:
         self._program, self._extra = program, extra
@@ -47,14 +47,14 @@ def explain_import_error(error: Exception, extra: str) -> str:
 
 
 def explain_missing(*extras: str) -> str:
-    """Return install advice if a module of these extras is missing, else ""."""
+    """Return a pip install hint if a module of these pip extras is missing, else ""."""
     modules = (name for extra in extras for name in EXTRA_MODULES[extra])
     name = next((each for each in modules if find_spec(each) is None), "")
     return _install_advice(name, ",".join(extras)) if name else ""
 
 
 def _install_advice(name: str, extra: str) -> str:
-    """Name this environment's pip: another one would install to the wrong place."""
+    """Return an install hint with this environment's pip, as another would install elsewhere."""
     problem, spec = f"cannot find the Python package {name}", f"'tutti-edge[{extra}]'"
     if find_spec("pip") is not None:
         return f"{problem}; install it with: {sys.executable} -m pip install {spec}"
@@ -63,9 +63,10 @@ def _install_advice(name: str, extra: str) -> str:
 
 
 def import_msgspec() -> None:
-    """Import msgspec without `typing_extensions`, which it loads if installed.
+    """Import msgspec, but stop it from loading the optional `typing_extensions` module.
 
-    Python 3.11 does not need that module, and its 8 ms are a tenth of a short command.
+    Python 3.11 does not need that module. Importing it takes 8 ms, a tenth of the run time of a
+    short command.
     """
     name = "typing_extensions"
     if name not in sys.modules:

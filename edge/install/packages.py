@@ -1,6 +1,7 @@
 """The Debian packages and the Podman setting that Tutti's programs need.
 
-Each package maps to programs or files; if one of them exists, it counts as installed.
+Each package name maps to programs or files that the package provides. If one of them exists, the
+package counts as installed.
 """
 
 from edge.install.steps import FileSpec
@@ -18,10 +19,10 @@ DEVICE_PACKAGES = {
     "wireguard-tools": ("wg",),
     "ca-certificates": ("/etc/ssl/certs/ca-certificates.crt", "/etc/ssl/certs/ca-bundle.crt"),
 }
-"""Netavark comes first, or apt picks another network backend for Podman.
+"""The Debian packages that a device needs.
 
-Podman only suggests iptables, but without it no container with a network starts on
-Debian 12.
+Netavark comes first, or apt picks another network backend for Podman. Podman only suggests
+iptables, but without it no container with a network starts on Debian 12.
 """
 HUB_PACKAGES = {"mosquitto": ("mosquitto",)}
 PODMAN_CONFIG = FileSpec(

@@ -1,8 +1,7 @@
 """Plan an installation: compare a program's requirements with the machine's state.
 
-`plan` returns the remaining steps, which are none if the machine is set up.
-`plan_uninstall` returns the steps that undo them. ``str(step)`` describes a step for
-``--dry-run``.
+The result is the list of remaining install steps, which is empty if the machine is set up.
+`plan_uninstall` returns the steps that undo them. ``str(step)`` describes a step for ``--dry-run``.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,7 +13,7 @@ PACKAGE_UNIT_DIR = "/usr/lib/systemd/system"
 DEFAULT_VENV = "/opt/tutti"
 """The Python environment that the unit files name; `relocate_unit` changes it."""
 BACKUP_SUFFIX = ".old"
-"""Suffix for a unit that overrides a packaged one, so that systemd ignores it."""
+"""Suffix added to a unit file that overrides a packaged one, so systemd ignores it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,7 +70,7 @@ class WriteFile:
     file: FileSpec
 
     def __str__(self) -> str:
-        """Name only the path, because the content may be secret."""
+        """Describe the step by the file's path only, because the content may be secret."""
         return f"write {self.file.path}"
 
 
@@ -88,7 +87,7 @@ class CreateLink:
 
 @dataclass(frozen=True, slots=True)
 class BackUpUnit:
-    """Step: rename a unit file that overrides the packaged one."""
+    """Install step: rename a systemd unit file that overrides the packaged one."""
 
     path: str
 
@@ -173,7 +172,10 @@ def plan(needs: Requirements, state: SystemState) -> tuple[InstallStep, ...]:
 
 
 def _unit_steps(needs: Requirements, state: SystemState) -> Iterator[BackUpUnit | WriteFile]:
-    """Yield steps for outdated unit files. A packaged unit needs no copy."""
+    """Yield the steps that update outdated systemd unit files.
+
+    A unit that a Debian package provides needs no copy in /etc.
+    """
     for unit in needs.units:
         path = f"{ADMIN_UNIT_DIR}/{unit.path}"
         packaged = state.files.get(f"{PACKAGE_UNIT_DIR}/{unit.path}")
@@ -186,7 +188,10 @@ def _unit_steps(needs: Requirements, state: SystemState) -> Iterator[BackUpUnit 
 
 
 def plan_uninstall(needs: Requirements, state: SystemState) -> tuple[InstallStep, ...]:
-    """Return the uninstall steps. Debian packages and shared services stay."""
+    """Return the uninstall steps.
+
+    Debian packages stay installed, and services that other programs use keep running.
+    """
     links = (path for path, to in needs.links.items() if state.links.get(path) == to)
     units = (f"{ADMIN_UNIT_DIR}/{each.path}" for each in needs.units)
     unit_files = [path for path in units if path in state.files]

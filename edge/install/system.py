@@ -58,7 +58,7 @@ def environment_path(program: str) -> str:
         prefix = Path(sys.argv[0]).absolute().parents[1]
     for path in (prefix, Path(sys.executable).resolve()):
         if any(path.is_relative_to(each) for each in SANDBOX_HIDDEN_DIRS):
-            problem = f"cannot run a service from {path}: systemd units hide it"
+            problem = f"cannot run a service from {path}: the systemd sandbox hides that directory"
             advice = f"install into a venv at {steps.DEFAULT_VENV}, using the system's Python"
             raise ConfigError(f"{problem}; {advice}")
     return str(prefix)
@@ -87,7 +87,7 @@ def command_links(program: str, venv: str) -> dict[str, str]:
 
 
 def inspect(needs: Requirements) -> SystemState:
-    """Return the machine's current state for these requirements."""
+    """Return which of the required packages, files and services this machine has."""
     folders = (steps.ADMIN_UNIT_DIR, steps.PACKAGE_UNIT_DIR)
     paths = [file.path for file in needs.files]
     paths += [f"{folder}/{unit.path}" for folder in folders for unit in needs.units]
@@ -145,7 +145,7 @@ def _is_started(unit: str) -> bool:
 
 
 def perform(step: InstallStep) -> None:
-    """Perform a step; raise `ConfigError` or `StoreError` on failure."""
+    """Perform an install step; raise `ConfigError` or `StoreError` on failure."""
     match step:
         case steps.InstallPackages():
             _install(step.names)

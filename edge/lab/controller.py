@@ -34,15 +34,18 @@ class MachineStatus:
 
 
 class LabController:
-    """Controls the machines of one lab. Every method raises `LabError` on failure."""
+    """Controls the machines of one lab (a test fleet on this host).
+
+    Every method raises `LabError` on failure.
+    """
 
     def __init__(self, lab: LabLayout) -> None:
         self.lab = lab
 
     def up(self) -> None:
-        """Create whatever is missing. A new lab is removed again if that fails.
+        """Create the lab's missing parts, and boot the machines that are powered off.
 
-        In an existing lab, this boots the machines that are powered off.
+        If that fails for a new lab, the lab is removed again.
         """
         programs.check_requirements()
         state.check_claim(self.lab)
@@ -62,16 +65,17 @@ class LabController:
                 raise
 
     def down(self) -> None:
-        """Remove the lab and everything that it left behind, if it exists.
+        """Remove the lab with all its processes, namespaces and files, if it exists.
 
-        Use the layout from `edge.lab.state.recover`, which works without a record.
+        Create the controller with the layout from `edge.lab.state.recover`, which works even if
+        ``lab.json`` is missing or damaged.
         """
         state.check_claim(self.lab)
         with self._locked():
             self._down()
 
     def boot(self, name: str) -> LabMachine:
-        """Power a machine on. Its disk is as the last power loss left it."""
+        """Power a lab machine on. Its disk keeps the contents that it had at power-off."""
         machine = self.lab.machine(name)
         with self._locked():
             if self._is_powered(machine):
@@ -81,7 +85,7 @@ class LabController:
         return machine
 
     def kill(self, name: str) -> None:
-        """Cut a machine's power: first its link, then all its processes."""
+        """Simulate a power loss: disconnect a machine's network, then kill its processes."""
         machine = self.lab.machine(name)
         with self._locked():
             power.power_off(self.lab, machine)
@@ -114,7 +118,7 @@ class LabController:
         )
 
     def command_prefix(self, name: str) -> tuple[str, ...]:
-        """Return the prefix that runs a command line on a machine."""
+        """Return the arguments to put before a command to run it on a lab machine."""
         return ("nsenter", f"--net={self._powered(name).namespace_path}")
 
     def podman(self, name: str) -> tuple[str, ...]:
@@ -140,7 +144,7 @@ class LabController:
         return process.pid
 
     def stop_process(self, name: str, title: str, *, within: float = STOP_TIMEOUT) -> None:
-        """Stop a process from `start`, if it is running: SIGTERM, then SIGKILL."""
+        """Stop a process that `start` launched, if running: SIGTERM, then SIGKILL."""
         processes.stop_recorded(self._record(name, title), within=within)
 
     def pid_of(self, name: str, title: str) -> int | None:
@@ -149,7 +153,7 @@ class LabController:
         return process.pid if process else None
 
     def log_path(self, name: str, title: str) -> Path:
-        """Return the log file of a process from `start`. It survives reboots."""
+        """Return the log file of a process that `start` launched; it survives reboots."""
         return self.lab.logs / f"{name}.{title}.log"
 
     def _up(self) -> None:

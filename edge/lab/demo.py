@@ -1,8 +1,8 @@
-"""``./dev demo``: run a narrated fleet on this machine, then remove it.
+"""``./dev demo``: run a guided demo of a fleet on this machine, then remove the fleet.
 
-Each step runs the command that it shows and prints its real output. The lab, keys and
-context are in a temporary directory, so your own are not touched. Everything is removed
-at the end, even after Ctrl-C.
+Each step runs the command that it shows and prints its real output. The lab, keys and edgectl
+context are in a temporary directory, so your own are not touched. Everything is removed at the end,
+even after Ctrl-C.
 """
 
 import argparse
@@ -204,18 +204,18 @@ def _crash(demo: DemoSession) -> None:
 
 
 def _deploy_shop(demo: DemoSession) -> str:
-    """Deploy the till, wait until it can fail over, and return its device."""
+    """Deploy the demo's shop app, wait until it can fail over, and return its device."""
     _narrate("5. Deploy a shop's till: one replica that may fail over.")
     demo.edgectl("plan", "shop.toml")
     demo.edgectl("deploy", "shop.toml", "--yes")
     (row,) = json.loads(demo.query("ps", "shop", "-o", "json"))
     for node in demo.addresses:
-        _wait(partial(_can_fail_over, demo, node), f"the plan to reach {node}")
+        _wait(partial(_can_fail_over, demo, node), f"the failover plan to reach {node}")
     return str(row["node"])
 
 
 def _fail_over(demo: DemoSession, owner: str) -> str:
-    """Power off the till's device with no hub or broker; return the successor."""
+    """Stop hub and broker, power off the shop app's device, and return its new device."""
     _narrate(f"6. Fail over: hub and broker go offline, then {owner} loses power.")
     demo.lab("cut", "hub")
     demo.lab("cut", "broker")
@@ -254,7 +254,7 @@ def _reconnect_hub(demo: DemoSession, successor: str) -> None:
 
 
 def _can_fail_over(demo: DemoSession, node: str) -> bool:
-    """Return whether a device sees its peers and knows the till's owner."""
+    """Return whether a device sees its peers and knows which device runs the shop app."""
     args = ("lab", "exec", "--name", demo.name, node, "--", "edge-node", "status")
     view = json.loads(demo.query(*args, "-o", "json") or "{}").get("site_view", {})
     alive = [each for each in view.get("peers", ()) if each["state"] == "alive"]
@@ -263,7 +263,10 @@ def _can_fail_over(demo: DemoSession, node: str) -> bool:
 
 
 def _till_device(demo: DemoSession) -> str:
-    """Return the till's device according to the hub, or "" unless exactly one."""
+    """Return the device that runs the shop app according to the hub.
+
+    Returns "" unless there is exactly one.
+    """
     rows = json.loads(demo.query("ps", "shop", "-o", "json") or "[]")
     nodes = [str(row["node"]) for row in rows if row["healthy"]]
     return nodes[0] if len(rows) == 1 and nodes else ""

@@ -70,13 +70,13 @@ class FaultInjector:
         os.kill(self._pid(name, title), signal.SIGCONT)
 
     def hog(self, name: str, loops: int, seconds: float = HOG_SECONDS) -> None:
-        """Load the CPUs from a machine with busy loops at normal priority."""
+        """Run busy loops on a lab machine, at normal priority, to load the host's CPUs."""
         self._controller.stop_process(name, HOG_TITLE)
         argv = ("sh", "-c", HOG_SCRIPT, "sh", str(loops), f"{seconds:g}")
         self._controller.start(name, HOG_TITLE, argv, {})
 
     def heal(self, name: str, title: str) -> None:
-        """End all faults of a machine, except a power loss."""
+        """End all injected faults of a lab machine, but do not power it back on."""
         machine = self._lab.machine(name)
         filters.end_one_way(self._lab, machine)
         filters.remove_from_partition(self._lab, machine)

@@ -89,7 +89,7 @@ class LabMachine:
 
     @property
     def port(self) -> str:
-        """The name of the switch's end of the machine's veth pair."""
+        """The interface name of this machine's port on the lab's bridge (a veth end)."""
         return self.name
 
     @property
@@ -99,7 +99,7 @@ class LabMachine:
 
     @property
     def namespace_path(self) -> Path:
-        """The file that ``nsenter --net`` takes."""
+        """The path of the machine's network namespace, for ``nsenter --net``."""
         return Path("/run/netns") / self.namespace
 
     @property
@@ -124,7 +124,7 @@ class LabMachine:
 
     @property
     def networks(self) -> Path:
-        """Podman's network definitions."""
+        """The folder with the machine's Podman network definitions."""
         return self.folder / "networks"
 
     @property
@@ -156,12 +156,12 @@ class LabLayout:
 
     @property
     def folder(self) -> Path:
-        """The persistent folder: the lab's record, disks, registry and logs."""
+        """The lab's persistent folder: ``lab.json``, machine disks, registry and logs."""
         return self.home / self.name
 
     @property
     def run(self) -> Path:
-        """The volatile folder: sockets and each machine's tmpfs."""
+        """The lab's runtime folder below /run, with sockets and each machine's tmpfs."""
         return RUN_DIR / self.name
 
     @property
@@ -181,12 +181,12 @@ class LabLayout:
 
     @property
     def registry_folder(self) -> Path:
-        """The registry's configuration and content."""
+        """The folder with the configuration and images of the lab's container registry."""
         return self.folder / "registry"
 
     @property
     def lan(self) -> str:
-        """The name of the switch's namespace, and of the host's interface to it."""
+        """The name of the bridge's network namespace, and of the host's veth into it."""
         return f"{self.name}-{LAN}"
 
     @property
@@ -229,7 +229,7 @@ class LabLayout:
         return (self.hub, self.broker, *servers, *self.nodes)
 
     def machines_of_kind(self, kind: str) -> tuple[LabMachine, ...]:
-        """Return the hubs, the brokers, or the database if there is one."""
+        """Return the lab's machines of one kind: hubs, brokers or database."""
         return tuple(each for each in self.machines if each.name.startswith(kind))
 
     def server_host(self, kind: str) -> str:
@@ -243,7 +243,7 @@ class LabLayout:
             if machine.name == name:
                 return machine
         known = ", ".join(machine.name for machine in self.machines)
-        raise LabMissing(f"cannot find {name} in lab {self.name}: it has {known}")
+        raise LabMissing(f"cannot find {name} in lab {self.name}: its machines are {known}")
 
     def _machine(self, name: str, octet: int, site: str = "") -> LabMachine:
         address = self.subnet[octet]
@@ -272,7 +272,7 @@ def plan_lab(
     """Validate a lab's definition and return its layout, or raise `LabError`."""
     check_name(name)
     if not nodes:
-        raise LabError(f"cannot plan lab {name} without nodes: ask for at least one")
+        raise LabError(f"cannot plan lab {name} without nodes: ask for at least one node")
     return LabLayout(
         name=name, subnet=_network(subnet), node_specs=nodes, home=home, servers=servers
     )
@@ -295,9 +295,9 @@ def free_subnet(taken: Collection[IPv4Network]) -> str:
 
 
 def labs_dir(environ: Mapping[str, str]) -> Path:
-    """Return the folder that holds the labs of this host, one folder each.
+    """Return the folder that holds the labs of this host, one subfolder each.
 
-    ``EDGE_LAB_HOME``, or ``tutti/labs`` in ``XDG_STATE_HOME``, or in ``/var/lib``.
+    That is ``EDGE_LAB_HOME`` if set, else ``tutti/labs`` below ``XDG_STATE_HOME`` or ``/var/lib``.
     """
     if chosen := environ.get("EDGE_LAB_HOME"):
         home = Path(chosen)

@@ -64,7 +64,7 @@ def command(machine: LabMachine) -> tuple[str, ...]:
 
 
 def base_args(machine: LabMachine) -> tuple[str, ...]:
-    """Return Podman's own arguments, which still need `environment` and nsenter."""
+    """Return Podman's arguments for a lab machine, without environment or nsenter."""
     return (
         "podman",
         f"--root={machine.store}",

@@ -39,7 +39,10 @@ ProcessFilter = Callable[[int], bool]
 
 
 class ProcessRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Identifies a process. ``started`` is in clock ticks since the boot ``boot``."""
+    """Identifies a process even if its PID is reused: PID, start time and boot ID.
+
+    ``started`` is in clock ticks since the host booted.
+    """
 
     pid: int
     started: int
@@ -68,7 +71,7 @@ def start(
 
 
 def identify(pid: int) -> ProcessRecord | None:
-    """Return the record for a PID, or None if the process has exited."""
+    """Return a process's PID, start time and boot ID, or None if it has exited."""
     fields = _stat_fields(pid)
     if not fields or fields[0] == "Z":
         return None
@@ -90,7 +93,7 @@ def _stat_fields(pid: int) -> list[str]:
 
 
 def is_alive(process: ProcessRecord) -> bool:
-    """Return whether exactly this process still runs."""
+    """Return whether the recorded process still runs, and not another with its PID."""
     return identify(process.pid) == process
 
 
@@ -179,9 +182,10 @@ def in_namespace(network: NetnsId) -> ProcessFilter:
 
 
 def entering_namespace(path: Path, network: NetnsId) -> ProcessFilter:
-    """Return a filter for each `nsenter` that has opened this network namespace.
+    """Return a filter for `nsenter` processes that are about to enter a network namespace.
 
-    Apply it before `in_namespace`, which then finds any that entered in between.
+    Apply this filter before `in_namespace`, which then finds those that have entered in the
+    meantime.
     """
     named = with_arguments(f"--net={path}")
     return lambda pid: named(pid) and network in _networks(pid)

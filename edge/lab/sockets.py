@@ -36,7 +36,7 @@ LAUNCH_SCRIPT = 'export LISTEN_PID=$$; exec "$@"'
 
 
 def ensure_listening(lab: LabLayout) -> None:
-    """Make sure that a socket is listening for every powered node.
+    """Make sure that the Podman API socket of every powered-on node is listening.
 
     Raises:
         LabError: a socket did not appear; the message names the log.
@@ -55,14 +55,17 @@ def ensure_listening(lab: LabLayout) -> None:
 
 
 def stop(lab: LabLayout) -> None:
-    """Stop the socket service, even if its process record was lost."""
+    """Stop the lab's Podman socket activator, even if its PID file was lost."""
     processes.stop_recorded(_record(lab), within=STOP_TIMEOUT)
     processes.kill_matching(processes.with_arguments(MODULE, lab.name, str(lab.home)))
 
 
 @dataclass(slots=True, kw_only=True)
 class PodmanListener:
-    """One machine's socket. ``service`` is Podman's PID, or 0 if it is not running."""
+    """The listening Podman API socket of one lab machine.
+
+    ``service`` is Podman's PID, or 0 if Podman is not running.
+    """
 
     machine: LabMachine
     socket: socket.socket
@@ -154,10 +157,10 @@ class SocketActivator:
 
 
 def main(name: str, home: str) -> None:
-    """Serve the lab called ``name`` until SIGTERM."""
+    """Run Podman socket activation for the lab called ``name`` until SIGTERM."""
     lab = state.load(name, Path(home))
     if lab is None:
-        raise LabError(f"cannot serve lab {name}: there is none in {home}")
+        raise LabError(f"cannot serve lab {name}: no such lab in {home}")
     wakeup, signal_writer = socket.socketpair()
     for end in (wakeup, signal_writer):
         end.settimeout(0)

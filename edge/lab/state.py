@@ -1,8 +1,8 @@
-"""Save and load a lab's record, and recover the lab if the record is damaged.
+"""Save and load a lab's definition (``lab.json``), and recover from a damaged file.
 
-The record holds the name, the subnet and the nodes; `edge.lab.layout` derives the rest.
-`load` rejects a damaged record. `recover`, used by `edgectl lab down`, then finds the
-machines from the names of namespaces and folders.
+The file holds the name, the subnet and the nodes; `edge.lab.layout` derives the rest. Loading
+rejects a damaged file. `edgectl lab down` then finds the machines from the names of namespaces and
+folders.
 """
 
 from contextlib import suppress
@@ -39,7 +39,7 @@ RECORD_VERSION = 1
 
 
 def save(lab: LabLayout) -> None:
-    """Write the record of ``lab`` durably."""
+    """Write the lab's definition to ``lab.json``, durably."""
     record = LabRecord(
         version=RECORD_VERSION,
         name=lab.name,
@@ -67,12 +67,12 @@ def load(name: str, home: Path) -> LabLayout | None:
 
 
 def list_labs(home: Path) -> tuple[str, ...]:
-    """Return the names of the labs that have a record, damaged or not."""
+    """Return the names of the labs that have a ``lab.json``, damaged or not."""
     return tuple(sorted(path.parent.name for path in home.glob("*/lab.json")))
 
 
 def used_subnets(home: Path) -> tuple[IPv4Network, ...]:
-    """Return the networks of all labs whose record can be read."""
+    """Return the subnets of all labs whose ``lab.json`` can be read."""
     networks = []
     for name in list_labs(home):
         with suppress(LabError):
@@ -100,10 +100,10 @@ def default_lab(current: str, home: Path) -> str:
 
 
 def recover(name: str, home: Path) -> LabLayout:
-    """Return a layout with every machine that the lab may have left behind.
+    """Return a layout with every machine that a crashed lab may have left behind.
 
-    It combines the record with existing namespaces and folders. The subnet may be
-    wrong, but the names are right.
+    It combines ``lab.json`` with the existing namespaces and folders. The subnet may be wrong, but
+    the machine names are right.
     """
     try:
         recorded = load(name, home)
@@ -134,7 +134,7 @@ def claim_name(lab: LabLayout) -> None:
 
 
 def check_claim(lab: LabLayout) -> None:
-    """Raise `LabError` when the name belongs to another, existing state folder."""
+    """Raise `LabError` if a lab in another state folder already uses this lab's name."""
     owner = files.read(_claim_path(lab), at_most=CLAIM_MAX)
     if owner is None or owner == bytes(lab.folder):
         return
@@ -155,12 +155,12 @@ def _claim_path(lab: LabLayout) -> Path:
 def _decode(content: bytes, name: str, home: Path) -> LabLayout:
     record = msgspec.json.decode(content, type=LabRecord)
     if record.version != RECORD_VERSION or record.name != name:
-        raise StoreError(f"it is version {record.version} of lab {record.name}")
+        raise StoreError(f"the file describes lab {record.name} in format version {record.version}")
     nodes = tuple(NodeSpec(name=node, site=site) for node, site in record.nodes)
     if not all(layout.NODE_NAME_PATTERN.fullmatch(spec.name) for spec in nodes):
         raise StoreError("a node's name is not n1, n2, …")
     if not set(record.servers) <= layout.OPTIONAL_SERVERS.keys():
-        raise StoreError("it names an unknown server")
+        raise StoreError("the file names an unknown server")
     return layout.plan_lab(name, record.subnet, nodes, home, record.servers)
 
 

@@ -41,7 +41,7 @@ class MqttSession:
 
 @dataclass(slots=True, kw_only=True)
 class SimBroker:
-    """Holds the retained messages by topic, and the client sessions."""
+    """A simulated MQTT broker, with retained messages by topic and client sessions."""
 
     kernel: SimEventLoop
     network: SimNetwork

@@ -24,7 +24,7 @@ class SimEventLoop:
     _count: int = 0
 
     def at(self, when: float, action: Callback) -> None:
-        """Schedule ``action`` at a time. A time in the past means next."""
+        """Schedule ``action`` at time ``when``; if that has passed, it runs next."""
         self._count += 1
         heapq.heappush(self._heap, (max(when, self.now), self._count, action))
 
@@ -42,7 +42,7 @@ class SimEventLoop:
         self.now = until
 
     def random(self, purpose: str) -> Random:
-        """Return a separate generator per purpose, so that draws stay independent."""
+        """Return a separate random generator per purpose, so draws stay independent."""
         return Random(f"{self.seed} {purpose}")  # noqa: S311 - not for security
 
 
@@ -60,7 +60,7 @@ class TraceEntry:
 
 @dataclass(slots=True)
 class SimTrace:
-    """A simulation's timeline, and its digest."""
+    """A simulation's event timeline, with a hash for comparing two runs."""
 
     lines: list[TraceEntry] = field(default_factory=list)
     _hash: "hashlib._Hash" = field(default_factory=hashlib.sha256)

@@ -15,10 +15,10 @@ from edge.sim.scenario.faults import SimFault
 from node.failover.state_store import STATE_FILE
 
 BACKUP_TIMES = (3.0, 14.0)
-"""When disks are backed up for the old-disk fault: before and after the deploy."""
+"""When disks are backed up, for faults that restore one: before and after the deploy."""
 DAMAGED_CONTENT = b"\0damaged"
 BOOT_SECONDS = (2.0, 6.0)
-"""Range from power-on to the start of the daemon."""
+"""Range of seconds from a device's power-on to the start of its daemon."""
 STALL_INTERVAL = 0.5
 """Mean seconds between stalls on a device with a busy CPU."""
 STALL_MAX = 0.3
@@ -41,7 +41,7 @@ class SimFaultInjector:
     """Adds a kind, a device name and a text to the timeline."""
 
     def schedule(self, faults: Iterable[SimFault], busy: Iterable[str]) -> None:
-        """Schedule the faults, the stalls of ``busy`` devices and the disk backups."""
+        """Schedule the faults, CPU stalls on the ``busy`` devices, and disk backups."""
         for fault in faults:
             self.kernel.at(fault.at, partial(self._begin, fault))
             if fault.until is not None:

@@ -26,13 +26,13 @@ MESH_PORT = 7946
 
 @functools.cache
 def signing_key(name: str) -> SigningKey:
-    """Derive the Ed25519 key for a name."""
+    """Derive a deterministic Ed25519 signing key from a name."""
     return SigningKey(_seed(f"sign {name}"))
 
 
 @functools.cache
 def opening_key(name: str) -> OpeningKey:
-    """Derive the X25519 key for a name."""
+    """Derive a deterministic X25519 decryption key from a name."""
     return OpeningKey(_seed(f"open {name}"))
 
 
@@ -58,7 +58,7 @@ class DeviceSpec:
 
     @property
     def opening_key(self) -> OpeningKey:
-        """Return the key that opens the secrets sealed for this device."""
+        """Return the private key that decrypts the secrets sent to this device."""
         return opening_key(self.name)
 
     @property
@@ -72,7 +72,7 @@ class DeviceSpec:
 
     @property
     def facts(self) -> model.Facts:
-        """Return the hardware facts that the device reports."""
+        """Return the hardware description that the device reports to the hub."""
         return model.Facts(architecture="amd64", memory=self.memory, cpus=self.cpus, disk=16 * GIB)
 
 
@@ -114,7 +114,7 @@ def device_specs(
 
 @functools.cache
 def signed_trust() -> bytes:
-    """Return the signed trust document, which names one operator and one hub."""
+    """Return the fleet's signed list of trusted keys, with one operator and one hub."""
     hub = documents.HubSite(
         key=signing_key("hub").public,
         url="https://hub.example:8443",
@@ -139,7 +139,7 @@ def signed_trust() -> bytes:
 
 @functools.cache
 def signed_voucher(site: str) -> bytes:
-    """Return the signed enrolment voucher of a site."""
+    """Return a signed join token (voucher), with which devices enrol at a site."""
     document = documents.Voucher(
         fleet=FLEET_NAME,
         id=f"v-{site}",
@@ -155,7 +155,7 @@ def signed_voucher(site: str) -> bytes:
 
 @functools.cache
 def signed_member(name: str, site: str) -> tuple[Member, bytes]:
-    """Return a device's identity document, and its signed form."""
+    """Return a device's enrolment record, both as an object and as signed bytes."""
     document = Member(
         fleet=FLEET_NAME,
         device=_device(name),
@@ -191,7 +191,7 @@ def _signed_node(name: str, site: str, labels: tuple[tuple[str, str], ...]) -> b
 
 @functools.cache
 def signed_voters(site: str, names: tuple[str, ...], version: int = 1) -> bytes:
-    """Return the signed list of the devices that vote on a site's leases."""
+    """Return the signed list of the devices that form a site's quorum for leases."""
     document = documents.Voters(
         fleet=FLEET_NAME,
         site=site,
@@ -205,7 +205,7 @@ def signed_voters(site: str, names: tuple[str, ...], version: int = 1) -> bytes:
 def signed_deployment(
     name: str, workloads: tuple[model.Workload, ...], version: int = 1, *, together: bool = False
 ) -> tuple[Deployment, bytes]:
-    """Return a deployment document, and its signed form."""
+    """Return a deployment, both as an object and as signed bytes."""
     document = Deployment(
         fleet=FLEET_NAME,
         name=name,
@@ -219,7 +219,7 @@ def signed_deployment(
 
 @functools.cache
 def signed_secret(name: str, device: str) -> bytes:
-    """Return a dummy secret called ``name``, sealed for a device and signed."""
+    """Return a signed dummy secret called ``name``, encrypted for one device."""
     value = documents.SecretValue(
         fleet=FLEET_NAME,
         name=name,

@@ -1,7 +1,7 @@
-"""A simulated hub: the real intake, scheduling and publishing, without a database.
+"""A simulated hub: the real verification, scheduling and publishing, without a database.
 
-State that the database would restore after a restart stays in memory. `restart` clears
-the rest: device presence, and what the broker is known to retain.
+State that the database would restore after a restart stays in memory. `restart` clears the rest:
+which devices are online, and which MQTT messages the broker is known to retain.
 """
 
 import math
@@ -26,7 +26,7 @@ from hub.rollouts import events
 from hub.store.state import HubState
 
 DECISION_DELAY = 0.05
-"""Seconds for which reports are batched before the hub schedules."""
+"""Seconds for which device status reports are batched before the hub schedules."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -46,7 +46,7 @@ class SimHub:
     _wakes_at: float | None = None
 
     def __post_init__(self) -> None:
-        """Start with only the fleet's root fingerprint."""
+        """Start with no documents, knowing only the fingerprint of the fleet's root key."""
         ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), counts_uses=True)
         self.state = HubState(hub=fleet.signing_key("hub").public, ledger=ledger)
         name = FleetName(fleet.FLEET_NAME)
@@ -95,7 +95,7 @@ class SimHub:
         self.publish(*self.state.ledger.names)
 
     def publish(self, *nodes: str) -> None:
-        """Update the retained messages of these devices."""
+        """Update the retained MQTT messages that carry these devices' documents."""
         if not self.session.is_up:
             return
         due = PublishBatch(nodes=tuple(sorted(nodes)), is_fleet_due=True)
@@ -135,7 +135,7 @@ class SimHub:
             self.publish(effects.node)
 
     def _send_again(self, node: str) -> None:
-        """Resend the parts that the broker did not retain to a reconnected device."""
+        """Resend a reconnected device's documents if the broker retained only some."""
         topic = topics.plan(FleetName(self.state.ledger.fleet), NodeName(node))
         if topic in self._partly_retained:
             self._partly_retained.remove(topic)
@@ -143,7 +143,7 @@ class SimHub:
             self.publish(node)
 
     def _wake_at(self, at: float | None) -> None:
-        """Schedule a decision, replacing any that was scheduled before."""
+        """Set the time of the next scheduling run, replacing any earlier timer."""
 
         def on_timer() -> None:
             if self._wakes_at == at:

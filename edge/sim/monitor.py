@@ -18,12 +18,15 @@ STREAMS_MAX = 200
 PENDING_PINGS_MAX = 400
 """Limit on the pings that await a reply: a few seconds' worth."""
 GOSSIP_ENTRIES_MAX = 64
-"""Limit per device, which gossips its slots, its heartbeat and its departure."""
+"""Limit on gossip entries per device: its replicas, its heartbeat and its departure."""
 
 
 @dataclass(slots=True)
 class InvariantMonitor:
-    """Remembers the highest versions and terms seen, and collects violations."""
+    """Checks that devices' document versions and takeover counters never decrease.
+
+    It remembers the highest values seen, and collects the violations.
+    """
 
     signed: dict[tuple[str, int], Deployment] = field(default_factory=dict)
     """Every deployment that was ever signed."""
@@ -32,12 +35,12 @@ class InvariantMonitor:
     _terms: dict[str, dict[str, int]] = field(default_factory=dict)
 
     def on_disk_restored(self, node: SimDevice) -> None:
-        """Reset a device's history: with an old disk, its versions may go back."""
+        """Forget a device's highest versions, as a restored backup may have older ones."""
         self._counters.pop(node.name, None)
         self._terms.pop(node.name, None)
 
     def check(self, node: SimDevice) -> None:
-        """Compare a device's state with its earlier state."""
+        """Record a violation if a device's versions fell or its state grew too large."""
         if node.daemon is None:
             return
         self._check_versions(node, node.daemon)
@@ -49,16 +52,21 @@ class InvariantMonitor:
         for stream, head in daemon.agent.ledger.heads.items():
             before = seen.get(stream)
             if before is not None and head.counter < before:
-                self._report(node, f"{stream} went back from {before} to {head.counter}")
+                self._report(
+                    node, f"the version of {stream} went back from {before} to {head.counter}"
+                )
             seen[stream] = head.counter
 
     def _check_terms(self, node: SimDevice) -> None:
-        """Check the terms on the disk, where they are before anything acts on them."""
+        """Check that the takeover counters (terms) stored on a device never decrease.
+
+        They are read from the disk, because they are written there before anything acts on them.
+        """
         saved = _decode_state(node.disk.read_file(STATE_FILE))
         seen = self._terms.setdefault(node.name, {})
         for slot, owner in saved.owners.items():
             if owner.term < seen.get(slot, 0):
-                self._report(node, f"the term of {slot} went back to {owner.term}")
+                self._report(node, f"the takeover counter of {slot} went back to {owner.term}")
             seen[slot] = owner.term
 
     def _check_sizes(self, node: SimDevice, daemon: SimDaemon) -> None:

@@ -47,7 +47,7 @@ class SimNetwork:
     """Datagram bytes sent, by host."""
 
     def cut(self, pairs: Iterable[DirectedLink]) -> None:
-        """Cut these directed links."""
+        """Block packets on these links, each given as (source, target)."""
         for pair in pairs:
             self.cuts[pair] += 1
 

@@ -1,4 +1,4 @@
-"""The simulated operator, who creates the fleet, deploys and appoints voters."""
+"""The simulated operator, who creates the fleet, deploys and picks the lease quorum."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -22,7 +22,7 @@ class SimOperator:
     hub: SimHub
     nodes: Mapping[str, SimDevice]
     _voters: dict[str, int] = field(default_factory=dict)
-    """Site → version of its voter list."""
+    """For each site, the version of the list of devices that form its lease quorum."""
 
     def set_up_fleet(self, signed: dict[tuple[str, int], Deployment]) -> None:
         """Submit the fleet's initial documents, and schedule the deploy."""
@@ -46,7 +46,7 @@ class SimOperator:
             self._post(data)
 
     def _seal(self, name: str, workloads: tuple[Workload, ...]) -> None:
-        """Seal the workloads' secrets for every device."""
+        """Encrypt the workloads' secrets for every device."""
         names = sorted({secret for w in workloads for secret in w.secrets})
         for secret in names:
             for node in sorted(self.nodes):
@@ -58,9 +58,10 @@ class SimOperator:
         self._post(fleet.signed_voters(site, names, version))
 
     def toggle_voter(self, site: str, name: str) -> None:
-        """Add a device to the voters or remove it, as `edgectl site voters` does.
+        """Add a device to a site's lease quorum (its voters), or remove it if it is in.
 
-        Nothing changes unless a majority of the voters has the current voter list.
+        As with `edgectl site voters`, nothing changes unless a majority of the voters has the
+        current voter list.
         """
         current = self.hub.state.ledger.voters[site]
         names_of = {each.spec.id: name for name, each in self.nodes.items()}
@@ -70,7 +71,7 @@ class SimOperator:
             self._set_voters(site, tuple(sorted(names)))
 
     def _has_voter_list(self, device: str, version: int) -> bool:
-        """Return whether a device has reported this version of the voter list."""
+        """Return whether a device has reported this version of the lease quorum's list."""
         latest = self.hub.state.reports.get(device)
         streams = latest.report.held if latest else ()
         return any(

@@ -76,12 +76,12 @@ class Simulation:
 
     @property
     def slots(self) -> tuple[str, ...]:
-        """Return the slots of long-running replicas that are not tied to a device."""
+        """Return the IDs of the long-running replicas that are not tied to a device."""
         return self._slots(lambda each: each.run is None)
 
     @property
     def jobs(self) -> tuple[str, ...]:
-        """Return the slots of the jobs that run once per revision.
+        """Return the replica IDs of the jobs that run once per revision.
 
         Workflow steps are left out, because they may be skipped.
         """
@@ -119,7 +119,7 @@ class Simulation:
             )
 
     def _check_devices(self) -> None:
-        """Let the monitor check every device, and schedule the next check."""
+        """Check the invariants on every device, and schedule the next check."""
         for _, node in sorted(self.nodes.items()):
             self.monitor.check(node)
         self.kernel.after(CHECK_INTERVAL, self._check_devices)

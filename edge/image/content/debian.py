@@ -1,8 +1,8 @@
-"""Install Debian as a recipe describes it, and extract the parts of an image.
+"""Install Debian from an image recipe; produce the root file system and boot files.
 
-mmdebstrap installs the packages into a tar archive, copies in Tutti's files and runs
-the hooks. tar2sqfs converts the archive to the root file system. Root is not needed if
-the machine allows user namespaces.
+mmdebstrap installs the packages into a tar archive, copies in Tutti's files and runs the hooks.
+tar2sqfs converts the archive to the root file system. Root is not needed if the machine allows user
+namespaces.
 """
 
 import shlex
@@ -16,11 +16,11 @@ from edge.image.content.recipe import Recipe
 ProgressCallback = Callable[[str, float], None]
 """Called with the current activity and the overall progress from 0 to 1."""
 SQUASHFS_BLOCK_BYTES = "262144"
-"""Larger blocks save 2 % of space but cost memory on every read."""
+"""Block size of the root file system. Larger ones save 2 % but cost memory per read."""
 BOOT_FILES_DIR = "tutti-out"
-"""Where the last hook leaves all `ImageParts` other than the root file system."""
+"""Directory in which the last mmdebstrap hook leaves the kernel and other build outputs."""
 ZSTD_LEVEL = "level=9"
-"""Level 15 makes the root 7 % smaller but takes six times as long."""
+"""Compression level of the root file system. 15 is 7 % smaller but six times slower."""
 TAR2SQFS_COMMAND = (
     *("tar2sqfs", "--quiet", "--force", "--no-skip", "--compressor=zstd"),
     *(f"--comp-extra={ZSTD_LEVEL}", f"--block-size={SQUASHFS_BLOCK_BYTES}"),
@@ -34,7 +34,7 @@ PROGRESS_PER_LINE = 0.0013
 def build_parts(
     spec: Recipe, options: BuildOptions, folder: Path, report: ProgressCallback
 ) -> ImageParts:
-    """Build the parts of an image as files in the empty directory ``folder``.
+    """Build the root file system, boot files and SBOM in the empty directory ``folder``.
 
     Raises:
         ImageError: a tool is missing or failed; includes its last output.
@@ -124,6 +124,6 @@ def _collect_parts(spec: Recipe, folder: Path, report: ProgressCallback) -> Imag
 
 
 def extra_esp_files(folder: Path) -> tuple[tuple[str, Path], ...]:
-    """Return the files that a board's boot ROM reads, by their path in the ESP."""
+    """Return the firmware that a board's boot ROM reads, by path in the EFI partition."""
     paths = sorted(path for path in folder.rglob("*") if path.is_file())
     return tuple((str(path.relative_to(folder)), path) for path in paths)

@@ -16,13 +16,13 @@ from edge.image.content.recipe import Recipe
 from edge.install import apparmor, oci_hook
 
 FALLBACK_EPOCH = 1_735_689_600
-"""2025-01-01. Keeps builds reproducible when the source has no git history."""
+"""File timestamp (2025-01-01) that keeps builds reproducible without git history."""
 UNIT_DIR = "usr/lib/systemd/system"
 CONFIG_DIR_PATTERN = re.compile(r"^ConfigurationDirectory=(.*)$", re.MULTILINE)
 
 
 def create(recipe: Recipe, options: BuildOptions, folder: Path) -> None:
-    """Create the payload in the new directory ``folder``.
+    """Collect the files that Tutti adds to Debian in the new directory ``folder``.
 
     Raises:
         ImageError: Tutti's wheel cannot be built, or a dependency has no wheel.
@@ -39,7 +39,10 @@ def create(recipe: Recipe, options: BuildOptions, folder: Path) -> None:
 
 
 def source_root(common: Path) -> Path:
-    """Return Tutti's source: the recipes' git clone, or edgectl's site-packages."""
+    """Return the directory with Tutti's source code.
+
+    That is the git clone that contains the image recipes, or else edgectl's site-packages.
+    """
     clone = common.parent.parent
     is_clone = (clone / "pyproject.toml").is_file()
     return clone if is_clone else Path(edge.__file__).parents[1]
@@ -57,9 +60,9 @@ def source_date_epoch(common: Path) -> int:
 
 
 def copy_system_files(source: Path, common: Path, payload: Path) -> None:
-    """Copy settings and units, and create each unit's ``ConfigurationDirectory``.
+    """Copy settings and systemd units, and create each unit's ``ConfigurationDirectory``.
 
-    systemd normally creates those itself, but cannot in a read-only /etc, and the unit
+    systemd normally creates those directories itself, but cannot in a read-only /etc, and the unit
     would then never start.
     """
     shutil.copytree(common / "tree", payload, symlinks=True)

@@ -49,7 +49,7 @@ def _used_modules(site: Path, package: str) -> set[Path]:
 
 
 def _referenced_names(site: Path, path: Path) -> Iterator[str]:
-    """Yield all imports, also in functions, and strings that name a module."""
+    """Yield the modules that a file imports, also inside functions, or names in strings."""
     for node in ast.walk(ast.parse(path.read_bytes())):
         match node:
             case ast.Import(names=names):

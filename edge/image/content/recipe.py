@@ -25,9 +25,9 @@ FIELD_TYPES = {
     "options": str,
 }
 SSH_PACKAGE = "openssh-server"
-"""Installed only if the operator provides an SSH key."""
+"""The SSH server package, installed only if the operator provides an SSH key."""
 BASE_KERNEL_CMDLINE = "root=PARTLABEL=tutti-root-a rootfstype=squashfs ro quiet panic=10"
-"""Names the root partition, and reboots 10 seconds after a kernel panic."""
+"""Kernel parameters that name the root partition and reboot 10 s after a panic."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,7 +97,7 @@ def debian_packages(recipe: Recipe, build_options: BuildOptions) -> tuple[str, .
 
 
 def dpkg_path_filters(recipe: Recipe) -> tuple[str, ...]:
-    """Return the dpkg options that leave files out, in order."""
+    """Return the dpkg options that exclude files from the image, in the order they apply."""
     return tuple(
         f"path-include={line[1:]}" if line.startswith("!") else f"path-exclude={line}"
         for line in read_list(recipe.common / "exclude")

@@ -46,7 +46,7 @@ WHEEL_MAX = 32 * MIB
 
 
 def create_venv(source: Path, lock: Path, architecture: Architecture, root: Path) -> None:
-    """Create the environment below ``root``, with Tutti's packages from ``source``.
+    """Create the virtual environment below ``root``, with Tutti's code from ``source``.
 
     Raises:
         ImageError: a wheel is missing, a hash differs, or there is no network.
@@ -64,9 +64,10 @@ def create_venv(source: Path, lock: Path, architecture: Architecture, root: Path
 
 
 def write_script(script: Path, home: str, site: Path) -> None:
-    """Write a command that calls its entry point in pyproject.toml, as pip would.
+    """Write the launcher script for an entry point of pyproject.toml, as pip would.
 
-    ``site`` has our installed wheel; ``home`` is the environment's path on the target.
+    ``site`` is the site-packages directory with Tutti's wheel. ``home`` is the path of the virtual
+    environment on the target machine.
 
     Raises:
         ImageError: the wheel has no entry point of that name.

@@ -1,4 +1,7 @@
-"""Assemble image parts and a card into one sparse, reproducible disk image."""
+"""Assemble boot files, root file system and configuration into a disk image.
+
+The image is a sparse file, and is reproducible.
+"""
 
 import shutil
 from collections.abc import Callable
@@ -46,7 +49,7 @@ def assemble(
 
 
 def write_card(card: CardContents, image: Path, table: PartitionTable, epoch: int) -> None:
-    """Reformat the TUTTI partition and write the card's files to it."""
+    """Reformat the image's configuration partition (TUTTI) and write its files."""
     partition = table[gpt.CARD_NAME]
     volume = fat.partition_volume(image, partition, epoch)
     fat.format_volume(volume, 16, gpt.volume_id(partition.guid))

@@ -1,7 +1,7 @@
-"""The card: the TUTTI partition with the join file, network settings and a README.
+"""The configuration partition of a device image, labelled TUTTI and called the card.
 
-The join file is a secret. It is validated here with the device's own parser, before it
-is copied to a thousand cards.
+It holds the join file, network settings and a README. The join file is a secret. It is validated
+here with the device's own parser, before it is copied to a thousand SD cards.
 """
 
 from dataclasses import dataclass, replace
@@ -44,20 +44,20 @@ fingerprint on its screen and its serial console.
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CardContents:
-    """The validated files of the TUTTI partition; "" stands for a missing file."""
+    """The validated files of an image's configuration partition; "" means missing."""
 
     join: str = ""
     network: str = NETWORK_TEMPLATE
 
     @property
     def files(self) -> dict[str, bytes]:
-        """The file contents by name."""
+        """The contents of the partition's files, by file name."""
         texts = {JOIN_FILE: self.join, NETWORK_FILE: self.network, README_FILE: README_TEXT}
         return {name: text.encode() for name, text in texts.items() if text}
 
     @property
     def voucher(self) -> Voucher | None:
-        """The join file's enrolment voucher, or None without a join file."""
+        """The join token (voucher) in the join file, or None without a join file."""
         return joinfile.voucher(joinfile.parse(self.join)) if self.join else None
 
 
@@ -71,7 +71,7 @@ def prepare_join_file(text: str, hubs: tuple[str, ...], now: float) -> str:
     closes_at = joinfile.voucher(join).closes_at
     if closes_at <= now:
         until = datetime.fromtimestamp(closes_at, UTC).strftime("%Y-%m-%d %H:%M")
-        problem = f"cannot use the join file: its voucher expired at {until} UTC"
+        problem = f"cannot use the join file: its join token expired at {until} UTC"
         raise ConfigError(f"{problem}; {joinfile.NEW_ONE}")
     return joinfile.render(replace(join, hubs=hubs)) if hubs else text
 
@@ -89,7 +89,7 @@ def prepare_network_file(text: str, wifi: str = "") -> str:
     if not extra.wifi or extra != NetworkFile(wifi=extra.wifi):
         raise ConfigError("cannot use the Wi-Fi file: it must contain only [[wifi]] tables")
     if network.wifi:
-        problem = "the network file already has some; put all of them there"
+        problem = "the network file already has some Wi-Fi networks; list all in that file"
         raise ConfigError(f"cannot add the Wi-Fi networks: {problem}")
     merged = f"{text.rstrip()}\n\n{wifi.strip()}\n"
     networkfile.parse(merged)

@@ -82,7 +82,7 @@ def atomic_output(target: Path, mode: int = PRIVATE_MODE) -> Iterator[Path]:
 
 
 def _run(argv: tuple[str, ...], source: Path, activity: str, report: ProgressCallback) -> None:
-    """Run a filter on ``source``. The shared file offset shows its progress."""
+    """Run a command with ``source`` as stdin; report progress from the file's offset."""
     command = [tools.find_program(argv[0]), *argv[1:]]
     with source.open("rb") as file:
         size = os.fstat(file.fileno()).st_size or 1

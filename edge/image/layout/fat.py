@@ -16,8 +16,11 @@ from edge.units import MIB
 MKFS_BLOCK_BYTES = 1024
 """The unit of the size argument of mkfs.vfat."""
 SECTORS_PER_CLUSTER = 4
-"""By default mkfs.vfat derives this from the size of the whole image, which gives a
-FAT32 too few clusters. With four, 64 MiB make a FAT16 and 160 MiB a FAT32."""
+"""FAT cluster size in sectors. With four, 64 MiB make a FAT16 and 160 MiB a FAT32.
+
+By default mkfs.vfat derives it from the size of the whole image, which gives a FAT32 too few
+clusters.
+"""
 FILE_MAX = MIB
 """Size limit in bytes for reading. Only settings files are read."""
 DISK_FULL_MESSAGES = ("disk full", "no free cluster")
@@ -40,19 +43,19 @@ class FatVolume:
 
     @property
     def environment(self) -> dict[str, str]:
-        """Environment variables for mtools. Only floppies need its geometry check."""
+        """Environment variables for mtools; they turn off its floppy geometry check."""
         return {"SOURCE_DATE_EPOCH": str(self.epoch), "MTOOLS_SKIP_CHECK": "1"}
 
 
 def partition_volume(image: Path, partition: Partition, epoch: int) -> FatVolume:
-    """Return the volume in a partition of an image."""
+    """Return the FAT file system in a partition of a disk image."""
     return FatVolume(
         image=image, start=partition.start, size=partition.size, label=partition.name, epoch=epoch
     )
 
 
 def format_volume(volume: FatVolume, bits: int, volume_id: str) -> None:
-    """Create an empty file system; ``bits`` is 16 or 32."""
+    """Create an empty FAT file system; ``bits`` selects FAT16 or FAT32."""
     tools.run_command(
         *("mkfs.vfat", f"--offset={volume.start // SECTOR_BYTES}"),
         *("-F", str(bits), "-s", str(SECTORS_PER_CLUSTER), "-i", volume_id),
@@ -64,7 +67,7 @@ def format_volume(volume: FatVolume, bits: int, volume_id: str) -> None:
 
 
 def write_files(volume: FatVolume, files: Mapping[str, bytes | Path]) -> None:
-    """Write files in order, by their paths in the volume, replacing existing ones.
+    """Write files to a FAT volume, in the order given, replacing existing ones.
 
     Raises:
         ImageError: the volume is full or has no file system.
@@ -78,7 +81,7 @@ def write_files(volume: FatVolume, files: Mapping[str, bytes | Path]) -> None:
 
 
 def remove(volume: FatVolume, name: str) -> None:
-    """Remove a file if it exists."""
+    """Remove a file from a FAT volume, if the file exists."""
     _mtools(volume, "mdel", f"::/{name}", ignore_error="not found")
 
 
@@ -94,7 +97,7 @@ def read(volume: FatVolume, name: str) -> bytes | None:
         return None
     content = _mtools(volume, "mtype", f"::/{name}")
     if len(content) > FILE_MAX:
-        raise ImageError(f"cannot read {name} of {volume.label}: it is too large")
+        raise ImageError(f"cannot read {name} of {volume.label}: the file is too large")
     return content
 
 

@@ -1,7 +1,7 @@
 """The GPT partition table of an image: offsets, sizes and GUIDs.
 
-The table is derived from the root file system, so the same root gives the same table.
-The state partition is not in the image: the device creates it in the free space.
+The table is derived from the root file system, so the same file system always gives the same table.
+The writable state partition is not in the image: the device creates it in the disk's free space.
 """
 
 import hashlib
@@ -19,11 +19,14 @@ FIRST_OFFSET = MIB
 BACKUP_TABLE_BYTES = MIB
 """Space for the backup partition table at the end of an image."""
 ESP_SIZE = 160 * MIB
-"""Holds two kernels with 16 MiB initrds and the Raspberry Pi firmware, twice over."""
+"""Size of the EFI system partition.
+
+That is twice what two kernels with 16 MiB initrds and the Raspberry Pi firmware need.
+"""
 CARD_SIZE = 64 * MIB
-"""The smallest size that every operating system formats and reads as FAT."""
+"""Size of the configuration partition: the smallest that every OS handles as FAT."""
 MIN_SLOT_SIZE = 384 * MIB
-"""2.5 times the current root file system, so that future versions fit too."""
+"""Minimum size of a root partition: 2.5 times today's content, to fit future versions."""
 SLOT_SIZE_STEP = 64 * MIB
 ESP_NAME, CARD_NAME = "TUTTI-ESP", "TUTTI"
 ROOT_A_NAME, ROOT_B_NAME = "tutti-root-a", "tutti-root-b"
@@ -88,7 +91,7 @@ def slot_size(root_bytes: int) -> int:
 
 
 def derive_guid(digest: str, name: str) -> str:
-    """Derive a GUID (UUID version 5) from the root's digest and a name."""
+    """Derive a GUID (UUID version 5) from the root file system's digest and a name."""
     hashed = hashlib.sha1(GUID_NAMESPACE + f"{digest}/{name}".encode(), usedforsecurity=False)
     raw = bytearray(hashed.digest()[:16])
     raw[6] = raw[6] & 0x0F | 0x50

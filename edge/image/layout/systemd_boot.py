@@ -17,11 +17,11 @@ ENTRY_PATH = "loader/entries/tutti-a+3.conf"
 KERNEL_PATH = "a/vmlinuz"
 INITRD_PATH = "a/initrd.img"
 LOADER_CONFIG = "timeout 0\neditor no\ndefault tutti-*\n"
-"""The editor is off, so nobody can change the kernel command line at the keyboard."""
+"""The text of loader.conf. It forbids editing the kernel command line at boot."""
 
 
 def render_entry(title: str, options: str) -> str:
-    """Render the boot entry for slot A."""
+    """Render the systemd-boot entry for the first of the two A/B root partitions."""
     lines = (
         f"title {title}",
         "version 1",

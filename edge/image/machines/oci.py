@@ -73,7 +73,7 @@ def open_layer(path: Path) -> Iterator[gzip.GzipFile]:
 
 
 def read_layer(path: Path) -> OciLayer:
-    """Compute the digests of the layer in ``path``."""
+    """Return the image layer in the file ``path``, with its digests computed."""
     with path.open("rb") as outer, gzip.open(path) as inner:
         digest = hashlib.file_digest(outer, "sha256").hexdigest()
         content = hashlib.file_digest(inner, "sha256").hexdigest()
@@ -83,7 +83,7 @@ def read_layer(path: Path) -> OciLayer:
 def push(
     registry: RegistryClient, name: Reference, layers: Mapping[str, OciLayer], entrypoint: str = ""
 ) -> str:
-    """Push a multi-architecture image, one layer each; return its digest."""
+    """Push a multi-architecture image with one layer per architecture; return its digest."""
     repository = access.repository(name.registry, name.repository)
     entries = []
     for architecture, layer in sorted(layers.items()):

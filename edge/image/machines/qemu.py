@@ -69,7 +69,10 @@ def unpack_packages(architecture: str, root: Path) -> None:
 
 
 def collect_files(architecture: str, root: Path) -> dict[str, Path]:
-    """Map each path in the image to its source file, mostly below ``root``."""
+    """Map each path in the QEMU container image to the file that it is copied from.
+
+    Most source files are below ``root``, where the Debian packages were unpacked.
+    """
     target = TARGETS[architecture]
     folder = f"lib/{target.name}-linux-gnu"
     paths = {target.loader: _find(root, f"{folder}/{Path(target.loader).name}")}

@@ -120,7 +120,7 @@ def _create_venv(package: DebianPackage, arch: Architecture, wheel: Path, home: 
 
 
 def add_program(package: DebianPackage, wheel: Path, home: Path) -> None:
-    """Add Tutti's modules, the Python link and the command to the environment."""
+    """Add Tutti's modules, the Python symlink and the launcher to a package's venv."""
     wheels.unpack(wheel, home / SITE_PACKAGES)
     # edgectl needs everything: it runs hubs and devices in labs, and builds images.
     if package is not EDGECTL_PACKAGE:
@@ -132,7 +132,7 @@ def add_program(package: DebianPackage, wheel: Path, home: Path) -> None:
 
 
 def add_system_files(package: DebianPackage, root: Path) -> None:
-    """Add the files outside the environment: command link, units, config, manual."""
+    """Add a package's files outside its venv: command symlink, units, config, manual."""
     (root / "usr" / "bin").mkdir()
     link = root / "usr" / "bin" / package.program
     link.symlink_to(f"../lib/{package.name}/bin/{package.program}")

@@ -123,7 +123,7 @@ def _postinst(package: DebianPackage) -> str:
 
 
 def _prerm(package: DebianPackage) -> str:
-    """Also delete bytecode: dpkg does not own it and would leave its folders."""
+    """Return the prerm script, which also deletes bytecode that dpkg would leave behind."""
     clean = f"find {package.venv}/lib -name __pycache__ -prune -exec rm -rf {{}} +\n"
     if not package.units:
         return clean

@@ -56,7 +56,7 @@ class DelayProxy:
         return min(POLL_INTERVAL, max(0.0, self._queue[0][0] - time.monotonic()))
 
     def _receive(self, source: socket.socket) -> None:
-        """Queue all waiting frames. An interface that goes down raises one error."""
+        """Queue all frames waiting on a socket. Its interface going down raises one error."""
         while True:
             try:
                 frame = source.recv(FRAME_MAX)

@@ -59,7 +59,7 @@ def end_one_way(lab: LabLayout, machine: LabMachine) -> None:
 
 
 def blocked_directions(lab: LabLayout) -> dict[str, Direction]:
-    """Return the blocked direction of each machine that has one."""
+    """Return, for each machine with a one-way link, the direction that is dropped."""
     blocked: dict[str, Direction] = {}
     for table, rule in _ruleset_lines(lab):
         if table.startswith("oneway_") and rule.endswith("drop"):
@@ -87,7 +87,7 @@ def end_partition(lab: LabLayout) -> None:
 
 
 def partition_groups(lab: LabLayout) -> tuple[tuple[str, ...], ...]:
-    """Return the ports of each group of the partition, if there is one."""
+    """Return the bridge ports on each side of the network partition, if there is one."""
     output = _nft_output(lab, "-j", "list", "ruleset")
     objects = json.loads(output)["nftables"] if output else []
     sets = (each["set"] for each in objects if "set" in each)
@@ -96,7 +96,7 @@ def partition_groups(lab: LabLayout) -> tuple[tuple[str, ...], ...]:
 
 
 def remove_from_partition(lab: LabLayout, machine: LabMachine) -> None:
-    """Remove a machine from its group, so that it reaches all others again."""
+    """Take a machine out of the network partition, so that it reaches all others again."""
     rules = [
         f'delete element bridge {PARTITION_TABLE} g{number} {{ "{machine.port}" }}'
         for number, ports in enumerate(partition_groups(lab))
@@ -106,7 +106,7 @@ def remove_from_partition(lab: LabLayout, machine: LabMachine) -> None:
 
 
 def _delete_table(table: str) -> list[str]:
-    """Add the table first, because deleting a missing table is an error."""
+    """Return nft commands that delete a table, adding it first in case it is missing."""
     return [f"add table bridge {table}", f"delete table bridge {table}"]
 
 

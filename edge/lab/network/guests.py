@@ -21,7 +21,7 @@ LEASE_SECONDS = 3600  # a renewal always gives the same address
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GuestPort:
-    """A guest's port on the switch. ``tap`` exists inside ``namespace``."""
+    """A virtual machine's port on the lab's bridge: a TAP device in ``namespace``."""
 
     tap: str
     mac: str
@@ -30,7 +30,7 @@ class GuestPort:
 
     @property
     def command_prefix(self) -> tuple[str, ...]:
-        """The prefix for a command that needs to open the TAP device."""
+        """The arguments to put before a command so that it can open the TAP device."""
         return ("nsenter", f"--net={self.namespace}")
 
 
@@ -41,7 +41,7 @@ def plan_port(lab: LabLayout, number: int) -> GuestPort:
         LabError: the number is out of range.
     """
     if not 1 <= number <= MAX_GUESTS:
-        raise LabError(f"cannot attach guest {number}: a lab has 1 to {MAX_GUESTS}")
+        raise LabError(f"cannot attach guest {number}: guest numbers range from 1 to {MAX_GUESTS}")
     address = lab.subnet[FIRST_GUEST_OCTET + number - 1]
     return GuestPort(
         tap=f"g{number}",
@@ -71,7 +71,7 @@ def attach(lab: LabLayout, number: int) -> GuestPort:
 
 
 def detach(lab: LabLayout, number: int) -> None:
-    """Remove a guest's port, if it exists."""
+    """Remove a virtual machine's TAP device from the lab's bridge, if it exists."""
     port = plan_port(lab, number)
     if port.tap in switch.link_states(lab):
         programs.run_command("ip", "-n", lab.lan, "link", "delete", "dev", port.tap)

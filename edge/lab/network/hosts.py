@@ -1,7 +1,7 @@
-"""Entries in /etc/hosts that give several hubs or brokers one name while a lab is up.
+"""Entries in /etc/hosts that let a lab's hubs, or its brokers, share one host name.
 
-Only a lab with several hubs or brokers has any. Its machines share the file with the
-host, where `edgectl` also has to find the hubs.
+The entries exist only while a lab with several hubs or brokers is up. The lab's machines share the
+file with the host, where `edgectl` also has to find the hubs.
 """
 
 import fcntl
@@ -15,7 +15,7 @@ HOSTS_FILE = Path("/etc/hosts")
 
 
 def add_entries(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
-    """Give the lab's hubs one name, and its brokers another."""
+    """Add /etc/hosts entries: one host name for all hubs, and one for all brokers."""
     lines = [
         f"{each.address} {lab.server_host(kind)}".encode()
         for kind in (HUB, BROKER)
@@ -26,7 +26,7 @@ def add_entries(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
 
 
 def remove(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
-    """Remove this lab's entries, and no others."""
+    """Remove this lab's entries from /etc/hosts, and keep all others."""
     set_entries(lab, [], path)
 
 

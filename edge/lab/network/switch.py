@@ -113,7 +113,7 @@ def link_states(lab: LabLayout) -> dict[str, bool]:
 
 
 def raw_port(machine: LabMachine) -> str:
-    """Return the name of a machine's port while a delay proxy replaces it."""
+    """Return the name that a machine's bridge port has while latency is injected."""
     return f"{machine.port}{RAW_SUFFIX}"
 
 
@@ -136,9 +136,9 @@ def container_namespaces(machine: LabMachine) -> frozenset[str]:
 
 
 def podman_namespace_names(networks: frozenset[NetnsId]) -> frozenset[str]:
-    """Return the names of those ``networks`` that Podman created for containers.
+    """Return the names of the given network namespaces that Podman made for containers.
 
-    This also finds a namespace that is not attached yet, because the power was cut
+    This also finds a namespace that is not attached to a bridge yet, because the power was cut
     while Podman was setting it up.
     """
     return frozenset(
@@ -164,11 +164,11 @@ def host_routes() -> list[tuple[str, IPv4Network]]:
 
 
 def _refuse_overlap(lab: LabLayout) -> None:
-    """Two interfaces on the same subnet would misroute each other's packets."""
+    """Raise `LabError` if a host interface uses the lab's subnet: packets would misroute."""
     for device, network in host_routes():
         if device != lab.lan and network.overlaps(lab.subnet):
-            problem = f"cannot use {lab.subnet} for lab {lab.name}: {device} uses it"
-            raise LabError(f"{problem}; choose another one with --subnet")
+            problem = f"cannot use {lab.subnet} for lab {lab.name}: interface {device} uses it"
+            raise LabError(f"{problem}; choose another subnet with --subnet")
 
 
 def _has_host_link(lab: LabLayout) -> bool:

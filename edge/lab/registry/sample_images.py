@@ -62,7 +62,7 @@ exec /www/cgi-bin/index.cgi
 
 
 def push(lab: LabLayout) -> None:
-    """Build the four images and push them to the lab's registry."""
+    """Build the sample web server images and push them to the lab's registry."""
     with images.workspace(lab) as scratch:
         lower = images.build_layer(_base(scratch / "base"), scratch / "base.layer")
         for tag, user in (("1", ""), ("2", ""), ("bad", ""), ("user", str(USER_ID))):
@@ -75,7 +75,7 @@ def push(lab: LabLayout) -> None:
 def _base(root: Path) -> Path:
     busybox = programs.find_program("busybox")
     if busybox is None:
-        raise LabError("cannot build web: run apt-get install busybox-static")
+        raise LabError("cannot build the sample image web: run apt-get install busybox-static")
     for folder in ("bin", "etc", "proc", "sys", "dev", "run", "tmp"):
         _folder(root / folder)
     (root / "tmp").chmod(0o1777)

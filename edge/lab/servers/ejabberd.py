@@ -105,7 +105,7 @@ def prepare(config_dir: Path, member: ClusterMember) -> ProcessSpec:
     """
     erl, libraries = _find_installation()
     if not (config_dir / ejabberd.RULES_FILE).is_file():
-        problem = f"cannot start ejabberd: {config_dir} has no rules for it"
+        problem = f"cannot start ejabberd: {config_dir} has no ejabberd configuration"
         raise LabError(f"{problem}; run `edge-hub broker {config_dir} --for ejabberd`")
     folder = member.folder.absolute()
     config = ejabberd.render_config(str(config_dir.absolute()), member.port, member.address)

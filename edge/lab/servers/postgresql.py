@@ -42,7 +42,10 @@ def server_command(folder: Path, address: str, port: int = PORT) -> tuple[str, .
 
 
 def url(folder: Path, address: str, port: int = PORT, name: str = USER, user: str = USER) -> str:
-    """Return the URL for a hub's ``database`` setting. Both users share a password."""
+    """Return the PostgreSQL URL for a hub's ``database`` setting.
+
+    The hub's database user and the administrator have the same password.
+    """
     password = (folder / PASSWORD_FILE).read_text()
     return f"postgresql://{user}:{password}@{address}:{port}/{name}"
 

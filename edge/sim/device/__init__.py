@@ -1,1 +1,1 @@
-"""A simulated device: its daemon, disk, container runtime, mesh and uplink."""
+"""A simulated device: daemon, disk, container runtime, gossip and MQTT connection."""

@@ -1,8 +1,8 @@
 """One run of a simulated `edge-node` daemon, built on the real agent and failover code.
 
-Like the real daemon, it has two threads: the mesh, which responds immediately, and the
-main loop, which waits for the disk. Messages and actions of a loop pass take effect
-only after its writes are durable.
+Like the real daemon, it has two threads: the gossip (mesh) thread, which responds immediately, and
+the main loop, which waits for the disk. The messages and actions of one loop iteration take effect
+only after its disk writes are durable.
 """
 
 import asyncio
@@ -32,9 +32,9 @@ WAKE_DELAY = 0.002
 REPORT_DELAY = 0.02
 REPORT_INTERVAL = 600.0
 FSYNC_SECONDS = (0.002, 0.03)
-"""Range for a durable write on a good SD card."""
+"""Minimum and maximum seconds for a durable write on a good SD card."""
 SLOW_FSYNC_SECONDS = (0.1, 1.5)
-"""Range for a durable write while the card collects garbage."""
+"""Minimum and maximum seconds for a durable write while the SD card collects garbage."""
 SLOW_FSYNC_CHANCE = 0.03
 CATCH_UP_INTERVAL = 10.0
 """Seconds before a write to a full disk is retried."""
@@ -61,7 +61,7 @@ class SimDaemon:
     _is_reporting: bool = False
 
     def __post_init__(self) -> None:
-        """Start like `node.daemon`: load the disk and run the first pass."""
+        """Start like the real daemon: load stored state and run the main loop once."""
         context = self.context
         self.wall = ClockJumpDetector(context.wall() - self.now)
         self.rng = context.kernel.random(f"daemon {context.instance}")
@@ -95,12 +95,12 @@ class SimDaemon:
         self.context.disk.power_cut()
 
     def freeze(self, until: float) -> None:
-        """Suspend the process until then, as by SIGSTOP, CPU load or sleep."""
+        """Pause the daemon until ``until``, as SIGSTOP, CPU load or suspend would."""
         self.frozen_until = max(self.frozen_until, until)
         self.mesh.frozen_until = self.frozen_until
 
     def wake(self) -> None:
-        """Schedule a pass of the main loop."""
+        """Schedule one iteration of the daemon's main loop."""
         if not self._is_due:
             self._is_due = True
             self.later(WAKE_DELAY, self._run_pass)
@@ -137,7 +137,7 @@ class SimDaemon:
         return self.context.kernel.now - self.context.booted_at
 
     def _run_pass(self) -> None:
-        """Make decisions, and act on them once they are on disk."""
+        """Run one main loop iteration: decide, write to disk, and only then act."""
         self._is_due = False
         self.mesh.defer_calls()
         self._schedule_wake(min(self.site.step(), self.site.next_lease_deadline()))

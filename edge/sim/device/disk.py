@@ -54,9 +54,10 @@ class SimDisk(StateStore):
         return deepcopy(self.content)
 
     def restore(self, old: DiskContent) -> None:
-        """Replace the contents with a snapshot, but keep the boot counter.
+        """Restore the disk from a snapshot, but keep the device's boot counter.
 
-        A repeated boot number makes the hub raise an alert and wait for an operator.
+        If a device reported the same boot number twice, the hub would raise an alert and wait for
+        an operator.
         """
         boots, self.content = self.content.boots, deepcopy(old)
         self.content.boots = boots
@@ -88,7 +89,7 @@ class SimDisk(StateStore):
         return self.content.files.get(name, b"")
 
     def load(self, ledger: Ledger) -> None:
-        """Verify all stored documents again and record them in ``ledger``."""
+        """Verify all stored documents again; add them to the in-memory store ``ledger``."""
         self.damaged, self.repaired, self.missing = [], [], set()
         self.new_secrets = set()
         stored = self.content.envelopes
@@ -107,7 +108,7 @@ class SimDisk(StateStore):
         """Do nothing: a simulated disk has no temporary files."""
 
     def save_documents(self, verdicts: Iterable[Accepted | Known], ledger: Ledger) -> None:
-        """Write new documents and their counters atomically."""
+        """Store newly verified documents and their version counters atomically."""
         written = [verdict for verdict in verdicts if self._is_wanted(verdict)]
         if not written:
             return
@@ -123,12 +124,12 @@ class SimDisk(StateStore):
         self.content.floor = ledger.floor
 
     def document(self, stream: str) -> Document | None:
-        """Return the stored document of a stream."""
+        """Return the stored document with this key (``stream``), or None."""
         entry = self.content.envelopes.get(stream)
         return entry[0] if entry else None
 
     def envelopes(self, stream: str) -> tuple[bytes, ...]:
-        """Return the stored envelopes of a stream, oldest first."""
+        """Return a document's stored revisions in their signed form, oldest first."""
         entries = [e for e in self.content.envelopes.values() if e[0].stream == stream]
         return tuple(data for _, data in sorted(entries, key=lambda e: e[0].counter))
 
@@ -138,7 +139,7 @@ class SimDisk(StateStore):
         return document if isinstance(document, Deployment) else None
 
     def prune(self, ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> None:
-        """Remove the revisions and sealed secrets that are no longer needed."""
+        """Remove the deployment revisions and encrypted secrets that are not needed."""
         running = tuple(places)
         required = revisions_to_keep(ledger, running)
         stored = self.content.envelopes
@@ -165,11 +166,11 @@ class SimDisk(StateStore):
             self.content.places = current
 
     def read_bake_state(self) -> bytes:
-        """Return the stored bake time state of rollouts."""
+        """Return the stored progress of the health checks of new revisions."""
         return self.content.trials
 
     def write_bake_state(self, content: bytes) -> None:
-        """Store the bake time state of rollouts."""
+        """Store the progress of the health checks of new revisions (their bake time)."""
         self._require_space()
         self.content.trials = content
 
@@ -196,7 +197,7 @@ class SimJournal(Journal):
         self.on_event = on_event
 
     def save_sent(self) -> None:
-        """Do nothing: this log is not persistent."""
+        """Do nothing: the simulated log does not store which events were sent."""
 
     def _append(self, event: Event) -> None:
         self.on_event(event)

@@ -24,7 +24,10 @@ class SimTmpfs:
 
 
 class SimLeaseFiles(LeaseGuard):
-    """Lease files in the simulated tmpfs, enforced by the guard of `SimRuntime`."""
+    """Simulated lease files, which say until when a container may run.
+
+    `SimRuntime` simulates the lease guard, which kills a container when its lease expires.
+    """
 
     def __init__(self, ram: SimTmpfs, containers: SimRuntime, booted_at: float) -> None:
         """Deadlines are in the machine's own clock, which starts at ``booted_at``."""
@@ -34,14 +37,14 @@ class SimLeaseFiles(LeaseGuard):
         self._booted_at = booted_at
 
     def write(self, slot: Slot, deadline: float, pidfile: Path, container: str) -> None:
-        """Make the guard kill a slot's container at ``deadline``."""
+        """Have the lease guard kill a replica's container at ``deadline``."""
         self._ram.leases[slot] = GuardedLease(
             deadline=deadline, pidfile=pidfile, container=container
         )
         self._containers.set_lease(slot, deadline + self._booted_at)
 
     def remove(self, slot: Slot) -> None:
-        """Stop guarding a slot."""
+        """Remove a replica's lease, so that the lease guard no longer watches it."""
         self._ram.leases.pop(slot, None)
         self._containers.set_lease(slot, None)
 
@@ -49,15 +52,15 @@ class SimLeaseFiles(LeaseGuard):
         return dict(self._ram.leases)
 
     def is_guarded(self, now: float) -> bool:  # noqa: ARG002 - as the real one
-        """Return True: the simulated guard is always running."""
+        """Return True: the simulated lease guard (a watchdog) is always running."""
         return True
 
     def has_seen(self, since: float) -> bool:  # noqa: ARG002 - as the real one
-        """Return True: the simulated guard checks often enough."""
+        """Return True: the simulated lease guard always notices a new lease in time."""
         return True
 
     def ensure_running(self, now: float) -> None:
-        """Do nothing: the simulated machine starts its own guard."""
+        """Do nothing: the simulated machine starts its lease guard at boot."""
 
 
 class SimFailoverStore(FailoverStore):
@@ -69,7 +72,7 @@ class SimFailoverStore(FailoverStore):
         self._ram = ram
 
     def read_promises(self) -> Mapping[str, LeasePromise] | None:
-        """Return the lease promises made since this boot."""
+        """Return the leases that this device has granted as a quorum member since boot."""
         return self._ram.promises
 
     def _load(self) -> bytes | None:
@@ -90,7 +93,7 @@ class SimFailoverLoop(FailoverLoop):
     booted_at: float
 
     def admit_now(self, slot: Slot, container: str) -> None:
-        """Run the admission check synchronously; nothing in a simulation blocks."""
+        """Check synchronously that a container may start; a simulation never blocks."""
 
         async def inspect(container: str) -> tuple[str, Path]:
             return container, FAKE_PATH
@@ -99,7 +102,7 @@ class SimFailoverLoop(FailoverLoop):
             self.admit(slot, container, inspect).send(None)
         except StopIteration:
             return
-        raise RuntimeFailure(f"cannot start {slot}: it would have to wait")
+        raise RuntimeFailure(f"cannot start {slot}: the admission check would block")
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
         here, now = self.agent.observed, self.clock() + self.booted_at

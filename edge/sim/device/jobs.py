@@ -16,7 +16,11 @@ class SimRuns(JobScheduler, kw_only=True):
     disk: SimDisk
 
     def now(self) -> JobObservation:
-        """Return the time. A clock counts as set unless it is behind the ledger."""
+        """Return the device's time, and whether its clock can be trusted.
+
+        The clock is trusted unless it is earlier than the device's signed documents show it must
+        be.
+        """
         wall = self.wall()
         has_clock = wall >= self.floor()
         return JobObservation(wall=wall, since_boot=self.clock(), has_clock=has_clock)

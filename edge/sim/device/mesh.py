@@ -31,7 +31,7 @@ MembershipCall = Callable[[Membership, float], list[MeshEffect]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MeshCallbacks:
-    """The callbacks through which the mesh reports changes and sends datagrams."""
+    """Callbacks with which the gossip layer reports changes and sends datagrams."""
 
     on_change: Callable[[], None]
     on_message: Callable[[str, bytes], None]
@@ -41,7 +41,7 @@ class MeshCallbacks:
 
 @dataclass(slots=True, kw_only=True)
 class SimMesh:
-    """The mesh interface that the failover loop uses, on the simulated network."""
+    """Gossip membership for a simulated device, as its failover loop uses it."""
 
     device: str
     kernel: SimEventLoop
@@ -73,7 +73,7 @@ class SimMesh:
 
     @property
     def view(self) -> MeshView:
-        """Return the current membership view of the site."""
+        """Return the site's devices and their state, as known through gossip."""
         if self._view is None or self.now - self._view.at >= VIEW_MAX_AGE:
             self._view = self.membership.view(self.now)
         return self._view
@@ -91,11 +91,11 @@ class SimMesh:
         self._submit(lambda machine, now: machine.announce(key, body, now))
 
     def withdraw(self, key: str) -> None:
-        """Withdraw an announcement."""
+        """Stop gossiping the value that was announced under ``key``."""
         self._submit(lambda machine, now: machine.withdraw(key, now))
 
     def send_message(self, device: str, body: bytes) -> None:
-        """Send one message, best effort."""
+        """Send one message to another device, without a delivery guarantee."""
         self._submit(lambda machine, now: machine.send_message(device, body, now))
 
     def leave(self) -> None:
@@ -103,7 +103,7 @@ class SimMesh:
         self._submit(lambda machine, now: machine.leave(now))
 
     def defer_calls(self) -> None:
-        """Queue all calls until `run_deferred`."""
+        """Queue all operations on the gossip membership until `run_deferred` is called."""
         self.deferred = self.deferred or []
 
     def run_deferred(self) -> None:
@@ -131,7 +131,7 @@ class SimMesh:
             self.apply_effects(request(self.membership, self.now))
 
     def apply_effects(self, effects: list[MeshEffect]) -> None:
-        """Perform the effects that the membership state machine returned."""
+        """Perform the actions, such as sends, that the gossip state machine returned."""
         callbacks, is_changed = self.callbacks, False
         for effect in effects:
             if isinstance(effect, SendDatagram):

@@ -1,4 +1,4 @@
-"""The reconcile loop of a simulated daemon: real plans, performed in virtual time.
+"""The reconcile loop of a simulated daemon: the real planner, run in virtual time.
 
 It works like `node.reconcile.loop`, but sees changes to its containers immediately.
 """
@@ -23,7 +23,7 @@ from node.reconcile.health import ProbeState
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
 
 VOTE_POLL_INTERVAL = 0.02
-"""Seconds between checks whether the voters have recorded a job attempt."""
+"""Seconds between checks whether a quorum of devices has recorded a job attempt."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -41,12 +41,12 @@ class SimReconciler:
     _history: RestartHistory = field(default_factory=dict)
     _probes: dict[str, ProbeState] = field(default_factory=dict)
     _busy: set[str] = field(default_factory=set)
-    """Keys of the action chains in progress."""
+    """Keys of the sequences of container actions that are in progress."""
     _vote_deadlines: dict[str, float] = field(default_factory=dict)
-    """Job attempt that the voters must record before it starts → deadline."""
+    """For each job attempt that waits to start, the deadline for a quorum to record it."""
 
     def reconcile(self) -> float:
-        """Plan and start the due actions; return the latest time for the next pass."""
+        """Start the container actions that are due; return when to reconcile next."""
         agent, now = self.agent, self.site.clock()
         agent.apply_due_updates()
         agent.rollouts.expire_blues(now)
@@ -80,7 +80,7 @@ class SimReconciler:
         return min(each for each in times if each is not None)
 
     def _inventory(self) -> RuntimeSnapshot:
-        """Return the containers, except those whose signed document was lost."""
+        """Return the containers, except those whose signed deployment was lost."""
         agent = self.agent
         untouchable = agent.frozen_slots()
         lost = agent.rollouts.lost_blues(agent.assigned, agent.revisions)
@@ -92,7 +92,7 @@ class SimReconciler:
         return RuntimeSnapshot(containers=tuple(containers), images=frozenset(self.runtime.images))
 
     def _probe(self, replicas: tuple[Replica, ...], now: float) -> float:
-        """Probe containers until they are healthy; return the time of the next probe.
+        """Health-check containers until they pass; return the time of the next check.
 
         In the simulator, a healthy container never becomes unhealthy.
         """
@@ -113,7 +113,7 @@ class SimReconciler:
         return min(waiting, default=NEVER)
 
     def _check_rollouts(self, plan: ReconcilePlan, now: float) -> AbstractSet[str]:
-        """Roll back revisions that failed their bake time; return their slots."""
+        """Roll back new revisions that did not stay healthy; return the replica IDs."""
         observations = []
         for status in plan.statuses:
             history = plan.history[status.slot]
@@ -127,7 +127,7 @@ class SimReconciler:
         return result.failing.keys()
 
     def _perform(self, chain: ActionChain, index: int = 0) -> None:
-        """Perform a chain of actions, starting at ``index``."""
+        """Perform a sequence of container actions in order, starting at ``index``."""
         now = self.site.clock()
         try:
             if index < len(chain.actions):
@@ -145,7 +145,7 @@ class SimReconciler:
         self.wake()
 
     def _begin(self, action: Action, proceed: Callable[[], None]) -> None:
-        """Start an action. A container start must first pass admission."""
+        """Begin a container action. A start must first pass the admission check."""
         if isinstance(action, Start):
             self.site.admit_now(action.slot, action.container)
             self.agent.rollouts.mark_started(action.slot, action.version)
@@ -154,9 +154,9 @@ class SimReconciler:
         self.runtime.perform(action, terms, lambda: self.later(0.0, proceed))
 
     def _is_recorded(self, action: Action) -> bool:
-        """Return whether the voters have recorded the job attempt that is to start.
+        """Return whether a quorum of devices has recorded the job attempt about to start.
 
-        Raises `RuntimeFailure` if too few do so in time.
+        Raises `RuntimeFailure` if too few record it in time.
         """
         if not isinstance(action, Start) or not (note := self.runs.start_note(action.slot)):
             return True
@@ -173,4 +173,4 @@ class SimReconciler:
         if now < deadline:
             return False
         del self._vote_deadlines[note]
-        raise RuntimeFailure(f"cannot start {action.slot}: too few voters recorded it")
+        raise RuntimeFailure(f"cannot start {action.slot}: no quorum recorded the job attempt")

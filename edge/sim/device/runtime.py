@@ -1,10 +1,10 @@
-"""A simulated container runtime, with the lease guard.
+"""A simulated container runtime, with the watchdog that enforces leases (lease guard).
 
-A start takes a random time. Containers outlive their daemon but not their machine's
-power. The guard is a separate process: twice a second it kills containers whose lease
-has expired, whatever the daemon's state. While the machine is suspended, nothing runs
-and nothing is killed. `ContainerRun.sleeps` records those periods, because a container
-runs briefly after a resume before the guard kills it.
+A start takes a random time. Containers survive the end of the daemon, but not a power loss. The
+guard is a separate process: twice a second it kills containers whose lease has expired, whatever
+the daemon's state. While the machine is suspended, nothing runs and nothing is killed.
+`ContainerRun.sleeps` records those periods, because a container runs briefly after a resume before
+the guard kills it.
 """
 
 from collections.abc import Callable, Mapping
@@ -24,24 +24,24 @@ from node.containers.container_spec import HostConfig
 from node.containers.replica import Container, JobAttempt
 
 START_SECONDS = (0.2, 0.8)
-"""Range until the program runs: 0.17 to 0.4 as measured, plus a margin for load."""
+"""Range of seconds for a container start: 0.17 to 0.4 as measured, plus a margin."""
 READY_SECONDS = (0.05, 0.3)
-"""Range from the program's start to its first response."""
+"""Range of seconds from a container's start to its first response."""
 STOP_SECONDS = (0.05, 0.6)
-"""Range that a container takes to exit after SIGTERM."""
+"""Range of seconds that a container takes to exit after SIGTERM."""
 SLOW_STOP_SECONDS = (2.0, 10.0)
-"""Range for a container that ignores SIGTERM and waits for SIGKILL."""
+"""Range of seconds to stop a container that ignores SIGTERM and waits for SIGKILL."""
 SLOW_STOP_CHANCE = 0.1
 KILL_SECONDS = (0.0, 0.1)
-"""Range from the guard's SIGKILL to the exit of the process."""
+"""Range of seconds from SIGKILL to the exit of a container whose lease expired."""
 GUARD_INTERVAL = 0.5
-"""Seconds between two checks by the lease guard."""
+"""Seconds between two checks for containers whose lease has expired."""
 JOB_SECONDS = (0.5, 20.0)
-"""Range of the duration of a job run."""
+"""Range of seconds that a job run takes."""
 SIGTERM_EXIT_CODE = 143
 NEVER = float("inf")
 PULL_SECONDS = (1.0, 6.0)
-"""Range for pulling an image from a registry on the LAN."""
+"""Range of seconds for pulling an image from a registry on the LAN."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -63,7 +63,7 @@ class ContainerRun:
     exit_code: int | None = None
     """None if the container was stopped, or its exit could not be observed."""
     was_stopped: bool = False
-    """Whether the daemon asked it to stop."""
+    """Whether the daemon asked the container to stop."""
 
     @property
     def is_running(self) -> bool:
@@ -86,24 +86,24 @@ class SimRuntime:
     created: dict[str, Container] = field(default_factory=dict)
     """All containers, running or not, as the daemon sees them."""
     strict: set[str] = field(default_factory=set)
-    """The containers of ``strict`` replicas, which must never run twice."""
+    """The containers of at-most-once (``strict``) replicas."""
     running: dict[str, ContainerRun] = field(default_factory=dict)
     """Container → its current run."""
     images: set[str] = field(default_factory=set)
     provided: dict[str, str] = field(default_factory=dict)
     """Container → digest of its secrets in memory."""
     leases: dict[str, float] = field(default_factory=dict)
-    """Lease files: slot → the simulated time at which the guard kills it."""
+    """For each replica ID, the simulated time at which its lease expires."""
     slept_at: float | None = None
     woke_at: float = 0.0
     epoch: int = 0
     """Increases with each power loss, which cancels all pending actions."""
 
     def perform(self, action: Action, terms: Mapping[str, int], done: Callable[[], None]) -> None:
-        """Perform an action after its delay, then call ``done``.
+        """Perform a container action after a simulated delay, then call ``done``.
 
-        The action completes even if the daemon dies. ``terms`` are the slots' current
-        terms; a container may have been created in an earlier one.
+        The action completes even if the daemon dies. ``terms`` has each replica's current takeover
+        counter; its container may have been created under a lower one.
         """
         match action:
             case actions.Pull():
@@ -145,14 +145,14 @@ class SimRuntime:
             self._exit_action(container, "crashed")()
 
     def set_lease(self, slot: str, kill_at: float | None) -> None:
-        """Write or remove a lease file."""
+        """Set when a replica's lease expires and its container is killed; None clears it."""
         if kill_at is None:
             self.leases.pop(slot, None)
         else:
             self.leases[slot] = kill_at
 
     def start_guard(self) -> None:
-        """Start the lease guard, which runs until the next power loss."""
+        """Start the watchdog that kills containers with expired leases, until power-off."""
         epoch = self.epoch
 
         def check() -> None:
@@ -165,7 +165,7 @@ class SimRuntime:
         self.kernel.after(self.rng.random() * GUARD_INTERVAL, check)
 
     def power_cut(self) -> None:
-        """End all containers. They and the images stay on the disk."""
+        """Stop all containers as a power loss does; containers and images stay on disk."""
         self.epoch += 1
         self.wake()
         self.provided.clear()

@@ -1,4 +1,4 @@
-"""A simulated daemon's MQTT connection: status reports and forwarded mesh datagrams."""
+"""A simulated daemon's MQTT connection: status reports and relayed gossip datagrams."""
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -60,7 +60,7 @@ class SimUplink:
         return self.context.broker.publish(self.session, topic, data, retain=True)
 
     def _count_boot(self) -> bool:
-        """Get a boot number for this start, which needs a disk write."""
+        """Increment the stored boot counter for this daemon start; that needs a disk write."""
         if not self._boot:
             with suppress(StoreError):
                 self._boot = self.context.disk.next_boot_number()
@@ -77,7 +77,7 @@ class SimUplink:
         return topic, msgspec.json.encode({"state": state})
 
     def forward(self, device: str, datagram: bytes) -> None:
-        """Send a mesh datagram to another device through the broker."""
+        """Relay a gossip datagram to another device through the MQTT broker."""
         target = self.context.name_of(device)
         if target:
             me = NodeName(self.context.spec.name)

@@ -23,18 +23,18 @@ class ReplicaSummary:
     """The periods in which no copy responded although one should have."""
     takeovers: int = 0
     duplicate_seconds: float = 0.0
-    """How long more than one copy ran."""
+    """Seconds during which more than one copy of the replica ran."""
     nodes: tuple[str, ...] = ()
-    """The devices that run it at the end."""
+    """The devices that run the replica at the end of the simulation."""
     term: int = 0
     down_reason: str = ""
-    """Why no device runs it at the end, or ""."""
+    """Why no device runs the replica at the end of the simulation, or ""."""
     job: str = ""
-    """For a job: its state according to the device that owns it."""
+    """For a job: its state according to the device that it is assigned to."""
 
     @property
     def downtime(self) -> float:
-        """Return the total length of the gaps in seconds."""
+        """Return the total seconds during which the replica was not running."""
         return sum(end - begin for begin, end in self.gaps)
 
 
@@ -48,7 +48,7 @@ def summarise_replicas(simulation: Simulation, since: float) -> tuple[ReplicaSum
 
 
 def running_at(runs: Iterable[ContainerRun], at: float) -> Iterator[ContainerRun]:
-    """Yield the container runs that were active at a time, sorted by slot."""
+    """Yield the container runs that were active at a time, sorted by replica ID."""
     for run in sorted(runs, key=lambda each: (each.slot, each.node)):
         if run.began_at <= at and (run.ended_at is None or run.ended_at > at):
             yield run
@@ -72,7 +72,7 @@ def _summarise(simulation: Simulation, slot: str, since: float) -> ReplicaSummar
 
 
 def _takeovers(runs: Iterable[ContainerRun], since: float) -> int:
-    """Count the starts on another device in a higher term."""
+    """Count a replica's failovers: starts on another device, with a higher takeover counter."""
     began = sorted(runs, key=lambda each: each.began_at)
     return sum(
         after.began_at >= since and after.node != before.node and after.term > before.term
@@ -81,7 +81,7 @@ def _takeovers(runs: Iterable[ContainerRun], since: float) -> int:
 
 
 def _awake(run: ContainerRun, begin: float, now: float) -> Iterator[TimeSpan]:
-    """Yield the periods from ``begin`` in which a run was not suspended."""
+    """Yield the periods since ``begin`` in which a container's machine was not suspended."""
     end = now if run.ended_at is None else run.ended_at
     for slept_at, woke_at in [*run.sleeps, (end, end)]:
         if min(slept_at, end) > begin:
@@ -90,7 +90,7 @@ def _awake(run: ContainerRun, begin: float, now: float) -> Iterator[TimeSpan]:
 
 
 def _changes(spans: Iterable[TimeSpan]) -> list[tuple[float, int]]:
-    """Return the times at which the number of copies rose or fell, in order."""
+    """Return the times at which a replica's number of running copies changed, in order."""
     steps = [(at, step) for begin, end in spans for at, step in ((begin, 1), (end, -1))]
     return sorted(steps, key=lambda each: (each[0], -each[1]))
 
@@ -126,8 +126,8 @@ def _down_reason(simulation: Simulation, slot: str) -> str:
     assigned = simulation.hub.state.placement.places.get(Slot(slot))
     node = simulation.nodes.get(assigned) if assigned else None
     if node is not None and not node.is_on:
-        return f"{node.name} is off and none may take {replica_of(Slot(slot))} over"
-    return "it has not started yet"
+        return f"{node.name} is off and no other device may take {replica_of(Slot(slot))} over"
+    return "the replica has not started yet"
 
 
 def _job(nodes: Mapping[str, SimDevice], slot: Slot) -> str:

@@ -1,14 +1,15 @@
 """The invariants that must hold under any fault. Each check returns its violations.
 
-* Only what the operator signed runs, and per-site workloads run at their site.
-* Document versions and terms on a device never decrease, unless its disk was restored.
-* At most one copy of a ``strict`` replica runs at any instant (no split brain). The one
-  exception is a machine that was suspended when its lease expired: from its resume
-  until the guard's next check, its copy is *fenced* by its lower term.
-* No job run starts more often than its retries allow, and no workflow step starts
-  before its dependencies.
-* Some time after the last fault, every replica runs exactly once, and co-located
-  workloads share a device.
+* Only deployments that the operator signed run, and per-site workloads run at their site.
+* Document versions and takeover counters (terms) on a device never decrease, unless its disk was
+  restored.
+* At most one copy of an at-most-once (``strict``) replica runs at any instant (no split brain). The
+  one exception is a machine that was suspended when its lease expired: from its resume until the
+  next lease check, its copy is *fenced* by its lower takeover counter.
+* No job run starts more often than its retries allow, and no workflow step starts before its
+  dependencies.
+* Some time after the last fault, every replica runs exactly once, and co-located workloads share a
+  device.
 * No data structure grows without bound.
 """
 
@@ -31,7 +32,7 @@ FencedSpan = tuple[float, float, bool]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StrictOverlap:
-    """A split brain: two copies of one ``strict`` replica ran at the same time."""
+    """A split brain: two copies of an at-most-once (``strict``) replica ran at once."""
 
     slot: str
     first: ContainerRun
@@ -47,7 +48,10 @@ class StrictOverlap:
 
 
 def find_split_brain(history: Iterable[ContainerRun], now: float) -> list[StrictOverlap]:
-    """Return every overlap of two unfenced copies of a ``strict`` replica."""
+    """Return every period in which two copies of an at-most-once replica ran together.
+
+    A copy that is fenced, just after its machine resumed from suspend, does not count.
+    """
     by_slot: dict[str, list[ContainerRun]] = {}
     for run in history:
         if run.is_strict:
@@ -80,13 +84,16 @@ def find_unsigned_runs(
 def find_wrong_copy_counts(
     history: Iterable[ContainerRun], slots: Iterable[str], *, is_down: frozenset[str]
 ) -> list[str]:
-    """Report slots that do not run exactly once; ``is_down`` are unpowered devices."""
+    """Report replicas that do not run exactly once at the end of the simulation.
+
+    ``is_down`` names the devices that are powered off.
+    """
     running: dict[str, list[str]] = {slot: [] for slot in slots}
     for run in history:
         if run.is_running and run.node not in is_down:
             running.setdefault(run.slot, []).append(run.node)
     return [
-        f"{slot} runs on {', '.join(nodes) or 'no device'} at the end"
+        f"{slot} runs on {', '.join(nodes) or 'no device'} at the end of the simulation"
         for slot, nodes in sorted(running.items())
         if len(nodes) != 1
     ]
@@ -97,8 +104,8 @@ def find_repeated_jobs(
 ) -> list[str]:
     """Report job runs that were started too often, or again after success.
 
-    If a device dies before it reports a finished run, another may use up the retries. A
-    device that takes over an ``available`` job may start the run again.
+    If a device dies before it reports a finished run, another device may use up the retries. A job
+    with ``failover = "available"`` may be started again by the device that takes it over.
     """
     starts: dict[tuple[str, str], list[ContainerRun]] = {}
     allowed: dict[tuple[str, str], int] = {}
@@ -178,7 +185,7 @@ def _overlap(one: ContainerRun, other: ContainerRun, now: float) -> StrictOverla
 
 
 def _spans(run: ContainerRun, now: float) -> Iterator[FencedSpan]:
-    """Yield the periods in which a copy ran, without those of a suspend."""
+    """Yield the periods in which a container ran, leaving out suspends of its machine."""
     begin = run.began_at
     end = run.ended_at if run.ended_at is not None else now
     woke: float | None = None
@@ -188,7 +195,7 @@ def _spans(run: ContainerRun, now: float) -> Iterator[FencedSpan]:
 
 
 def _awake(begin: float, end: float, woke: float | None) -> Iterator[FencedSpan]:
-    """Yield one period; after a resume, its first part counts as fenced."""
+    """Yield a container's running period; just after a resume, it is marked as fenced."""
     if woke is None:
         if end > begin:
             yield (begin, end, False)

@@ -50,7 +50,7 @@ def run_quiet_scenario(scenario: Scenario) -> SimResult:
 
 
 def _unsettled(simulation: Simulation) -> list[str]:
-    """Report replicas that do not run exactly once or together, and jobs that never started."""
+    """Report replicas with a wrong copy count or not co-located, and unstarted jobs."""
     runs = simulation.container_runs
     problems = invariants.find_wrong_copy_counts(runs, simulation.slots, is_down=frozenset())
     problems += invariants.find_unstarted_jobs(runs, simulation.jobs)
@@ -70,7 +70,7 @@ def check_invariants(simulation: Simulation) -> list[str]:
 
 
 def false_alarms(simulation: Simulation) -> list[str]:
-    """Report healthy devices that were declared dead or taken over from."""
+    """Report healthy devices that were declared dead, or whose replicas failed over."""
     return [
         f"{each.node} at {each.at:.1f} s: {each.kind} {each.slot or ''} {each.text}"
         for each in simulation.trace.lines

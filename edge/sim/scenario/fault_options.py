@@ -48,7 +48,7 @@ def _boot(parsed: list[SimFault], text: str, nodes: Sequence[str]) -> None:
         if fault.node == boot.node and fault.kind != "leave":
             parsed[index] = replace(fault, until=boot.at)
             return
-    raise ConfigError(f"cannot boot {text}: {boot.node} is on at that time")
+    raise ConfigError(f"cannot boot {text}: {boot.node} is already powered on at that time")
 
 
 def _heal(parsed: list[SimFault], text: str, nodes: Sequence[str]) -> None:

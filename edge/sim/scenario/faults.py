@@ -55,7 +55,7 @@ class SimFault:
     value: float = 0.0
     """The clock offset in seconds, or the fraction of datagrams that are lost."""
     names: tuple[str, ...] = ()
-    """The devices to add to or remove from the voters."""
+    """The devices to add to or remove from the site's lease quorum."""
     text: str = ""
 
     def __str__(self) -> str:
@@ -171,12 +171,15 @@ STRICT_WEIGHTS: Mapping[FaultKind, int] = {
     "kill": 6, "crash": 5, "pause": 8, "suspend": 8, "cut": 16, "weather": 2, "stop": 1,
     "old-disk": 1,
 }  # fmt: skip
-"""The faults that might make a ``strict`` replica run twice (split brain)."""
+"""Likelihoods of the faults that might make an at-most-once replica run twice."""
 JOBS_WEIGHTS: Mapping[FaultKind, int] = {
     "kill": 12, "crash": 8, "pause": 4, "suspend": 2, "clock": 2, "full": 2, "cut": 8,
     "restart": 1, "weather": 1, "stop": 4,
 }  # fmt: skip
-"""The faults that might start a job too often, or never. Disks keep their data."""
+"""Likelihoods of the faults that might start a job too often, or never.
+
+None of these faults loses data on a disk.
+"""
 
 
 def _random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...], str]:
@@ -201,7 +204,7 @@ def _random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...]
 
 
 def _voter_changes(config: RandomFaultConfig, rng: Random) -> Iterable[SimFault]:
-    """Yield random changes that each add or remove one voter."""
+    """Yield random faults that each add or remove one member of a lease quorum."""
     for _ in range(rng.choice([0, 0, 1, 2, 3])):
         at, name = (rng.uniform(WARM_UP_SECONDS, config.faults_end_at), rng.choice(config.nodes))
         text = f"toggle voter {name}"
@@ -215,7 +218,7 @@ def _split_times(text: str) -> tuple[str, float, float | None]:
     begin, sign, end = when.partition("-")
     at, until = parse_duration(begin), parse_duration(end) if sign else None
     if until is not None and until <= at:
-        raise ConfigError(f"cannot read {text!r}: it ends before it begins")
+        raise ConfigError(f"cannot read {text!r}: the fault ends before it begins")
     return subject, at, until
 
 

@@ -17,7 +17,7 @@ STRICT_SECONDS = 360.0
 JOBS_SECONDS = 300.0
 QUIET_SECONDS = HOUR
 BAD_NETWORK = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
-"""20 % loss and 50 to 250 ms: the worst that must not cause a false failover."""
+"""The worst network that must not cause a false failover: 20 % loss, 50 to 250 ms."""
 
 
 def fake_workload(name: str, failover: str, replicas: int = 0, **more: object) -> Workload:
@@ -82,7 +82,10 @@ def sites_scenario(seed: int) -> Scenario:
 
 
 def strict_scenario(seed: int) -> Scenario:
-    """Return one ``strict`` replica at a site of 2, 3 or 5, with many faults."""
+    """Return a scenario with one at-most-once (``strict``) replica and many faults.
+
+    The site has 2, 3 or 5 devices.
+    """
     rng = _rng(seed, "strict")
     count = (2, 3, 5)[seed % 3]
     quality = rng.choice([GOOD_LAN, GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.1), BAD_NETWORK])
@@ -102,7 +105,7 @@ def strict_scenario(seed: int) -> Scenario:
 
 
 def jobs_scenario(seed: int) -> Scenario:
-    """Return a site that runs jobs, with many power losses."""
+    """Return a scenario in which one site runs jobs and suffers many power losses."""
     rng = _rng(seed, "jobs")
     count = rng.choice([2, 3, 3, 5])
     minutely = Run(at="* * * * *", retries=rng.randint(0, 2), late=30.0)
@@ -137,7 +140,7 @@ def jobs_scenario(seed: int) -> Scenario:
 
 
 def quiet_scenario(seed: int, lasts: float = QUIET_SECONDS) -> Scenario:
-    """Return five healthy devices on a bad network, one with a busy CPU."""
+    """Return a scenario with five healthy devices on a bad network, one with a busy CPU."""
     web = fake_workload("web", "available", 3)
     rec = fake_workload("rec", "strict", 1)
     return Scenario(
@@ -160,7 +163,7 @@ GENERATORS: Mapping[str, Callable[[int], Scenario]] = {
 
 
 def _workflow(trigger: Run, rng: Random) -> tuple[Workload, ...]:
-    """Return a three-step workflow per site; the last runs if the second fails."""
+    """Return a per-site workflow of three jobs; the third runs if the second fails."""
     failover = rng.choice(["none", "available"])  # `strict` cannot be co-located
     step = Run(retries=rng.randint(0, 1))
     return (

@@ -24,7 +24,7 @@ class Scenario:
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """Device name → labels."""
     voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Site → voters, for sites where not all devices vote."""
+    """The devices that form the lease quorum, for each site where not all devices do."""
     busy: tuple[str, ...] = ()
     """Devices whose CPU is overloaded by another process."""
     job_failure_rate: float = 0.0
