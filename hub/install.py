@@ -27,7 +27,7 @@ START_TIMEOUT, POLL_INTERVAL = 60.0, 0.2
 
 
 class InstallOptions(Struct, frozen=True, kw_only=True):
-    """Options of the command; ``initialise`` creates the hub's keys and database."""
+    """Options of `edge-hub install`; ``initialise`` creates the hub's keys and database."""
 
     settings: Settings
     initialise: Callable[[], object]

@@ -1,9 +1,9 @@
 """`edge-node boot-ok`: mark this boot as successful for the boot loader.
 
-systemd-boot counts the boot attempts of an OS slot in its entry's name (systemd.io,
-Automatic Boot Assessment) and gives up on a slot that is never marked good. A boot is
-good once the daemon has been running and Podman responding for a while. The hub need
-not be reachable, as that does not depend on the installed system.
+systemd-boot counts the boot attempts of each A/B root partition in the name of its boot entry
+(systemd.io, Automatic Boot Assessment), and gives up on one that is never marked good. A boot is
+good once the daemon has been running and Podman responding for a while. The hub need not be
+reachable, as that does not depend on the installed system.
 """
 
 import http.client
@@ -26,7 +26,7 @@ STABLE_SECONDS = 30.0
 """How long the daemon must stay up. Most crashes happen in the first seconds."""
 POLL_INTERVAL = 5.0
 BOOT_TIMEOUT = 900.0
-"""Seconds. After that the unit fails, and the next boot is another attempt."""
+"""Seconds to wait for a stable boot. Then the unit fails; the next boot tries again."""
 PING_TIMEOUT = 60.0
 STATUS_FILES = ("status.json", "enrolment.json")
 

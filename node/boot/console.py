@@ -23,15 +23,15 @@ from edge import text_utils
 from edge.units import MIB
 
 POLL_INTERVAL = 3.0
-"""Seconds. Each poll costs three small reads."""
+"""Seconds between checks of the device's status. Each costs three small reads."""
 NODE_RUN_DIR = Path("/run/tutti-node")
 BOOT_RUN_DIR = Path("/run/tutti")
-"""Where earlier boot services report problems with the card and the disk."""
+"""Where earlier boot services report problems with the configuration and the disk."""
 MAX_STATUS_BYTES = MIB
 SIOCGIFADDR = 0x8915  # netdevice(7)
 IFREQ_FORMAT = "256s"
 CLEAR_SCREEN = "\x1b[2J\x1b[H"
-"""Escape sequence. A terminal that only logs shows it as two blank lines."""
+"""Escape sequence that clears the screen; a log of the console shows two blank lines."""
 STATE_LABELS = {
     "waiting": "waiting",
     "looking": "looking for the hub",
@@ -43,7 +43,7 @@ STATE_LABELS = {
 
 
 def collect_status(run: Path, boot_run: Path) -> dict[str, Any]:
-    """Return the data to display. Anything unreadable is left out."""
+    """Return the device status to show on the console, omitting unreadable files."""
     join = _read_json(run / "enrolment.json")
     status = _read_json(run / "status.json")
     return {

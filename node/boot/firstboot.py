@@ -1,10 +1,9 @@
 """Set the host name and network configuration at every boot of a device image.
 
-Runs before the network is up. It reads ``network.toml`` from the card (the TUTTI
-partition) and writes configuration files below /run. A missing, damaged or invalid card
-never stops the boot: the device then uses DHCP, and the console shows the problem. It
-is started as ``python -m node.boot.firstboot``, which is faster than `edge-node` on a
-slow board.
+Runs before the network is up. It reads ``network.toml`` from the configuration partition (labelled
+TUTTI) and writes configuration files below /run. A missing, damaged or invalid partition never
+stops the boot: the device then uses DHCP, and the console shows the problem. It is started as
+``python -m node.boot.firstboot``, which is faster than `edge-node` on a slow board.
 """
 
 import hashlib
@@ -28,16 +27,16 @@ from node.device import hardware
 CARD_DIR = "run/tutti/card"
 HOSTNAME_FILE = "var/lib/tutti-firstboot/name"
 CARD_STATUS_FILE = "run/tutti/card.json"
-"""Reports a problem with the card to the console."""
+"""The file that reports a problem with the configuration partition to the console."""
 NO_CARD_MESSAGE = "the partition TUTTI cannot be read"
 HOSTNAME_HASH_BYTES = 4
 HOSTNAME_PATTERN = re.compile(r"tutti-[0-9a-f]{8}")
 
 
 def write_boot_config(root: Path, is_mounted: Callable[[Path], bool] = Path.is_mount) -> str:
-    """Write the configuration below ``root``/run; return the host name to set.
+    """Write the network configuration below ``root``/run; return the host name to set.
 
-    ``is_mounted`` distinguishes a card from its empty mount point.
+    ``is_mounted`` distinguishes a mounted configuration partition from its empty mount point.
     """
     card = root / CARD_DIR
     network, problem = NetworkFile(), NO_CARD_MESSAGE
@@ -52,7 +51,7 @@ def write_boot_config(root: Path, is_mounted: Callable[[Path], bool] = Path.is_m
 
 
 def read_card(card: Path) -> tuple[NetworkFile, str]:
-    """Return the card's network settings, and an error message or ""."""
+    """Return the configuration partition's network settings, and an error text or ""."""
     try:
         with (card / "network.toml").open("rb") as file:
             text = decode_text(file.read(networkfile.FILE_MAX + 1))
@@ -84,7 +83,7 @@ def default_hostname(root: Path) -> str:
 
 
 def _write(path: Path, text: str) -> None:
-    """Write a file atomically. Only Wi-Fi credentials are private."""
+    """Write a file atomically; it is world-readable unless it holds Wi-Fi credentials."""
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_name(f".{path.name}.new")
     temporary.unlink(missing_ok=True)

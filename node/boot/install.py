@@ -35,10 +35,10 @@ JOIN_TIMEOUT, POLL_INTERVAL = 60.0, 0.5
 
 
 class InstallOptions(Struct, frozen=True, kw_only=True):
-    """Options of the command.
+    """Options of `edge-node install`.
 
-    ``join`` is the join file, ``settings_to_save`` go into the settings file, and
-    ``status`` is the status file that the running daemon writes.
+    ``join`` is the join file, ``settings_to_save`` go into the settings file, and ``status`` is the
+    status file that the running daemon writes.
     """
 
     settings: Settings
@@ -148,14 +148,14 @@ def _wait_for_enrolment(state: Path, status: Path | None) -> str:
             if has_joined:
                 break
             log = system.run_command("journalctl", "-u", UNIT_NAME, "-n", "1", "-o", "cat").strip()
-            problem = f"cannot join yet: {log or 'edge-node has logged nothing'}"
-            raise Unreachable(f"{problem}; it keeps trying, see `journalctl -u {UNIT_NAME}`")
+            problem = f"cannot join the fleet yet: {log or 'edge-node has logged nothing'}"
+            raise Unreachable(f"{problem}; edge-node keeps trying, see `journalctl -u {UNIT_NAME}`")
         time.sleep(POLL_INTERVAL)
     return "this device has joined its fleet; see `edge-node status` for details"
 
 
 def uninstall(options: InstallOptions, *, purge: bool) -> int:
-    """Undo `install`; ``purge`` also removes the identity and the containers."""
+    """Undo `install`; ``purge`` also removes the device's identity and containers."""
     needs = _requirements("-")
     pending = steps.plan_uninstall(needs, system.inspect(needs))
     state = options.settings.state

@@ -1,9 +1,9 @@
 """Unattended enrolment: on an image's first boot, retry until the device has joined.
 
-Errors do not end the program. They are shown on the console (through `STATUS_FILE` in
-the run directory) and the attempt is repeated, since a join file may be added to the
-card, the hub may come back, or an enrolment voucher may be approved. Damaged state is
-moved aside, never deleted.
+Errors do not end the program. They are shown on the console (through a status file in the run
+directory) and the attempt is repeated, since a join file may be added to the configuration
+partition, the hub may come back, or a join token may be approved. Damaged state is moved aside,
+never deleted.
 """
 
 import json
@@ -24,7 +24,7 @@ from node.settings import Settings
 from node.uplink import enrol, hub_discovery
 
 STATUS_FILE = "enrolment.json"
-"""Read by the console. Its keys are state, text, name, device, fleet and hub."""
+"""Enrolment status for the console, with keys state, text, name, device, fleet, hub."""
 QUARANTINE_DIR = "aside"
 STAGING_DIR = "moving"
 """Holds state while it is being moved. If it exists at start, a move was interrupted.
@@ -103,7 +103,7 @@ class UnattendedEnrolment:
             self._wait()
 
     def _enrolled_device(self) -> Device | None:
-        """Return the device if it is already enrolled, regardless of the card."""
+        """Return the device if it is already enrolled, whatever the join file says."""
         try:
             device = open_device(self.settings, None, os.urandom, self.deps.clock)
         except StoreError:
@@ -116,7 +116,10 @@ class UnattendedEnrolment:
         return device
 
     def _read_join_file(self) -> tuple[JoinFile | None, EdgeError | None]:
-        """Return the join file or its error. Enrolled devices ignore the error."""
+        """Return the join file, or the error from reading it.
+
+        A device that is already enrolled ignores the error.
+        """
         try:
             return self.deps.read(self.path), None
         except ConfigError as error:
@@ -164,10 +167,10 @@ class UnattendedEnrolment:
 
 
 def enrolment_name(settings: Settings, conflicts: int = 0) -> str:
-    """Return the name to enrol with, numbered if earlier names are in use.
+    """Return the device name to enrol with, with a number if earlier names are taken.
 
-    The number grows with each quarantined state, because the fleet still knows the
-    previous identity under its name, and with each of the name ``conflicts``.
+    The number grows with each name conflict (``conflicts``). It also grows each time that damaged
+    state was moved aside, because the fleet still knows the previous identity under its name.
     """
     name = settings.name or enrol.name_from_host(os.uname().nodename)
     used = conflicts + len(list((settings.state / QUARANTINE_DIR).glob("[0-9]*")))
@@ -178,9 +181,9 @@ def enrolment_name(settings: Settings, conflicts: int = 0) -> str:
 
 
 def quarantine_state(state: Path) -> Path:
-    """Move the state directory's contents into a subdirectory; return its path.
+    """Move damaged device state into a subdirectory of ``state``; return that path.
 
-    If it is interrupted at any point, the next call resumes the move.
+    If the move is interrupted at any point, the next call resumes it.
 
     Raises:
         StoreError: the disk cannot be written.

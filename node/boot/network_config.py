@@ -12,7 +12,7 @@ from edge.networkfile import Ethernet, NetworkFile, Wifi
 ETHERNET_FILE = "systemd/network/70-tutti-ethernet.network"
 TIMESYNCD_FILE = "systemd/timesyncd.conf.d/tutti.conf"
 WIFI_FILE = "tutti/wpa/wpa_supplicant.conf"
-"""Used for every Wi-Fi interface, whatever its name."""
+"""The wpa_supplicant configuration for every Wi-Fi interface, whatever its name."""
 REGISTRIES_FILE = "tutti/registries.conf"
 NODE_SETTINGS_FILE = "tutti/node.toml"
 MATCH_ANY_ETHERNET = ("Type=ether", "Kind=!*")

@@ -24,7 +24,7 @@ from node.device import hardware
 
 CONTAINER_NAME = "selftest"
 FAKE_FLEET = "edge-node/selftest"
-"""Not a valid fleet name, so a running daemon leaves the test container alone."""
+"""The test container's fleet label. It is invalid, so the daemon ignores the container."""
 NO_INTERFACE, NO_SOCKET, NO_SIGNAL = 71, 72, 73
 TEST_SCRIPT = f"""\
 test -e /sys/class/net/eth0 || exit {NO_INTERFACE}
@@ -32,7 +32,7 @@ test -e /sys/class/net/eth0 || exit {NO_INTERFACE}
 sleep 60 &
 kill -TERM $! || exit {NO_SIGNAL}
 """
-"""For bash, which opens a socket by itself; connecting UDP sends no packet."""
+"""The test container's bash script. Connecting its UDP socket sends no packet."""
 APPARMOR_HINT = "`journalctl -k -g apparmor` shows what AppArmor denied"
 EXIT_MESSAGES = {
     NO_INTERFACE: "a container gets no network interface; check that `hooks_dir` in "
@@ -87,13 +87,16 @@ def check_container() -> None:
             # Each line is: time, stream, a flag for partial lines, text.
             texts = (line.split(" ", 3)[-1] for line in log.splitlines())
             output = " ".join(texts)[-OUTPUT_MAX:]
-            other = f"exit code {code}, output {output!r}; fix that"
+            other = f"exit code {code}, output {output!r}; fix the cause"
             problem = EXIT_MESSAGES.get(code, other)
             raise ConfigError(f"the test container failed: {problem}, {advice}")
 
 
 def render_spec(folder: Path) -> dict[str, Any]:
-    """Return a default workload's container, with ``folder``/rootfs as its image."""
+    """Return the Podman spec of a test container with a workload's default settings.
+
+    ``folder``/rootfs is used instead of an image.
+    """
     workload = Workload(
         name=WorkloadName(CONTAINER_NAME),
         image=Image(reference=CONTAINER_NAME, digest=f"sha256:{64 * '0'}", platforms=()),
@@ -161,7 +164,7 @@ def _workspace() -> Iterator[Path]:
 
 
 def main() -> None:
-    """Apply the AppArmor rules where Podman's profile is loaded, and test them."""
+    """If Podman's AppArmor profile is loaded, reload it and run the test container."""
     if not apparmor.loaded_podman_profiles():
         return
     try:

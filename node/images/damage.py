@@ -124,7 +124,7 @@ def crc64(data: bytes, before: int = 0) -> int:
 
 
 def _scale(left: int) -> int:
-    """Return the largest power of two by which ``left`` bits can be folded."""
+    """Return the largest power-of-two step for folding ``left`` bits into the CRC."""
     widest = (left + CRC_BITS) // (TERMS[0] + TERMS[-1])
     scale: int = 1 << max(0, widest.bit_length() - 1)
     return scale

@@ -45,7 +45,10 @@ class PulledImages:
         self._images: dict[str, tuple[str, ...]] = {}
 
     def load(self) -> None:
-        """Load the record; if it is damaged, stay empty and raise `StoreError`."""
+        """Load the list of pulled images from disk.
+
+        If the file is damaged, the list stays empty and `StoreError` is raised.
+        """
         content = checksum.read(self._path, at_most=FILE_MAX)
         try:
             stored = msgspec.json.decode(content or b"{}", type=dict[Digest, ImageNames])
@@ -55,7 +58,7 @@ class PulledImages:
 
     @property
     def images(self) -> Mapping[str, tuple[str, ...]]:
-        """Return image ID → the repositories it was fetched from."""
+        """Return the repositories that each image was pulled from, by image ID."""
         return self._images
 
     def add(self, image: str, name: str) -> None:
@@ -70,7 +73,10 @@ class PulledImages:
         self._save({**self._images, image: (*known, name)})
 
     def drop(self, image: str) -> None:
-        """Forget a removed or shared image; raises `StoreError`."""
+        """Drop an image from the record, because it was removed or others use it too.
+
+        Raises `StoreError` if the write fails.
+        """
         if image in self._images:
             self._save({i: n for i, n in self._images.items() if i != image})
 
@@ -80,7 +86,7 @@ class PulledImages:
 
 
 GC_KEY_PREFIX = "collect "
-"""Prefix of the in-flight key for an image's removal."""
+"""Prefix of the key under which an image removal in progress is tracked."""
 
 
 class ImageCollector(Struct, kw_only=True):
@@ -115,16 +121,20 @@ class ImageCollector(Struct, kw_only=True):
             self.agent.emit_event("failed", FILE, str(error))
 
     async def cancel_pull(self, pull: Pull) -> None:
-        """Forget an image whose pull failed, so another user's copy is not removed."""
+        """Drop an image from the record after its pull failed.
+
+        Otherwise garbage collection could remove a copy that someone else pulls later.
+        """
         if not await self.runtime.has_image(pull.platform.image_id):
             self._drop(pull.platform.image_id)
 
     def next_removal(
         self, replicas: Iterable[Replica], used: Iterable[str], space: FreeSpace, now: float
     ) -> ImageRemoval:
-        """Return the next image to remove; ``replicas`` includes the standbys.
+        """Return the next image to garbage-collect.
 
-        Partial downloads that are no longer needed are deleted immediately.
+        ``replicas`` includes those for which this device is a failover standby. Partial downloads
+        that are no longer needed are deleted immediately.
         """
         agent, replicas, used = self.agent, tuple(replicas), frozenset(used)
         usage = RetentionInput(
@@ -146,14 +156,15 @@ class ImageCollector(Struct, kw_only=True):
         return removal
 
     async def remove(self, removal: ImageRemoval, now: float) -> None:
-        """Remove an image; one with other names is kept and forgotten.
+        """Remove an image from Podman's store.
 
-        Raises what `Runtime` raises; the removal is then retried much later.
+        An image that someone else has also tagged is kept, and is no longer tracked. Errors of the
+        container runtime are passed on; the removal is then retried much later.
         """
         self._idle = {**self._idle, removal.image: now}
         names = self.pulled.images.get(removal.image, ())
         is_gone = await self.runtime.remove_image(removal.image, names)
-        result = "removed" if is_gone else "kept: it has names that Tutti did not give it"
+        result = "removed" if is_gone else "kept: the image has tags that Tutti did not create"
         self.agent.emit_event("image", removal.image, f"{result}; {removal.reason}")
         self._drop(removal.image)
 

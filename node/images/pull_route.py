@@ -31,10 +31,11 @@ class RegistryConfig(msgspec.Struct, frozen=True, rename="pascal"):
 def proxy_access(
     reference: str, settings: Mapping[str, object], access: RegistryAccess | None
 ) -> RegistryAccess | None:
-    """Return the proxy's access to a registry, or None if Podman must pull directly.
+    """Return the settings with which the local registry proxy connects to a registry.
 
-    ``access`` comes from the operator and takes precedence. ``settings`` is Podman's
-    registry configuration, which also has other keys such as "search".
+    Returns None if Podman must pull directly. ``access`` holds the operator's settings and takes
+    precedence. ``settings`` is Podman's registry configuration, which also has other keys such as
+    "search".
     """
     if access is not None:
         return access
@@ -47,7 +48,7 @@ def proxy_access(
 
 
 def _find(reference: str, settings: Mapping[str, object]) -> RegistryConfig | None:
-    """Return the setting with the longest prefix of a reference."""
+    """Return the ``registries.conf`` entry with the longest prefix of an image reference."""
     fitting = [each for each in settings if matches_prefix(reference, each)]
     if not fitting:
         return None

@@ -19,7 +19,7 @@ from node.images.registry_proxy.messages import ProxyReply, PullError, ServeImag
 from node.images.registry_proxy.process import RegistryProxyProcess
 
 POLICY_FILES = (Path.home() / ".config/containers/policy.json", Path("/etc/containers/policy.json"))
-"""The first one that exists is used."""
+"""Podman's image signature policy files. The first one that exists is used."""
 ACCEPT_ANYTHING = "insecureAcceptAnything"
 
 
@@ -34,7 +34,7 @@ class ImagePuller(Struct, kw_only=True):
     folder: Path
     """The state folder, in which partial downloads are kept."""
     is_confined: Callable[[str], bool] = lambda _: False
-    """Returns `ServeImage.is_confined` for an image."""
+    """Returns whether no deployment with access to the host uses an image."""
     needed: dict[str, int] = field(default_factory=dict)
     """Image ID → bytes needed, for pulls that did not fit on the disk."""
     _failed: dict[str, tuple[str, RegistryAccess | None]] = field(default_factory=dict)
@@ -44,14 +44,15 @@ class ImagePuller(Struct, kw_only=True):
 
     @property
     def progress(self) -> dict[str, str]:
-        """Return image ID → progress message, for slow pulls."""
+        """Return a progress message for each slow pull, by image ID."""
         messages = {image: self.proxy.progress(ident) for image, ident in self._open.items()}
         return {image: text for image, text in messages.items() if text}
 
     def take_retryable(self) -> frozenset[str]:
-        """Return, once each, the failed images whose registry login has since changed.
+        """Return the images whose pull failed and whose registry login has since changed.
 
-        Their backoff is reset, so that a new login takes effect immediately.
+        Each image is returned only once. Its backoff is reset, so that a new login takes effect
+        immediately.
         """
         failed = self._failed.items()
         changed = {image for image, (name, login) in failed if self.access(name) != login}
@@ -60,7 +61,7 @@ class ImagePuller(Struct, kw_only=True):
         return frozenset(changed)
 
     async def check_pullable(self, pull: Pull) -> None:
-        """Raise if an image that is present could not be pulled again now."""
+        """Raise an error unless the registry could deliver a local image again right now."""
         request = await self._proxy_request(pull)
         if request is None:  # Podman contacts the registry but downloads nothing
             await self.runtime.pull(pull.image, pull.platform)
@@ -95,10 +96,10 @@ class ImagePuller(Struct, kw_only=True):
             await self.proxy.close(request.id)
 
     async def resolve_image_id(self, pull: Pull) -> str:
-        """Return the ID of an image that was signed only by its manifest digest.
+        """Return the image ID for an image that the deployment names only by digest.
 
-        Raises as `pull_image` does. If the proxy cannot be used, Podman pulls the
-        image.
+        Raises the same errors as `pull_image`. If the local registry proxy cannot be used, Podman
+        pulls the image to find its ID.
         """
         request = await self._proxy_request(pull)
         if request is None:
@@ -196,7 +197,10 @@ class SignaturePolicy(msgspec.Struct, frozen=True):
     transports: Mapping[str, Mapping[str, Rules]] = {}
 
     def accepts_unsigned(self, reference: str) -> bool:
-        """Return whether neither the registry nor the proxy requires a signature."""
+        """Return whether Podman's policy allows pulling this image without a signature.
+
+        That must hold both for the registry's name and for the local proxy's.
+        """
         return all(
             each.type == ACCEPT_ANYTHING
             for name in (reference, PROXY_HOST)
@@ -212,7 +216,7 @@ class SignaturePolicy(msgspec.Struct, frozen=True):
 
 
 def load_policy(files: Iterable[Path] = POLICY_FILES) -> SignaturePolicy:
-    """Load the device's policy; a damaged file is left for Podman to report."""
+    """Load Podman's image signature policy; a damaged file is left for Podman to report."""
     for file in files:
         try:
             return msgspec.json.decode(file.read_bytes(), type=SignaturePolicy)

@@ -1,9 +1,9 @@
 """Repairs images that are corrupt on disk, by removing and pulling them again.
 
-An image is checked only after several consecutive failures, at most once a day, and is
-removed only if it is provably corrupt (`node.images.damage`). First its registry must
-respond and the time must be saved, so a card that corrupts every write costs only one
-pull a day.
+An image is checked only after several consecutive failures, at most once a day, and is removed only
+if it is provably corrupt (`node.images.damage`). Before the removal, its registry must respond and
+the time of the repair must be saved. So an SD card that corrupts every write causes only one pull a
+day.
 """
 
 import asyncio
@@ -46,9 +46,9 @@ CORRUPTION_SYMPTOMS = (
 
 
 def suggests_corruption(output: str) -> bool:
-    """Return whether a failure's reason or log suggests corrupt files.
+    """Return whether a container's failure reason or log suggests corrupt image files.
 
-    Only then is a rollback delayed by the check, which takes seconds.
+    The integrity check takes seconds, so a rollback waits for it only in that case.
     """
     text = output.lower()
     return any(each in text for each in CORRUPTION_SYMPTOMS)
@@ -96,7 +96,7 @@ class ImageRepairer(Struct, kw_only=True):
             except (EdgeError, OSError) as error:
                 self.emit_event("failed", image, str(error))
                 return False
-        self.emit_event("image", image, "removed because it is corrupt; pulling it again")
+        self.emit_event("image", image, "removed the corrupt image; pulling it again")
         return True
 
     async def _check(self, image: str) -> ImageDamage:
@@ -112,7 +112,7 @@ class ImageRepairer(Struct, kw_only=True):
         theirs = [e for e in damage.images if SHA256 + e not in self.pulled.images]
         if theirs:
             command = f"`podman rmi --force {theirs[0][:12]}`"
-            problem = "cannot pull it again: an image that Tutti did not pull shares"
+            problem = "cannot repair the image: another image, which Tutti did not pull, shares"
             raise StoreError(f"{problem} the corrupt layer; run {command}")
 
     def _record_repair(self, image: str) -> None:
@@ -125,7 +125,7 @@ class ImageRepairer(Struct, kw_only=True):
             known = {}
         recent = {each: at for each, at in known.items() if now < at + DAY}
         if image in recent:
-            problem = "cannot pull it again: it was already repaired less than a day ago"
+            problem = "cannot pull the image again: it was already repaired less than a day ago"
             raise StoreError(f"{problem}; replace the disk of this device")
         checksum.write(path, msgspec.json.encode({**recent, image: now}))
 
@@ -140,7 +140,7 @@ class ImageRepairer(Struct, kw_only=True):
     async def _remove(self, damage: ImageDamage) -> None:
         """Remove all images with the corrupt layer, and their containers."""
         images = {SHA256 + image for image in damage.images}
-        why = "its image is damaged"
+        why = "the container's image is damaged"
         for container in (await self.runtime.observe(())).containers:
             if images.isdisjoint((container.image_id, container.disk_id)):
                 continue

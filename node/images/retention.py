@@ -1,13 +1,14 @@
-"""The retention policy of image garbage collection: which image may go, and when.
+"""The retention policy of image garbage collection: which image is removed, and when.
 
-- Only images that this daemon pulled are removed (`node.images.garbage_collection`).
-  Images that others pulled, tagged or run are never touched, and Podman enforces that.
-- Images are needed by running and standby replicas, by the newest revision of each
-  deployment here, and by any container on the device.
-- A rollback target is needed until the newest revision has passed its bake time in all
-  local slots. It is then kept for a day, as the rollout may still fail elsewhere.
-- Unneeded images are removed after an hour, one at a time, while the device is idle;
-  after a minute if the disk is nearly full. The timers restart with the daemon.
+* Only images that this daemon pulled are removed (`node.images.garbage_collection`). Images that
+  others pulled, tagged or run are never touched, and Podman enforces that.
+* Images are needed by running and standby replicas, by the newest revision of each deployment here,
+  and by any container on the device.
+* The previous revision's image is needed for a rollback until all local replicas of the newest
+  revision have stayed healthy for the required period (the bake time). It is then kept for a day,
+  as the rollout may still fail elsewhere.
+* Unneeded images are removed after an hour, one at a time, while the device is idle; after a minute
+  if the disk is nearly full. The timers restart with the daemon.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -24,11 +25,11 @@ from node.device import disk_space
 from node.device.disk_space import FreeSpace
 
 UNUSED_TTL = HOUR
-"""Seconds that an unneeded image is kept; a moved slot often returns within that."""
+"""Seconds that an unneeded image is kept; a replica that moved often returns by then."""
 ROLLBACK_IMAGE_TTL = DAY
-"""Seconds that a rollback target's image is kept after the bake time has passed."""
+"""Seconds to keep the previous revision's image after the new one has proved stable."""
 LOW_DISK_TTL = 60.0
-"""Replaces both when the disk is nearly full.
+"""Seconds that any unneeded image is kept when the disk is nearly full.
 
 It is not zero, because standby replicas are known only a while after startup.
 """
@@ -48,24 +49,28 @@ class RetainedImages(Struct, frozen=True, kw_only=True):
 
 
 class RetentionInput(Struct, frozen=True, kw_only=True):
-    """The device's replicas, revisions and bake time results."""
+    """What decides which images to keep: replicas, revisions and rollout health."""
 
     replicas: Collection[Replica] = ()
     """The running and standby replicas."""
     places: Collection[ReplicaPlace] = ()
-    """This device's slots; a slot may also appear with its previous revision."""
+    """The replicas assigned to this device; one may also appear with its previous revision."""
     deployments: Mapping[str, Deployment]
     """The newest revision of each deployment."""
     revisions: Mapping[tuple[str, int], Deployment]
     """The stored revisions, by name and revision number."""
     proved: Mapping[str, int]
-    """Slot → the last revision that passed its bake time."""
+    """For each replica ID, the last revision that stayed healthy for the required period."""
     resolve_id: Callable[[str], str] = str
     """Maps a signed image ID or manifest digest to the image ID."""
 
 
 class ImageRemoval(Struct, frozen=True, kw_only=True):
-    """The image to remove now ("" for none); pass ``idle`` to the next call."""
+    """The garbage collector's decision: which image to remove now ("" for none).
+
+    ``idle`` records since when each image has been unneeded; pass it to the next `choose_removal`
+    call.
+    """
 
     image: str = ""
     reason: str = ""
@@ -146,7 +151,7 @@ def _ttl(image: str, retained: RetainedImages, *, is_full: bool) -> float:
 
 
 def _has_baked(newest: Deployment, inputs: RetentionInput) -> bool:
-    """Return whether the newest revision passed its bake time in all local slots."""
+    """Return whether all local replicas of the newest revision stayed healthy long enough."""
     slots = {e.slot for e in inputs.places if e.deployment == newest.name}
     return all(inputs.proved.get(slot) == newest.version for slot in slots)
 
@@ -158,10 +163,10 @@ def _images(deployments: Iterable[Deployment], architecture: str) -> Iterator[st
 
 
 def local_name(image: Image, platform: PlatformImage) -> str:
-    """Return the name an image gets here: ``registry/web:1.4-2cf24dba5fb0``.
+    """Return the local name for a pulled image: ``registry/web:1.4-2cf24dba5fb0``.
 
-    Podman gives no digest for a name, and a plain tag might belong to another user of
-    the store. So the tag combines the signed tag with the start of the digest.
+    Podman gives no digest for a name, and a plain tag might belong to another user of the image
+    store. So the local tag combines the deployment's tag with the start of the digest.
     """
     digest = platform.manifest.partition(":")[2][:SHORT_DIGEST_LENGTH]
     tag = f"{image.tag[: TAG_MAX - SHORT_DIGEST_LENGTH - 1]}-{digest}" if image.tag else digest

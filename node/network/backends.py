@@ -13,11 +13,10 @@ def select_backends(
     newer: Mapping[Slot, Replica],
     old: Mapping[Slot, Replica],
 ) -> frozenset[str]:
-    """Return the names of the containers that get new connections, one per slot.
+    """Return the names of the containers that get new connections, one per replica.
 
-    During a blue-green rollout, that is the old (blue) container until the new one is
-    promoted. During a replacement, it is the old container until the new one is
-    healthy.
+    During a blue-green rollout, that is the old (blue) container until the new one is promoted.
+    During a replacement, it is the old container until the new one is healthy.
     """
     healthy = {each.slot for each in statuses if each.healthy}
     running: dict[Slot, list[Container]] = {}

@@ -24,7 +24,7 @@ TABLE_NAME_BYTES = nft_table.TABLE_NAME.rpartition(" ")[2].encode() + b"\0"
 RECEIVE_BYTES = 64 * KIB
 NETFILTER_DIR = Path("/proc/sys/net/netfilter")
 CONNTRACK_FULL_RATIO = 0.95
-"""Usage that counts as full: one second of new connections may fill the rest."""
+"""Conntrack usage that counts as full: a second of new connections may fill the rest."""
 
 
 class Firewall:
@@ -42,7 +42,7 @@ class Firewall:
         """Netlink socket that becomes readable when any table changes."""
 
     def open(self) -> None:
-        """Create an empty table if there is none; raise `RuntimeFailure` on failure."""
+        """Create Tutti's nftables table, empty, if missing; may raise `RuntimeFailure`."""
         if commands.run("nft", "list", "table", *nft_table.TABLE_NAME.split()).returncode:
             self._was_missing = True
             commands.run_checked("nft", "-f", "-", text=self._rules)
@@ -65,7 +65,10 @@ class Firewall:
         self._targets |= nft_table.backend_addresses(desired)
 
     def update(self, desired: NftTable) -> None:
-        """Write only the differences. On `RuntimeFailure`, nothing has changed."""
+        """Apply only the changed entries to the nftables table.
+
+        If this raises `RuntimeFailure`, the table is unchanged.
+        """
         if script := nft_table.diff_script(desired, self.applied):
             commands.run_checked("nft", "-f", "-", text=script)
             before, self.applied = self.applied, desired
@@ -88,7 +91,10 @@ class Firewall:
         return desired == self.applied and self._targets <= alive
 
     def was_deleted(self) -> bool:
-        """Return whether the table was deleted since the last call and is gone."""
+        """Return whether the nftables table was deleted since the last call.
+
+        A table that has been recreated since does not count.
+        """
         deleted = False
         while self.monitor is not None:
             try:

@@ -1,8 +1,8 @@
 """Site gateways: tunnels and routes to the services of other sites.
 
-The hub's site plan names the gateways. Keys come from the devices' own signed documents
-and permissions from the manifests, so a compromised hub cannot route traffic to an
-outsider.
+The hub chooses the gateway devices and lists them in the site's failover plan. Tunnel keys come
+from the devices' own signed documents, and permissions from the manifests. So a compromised hub
+cannot route traffic to an outsider.
 """
 
 from collections.abc import Mapping
@@ -31,7 +31,7 @@ class GatewayRoutes(Struct, frozen=True, kw_only=True):
 
 
 def routes(ledger: Ledger) -> GatewayRoutes:
-    """Return tunnels and routes to other sites, from the site plan."""
+    """Return tunnels and routes to other sites, via the gateways that the hub chose."""
     if ledger.plan is None or not ledger.plan.doors:
         return GatewayRoutes()
     known = {each.name: each for each in policy.list_services(ledger.deployments)}

@@ -1,8 +1,8 @@
 """The network manager: keeps nftables, DNS and hosts files in step with containers.
 
-Each container on Tutti's network is added to the table before it starts (`admit`), and
-its ports are forwarded from then on. Later changes of health or manifest are applied in
-the pass that notices them. A flushed table is written again.
+Each container on Tutti's network is added to the nftables table before it starts (`admit`), and its
+ports are forwarded from then on. Later changes of its health or manifest are applied as soon as the
+reconcile loop notices them. If another program flushes the table, it is written again.
 """
 
 import asyncio
@@ -92,10 +92,11 @@ class NetworkManager:
         """Ledger revision, and the services that each workload may call under it."""
 
     async def open(self, hooks: Path) -> None:
-        """Create the table before any container starts; ``hooks`` is Podman's folder.
+        """Create the nftables table before any container starts.
 
-        A table left by the previous daemon is kept until the containers are known, so
-        they keep serving. Without a table, containers use Podman's own network.
+        ``hooks`` is Podman's OCI hooks directory. A table left by the previous daemon is kept until
+        the containers are known, so they keep serving. Without a table, containers use Podman's own
+        network.
         """
         hook_file = hooks / oci_hook.FILE_NAME
         try:
@@ -145,7 +146,7 @@ class NetworkManager:
     async def drain(self, container: str) -> None:
         """Stop sending new connections to a container that is about to stop.
 
-        Waits briefly, so that the announcement reaches the other devices.
+        Waits briefly, so that the other devices learn of the change by gossip.
         """
         endpoint = self._endpoint(self._name_of(container))
         if endpoint is None or not self._has_remote_callers(endpoint):
@@ -161,7 +162,7 @@ class NetworkManager:
         self._wake.set()
 
     def set_function_ports(self, listeners: tuple[FunctionPort, ...]) -> None:
-        """Route calls to local functions to these listeners."""
+        """Route requests for serverless functions to the daemon's listening ports."""
         self._function_ports = listeners
         # The first table has to wait until the containers are known.
         if self._is_loaded or self._lock.locked():
@@ -184,7 +185,7 @@ class NetworkManager:
         )
 
     async def run(self) -> None:
-        """Apply changes as they happen, until cancelled."""
+        """Apply container changes to nftables and DNS as they happen, until cancelled."""
         while self._veths.is_ready:
             is_fresh = False
             try:
@@ -225,8 +226,8 @@ class NetworkManager:
     async def _refresh(self, *, is_fresh: bool) -> None:
         """Apply changes to nftables and to the containers' hosts files.
 
-        ``is_fresh`` rewrites those files in any case, as the device's own may have
-        changed.
+        ``is_fresh`` forces a rewrite of the hosts files, because the device's own /etc/hosts may
+        have changed.
         """
         try:
             async with self._lock:
@@ -257,9 +258,9 @@ class NetworkManager:
             self._written = services
 
     async def _repair_veths(self) -> None:
-        """Restart containers whose veth pair was deleted; a start recreates it.
+        """Restart containers whose veth pair was deleted, which recreates the pair.
 
-        A container that has just exited has none either, so each is checked twice.
+        A container that has just exited also has no veth pair, so each is checked twice.
         """
         endpoints = {each.name: each for each in self._veths.endpoints if each.address}
         observed = self._agent.observed
@@ -272,7 +273,7 @@ class NetworkManager:
         }
         for name in missing.keys() & self._missing_veth:
             lost = missing.pop(name)
-            reason = "its veth pair was deleted"
+            reason = "the container's veth pair was deleted"
             text = f"restarting {lost.slot}: {reason}"
             self._agent.emit_event("damaged", "network", text)
             stop = Stop(slot=lost.slot, container=lost.id, reason=reason)

@@ -21,12 +21,15 @@ LOOPBACK = "127.0.0.1"
 """Listen address of the DNS servers, and of functions while the device has no subnet.
 """
 BUCKET_COUNT, BUCKET_MARK = 20, 0x5475_0000
-"""Connections to a service rotate through buckets, which its replicas share."""
+"""Number of load balancing buckets, and the base of their packet marks.
+
+Connections to a service rotate through the buckets, which its replicas share.
+"""
 PROBE_MARK, PROBE_OCTET = 0x5476_0000, 255
 """Packet mark of the daemon's test connections for a container, and the last octet of
 the source address that peers see for them."""
 FUNCTION_MARK = 0x5477_0000
-"""Packet mark that allows a packet to reach a function."""
+"""Packet mark that allows a packet to reach a serverless function."""
 ANY_ADDRESS = frozenset({"", "::"})
 ANY_IPV4 = "0.0.0.0"  # noqa: S104 - compared, not bound
 
@@ -47,7 +50,7 @@ AllowedServices = Mapping[tuple[str, str], Collection[ServiceRecord]]
 
 
 class FunctionPort(Struct, frozen=True, kw_only=True):
-    """The port on which the daemon accepts calls to a function."""
+    """The port on which the daemon accepts requests for a serverless function."""
 
     slot: str
     workload_key: tuple[str, str]
@@ -69,9 +72,9 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     served: Mapping[tuple[str, str], Collection[Serve]] = field(default_factory=dict)
     """The ports that each local workload serves to permitted callers at this site."""
     function_ports: Collection[FunctionPort] = ()
-    """Listeners of the local functions."""
+    """The daemon's listening ports for the local serverless functions."""
     http_ports: Mapping[tuple[str, str], int] = field(default_factory=dict)
-    """Local or remote function → the port that leads to the daemon, not a container."""
+    """For each serverless function, the port that leads to the daemon, not a container."""
     open_to_devices: Collection[tuple[str, str]] = ()
     """Workloads that may also be called from a device's host network."""
     number: int = 0
@@ -95,7 +98,7 @@ class NetworkState(Struct, frozen=True, kw_only=True):
 
 
 def build_table(state: NetworkState) -> NftTable:
-    """Return the desired contents of every set and map."""
+    """Return the desired contents of every set and map in Tutti's nftables table."""
     sets: dict[str, dict[str, str]] = {each: {} for each in SET_NAMES}
     for name, element, value in _entries(state):
         sets[name].setdefault(element, value)  # the first entry wins
@@ -147,7 +150,7 @@ def _load_balancing(
 
 
 def _site_entries(state: NetworkState) -> Iterator[SetEntry]:
-    """Yield the entries for other sites, test connections and LAN DNS."""
+    """Yield the nftables entries for other sites, connectivity tests and LAN DNS."""
     if state.number:
         prefix = peers.subnet_prefix(state.number)
         yield "trying", f"{prefix}1", f"{prefix}{PROBE_OCTET}"
@@ -209,7 +212,7 @@ def _remote_backends(key: tuple[str, str], state: NetworkState) -> list[str]:
 
 
 def _local_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:
-    """Return the address and port of each local listener of a function."""
+    """Return each local address and port that accepts a serverless function's requests."""
     return sorted(
         f"{device_address(state)} . {e.port}" for e in state.function_ports if e.workload_key == key
     )
@@ -221,14 +224,20 @@ def _remote_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:
 
 
 def _rotate(backends: Iterable[str], state: NetworkState) -> list[str]:
-    """Rotate the backends per device, so all are used if they outnumber the buckets."""
+    """Rotate the backend list by a different offset on each device.
+
+    That way all backends get traffic, even if there are more backends than load balancing buckets.
+    """
     ordered = sorted(filter(None, backends))
     first = state.number * BUCKET_COUNT % len(ordered) if ordered else 0
     return ordered[first:] + ordered[:first]
 
 
 def device_address(state: NetworkState) -> str:
-    """Return this device's overlay address, if any: tunnels cannot reach loopback."""
+    """Return this device's own address on the overlay network, if it has one.
+
+    It is needed because traffic from a tunnel cannot reach loopback addresses.
+    """
     return f"{peers.subnet_prefix(state.number)}1" if state.number else LOOPBACK
 
 
@@ -287,7 +296,7 @@ def _services(allowed: AllowedServices) -> Iterable[Service]:
 
 
 def _buckets(map_name: str, key: str, backends: list[str]) -> Iterator[SetEntry]:
-    """Yield map entries that assign the buckets of ``key`` to backends in turn."""
+    """Yield nftables map entries that spread load balancing buckets over the backends."""
     for bucket in range(BUCKET_COUNT if backends else 0):
         yield (map_name, f"{key} . {BUCKET_MARK + bucket}", backends[bucket % len(backends)])
 

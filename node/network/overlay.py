@@ -24,21 +24,21 @@ from node.network.wireguard import WireGuardInterface
 PROC_NET = Path("/proc/net")
 DNS_PORT = 53
 TUNNEL_PORT_OFFSET = 1
-"""Tunnels use the UDP port after the mesh port."""
+"""Offset of the WireGuard UDP port from the gossip (mesh) port."""
 
 
 class GossipPublisher(Protocol):
-    """The part of `netmesh.mesh` that the overlay uses."""
+    """The gossip operations that the overlay network needs from `netmesh.mesh`."""
 
     @property
     def view(self) -> MeshView:
-        """Return the current membership view of the site."""
+        """Return the site's devices and their state, as known through gossip."""
 
     def announce(self, key: str, body: bytes) -> None:
         """Gossip a value to all devices, including those that join later."""
 
     def withdraw(self, key: str) -> None:
-        """Withdraw an announcement."""
+        """Stop gossiping the value that was announced under ``key``."""
 
 
 class Overlay:
@@ -52,9 +52,10 @@ class Overlay:
         slot_owner: Callable[[str], str],
         wake: Callable[[], None],
     ) -> None:
-        """``port`` is the mesh port; ``slot_owner`` maps a slot to its device.
+        """Set up the overlay network of this device.
 
-        ``wake`` is called to request another refresh.
+        ``port`` is the gossip port. ``slot_owner`` maps a replica ID to the device that runs the
+        replica. ``wake`` is called to request another refresh.
         """
         self._agent = agent
         self._mesh = mesh
@@ -76,7 +77,7 @@ class Overlay:
         self._relay = CachedLookup(wake)
 
     async def refresh(self, state: NetworkState) -> NetworkState:
-        """Announce local replicas, update tunnels, and add peer data to ``state``."""
+        """Gossip local replica addresses, update tunnels, and add peers to ``state``."""
         ledger, view = self._agent.ledger, self._mesh.view
         numbers = peers.device_numbers(ledger.plan)
         number = numbers.get(ledger.me, 0)
@@ -139,7 +140,7 @@ class Overlay:
         ]
 
     def _add_local_ports(self, state: NetworkState) -> NetworkState:
-        """Add the ports that local containers and functions serve to ``state``."""
+        """Add the ports of local containers and serverless functions to ``state``."""
         ledger = self._agent.ledger
         attached = ((each.deployment, each.workload) for each in state.endpoints)
         functions = (each.workload_key for each in state.function_ports)
@@ -158,7 +159,7 @@ class Overlay:
         )
 
     def _update_cache(self, local: frozenset[tuple[str, str]]) -> None:
-        """Derive the ports and routes of the local workloads from the ledger."""
+        """Recompute the local workloads' ports and routes from the signed documents."""
         deployments = self._agent.ledger.deployments
         served = {
             (each.deployment, each.workload): each.serves

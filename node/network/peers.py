@@ -1,9 +1,8 @@
 """Service discovery across a site: tunnel peers and the replicas they run.
 
-Each device gossips the addresses of its containers (`encode_endpoints`), signed like
-all mesh messages. An announcement counts only if its sender owns the replica slot,
-according to the site plan or a later failover. A stolen device therefore cannot attract
-the traffic of a service.
+Each device gossips the addresses of its containers (`encode_endpoints`), signed like all gossip
+messages. An announcement is accepted only from the device that the replica is assigned to, by the
+hub or by a later failover. A stolen device therefore cannot attract the traffic of a service.
 """
 
 from collections import Counter
@@ -21,7 +20,9 @@ from netmesh.view import MeshView
 from node.containers.network import veth
 
 ENDPOINT_PREFIX = "="
-"""Prefix of the gossip key for a slot's endpoints. The bare slot is an ownership claim.
+"""Prefix of the gossip key under which a replica's container addresses are announced.
+
+The replica ID without a prefix is the key of a device's claim to run that replica.
 """
 WorkloadKey = tuple[str, str]
 """Deployment name and workload name."""
@@ -42,7 +43,7 @@ class TunnelPeer(Struct, frozen=True, kw_only=True):
     key: str
     """WireGuard's public key, base64url."""
     address: str = ""
-    """Its last known address, or "" if the peer has to initiate the tunnel."""
+    """The peer's last known address, or "" if the peer has to initiate the tunnel."""
     port: int = 0
     """Port of the UDP relay between the two devices, or 0 without a relay."""
     services: tuple[str, ...] = ()
@@ -55,11 +56,11 @@ class RemoteReplica(Struct, frozen=True, kw_only=True):
     deployment: str
     workload: str
     address: str = ""
-    """Empty if it accepts no new connections."""
+    """The replica's container address, or "" if it accepts no new connections."""
     draining: tuple[str, ...] = ()
     """Addresses of containers that only finish existing connections."""
     function_endpoint: str = ""
-    """Where its device accepts POSTs for the function, such as ``240.0.5.1 . 4711``."""
+    """For a serverless function: its device's listener, such as ``240.0.5.1 . 4711``."""
 
 
 def encode_endpoints(address: str, draining: Iterable[str] = ()) -> bytes:
@@ -72,17 +73,17 @@ def encode_endpoints(address: str, draining: Iterable[str] = ()) -> bytes:
 
 
 def encode_function_port(port: int) -> bytes:
-    """Encode the announcement prefix for the port of a function listener."""
+    """Encode a serverless function's listening port as the prefix of a gossip entry."""
     return DEVICE_OCTET + port.to_bytes(2)
 
 
 def strip_function_port(body: bytes) -> bytes:
-    """Return the part of an announcement that lists containers."""
+    """Return a gossip entry's container addresses, without the function port prefix."""
     return body[len(encode_function_port(0)) :] if body.startswith(DEVICE_OCTET) else body
 
 
 def device_numbers(plan: Plan | None) -> dict[str, int]:
-    """Return each device's subnet number. A number assigned twice is ignored."""
+    """Return each device's overlay subnet number; a number assigned twice is ignored."""
     members = plan.members if plan else ()
     counts = Counter(each.number for each in members)
     return {
@@ -126,9 +127,10 @@ def tunnel_peers(
 def remote_replicas(
     numbers: Mapping[str, int], view: MeshView, owner: Callable[[str], str]
 ) -> tuple[RemoteReplica, ...]:
-    """Return the replicas that other devices have announced.
+    """Return the replicas that other devices have announced by gossip.
 
-    A device that no longer owns a slot finishes its connections but gets no new ones.
+    If a replica has moved to another device, the old copy finishes its connections but gets no new
+    ones.
     """
     return tuple(
         replica
@@ -171,8 +173,9 @@ def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteRe
 def site_wide_ports(ledger: Ledger, device: str) -> dict[WorkloadKey, tuple[Port, ...]]:
     """Return the site-wide ingress ports that a device serves, by workload.
 
-    A scope's ports stay on the devices that have its labels. Deployments without a
-    scope come first: if two ask for the same port, the first one gets it.
+    If a deployment was signed by an operator with a limited permission scope, only devices with
+    that scope's labels serve its ports. Unscoped deployments are listed first, so they win if two
+    deployments ask for the same port.
     """
     approval = ledger.word_on(device)
     labels = approval.labels if approval else {}
@@ -232,7 +235,7 @@ def inbound_ports(
 
 
 def function_ports(deployments: Mapping[str, Deployment]) -> dict[WorkloadKey, int]:
-    """Return the HTTP port of each function that is called by name."""
+    """Return the HTTP port of each serverless function that has a service name."""
     return {
         (name, each.name): function_port(each)
         for name, deployment in deployments.items()
@@ -244,7 +247,10 @@ def function_ports(deployments: Mapping[str, Deployment]) -> dict[WorkloadKey, i
 def without_function_ports(
     served: Mapping[WorkloadKey, Collection[Serve]], http: Mapping[WorkloadKey, int]
 ) -> dict[WorkloadKey, tuple[Serve, ...]]:
-    """Remove the function ports, which the daemon serves instead of a container."""
+    """Return the served ports without those of serverless functions.
+
+    The daemon listens on those ports itself, instead of a container.
+    """
     remaining = {
         key: tuple(e for e in ports if (e.port, e.protocol) != (http.get(key), "tcp"))
         for key, ports in served.items()

@@ -1,6 +1,6 @@
 """Egress policy and registry logins that the daemon uses on a workload's behalf.
 
-Both depend on the scope of the operators who signed the deployment.
+Both depend on the permission scope of the operators who signed the deployment.
 """
 
 from edge.documents import Deployment
@@ -30,12 +30,15 @@ def egress_policy(agent: Agent, replica: Replica) -> EgressPolicy:
 
 
 def is_image_confined(agent: Agent, image: str) -> bool:
-    """Return whether no deployment with host access uses an image."""
+    """Return True unless a deployment with access to the host uses this image."""
     return not any(_has_host_access(agent, each) for each in _revisions_using(agent, image))
 
 
 def registry_access(agent: Agent, image: str) -> RegistryAccess | None:
-    """Return the registry login for an image, given the scopes that use it."""
+    """Return the registry login that the deployments using an image may pull it with.
+
+    The login depends on the permission scopes of those deployments.
+    """
     scopes = {each.scope for each in _revisions_using(agent, image)}
     return agent.device.registry_access(image, scopes)
 
@@ -51,10 +54,10 @@ def _revisions_using(agent: Agent, image: str) -> list[Deployment]:
 
 
 def _active_revision(agent: Agent, replica: Replica) -> int:
-    """Return the revision whose permissions apply to a replica's connections.
+    """Return the deployment revision whose permissions apply to a replica's connections.
 
-    A probe or subscription outlives the revision that started it if the next one leaves
-    it unchanged.
+    A health check or subscription keeps running across a rollout if the new revision does not
+    change it, so it can outlive the revision that started it.
     """
     destinations = egress.destinations(replica.workload)
     for current in agent.replicas():

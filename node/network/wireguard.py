@@ -16,10 +16,9 @@ from node.network import commands, peers
 from node.network.peers import TunnelPeer
 
 INTERFACE_PREFIX = "wgt"
-"""The nftables rules match this prefix.
+"""Prefix of the WireGuard interface's name, which the nftables rules match.
 
-The rest of the name is unique per device, because a lab runs several devices on one
-machine.
+The rest of the name is unique per device, because a lab runs several devices on one machine.
 """
 NAME_MAX = 13
 MTU = "1420"

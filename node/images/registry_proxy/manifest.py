@@ -14,7 +14,10 @@ from edge.errors import WireError
 MAX_UNPACK_RATIO = 8
 """Unpacked size per compressed byte, for the most compressible layers."""
 TYPICAL_UNPACK_RATIO = 2
-"""The same for a typical layer; `node.device.disk_space` adds the download too."""
+"""Unpacked size per compressed byte, for a typical layer.
+
+The estimate in `node.device.disk_space` also adds the size of the download.
+"""
 FOOTER_BYTES = 4  # the unpacked size modulo 2**32
 MIN_UNPACK_RATIO = 0.99  # incompressible data grows slightly when compressed
 
@@ -34,10 +37,10 @@ class ImageManifest(msgspec.Struct, frozen=True):
 
 
 def parse_manifest(body: bytes, digest: str) -> ImageManifest:
-    """Parse a manifest; raise `WireError` unless it has the signed digest."""
+    """Parse an image manifest; raise `WireError` unless its digest is ``digest``."""
     actual = f"sha256:{hashlib.sha256(body).hexdigest()}"
     if actual != digest:
-        problem = f"cannot use the registry's answer: got {actual} instead of {digest}"
+        problem = f"cannot use the registry's manifest: got digest {actual} instead of {digest}"
         raise WireError(problem)
     try:
         return msgspec.json.decode(body, type=ImageManifest)

@@ -25,7 +25,7 @@ class ServeImage(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
     partial: str = ""
     """The folder for partial downloads of slow layers; "" to keep none."""
     is_confined: bool = False
-    """Whether only scoped operators without ``--host`` deployed the image."""
+    """Whether all operators who deployed the image lack host access (``--host``)."""
 
 
 class CloseImage(msgspec.Struct, frozen=True, kw_only=True, tag="close"):
@@ -41,7 +41,7 @@ class ImageReady(msgspec.Struct, frozen=True, kw_only=True, tag="offer"):
     source: str
     """The reference to pull, without a digest."""
     needed: int
-    """Bytes of disk needed to download and unpack it."""
+    """Bytes of disk needed to download and unpack the image."""
     image_id: str = ""
     """The image ID from its manifest."""
 
@@ -70,18 +70,18 @@ ProxyMessage = ProxyReply | PullProgress
 
 
 def encode(message: ProxyRequest | ProxyMessage) -> bytes:
-    """Encode a message as one line."""
+    """Encode a message between daemon and registry proxy as one line of JSON."""
     return msgspec.json.encode(message) + b"\n"
 
 
 def decode_request(line: bytes) -> ProxyRequest:
-    """Decode a line from the daemon."""
+    """Decode a JSON line that the daemon sent to the registry proxy."""
     message: ProxyRequest = msgspec.json.decode(line, type=ProxyRequest)
     return message
 
 
 def decode_message(line: bytes) -> ProxyMessage:
-    """Decode a line from the proxy."""
+    """Decode a JSON line that the registry proxy sent to the daemon."""
     message: ProxyMessage = msgspec.json.decode(line, type=ProxyMessage)
     return message
 

@@ -14,9 +14,9 @@ from contextlib import suppress
 from pathlib import Path
 
 FOLDER = "layers"
-"""In the state folder; it has one subfolder for each incomplete image."""
+"""The folder, within the state folder, with a subfolder for each incomplete image."""
 CHUNK_BYTES = 256 * 1024
-"""About a minute's download on the slowest uplink."""
+"""Bytes per saved chunk: about a minute's download on the slowest uplink."""
 SHA256_BYTES = 32  # bytes of a SHA-256
 DIGEST = re.compile("sha256:[0-9a-f]{64}")
 """Validates a layer digest, which is untrusted and becomes a file name."""
@@ -25,7 +25,10 @@ ChunkIndex = dict[int, int]
 
 
 class PartialDownload:
-    """The saved chunks of one image; each layer is used by one thread."""
+    """The chunks of one image's layers that are saved on disk, to resume its pull.
+
+    Only one thread may use a given layer.
+    """
 
     def __init__(self, folder: Path | None) -> None:
         """Index the saved chunks; without a folder, nothing is saved."""
@@ -38,11 +41,11 @@ class PartialDownload:
         return bool(self._known.get(digest))
 
     def covers(self, digest: str, at: int) -> bool:
-        """Return whether the byte at offset ``at`` is saved."""
+        """Return whether a saved chunk contains a layer's byte at offset ``at``."""
         return self._chunk_start(digest, at) is not None
 
     def read(self, digest: str, at: int) -> bytes:
-        """Return the rest of the chunk at offset ``at``, or b"" if there is none."""
+        """Return a layer's saved bytes from offset ``at`` to the chunk's end, or b""."""
         begin = self._chunk_start(digest, at)
         if begin is None or self._folder is None:
             return b""

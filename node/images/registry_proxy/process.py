@@ -19,7 +19,7 @@ INPUT = 0  # the file descriptor of standard input
 
 
 class RegistryProxyProcess:
-    """One proxy subprocess shared by all pulls; it runs only while there are any."""
+    """The registry proxy subprocess, shared by all image pulls and stopped when idle."""
 
     def __init__(self, on_step: Callable[[], None], command: Sequence[str] = COMMAND) -> None:
         """``on_step`` is called whenever a slow pull reports progress."""
@@ -107,7 +107,7 @@ class _Subprocess(asyncio.SubprocessProtocol):
             self._waiting.pop(request.id, None)
 
     def forget(self, request_id: str) -> None:
-        """Close a request."""
+        """Tell the registry proxy to stop serving the image of a request."""
         self._open.discard(request_id)
         self.errors.pop(request_id, None)
         self.progress.pop(request_id, None)

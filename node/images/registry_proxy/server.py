@@ -113,7 +113,7 @@ class _Handler(BaseHTTPRequestHandler):
     do_HEAD = do_GET  # noqa: N815 - the library's name
 
     def log_message(self, *_: object) -> None:
-        """Log nothing; the daemon reports what matters."""
+        """Suppress the HTTP access log; the daemon reports pull errors itself."""
 
     def _answer(self, body: bytes, kind: str) -> None:
         self._begin(OK, len(body), kind)
@@ -161,9 +161,9 @@ def _advice(request: ServeImage, error: EdgeError) -> str:
     """Return a hint with the command that fixes a registry's TLS error."""
     command = error_responses.login_command(request.registry).removesuffix("`")
     if isinstance(error, TrustError):
-        return f"; if it uses a private CA, run {command} --ca FILE`"
+        return f"; if the registry uses a private CA, run {command} --ca FILE`"
     if isinstance(error.__cause__, ssl.SSLError):
-        return f"; if plain HTTP is acceptable for it, run {command} --plain-http`"
+        return f"; if plain HTTP is acceptable for this registry, run {command} --plain-http`"
     return ""
 
 

@@ -32,9 +32,12 @@ PROGRESS_INTERVAL = 15.0
 PROGRESS_STEP = 0.1
 """The fraction of the image that must arrive between progress messages."""
 SILENCE_MAX = 900.0
-"""Seconds; a restarting router or small registry is back by then."""
+"""Seconds without data before a download is given up.
+
+A restarting router or small registry is back by then.
+"""
 MIRROR_SILENCE_MAX = 60.0
-"""The same for a mirror, which is shorter because other sources exist."""
+"""Seconds without data before a mirror is given up; short, as other sources exist."""
 PAUSE_MAX = 30.0
 BACKOFF_RESET_BYTES = 64 * 1024
 """Bytes after which the backoff resets; less would retry a broken registry forever."""
@@ -74,7 +77,7 @@ class ProgressReporter(Struct):
     _reported: int = 0
 
     def report_next(self) -> None:
-        """Report the next progress immediately, to replace a "waiting" message."""
+        """Skip the rate limit once, so that progress replaces a "waiting" message."""
         self._reported = -self.total
         self.reported_at -= PROGRESS_INTERVAL
 
@@ -99,7 +102,7 @@ class ImageSource:
         sleep: Callable[[float], None],
         on_progress: Callable[[str], None],
     ) -> None:
-        """Connect to nothing yet; ``clock`` must be monotonic."""
+        """Prepare the download without connecting yet; ``clock`` must be monotonic."""
         self.request = request
         self.body = b""
         """The raw manifest."""
@@ -138,7 +141,7 @@ class ImageSource:
             client.close()
 
     def _find(self) -> manifest.ImageManifest:
-        """Return the signed manifest from the first origin that has it."""
+        """Return the image's manifest from the first mirror or registry that has it."""
         wanted = self.request.manifest
         while True:
             client, repository = self._origins[self._first]
@@ -154,7 +157,7 @@ class ImageSource:
                 return parsed
 
     def size(self, digest: str) -> int | None:
-        """Return the size of a blob, None if it is not of this image."""
+        """Return a blob's size in bytes, or None if it does not belong to this image."""
         blob = self._blobs.get(digest)
         return blob.size if blob else None
 
@@ -214,7 +217,7 @@ class ImageSource:
         return DownloadBackoff(self._clock(), SILENCE_MAX if is_last else MIRROR_SILENCE_MAX)
 
     def _wait(self, backoff: DownloadBackoff, error: EdgeError) -> bool:
-        """Wait before the next try; return whether there is one."""
+        """Wait before retrying a download; return False if it is time to give up."""
         if not isinstance(error, TemporaryError):
             return False
         retry_after = 0.0 if isinstance(error, Unreachable) else error.retry_after
@@ -235,7 +238,7 @@ class ImageSource:
                 self._check_room(blob, at)
                 part = answer.read(min(CHUNK, blob.size - at))
                 if not part:
-                    problem = f"cannot read a layer: it ends after {at} bytes"
+                    problem = f"cannot read an image layer: the download ends after {at} bytes"
                     raise Unreachable(problem)
                 at += len(part)
                 yield part
@@ -256,7 +259,7 @@ class ImageSource:
             raise RuntimeFailure(problem + space)
 
     def _has_room_to_spare(self) -> bool:
-        """Return whether a saved chunk fits in addition to the whole image."""
+        """Return whether the disk has room for a saved chunk besides the whole image."""
         return self._free() >= self.request.reserve + self._needed + CHUNK_BYTES
 
     def _free(self) -> float:

@@ -46,13 +46,19 @@ class _Server(Struct):
 
 
 class DnsmasqPool:
-    """All dnsmasq processes. Use it from the main thread: they exit with it."""
+    """Manages this device's dnsmasq processes.
+
+    Call it only from the main thread, because a process exits with the thread that started it.
+    """
 
     def __init__(self) -> None:
         self._servers: dict[DnsmasqArgs, _Server] = {}
 
     def serve(self, configs: Iterable[DnsmasqArgs]) -> dict[DnsmasqArgs, int]:
-        """Run one process per config; return their ports (none without dnsmasq)."""
+        """Run one dnsmasq per argument list, and return the port of each.
+
+        The result is empty if dnsmasq is not installed.
+        """
         program = shutil.which("dnsmasq", path=SEARCH_PATH)
         desired = set(configs) if program else set()
         for args in self._servers.keys() - desired:
@@ -77,7 +83,7 @@ def _start(program: str, args: DnsmasqArgs) -> _Server:
 
 
 def container_args(names: ServiceNames) -> DnsmasqArgs:
-    """Return arguments for a container's names and SRV records.
+    """Return dnsmasq arguments that serve a container's service names and SRV records.
 
     An SRV record looks like ``_5432._tcp.db.shop.internal``.
     """
@@ -91,7 +97,7 @@ def container_args(names: ServiceNames) -> DnsmasqArgs:
 
 
 def lan_args(names: LanRecords) -> DnsmasqArgs:
-    """Return arguments for the LAN's address and SRV records."""
+    """Return dnsmasq arguments that serve address and SRV records to the LAN."""
     args = [*LAN_ARGS]
     for name, (addresses, ports) in names.items():
         args += [f"--host-record={name},{each}" for each in addresses]

@@ -50,10 +50,10 @@ def _without_names(hosts: str, taken: set[str]) -> Iterator[str]:
 
 
 def render_resolv_conf(*texts: str, first: str = "") -> str:
-    """Render /etc/resolv.conf from the first text with a reachable DNS server.
+    """Render a container's /etc/resolv.conf from one of the device's resolv.conf files.
 
-    A container cannot reach the device's loopback addresses. ``first`` is a server to
-    query before the others.
+    The first file with a DNS server that is not on loopback is used, because a container cannot
+    reach the device's loopback addresses. ``first`` is a server to query before the others.
     """
     preferred = [f"nameserver {first}"] if first else []
     for text in texts:

@@ -7,11 +7,11 @@ from collections.abc import Callable
 from node.network.dns.etc_files import is_address
 
 CACHE_TTL = 50.0
-"""Seconds. Callers ask for the address at least once a minute."""
+"""Seconds that a resolved address is cached. Callers ask at least once a minute."""
 
 
 class CachedLookup:
-    """The address of one host name. The last result is kept until a new one arrives."""
+    """Caches the address of one host name until a newer lookup finishes."""
 
     def __init__(self, on_change: Callable[[], None]) -> None:
         """``on_change`` is called when the address changes."""
