@@ -1,7 +1,7 @@
 """Alert rules for devices and their replicas.
 
-A finding persists while the hub cannot confirm that it is over: an offline device keeps
-its last reported disk space and clock skew.
+A detected problem stays active until the hub can confirm that it is over. For an offline device,
+the rules therefore use its last reported disk space and clock skew.
 """
 
 from collections.abc import Iterator
@@ -158,7 +158,7 @@ def check_clock_skew(snapshot: AlertInput) -> Iterator[AlertFinding]:
 
 
 def _running_slots(snapshot: AlertInput) -> frozenset[str]:
-    """Return the replica slots that run on a reachable device."""
+    """Return the IDs of the replicas that run on a reachable device."""
     return frozenset(
         replica.slot
         for device in snapshot.members

@@ -80,7 +80,7 @@ def check_rollouts(snapshot: AlertInput) -> Iterator[AlertFinding]:
         elif memory.phase == "failed":
             text = f"{what} failed and was rolled back{why}"
         elif stranded:
-            text = f"{what} is stuck on {join_some(stranded)}: no valid health proof is left"
+            text = f"{what} is stuck on {join_some(stranded)}: no valid health report is left"
         if text:
             yield AlertFinding(
                 kind="rollout-stuck",
@@ -100,7 +100,7 @@ def check_secrets(snapshot: AlertInput) -> Iterator[AlertFinding]:
         for full in sorted(f"{deployment.name}/{name}" for name in names):
             if full in available:
                 continue
-            text = f"secret {full} is sealed for no device"
+            text = f"secret {full} is not encrypted for any device"
             advice = "edgectl secret sync"
             if full not in ledger.secrets:
                 text, advice = health_rules.missing_secret(full)

@@ -15,7 +15,7 @@ COUNT_WINDOW = 3600.0
 
 
 class AlertInput(Struct, frozen=True, kw_only=True):
-    """The fleet's state at ``now``, with the counts of the last hour."""
+    """The input of the alert rules: fleet state, and the last hour's restarts and reconnects."""
 
     view: FleetView
     now: float
@@ -55,7 +55,7 @@ class WindowedCounters(Struct, frozen=True, kw_only=True):
 
     @property
     def counts(self) -> dict[str, int]:
-        """Return each subject's total increase within the window."""
+        """Return how much each device's or replica's counter increased in the last hour."""
         return {key: sum(count for _, count in each) for key, each in self.increases.items()}
 
 

@@ -1,15 +1,15 @@
-"""The alert state machine: debouncing, grouping and resolving of findings.
+"""The alert state machine: debounces, groups and resolves the problems that alert rules find.
 
-- A finding must persist for its delay before it starts an alert, and be absent for
-  `RESOLVE_DELAY` before it leaves one. A flapping condition is therefore one alert.
-- Findings of one kind that start within `GROUP_WINDOW` of each other share an alert,
-  however many devices they affect. Later ones start a new alert, because the person who
-  handled the first has not seen them.
-- Notifications go out shortly after an alert starts, when its extent is known. An alert
-  that ends before then notifies nobody.
+- A problem (an `AlertFinding`) must persist for its rule's delay before it starts an alert, and be
+  absent for `RESOLVE_DELAY` before it resolves. A flapping condition is therefore one alert.
+- Problems of one kind that start within `GROUP_WINDOW` of each other share an alert, however many
+  devices they affect. Later ones start a new alert, because the person who handled the first has
+  not seen them.
+- Notifications go out shortly after an alert starts, when its extent is known. An alert that ends
+  before then notifies nobody.
 
-`step` reads no clock: it takes the findings at ``now`` and returns the next state. Only
-the alert list survives a hub restart; the timers start again.
+Each step takes the problems at ``now``, reads no clock and returns the next state. Only the alert
+list survives a hub restart; the timers start again.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -44,7 +44,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "certificate-ending": ("certificates or keys expire soon", "edgectl doctor"),
     "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
     "rollout-stuck": ("rollouts are stuck", "edgectl doctor"),
-    "secret-unsealed": ("secrets are sealed for no device", "edgectl secret sync"),
+    "secret-unsealed": ("secrets are not encrypted for any device", "edgectl secret sync"),
 }
 """Alert kind → summary and advice for an alert with several subjects."""
 
@@ -60,7 +60,7 @@ class AlertState(Struct, frozen=True, kw_only=True):
 
 
 def step(state: AlertState, findings: Iterable[AlertFinding], now: float) -> AlertState:
-    """Return the next alert state, given the current findings."""
+    """Return the next state of all alerts, given the problems that the rules detect now."""
     current = {(each.kind, each.subject): each for each in findings}
     alerting = {(a.kind, s) for a in state.alerts.open for s in a.subjects}
     absent = {key: state.absent_since.get(key, now) for key in alerting - current.keys()}
@@ -89,7 +89,7 @@ def step(state: AlertState, findings: Iterable[AlertFinding], now: float) -> Ale
 def _update(
     alert: Alert, current: Mapping[FindingKey, AlertFinding], resolved: set[FindingKey], now: float
 ) -> Alert:
-    """Update an open alert: notify when due, end it when all subjects have resolved."""
+    """Update an open alert: notify when due, and end it once all its problems have resolved."""
     subjects = tuple(each for each in alert.subjects if (alert.kind, each) not in resolved)
     if not subjects:
         return structs.replace(alert, ended_at=now)
@@ -101,7 +101,7 @@ def _update(
 
 
 def _start_or_extend(alerts: list[Alert], due: list[AlertFinding], now: float) -> list[Alert]:
-    """Add findings to an open alert of the same cause, or start a new alert."""
+    """Add newly detected problems to an open alert of the same cause, or start a new alert."""
     result = list(alerts)
     for kind in dict.fromkeys(each.kind for each in due):
         findings = [each for each in due if each.kind == kind]
@@ -134,7 +134,7 @@ def _with_summary(alert: Alert, findings: list[AlertFinding]) -> Alert:
 def summarise(
     kind: AlertKind, subjects: Sequence[str], findings: Sequence[AlertFinding]
 ) -> tuple[str, str]:
-    """Return the summary and the advice for an alert's subjects."""
+    """Return an alert's summary and suggested fix, given the objects that it affects."""
     if len(subjects) == 1 and len(findings) == 1:
         return findings[0].text, findings[0].advice
     summary, advice = GROUP_SUMMARIES[kind]

@@ -70,7 +70,7 @@ class AlertEvaluator(Struct, kw_only=True):
             self.unwritten = {}
 
     def _notify(self) -> None:
-        """Emit events for changed alerts; stage alerts and outbox for one commit."""
+        """Emit events for changed alerts, and stage alerts and notifications for one commit."""
         alerts, changed = (self.state.alerts, alerts_to_notify(self.published, self.state.alerts))
         for alert in changed:
             change = "ended" if alert.ended_at else "began"
@@ -116,7 +116,7 @@ class AlertEvaluator(Struct, kw_only=True):
 
 
 async def run(writer: StateWriter, folder: Path, log: LogLine) -> None:
-    """Evaluate alerts and notify the receivers in ``folder`` until cancelled."""
+    """Evaluate alerts until cancelled, notifying the receivers in ``folder``'s alerts.toml."""
     await writer.adopted.wait()
     delivery = AlertNotifier(writer=writer, folder=folder, log=log)
     delivery.load()
@@ -139,7 +139,7 @@ def is_ready_to_evaluate(state: HubState, now: float) -> bool:
 
 
 def alerts_to_notify(before: AlertList, after: AlertList) -> tuple[Alert, ...]:
-    """Return the alerts that became due for notification, or ended after one."""
+    """Return the alerts to send a notification for: newly firing, or resolved after firing."""
     notified = {each.id for each in before.open if each.is_told}
     already_ended = {each.id for each in before.ended}
     started = (each for each in after.open if each.is_told and each.id not in notified)
@@ -148,7 +148,7 @@ def alerts_to_notify(before: AlertList, after: AlertList) -> tuple[Alert, ...]:
 
 
 def _event_fields(alert: Alert, state: HubState) -> EventFields:
-    """Return an alert event's site and device, if it has exactly one of each."""
+    """Return the site and device fields of an alert's event, if the alert affects only one."""
     fields = EventFields()
     if len(alert.sites) == 1:
         fields["site"] = alert.sites[0]

@@ -1,4 +1,4 @@
-"""Immutable alert types: findings, alerts and the stored alert list.
+"""Immutable alert types: detected problems (findings), alerts and the stored alert list.
 
 `hub.alerts.rules` produces findings; `hub.alerts.lifecycle` starts and ends alerts.
 """
@@ -41,7 +41,7 @@ class AlertFinding(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A group of findings of one kind that started at about the same time."""
+    """An alert: a group of detected problems of one kind that started at about the same time."""
 
     id: str
     kind: AlertKind

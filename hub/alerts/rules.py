@@ -1,4 +1,4 @@
-"""The list of alert rules. Each rule is a function here and a kind in `models`."""
+"""The list of alert rules. Each has a check function here and an `AlertKind` in `models`."""
 
 from collections.abc import Callable, Iterator
 
@@ -23,7 +23,7 @@ RULES: tuple[Callable[[AlertInput], Iterator[AlertFinding]], ...] = (
 
 
 def evaluate(snapshot: AlertInput) -> tuple[AlertFinding, ...]:
-    """Run all rules. Findings at a site under maintenance start no new alert."""
+    """Run all alert rules. Problems at a site under maintenance start no new alert."""
     return tuple(
         structs.replace(finding, only_sustains=True)
         if finding.site in snapshot.maintenance_sites

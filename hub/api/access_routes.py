@@ -1,6 +1,6 @@
-"""API routes for read-only access: dashboard links and MQTT certificates.
+"""API routes for read-only access: dashboard share links and MQTT certificates.
 
-Only operators without a scope may create or revoke them.
+Only operators with fleet-wide permissions (no scope) may create or revoke them.
 """
 
 import base64
@@ -37,12 +37,12 @@ class LinkRoutes(Struct):
     """The dashboard's public URL, or "" if it is disabled."""
 
     async def list(self, _request: Request) -> Response:
-        """List the valid links."""
+        """List the valid dashboard share links."""
         rows = links.rows(self._valid_links(), self._writer.state.ledger)
         return requests.as_json(Links(links=rows))
 
     async def create(self, request: Request) -> Response:
-        """Create a link. Its URL is returned only this once."""
+        """Create a dashboard share link. Its URL is returned only in this response."""
         operator = require_unscoped(request, self._writer.state.ledger, "make a link")
         if not self._url:
             problem = "the hub's shared dashboard is disabled: set `dashboard`"
@@ -65,12 +65,12 @@ class LinkRoutes(Struct):
         return requests.as_json(LinkMade(url=url, ends_at=link.ends_at))
 
     async def revoke(self, request: Request) -> Response:
-        """Revoke a link; browsers that use it lose access."""
+        """Revoke a dashboard share link; browsers that use it lose access."""
         operator = require_unscoped(request, self._writer.state.ledger, "revoke a link")
         name = request.path_params["name"]
         await self._writer.update_meta(links.LINKS_KEY, lambda _: self._encode_without(name))
         self._writer.changes.notify()
-        self._writer.emit_event("link", name, "the link was revoked", operator=operator)
+        self._writer.emit_event("link", name, "the dashboard link was revoked", operator=operator)
         return await self.list(request)
 
     def _valid_links(self) -> tuple[GuestLink, ...]:
@@ -83,7 +83,7 @@ class LinkRoutes(Struct):
             problem = f"link {link.name!r} already exists; revoke it or use --name"
             raise RequestError(CONFLICT, "conflict", problem)
         if len(valid) >= links.LINKS_MAX:
-            problem = f"there are {len(valid)} links already; revoke some"
+            problem = f"there are {len(valid)} dashboard links already; revoke some"
             raise RequestError(BAD_REQUEST, "too-many", problem)
         return links.encode((*valid, link))
 
@@ -91,15 +91,15 @@ class LinkRoutes(Struct):
         valid = self._valid_links()
         remaining = [each for each in valid if each.name != name]
         if len(remaining) == len(valid):
-            raise requests.not_found(f"there is no link {name[:63]!r}")
+            raise requests.not_found(f"there is no dashboard link {name[:63]!r}")
         return links.encode(remaining)
 
 
 def require_unscoped(request: Request, ledger: Ledger, action: str) -> str:
-    """Return the name of the request's operator; refuse one that has a scope."""
+    """Return the requesting operator's name; refuse one without fleet-wide permissions."""
     key = request.state.operator
     if key not in readers.unscoped_keys(ledger):
-        problem = f"only an operator without a scope may {action}: it covers every site"
+        problem = f"only an operator with no permission scope may {action}: it covers every site"
         raise RequestError(FORBIDDEN, "out-of-scope", problem)
     return readers.operator_name(ledger, key)
 
@@ -128,7 +128,7 @@ class CertificateRoutes(Struct):
         return requests.as_json(Certificates(certificates=rows))
 
     async def revoke(self, request: Request) -> Response:
-        """Revoke every certificate of a name; doing so twice is not an error."""
+        """Revoke all read-only MQTT certificates that have the given name; idempotent."""
         writer, name = self.writer, request.path_params["name"]
         operator = require_unscoped(request, writer.state.ledger, "revoke a certificate")
 

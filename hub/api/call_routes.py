@@ -1,7 +1,7 @@
-"""API routes for remote calls to devices: post frames, long-poll for replies.
+"""API routes for remote calls to devices (exec, logs, cp): post data, long-poll for replies.
 
-Both are plain HTTPS requests, so a call works through any proxy that `edgectl` works
-through (docs/adr/0014-calls.md).
+Both are plain HTTPS requests, so a remote call works through any proxy that `edgectl` works through
+(docs/adr/0014-calls.md).
 """
 
 import asyncio
@@ -33,14 +33,14 @@ PRESENCE_CHECK_INTERVAL = 1.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CallRoutes:
-    """The routes that send frames to a device and receive its replies."""
+    """The API routes that relay remote calls (exec, logs, cp) to a device and back."""
 
     writer: StateWriter
     poll: LongPoller
     bodies: Quota
 
     async def send_frames(self, request: Request) -> Response:
-        """Forward frames to a device; the first frame opens the call."""
+        """Forward a remote call's data frames to a device; the first frame opens the call."""
         node = request.path_params["name"]
         self._require_callable(node)
         address = request.client.host if request.client else ""
@@ -53,7 +53,7 @@ class CallRoutes:
         return requests.as_json(Passed(frames=len(decoded)))
 
     async def receive_frames(self, request: Request) -> Response:
-        """Return the device's new frames, waiting for some if there are none."""
+        """Return the device's new replies to a remote call, long-polling if there are none."""
         node, number = (request.path_params[each] for each in ("name", "call"))
         after = requests.query_int(request, "after", 0)
         loop, calls = asyncio.get_running_loop(), self.writer.calls
@@ -73,7 +73,7 @@ class CallRoutes:
                     await mailbox.has_frames.wait()
 
     def _require_callable(self, node: str) -> None:
-        """Refuse a call to a device that is unknown, offline or too old."""
+        """Refuse a remote call (exec, logs) to a device that is unknown, offline or too old."""
         state = self.writer.state
         device = state.ledger.names.get(node, "")
         if not device or state.ledger.is_revoked(device):
@@ -87,7 +87,7 @@ class CallRoutes:
             raise RequestError(CONFLICT, "too-old", problem)
 
     def _admit(self, frame: CallFrame, node: str, operator_key: str) -> None:
-        """Open a new call and log its caller, or check that the call exists."""
+        """Open a new remote call and log its operator, or check that the frame's call exists."""
         calls, trust = self.writer.calls, self.writer.state.ledger.trust
         if frame.kind == frames.GREETING:
             calls.open(frame.call, node, self.writer.clock())
@@ -111,4 +111,4 @@ def _parse_call_id(text: str) -> bytes:
     try:
         return bytes.fromhex(text)
     except ValueError as error:
-        raise requests.malformed("a call ID must be 32 hexadecimal digits") from error
+        raise requests.malformed("a remote call ID must be 32 hexadecimal digits") from error

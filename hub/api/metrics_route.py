@@ -24,7 +24,7 @@ DEVICES_PER_BATCH = 50
 
 
 class MetricsRoutes(Struct):
-    """The Prometheus endpoint. ``_admit`` raises if a client exceeds its rate limit."""
+    """The Prometheus `/metrics` endpoint; ``_admit`` enforces the per-client rate limit."""
 
     _writer: StateWriter
     _version: str
@@ -42,7 +42,7 @@ class MetricsRoutes(Struct):
         return Response("".join(exposition.render()), headers={"Content-Type": CONTENT_TYPE})
 
     async def list_revoked(self, _request: Request) -> Response:
-        """Return the enabled integrations whose token is refused."""
+        """Return the names of the enabled integrations whose metrics token has been revoked."""
         ledger, revoked = self._writer.state.ledger, self._writer.get_meta(REVOKED_TOKENS)
         return requests.as_json(RevokedIntegrations(names=tokens.revoked_names(ledger, revoked)))
 

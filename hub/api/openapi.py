@@ -124,7 +124,7 @@ def _posted(summary: str, body: object, schema: object, *statuses: int) -> JsonO
 
 
 def _submission(summary: str, *statuses: int) -> JsonObject:
-    """Describe a route that accepts documents; an error has a result for each."""
+    """Describe a route that accepts signed documents; its errors list a result per document."""
     described = _posted(summary, Bundled, Results, 413)
     refused = _response("a document was refused", Results)
     described["responses"] |= {str(status): refused for status in statuses}

@@ -59,7 +59,7 @@ class DevicePaginator:
         self._next = ""
 
     def page(self, after: str, now: float, fill: Callable[[FleetView], Page]) -> Page:
-        """Return the page after ``after``, which ``fill`` builds from the snapshot."""
+        """Return the page of devices after the name ``after``; ``fill`` builds the page."""
         is_continuation = after == self._next and 0 <= now - self._snapshot_at < PAGE_SNAPSHOT_TTL
         if self._view is None or not is_continuation:
             self._view, self._snapshot_at = self._snapshot(), now
@@ -100,7 +100,7 @@ class LongPoller(Struct, kw_only=True):
                 return result
 
     async def _wait_for_turn(self) -> None:
-        """Wait until this poll may render; polls take turns."""
+        """Wait until this long poll may build its response; polls are spaced out in time."""
         clock = asyncio.get_running_loop().time
         begins_at = min(max(clock(), self._next_at), clock() + QUEUE_WAIT_MAX)
         self._next_at = begins_at + self._pause
@@ -110,7 +110,7 @@ class LongPoller(Struct, kw_only=True):
                 return
 
     async def sleep_until_change(self, latest: asyncio.Event, ends_at: float) -> bool:
-        """Wait for a change; return whether there is time to render again.
+        """Wait for the fleet to change; return whether the long poll has time left to check again.
 
         ``ends_at`` is in event loop time.
         """

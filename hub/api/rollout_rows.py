@@ -1,8 +1,9 @@
 """Builds API responses for rollouts and deployment revisions.
 
-- A rollout's phase is the last decided one; its units show the current reports.
-- A deployment without rollout limits, or without a rollback revision, updates
-  everywhere at once. Its progress is still reported.
+- A rollout's phase is the one that the hub last decided; the state of each replica comes from the
+  latest device reports.
+- A deployment without rollout limits, or without a revision to roll back to, updates everywhere at
+  once. Its progress is still reported.
 """
 
 from collections.abc import Iterable, Mapping
@@ -26,7 +27,7 @@ ALL_AT_ONCE = Rollout(strategy="all-at-once", waves=(Wave(share=10_000),))
 
 
 class RolloutSnapshot(Struct, frozen=True, kw_only=True):
-    """The fleet and rollout state from which rollout rows are built."""
+    """The fleet and rollout state from which the API's rollout responses are built."""
 
     fleet: FleetView
     placement: CurrentPlacement
@@ -37,7 +38,7 @@ class RolloutSnapshot(Struct, frozen=True, kw_only=True):
 
 
 def take_snapshot(state: HubState, now: float) -> RolloutSnapshot:
-    """Return the snapshot as of ``now``."""
+    """Return a snapshot of the fleet and its rollouts as of ``now``."""
     view, ledger = state.view(now), state.ledger
     return RolloutSnapshot(
         fleet=view,
@@ -105,7 +106,7 @@ def revision_rows(history: RevisionHistory, name: str) -> tuple[Revision, ...]:
 def _units(
     snapshot: RolloutSnapshot, newest: Deployment, progress: RolloutState | None
 ) -> tuple[RolloutUnit, ...]:
-    """Return a deployment's rollout units as currently reported."""
+    """Return the rollout progress of each of a deployment's replicas, as last reported."""
     spec = RolloutSpec(newest=newest, rollout=newest.rollout or ALL_AT_ONCE)
     if progress is not None:
         spec = progress.spec
@@ -129,7 +130,7 @@ def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
 def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutUnit]) -> RolloutStep:
     """Return the progress of a deployment that updates everywhere at once.
 
-    With a rollback revision, or with no unit online, it counts as still rolling.
+    It stays in progress if it has a revision to roll back to, or if no replica is online.
     """
     online = [unit for unit in replicas if unit.online]
     bad = next((unit for unit in online if unit.bad), None)

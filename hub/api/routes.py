@@ -88,7 +88,7 @@ class Api:
     def __init__(
         self, writer: StateWriter, info: ApiInfo, rate_limit: RateLimit = RATE_LIMIT
     ) -> None:
-        """The rate limit applies per address, to requests that are not accepted."""
+        """``rate_limit`` throttles rejected requests, per client address."""
         self.poll = LongPoller(changes=writer.changes)
         self._writer = writer
         self._info = info
@@ -141,7 +141,7 @@ class Api:
         return requests.as_json(Hubs(hubs=self._writer.hubs))
 
     async def trust(self, request: Request) -> Response:
-        """Return the trust documents, optionally only those after ``since``."""
+        """Return the fleet's signed lists of operator and hub keys, after version ``since``."""
         since = requests.query_int(request, "since", 0)
         stored = self._writer.state.cache.trust_since(since)
         return Response(envelope.bundle(each.envelope for each in stored), media_type=JSON)
@@ -181,7 +181,7 @@ class Api:
         return requests.as_json(Results(results=answer.results), answer.status)
 
     async def documents(self, request: Request) -> Response:
-        """Return the newest document of each stream, a bundle at a time."""
+        """Return the latest version of each signed document, one batch per request."""
         if requests.DEPLOYING_HEADER in request.headers:
             self._writer.queue.deploy_started.set()
         prefix, after = (requests.query_text(request, name) for name in ("prefix", "after"))
@@ -214,7 +214,7 @@ class Api:
         return requests.as_json(Token(token=token, expires_in=TOKEN_TTL))
 
     async def nodes(self, request: Request) -> Response:
-        """Return devices, by name."""
+        """Return one page of the device list, sorted by name."""
         after = requests.query_text(request, "after")
         fill = partial(rows.node_page, after=after, limit=_page_size(request))
         return await self._long_poll(
@@ -245,7 +245,7 @@ class Api:
         return requests.as_json(result)
 
     async def replicas(self, request: Request) -> Response:
-        """Return replicas, of one deployment or of all."""
+        """List the replicas of one deployment, or of all deployments."""
         name = requests.query_text(request, "deployment")
         return await self._long_poll(
             request, lambda: Replicas(replicas=rows.replica_rows(self._view(), name))
@@ -290,7 +290,7 @@ class Api:
         return await self._long_poll(request, render)
 
     async def neighbours(self, request: Request) -> Response:
-        """Return the mesh connectivity of one site or of all."""
+        """Return which devices can reach each other, at one site or at all sites."""
         site = requests.query_text(request, "site")
         return await self._long_poll(
             request, lambda: Neighbours(neighbours=rows.neighbour_rows(self._view(), site))
@@ -324,12 +324,12 @@ class Api:
         return await self._long_poll(request, lambda: self._writer.alerts)
 
     async def counters(self, _request: Request) -> Response:
-        """Return the counts of rejections by reason, for `edgectl doctor`."""
+        """Return the number of rejected requests and documents by reason, for `edgectl doctor`."""
         counters = dict(sorted(self._writer.backlog.counters.items()))
         return requests.as_json(Counters(counters=counters))
 
     async def packages(self, _request: Request) -> Response:
-        """List the device packages (public)."""
+        """List the Debian packages that devices can download; needs no login."""
         return requests.as_json(Packages(packages=packages.list_packages(self._info.packages)))
 
     async def package(self, request: Request) -> Response:

@@ -108,7 +108,7 @@ def _volumes(device: DeviceStatus) -> tuple[VolumeStatusRow, ...] | None:
 
 
 def neighbour_rows(view: FleetView, site: str = "") -> tuple[NeighbourRow, ...]:
-    """Return the mesh connectivity of one site or of all, sorted by name."""
+    """Return which devices can reach each other, at one site or at all, sorted by name."""
     return tuple(
         NeighbourRow(
             node=name,
@@ -127,12 +127,12 @@ def neighbour_rows(view: FleetView, site: str = "") -> tuple[NeighbourRow, ...]:
 
 
 def _facts(facts: Facts) -> FactsRow:
-    """Return only the first release's fields: its `edgectl` rejects any other."""
+    """Return a device's system information, without fields that the oldest `edgectl` rejects."""
     return FactsRow(**{name: getattr(facts, name) for name in FIRST_RELEASE_FACTS})
 
 
 def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
-    """Return the replicas of one deployment or of all, by slot."""
+    """Return the API rows of the replicas of one deployment or of all, sorted by replica ID."""
     prefix, candidates = (f"{deployment}/" if deployment else "", _takeover_candidates(view))
     rows = [
         row
@@ -220,14 +220,14 @@ def _is_unreachable(device: DeviceStatus, link: Connectivity) -> bool:
 
 
 def device_state(device: DeviceStatus, link: Connectivity) -> str:
-    """Return a device's state; revoked and pending override its connectivity."""
+    """Return a device's state: revoked or pending approval, or else its connection state."""
     own = device.state
     is_settled = link.state == "heard" or own in {"revoked", "pending"}
     return own if is_settled else link.state
 
 
 def connectivity(view: FleetView, device: DeviceStatus) -> Connectivity:
-    """Return a device's connection state and the evidence for it."""
+    """Return a device's connection state, with the observations that it is based on."""
     return view.connectivity.get(device.name) or DEFAULT_CONNECTIVITY[device.is_reporting]
 
 
@@ -305,7 +305,7 @@ def _mark_unknown(row: ReplicaRow, link: Connectivity, stuck: str) -> ReplicaRow
 
 
 def _takeover_candidates(view: FleetView) -> dict[str, TakeoverCandidates]:
-    """Return the remaining devices of each site with a down or drained device."""
+    """Return the devices available for failover at each site that has a down or drained device."""
     gone = {name for name, link in view.connectivity.items() if link.state in FAILOVER_STATES}
     remaining: dict[str, list[DeviceStatus]] = {
         device.site: []
@@ -323,9 +323,9 @@ def _takeover_candidates(view: FleetView) -> dict[str, TakeoverCandidates]:
 
 
 def _takeover_problem(candidates: TakeoverCandidates, slot: Slot, drained: str = "") -> str:
-    """Return why no candidate can take over a slot, or "" if one can.
+    """Return why a replica cannot fail over to any candidate device, or "" if it can.
 
-    ``drained`` names the device that has the slot, if that device is still running.
+    ``drained`` names the replica's current device, if that device is still running.
     """
     reasons = sorted(candidates.reasons(slot, is_drained=bool(drained)).items())
     return join_some((f"{n}: {why}" for n, why in reasons if n != drained), separator="; ")

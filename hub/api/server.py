@@ -72,7 +72,7 @@ class _TimeoutProtocol(H11Protocol):
         self._closed.set()
 
     def _update_deadline(self) -> None:
-        """Restart the deadline only when the client has to send something new."""
+        """Restart the connection's timeout only when a new request is expected from the client."""
         has_request = self.cycle is not None
         is_answering = has_request and not self.cycle.response_complete
         is_idle = self.timeout_keep_alive_task is not None
@@ -150,7 +150,7 @@ async def serving(  # noqa: PLR0913 - the application, its socket and its limits
     *,
     is_hub: IsHubAddress | None = None,
 ) -> AsyncIterator[None]:
-    """Serve while the context is open; ``counters`` counts refused connections."""
+    """Serve HTTPS until the ``async with`` block ends; ``counters`` counts refused connections."""
     config = uvicorn.Config(
         partial(_log_responses, application),
         http="h11",

@@ -1,11 +1,11 @@
 """Operator sessions: challenge-response login and short-lived bearer tokens.
 
-- A challenge carries its own expiry and HMAC, so issuing a million costs the hub no
-  memory. It is valid once: answered challenges are remembered until they expire.
-- The response names the hub's key, so no hub can replay it to another. It must be
-  signed by an operator in the current trust document.
-- A token is random, stored as a digest, and stops working when its operator is removed
-  from the trust document.
+- A challenge carries its own expiry and HMAC, so issuing a million costs the hub no memory. It is
+  valid once: answered challenges are remembered until they expire.
+- The response names the hub's key, so no hub can replay it to another. It must be signed by an
+  operator in the fleet's signed list of keys (the trust document).
+- A token is random, stored as a digest, and stops working when its operator is removed from that
+  list.
 
 ``now`` is Unix time in seconds; random values are passed in as arguments.
 """
@@ -39,7 +39,7 @@ class OperatorSession(Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True, kw_only=True)
 class Sessions:
-    """Answered challenges and open sessions. ``secret`` is new at every hub start."""
+    """The open login sessions and used challenges. The HMAC key ``secret`` is new at each start."""
 
     secret: bytes = field(repr=False)
     hub: str
@@ -54,7 +54,7 @@ class Sessions:
         return sealing.to_text(body + self._proof(body))
 
     def open(self, data: bytes, token: str, ledger: Ledger, now: float) -> Refused | None:
-        """Open a session for ``token`` if ``data`` is valid; else return why not."""
+        """Open a session for ``token`` from a signed challenge, or return why it is refused."""
         try:
             sealed = envelope.decode(data)
             signers = envelope.signers(sealed)
@@ -78,12 +78,12 @@ class Sessions:
 
     def _refusal(self, document: documents.Document, ledger: Ledger, now: float) -> Refused | None:
         if not isinstance(document, Session):
-            return Refused(reason="wrong-kind", problem="it is not a challenge response")
+            return Refused(reason="wrong-kind", problem="the login is not a challenge response")
         if document.fleet != ledger.fleet:
-            problem = f"it is for fleet {document.fleet!r}, this is {ledger.fleet!r}"
+            problem = f"the login is for fleet {document.fleet!r}, this is {ledger.fleet!r}"
             return Refused(reason="wrong-fleet", problem=problem)
         if document.hub != self.hub:
-            return Refused(reason="wrong-recipient", problem="it is for another hub")
+            return Refused(reason="wrong-recipient", problem="the login is for another hub")
         if not self._redeem(document.nonce, now):
             problem = "the challenge is unknown, expired or already used"
             return Refused(reason="expired", problem=problem)
@@ -115,7 +115,7 @@ class Sessions:
 
 
 def is_operator(key: str, ledger: Ledger) -> bool:
-    """Return whether the current trust document lists this key as an operator's."""
+    """Return whether this public key belongs to one of the fleet's current operators."""
     trust = ledger.trust
     return trust is not None and any(each.key == key for each in trust.operators)
 

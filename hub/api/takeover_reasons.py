@@ -1,8 +1,8 @@
-"""Explains why no neighbour can take over a replica from a down or drained device.
+"""Explains why a replica on a down or drained device cannot fail over within its site.
 
-Neighbours decide failover without the hub and give their reasons in events. This module
-applies the same filters for API clients. It returns each neighbour's reason, or none if
-a neighbour could take the replica or already has it.
+The site's other devices (neighbours) decide failover without the hub, and give their reasons in
+events. This module applies the same filters for API clients. It returns each device's reason, or
+none if a device could run the replica or already runs it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,7 +19,7 @@ from hub.placement import moves
 
 
 class TakeoverInput(Struct, frozen=True, kw_only=True):
-    """The deployments, assignments and secrets that decide whether takeover works."""
+    """The deployments, replica placements and secrets that decide whether failover is possible."""
 
     deployments: Mapping[str, Deployment]
     assignments: Mapping[str, Assignment]
@@ -29,10 +29,10 @@ class TakeoverInput(Struct, frozen=True, kw_only=True):
 
 
 class TakeoverCandidates:
-    """A site's remaining devices. Caches reasons: thousands of slots may be lost."""
+    """A site's devices that are available for failover; results are cached, for speed at scale."""
 
     def __init__(self, neighbours: Iterable[DeviceStatus], inputs: TakeoverInput) -> None:
-        """Collect each neighbour's slots and load."""
+        """Collect the replicas and resource load of each candidate device."""
         self._inputs = inputs
         self._held: set[Slot] = set()
         self._held_undrained: set[Slot] = set()
@@ -47,10 +47,10 @@ class TakeoverCandidates:
             self._loads.append((view, _load(held, inputs)))
 
     def reasons(self, slot: Slot, *, is_drained: bool = False) -> Mapping[NodeName, str]:
-        """Return why each neighbour cannot take over a slot.
+        """Return, for each candidate device, why a replica cannot fail over to it.
 
-        The result is empty if a neighbour can take it or has it, or if it never moves.
-        ``is_drained`` means that the slot is on a drained device.
+        The result is empty if a device can run the replica or already does, or if the replica never
+        fails over. ``is_drained`` means that the replica is on a drained device.
         """
         held = self._held_undrained if is_drained else self._held
         workload = moves.spec_for(self._inputs.deployments, slot)
@@ -73,7 +73,7 @@ class TakeoverCandidates:
 
 
 def _slots_on(device: DeviceStatus, inputs: TakeoverInput) -> frozenset[Slot]:
-    """Return the slots that a device runs or is assigned."""
+    """Return the IDs of the replicas that a device runs or is assigned."""
     assignment = inputs.assignments.get(device.device)
     report = device.latest.report if device.latest else None
     assigned = [each.slot for each in assignment.replicas] if assignment else []

@@ -16,7 +16,7 @@ SERIES_MAX = 32
 
 
 def device_metrics(history: MetricsHistory, node: str, keys: str) -> Telemetry:
-    """Return the latest metrics, and a day's history of the comma-separated keys."""
+    """Return a device's latest metrics, and 24 hours of those in the comma-separated ``keys``."""
     requested = dict.fromkeys(key for key in keys.split(",") if key)
     series = history.last_day(node, list(requested)[:SERIES_MAX])
     return Telemetry(

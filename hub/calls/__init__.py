@@ -1,5 +1,5 @@
-"""The hub's side of remote calls between operators and devices.
+"""The hub's relay for remote calls (exec, logs, cp) from operators to devices.
 
-Calls are end-to-end encrypted (`edge.remote`). The hub sees only the caller, the device
-and the amount of data.
+Calls are end-to-end encrypted (`edge.remote`). The hub sees only the caller, the device and the
+amount of data.
 """

@@ -1,8 +1,8 @@
-"""Buffers the replies of devices to remote calls until `edgectl` fetches them.
+"""Buffers devices' replies to remote calls (exec, logs, cp) until `edgectl` fetches them.
 
-Each call has a mailbox. A fetched frame stays until the next request acknowledges it,
-so a broken connection loses nothing. A full mailbox is closed; a device that respects
-the call's flow control never fills one.
+Each call has a buffer, its mailbox. A fetched frame stays until the next request acknowledges it,
+so a broken connection loses nothing. A full mailbox is closed; a device that respects the call's
+flow control never fills one.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ GONE, BUSY = 404, 503
 
 @dataclass(slots=True, kw_only=True)
 class Mailbox:
-    """The unacknowledged reply frames of one call."""
+    """The buffer of a device's unacknowledged reply frames for one remote call (exec, logs)."""
 
     node: str
     opened_at: float
@@ -43,21 +43,21 @@ class Mailbox:
 
 @dataclass(frozen=True, slots=True)
 class OutgoingFrame:
-    """A frame for a device."""
+    """A data frame of a remote call (exec, logs) that is queued for sending to a device."""
 
     node: str
     frame: bytes
 
 
 class Mailboxes:
-    """The mailboxes of all remote calls that pass through this hub."""
+    """The reply buffers of all remote calls (exec, logs) that this hub relays to devices."""
 
     def __init__(self) -> None:
         self.boxes: dict[bytes, Mailbox] = {}
         self.to_devices: asyncio.Queue[OutgoingFrame] = asyncio.Queue(OUTGOING_QUEUE_MAX)
 
     def open(self, call: bytes, node: str, now: float) -> None:
-        """Create a call's mailbox; raise `RequestError` if there are too many calls."""
+        """Create a remote call's reply buffer; raise `RequestError` if too many calls are open."""
         abandoned = [k for k, mailbox in self.boxes.items() if _is_abandoned(mailbox, now)]
         for call_id in abandoned:
             self.close(call_id)
@@ -67,31 +67,31 @@ class Mailboxes:
         self.boxes.setdefault(call, Mailbox(node=node, opened_at=now, fetched_at=now))
 
     def close(self, call: bytes) -> None:
-        """Remove a call's mailbox and wake any request that waits on it."""
+        """Remove a remote call's reply buffer, and wake any request that waits on it."""
         mailbox = self.boxes.pop(call, None)
         if mailbox is not None:
             mailbox.has_frames.set()
 
     def close_device_calls(self, node: str, now: float) -> None:
-        """Close the calls of a device that disconnected or reconnected.
+        """Close the remote calls (exec, logs) to a device that disconnected or reconnected.
 
-        Frames may have been lost. Calls that have just started stay open, because they
-        may use the new connection.
+        Their data may have been lost. Calls that have just started stay open, because they may use
+        the new connection.
         """
         for call, mailbox in list(self.boxes.items()):
             if mailbox.node == node and now - mailbox.opened_at > RECONNECT_GRACE:
                 self.close(call)
 
     def find(self, call: bytes, node: str) -> Mailbox:
-        """Return a call's mailbox; raise `RequestError` if there is none."""
+        """Return a remote call's reply buffer; raise `RequestError` if there is none."""
         mailbox = self.boxes.get(call)
         if mailbox is None or mailbox.node != node:
-            problem = "the call has ended or the hub has restarted; try again"
+            problem = "the remote call has ended or the hub has restarted; try again"
             raise RequestError(GONE, "no-call", problem)
         return mailbox
 
     def put(self, node: str, payload: bytes) -> bool:
-        """Buffer a device's reply frame; return whether its call is still open."""
+        """Buffer a device's reply to a remote call; return whether that call is still open."""
         call = payload[: frames.ID_BYTES]
         mailbox = self.boxes.get(call)
         if mailbox is None or mailbox.node != node:
@@ -106,7 +106,7 @@ class Mailboxes:
         return True
 
     def fetch(self, mailbox: Mailbox, after: int, now: float) -> tuple[bytes, ...]:
-        """Return the frames after ``after``, and discard the acknowledged ones."""
+        """Return the reply frames after sequence number ``after``, and discard the earlier ones."""
         mailbox.fetched_at = now
         while mailbox.waiting and mailbox.last - len(mailbox.waiting) < after:
             mailbox.size -= len(mailbox.waiting.popleft())

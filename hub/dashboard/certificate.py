@@ -48,7 +48,7 @@ async def serve(
     context, logged = _context(), ""
     while problem := _try_load(context, settings.state):
         if problem != logged:
-            log(f"{problem}; the shared dashboard is off until then")
+            log(f"{problem}; the shared dashboard is off until it has a certificate")
         logged = problem
         await asyncio.sleep(RELOAD_INTERVAL)
     port = urlsplit(settings.dashboard).port or PORT

@@ -42,7 +42,7 @@ LINK_ADVICE = "an operator can create one with `edgectl dashboard --wall`"
 
 
 class GuestApp:
-    """The ASGI application for browsers that come with a dashboard link."""
+    """The ASGI application that serves the dashboard to holders of a share link."""
 
     def __init__(
         self,
@@ -51,7 +51,7 @@ class GuestApp:
         rate_limits: RateLimiter,
         monotonic: Callable[[], float],
     ) -> None:
-        """The rate limit applies to invalid links, per client address."""
+        """``rate_limits`` throttles requests with an invalid share link, per client address."""
         self._writer = writer
         self._rate_limits = rate_limits
         self._monotonic = monotonic
@@ -70,7 +70,7 @@ class GuestApp:
         self.app.router.redirect_slashes = False
 
     async def enter(self, request: Request) -> Response:
-        """Set the link's secret as a cookie that lasts until the link expires."""
+        """Store a share link's secret in a browser cookie that lasts until the link expires."""
         secret = request.path_params["secret"]
         link = self._link(request, secret)
         max_age = int(link.ends_at - self._writer.clock())
@@ -80,13 +80,13 @@ class GuestApp:
         return Response(body, media_type=HTML, headers=headers)
 
     def require_link(self, endpoint: Endpoint) -> Endpoint:
-        """Wrap an endpoint so that it requires a link that covers the page."""
+        """Wrap an endpoint so that it requires a share link that grants access to the page."""
 
         async def guarded(request: Request) -> Response:
             secret = pages.cookie_value(request.headers.get("cookie", ""), COOKIE)
             link = self._link(request, secret)
             if not links.may_see(link, request.scope["path"]):
-                problem = f"this link only gives access to {links.home_path(link)}"
+                problem = f"this dashboard link only gives access to {links.home_path(link)}"
                 raise RequestError(FORBIDDEN, "not-shown", problem)
             request.state.is_authorised = lambda: self._find(secret) is not None
             return await endpoint(request)
@@ -94,12 +94,12 @@ class GuestApp:
         return guarded
 
     def _link(self, request: Request, secret: str) -> GuestLink:
-        """Return a secret's link; rate-limit clients that send invalid ones."""
+        """Return the share link that has this secret; rate-limit clients with invalid secrets."""
         link = self._find(secret) if secret else None
         if link is not None:
             return link
         if not self._rate_limits.take(client_key(request), self._monotonic()):
-            problem = "too many invalid links were tried; wait a moment"
+            problem = "too many invalid dashboard links were tried; wait a moment"
             raise RequestError(TOO_MANY, "too-many", problem)
         reason = "the link is expired, revoked or invalid" if secret else "no link given"
         raise RequestError(UNAUTHORISED, "no-link", f"{reason}; {LINK_ADVICE}")

@@ -44,19 +44,19 @@ class LivePage:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def is_stale(self, now: float) -> bool:
-        """Return whether to render again; timeouts change states without an event."""
+        """Return whether the page needs rendering again, after a fleet change or as time passes."""
         has_changed = self.changed is None or self.changed.is_set()
         return has_changed or now >= self.rendered_at + REFRESH_INTERVAL
 
     def update(self, parts: PageParts) -> None:
-        """Store a new render of the page."""
+        """Store the page's newly rendered HTML elements."""
         self.generation += 1
         self.parts = {
             name: (self._changed_in(name, element), element) for name, element in parts.items()
         }
 
     def events_since(self, generation: int) -> bytes:
-        """Return the parts that changed after a generation, as SSE events."""
+        """Return SSE events for the HTML elements changed after render number ``generation``."""
         new = (element for at, element in self.parts.values() if at > generation)
         return b"".join(format_sse(element) for element in new) or KEEPALIVE_EVENT
 
@@ -75,7 +75,7 @@ class LiveUpdates:
     """Streams updates for all pages that are open in a browser."""
 
     def __init__(self, poll: LongPoller, render: RenderParts) -> None:
-        """``poll`` signals fleet changes and the hub's shutdown."""
+        """``poll`` is the long poller that signals fleet changes and the hub's shutdown."""
         self._poll = poll
         self._render = render
         self._views: dict[tuple[str, str], LivePage] = {}
@@ -84,7 +84,7 @@ class LiveUpdates:
 
     @property
     def is_full(self) -> bool:
-        """Return whether the subscriber limit is reached."""
+        """Return whether the maximum number of browsers is subscribed to live updates."""
         return sum(each.subscribers for each in self._views.values()) >= SUBSCRIBERS_MAX
 
     async def subscribe(

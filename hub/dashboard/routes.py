@@ -47,7 +47,7 @@ Snapshot = TypeVar("Snapshot")
 
 
 class SnapshotCache(Generic[Snapshot]):
-    """Caches the fleet snapshot; rebuilds take at most a tenth of the time."""
+    """Caches the fleet snapshot, and limits rebuilding it to 10 % of the hub's time."""
 
     def __init__(
         self, changes: ChangeNotifier, take_snapshot: Callable[[], Awaitable[Snapshot]]
@@ -60,7 +60,7 @@ class SnapshotCache(Generic[Snapshot]):
         self._made_at = self._next_at = -math.inf
 
     async def get(self) -> Snapshot:
-        """Return a current or very recent snapshot."""
+        """Return the cached fleet snapshot, rebuilding it first if that is due."""
         clock = asyncio.get_running_loop().time
         async with self._lock:
             if self._snapshot is None or self._is_due(clock()):
@@ -105,7 +105,7 @@ class Dashboard:
         """The snapshot from which the cached pages were rendered."""
 
     def routes(self, guard: Guard) -> list[Route]:
-        """Return the dashboard's routes, with pages wrapped in ``guard``."""
+        """Return the dashboard's routes, with each page wrapped in the access check ``guard``."""
         page, live = guard(self.page), guard(self.live)
         return [
             Route("/", page),
@@ -116,7 +116,7 @@ class Dashboard:
         ]
 
     async def page(self, request: Request) -> Response:
-        """Return a page."""
+        """Respond with the rendered dashboard page for the request's URL."""
         path, query = _path_and_query(request)
         page = await self._cached_page(path, query)
         if page is None:

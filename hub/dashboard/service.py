@@ -1,4 +1,4 @@
-"""Connects the dashboard to a running hub: its data source and its two listeners."""
+"""Runs the dashboard in the hub: supplies its data, and serves it to operators and guests."""
 
 import asyncio
 from collections.abc import Callable
@@ -20,7 +20,7 @@ RECENT_EVENTS = 1000
 
 
 class DashboardService:
-    """Serves the dashboard to operators on the API port, and to link holders."""
+    """Serves the dashboard to operators on the API port, and to guests who have a share link."""
 
     def __init__(self, writer: StateWriter, api: Api, info: ApiInfo) -> None:
         """Add the dashboard's routes to the API."""
@@ -30,7 +30,7 @@ class DashboardService:
         api.app.router.routes += self._dashboard.routes(api.require_session)
 
     async def serve_shared(self, settings: Settings, log: Callable[[str], None]) -> None:
-        """Serve the shared dashboard, if it is configured, until cancelled."""
+        """Serve the dashboard to guests with a share link, if configured, until cancelled."""
         if not settings.dashboard:
             return
         rate_limits, clock = (RateLimiter(rate=RATE_LIMIT), asyncio.get_running_loop().time)

@@ -106,7 +106,7 @@ def _message(name: str, example: bytes) -> JsonObject:
 
 
 def _operations() -> Iterator[tuple[str, JsonObject]]:
-    """Yield the send and receive operations, tagged with the program's role."""
+    """Yield the AsyncAPI send and receive operations, tagged hub, device or dashboard."""
     for name, channel in CHANNELS.items():
         yield (f"{channel.sender}_sends_{name}", _operation(name, channel, channel.sender, "send"))
         for role in channel.receivers:

@@ -1,7 +1,7 @@
 """The catalogue of MQTT topics: each one's sender, receivers, payload and QoS.
 
-`hub.integrations.asyncapi` builds the AsyncAPI document from it. As in
-`hub.api.openapi`, a Python type stands wherever a schema belongs.
+`hub.integrations.asyncapi` builds the AsyncAPI document from this catalogue. Payload schemas are
+written as Python types, and converted to JSON Schema later.
 """
 
 from collections.abc import Iterator, Mapping
@@ -38,7 +38,7 @@ class MqttChannel(Struct, frozen=True):
 
 
 def envelope_schema(document_type: type[Document]) -> JsonObject:
-    """Return the schema of an envelope with a document of one kind."""
+    """Return the JSON Schema of a signed (DSSE) envelope that holds this type of document."""
     kind = documents.kind_of(document_type)
     prefix = envelope.TYPE_PREFIX.replace(".", r"\.")
     inside = {"contentMediaType": "application/json", "contentSchema": document_type}
@@ -72,7 +72,7 @@ def _bundle(*document_types: type[Document]) -> JsonObject:
 
 
 def _metrics_schema(*subjects: MetricSubject, **more: object) -> JsonObject:
-    """Return the schema of a flat JSON object with these subjects' metrics."""
+    """Return the JSON Schema of a flat object with device metrics or workload metrics."""
     schema: JsonObject = {
         "type": "object",
         "description": "Metrics since the previous message; each is optional",

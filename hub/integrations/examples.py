@@ -1,7 +1,6 @@
 """An example message for each MQTT topic, for `hub.integrations.asyncapi`.
 
-The real encoders produce them where one exists. Signatures are zeros, not made by a
-key.
+The examples are built with the production encoders where possible. Their signatures are all zeros.
 """
 
 from collections.abc import Mapping

@@ -63,7 +63,7 @@ Without them, Home Assistant shows raw numbers such as 270,553,174,016 B.
 
 
 def was_ever_enabled(ledger: Ledger) -> bool:
-    """Return whether the integration was ever on, so retained messages may exist."""
+    """Return whether Home Assistant was ever enabled, so that retained MQTT messages may exist."""
     return any(each.kind == INTEGRATION_KIND for each in ledger.integrations.values())
 
 
@@ -126,7 +126,7 @@ def discovery_payload(
 
 
 def _sensor(fleet: FleetName, node: NodeName, key: MetricDefinition) -> Object:
-    """Return a sensor. If a message lacks the metric, it keeps its last value."""
+    """Return a metric's Home Assistant sensor, which keeps its value if a message omits it."""
     scale, options = SENSOR_FORMATS.get(key.name) or SENSOR_FORMATS.get(key.unit, ("", {}))
     value = f"value_json.{key.name}"
     return {

@@ -34,9 +34,9 @@ REPLICAS_EXPECTED = Metric("tutti_deployment_replicas_expected", "replicas assig
 REPLICAS_HEALTHY = Metric("tutti_deployment_replicas_healthy", "replicas healthy at this revision")
 REPLICAS_UNPLACED = Metric("tutti_deployment_replicas_unplaced", "unschedulable replicas")
 JOB_RUNNING = Metric("tutti_job_running", "whether the job is running")
-JOB_NEXT_RUN = Metric("tutti_job_next_run_timestamp_seconds", "when it is due next")
-JOB_LAST_RUN = Metric("tutti_job_last_run_timestamp_seconds", "when a run ended last")
-JOB_DURATION = Metric("tutti_job_last_run_duration_seconds", "duration of the last attempt")
+JOB_NEXT_RUN = Metric("tutti_job_next_run_timestamp_seconds", "when the job is next due to run")
+JOB_LAST_RUN = Metric("tutti_job_last_run_timestamp_seconds", "when the job's last run ended")
+JOB_DURATION = Metric("tutti_job_last_run_duration_seconds", "duration of the job's last attempt")
 JOB_FAILED = Metric("tutti_job_last_run_failed", "whether the last run failed all attempts")
 JOB_LAST_SUCCESS = Metric(
     "tutti_job_last_success_timestamp_seconds",
@@ -66,9 +66,10 @@ def add_node(out: Exposition, row: NodeRow, latest: Mapping[str, float], expires
 
 
 def add_jobs(out: Exposition, row: NodeRow, replicas: Iterable[ReplicaStatus]) -> None:
-    """Add the job metrics of a device.
+    """Add the Prometheus metrics of a device's jobs.
 
-    Past results stay while it is offline, so that an alert on an old backup can fire.
+    Past results are still exported while the device is offline, so that an alert such as "last
+    backup too old" can fire.
     """
     for replica in {replica.slot: replica for replica in replicas}.values():
         if (job := replica.job) is None:

@@ -1,8 +1,8 @@
 """Checks the bearer tokens that give integrations access to the fleet's metrics.
 
-The hub stores only a token's digest. A token is valid until the integration is
-disabled, the operator who issued it is removed or gets a scope, or a restore revokes
-it.
+The hub stores only a token's digest. A token is valid until the integration is disabled, the
+operator who issued it is removed or loses fleet-wide permissions, or restoring the hub from a
+backup revokes it.
 """
 
 import hashlib
@@ -14,9 +14,9 @@ from hub.keys import readers
 
 
 def find_integration(token: str, ledger: Ledger, revoked: str = "") -> str:
-    """Return the name of the integration that has this token, or "".
+    """Return the name of the integration that has this bearer token, or "".
 
-    ``revoked`` holds the digests that a restore revoked, separated by spaces.
+    ``revoked`` holds the space-separated digests of tokens revoked by restoring a backup.
     """
     digest = f"sha256:{hashlib.sha256(token.encode()).hexdigest()}"
     for name, integration in sorted(ledger.integrations.items()):
@@ -27,7 +27,7 @@ def find_integration(token: str, ledger: Ledger, revoked: str = "") -> str:
 
 
 def revoked_names(ledger: Ledger, revoked: str) -> tuple[str, ...]:
-    """Return the integrations that are enabled, but whose token is refused."""
+    """Return the names of the enabled integrations whose bearer token has been revoked."""
     return tuple(
         name
         for name, each in sorted(ledger.integrations.items())

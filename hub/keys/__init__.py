@@ -1,1 +1,1 @@
-"""The fleet's certificate authority, the hub's keys, enrolment and read access."""
+"""The fleet's certificate authority, the hub's keys, device enrolment and read-only access."""

@@ -122,7 +122,7 @@ def issue_hub(ca: Authority, public_key: bytes, validity: Validity) -> bytes:
 
 
 def issue_viewer(ca: Authority, name: str, public_key: bytes, validity: Validity) -> bytes:
-    """Return a dashboard's certificate, named ``view.<name>`` (raw Ed25519 key)."""
+    """Issue a read-only MQTT client certificate, ``view.<name>``, for a raw Ed25519 key."""
     cn = VIEWER_PREFIX + _valid_name(name, "dashboard")
     return _client(ca, cn, _ed25519(public_key), validity)
 

@@ -1,13 +1,15 @@
-"""Enrolment rules beyond `edge.trust`: certificate reuse, clone detection, vouchers.
+"""Device enrolment rules: certificate reuse, detection of cloned devices, and join tokens.
 
-- A certificate is reissued for the same key only in the second half of its lifetime, so
-  a device that asks repeatedly gets the same one.
-- A subject holds at most `CERTIFICATES_MAX` at a time, so the revocation list stays
-  small whatever a stolen device requests.
-- A key used on two machines is detected when one daemon instance keeps counting after a
-  later instance has reported. A late duplicate of an old report is harmless.
-- An unknown instance whose counter is far behind belongs to a device whose disk was
+- A certificate is reissued for the same key only in the second half of its lifetime, so a device
+  that asks repeatedly gets the same one.
+- A client holds at most `CERTIFICATES_MAX` at a time, so the revocation list stays small whatever a
+  stolen device requests.
+- A key is in use on two machines if one run of the device's daemon keeps sending new status reports
+  after a later run has reported. A late duplicate of an old report is harmless.
+- An unknown daemon run whose report counter is far behind means that the device's disk was
   restored. The hub sends it the counter to continue from (`is_restored`).
+
+`edge.trust` has the other enrolment rules.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -74,7 +76,7 @@ def revoked_serials(
 
 
 def is_revoked(subject: str, ledger: Ledger) -> bool:
-    """Return whether a subject's device was revoked; dashboards are not devices."""
+    """Return whether a certificate subject is a revoked device; False for read-only clients."""
     if subject.startswith(VIEWER_PREFIX):
         return False
     return ledger.is_revoked(ledger.names.get(subject, ""))
@@ -86,9 +88,9 @@ def revoked_names(ledger: Ledger) -> tuple[str, ...]:
 
 
 def clone_alarm(report: Report, newest: Report, last: ReportCounter | None) -> str | None:
-    """Return an alarm text if an outdated report shows a cloned key, else None.
+    """Return a warning if a device's outdated status report shows that its key was cloned.
 
-    ``last`` is the newest counter received from the daemon instance that sent it.
+    ``last`` is the newest report counter received from the daemon run that sent the report.
     """
     if last is None or (report.boot, report.seq) <= last:
         return None
@@ -100,22 +102,22 @@ def clone_alarm(report: Report, newest: Report, last: ReportCounter | None) -> s
 
 
 def is_restored(report: Report, instances: Iterable[str]) -> bool:
-    """Return whether an outdated report comes from a device with a restored disk.
+    """Return whether an outdated status report comes from a device whose disk was restored.
 
-    ``instances`` are the daemon instances of this device that were accepted before.
+    ``instances`` are the IDs of this device's daemon runs that the hub accepted before.
     """
     return report.instance not in instances
 
 
 def add_instance(instances: tuple[str, ...], instance: str) -> tuple[str, ...]:
-    """Add a daemon instance to the list, dropping the oldest beyond the limit."""
+    """Add the ID of a device's daemon run to the known IDs, dropping the oldest if too many."""
     if instance in instances:
         return instances
     return (*instances, instance)[-INSTANCES_MAX:]
 
 
 def voucher_rows(ledger: Ledger) -> tuple[VoucherRow, ...]:
-    """Return an API row for each enrolment voucher, with its number of uses."""
+    """Return an API row for each join token, with its number of uses."""
     revoked = frozenset(ledger.revocation.vouchers if ledger.revocation else ())
     return tuple(
         VoucherRow(

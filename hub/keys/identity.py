@@ -86,7 +86,7 @@ def new_key() -> SigningKey:
 
 
 def finish(folder: Path, key: SigningKey | None = None) -> HubIdentity:
-    """Write the signing key, which marks the identity as complete."""
+    """Write the hub's signing key, the last step of initialising a new hub."""
     files.write(folder / KEY, sealing.to_text((key or new_key()).seed).encode())
     return load(folder)
 
@@ -159,7 +159,7 @@ def renew_server_certificate(
 
 
 def fingerprint(identity: HubIdentity) -> str:
-    """Return the server certificate's fingerprint, which operators check to adopt."""
+    """Return the server certificate's fingerprint, which an operator checks to trust a new hub."""
     return tls.fingerprint(tls.der(identity.server))
 
 

@@ -1,7 +1,7 @@
-"""Read-only dashboard links, for wall screens and phones.
+"""Read-only dashboard share links, for wall screens and phones.
 
-The hub stores a digest of a link's secret, never the secret. A link ends when it
-expires or is revoked, or when the operator who created it is removed or gets a scope.
+The hub stores a digest of a link's secret, never the secret. A link stops working when it expires
+or is revoked, or when the operator who created it is removed or loses fleet-wide permissions.
 
 ``now`` is Unix time in seconds; secrets are passed in as arguments.
 """
@@ -35,7 +35,7 @@ class GuestLink(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def parse(text: str) -> tuple[GuestLink, ...]:
-    """Decode the stored links; corrupt data yields none, so it grants no access."""
+    """Decode the stored dashboard share links; corrupt data yields none, so access is denied."""
     try:
         return msgspec.json.decode(text or "[]", type=tuple[GuestLink, ...])
     except (msgspec.MsgspecError, RecursionError):
@@ -43,40 +43,40 @@ def parse(text: str) -> tuple[GuestLink, ...]:
 
 
 def encode(links: Sequence[GuestLink]) -> str:
-    """Encode links for storage."""
+    """Encode the dashboard share links as JSON for the database."""
     return msgspec.json.encode(links).decode()
 
 
 def digest(secret: str) -> str:
-    """Return the digest under which a link's secret is stored."""
+    """Return the digest under which a dashboard share link's secret is stored."""
     return hashlib.sha256(secret.encode()).hexdigest()
 
 
 def valid_links(links: Sequence[GuestLink], ledger: Ledger, now: float) -> tuple[GuestLink, ...]:
-    """Return the links that currently grant access, sorted by name."""
+    """Return the dashboard share links that currently grant access, sorted by name."""
     keys = readers.unscoped_keys(ledger)
     valid = (each for each in links if each.ends_at > now and each.key in keys)
     return tuple(sorted(valid, key=lambda each: each.name))
 
 
 def find(links: Sequence[GuestLink], secret: str) -> GuestLink | None:
-    """Return the link with this secret."""
+    """Return the dashboard share link that has this secret, or None."""
     wanted = digest(secret)
     return next((each for each in links if each.digest == wanted), None)
 
 
 def may_see(link: GuestLink, path: str) -> bool:
-    """Return whether a link grants access to the page at a path."""
+    """Return whether a dashboard share link grants access to the page at a URL path."""
     return link.shows == "all" or path in WALL_PATHS
 
 
 def home_path(link: GuestLink) -> str:
-    """Return the path of the page that a link opens."""
+    """Return the URL path of the page that a dashboard share link opens."""
     return "/" if link.shows == "all" else "/wall"
 
 
 def rows(links: Sequence[GuestLink], ledger: Ledger) -> tuple[LinkRow, ...]:
-    """Return the links as API rows."""
+    """Return the dashboard share links as rows of an API response."""
     operators = ledger.trust.operators if ledger.trust else ()
     names = {each.key: each.name for each in operators}
     return tuple(

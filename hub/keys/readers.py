@@ -1,7 +1,7 @@
-"""Which operators may grant read access: links, metrics tokens, MQTT certificates.
+"""Which operators may create dashboard links, metrics tokens and read-only MQTT certificates.
 
-All three show every site, so they are valid only while the operator who created them is
-in the fleet and has no scope. An expired operator key does not end them.
+All three show every site, so they are valid only while the operator who created them is in the
+fleet and has fleet-wide permissions (no scope). They stay valid if that operator's key expires.
 """
 
 from collections.abc import Collection
@@ -10,13 +10,13 @@ from edge.trust import Ledger, authority
 
 
 def unscoped_keys(ledger: Ledger) -> frozenset[str]:
-    """Return the keys of the current operators that have no scope."""
+    """Return the public keys of the current operators that have fleet-wide permissions."""
     operators = ledger.trust.operators if ledger.trust else ()
     return frozenset(o.key for o in operators if authority.is_fleet_wide(o.scope))
 
 
 def is_approved(ledger: Ledger, signers: Collection[str]) -> bool:
-    """Return whether these signers may still grant read access to every site."""
+    """Return whether the operators with these keys may still grant read access to every site."""
     has_unscoped = not unscoped_keys(ledger).isdisjoint(signers)
     return has_unscoped and authority.are_current_operators(ledger, signers)
 

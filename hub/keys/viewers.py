@@ -1,12 +1,12 @@
-"""Which read-only MQTT certificates (``view.<name>``) are valid.
+"""Tracks which read-only MQTT certificates (``view.<name>``) are valid.
 
-A certificate ends when it expires, when it is revoked, and when the operator who
-requested it is removed or gets a scope. Signers and revocations are recorded by the
+A certificate is invalid once it expires or is revoked, or once the operator who requested it is
+removed or loses fleet-wide permissions. Requesters and revocations are recorded by the
 certificate's public key, so replaying a signed request cannot undo a revocation.
 
-Earlier releases recorded no signers, and the hub stores only the newest request of
-each name. A certificate they issued and then replaced may therefore be any unscoped
-operator's: it is valid only while all of those are still unscoped operators.
+Earlier releases did not record the requester, and the hub stores only the newest request for each
+name. An older certificate may therefore belong to any operator who had fleet-wide permissions. It
+is valid only while all those operators still have them.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -28,7 +28,7 @@ IssuedBySubject = Mapping[str, Sequence[IssuedCertificate]]
 
 
 class Viewers(Struct, kw_only=True):
-    """The signers and revocations of read-only MQTT (viewer) certificates."""
+    """Records who requested each read-only MQTT certificate, and which ones are revoked."""
 
     signers: dict[str, frozenset[str]] = field(default_factory=dict)
     """Public key of a certificate → the operator keys on its request."""
@@ -38,12 +38,12 @@ class Viewers(Struct, kw_only=True):
     """Operator keys that were allowed to request a certificate at some time."""
 
     def load(self, meta: Mapping[str, str]) -> None:
-        """Read the stored signers and revocations."""
+        """Load the requesters and revocations of read-only MQTT certificates from the database."""
         self.signers.update(_decode_signers(meta.get(SIGNERS, "")))
         self.revoked = frozenset(meta.get(REVOKED, "").split())
 
     def record(self, accepted: Accepted) -> None:
-        """Note the signers of a request, or the operators of a trust document."""
+        """Record who signed a certificate request, or which operators the fleet now has."""
         match accepted.document:
             case CertificateRequest(subject=subject, key=key) if is_viewer(subject):
                 self.signers[key] = accepted.signers
@@ -54,13 +54,13 @@ class Viewers(Struct, kw_only=True):
                 pass
 
     def encode_signers(self, issued: IssuedBySubject) -> dict[str, str]:
-        """Return the meta entry with the signers of the certificates on record."""
+        """Return the database entry that lists which operators requested each certificate."""
         keys = {each.key for each in certificates(issued)} & self.signers.keys()
         signers = {key: sorted(self.signers[key]) for key in sorted(keys)}
         return {SIGNERS: msgspec.json.encode(signers).decode()}
 
     def is_revoked(self, certificate: IssuedCertificate, ledger: Ledger) -> bool:
-        """Return whether a certificate was revoked, directly or with its operator."""
+        """Return whether a certificate was revoked, or its requester lost fleet-wide access."""
         if certificate.key in self.revoked:
             return True
         signers = self.signers.get(certificate.key)
@@ -91,23 +91,23 @@ class Viewers(Struct, kw_only=True):
 
 
 def is_viewer(subject: str) -> bool:
-    """Return whether a certificate's subject names a viewer and not a device."""
+    """Return whether a certificate's subject is a read-only MQTT client and not a device."""
     return subject.startswith(VIEWER_PREFIX)
 
 
 def certificates(issued: IssuedBySubject) -> list[IssuedCertificate]:
-    """Return the viewer certificates, sorted by subject."""
+    """Return the read-only MQTT certificates, sorted by subject."""
     subjects = sorted(filter(is_viewer, issued))
     return [each for subject in subjects for each in issued[subject]]
 
 
 def add_revoked(stored: str, revoked: Iterable[IssuedCertificate]) -> str:
-    """Return the `REVOKED` entry with the keys of these certificates added."""
+    """Return the stored list of revoked public keys, with these certificates' keys added."""
     return " ".join(sorted({*stored.split(), *(each.key for each in revoked)}))
 
 
 def _decode_signers(stored: str) -> dict[str, frozenset[str]]:
-    """Treat a damaged entry like none: the rule for unknown signers is stricter."""
+    """Decode the stored certificate requesters; corrupt data counts as none, which is stricter."""
     try:
         return msgspec.json.decode(stored, type=dict[str, frozenset[str]])
     except (msgspec.MsgspecError, RecursionError):

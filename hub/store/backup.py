@@ -59,7 +59,7 @@ def write_backup(database: Path, target: Path, server: str = "") -> None:
 
 
 def read_files(source: Path) -> dict[str, bytes]:
-    """Return the files in a backup; raise `StoreError` if it is not a valid backup."""
+    """Return the key and config files in a backup; raise `StoreError` if it is not valid."""
     if not source.is_file():
         raise StoreError(f"cannot read {source}: there is no such file")
     with _translate_errors("read", source), closing(_open_read_only(source)) as backup:
@@ -68,7 +68,7 @@ def read_files(source: Path) -> dict[str, bytes]:
             raise sqlite3.DatabaseError(result.splitlines()[-1])
         contents = dict(backup.execute(f"SELECT name, content FROM {FILES_TABLE}"))  # noqa: S608
         if identity.KEY not in contents:
-            raise sqlite3.DatabaseError("it contains no signing key")
+            raise sqlite3.DatabaseError("the backup contains no signing key")
         return contents
 
 

@@ -1,7 +1,7 @@
 """Opens the configured database and checks that it belongs to this hub.
 
-An SQLite file in the state folder always does. A PostgreSQL database stores its hub's
-key, and a hub with another key may neither follow nor lead there.
+An SQLite file in the state folder always belongs to this hub. A PostgreSQL database stores its
+hub's public key, and a hub with another key may not use it, as leader or as follower.
 """
 
 import sys
@@ -50,7 +50,7 @@ def check_owner(name: str, meta: Mapping[str, str], key: str) -> None:
         advice = "use another database, or `edge-hub restore` that hub's backup here"
     elif meta.get(USAGE_KEY) == MOVED_AWAY:
         problem = "its fleet was moved to another database"
-        advice = f"set that one in {FILE}, or remove this hub"
+        advice = f"set the new database in {FILE}, or remove this hub"
     else:
         return
     raise StoreError(f"cannot use {name}: {problem}; {advice}")
@@ -60,5 +60,5 @@ def check_replaceable(name: str, meta: Mapping[str, str], key: str) -> None:
     """Raise `StoreError` if overwriting this database would lose data."""
     is_spare = meta.get(OWNER_KEY) == key and meta.get(USAGE_KEY, IN_USE) != IN_USE
     if meta.get(OWNER_KEY) and not is_spare:
-        advice = "use an empty one; to add another hub, run `edge-hub restore`"
+        advice = "use an empty database; to add another hub, run `edge-hub restore`"
         raise StoreError(f"cannot fill {name}: it holds a hub already; {advice}")

@@ -1,8 +1,8 @@
-"""Revokes the read credentials in a database that is restored from a backup.
+"""Revokes all read-only credentials in a database that is restored from a backup.
 
-Devices return the signed documents that a restored hub lost, but they hold no
-dashboard links, metrics tokens or viewer certificates. The hub cannot learn which of
-those were revoked after the backup, so it revokes all of them. They are identified by
+These are dashboard share links, metrics tokens and read-only MQTT certificates. A restored hub
+recovers lost signed documents from the devices, but devices do not store these credentials. The hub
+cannot learn which were revoked after the backup, so it revokes all of them. They are identified by
 digest or key and not by date, so a wrong clock cannot leave one valid.
 """
 
@@ -18,7 +18,7 @@ REVOKED_TOKENS = "revoked-tokens"
 
 
 def revoke_all(state: HubState, meta: Mapping[str, str], now: float) -> WriteBatch:
-    """Return the batch that revokes all read credentials, with an event for each."""
+    """Return the database writes that revoke all read-only credentials, with an event for each."""
     ledger = state.ledger
     revoked_tokens = set(meta.get(REVOKED_TOKENS, "").split())
     integrations = [

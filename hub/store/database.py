@@ -55,7 +55,7 @@ class DatabaseEngine(Protocol):
         """Yield a connection and commit afterwards; failures raise `StoreError`."""
 
     def exclusive(self) -> AbstractContextManager[None]:
-        """Stop other hubs from becoming leader; raise `StoreError` if one is."""
+        """Stop other hubs from becoming leader; raise `StoreError` if a leader exists."""
 
     def begin_snapshot(self, connection: Connection) -> None:
         """Make a transaction read one consistent snapshot."""
@@ -92,7 +92,7 @@ class Database:
         self.engine.close()
 
     def copy_from(self, other: "Database", meta: Mapping[str, str]) -> None:
-        """Atomically replace all data with a snapshot of ``other``, plus ``meta``."""
+        """Atomically replace all data with a copy of database ``other``, plus ``meta`` entries."""
         with self.engine.transaction("write") as connection:
             for table in METADATA.sorted_tables:
                 connection.execute(sa.delete(table))
@@ -113,7 +113,7 @@ class Database:
                     yield table, [dict(row) for row in rows]
 
     def commit(self, batch: WriteBatch) -> None:
-        """Write a batch durably and atomically."""
+        """Write a batch of rows durably, in one transaction."""
         with self.engine.transaction("write") as connection:
             _write_documents(connection, batch.documents)
             _write_records(connection, batch)
@@ -125,23 +125,23 @@ class Database:
         return tuple(_document_row(row) for row in self._read(query))
 
     def reports(self) -> tuple[ReportRow, ...]:
-        """Return the newest report of each device."""
+        """Return the latest status report of each device."""
         query = sa.select(REPORTS).order_by(REPORTS.c.device)
         return tuple(_report_row(row) for row in self._read(query))
 
     def documents_after(self, number: int) -> dict[int, DocumentRow]:
-        """Return the documents after a row id, by row id.
+        """Return the signed documents stored after row id ``number``, keyed by row id.
 
-        Ids only increase in PostgreSQL; SQLite reuses the id of a deleted row.
+        Row ids are monotonic only in PostgreSQL; SQLite reuses the id of a deleted row.
         """
         query = sa.select(DOCUMENTS).where(DOCUMENTS.c.id > number)
         rows = self._read(query.order_by(DOCUMENTS.c.id))
         return {row["id"]: _document_row(row) for row in rows}
 
     def changed_reports(self, known: Mapping[str, float]) -> tuple[ReportRow, ...]:
-        """Return the reports whose timestamp differs from the one in ``known``.
+        """Return the device status reports whose timestamp differs from the one in ``known``.
 
-        It need not be later, because two leaders' clocks may disagree.
+        The new timestamp may be earlier, because the clocks of two leader hubs may disagree.
         """
         with self.engine.transaction("read") as connection:
             times = connection.execute(sa.select(REPORTS.c.device, REPORTS.c.at)).all()
@@ -151,7 +151,7 @@ class Database:
         return tuple(_report_row(row) for query in queries for row in self._read(query))
 
     def slot_owners(self) -> dict[Slot, SlotOwner]:
-        """Return the current or last owner of each numbered slot."""
+        """Return the device that runs, or last ran, each numbered replica (``web/web.2``)."""
         rows = self._read(sa.select(tables.PLACEMENTS))
         return {
             Slot(row["slot"]): SlotOwner(node=NodeName(row["node"]), term=row["term"])
@@ -165,7 +165,7 @@ class Database:
         return {name: record for name, record in records.items() if record}
 
     def evidence(self) -> dict[str, RolloutEvidence]:
-        """Return the stored rollout evidence; damaged entries are selected again."""
+        """Return the health reports stored for rollouts; corrupt entries are later rebuilt."""
         rows = self._read(sa.select(tables.EVIDENCE))
         decoded = {row["deployment"]: _evidence(row) for row in rows}
         return {name: each for name, each in decoded.items() if each}
@@ -230,7 +230,7 @@ def _migrate(connection: Connection) -> None:
 
 
 def _schema(connection: Connection) -> str:
-    """Return the revision the database is at, without Alembic's slow start."""
+    """Return the database's schema revision without using Alembic, which is slow to start."""
     if not sa.inspect(connection).has_table("alembic_version"):
         return ""
     version = sa.table("alembic_version", sa.column("version_num"))
@@ -273,10 +273,10 @@ def _delete_old_versions(connection: Connection, documents: Sequence[DocumentRow
 
 
 def _newest_obsolete(document: DocumentRow) -> int:
-    """Return the highest version to delete; if one is kept, all existing ones.
+    """Return the highest old version to delete when a new version of a document is stored.
 
-    The hub's own documents share their first counter (root's generation), so that
-    version is deleted too.
+    If only one version is kept, that is the new version's own number: all documents signed by
+    the hub have the same number, the generation that the fleet's root key has signed.
     """
     limit = kinds.versions_to_keep(document.stream)
     return document.counter[0] - (limit if limit > 1 else 0)

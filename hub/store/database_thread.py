@@ -33,7 +33,7 @@ class DatabaseThread:
         self._store.close()
 
     async def commit(self, batch: WriteBatch) -> None:
-        """Write a batch durably; raise `StoreError` if none of it was written."""
+        """Write a batch of rows in one transaction; raise `StoreError` if that fails."""
         if batch:
             await self._run(lambda: self._store.commit(batch))
 

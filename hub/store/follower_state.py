@@ -1,8 +1,8 @@
-"""A follower hub's warm copy of the state, kept in sync with the leader's writes.
+"""A follower (standby) hub's in-memory state, kept in sync with the leader's database writes.
 
-Verifying the documents of 10,000 devices takes many seconds. A follower does it in
-advance, and on failover reads only the rest. The copy is valid for one connection only,
-because the next one may lead to an older database.
+Verifying the signed documents of 10,000 devices takes many seconds. A follower does it in advance,
+and on failover reads only the rest. The state is valid for one database connection only, because
+the next connection may lead to an older database.
 """
 
 from msgspec import structs
@@ -23,12 +23,12 @@ class FollowerState:
         self._reports: dict[str, float] = {}
 
     def sync(self) -> HubState:
-        """Return the state, updated with the documents and reports since last time."""
+        """Return the hub's state, updated with the database rows written since the last call."""
         changes = self._read_changes()  # may replace the state
         return state.catch_up(self._state, changes)
 
     def load_all(self) -> HubState:
-        """Return the complete state; no other hub may be writing."""
+        """Return the hub's complete state; call this only while no other hub is writing."""
         changes = structs.replace(
             self._read_changes(),
             slot_owners=self._store.slot_owners(),

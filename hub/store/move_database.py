@@ -48,7 +48,7 @@ def move_data(config: Settings, target: str, key: str) -> str:
 
 @contextmanager
 def _lock_target(new: Database, old: Database, path: Path) -> Iterator[None]:
-    """Lock the new database; if it is the old one, we already hold its lock."""
+    """Lock the target database, unless it is the source database, which is locked already."""
     with ExitStack() as stack:
         try:
             stack.enter_context(new.engine.exclusive())

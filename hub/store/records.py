@@ -32,7 +32,7 @@ class DocumentRow:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportRow:
-    """A device's latest report, with the data carried over from earlier reports."""
+    """A device's latest status report as stored, with fields kept from its earlier reports."""
 
     device: str
     envelope: bytes = field(repr=False)
@@ -76,7 +76,7 @@ class HubSession:
 
 
 def accepted_row(accepted: Accepted, at: float) -> DocumentRow:
-    """Return the database row for an accepted document."""
+    """Return the database row for a signed document that passed verification."""
     return document_row(accepted.document, accepted.digest, accepted.envelope, at)
 
 

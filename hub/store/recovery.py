@@ -1,15 +1,15 @@
-"""Tracks the documents that a hub restored from an old backup must get from devices.
+"""Tracks the signed documents that a hub restored from an old backup must get from devices.
 
-The hub commits before it publishes, so any document that a device lists and the hub
-lacks, or has in an older version, was lost. Deciding without it would use stale data
-and reuse sequence numbers, so the hub requests it and signs nothing meanwhile.
+The hub stores a document before it publishes it. If a device reports a document that the hub lacks,
+or has in an older version, the hub has therefore lost it. Continuing would use stale data and reuse
+sequence numbers, so the hub requests the document and signs nothing meanwhile.
 
-- At most `DEVICES_PER_STREAM` devices are asked for a stream, since ten thousand may
-  hold the same trust document.
-- Returned documents are verified as usual. A refused one is not requested again.
-- The pause ends shortly after everything has arrived, or on a timeout. An online device
-  that did not return what it listed is distrusted for a while, so that it cannot pause
-  the hub by inventing documents.
+- At most `DEVICES_PER_STREAM` devices are asked for one document, since ten thousand may hold the
+  same one.
+- Returned documents are verified as usual. A rejected one is not requested again.
+- Signing resumes shortly after everything has arrived, or on a timeout. An online device that did
+  not return what it reported is ignored for a while, so that it cannot pause the hub by inventing
+  documents.
 
 No I/O happens here; the caller passes times in seconds since the epoch.
 """
@@ -46,7 +46,7 @@ MAX_REQUESTS = 20_000
 
 
 class DocumentRequest(Struct, frozen=True, kw_only=True):
-    """A lost document, the devices asked for it, and the deadline."""
+    """A restored hub's request for a document that it lost: the devices asked, and the deadline."""
 
     held: Held
     devices: tuple[str, ...]
@@ -54,7 +54,7 @@ class DocumentRequest(Struct, frozen=True, kw_only=True):
 
 
 class ExpiredRequests(Struct, frozen=True, kw_only=True):
-    """The outcome of the document requests that timed out."""
+    """The outcome of a restored hub's requests to devices for lost documents that timed out."""
 
     streams: tuple[str, ...] = ()
     """Streams that no device returned."""
@@ -63,7 +63,7 @@ class ExpiredRequests(Struct, frozen=True, kw_only=True):
 
 
 class RecoveryTracker(Struct, kw_only=True):
-    """The open requests for lost documents; the hub signs nothing while `is_active`."""
+    """Tracks a restored hub's requests to devices for lost documents; signing pauses meanwhile."""
 
     requests: dict[str, DocumentRequest] = field(default_factory=dict)
     """By stream."""
@@ -81,18 +81,18 @@ class RecoveryTracker(Struct, kw_only=True):
 
     @property
     def is_active(self) -> bool:
-        """Return whether a request is open or the quiet period is still running."""
+        """Return whether the hub is still recovering lost documents, or has only just finished."""
         return bool(self.requests or self.unknown_devices.waiting or self.quiet_at)
 
     @property
     def asked_devices(self) -> tuple[str, ...]:
-        """Return the ids of the devices that have an open request."""
+        """Return the IDs of the devices that the hub is asking for lost documents."""
         ids = {device for each in self.requests.values() for device in each.devices}
         return tuple(sorted(ids))
 
     @property
     def summary(self) -> str:
-        """Describe what the hub is waiting for, or return "" if nothing."""
+        """Describe which lost documents the restored hub is waiting for, or return "" if none."""
         streams = kinds.in_verification_order(self.requests)
         streams += [f"the identity of {node}" for node in sorted(self.unknown_devices.waiting)]
         if not streams:
@@ -100,12 +100,12 @@ class RecoveryTracker(Struct, kw_only=True):
         return join_some(streams)
 
     def requested_streams(self, device: str) -> tuple[str, ...]:
-        """Return the streams now requested from a device, in verification order."""
+        """Return the names of the lost documents requested from a device, in verification order."""
         streams = (s for s, each in self.requests.items() if device in each.devices)
         return tuple(kinds.in_verification_order(streams)[:STREAMS_MAX])
 
     def check_report(self, cache: DocumentCache, report: Report, now: float) -> bool:
-        """Request the listed documents that the hub lacks; return whether any."""
+        """Request documents that a device reports having and the hub lacks; return whether any."""
         if now < self.distrusted.get(report.device, 0.0):
             return False
         lost = [held for held in report.held if self._is_lost(cache, held)]
@@ -117,7 +117,7 @@ class RecoveryTracker(Struct, kw_only=True):
     def record_returned(
         self, cache: DocumentCache, device: str, versions: Mapping[str, int]
     ) -> None:
-        """Record the returned versions; one that is still missing was refused."""
+        """Record the document versions that a device sent back; any still missing was rejected."""
         for stream, number in versions.items():
             request = self.requests.get(stream)
             cached = cache.get(stream)
@@ -130,15 +130,16 @@ class RecoveryTracker(Struct, kw_only=True):
         self._drop_fulfilled(cache)
 
     def extend_deadline(self, device: str, now: float) -> None:
-        """Give a device that returned valid documents more time for the rest."""
+        """Extend the deadline of a device that has sent back some of the lost documents."""
         for stream, request in self.requests.items():
             if device in request.devices:
                 self.requests[stream] = replace(request, until=now + REQUEST_TIMEOUT)
 
     def expire(self, cache: DocumentCache, online: Iterable[str], now: float) -> ExpiredRequests:
-        """Drop fulfilled and timed-out requests; distrust the ``online`` devices.
+        """Drop fulfilled and timed-out requests for lost documents.
 
-        An offline device could not answer; its next report starts a new request.
+        Devices in ``online`` that did not answer are ignored for a while. An offline device could
+        not answer; its next status report starts a new request.
         """
         self._drop_fulfilled(cache)
         if now >= self.quiet_at:
@@ -180,10 +181,10 @@ class RecoveryTracker(Struct, kw_only=True):
 
 
 def encode_request(streams: tuple[str, ...], behind: int = 0) -> bytes:
-    """Return the payload for a device's ``wanted`` topic; b"" if there is none.
+    """Return the MQTT payload that asks a device for lost documents; b"" if none are needed.
 
-    ``behind`` is the boot counter that a device with a restored disk must continue
-    after.
+    It is published on the device's ``wanted`` topic. ``behind`` is the boot counter that a device
+    with a restored disk must continue after.
     """
     if not streams and not behind:
         return b""
@@ -193,7 +194,7 @@ def encode_request(streams: tuple[str, ...], behind: int = 0) -> bytes:
 def recovered_owners(
     assignments: Iterable[Assignment], current: Mapping[Slot, SlotOwner]
 ) -> dict[Slot, SlotOwner]:
-    """Return the slot owners that recovered assignments add or update."""
+    """Return new or changed replica-to-device mappings from assignments recovered from devices."""
     owners: dict[Slot, SlotOwner] = {}
     for assignment in assignments:
         for place in assignment.replicas:
@@ -206,9 +207,9 @@ def recovered_owners(
 
 
 def lost_streams(cache: DocumentCache, report: Report) -> tuple[str, ...]:
-    """Return the streams that a device has in a newer or different version.
+    """Return the names of the documents that a device has in a newer or different version.
 
-    Devices keep their documents, so this means that the hub lost some.
+    Devices keep their documents, so such a difference means that the hub lost data.
     """
     return tuple(sorted(each.stream for each in report.held if _is_newer_or_different(cache, each)))
 

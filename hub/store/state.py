@@ -1,9 +1,9 @@
 """The hub's in-memory state, which is rebuilt from the database at each start.
 
-The trust ledger records which documents are valid, the cache holds their bytes, and
-reports and presence describe the devices. `load_state` verifies every stored document
-again, in the order of acceptance, so a modified byte is never trusted. A stream that
-fails is listed in ``damaged``, and its sequence numbers are not reused.
+It holds the verified signed documents (the ledger), their raw bytes (the cache), and each device's
+status report and online state. `load_state` verifies every stored document again, in the order of
+acceptance, so a modified byte is never trusted. A document that fails is listed in ``damaged``, and
+its sequence numbers are not reused.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -50,7 +50,7 @@ A device that holds a forgotten plan is sent all dependencies.
 
 
 class FleetView(Struct, frozen=True, kw_only=True):
-    """A snapshot of the fleet, from which API rows are built."""
+    """A snapshot of the fleet, from which API responses are built."""
 
     ledger: Ledger
     cache: DocumentCache
@@ -140,27 +140,27 @@ class HubState(Struct, kw_only=True):
 
     @property
     def is_adopted(self) -> bool:
-        """Return whether the latest trust document names this hub."""
+        """Return whether the fleet's signed list of trusted keys includes this hub's key."""
         trust = self.ledger.trust
         return trust is not None and any(each.key == self.hub for each in trust.hubs)
 
     @property
     def rollout_specs(self) -> dict[str, RolloutSpec]:
-        """Return the deployments that use a rollout, with their signed controls."""
+        """Return the deployments that roll out in waves, with operators' signed commands."""
         ledger, history = self.ledger, self.cache.history
         deployments, controls = ledger.deployments, ledger.controls
         return manager.rollout_specs(deployments, history, controls, self.aborted)
 
     @property
     def targets(self) -> PlacementTargets:
-        """Return the deployment revisions that placement should follow."""
+        """Return the deployment revisions that the scheduler should place on devices."""
         return manager.placement_targets(
             self.ledger.deployments, self.rollout_specs, self.rollout_records
         )
 
     @property
     def evidence_sources(self) -> EvidenceSources:
-        """Return the data from which rollout evidence is selected."""
+        """Return the data from which the health reports that advance a rollout are picked."""
         return EvidenceSources(
             ledger=self.ledger,
             cache=self.cache,
@@ -198,7 +198,7 @@ class HubState(Struct, kw_only=True):
         )
 
     def revoked_viewers(self, now: float) -> list[IssuedCertificate]:
-        """Return the viewer certificates that are revoked and have not expired."""
+        """Return the read-only MQTT certificates that are revoked and have not expired."""
         return [
             each
             for each in viewers.certificates(self.issued)
@@ -206,12 +206,12 @@ class HubState(Struct, kw_only=True):
         ]
 
     def revoked_serials(self, now: float) -> frozenset[int]:
-        """Return the serial numbers for the revocation list: devices and viewers."""
+        """Return the serials of revoked device and read-only MQTT certificates, for the CRL."""
         of_devices = enrolment.revoked_serials(self.issued, self.ledger, now)
         return of_devices | {each.serial for each in self.revoked_viewers(now)}
 
     def add_document(self, accepted: Accepted) -> None:
-        """Add an accepted document to the state."""
+        """Add a signed document that passed verification to the hub's state."""
         self.ledger.record(accepted)
         self.viewers.record(accepted)
         self._index(accepted.document, accepted.digest, accepted.envelope)
@@ -222,7 +222,7 @@ class HubState(Struct, kw_only=True):
         self._index(document, digest, envelope)
 
     def add_report(self, report: Report, at: float, facts: model.Facts | None) -> None:
-        """Store a device's latest report, keeping its old facts if it has none."""
+        """Store a device's latest status report; keep its earlier system information if omitted."""
         before = self.reports.get(report.device)
         latest_facts = facts or report.facts or (before.facts if before else None)
         self.reports[report.device] = devices.record_report(report, at, latest_facts, before)
@@ -243,7 +243,7 @@ class HubState(Struct, kw_only=True):
         )
 
     def _without_revoked_viewers(self) -> Mapping[str, Sequence[IssuedCertificate]]:
-        """Return the certificates; no alert should ask to renew a revoked one."""
+        """Return the certificates to check for expiry: all except revoked read-only ones."""
         valid = {
             subject: [c for c in issued if not self.viewers.is_revoked(c, self.ledger)]
             for subject, issued in self.issued.items()
@@ -295,7 +295,7 @@ def load_state(hub: str, stored: DatabaseSnapshot) -> HubState:
 
 
 def catch_up(state: HubState, snapshot: DatabaseSnapshot) -> HubState:
-    """Update a state with the documents and reports stored since it was built."""
+    """Update the hub's state with the documents and device reports stored since it was built."""
     state.term = max(state.term, int(snapshot.meta.get(TERM_KEY, 1)))
     state.viewers.load(snapshot.meta)
     for stored in snapshot.documents:

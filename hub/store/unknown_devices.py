@@ -1,8 +1,8 @@
-"""Recovers devices that enrolled after a backup was made, and so are unknown.
+"""Recovers devices that a restored hub does not know, because they enrolled after the backup.
 
-The broker accepted such a device, so it has a certificate from the fleet's CA. Its
-report cannot be verified until its member document is recovered, so the report only
-indicates which device to ask. It is held here and processed afterwards.
+The broker accepted such a device, so it has a certificate from the fleet's CA. Its status report
+cannot be verified until its enrolment record is recovered, so the report only indicates which
+device to ask. The report is held here and processed afterwards.
 
 No I/O happens here; the caller passes times in seconds since the epoch.
 """
@@ -30,14 +30,14 @@ class UnknownDevice:
 
 @dataclass(slots=True, kw_only=True)
 class UnknownDevices:
-    """The unknown devices that were asked for their identity documents, by name."""
+    """The devices missing from a restored hub that it has asked for their enrolment records."""
 
     waiting: dict[str, UnknownDevice] = field(default_factory=dict)
     distrusted: dict[str, float] = field(default_factory=dict)
     """Name → until when it is not asked again."""
 
     def request_identity(self, node: str, message: MqttMessage, until: float, now: float) -> bool:
-        """Ask an unknown device for its documents; return whether it was asked."""
+        """Ask an unknown device for its enrolment records; return whether a request was made."""
         is_full = node not in self.waiting and len(self.waiting) >= MAX_UNKNOWN_DEVICES
         if now < self.distrusted.get(node, 0.0) or is_full:
             return False
@@ -54,22 +54,22 @@ class UnknownDevices:
         return True
 
     def requested_streams(self, node: str) -> tuple[str, ...]:
-        """Return the identity streams requested from a device."""
+        """Return the names of the enrolment documents that the hub requested from a device."""
         device = self.waiting.get(node)
         return device.streams if device else ()
 
     def was_asked(self, node: str) -> bool:
-        """Return whether its ``wanted`` topic may hold a request from this hub."""
+        """Return whether the broker may still hold this hub's document request to a device."""
         return node in self.waiting or node in self.distrusted
 
     def mark_answered(self, node: str, distrust_until: float, *, is_known: bool) -> UnknownDevice:
-        """Record a device's answer; distrust the device if it is still unknown."""
+        """Note that a device sent its enrolment records; if still unknown, ignore it a while."""
         if not is_known:
             self.distrusted[node] = distrust_until
         return self.waiting.pop(node)
 
     def expire(self, distrust_until: float, now: float) -> tuple[str, ...]:
-        """Distrust the devices that did not answer in time; return their names."""
+        """Temporarily ignore devices that sent no enrolment records in time; return their names."""
         expired = sorted(n for n, each in self.waiting.items() if now >= each.until)
         for node in expired:
             self.mark_answered(node, distrust_until, is_known=False)
@@ -87,7 +87,7 @@ def parse_unverified_report(data: bytes) -> Report | None:
 
 
 def _identity_streams(report: Report) -> tuple[str, ...]:
-    """Return the identity streams to request, if it has its member document."""
+    """Return the enrolment documents to request, if the device reports having its own record."""
     identity = {f"member/{report.device}", f"node/{report.device}", "trust", "revocation"}
     streams = (each.stream for each in report.held)
     listed = [stream for stream in streams if stream in identity or stream.startswith("voucher/")]

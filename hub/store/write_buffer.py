@@ -1,7 +1,7 @@
-"""Buffers reports and events that are in effect but not yet written to the database.
+"""Buffers device status reports and events until they are written to the database.
 
-It is bounded to one report per device and the latest `EVENTS_MAX` events. All refusals
-are counted, but their events are rate-limited per reason.
+It holds at most one report per device and the latest `EVENTS_MAX` events. Every rejected document
+is counted, but the events for rejections are rate-limited per reason.
 """
 
 from collections import Counter, deque
@@ -24,7 +24,7 @@ REFUSAL_EVENT_RATE = RateLimit(burst=50.0, per_second=0.1)
 
 
 class WriteBuffer(Struct, kw_only=True):
-    """Reports and events waiting to be written; ``now`` is in epoch seconds."""
+    """Device reports and events not yet written to the database; ``now`` is Unix time."""
 
     counters: Counter[str] = field(default_factory=Counter)
     """Counts of refusals, by ``<kind>: <reason>``."""
@@ -41,19 +41,19 @@ class WriteBuffer(Struct, kw_only=True):
         self.events.append(event)
 
     def record_refusal(self, refused: Refused, now: float) -> None:
-        """Count a refusal, and add an event for it unless the rate limit is reached."""
+        """Count a rejected document or message, and log an event unless rate-limited."""
         kind = refused.kind or "message"
         self.counters[f"{kind}: {refused.reason}"] += 1
         if self.refusals.take(refused.reason, now):
             self.add_event("refused", kind, f"{refused.reason}: {refused.problem}", now)
 
     def take_batch(self) -> WriteBatch:
-        """Return the pending writes; reports stay until `mark_written` is called."""
+        """Return the pending database writes; device reports stay buffered until `mark_written`."""
         events, self.events = self.events, deque(maxlen=EVENTS_MAX)
         return WriteBatch(reports=tuple(self.reports.values()), events=tuple(events))
 
     def mark_written(self, reports: Iterable[ReportRow]) -> None:
-        """Drop the written reports, unless a newer one arrived meanwhile."""
+        """Remove the written device reports from the buffer, unless a newer one has arrived."""
         for row in reports:
             if self.reports.get(row.device) is row:
                 del self.reports[row.device]

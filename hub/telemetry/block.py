@@ -1,7 +1,7 @@
-"""A block: one hour of a device's metrics at five-minute resolution.
+"""Stores one hour of a device's metrics (a block) at five-minute resolution.
 
-An open block has an array per metric, with four numbers per point. A compressed block
-takes about a tenth of that, because most metrics hardly change.
+An uncompressed (open) block has an array per metric, with four numbers per data point. A compressed
+block takes about a tenth of that, because most metrics hardly change.
 """
 
 import struct
@@ -28,12 +28,12 @@ DECODE_ERRORS = (msgspec.MsgspecError, zlib.error, struct.error, ValueError)
 
 
 def hour_index(at: float) -> int:
-    """Return the index of the block that contains a time."""
+    """Return the index of the one-hour block of metrics that contains a Unix time."""
     return int(at // BLOCK_SECONDS)
 
 
 def add_point(rows: OpenBlock, key: str, at: float, span: SeriesSummary) -> None:
-    """Add a value to an open block; a late one is inserted in time order."""
+    """Add a metric value to an uncompressed hour of metrics, keeping time order."""
     row = rows.setdefault(key, array("d"))
     begins_at = at // POINT_SECONDS * POINT_SECONDS
     index = len(row)
@@ -55,7 +55,7 @@ def points(row: "array[float]") -> Iterator[Point]:
 
 
 def pack(rows: OpenBlock) -> bytes:
-    """Compress an open block for storage."""
+    """Compress one hour of a device's metrics for storage."""
     columns = {
         key: b"".join(row[column::POINT_WIDTH].tobytes() for column in range(POINT_WIDTH))
         for key, row in rows.items()
@@ -64,12 +64,12 @@ def pack(rows: OpenBlock) -> bytes:
 
 
 def unpack(data: bytes) -> OpenBlock:
-    """Decompress a block; raise `ValueError` if it is invalid."""
+    """Decompress one hour of a device's metrics; raise `ValueError` if the data is invalid."""
     try:
         decompressor = zlib.decompressobj()
         body = decompressor.decompress(data, UNPACKED_MAX)
         if not decompressor.eof:
-            raise ValueError("it is truncated or too large")
+            raise ValueError("the compressed data is truncated or too large")
         columns = msgspec.msgpack.decode(body, type=dict[str, bytes])
         return {key: _row(column) for key, column in columns.items()}
     except DECODE_ERRORS as error:
@@ -77,12 +77,12 @@ def unpack(data: bytes) -> OpenBlock:
 
 
 def _row(column: bytes) -> "array[float]":
-    """Interleave four stored columns into consecutive points."""
+    """Rebuild one metric's array of data points from its four stored columns."""
     values = array("d")
     values.frombytes(column)
     count, odd = divmod(len(values), POINT_WIDTH)
     if odd:
-        raise ValueError("half a point is missing")
+        raise ValueError("the metrics data ends in an incomplete data point")
     row = array("d", bytes(len(column)))
     for offset in range(POINT_WIDTH):
         row[offset::POINT_WIDTH] = values[offset * count : (offset + 1) * count]

@@ -58,7 +58,7 @@ def counter_increase(points: Iterable[Point]) -> float:
 
 
 def cost_row(history: MetricsHistory, traffic: MqttTraffic, node: str, site: str) -> CostRow:
-    """Return a device's cost over the last day, or since its first metrics."""
+    """Return a device's network traffic and flash writes over the last 24 hours at most."""
     latest = history.latest(node)
     keys = [key for key in latest if key.rpartition("/")[2] in COUNTERS]
     day = history.last_day(node, keys)

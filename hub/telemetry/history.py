@@ -102,7 +102,7 @@ class MetricsHistory:
         return device.at if device else 0.0
 
     def last_day(self, node: str, keys: Iterable[str]) -> dict[str, tuple[Point, ...]]:
-        """Return the last day of each of these metrics, oldest first."""
+        """Return the last 24 hours of data points for these metrics of a device, oldest first."""
         device = self._devices.get(node) or _Device()
         hours = [rows for _, rows in sorted(_hours(device))]
         since = device.at - RETENTION
@@ -136,23 +136,23 @@ class MetricsHistory:
             del self._devices[node]
 
     def packed_hour(self, node: str, hour: int) -> bytes:
-        """Return one compressed hour of a device for saving, or b"" if it has none."""
+        """Return one hour of a device's metrics, compressed for saving; b"" if there are none."""
         device = self._devices.get(node) or _Device()
         rows = device.open.get(hour)
         return block.pack(rows) if rows else bytes(device.packed.get(hour, b""))
 
     def restore(self, node: str, hour: int, packed: SupportsBytes) -> None:
-        """Add a saved hour; restore the newest one last."""
+        """Load one saved hour of a device's metrics; load the newest hour last."""
         self._devices.setdefault(node, _Device()).packed[hour] = packed
 
     def evict_to_disk(self, node: str, hour: int, written: SupportsBytes) -> None:
-        """Replace an hour in memory by its copy on disk, unless it has changed."""
+        """Free one hour of metrics from memory once it is on disk, unless it changed since."""
         device = self._devices.get(node)
         if device and hour in device.packed and hour not in self.unsaved_hours:
             device.packed[hour] = written
 
     def rebuild_latest(self) -> None:
-        """Rebuild each device's latest values from its newest hour."""
+        """Rebuild each device's latest metric values from its most recent hour of history."""
         for device in self._devices.values():
             rows = _rows(device.packed[max(device.packed)]) if device.packed else {}
             for key, row in rows.items():
@@ -178,14 +178,14 @@ def _update_counter(before: _CounterSample | None, at: float, value: float) -> _
 
 
 def _hours(device: _Device) -> Iterator[tuple[int, OpenBlock]]:
-    """Yield each hour's index and uncompressed block."""
+    """Yield the index and the uncompressed metrics of each hour of a device's history."""
     yield from device.open.items()
     for hour, packed in device.packed.items():
         yield hour, _rows(packed)
 
 
 def _rows(packed: SupportsBytes) -> OpenBlock:
-    """Decompress an hour; one that is corrupt on disk counts as empty."""
+    """Decompress one hour of metrics; data that is corrupt on disk counts as empty."""
     try:
         return block.unpack(data) if (data := bytes(packed)) else {}
     except ValueError:

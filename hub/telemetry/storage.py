@@ -29,7 +29,7 @@ LogLine = Callable[[str], None]
 
 
 class _OpenFile:
-    """Keeps a file open while slices refer to it, even if its path is replaced."""
+    """Keeps a metrics file open while `_FileSlice` objects use it, even if it is replaced."""
 
     def __init__(self, path: Path) -> None:
         self.descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -37,7 +37,7 @@ class _OpenFile:
 
 
 class _FileSlice(msgspec.Struct, frozen=True, gc=False):
-    """The position of one device's hour in a file."""
+    """The position in a file of one hour of one device's metrics."""
 
     file: _OpenFile
     begin: int
@@ -52,7 +52,7 @@ class _FileSlice(msgspec.Struct, frozen=True, gc=False):
 async def save_periodically(
     history: MetricsHistory, state: Path, clock: Clock, log: LogLine
 ) -> None:
-    """Save changes at an interval, and once more when cancelled."""
+    """Save the metrics history to disk periodically, and once more when cancelled."""
     while True:
         try:
             await asyncio.sleep(SAVE_INTERVAL)
@@ -61,7 +61,7 @@ async def save_periodically(
 
 
 async def save(history: MetricsHistory, state: Path, now: float, log: LogLine) -> None:
-    """Write the hours that changed, and delete those older than a day."""
+    """Write the metrics history's changed hourly files, and delete those older than a day."""
     for count, node in enumerate(history.nodes):
         history.compact(node, now)
         if count % DEVICES_PER_BATCH == 0:
@@ -79,7 +79,7 @@ async def save(history: MetricsHistory, state: Path, now: float, log: LogLine) -
 
 
 async def _save_hour(history: MetricsHistory, hour: int, path: Path) -> None:
-    """Save one hour at a time: a device that was offline all day changes them all."""
+    """Write one hourly metrics file; hours are saved singly, as late data can change all 24."""
     history.unsaved_hours.discard(hour)
     blocks: dict[str, bytes] = {}
     try:
@@ -114,7 +114,7 @@ def load(history: MetricsHistory, state: Path, now: float, log: LogLine) -> None
 def _parts(
     path: Path, data: bytes, blocks: Mapping[str, bytes]
 ) -> Iterator[tuple[str, _FileSlice]]:
-    """Yield the position of each block in a file whose content is ``data``."""
+    """Yield the position of each device's metrics in an hourly file whose content is ``data``."""
     file, end = _OpenFile(path), 0
     for node, packed in blocks.items():
         if (begin := data.find(packed, end)) >= 0:
@@ -123,7 +123,7 @@ def _parts(
 
 
 def _hours(folder: Path) -> list[tuple[int, Path]]:
-    """Return the hour files, oldest first, ignoring any other files."""
+    """Return the hourly metrics files in a folder, oldest first, ignoring other files."""
     if not folder.is_dir():
         return []
     names = (each.name for each in folder.iterdir() if each.name.isdecimal())

@@ -49,7 +49,7 @@ def webhook_headers(
 
 
 def build_email(notification: AlertNotification, fleet: str, receiver: Email) -> EmailMessage:
-    """Build an email. The one for an ended alert replies to that for its start."""
+    """Build an alert's email; a resolved alert's email is a reply to the one that announced it."""
     row, message = notification.row, EmailMessage()
     first = f"<{row.id}.{fleet}.began@tutti>"
     is_over = notification.transition == "ended"

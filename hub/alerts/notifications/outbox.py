@@ -31,7 +31,7 @@ class AlertNotification(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def transition(self) -> str:
-        """Return "began" or "ended"."""
+        """Return whether the alert "began" or "ended", as that word."""
         return "ended" if self.row.ended_at else "began"
 
     @property

@@ -92,7 +92,7 @@ def _connect(host: str, port: int, webhook: Webhook) -> Iterator[socket.socket]:
 
 @contextmanager
 def _errors(host: str) -> Iterator[None]:
-    """Raise `Unreachable`, with the server's untrusted text shortened and quoted."""
+    """Convert delivery errors into `Unreachable`, truncating and quoting the server's text."""
     try:
         yield
     except client.NETWORK_ERRORS as error:  # SMTP errors are `OSError`s too

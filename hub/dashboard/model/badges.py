@@ -1,7 +1,7 @@
-"""The dashboard's nine status badges, and the device and replica states of each.
+"""The dashboard's nine status badges, and which device and replica states map to each.
 
-Red means that a service is down, not just that a machine is off. The worst badge is the
-one that an operator should look at first.
+Red means that a service is down, not just that a machine is off. The worst badge is the one that an
+operator should look at first.
 """
 
 from collections import Counter
@@ -55,6 +55,6 @@ def worst(badges: Iterable[Badge]) -> Badge:
 
 
 def count_badges(badges: Iterable[Badge]) -> dict[Badge, int]:
-    """Count each badge, worst first."""
+    """Return how often each status badge occurs, most severe first."""
     counts = Counter(badges)
     return {badge: counts[badge] for badge in WORST_FIRST if counts[badge]}

@@ -14,7 +14,7 @@ from hub.rollouts.models import Phase
 
 PHASE_LABELS: dict[Phase, tuple[Badge, str]] = {
     "rolling": ("busy", "wave {wave} of {waves}"),
-    "waiting": ("inactive", "waiting for its window"),
+    "waiting": ("inactive", "waiting for its rollout window"),
     "paused": ("inactive", "paused"),
     "promotable": ("new", "awaiting promotion"),
     "going-back": ("busy", "{version} rolling back"),

@@ -1,4 +1,4 @@
-"""One summary per device, in natural order (2 before 10)."""
+"""Builds the dashboard's summary row for each device, in natural order (2 before 10)."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -27,7 +27,7 @@ STATE_REASONS = {
 
 
 class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
-    """A device's row in the dashboard; its badge also reflects its replicas."""
+    """A device's row in the dashboard; its status badge includes the health of its replicas."""
 
     name: str
     site: str
@@ -52,7 +52,7 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def search_text(self) -> str:
-        """Return the lower-case text that a search matches against."""
+        """Return the lower-case text about this device that the dashboard's search box matches."""
         return " ".join((self.name, self.site, *self.labels.values())).lower()
 
     @property
@@ -65,7 +65,7 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def down_replicas(self) -> tuple[ReplicaSummary, ...]:
-        """Return the replicas that should run here and run nowhere."""
+        """Return this device's replicas that are not running, here or on any other device."""
         return tuple(each for each in self.replicas if each.badge == "down")
 
     @property
@@ -83,9 +83,9 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
 def summarise_devices(
     view: FleetView, states: Mapping[str, str], replicas: Mapping[str, ReplicaSummary]
 ) -> dict[str, DeviceSummary]:
-    """Return a summary of every device, by name.
+    """Return the dashboard summary of every device, by device name.
 
-    ``replicas`` are all replicas by slot; ``states`` has each device's state.
+    ``replicas`` maps replica IDs to replicas; ``states`` maps device names to states.
     """
     assigned: dict[str, list[ReplicaSummary]] = {}
     for replica in replicas.values():
@@ -113,7 +113,7 @@ def natural_sort_key(name: str) -> tuple[str | int, ...]:
 
 
 def as_sentence(reason: str) -> str:
-    """Capitalise a reason and add a full stop; a leading name keeps its case."""
+    """Format a status reason as a sentence; a name at its start is not capitalised."""
     first = reason.partition(" ")[0]
     is_name = "-" in first or any(each.isdigit() for each in first)
     text = reason if is_name else reason[:1].upper() + reason[1:]

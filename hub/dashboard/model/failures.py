@@ -17,7 +17,7 @@ TAKEOVER_WINDOW = 600.0
 
 
 class ReplicaTakeover(Struct, kw_only=True):
-    """A replica that a neighbour took over."""
+    """A replica that failed over from a dead device to another device at the same site."""
 
     slot: str
     node: str
@@ -45,7 +45,7 @@ class DeviceFailure(Struct, kw_only=True):
 
     @property
     def downtime(self) -> float:
-        """Return the longest downtime of its replicas, or 0.0 if none moved."""
+        """Return the longest downtime of the failed device's replicas; 0.0 if none failed over."""
         return max((each.served_after for each in self.moves.values()), default=0.0)
 
 
@@ -76,7 +76,7 @@ def find_failures(events: Iterable[Event]) -> Sequence[DeviceFailure]:
 
 
 def _record_move(failure: DeviceFailure, event: Event) -> None:
-    """Record a takeover; a later one replaces an attempt by another device."""
+    """Add a replica's failover to the device failure, replacing another device's attempt."""
     if event.kind in {"takeover", "served"}:
         failure.moves[event.slot] = ReplicaTakeover(
             slot=event.slot,

@@ -1,6 +1,7 @@
 """One summary per job: its state on each device, its next run and its last run.
 
-An idle job is always healthy, which says little, so its badge shows its run's state.
+An idle job always counts as healthy, so a job's status badge shows the state of its current or last
+run instead.
 """
 
 from collections import Counter
@@ -60,7 +61,7 @@ class JobSummary(Struct, frozen=True, kw_only=True):
 def summarise_jobs(
     deployments: Mapping[str, Deployment], replicas: Iterable[ReplicaSummary]
 ) -> tuple[JobSummary, ...]:
-    """Return every job by deployment, each step after its dependencies."""
+    """Return a summary of every job, grouped by deployment and in dependency order."""
     places: dict[str, list[JobOnDevice]] = {
         f"{name}/{each.name}": []
         for name, document in deployments.items()
@@ -74,7 +75,7 @@ def summarise_jobs(
 
 
 def workflows(jobs: Iterable[JobSummary]) -> list[list[JobSummary]]:
-    """Group the jobs of one deployment into workflows of two or more steps."""
+    """Group one deployment's jobs into workflows: two or more jobs linked by dependencies."""
     by_first: dict[str, list[JobSummary]] = {}
     for job in jobs:
         by_first.setdefault(job.first, []).append(job)

@@ -1,8 +1,8 @@
-"""The fleet's replicas, one per slot, each with its status badge.
+"""Builds the dashboard's summary of each replica, with its status badge.
 
-During a handover two devices briefly have the same slot; the serving one counts. A dead
-device's slot that was not taken over is down. An offline device's slot is assumed to be
-still running.
+While a replica moves, two devices briefly have it; the device that serves traffic is shown. A dead
+device's replica is down unless it failed over. An offline device's replica is assumed to be still
+running.
 """
 
 from collections.abc import Iterable, Mapping
@@ -26,36 +26,36 @@ HEALTHIEST_FIRST = tuple(REPLICA_LABELS)
 
 
 class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
-    """One replica slot on its current device, with its status badge."""
+    """One replica on its current device, with its status badge."""
 
     row: ReplicaRow
     badge: Badge
 
     @property
     def name(self) -> str:
-        """Return the display name, without the device that it is bound to."""
+        """Return the replica's display name, without its ``@device`` suffix."""
         return f"{self.row.deployment}/{self.row.replica.partition('@')[0]}"
 
     @property
     def workload(self) -> str:
-        """Return its ``deployment/workload``."""
+        """Return the replica's workload, as ``deployment/workload``."""
         return f"{self.row.deployment}/{self.row.workload}"
 
     @property
     def state(self) -> str:
-        """Return the label next to its badge."""
+        """Return the status text that is shown next to the replica's badge."""
         return REPLICA_LABELS[self.badge]
 
     @property
     def is_bound(self) -> bool:
-        """Return whether it is bound to its device and never moves."""
+        """Return whether the replica is tied to one device and never fails over."""
         return "@" in self.row.replica
 
 
 def summarise_replicas(
     rows: Iterable[ReplicaRow], states: Mapping[str, str]
 ) -> dict[str, ReplicaSummary]:
-    """Return each assigned slot's replica; ``states`` has the device states."""
+    """Return a summary of each scheduled replica, by ID; ``states`` has the device states."""
     best: dict[str, ReplicaSummary] = {}
     wanted: set[str] = set()
     for row in rows:

@@ -145,7 +145,7 @@ def _limits(row: RolloutRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:
 def _pending_replicas(
     row: RolloutRow, replicas: Sequence[ReplicaSummary]
 ) -> Iterator[PendingReplica]:
-    """Yield the unverified replicas of open waves, and all unhealthy ones."""
+    """Yield unhealthy replicas, and those in started waves that have yet to pass health checks."""
     units = {replica.slot: replica for replica in row.units}
     is_over = row.phase in {"done", "failed", "aborted", "idle"}
     for replica in replicas:
@@ -165,16 +165,16 @@ def _pending_replicas(
 
 def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
     if not unit.online:
-        return f"on revision {unit.version}; skipped, gets {row.version} when back"
+        return f"on revision {unit.version}; skipped, gets revision {row.version} when back online"
     if unit.reason:
         return unit.reason
     if unit.healthy and unit.version == row.version:
-        return f"healthy on revision {row.version}, still in its bake time"
+        return f"healthy on revision {row.version}, but not yet for long enough"
     return f"{unit.state or 'serving'}, revision {unit.version}" if unit.version else unit.state
 
 
 def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
-    """Yield the rollout commands that apply now, each with its effect."""
+    """Yield the `edgectl rollout` commands that the operator can run now, with their effects."""
     updated, left = waves.update_counts(row)
     new, old = row.version, row.fallback
 

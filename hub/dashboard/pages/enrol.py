@@ -52,7 +52,7 @@ class EnrolPage(Struct, frozen=True, kw_only=True):
 def build_page(
     snapshot: DashboardSnapshot, filters: PageFilters, clock: TimeFormatter
 ) -> EnrolPage:
-    """Build the page; devices named in the URL are preselected."""
+    """Build the device enrolment page; devices named in the URL are preselected."""
     waiting = snapshot.pending_devices
     shown = waiting[:WAITING_MAX]
     chosen = [e.name for e in shown if e.name in filters.devices]
@@ -61,7 +61,7 @@ def build_page(
     title = f"{pluralise(count, 'device')} awaiting approval."
     return EnrolPage(
         title=title if count else "No devices awaiting approval.",
-        text="They run nothing and get no secrets until you approve them."
+        text="These devices run nothing and get no secrets until you approve them."
         if waiting
         else "Devices that need approval appear here.",
         sites=tuple(

@@ -45,7 +45,7 @@ class EventGroup(Struct, frozen=True, kw_only=True):
 
     @property
     def where(self) -> str:
-        """Return the site or subject that the events concern."""
+        """Return the object that these events are about; for a dead device, its site."""
         return (
             self.first.site if self.first.kind == "dead" and self.first.site else self.first.subject
         )
@@ -106,7 +106,7 @@ def groups(events: Sequence[Event]) -> Iterator[EventGroup]:
 
 
 def _topic(event: Event) -> str:
-    """Return an event's grouping key: its peer, deployment or subject."""
+    """Return the key by which an event is grouped: the device or deployment that it is about."""
     named = event.peer or event.deployment or event.subject.rpartition(" ")[2]
     return named.partition("@")[0] or event.kind
 

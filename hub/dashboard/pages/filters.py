@@ -58,7 +58,7 @@ class PageFilters(Struct, frozen=True, kw_only=True):
         return rows[(self.page - 1) * PAGE_SIZE : self.page * PAGE_SIZE]
 
     def last_row(self, rows: int) -> int:
-        """Return the overall number of the last row, given this page's row count."""
+        """Return the position of this page's last row in the whole list, given its row count."""
         return (self.page - 1) * PAGE_SIZE + rows
 
     def query_before(self, event: int) -> str:

@@ -1,4 +1,4 @@
-"""The device page: replicas, status evidence, metrics, commands and hardware."""
+"""The dashboard's device page: replicas, connectivity, metrics, commands and hardware."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -95,7 +95,7 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
 
 
 def format_fingerprint(device: str) -> str:
-    """Return a device's fingerprint as its screen shows it: in groups of four."""
+    """Return a device's key fingerprint in groups of four characters, as on its console."""
     digits = device.removeprefix("d-")
     return " ".join(digits[i : i + 4] for i in range(0, len(digits), 4))
 
@@ -109,7 +109,7 @@ def _replica_counts(device: DeviceSummary) -> Iterator[tuple[Badge, str]]:
 
 
 def _downtimes(snapshot: DashboardSnapshot, device: DeviceSummary) -> Mapping[str, float]:
-    """Return each moved slot's downtime, as reported by its new device."""
+    """Return the downtime of each replica that failed over, as reported by its new device."""
     failure = next((each for each in snapshot.failures if each.peer == device.name), None)
     moves = failure.moves.values() if failure and device.state == "dead" else ()
     return {each.slot: each.served_after for each in moves if each.served_after}
@@ -135,7 +135,7 @@ def _replicas(
 
 
 def _steps(device: DeviceSummary, row: NodeRow) -> Iterator[SuggestedAction]:
-    """Yield the actions that apply now, the most likely first."""
+    """Yield the actions that an operator can take on this device, the most likely first."""
 
     def action(name: str, hint: str, text: str = "") -> SuggestedAction:
         return SuggestedAction(name, hint, text, f"edgectl node {name.lower()} {device.name}")
@@ -143,11 +143,11 @@ def _steps(device: DeviceSummary, row: NodeRow) -> Iterator[SuggestedAction]:
     if device.state == "revoked":
         return
     if device.state == "pending":
-        text = "Compare its fingerprint with the one on its own screen first."
-        yield action("Approve", "let it run replicas", text)
+        text = "First compare the key fingerprint with the one on the device's own screen."
+        yield action("Approve", "let the device run replicas", text)
     if device.state in {"dead", "offline"}:
-        text = "When it is back, moved replicas stay where they have run longest."
-        yield SuggestedAction("Check", "power, network cable, its screen", text)
+        text = "When the device is back, moved replicas stay where they have run longest."
+        yield SuggestedAction("Check", "power, network cable, device screen", text)
     if row.scheduling != "active":
         yield action("Uncordon", "allow new replicas")
     elif device.state != "pending":
@@ -157,7 +157,9 @@ def _steps(device: DeviceSummary, row: NodeRow) -> Iterator[SuggestedAction]:
         yield action("Drain", "before repairs", f"{movable} can move; the others stop.")
     secrets = pluralise(len(row.sealed), "secret")
     advice = f" Rotate the {secrets} that it can read." if row.sealed else ""
-    yield action("Revoke", "it is gone for good", f"The fleet stops trusting it.{advice}")
+    yield action(
+        "Revoke", "the device is gone for good", f"The fleet stops trusting the device.{advice}"
+    )
 
 
 def _facts(row: NodeRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:

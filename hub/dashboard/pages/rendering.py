@@ -18,7 +18,7 @@ OK, NOT_FOUND = 200, 404
 
 
 class RenderedPage(Struct, frozen=True, kw_only=True):
-    """A rendered page: its full HTML and its live parts."""
+    """A rendered page: its full HTML, and the elements that are updated live in the browser."""
 
     page: str
     parts: Mapping[str, str] = field(default_factory=dict)

@@ -1,6 +1,6 @@
 """Maps URL paths to dashboard pages, and adds the layout that all pages share.
 
-It is pure: the same snapshot and time give the same page.
+Rendering has no side effects: the same fleet snapshot and time give the same page.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -28,7 +28,7 @@ BADGE_LABELS = {**DEVICE_FILTER_LABELS, **REPLICA_LABELS}
 
 
 class MenuEntry(Struct, frozen=True, kw_only=True):
-    """An entry of the menu."""
+    """An entry of the dashboard's navigation menu."""
 
     name: str
     href: str

@@ -151,7 +151,7 @@ def _outlook(
 
 
 def _movable_slots(device: DeviceStatus, inputs: TakeoverInput) -> list[Slot]:
-    """Return the slots that neighbours would take over from a device."""
+    """Return the IDs of the replicas that would fail over if this device went down."""
     assignment = inputs.assignments.get(device.device)
     slots = [Slot(each.slot) for each in assignment.replicas] if assignment else []
     workloads = ((slot, moves.spec_for(inputs.deployments, slot)) for slot in slots)
@@ -161,7 +161,7 @@ def _movable_slots(device: DeviceStatus, inputs: TakeoverInput) -> list[Slot]:
 def _failover_problems(
     online: Sequence[DeviceStatus], moving: Mapping[NodeName, list[Slot]], inputs: TakeoverInput
 ) -> Iterator[str]:
-    """Yield each slot that could not fail over if its device went down."""
+    """Yield a message for each replica that could not fail over if its device went down."""
     for lost in online:
         others = [each for each in online if each is not lost]
         candidates = TakeoverCandidates(others, inputs)
@@ -174,7 +174,7 @@ def _failover_problems(
 
 
 def _voters(snapshot: DashboardSnapshot, site: str, online: Mapping[str, str]) -> str:
-    """Describe whether enough voters are online for strict failover."""
+    """Describe whether the site has the quorum that at-most-once (`strict`) failover needs."""
     document = snapshot.rollouts.fleet.ledger.voters.get(site)
     if document is None or not document.voters:
         return ""

@@ -1,9 +1,8 @@
-"""The "Needs attention" list: problems in the snapshot merged with the hub's alerts.
+"""The dashboard's "Needs attention" list: the fleet's problems, merged with the hub's alerts.
 
-It lists causes, not symptoms, worst first: outages, then failures that are covered,
-then offline and pending devices. An offline site is one item, not one per device. An
-alert about a device that is already listed joins that item. Sites under maintenance are
-left out.
+It lists causes, not symptoms, worst first: outages, then device failures without an outage, then
+offline and unapproved devices. An offline site is one item, not one per device. An alert about a
+device that is already listed joins that item. Sites under maintenance are left out.
 """
 
 from collections import Counter
@@ -28,7 +27,7 @@ from hub.dashboard.parts.times import TimeFormatter
 
 SIMULTANEOUS_WITHIN = 2.0
 """Seconds within which a site's devices count as having gone offline together."""
-OFFLINE_TEXT = "It is unreachable. It keeps its last configuration."
+OFFLINE_TEXT = "The device is unreachable. It keeps its last configuration."
 COVERED_ALERT_KINDS = frozenset({"device-gone", "work-unplaced"})
 """Alert kinds that the snapshot already shows, sooner and with their impact."""
 DEPLOYMENT_ALERT_KINDS = frozenset({"rollout-stuck", "secret-unsealed"})
@@ -55,7 +54,7 @@ class AttentionItem(Struct, frozen=True, kw_only=True):
 
 
 def find_problems(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
-    """Return the snapshot's problems, except at sites under maintenance."""
+    """Return the fleet's current problems, except at sites under maintenance."""
     devices = [e for e in snapshot.devices.values() if e.site not in snapshot.maintenance]
     items = [
         *_dead(devices),
@@ -71,7 +70,7 @@ def find_problems(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
 
 
 def sort_items(items: Iterable[AttentionItem]) -> tuple[AttentionItem, ...]:
-    """Sort items worst first, then newest first."""
+    """Sort the "Needs attention" items by severity, then newest first."""
     return tuple(sorted(items, key=lambda e: (WORST_FIRST.index(e.badge), -e.at, e.title)))
 
 
@@ -154,8 +153,8 @@ def _unschedulable(replicas: Iterable[ReplicaSummary]) -> Iterator[AttentionItem
             badge="down",
             title=f"{workload}: {count} cannot be scheduled",
             href=f"/deployments/{unplaced[0].row.deployment}",
-            text=unplaced[0].row.reason or "No device can run it.",
-            brief="No device can run it.",
+            text=unplaced[0].row.reason or "No device can run this workload.",
+            brief="No device can run this workload.",
         )
 
 
@@ -190,9 +189,9 @@ def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
                 f"All {len(group)} devices went offline{at_once}: most likely the "
                 "site's uplink is down. They keep running on their own."
             )
-            brief = "Most likely its uplink is down."
+            brief = "Most likely the site's uplink is down."
         else:
-            text = brief = "They are unreachable. They keep their last configuration."
+            text = brief = "The devices are unreachable. They keep their last configuration."
         yield AttentionItem(
             badge="offline",
             title=title,
@@ -232,7 +231,7 @@ def _blocked_rollouts(snapshot: DashboardSnapshot) -> Iterator[AttentionItem]:
         memory, what = rollout.step.memory, f"{name} {rollout.scope.version}"
         badge: Badge = "warning"
         if memory.phase == "promotable":
-            badge, text = "new", "Promote or abort it."
+            badge, text = "new", "Promote or abort the rollout."
             title = f"{what} is running next to revision {rollout.scope.fallback}"
         elif memory.phase == "paused" and memory.paused:
             title, text = f"{what} was paused automatically", memory.paused
@@ -264,7 +263,7 @@ def _awaiting_approval(devices: tuple[DeviceSummary, ...]) -> Iterator[Attention
 def merge_alerts(
     problems: Iterable[AttentionItem], snapshot: DashboardSnapshot
 ) -> tuple[AttentionItem, ...]:
-    """Merge the hub's alerts into the items without duplicates, worst first."""
+    """Merge the hub's alerts into the "Needs attention" items, without duplicates, worst first."""
     items = list(problems)
     for alert in _alerts(snapshot):
         if alert.sites and snapshot.maintenance.keys() >= set(alert.sites):
@@ -298,7 +297,7 @@ def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionIt
             badge="inactive",
             title=f"{site} is under maintenance until {clock.exact_time(until)[:-3]}",
             href="",
-            text="Its alerts are silenced. To end it early:",
+            text="Its alerts are silenced. To end maintenance early:",
             advice=f"`edgectl maintenance {site} --end`",
         )
 
@@ -308,7 +307,7 @@ def _alerts(snapshot: DashboardSnapshot) -> Iterator[AlertRow]:
 
 
 def _devices(alert: AlertRow) -> set[str]:
-    """Return the devices that an alert affects; a subject may be "slot on device"."""
+    """Return the devices that an alert affects, also from subjects like "web/web.1 on n1"."""
     if alert.kind in DEPLOYMENT_ALERT_KINDS:
         return set()
     return {each.rpartition(" on ")[2] for each in alert.subjects}
@@ -327,13 +326,13 @@ def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
 
 
 def _capitalise(alert: AlertRow, text: str) -> str:
-    """Capitalise a text, unless it starts with the name of a subject."""
+    """Capitalise an alert's text, unless it starts with the name of an affected object."""
     is_name = text.startswith(alert.subjects)
     return text if is_name else as_sentence(text).removesuffix(".")
 
 
 def _href(alert: AlertRow, snapshot: DashboardSnapshot) -> str:
-    """Return the link to an alert's single subject, or "" if there is none."""
+    """Return the URL of the page of the one object that an alert is about, or ""."""
     if alert.count == 1 and alert.kind in DEPLOYMENT_ALERT_KINDS:
         return f"/deployments/{alert.subjects[0].partition('/')[0]}"
     known = _devices(alert) & snapshot.devices.keys()
@@ -343,7 +342,7 @@ def _href(alert: AlertRow, snapshot: DashboardSnapshot) -> str:
 
 
 def _format_advice(advice: str) -> str:
-    """Put an advice's leading `edgectl` command in backticks."""
+    """Put the `edgectl` command at the start of an alert's suggested fix in backticks."""
     if not advice.startswith("edgectl "):
         return as_sentence(advice)
     command, comma, where = advice.partition(", ")
@@ -351,7 +350,7 @@ def _format_advice(advice: str) -> str:
 
 
 class SuggestedAction(Struct, frozen=True):
-    """An action with its effect and a command to copy; the page itself has no key."""
+    """A suggested fix: its effect, and a command to copy, because the dashboard is read-only."""
 
     name: str
     hint: str

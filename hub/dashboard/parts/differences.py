@@ -44,7 +44,7 @@ def _changed_fields(old: Workload | None, new: Workload | None) -> list[FieldDif
 
 
 def _shortened_row(workload: str, field: FieldDiff) -> DiffRow:
-    """Return a row in which the change is visible, however long the values are."""
+    """Return a diff row with long values truncated so that the changed part stays visible."""
     old, new = field.before, field.after
     pairs = enumerate(zip(old, new, strict=False))
     common = next((at for at, (a, b) in pairs if a != b), min(len(old), len(new)))

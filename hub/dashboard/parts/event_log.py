@@ -45,7 +45,7 @@ def badge(event: Event) -> Badge:
 
 
 class DeviceLogEntry(Struct, frozen=True, kw_only=True):
-    """One line of a device's event log, merged from equivalent events."""
+    """One line of a device's event log; duplicate events from several devices share a line."""
 
     at: float
     badge: Badge
@@ -68,7 +68,7 @@ def device_log(events: Iterable[Event], node: str, at_most: int) -> tuple[Device
 
 
 def _summarise(group: Sequence[Event], node: str) -> str:
-    """Return one sentence for equivalent events about a device."""
+    """Return one sentence that summarises duplicate events about a device."""
     first, reporters = group[0], {each.node for each in group}
     if first.kind == "dead" and first.peer == node:
         who = "1 neighbour reports" if len(reporters) == 1 else f"{len(reporters)} neighbours agree"

@@ -22,7 +22,7 @@ class FleetHeadline(Struct, frozen=True, kw_only=True):
 
     @property
     def brief(self) -> str:
-        """Return the text's first sentence, for the wall display."""
+        """Return the first sentence below the headline, for the wall-mounted status display."""
         return f"{self.text.partition('. ')[0].rstrip('.')}."
 
 
@@ -62,7 +62,7 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
 
 
 def notices(snapshot: DashboardSnapshot, now: float) -> tuple[HubNotice, ...]:
-    """Return the banners to show while the hub's data is incomplete."""
+    """Return the warning banners to show after a hub restart or restore, while data is missing."""
     banners = []
     if snapshot.recovering:
         title = "The hub was restored from a backup."
@@ -76,7 +76,7 @@ def notices(snapshot: DashboardSnapshot, now: float) -> tuple[HubNotice, ...]:
 
 
 def _replica_summary(badges: dict[Badge, int], unreachable: int, down: int, expected: int) -> str:
-    """Summarise replica health; ``expected`` are down because of maintenance."""
+    """Summarise replica health; ``expected`` counts the replicas down for site maintenance."""
     total, healthy = sum(badges.values()), badges.get("ok", 0)
     if not total:
         return "Nothing is deployed yet."

@@ -103,7 +103,7 @@ def build_mesh(
 def _reported_links(
     devices: Sequence[DeviceSummary], statuses: Mapping[NodeName, DeviceStatus]
 ) -> MeshLinks:
-    """Return the links that online devices report; other reports are stale."""
+    """Return which peers each online device can reach; offline devices' data is stale."""
     names = {each.name for each in devices}
     return {
         (each.name, peer.name): _link_state(peer)
@@ -149,7 +149,7 @@ def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> Mes
 
 
 def _arrows(failure: DeviceFailure, dots: Mapping[str, MeshDot]) -> Iterator[FailoverArrow]:
-    """Yield an arrow to each neighbour that took something over."""
+    """Yield an arrow from the failed device to each device that took over one of its replicas."""
     taken: dict[str, list[str]] = {}
     for move in failure.moves.values():
         taken.setdefault(move.node, []).append(replica_of(move.slot))

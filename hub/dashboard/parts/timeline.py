@@ -39,7 +39,7 @@ class TimelineBar(Struct, frozen=True, kw_only=True):
 
 
 class TimelineGap(Struct, frozen=True, kw_only=True):
-    """A replica's downtime, and the connector to the device that took it over."""
+    """A replica's downtime in the timeline, with a line to the device that took it over."""
 
     y: int
     text: str
@@ -49,7 +49,7 @@ class TimelineGap(Struct, frozen=True, kw_only=True):
 
 
 class TimelineTrack(Struct, frozen=True, kw_only=True):
-    """A device's track; ``lanes`` is the number of replicas on it."""
+    """One device's row in the failover timeline; ``lanes`` is its number of replica bars."""
 
     name: str
     href: str
@@ -82,9 +82,9 @@ class FailoverTimeline(Struct, frozen=True, kw_only=True):
 
 
 def build_timeline(failure: DeviceFailure, bound: Sequence[str]) -> FailoverTimeline | None:
-    """Return a failure's timeline, or None if its timings were not reported.
+    """Return the failover timeline of a device failure, or None if no timings were reported.
 
-    ``bound`` are the replicas that are bound to the failed device and cannot move.
+    ``bound`` lists the replicas that are tied to the failed device and cannot fail over.
     """
     moves = sorted(failure.moves.values(), key=lambda each: each.served_after or 1e9)
     moves = [each for each in moves if each.taken_after][:MOVES_MAX]
@@ -96,7 +96,7 @@ def build_timeline(failure: DeviceFailure, bound: Sequence[str]) -> FailoverTime
 
 
 class _TimelineBuilder:
-    """Lays out the tracks from top to bottom."""
+    """Lays out the failover timeline's rows, one per device, from top to bottom."""
 
     def __init__(
         self, failure: DeviceFailure, moves: Sequence[ReplicaTakeover], bound: str, until: float
@@ -107,7 +107,7 @@ class _TimelineBuilder:
         self._bars: list[TimelineBar] = []
 
     def build(self) -> FailoverTimeline:
-        """Return the timeline: the failed device, then those that took over."""
+        """Return the timeline: first the failed device, then the devices that took its replicas."""
         failure_x = self._position(0.0)
         lanes = [replica_of(each.slot) for each in self._moves]
         failed_y: dict[str, int] = {}
@@ -140,7 +140,7 @@ class _TimelineBuilder:
         )
 
     def _bar(self, text: str, kind: str, ends: float, since: float | None = None) -> int:
-        """Draw a bar in the next lane and return its vertical centre."""
+        """Draw a replica's bar on the timeline's next line; return its vertical centre."""
         begins = 0.0 if since is None else self._position(since)
         on_track = sum(each.y >= self._y for each in self._bars)
         y = self._y + TRACK_PADDING + LANE_HEIGHT * on_track

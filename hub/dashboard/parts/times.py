@@ -21,20 +21,20 @@ class TimeFormatter(Struct, frozen=True, kw_only=True):
         return f"{self._local(at):%Y-%m-%dT%H:%M:%S}"
 
     def short_time(self, at: float) -> str:
-        """Return ``14:02``, or the date if it is not today; "" for 0."""
+        """Format a Unix time as ``14:02``, or as a date if it is not today; "" for 0."""
         if not at:
             return ""
         return f"{self._local(at):%H:%M}" if self.is_today(at) else self.short_date(at)
 
     def exact_time(self, at: float) -> str:
-        """Return ``14:02:07``, with the date if it is not today; "" for 0."""
+        """Format a Unix time as ``14:02:07``, with the date if it is not today; "" for 0."""
         if not at:
             return ""
         day = "" if self.is_today(at) else f"{self.short_date(at)}, "
         return f"{day}{self._local(at):%H:%M:%S}"
 
     def minute_time(self, at: float) -> str:
-        """Return ``14:02``, with the date if it is not today; "" for 0."""
+        """Format a Unix time as ``14:02``, with the date if it is not today; "" for 0."""
         return self.exact_time(at).rpartition(":")[0]
 
     def duration(self, seconds: float) -> str:
@@ -42,13 +42,13 @@ class TimeFormatter(Struct, frozen=True, kw_only=True):
         return format_duration(seconds) if seconds >= 1 else "under 1 s"
 
     def short_date(self, at: float) -> str:
-        """Return ``2 Dec``, with the year if it is not the current one."""
+        """Format a Unix time as ``2 Dec``, with the year if it is not the current one."""
         local, today = self._local(at), self._local(self.now)
         year = "" if local.year == today.year else f" {local.year}"
         return f"{local.day} {local:%b}{year}"
 
     def long_date(self, at: float) -> str:
-        """Return ``Thursday, 17 December``."""
+        """Format a Unix time as ``Thursday, 17 December``."""
         local = self._local(at)
         return f"{local:%A}, {local.day} {local:%B}"
 

@@ -63,7 +63,7 @@ A hub that is waiting for the server counts as active.
 """
 ERROR_ADVICE = {
     "No space left": "free up space on its disk",
-    "read-only": "make it writable, or use its primary",
+    "read-only": "make it writable, or connect to the primary server",
     "password": "check the user, and the password in the address or in `pgpass`",
     "permission denied": "make the hub's user the owner of the database",
     "does not exist": "create the user and the database first",
@@ -139,12 +139,12 @@ class PostgresEngine:
         )
 
     def terminate_session(self, session: HubSession) -> None:
-        """Terminate another hub's connection, which releases its lock."""
+        """Terminate another hub's database connection, which releases its leader lock."""
         self._query("SELECT pg_terminate_backend(%s)", session.pid)
 
     @contextmanager
     def exclusive(self) -> Iterator[None]:
-        """Stop any hub from becoming leader; raise `StoreAway` if one already is."""
+        """Stop any hub from becoming leader; raise `StoreAway` if there is a leader already."""
         if not self.try_lock():
             problem = f"cannot lock {self.name}: another hub is its leader"
             raise StoreAway(f"{problem}; stop every other hub first")
@@ -169,7 +169,7 @@ class PostgresEngine:
             self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
-        """Close the connection, which releases the lock."""
+        """Close the database connection, which releases the leader lock."""
         with self._mutex:
             self._engine.dispose()
             self._raw.close()

@@ -21,7 +21,7 @@ class SqliteEngine:
     """The `DatabaseEngine` for an SQLite file."""
 
     def __init__(self, path: Path) -> None:
-        """Open the file and check it, so that damage is not found during a deploy."""
+        """Open the SQLite file and check its integrity now, rather than fail during a deploy."""
         self.name = str(path)
         self._path = path
         self._engine = sa.create_engine(f"sqlite:///{path}")
@@ -47,7 +47,7 @@ class SqliteEngine:
             raise StoreError(f"cannot {verb} {self.name}: {cause}; {advice}") from error
 
     def exclusive(self) -> AbstractContextManager[None]:
-        """Do nothing: no other machine can use this file."""
+        """Take no leader lock: no other machine can use an SQLite file."""
         return nullcontext()
 
     def begin_snapshot(self, connection: Connection) -> None:
@@ -55,7 +55,7 @@ class SqliteEngine:
         connection.exec_driver_sql("BEGIN")
 
     def reset_sequence(self, connection: Connection, table: sa.Table) -> None:
-        """Do nothing: SQLite continues after the highest id by itself."""
+        """Leave the id sequence alone: SQLite continues after the highest id by itself."""
 
     def close(self) -> None:
         self._engine.dispose()
