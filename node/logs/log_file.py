@@ -30,7 +30,7 @@ class RotatingLogReader:
             self._add(path.with_name(f"{path.name}{ending}"))
 
     def check_rotation(self) -> None:
-        """Open the current file if the log has rotated."""
+        """If the log has rotated, open the new log file."""
         self._add(self._path)
         if len(self._files) > OPEN_FILES_MAX:
             self._drop(1)
@@ -42,11 +42,11 @@ class RotatingLogReader:
 
     @property
     def cursor(self) -> str:
-        """Return the cursor of the read position, or "" if the log is empty."""
+        """Return a cursor for resuming at the current read position, or "" if the log is empty."""
         return self._files[0].mark if self._files else ""
 
     def resume(self, mark: str) -> None:
-        """Continue after a cursor; set ``has_gap`` if its file is gone."""
+        """Resume reading after a saved cursor; set ``has_gap`` if that log file was deleted."""
         for index, file in enumerate(self._files):
             if file.resume(mark):
                 self._drop(index)

@@ -21,7 +21,7 @@ MESSAGE_MAX = 2 * RECORDS_MAX
 
 
 class LogChunk(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="piece"):
-    """The next log records of one source."""
+    """A compressed batch of log records from one container or from the device's event log."""
 
     source: str
     """Identifies a container, even among those of one replica, or the device."""
@@ -34,7 +34,7 @@ class LogChunk(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, ta
 
 
 class LogCaughtUp(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="pause"):
-    """All existing records have been sent; ``now`` is the device's time."""
+    """A message that all existing log records have been sent; ``now`` is the device's time."""
 
     now: float
 
@@ -59,7 +59,7 @@ def decompress(chunk: LogChunk) -> bytes:
     except zlib.error as error:
         raise WireError(f"cannot unpack a log: {error}") from error
     if not decompressor.eof:
-        raise WireError("cannot unpack a log: a device sent too much at once")
+        raise WireError("cannot unpack a log: the device sent too much data in one message")
     return records
 
 
@@ -76,12 +76,12 @@ class LogStreamDecoder:
         self._buffer = b""
 
     def feed(self, content: bytes) -> tuple[LogMessage, ...]:
-        """Return the messages that these bytes complete, or raise `WireError`."""
+        """Buffer received bytes and return the log messages now complete; may raise `WireError`."""
         decoded, rest = [], self._buffer + content
         while len(rest) >= LENGTH_BYTES:
             end = LENGTH_BYTES + int.from_bytes(rest[:LENGTH_BYTES], "big")
             if end > MESSAGE_MAX:
-                raise WireError("cannot read a log: a device sent too much at once")
+                raise WireError("cannot read a log: the device sent too much data in one message")
             if len(rest) < end:
                 break
             decoded.append(_decode(rest[LENGTH_BYTES:end]))

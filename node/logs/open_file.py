@@ -29,17 +29,17 @@ class OpenLogFile(Struct):
 
     @property
     def mark(self) -> str:
-        """Return the cursor of the read position, or "" if the file is empty."""
+        """Return a cursor for resuming at the current read position, or "" if the file is empty."""
         head = os.pread(self.fd, FILE_ID_BYTES, 0).decode("ascii", "replace")
         return f"{head} {self.offset}" if head else ""
 
     def is_at(self, path: Path) -> bool:
-        """Return whether ``path`` is this file; an open file's inode is not reused."""
+        """Return whether ``path`` still refers to this open file, by comparing inodes."""
         on_disk, opened = path.stat(), os.fstat(self.fd)
         return (on_disk.st_ino, on_disk.st_dev) == (opened.st_ino, opened.st_dev)
 
     def resume(self, mark: str) -> bool:
-        """Seek to a cursor; return False if it belongs to another file."""
+        """Seek to a saved cursor; return False if the cursor belongs to another log file."""
         head, _, offset = mark.rpartition(" ")
         is_here = bool(head) and self.mark.startswith(f"{head} ")
         if is_here and offset.isdecimal() and int(offset) <= self.size:
@@ -48,7 +48,7 @@ class OpenLogFile(Struct):
         return False
 
     def skip_to_last(self, lines: int) -> tuple[bool, int]:
-        """Seek to the last lines; return whether there are enough, and their count."""
+        """Seek to the last ``lines`` lines; return whether that many exist, and the count."""
         count, position, rest = 0, self.size, b""
         while position > 0:
             start = max(0, position - READ_SIZE)
@@ -65,7 +65,7 @@ class OpenLogFile(Struct):
         return False, count
 
     def skip_before(self, at: int) -> bool:
-        """Seek to the first line at ``at`` or later; return whether all are older.
+        """Seek to the first line logged at time ``at`` or later; return True if there is none.
 
         This is a binary search, so it may find another line if the clock was set back.
         """
@@ -93,7 +93,7 @@ class OpenLogFile(Struct):
         return content[:whole]
 
     def _first_after(self, start: int, at: int) -> tuple[int, int] | None:
-        """Return offset and time of the first record after ``start`` from ``at`` on."""
+        """Return offset and time of the first record past ``start`` logged at ``at`` or later."""
         offset, rest, is_whole = start, b"", start == 0
         while content := os.pread(self.fd, READ_SIZE, offset + len(rest)):
             *lines, rest = (rest + content).split(b"\n")

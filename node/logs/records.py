@@ -51,7 +51,7 @@ def parse_timestamp(stamp: bytes) -> int | None:
 
 @lru_cache(maxsize=8)
 def _parse_seconds(start: bytes, zone: bytes) -> int | None:
-    """Parse the whole seconds; cached, because thousands of lines share them."""
+    """Parse a timestamp without its fraction; cached, as thousands of lines share a second."""
     try:
         return int(datetime.fromisoformat((start + zone).decode("ascii")).timestamp())
     except (ValueError, OverflowError):

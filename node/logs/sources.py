@@ -46,7 +46,7 @@ class EventLogReader:
         """Do nothing: no files are open."""
 
     def resume(self, mark: str) -> None:
-        """Continue after a cursor."""
+        """Resume reading events after a saved cursor."""
         self._position = int(mark) if mark.isdecimal() else 0
 
     def skip_to_last(self, lines: int) -> None:

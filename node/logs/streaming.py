@@ -56,7 +56,7 @@ async def _watch(session: "LogSession") -> None:
 
 
 class LogSession:
-    """The logs of one request, with the read position of each."""
+    """The state of one `edgectl logs` request: its open logs and their read positions."""
 
     def __init__(self, request: DeviceLogsRequest, catalog: LogCatalog, now: float) -> None:
         """Open the logs at the requested start position."""
@@ -80,7 +80,7 @@ class LogSession:
             log.check_rotation()
 
     def next_chunks(self) -> Iterator[LogChunk]:
-        """Yield the next chunk of each source that has one."""
+        """Yield the next batch of records from each log that has unread records."""
         for source, log in list(self._logs.values()):
             content = log.read()
             if not content and source.name not in self._present:
@@ -103,7 +103,7 @@ class LogSession:
         self._logs.clear()
 
     def _open_new(self) -> list[tuple[LogSource, LogReader]]:
-        """Open and return the sources that are new."""
+        """Open the logs that have appeared since the last check, and return them."""
         sources = self._catalog.find(self._slot)
         newer = [(e, e.open()) for e in sources if e.name not in self._logs]
         self._present = frozenset(each.name for each in sources)
@@ -121,7 +121,7 @@ class LogSession:
         del self._logs[source.name]
 
     def _seek_to_start(self, source: LogSource, log: LogReader, now: float) -> None:
-        """Seek to the requested start; on resume, a new source is read in full."""
+        """Seek a log to the requested start; after a reconnect, a new log is read in full."""
         if self.request.after:
             if mark := self.request.after.get(source.name):
                 log.resume(mark)

@@ -22,7 +22,7 @@ Merging one pair at a time would rewrite the file for every new entry.
 
 
 class BacklogEntry(Struct, frozen=True):
-    """One aggregation window of the device, or of a ``deployment/workload``."""
+    """The unsent metrics of one aggregation window, for the device or for one workload."""
 
     workload: str
     window: MetricsWindow
@@ -31,17 +31,17 @@ class BacklogEntry(Struct, frozen=True):
 
     @property
     def encoded(self) -> bytes:
-        """Return the entry as it is sent and stored."""
+        """Return the backlog entry's bytes, as sent to the hub and stored on disk."""
         return messages.encode_past(self.workload, self.window)
 
 
 def size_on_disk(entries: Iterable[BacklogEntry]) -> int:
-    """Return the entries' bytes on disk, each with an empty line before it."""
+    """Return the size in bytes of these backlog entries on disk, including separators."""
     return sum(len(each.encoded) + 2 for each in entries)
 
 
 def downsample(entries: tuple[BacklogEntry, ...], max_bytes: int) -> tuple[BacklogEntry, ...]:
-    """Merge entries until they cover the same time within the size limit.
+    """Merge adjacent metrics windows until the backlog fits into ``max_bytes``.
 
     If one window per workload is still too much, the least important are dropped.
     """
@@ -54,12 +54,12 @@ def downsample(entries: tuple[BacklogEntry, ...], max_bytes: int) -> tuple[Backl
 
 
 def next_to_send(entries: Iterable[BacklogEntry]) -> BacklogEntry | None:
-    """Return the most important entry, or None if there is none."""
+    """Return the backlog entry to send first (device metrics, then newest), or None."""
     return max(entries, key=_importance, default=None)
 
 
 def shift_times(entries: Iterable[BacklogEntry], seconds: float) -> tuple[BacklogEntry, ...]:
-    """Correct the times of this process's entries after a clock step."""
+    """Correct the timestamps of metrics buffered since the daemon started, after a clock step."""
     return tuple(
         replace(each, window=aggregation.shift_time(each.window, seconds))
         if each.is_from_this_run
@@ -82,7 +82,7 @@ def _most_important(entries: tuple[BacklogEntry, ...], max_bytes: int) -> tuple[
 
 
 def _halve(entries: tuple[BacklogEntry, ...]) -> tuple[BacklogEntry, ...]:
-    """Merge the shorter adjacent windows of the workloads with the most entries."""
+    """Shrink the backlog by merging short adjacent windows of the workloads with most entries."""
     by_workload: dict[str, list[BacklogEntry]] = {}
     for entry in entries:
         by_workload.setdefault(entry.workload, []).append(entry)
@@ -94,7 +94,7 @@ def _halve(entries: tuple[BacklogEntry, ...]) -> tuple[BacklogEntry, ...]:
 
 
 def _merge_pairs(series: list[BacklogEntry]) -> list[BacklogEntry]:
-    """Merge the pairs whose combined length is at most the median."""
+    """Merge adjacent pairs of metrics windows whose combined duration is at most the median."""
     pairs = list(zip(series[::2], series[1::2], strict=False))
     if not pairs:
         return series

@@ -27,7 +27,7 @@ def load(path: Path) -> tuple[BacklogEntry, ...]:
 
 
 def append(path: Path, entries: Iterable[BacklogEntry]) -> None:
-    """Append entries; raise `StoreError` if the write fails."""
+    """Append entries to the metrics backlog file; raise `StoreError` if the write fails."""
     # Start with a newline, because the last line may be torn.
     lines = b"\n" + b"".join(each.encoded + b"\n" for each in entries)
     try:

@@ -26,7 +26,7 @@ class BandwidthBudget:
     _at: float = math.nan
 
     def __post_init__(self) -> None:
-        """Start full: a device that has just started has new data to send."""
+        """Start with a full token bucket: a newly started device has new metrics to send."""
         self.left = self.capacity
 
     @property
@@ -35,10 +35,10 @@ class BandwidthBudget:
         return self.daily * BURST_DAYS
 
     def allows(self, size: int, now: float, *, share: float = 1.0) -> bool:
-        """Return whether a message may be sent now.
+        """Return whether the bandwidth budget allows sending ``size`` bytes now.
 
-        It must leave ``1 - share`` of the capacity for other messages. A message larger
-        than the capacity may be sent when the bucket is full.
+        The message must leave ``1 - share`` of the token bucket's capacity for other messages. A
+        message larger than the capacity may be sent when the bucket is full.
         """
         if math.isinf(self.daily):
             return True

@@ -35,7 +35,7 @@ class MetricsCollector:
         self._workloads = WorkloadSampler(cores=self.cores)
 
     def read(self, now: float) -> dict[str, dict[str, SeriesSummary]]:
-        """Return ``deployment/workload`` → metrics; the device's own are under ""."""
+        """Return metrics keyed by ``deployment/workload``; the device's own have the empty key."""
         reading = system.read(self._cpu, self.disk())
         self._cpu = reading.cpu
         offset = self.clock_offset()

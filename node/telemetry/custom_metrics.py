@@ -23,7 +23,7 @@ NAME_RULE = "begin with a letter and use at most 40 of a-z, 0-9 and _"
 
 
 class MetricsRejection(Struct, frozen=True):
-    """An HTTP error for the workload's author."""
+    """The HTTP error response to a workload that posted invalid custom metrics."""
 
     problem: str
     status: str = "400 Bad Request"
@@ -57,7 +57,7 @@ def parse_body(data: bytes) -> bytes | MetricsRejection | None:
 
 
 def parse_metrics(text: bytes) -> dict[str, float] | MetricsRejection:
-    """Validate a workload's metrics and return them under their prefixed keys."""
+    """Validate a workload's custom metrics, and return them with ``app_`` before each name."""
     try:
         values = msgspec.json.decode(text, type=dict[str, float])
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:

@@ -32,7 +32,7 @@ reach the folder."""
 
 
 class CustomMetricsServer(Struct):
-    """Serves the custom metrics sockets in one folder of the device's state."""
+    """Serves the Unix sockets on which workloads post their custom metrics."""
 
     folder: Path
     _listeners: dict[str, socket.socket] = field(default_factory=dict)
@@ -40,7 +40,7 @@ class CustomMetricsServer(Struct):
     _published: dict[str, dict[str, SeriesSummary]] = field(default_factory=dict)
 
     def open(self) -> None:
-        """Listen for every workload that has a folder; call before starting one."""
+        """Open a metrics socket in each workload's folder; call before starting containers."""
         for name, folder in self._folders():
             if name not in self._listeners:
                 with suppress(OSError):  # a full disk: the workload sees no socket
@@ -53,7 +53,7 @@ class CustomMetricsServer(Struct):
         return published
 
     def sweep(self, deployments: Collection[str]) -> None:
-        """Remove the folders of deployments that have ended."""
+        """Remove the metrics socket folders of deployments that are no longer on this device."""
         for name, folder in tuple(self._folders()):
             if folder.parent.name not in deployments and name not in self._listeners:
                 shutil.rmtree(folder.parent, ignore_errors=True)
@@ -109,7 +109,7 @@ class CustomMetricsServer(Struct):
 
 
 def _listen(folder: Path) -> socket.socket:
-    """Listen in a folder whose path may exceed the limit for socket paths."""
+    """Create a listening Unix socket in a folder, even if its path is too long for ``bind``."""
     descriptor = os.open(folder, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:

@@ -1,8 +1,8 @@
-"""The loop that samples metrics and sends them, using `pending`, `budget`, `backlog`.
+"""The loop that samples the device's metrics and sends them to the hub.
 
-Only one message is in flight at a time, and current metrics go before the backlog, so a
-command for this device never waits behind more than one message. While the hub is
-unreachable, metrics are kept in memory for a while and then in a small file.
+Only one message is in flight at a time, and current metrics go before the backlog, so a command for
+this device never waits behind more than one message. While the hub is unreachable, metrics are kept
+in memory for a while and then in a small file.
 """
 
 import asyncio
@@ -155,14 +155,14 @@ class MetricsReporter:
         return max(self._connected_at + after, self._backlog_after)
 
     def _pause(self) -> float:
-        """Return the seconds until there is something to do."""
+        """Return the seconds until metrics must next be sampled or sent."""
         due = self._sample_at
         if self.buffered and self.is_connected():
             due = min(due, self._backlog_due)
         return max(SLEEP_MIN, due - self.clock())
 
     def _buffer(self, seconds: float) -> None:
-        """Move pending windows of at least this length to the backlog on disk."""
+        """Move unsent metrics that span at least ``seconds`` to the backlog on disk."""
         ahead = self.wall() - self.clock()
         new = []
         for workload, window in self._pending.pop_longer_than(seconds):

@@ -17,7 +17,7 @@ WORKLOADS_MAX = 256
 
 
 class PendingMetrics(Struct, kw_only=True):
-    """Aggregation windows that grow until sent, by ``deployment/workload``."""
+    """The metrics of each workload, aggregated since they were last sent to the hub."""
 
     interval: float
     """Seconds between two messages for the same workload."""
@@ -25,7 +25,7 @@ class PendingMetrics(Struct, kw_only=True):
     _sent_at: dict[str, float] = field(default_factory=dict)
 
     def add(self, workload: str, sample: MetricsWindow) -> None:
-        """Merge a new sample into a workload's window."""
+        """Merge a new sample into a workload's unsent, aggregated metrics."""
         before = self.windows.get(workload)
         if before is not None:
             self.windows[workload] = aggregation.merge(before, sample)
@@ -33,7 +33,7 @@ class PendingMetrics(Struct, kw_only=True):
             self.windows[workload] = sample
 
     def next_due(self, now: float) -> str | None:
-        """Return the workload whose message is due next, or None."""
+        """Return the workload whose metrics are due to be sent next, or None."""
         waiting = [
             (name != DEVICE_KEY, self._sent_at.get(name, -math.inf), name)
             for name in self.windows
@@ -42,7 +42,7 @@ class PendingMetrics(Struct, kw_only=True):
         return min(waiting)[2] if waiting else None
 
     def mark_sent(self, workload: str, now: float) -> None:
-        """Drop a workload's window after it was sent."""
+        """Discard a workload's aggregated metrics after they were sent."""
         self.windows.pop(workload, None)
         self._sent_at.pop(workload, None)  # moves it to the end of the order
         self._sent_at[workload] = now
@@ -50,7 +50,7 @@ class PendingMetrics(Struct, kw_only=True):
             del self._sent_at[next(iter(self._sent_at))]
 
     def pop_longer_than(self, seconds: float) -> list[tuple[str, MetricsWindow]]:
-        """Remove and return the windows of at least this many seconds."""
+        """Remove and return the unsent metrics windows that span at least ``seconds``."""
         windows = [each for each in self.windows.items() if each[1].lasts >= seconds]
         for workload, _ in windows:
             del self.windows[workload]

@@ -1,8 +1,8 @@
 """Container metrics, read from /proc and cgroups instead of from Podman.
 
-Asking Podman would start its service each time: 0.1 s of CPU for the content of a few
-small files. Metrics are per workload: if a device runs two of its replicas, amounts are
-summed and the slower probe counts.
+Asking Podman would start its service each time: 0.1 s of CPU for the content of a few small files.
+Metrics are per workload: if a device runs two of its replicas, their usage is summed and the longer
+health check duration is reported.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,14 +19,14 @@ PROBE_KEY = "probe_ms"
 
 
 class CpuUsage(Struct, frozen=True, kw_only=True):
-    """A container's CPU time up to ``at``, in seconds of one core."""
+    """The CPU seconds that a container had used at time ``at``."""
 
     at: float
     cpu: float
 
 
 class ReplicaHealthStats(Struct, frozen=True, kw_only=True):
-    """Restart counts and health check durations of replicas, by slot."""
+    """Restart counts and health check durations of replicas, by replica ID."""
 
     restarts: Mapping[str, int] = field(default_factory=dict)
     probes: Mapping[str, float] = field(default_factory=dict)
@@ -96,12 +96,12 @@ class WorkloadSampler(Struct, kw_only=True):
         return {}
 
     def _written(self, groups: Mapping[str, tuple[str, ...]]) -> dict[str, float]:
-        """Return a container's disk writes; cgroup v1 cannot attribute cached ones."""
+        """Return a container's bytes written to disk; cgroup v1 cannot count buffered writes."""
         text = self._file(groups, "", "io.stat")
         return {"disk_written_bytes": cgroups.parse_bytes_written(text)} if text else {}
 
     def _network(self, process: str) -> dict[str, float]:
-        """Return a container's traffic; with host networking it cannot be separated."""
+        """Return a container's network byte counters; none if it uses host networking."""
         try:
             ours = Path(f"{self.root}/proc/self/ns/net").readlink()
             is_own = Path(f"{process}/ns/net").readlink() != ours
