@@ -84,7 +84,7 @@ def _init(options: argparse.Namespace, config: Settings) -> int:
 
 
 def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object]]:
-    """Create the keys and database; return the settings and the details to print."""
+    """Create a new hub's keys and database; return its settings and the details to print."""
     from edge import files
     from hub.intake import adoption
     from hub.keys import identity
@@ -110,7 +110,7 @@ def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object
 
 
 def _install(options: argparse.Namespace, config: Settings) -> int:
-    """Install the hub on this machine and print how to adopt it; safe to repeat."""
+    """Install the hub service, and print how to attach it to a fleet; safe to repeat."""
     from hub import install
 
     install.install(_install_setup(options, config))
@@ -165,7 +165,7 @@ def _status(options: argparse.Namespace, config: Settings) -> int:
 
 
 def _list_hubs(options: argparse.Namespace, config: Settings, meta: dict[str, str]) -> object:
-    """Return the leader and the followers in the chosen output format."""
+    """Format the leader and follower hubs that share this database, for ``status``."""
     import msgspec
 
     from hub.leader_election import roles
@@ -263,7 +263,7 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
 
 @_needs_hub
 def _move_database(options: argparse.Namespace, config: Settings) -> int:
-    """Copy all data to another database and point ``hub.toml`` at it."""
+    """Copy the hub's data to another database and point ``hub.toml`` at that database."""
     from hub import daemon
     from hub.keys import identity
     from hub.store import backup, move_database
@@ -346,7 +346,7 @@ def _with_url(config: Settings, local: tuple[str, ...]) -> Settings:
 
 
 def _parse_root_fingerprint(text: str | None) -> str:
-    """Return the normalised fingerprint of a root key set, or "" if none is given."""
+    """Normalise the fingerprint of the fleet's root keys from ``--root``; "" if not given."""
     if text is None:
         return ""
     match = ROOT_FINGERPRINT.fullmatch(text.strip().lower())

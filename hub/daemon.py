@@ -1,9 +1,9 @@
 """The hub daemon (``edge-hub run``): starts the API, broker and background loops.
 
-Until an operator adopts the hub, it only serves its identity and accepts the first
-trust documents. The broker connection starts after adoption, without a restart. Every
-loop re-reads the current state, so work that a crash interrupted is finished after the
-next start. With a shared database, only the leader runs all this
+Until an operator adopts the hub (attaches it to a fleet), it only serves its identity and accepts
+the fleet's signed list of operator and hub keys. The broker connection starts after adoption,
+without a restart. Every loop re-reads the current state, so work that a crash interrupted is
+finished after the next start. With a shared database, only the leader runs all this
 (`hub.leader_election`).
 """
 
@@ -64,7 +64,9 @@ A shell's default of 1,024 could be used up by the connections of one address
 (`hub.fleet.rate_limits.ConnectionLimits`).
 """
 GC_THRESHOLD = 10_000
-"""In objects. At Python's default of 700, one decision scans a large fleet repeatedly.
+"""Allocations between garbage collections.
+
+At Python's default of 700, one scheduling decision scans a large fleet repeatedly.
 """
 FLUSH_INTERVAL = 1.0
 """Seconds between writes of device reports to disk; devices resend lost ones."""
@@ -104,7 +106,10 @@ async def run(settings: Settings) -> None:
 
 
 async def _run_hub(settings: Settings, stop: asyncio.Event, leadership: Leadership | None) -> bool:
-    """Run the hub until it stops; return whether to restart with a lost hub's keys."""
+    """Run the hub until it stops; return whether to restart it with restored keys.
+
+    An operator sends such keys when this hub replaces a lost one.
+    """
     # Open the database first: if a newer release wrote it, nothing may be written.
     store = leadership.store if leadership else connect.open_database(settings)
     async with DatabaseThread(store) as database:
@@ -135,7 +140,10 @@ async def _run_hub(settings: Settings, stop: asyncio.Event, leadership: Leadersh
 
 
 def install_restored_keys(store: Database, folder: Path) -> None:
-    """Install the lost hub's keys sent by an operator; erase them in the database."""
+    """Install the keys of the lost hub that this hub replaces.
+
+    An operator sent the keys. Their temporary copy in the database is erased.
+    """
     meta = store.meta()
     if not meta.get(adoption.RESTORED_KEYS):
         return
@@ -172,15 +180,15 @@ def lock_state_folder(state: Path) -> Iterator[None]:
 
 
 def check_clock(state: HubState, now: float) -> None:
-    """Refuse to start if the clock is behind the latest time the fleet has seen.
+    """Refuse to start if the system clock is behind the latest time recorded in the fleet.
 
-    With such a clock the broker rejects every client. One day is tolerated, because an
-    operator's clock may be that far ahead.
+    With such a clock the broker rejects every client. One day is tolerated, because an operator's
+    clock may be that far ahead.
     """
     floor = state.ledger.floor - CLOCK_SKEW_MAX
     if now < floor:
         today, latest = (datetime.fromtimestamp(at, UTC).date() for at in (now, floor))
-        problem = f"cannot start: the clock shows {today}, but the fleet has seen {latest}"
+        problem = f"cannot start: the clock shows {today}, but the fleet has records from {latest}"
         raise ConfigError(f"{problem}; set the clock (is NTP running?), then start")
 
 
@@ -253,7 +261,7 @@ async def _flush_loop(writer: StateWriter) -> None:
 
 
 async def _decide_loop(writer: StateWriter) -> None:
-    """Decide on request and periodically, using at most a third of the time."""
+    """Run the scheduler on request and periodically, for at most a third of the time."""
     loop = asyncio.get_running_loop()
     due = writer.queue.decision_due
     while True:
@@ -279,7 +287,8 @@ async def _certificate_loop(
 ) -> None:
     """Daily, renew the server certificate if due and delete expired certificates.
 
-    A host name that root signed is added at once, because devices will connect to it.
+    A host name signed with the fleet's root key is added to the certificate at once, because
+    devices will connect to it.
     """
     due = writer.queue.certificate_due
     while True:
@@ -294,7 +303,7 @@ async def _certificate_loop(
 
 
 def signed_host_names(state: HubState) -> tuple[str, ...]:
-    """Return this hub's host names and addresses from the trust document."""
+    """Return this hub's host names and addresses, as signed with the fleet's root key."""
     hubs = state.ledger.trust.hubs if state.ledger.trust else ()
     urls = [url for hub in hubs if hub.key == state.hub for url in (hub.url, hub.broker)]
     return tuple(filter(None, (urlsplit(url).hostname for url in urls)))

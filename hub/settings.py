@@ -129,7 +129,10 @@ class Settings:
 
     @property
     def relay_address(self) -> HostPort | None:
-        """Return the relay's address, None if it is off; host "" means the API's."""
+        """Return the address of the UDP relay between sites, or None if the relay is off.
+
+        An empty host means the API's host.
+        """
         if self.relay == OFF:
             return None
         address = parse_host_port(self.relay, RELAY_PORT)
@@ -138,7 +141,7 @@ class Settings:
         return HostPort(host="", port=address.port) if address.host in WILDCARD_HOSTS else address
 
     def listen_addresses(self, local: tuple[str, ...]) -> tuple[str, ...]:
-        """Return the ``local`` addresses on which the API listens."""
+        """Return those of this machine's addresses (``local``) on which the API listens."""
         if self.api_address.host == ANY_IPV4:
             return tuple(each for each in local if ":" not in each)
         return (self.api_address.host,) if self.api_address.host else local
@@ -146,7 +149,7 @@ class Settings:
     def certificate_names(self, local: tuple[str, ...]) -> tuple[str, ...]:
         """Return the host names and addresses for the server certificate.
 
-        ``local`` are this machine's addresses.
+        ``local`` lists this machine's addresses.
         """
         urls = (urlsplit(url).hostname or "" for url in (self.url, self.broker_url))
         names = (*LOOPBACK, *urls, *self.listen_addresses(local), *self.hosts)
@@ -156,7 +159,7 @@ class Settings:
 def load(
     environment: Mapping[str, str], flags: Mapping[str, object], content: bytes | None = None
 ) -> Settings:
-    """Return the settings; raise `ConfigError` naming the source of a bad one.
+    """Load the hub's settings; raise `ConfigError` naming the source of an invalid value.
 
     ``content`` is used in place of the folder's ``hub.toml``; None reads that file.
     """

@@ -33,7 +33,7 @@ def parser() -> argparse.ArgumentParser:
     init.add_argument(
         "--root",
         metavar="FINGERPRINT",
-        help="let only the fleet with this root key adopt the hub, without a code",
+        help="accept only the fleet with this root key; no one-time code is then needed",
     )
     run = commands.add_parser("run", help="run the hub in the foreground")
     status = commands.add_parser("status", help="show the hub's identity and fleet")

@@ -1,10 +1,10 @@
-"""The autoscaler: decides the replica count of each workload that has a range.
+"""The autoscaler: decides the replica count of each workload with a min-max replica range.
 
 - The count does not change during a rollout, or while a replica is still starting.
-- It is not reduced while a replica is unhealthy or offline, because missing load from
-  that replica does not mean less work.
-- An extra replica that fits on no device is retried at each decision. That is not a
-  failure, since the configured minimum is running.
+- It is not reduced while a replica is unhealthy or offline, because missing load from that replica
+  does not mean less work.
+- An extra replica that fits on no device is retried at each decision. That is not a failure, since
+  the configured minimum is running.
 """
 
 from collections import Counter
@@ -28,7 +28,7 @@ class ScaleStatus(Struct, frozen=True, kw_only=True):
     workload: Workload
     tracker: LoadTracker
     highest_slot: int
-    """Highest assigned slot; above `previous` while a wider-ranged revision runs."""
+    """Highest assigned replica number; above `previous` while a wider-ranged revision runs."""
     previous: int
     size: int
     obstacle: str = ""
@@ -36,7 +36,7 @@ class ScaleStatus(Struct, frozen=True, kw_only=True):
 
     @property
     def replicas_to_place(self) -> int:
-        """Return how many replicas to place; each revision caps it to its range."""
+        """Return how many replicas to schedule, before a revision's min-max range applies."""
         return self.highest_slot if self.size == self.previous else self.size
 
     def describe(self, now: float) -> str:
@@ -48,7 +48,7 @@ class ScaleStatus(Struct, frozen=True, kw_only=True):
 
 
 ScaleStatuses = Mapping[str, ScaleStatus]
-"""By ``deployment/workload``."""
+"""The autoscaler's status for each workload, keyed by ``deployment/workload``."""
 
 
 class AutoscalerInput(Struct, frozen=True, kw_only=True):
@@ -57,7 +57,7 @@ class AutoscalerInput(Struct, frozen=True, kw_only=True):
     deployments: Mapping[str, Deployment]
     statuses: Mapping[NodeName, DeviceStatus]
     assignments: Mapping[str, Assignment]
-    """By device id."""
+    """The replicas assigned to each device, by device id."""
     rolling: frozenset[str] = frozenset()
     """Deployments with a rollout in progress."""
 
@@ -68,7 +68,7 @@ class _Replica(Struct, frozen=True, gc=False):
 
     @property
     def status(self) -> ReplicaStatus | None:
-        """Return its status at the assigned revision, if its device is online."""
+        """Return the replica's status at its assigned revision, if its device is online."""
         latest = self.node.latest if self.node.is_reporting else None
         key = (self.place.slot, self.place.version)
         reported = latest.report.replicas if latest else ()
@@ -105,7 +105,10 @@ def decide_replicas(
 def drop_unplaced_extras(
     scales: ScaleStatuses, placed: Placement
 ) -> tuple[ScaleStatuses, Placement]:
-    """Return both inputs without the extra replicas that fit on no device."""
+    """Drop the replicas that the autoscaler added but that fit on no device.
+
+    Returns the updated autoscaler statuses and placement.
+    """
     decisions, unplaced = dict(scales), []
     for entry in placed.unplaced:
         name = f"{deployment_of(entry.slot)}/{workload_of(entry.slot)}"
@@ -147,7 +150,7 @@ def _assigned_replicas(inputs: AutoscalerInput, names: Iterable[str]) -> dict[st
 def _tracker_for(
     before: ScaleStatus | None, workload: Workload, scale: Scale, replicas: list[_Replica]
 ) -> LoadTracker:
-    """Return the existing tracker, or a new one if the replicas have changed."""
+    """Return a workload's CPU load tracker; a new one if its replicas have changed."""
     online = Counter(str(each.node.name) for each in replicas if each.node.is_reporting)
     is_same = before and (before.workload, before.tracker.replicas) == (workload, online)
     if before and is_same and before.size == before.previous:
@@ -156,7 +159,7 @@ def _tracker_for(
 
 
 def _allowed_change(change: int, replicas: list[_Replica]) -> int:
-    """Return the recommended change, or 0 if replica states make it unreliable."""
+    """Return the recommended change in replica count, or 0 if replica states forbid it."""
     if change > 0:
         online = (each.status for each in replicas if each.node.is_reporting)
         return change if all(each and each.state == "running" for each in online) else 0

@@ -49,7 +49,7 @@ class BrokerEndpoint(Struct, frozen=True, kw_only=True):
 
 
 def broker_credentials(writer: StateWriter, state: HubState, now: float) -> BrokerCredentials:
-    """Return the certificates, CRL and dashboard names for the built-in broker."""
+    """Return the built-in broker's certificates, CRL and allowed dashboard client names."""
     hub_keys = writer.identity
     serials = state.revoked_serials(now)
     return BrokerCredentials(
@@ -62,7 +62,7 @@ def broker_credentials(writer: StateWriter, state: HubState, now: float) -> Brok
 
 
 def valid_viewers(state: HubState, now: float) -> tuple[str, ...]:
-    """Return the dashboards that hold a valid certificate."""
+    """Return the names of the dashboard MQTT clients that hold a valid certificate."""
     return tuple(
         subject.removeprefix(VIEWER_PREFIX)
         for subject, issued in sorted(state.issued.items())
@@ -82,14 +82,14 @@ class AccessController(Struct, kw_only=True):
     folder: Path
     evicted: set[str] = field(default_factory=set)
     evicted_serials: set[int] = field(default_factory=set)
-    """Revoked dashboard certificates whose name was evicted since."""
+    """Serial numbers of revoked dashboard certificates whose client was disconnected."""
     failed_names: set[str] = field(default_factory=set)
-    """Names whose eviction failed; the event for each is emitted once."""
+    """Clients that could not be disconnected; the event for each is emitted once."""
     applied_key: tuple[object, ...] = ()
     """Identifies the credentials last given to the broker, and the day."""
 
     async def run(self) -> None:
-        """Reconcile after each revocation or new dashboard, and periodically."""
+        """Update broker access after each revocation or new dashboard, and periodically."""
         due = self.writer.queue.access_due
         due.set()
         interval = CRL_RENEW_INTERVAL if self.endpoint.mosquitto else VIEWER_EVICT_INTERVAL
@@ -101,7 +101,7 @@ class AccessController(Struct, kw_only=True):
             await asyncio.sleep(RETRY_DELAY if due.is_set() else 0)
 
     async def reconcile(self) -> frozenset[str]:
-        """Update the CRL and evict revoked clients; return the names that failed."""
+        """Update the CRL and disconnect revoked clients; return the names where that failed."""
         intruders, self.writer.queue.revoked_online = self.writer.queue.revoked_online, set()
         self.evicted -= intruders
         for name in intruders:  # its cluster node may lack the revocation

@@ -55,7 +55,7 @@ SAFE_PATH = re.compile(r"[A-Za-z0-9/._+-]+")
 
 
 class ExportRequest(Struct, frozen=True, kw_only=True):
-    """The output folder, and the broker to export for."""
+    """The options of ``edge-hub broker``: the output folder and the target MQTT broker."""
 
     folder: Path
     hosts: tuple[str, ...]
@@ -67,7 +67,7 @@ class ExportRequest(Struct, frozen=True, kw_only=True):
 def build_files(
     hub_keys: HubIdentity, store: Database, request: ExportRequest, now: float
 ) -> Mapping[str, bytes]:
-    """Return the file contents by name; raise `ConfigError` if the hub has no fleet."""
+    """Return an external broker's files by name; raise `ConfigError` if there is no fleet."""
     hub_state = state.load_state(hub_keys.key.public, database_thread.read_snapshot(store))
     if not hub_state.is_adopted:
         problem = "cannot write rules for a broker: the hub belongs to no fleet yet"
@@ -93,7 +93,7 @@ def build_files(
 
 
 def render_config(product: str, broker: ExternalBroker) -> Mapping[str, str]:
-    """Render the rules and settings; raise `ConfigError` if the path needs quoting."""
+    """Render a broker's ACL and settings; raise `ConfigError` if its path needs quoting."""
     if not product:
         return {ACL_FILE: mosquitto_config.render_acl(broker.fleet, broker.viewers)}
     if not SAFE_PATH.fullmatch(broker.folder):

@@ -28,15 +28,15 @@ from hub.settings import Settings
 
 BROKER_FOLDER = "broker"
 BEACON_INTERVAL = 1800.0
-"""Seconds between hub beacons, which prove that the published state is fresh.
+"""Seconds between the hub's signed timestamps (beacons), which show its state is current.
 
 Storing one writes 200 kB to a device's flash; an idle device writes nothing else.
 """
 KEEPALIVE = 10
-"""Seconds.
+"""The MQTT keepalive interval, in seconds.
 
-The hub notices a broker that lost power within twice this time. Devices use a longer
-interval, because each ping costs them traffic.
+The hub notices a broker that lost power within twice this time. Devices use a longer interval,
+because each ping costs them traffic.
 """
 SESSION_EXPIRY = 3600
 """Seconds for which the broker queues device messages while the hub is down."""
@@ -138,11 +138,11 @@ class HubMqttClient:
                 self.writer.emit_event("disconnected", "broker", event.reason)
 
     def _record_connect(self, builtin: Mosquitto | None) -> None:
-        """Record since when the hub has been receiving messages without a gap.
+        """Record the time since which the hub has received MQTT messages without a gap.
 
-        The broker queues messages while the hub is away. A freshly started built-in
-        broker has no clients. An external broker may have lost last wills, so a device
-        that does not answer what is published now counts as offline.
+        The broker queues messages while the hub is away. A freshly started built-in broker has no
+        clients. An external broker may have lost last wills, so a device that does not answer what
+        is published now counts as offline.
         """
         state, now = self.writer.state, self.writer.clock()
         is_restarted = builtin is not None and builtin.starts != self.broker_starts
@@ -155,7 +155,7 @@ class HubMqttClient:
             self.writer.queue.decision_due.set()
 
     async def _forward_calls(self, broker: MqttClient) -> None:
-        """Forward operators' call frames to devices; a lost frame ends its call."""
+        """Forward frames of remote calls (exec, logs) to devices; a lost frame ends its call."""
         while True:
             outgoing = await self.writer.calls.to_devices.get()
             topic = topics.call(self._fleet, NodeName(outgoing.node))
@@ -168,7 +168,7 @@ class HubMqttClient:
                 self.writer.calls.close(outgoing.frame[: frames.ID_BYTES])
 
     async def _wake_devices(self, broker: MqttClient) -> None:
-        """Ask devices to wake Podman while `edgectl deploy` is still starting."""
+        """Ask devices to start Podman's service early, while `edgectl deploy` is starting."""
         is_deploying = self.writer.queue.deploy_started
         while True:
             await is_deploying.wait()

@@ -1,16 +1,15 @@
-"""Computes each retained topic's content from the documents that a device lacks.
+"""Builds the retained MQTT messages that deliver the signed documents a device lacks.
 
-- ``desired``: the node document, then deployments and tombstones, then rollout evidence
-  (`hub.rollouts.health_reports`), and always the assignment last. It has the assigned
-  deployments, each preceded by its rollback revision, and those that the device still
-  holds or runs, whose newest revision justifies stopping them. It also has the
-  tombstone of a deployment whose secrets the device holds, so that it deletes them.
-- ``secrets``: the secrets sealed to the device, assigned deployments first, and none of
-  deleted deployments.
-- Only documents missing from the device's last report are sent. If the device has a
-  newer version, or other content under the same number, `hub.store.recovery` reports
-  it.
-- A message stays below the bundle size limit; the rest follows the next report.
+- ``desired``: the device's signed labels and approval, then deployments and deletion records, then
+  rollout evidence (`hub.rollouts.health_reports`), and always the device's assignment (its list of
+  replicas) last. It has the assigned deployments, each preceded by its rollback revision, and those
+  that the device still holds or runs, whose newest revision justifies stopping them. It also has
+  the deletion record of a deployment whose secrets the device holds, so that it deletes them.
+- ``secrets``: the secrets encrypted for the device, assigned deployments first, and none of deleted
+  deployments.
+- Only documents missing from the device's last report are sent. If the device has a newer version,
+  or other content under the same number, `hub.store.recovery` reports it.
+- A message stays below the size limit for a batch of documents; the rest follows the next report.
 - A revoked device gets nothing, and all its topics are cleared.
 """
 
@@ -30,7 +29,7 @@ from hub.fleet.retained import RetainedMessage
 from hub.rollouts.health_reports import DeviceEvidence
 
 RETAINED_TRUST_DOCUMENTS = 8
-"""A device that missed more trust documents than this fetches them over HTTPS."""
+"""Versions of the fleet's signed key list kept on the broker; older ones come by HTTPS."""
 RANK_FIRST, RANK_SECOND, RANK_SECRETS, RANK_PLAN, RANK_DESIRED, RANK_LATER, RANK_LAST = range(7)
 """The order in which retained messages are published."""
 RESOLVED_ALERT_TTL = 3600.0
@@ -40,9 +39,10 @@ NO_EVIDENCE = DeviceEvidence()
 
 
 def for_fleet(fleet: FleetName, cache: DocumentCache, schema: int) -> tuple[RetainedMessage, ...]:
-    """Return the fleet-wide messages: report schema, trust, revocation and beacon.
+    """Return the retained MQTT messages that all devices receive.
 
-    ``schema`` is the highest schema number that the hub and all devices support.
+    They carry the status report format, the trusted keys, the revocations and the hub's signed
+    timestamp. ``schema`` is the highest schema number that the hub and all devices support.
     """
     notice, trust = schemas.encode_notice(schema), cache.newest_trust(RETAINED_TRUST_DOCUMENTS)
     revocation = _cached_documents(cache, ["revocation"])
@@ -60,8 +60,8 @@ def for_reconnected_node(
 ) -> Iterator[tuple[str, bytes]]:
     """Yield the fleet-wide messages as (topic, payload), addressed to one device.
 
-    On the fleet's topics, every device would receive them for each one that connects.
-    The beacon is omitted: the next one is published anyway.
+    On the fleet's topics, every device would receive them for each one that connects. The hub's
+    signed timestamp (beacon) is omitted: the next one is published anyway.
     """
     trust = cache.newest_trust(RETAINED_TRUST_DOCUMENTS)
     for documents in (trust, _cached_documents(cache, ["revocation"])):
@@ -111,14 +111,14 @@ def for_node(
 
 
 def held_documents(report: Report | None) -> dict[str, Held]:
-    """Return the documents that a report lists, by stream."""
+    """Return the documents that a device's status report lists as stored, by document name."""
     return {each.stream: each for each in report.held} if report else {}
 
 
 def missing_documents(
     documents: Iterable[CachedDocument], held: Mapping[str, Held]
 ) -> Iterator[CachedDocument]:
-    """Yield the documents that ``held`` lacks or has in an older version."""
+    """Yield the documents that a device lacks or has in an older version, given ``held``."""
     for document in documents:
         listed = held.get(document.stream)
         if listed is None or listed.version < document.counter[0]:
@@ -144,7 +144,7 @@ def retained_topics(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
 
 
 def _needed_streams(device: str, assigned: list[str], report: Report | None) -> Iterable[str]:
-    """Return the streams a device may need, most important first, without repeats."""
+    """Return the names of the documents a device may need, most important first, once each."""
     held = [each.stream for each in report.held] if report else []
     running = [each.deployment for each in report.replicas] if report else []
     streams = [
@@ -178,7 +178,7 @@ def _secrets(
 
 
 def _owner(secret: str) -> str:
-    """Return the stream of the deployment that a secret's stream belongs to."""
+    """Return the document name of the deployment that a secret belongs to."""
     return f"{DEPLOYMENT_PREFIX}{secret.split('/')[1]}"
 
 

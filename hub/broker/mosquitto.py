@@ -68,7 +68,7 @@ class SupervisorConfig(Struct, frozen=True, kw_only=True):
 
 
 class BrokerCredentials(Struct, frozen=True, kw_only=True):
-    """Reloadable broker data: PEM certificates, key and CRL, and dashboard names."""
+    """Reloadable broker data: PEM certificates, key, CRL and allowed dashboard client names."""
 
     ca: bytes
     certificate: bytes
@@ -171,7 +171,7 @@ class Mosquitto:
             try:
                 self._move_database()
             except (OSError, StoreError) as error:
-                self._log_line(f"cannot move its database aside: {error}")
+                self._log_line(f"cannot move the broker database aside: {error}")
 
     async def _start(self) -> asyncio.subprocess.Process:
         program, *arguments = self._settings.command
@@ -271,17 +271,17 @@ class Mosquitto:
         for old in older[: -CORRUPT_FILES_MAX + 1]:
             files.remove(database.with_name(f"{CORRUPT_PREFIX}{old}"))
         self.corrupt_count += 1
-        self._log_line(f"cannot load its database: moved aside as {CORRUPT_PREFIX}{number}")
+        self._log_line(f"cannot load the broker database: moved to {CORRUPT_PREFIX}{number}")
 
 
 async def evict(
     host: str, port: int, name: str, *, tls: ssl.SSLContext, judge: CertificateCheck | None = None
 ) -> None:
-    """Make any broker close the connection of ``name`` and drop its session.
+    """Make any MQTT broker disconnect the client ``name`` and drop its session.
 
-    ``tls`` authenticates as ``name`` with a certificate from
-    `hub.keys.authority.issue_eviction`. The revocation list must already be in force,
-    or the client reconnects. Raises `Unreachable` or `TrustError`.
+    ``tls`` authenticates as ``name`` with a certificate from `hub.keys.authority.issue_eviction`.
+    The revocation list must already be in force, or the client reconnects. Raises `Unreachable` or
+    `TrustError`.
     """
     stream = await dial.open_socket(
         host, DialTarget(host, port), tls=tls, check_certificate=judge, within=EVICT_TIMEOUT

@@ -150,10 +150,10 @@ def render_config(settings: BrokerSettings) -> str:
 
 
 def render_acl(fleet: FleetName, viewers: Iterable[str] = ()) -> str:
-    """Render the ACL for a fleet and its dashboards (names without ``view.``).
+    """Render the ACL for a fleet and its dashboard clients, named without ``view.``.
 
-    Patterns apply to every user. For the hub and dashboards they only grant topics
-    under names that no device can have, which no client reads.
+    Patterns apply to every user. For the hub and dashboards they only grant topics under names that
+    no device can have, which no client reads.
     """
     root = f"{topics.root(_check_name(fleet, 'fleet'))}/"
     discovery = f"{topics.HOME_ASSISTANT}/#"

@@ -30,10 +30,9 @@ from hub.store import recovery
 from hub.store.state import HubState
 
 NODES_PER_BATCH = 200
-"""Devices whose messages are built and sent together.
+"""How many devices have their messages built and sent in one batch.
 
-After a start all are due; with 3,000 in one batch, the hub's memory grew by 90 MB and
-stayed there.
+After a start all are due; with 3,000 in one batch, the hub's memory grew by 90 MB and stayed there.
 """
 ANSWERED_TOPICS = frozenset({"desired", "secrets", "plan"})
 RETRY_CHECK_INTERVAL = 5.0  # seconds between checks for missing replies
@@ -49,7 +48,7 @@ class MessageSink(Protocol):
 
 
 class Publisher:
-    """The loop that publishes the topics queued in `hub.intake.work_queue`."""
+    """The loop that publishes the retained MQTT messages queued in `hub.intake.work_queue`."""
 
     def __init__(
         self, writer: StateWriter, client: MessageSink, *, is_builtin: bool = True
@@ -79,7 +78,7 @@ class Publisher:
             await self.publish_due()
 
     async def retry_unanswered(self) -> None:
-        """Publish again for devices that do not answer, until cancelled."""
+        """Republish the messages of devices that have not replied, until cancelled."""
         while not self._is_builtin:
             await asyncio.sleep(RETRY_CHECK_INTERVAL)
             state, now = self._writer.state, self._writer.clock()
@@ -121,7 +120,7 @@ class Publisher:
         ]
 
     def _expected_to_reply(self, fleet: FleetName, sent: Iterable[RetainedAction]) -> Iterator[str]:
-        """Yield the devices that should answer these messages with a report."""
+        """Yield the devices that should answer these messages with a status report."""
         for action in () if self._is_builtin else sent:
             node, leaf = topics.parse_node(fleet, action.topic) or ("", "")
             is_publish = isinstance(action, PublishRetained)
@@ -168,7 +167,7 @@ class Publisher:
         self.published[action.topic] = action.digests
         if delivery is PublishResult.REFUSED:
             # Retrying on this connection would not help; the next connection retries.
-            problem = f"cannot publish {len(payload)} bytes: the broker refuses them"
+            problem = f"cannot publish {len(payload)} bytes: the broker refused the message"
             self._writer.emit_event("unpublished", action.topic, problem)
 
     async def _send_unretained(self, topic: str, payload: bytes) -> PublishResult:
@@ -176,7 +175,7 @@ class Publisher:
         return await self._client.publish(topic, payload)
 
     def _count(self, topic: str, payload: bytes) -> None:
-        """Add a message to its device's traffic count."""
+        """Add a message's size to the traffic statistics of the device that it is for."""
         fleet = FleetName(self._writer.state.ledger.fleet)
         node, leaf = topics.parse_node(fleet, topic) or ("", "")
         if node:
@@ -184,7 +183,7 @@ class Publisher:
 
 
 def desired_messages(state: HubState, due: PublishBatch, now: float) -> tuple[RetainedMessage, ...]:
-    """Return the content that the queued topics should have."""
+    """Return the retained message that each queued MQTT topic should have."""
     fleet = FleetName(state.ledger.fleet)
     desired: list[RetainedMessage] = []
     if due.is_fleet_due:
@@ -215,6 +214,9 @@ def desired_messages(state: HubState, due: PublishBatch, now: float) -> tuple[Re
 def _recovery_request(
     fleet: FleetName, node: NodeName, streams: tuple[str, ...], boot: int = 0
 ) -> RetainedMessage:
-    """Return the request for lost documents, and a restored device's boot counter."""
+    """Build the message that asks a device to return documents that the hub lost.
+
+    For a device whose disk was restored, it also has the boot counter to continue from.
+    """
     text = recovery.encode_request(streams, boot)
     return RetainedMessage(topic=topics.wanted(fleet, node), text=text, rank=messages.RANK_FIRST)

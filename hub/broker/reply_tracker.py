@@ -16,20 +16,20 @@ REPLY_TIMEOUTS = (20.0, 60.0, 300.0)
 
 
 class ReplyTracker(Struct):
-    """Tracks which devices owe the hub a report; the caller supplies the time."""
+    """Tracks the devices whose status report the hub awaits; the caller supplies the time."""
 
     sent_at: dict[str, float] = field(default_factory=dict)
     """Device name → when it was last sent a message that needs a reply."""
     retries: dict[str, int] = field(default_factory=dict)
 
     def expect_reply(self, nodes: Iterable[str], now: float) -> None:
-        """Expect a report from each of these devices."""
+        """Record that the hub now expects a status report from each of these devices."""
         self.sent_at.update(dict.fromkeys(nodes, now))
 
     def overdue(
         self, ids: Mapping[str, str], signals: DeviceSignals, now: float
     ) -> tuple[str, ...]:
-        """Return the devices to republish for; ``ids`` maps names to device ids."""
+        """Return the devices whose reply is overdue; ``ids`` maps names to device ids."""
         to_retry: list[str] = []
         for node, sent_at in sorted(self.sent_at.items()):
             count = self.retries.get(node, 0)
@@ -43,7 +43,10 @@ class ReplyTracker(Struct):
 
 
 def _is_settled(device: str, signals: DeviceSignals, asked_at: float) -> bool:
-    """Return whether a device is offline or has replied; retained data may be old."""
+    """Return whether a device is offline or has replied since the hub asked.
+
+    A retained message may be old, so it is no reply.
+    """
     latest, presence = signals.reports.get(device), signals.presence.get(device)
     if presence is None:
         return not device

@@ -1,12 +1,12 @@
-"""Builds a device's site plan message: the plan and the documents it depends on.
+"""Builds the MQTT message that gives a device its site's failover plan and related documents.
 
-- Documents are in verification order: vouchers, members, node documents, voters,
-  deployments, and the plan last.
-- A report does not list neighbours' documents (`node.desired.inventory`), and lists a
-  plan only while all its dependencies are on disk. So a device that lists a plan from
-  this hub has that plan's dependencies, and lacks only what the newest plan adds.
-- The broker retains the plan for each device, together with the missing documents. On a
-  large site those are sent once and not retained: 250 devices would need 100 MB.
+- Documents are in verification order: join tokens, enrolment records, device labels and approvals,
+  lease quorum members, deployments, and the plan last.
+- A report does not list neighbours' documents (`node.desired.inventory`), and lists a plan only
+  while all its dependencies are on disk. So a device that lists a plan from this hub has that
+  plan's dependencies, and lacks only what the newest plan adds.
+- The broker retains the plan for each device, together with the missing documents. On a large site
+  those are sent once and not retained: 250 devices would need 100 MB.
 """
 
 import math
@@ -25,18 +25,21 @@ from hub.fleet.document_cache import SEPARATOR_BYTES, CachedDocument, DocumentCa
 from hub.fleet.retained import RetainedMessage
 
 LARGE_SITE = 60
-"""Site size, in devices, above which the broker retains only the plan itself."""
+"""Site size, in devices, above which the broker retains only the failover plan itself."""
 SURPLUS_MAX = 10
-"""Documents that may stay retained with a plan although the device has them.
+"""Documents that may stay retained with a failover plan although the device has them.
 
 Each costs a kilobyte of broker memory, and of traffic on every new connection.
 """
 PlanDependencies = Mapping[str, frozenset[str]]
-"""Digest of a plan → digests of the documents it depends on."""
+"""Digest of a site's failover plan → digests of the documents that it depends on."""
 
 
 class PlanDocuments(Struct, frozen=True, kw_only=True):
-    """The documents to build plan messages from, and earlier plans' dependencies."""
+    """The input for messages that carry a site's failover plan to its devices.
+
+    It has the signed documents, and the digests of those that earlier plans depended on.
+    """
 
     fleet: FleetName
     ledger: Ledger
@@ -45,7 +48,10 @@ class PlanDocuments(Struct, frozen=True, kw_only=True):
 
 
 def plan_message(source: PlanDocuments, status: DeviceStatus, plan: Plan | None) -> RetainedMessage:
-    """Return a device's retained plan message; empty if no plan lists the device."""
+    """Return a device's retained message with its site's failover plan.
+
+    The message is empty if no plan lists the device.
+    """
     topic = topics.plan(source.fleet, status.name)
     signed_plan = source.cache.get(f"plan/{status.site}")
     is_named = plan and any(each.device == status.device for each in plan.members)
@@ -73,17 +79,17 @@ def plan_message(source: PlanDocuments, status: DeviceStatus, plan: Plan | None)
 
 
 def _slots_and_services(plan: Plan) -> Iterator[str]:
-    """Yield the plan's slots and the services that it calls at other sites."""
+    """Yield a failover plan's replica IDs, and the services called at other sites."""
     yield from (each.slot for each in plan.slots)
     for gateway in plan.doors:
         yield from gateway.services
 
 
 def _is_strict(ledger: Ledger, plan: Plan) -> bool:
-    """Return whether the plan has a ``strict`` slot, which voters must learn of first.
+    """Return whether a failover plan has an at-most-once (``strict``) replica.
 
-    Other plans are sent later: nothing waits for them, and verifying one blocks the
-    device.
+    The devices that grant its lease must get such a plan first. Other plans are sent later: nothing
+    waits for them, and verifying one blocks the device.
     """
     names = {deployment_of(each.slot) for each in plan.slots}
     deployments = (ledger.deployments.get(name) for name in names)
@@ -94,9 +100,10 @@ def _is_strict(ledger: Ledger, plan: Plan) -> bool:
 def _possibly_missing(
     source: PlanDocuments, plan: Plan, member_streams: Iterable[str], has_digests: frozenset[str]
 ) -> Iterator[CachedDocument]:
-    """Yield the documents a device may lack; the caller filters them by its report.
+    """Yield the documents that a failover plan depends on and a device may lack.
 
-    ``member_streams`` identify the plan's devices; a change there causes a new plan.
+    The caller filters them by the device's status report. ``member_streams`` names the documents
+    that identify the plan's devices; a change to one causes a new plan.
     """
     streams = (
         *member_streams,

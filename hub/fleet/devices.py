@@ -1,14 +1,12 @@
 """Derives each device's status from signed documents, reports and broker presence.
 
-- Site and labels come from the operator: from the node document, or from the enrolment
-  voucher until there is one. What a device reports about itself appears only in
-  ``fact.`` labels.
-- The state is the first that applies: revoked, pending (awaiting approval), offline,
-  drained, cordoned, not ready, ready.
-- A device is offline if it never reported, its last will arrived, it has been silent
-  for longer than the slowest uplink profile allows, or it did not reconnect to a
-  restarted broker. The broker's information is only a hint and never causes a replica
-  to be removed.
+- Site and labels come from the operator: from the device's signed node settings, or from its join
+  token until there are any. What a device reports about itself appears only in ``fact.`` labels.
+- The state is the first that applies: revoked, pending (awaiting approval), offline, drained,
+  cordoned, not ready, ready.
+- A device is offline if it never reported, its last will arrived, it has been silent for longer
+  than the slowest uplink profile allows, or it did not reconnect to a restarted broker. The
+  broker's information is only a hint and never causes a replica to be removed.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -26,7 +24,7 @@ from edge.trust import Ledger
 from edge.units import HOUR
 
 OFFLINE_TIMEOUT = 25 * HOUR
-"""Seconds: a metered uplink reports once a day, and may be an hour late."""
+"""Seconds of silence until a device is offline; a metered one reports daily, up to 1 h late."""
 RECONNECT_TIMEOUT = 60.0
 """Seconds for a device to reconnect to a restarted broker.
 
@@ -39,25 +37,25 @@ NodeState = Literal["revoked", "pending", "offline", "drained", "cordoned", "not
 
 
 class HasSchema(Protocol):
-    """A signed document that needs a certain schema number to be read."""
+    """A signed document that a reader can parse only from a certain schema version on."""
 
     @property
     def schema(self) -> int:
-        """Return the schema number needed to read it."""
+        """Return the schema version that a reader of this document must support."""
 
 
 Readable = TypeVar("Readable", bound=HasSchema)
 
 
 class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
-    """A device's latest report, with the last hardware facts it sent."""
+    """A device's latest status report, with the last hardware details that it sent."""
 
     report: Report
     received_at: float
     """When the hub received it, by the hub's clock."""
     facts: Facts | None = None
     labels: Mapping[str, str] = field(default_factory=dict)
-    """The facts as ``fact.`` labels."""
+    """The device's hardware and system details, as ``fact.`` labels."""
     suspects: tuple[Neighbour, ...] = ()
     """The neighbours that the report does not list as alive."""
 
@@ -108,12 +106,12 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def schema(self) -> int:
-        """Return the schema number the device supports, or 0 until it reports."""
+        """Return the document schema version the device supports, or 0 until it reports."""
         return schemas.reported_schema(self.latest.report.schemas) if self.latest else 0
 
     @property
     def volumes(self) -> tuple[VolumeStatus, ...] | None:
-        """Return the volumes in its last report, None if it does not report them."""
+        """Return the volumes in the device's last report; None if it does not report them."""
         return self.latest.report.volumes if self.latest else None
 
     @property
@@ -127,7 +125,7 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def all_labels(self) -> dict[str, str]:
-        """Return its labels, ``fact.`` ones included."""
+        """Return the device's labels, including the ``fact.`` labels that it reports itself."""
         return {**self.labels, **self.facts_labels}
 
 
@@ -135,9 +133,9 @@ class DeviceSignals(Struct, frozen=True, kw_only=True):
     """The liveness data that the hub has received: reports and broker presence."""
 
     reports: Mapping[str, ReceivedReport] = field(default_factory=dict)
-    """By device id."""
+    """Each device's latest status report, by device id."""
     presence: Mapping[str, Presence] = field(default_factory=dict)
-    """By device id."""
+    """Whether the broker showed each device online, by device id."""
     broker_since: float = 0.0
     """When the broker last started with no clients connected; 0.0 if unknown."""
     subscribed_since: float = 0.0
@@ -150,7 +148,7 @@ def filter_readable(documents: Iterable[Readable], schema: int) -> Iterator[Read
 
 
 def common_schema(ledger: Ledger, reports: Mapping[str, ReceivedReport]) -> int:
-    """Return the highest schema number that this hub and all devices support.
+    """Return the highest document schema version that this hub and all devices support.
 
     Devices report in this schema, because in rollouts they read each other's reports.
     """
@@ -165,7 +163,10 @@ def common_schema(ledger: Ledger, reports: Mapping[str, ReceivedReport]) -> int:
 def record_report(
     report: Report, at: float, facts: Facts | None, previous: ReceivedReport | None = None
 ) -> ReceivedReport:
-    """Return the record for a report; ``facts`` are the device's latest facts."""
+    """Return the record to keep for a device's status report.
+
+    ``facts`` are the latest hardware and system details that the device sent.
+    """
     if previous is not None and previous.facts == facts:
         labels = previous.labels
     else:
@@ -222,7 +223,7 @@ def device_status(
 
 
 def sealed_secrets(ledger: Ledger) -> dict[str, frozenset[str]]:
-    """Return the names of the secrets that are sealed to each device id."""
+    """Return, by device id, the names of the secrets that are encrypted for that device."""
     by_device: dict[str, set[str]] = {}
     for name, recipients in ledger.secrets.items():
         for recipient in recipients:

@@ -1,8 +1,8 @@
-"""In-memory cache of the latest signed envelope of every document stream.
+"""In-memory cache of the latest version of every signed document.
 
-It mirrors the database, so publishing a deployment reads no disk. All trust documents
-are kept, because a device that was offline follows their chain. Older deployment
-revisions are kept for rollbacks. Nothing is verified here.
+It mirrors the database, so publishing a deployment reads no disk. All versions of the fleet's key
+list (the trust document) are kept, because a device that was offline follows their chain. Older
+deployment revisions are kept for rollbacks. Nothing is verified here.
 """
 
 from collections.abc import Iterable, Iterator
@@ -19,18 +19,18 @@ from hub.fleet.revisions import RevisionHistory, pinned_revision
 SEPARATOR_BYTES = 1
 BUNDLE_OVERHEAD = len(b'{"documents":[]}')
 BUNDLE_BUDGET = envelope.BUNDLE_MAX - 8 * KIB
-"""Bytes available to a bundle; the rest is for the topic and the MQTT header."""
+"""Bytes available to a batch of documents; the rest is for the topic and the MQTT header."""
 
 
 class CachedDocument(Struct, frozen=True, kw_only=True, gc=False):
-    """A signed envelope with its document's metadata; stored with rollout evidence."""
+    """A document's signed bytes and its metadata; also stored with rollout health reports."""
 
     stream: str
     counter: tuple[int, ...]
     digest: str
     envelope: bytes
     is_end: bool = False
-    """Whether it is a tombstone."""
+    """Whether the document records the deletion of a deployment."""
     fallback: int = 0
     """For a deployment, the revision to roll back to; 0 for none."""
     schema: int = schemas.FIRST_SCHEMA
@@ -38,7 +38,7 @@ class CachedDocument(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def is_intact(self) -> bool:
-        """Return whether the envelope's content matches the digest."""
+        """Return whether the document's signed content matches its recorded digest."""
         try:
             sealed = envelope.decode(self.envelope)
         except WireError:
@@ -47,17 +47,17 @@ class CachedDocument(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class DocumentCache(Struct):
-    """The latest envelope of each stream; only `put` modifies it."""
+    """The latest version of each signed document, by name; only `put` modifies the cache."""
 
     newest: dict[str, CachedDocument] = field(default_factory=dict)
     trust: list[CachedDocument] = field(default_factory=list)
-    """Every trust document, oldest first."""
+    """Every version of the fleet's signed key list, oldest first."""
     sealed: dict[str, set[str]] = field(default_factory=dict)
-    """Recipient → streams of the secrets sealed to it."""
+    """Recipient → document names of the secrets encrypted for that recipient."""
     history: RevisionHistory = field(default_factory=RevisionHistory)
 
     def put(self, document: Document, digest: str, data: bytes) -> CachedDocument:
-        """Cache an accepted document, replacing its stream's previous one."""
+        """Cache an accepted document, replacing its previous version."""
         cached = CachedDocument(
             stream=document.stream,
             counter=document.counter,
@@ -77,7 +77,7 @@ class DocumentCache(Struct):
         return cached
 
     def get(self, stream: str) -> CachedDocument | None:
-        """Return the latest document of a stream."""
+        """Return the latest version of the document with this name."""
         return self.newest.get(stream)
 
     def rollback_revision(self, cached: CachedDocument) -> CachedDocument | None:
@@ -97,11 +97,14 @@ class DocumentCache(Struct):
         )
 
     def trust_since(self, version: int) -> tuple[CachedDocument, ...]:
-        """Return one bundle of trust documents after ``version``, oldest first."""
+        """Return the versions of the fleet's signed key list after ``version``.
+
+        They are sorted oldest first, and limited to what fits in one message.
+        """
         return fit_in_bundle(each for each in self.trust if each.counter > (version,))
 
     def trust_documents(self) -> Iterator[Trust]:
-        """Yield all trust documents, oldest first."""
+        """Yield every version of the fleet's signed key list, oldest first."""
         for cached in self.trust:
             sealed = envelope.decode(cached.envelope)
             document = documents.parse(sealed.payload_type, sealed.body)
@@ -109,11 +112,14 @@ class DocumentCache(Struct):
                 yield document
 
     def newest_trust(self, count: int) -> tuple[CachedDocument, ...]:
-        """Return the last ``count`` trust documents that fit, oldest first."""
+        """Return the last ``count`` versions of the fleet's signed key list.
+
+        They are sorted oldest first, and limited to what fits in one message.
+        """
         return fit_in_bundle(reversed(self.trust[-count:]))[::-1]
 
     def page(self, prefix: str, after: str) -> tuple[tuple[CachedDocument, ...], str]:
-        """Return one bundle of streams with a prefix, and the next cursor or ""."""
+        """Return a page of the documents whose names have a prefix, and the next cursor or ""."""
         streams = sorted(each for each in self.newest if each.startswith(prefix) and each > after)
         documents = fit_in_bundle(self.newest[stream] for stream in streams)
         return documents, documents[-1].stream if len(documents) < len(streams) else ""
@@ -122,7 +128,7 @@ class DocumentCache(Struct):
 def fit_in_bundle(
     candidates: Iterator[CachedDocument], reserved: int = 0, count: int = 0
 ) -> tuple[CachedDocument, ...]:
-    """Return as many of the first candidates as fit in one bundle.
+    """Return the leading documents that fit in the size limit of one batch (bundle).
 
     ``reserved`` bytes and ``count`` documents are left free for later additions.
     """
@@ -139,7 +145,7 @@ def fit_in_bundle(
 def split_into_bundles(
     documents: Iterable[CachedDocument], size: int
 ) -> tuple[tuple[CachedDocument, ...], ...]:
-    """Split documents into bundles of about ``size`` bytes, keeping their order."""
+    """Split documents into batches of about ``size`` bytes, keeping their order."""
     bundles: list[list[CachedDocument]] = []
     remaining = 0
     for cached in documents:
@@ -152,10 +158,10 @@ def split_into_bundles(
 
 
 def plan_dependencies(ledger: Ledger, cache: DocumentCache, plan: Plan) -> frozenset[str]:
-    """Return the digests of the device documents that a site plan refers to.
+    """Return the digests of the device documents that a site's failover plan refers to.
 
-    A document that has been updated since is omitted: a device with the plan may have
-    the older version.
+    A document that has been updated since is omitted: a device with the plan may have the older
+    version.
     """
     versions = {
         **{f"member/{each.device}": each.member_version for each in plan.members},
@@ -170,7 +176,10 @@ def plan_dependencies(ledger: Ledger, cache: DocumentCache, plan: Plan) -> froze
 
 
 def member_streams(ledger: Ledger, plan: Plan) -> Iterable[str]:
-    """Return the streams that identify a plan's devices, in verification order."""
+    """Return the names of the documents that identify a failover plan's devices.
+
+    They are in the order in which they must be verified.
+    """
     remote = (each.device for each in plan.doors)
     listed = dict.fromkeys((*(each.device for each in plan.members), *remote))
     members = [each for each in listed if each in ledger.members]

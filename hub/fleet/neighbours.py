@@ -30,11 +30,11 @@ from hub.fleet.devices import DeviceStatus
 from netmesh import gossip
 
 HEARTBEAT_MAX_AGE = 45.0
-"""In seconds; neighbours forward a heartbeat every 15 s."""
+"""Seconds for which a heartbeat shows a device alive; neighbours forward one every 15 s."""
 
 
 class ForwardedHeartbeat(Struct, frozen=True, kw_only=True):
-    """A device's latest heartbeat, forwarded by a neighbour; ``text`` encodes it."""
+    """A device's latest heartbeat, forwarded by a neighbour; ``text`` is its encoded form."""
 
     sequence: int
     text: str
@@ -45,7 +45,10 @@ class ForwardedHeartbeat(Struct, frozen=True, kw_only=True):
 def new_heartbeats(
     beats: Mapping[str, ForwardedHeartbeat], ledger: Ledger, report: Report, at: float
 ) -> dict[str, ForwardedHeartbeat]:
-    """Return a report's new heartbeats; ``at`` is 0.0 if the report may be old."""
+    """Return the new heartbeats that a device's status report forwards for its neighbours.
+
+    ``at`` is the time of arrival, or 0.0 if the report may be old.
+    """
     newer: dict[str, ForwardedHeartbeat] = {}
     for neighbour in report.neighbours:
         before = beats.get(neighbour.device)
@@ -139,7 +142,7 @@ def connectivity(
 
 
 def _collect_observations(site: _Site) -> None:
-    """Collect observations, except "alive" for a device that is connected anyway."""
+    """Collect devices' reports about their neighbours, skipping "alive" for connected ones."""
     all_online = all(neighbour.is_reporting for neighbour in site.devices.values())
     for status in site.devices.values():
         if not status.is_reporting or status.latest is None:
@@ -159,7 +162,7 @@ def _collect_observations(site: _Site) -> None:
 
 
 def _exclude_dead(site: _Site) -> None:
-    """Set the connected devices, without those reported dead since their last message.
+    """Record a site's connected devices, except those reported dead since their last message.
 
     A partitioned device that is still alive reports at once that it lost the others.
     """
@@ -179,7 +182,7 @@ def _exclude_dead(site: _Site) -> None:
 def _is_reported_dead(
     status: DeviceStatus, reports: Iterable[NeighbourObservation], others: int
 ) -> bool:
-    """Return whether most ``others`` report it dead, with no message from it since."""
+    """Return whether most ``others`` report a device dead, and it has sent nothing since."""
     dead = [each for each in reports if each.neighbour.state == "dead"]
     suspects = status.latest.suspects if status.latest else ()
     lost = {each.device for each in suspects if each.state != "suspect"}

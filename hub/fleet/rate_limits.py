@@ -62,7 +62,7 @@ class RateLimiter(Struct):
     buckets: dict[str, TokenBucket] = field(default_factory=dict)
 
     def take(self, sender: str, now: float) -> bool:
-        """Take one token; return whether there was one."""
+        """Take a token from a sender's bucket; return False if the sender is over its rate."""
         bucket = self.buckets.pop(sender, None) or TokenBucket(self.rate)
         if len(self.buckets) >= SENDERS_MAX:
             del self.buckets[next(iter(self.buckets))]  # the least recently seen
@@ -77,7 +77,7 @@ class RateLimiter(Struct):
 
 
 class Quota(Struct, kw_only=True):
-    """Limits how much of a resource senders may hold, in total and each."""
+    """Limits how much of a resource, such as memory, clients may hold in total and each."""
 
     total_max: int
     sender_max: int
@@ -86,12 +86,12 @@ class Quota(Struct, kw_only=True):
     total: int = 0
 
     def reserve(self, sender: str) -> "Reservation":
-        """Return an empty reservation, to be used as a context manager."""
+        """Start tracking a client's use of the quota, at zero; use as a context manager."""
         return Reservation(self, sender)
 
 
 class Reservation:
-    """A sender's share of a quota, released when its ``with`` block ends."""
+    """A client's share of a connection or memory quota, released when its ``with`` ends."""
 
     def __init__(self, quota: Quota, sender: str) -> None:
         self._quota = quota
@@ -106,7 +106,7 @@ class Reservation:
         self._change(-self._amount)
 
     def grow(self, amount: int) -> bool:
-        """Reserve more; return False if that would exceed the quota."""
+        """Reserve ``amount`` more of the quota; return False if that would exceed a limit."""
         held = self._quota.held.get(self._sender, 0) + amount
         if held > self._quota.sender_max or self._quota.total + amount > self._quota.total_max:
             return False

@@ -1,15 +1,15 @@
 """Reconciles the broker's retained messages: compares desired with published content.
 
-- A topic that has the desired content is left alone. So is one with extra documents
-  that the receiver already has, so that a device is not woken just after it accepted a
-  deployment. A large surplus can still be worth removing.
-- After a reconnect every topic's content is unknown (the broker may have been wiped),
-  so it is set or cleared again.
-- Content too large to retain for every device is sent once, unretained, and counts as
-  delivered until the device reconnects.
-- Trust and revocation go first, and secrets before the assignments that need them.
+- A topic that has the desired content is left alone. So is one with extra documents that the
+  receiver already has, so that a device is not woken just after it accepted a deployment. A large
+  surplus can still be worth removing.
+- After a reconnect every topic's content is unknown (the broker may have been wiped), so it is set
+  or cleared again.
+- Content too large to retain for every device is sent once, unretained, and counts as delivered
+  until the device reconnects.
+- Trusted keys and revocations go first, and secrets before the assignments that need them.
 
-Planning again after performing a plan gives an empty plan.
+Once the actions are performed, a second comparison finds nothing to do.
 """
 
 import hashlib
@@ -44,7 +44,7 @@ class RetainedMessage(Struct, frozen=True, kw_only=True):
 
     @property
     def digests(self) -> tuple[str, ...]:
-        """Return the digest of each document, in order."""
+        """Return the digest of each document in the message, in order."""
         if self.text:
             return (hashlib.sha256(self.text).hexdigest(),)
         return tuple(each.digest for each in (*self.unretained, *self.documents))
@@ -62,12 +62,12 @@ class PublishRetained(Struct, frozen=True, kw_only=True):
 
     @property
     def is_fully_retained(self) -> bool:
-        """Return whether the broker retains everything that is published."""
+        """Return whether the whole content is retained, with no part sent unretained."""
         return len(self.digests) == len(self.documents) or bool(self.text)
 
     @property
     def unretained_payloads(self) -> Iterator[bytes]:
-        """Yield the payloads to send first, without retaining them."""
+        """Yield the payloads that are too large to retain; they are sent once, first."""
         for part in split_into_bundles(self.unretained, UNRETAINED_CHUNK_BYTES):
             yield envelope.bundle(each.envelope for each in part)
 
@@ -84,7 +84,7 @@ class ClearRetained(Struct, frozen=True, kw_only=True):
 
     @property
     def digests(self) -> tuple[str, ...]:
-        """Return the digests on the topic afterwards: none."""
+        """Return no document digests, because a cleared topic holds no documents."""
         return ()
 
 

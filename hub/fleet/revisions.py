@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from edge.documents import Deployment, Tombstone, kinds
 
 HISTORY_LIMIT = kinds.STORED_KINDS["deployment"].versions
-"""Revisions kept per deployment, including tombstones."""
+"""Revisions kept per deployment, including deletion records."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SignedRevision:
-    """One signed revision: a deployment, or the tombstone that deleted it."""
+    """One signed revision of a deployment: its specification, or the record of its deletion."""
 
     document: Deployment | Tombstone
     envelope: bytes = field(repr=False)
@@ -24,7 +24,7 @@ class SignedRevision:
 
 @dataclass(slots=True)
 class RevisionHistory:
-    """Deployment → revision number → signed revision; only `put` modifies it."""
+    """The recent signed revisions of each deployment; only `put` modifies the history."""
 
     by_deployment: dict[str, dict[int, SignedRevision]] = field(default_factory=dict)
 
@@ -39,13 +39,13 @@ class RevisionHistory:
                 del by_number[version]
 
     def deployment(self, name: str, version: int) -> Deployment | None:
-        """Return a revision's deployment; None if it is dropped or a tombstone."""
+        """Return a deployment at a revision; None if that was pruned or is a deletion."""
         revision = self.revision(name, version)
         document = revision.document if revision else None
         return document if isinstance(document, Deployment) else None
 
     def revision(self, name: str, version: int) -> SignedRevision | None:
-        """Return one signed revision, if it is kept."""
+        """Return one signed revision of a deployment, if it is still in the history."""
         return self.by_deployment.get(name, {}).get(version)
 
     def revisions(self, name: str) -> Iterable[SignedRevision]:
@@ -55,5 +55,5 @@ class RevisionHistory:
 
 
 def pinned_revision(document: object) -> int:
-    """Return the older revision that a document needs for rollback, or 0."""
+    """Return the older revision that a deployment needs kept for rollback, or 0."""
     return document.fallback if isinstance(document, Deployment) else 0

@@ -1,1 +1,1 @@
-"""Input processing: verifies documents and MQTT messages, then decides and commits."""
+"""The hub's input processing: verifies documents and MQTT messages, schedules and commits."""

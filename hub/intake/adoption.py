@@ -1,17 +1,17 @@
 """Hub adoption: verifies the trust chain that binds a new hub to a fleet.
 
-A hub belongs to no fleet until it accepts its first bundle of trust documents. The
-bundle must
+A hub belongs to no fleet until it accepts its first batch of trust documents (versions of the
+fleet's signed list of operator and hub keys). The batch must
 
-- start with a document whose root was given to ``edge-hub init --root``, or come with
-  the one-time code that ``edge-hub init`` printed;
+- start with a document whose root key was given to ``edge-hub init --root``, or come with the
+  one-time code that ``edge-hub init`` printed;
 - be a valid chain, with each version signed as `edge.trust` requires;
 - end with a document that names this hub's key and carries this hub's CA.
 
-The adopting operator may also send the keys of a lost hub. The documents then name
-those keys, and this hub replaces that one (`hub.keys.identity`).
+The adopting operator may also send the keys of a lost hub. The documents then name those keys, and
+this hub replaces that one (`hub.keys.identity`).
 
-The code works only once. A rejected bundle changes nothing.
+The code works only once. A rejected batch changes nothing.
 """
 
 import hmac
@@ -33,7 +33,7 @@ RESTORED_KEYS, RESTORED_CA = "restored keys", "restored ca"
 
 
 class AdoptionRequest(Struct, frozen=True, kw_only=True):
-    """An operator's request to adopt a hub that has no fleet yet."""
+    """An operator's request to attach a new hub to a fleet (adoption)."""
 
     envelopes: Sequence[bytes]
     code: str
@@ -41,7 +41,7 @@ class AdoptionRequest(Struct, frozen=True, kw_only=True):
 
 
 class AdoptableHub(Struct, frozen=True, kw_only=True):
-    """The hub being adopted: its key, its CA and the values that ``init`` stored."""
+    """A hub that is joining a fleet: its key, its CA and the values that ``init`` stored."""
 
     key: str
     ca: str
@@ -50,24 +50,24 @@ class AdoptableHub(Struct, frozen=True, kw_only=True):
 
 
 class AdoptionResult(Struct, frozen=True, kw_only=True):
-    """A successful adoption: the new trust ledger and its verified chain."""
+    """The result of attaching a hub to a fleet: the fleet's verified chain of key lists."""
 
     ledger: Ledger
     chain: tuple[Accepted, ...]
 
     @property
     def ca(self) -> str:
-        """Return the ``ca`` of the newest trust document."""
+        """Return the CA certificate in the fleet's newest signed key list."""
         return self.ledger.trust.ca if self.ledger.trust else ""
 
     @property
     def meta(self) -> dict[str, str]:
-        """Return the values for the meta table, which erase the one-time code."""
+        """Return the database metadata to store on adoption; it erases the one-time code."""
         return {FLEET_KEY: self.ledger.fleet, ANCHOR_KEY: self.ledger.anchor, CODE_KEY: ""}
 
 
 def adopt(request: AdoptionRequest, hub: AdoptableHub) -> AdoptionResult | Refused:
-    """Verify an adoption request; return the result or the reason for refusing it."""
+    """Verify a request to attach this hub to a fleet; return the result or the refusal."""
     first = _parse_first(request.envelopes)
     if isinstance(first, Refused):
         return first
@@ -81,16 +81,16 @@ def adopt(request: AdoptionRequest, hub: AdoptableHub) -> AdoptionResult | Refus
         if isinstance(verdict, Refused):
             return verdict
         if not isinstance(verdict, Accepted) or not isinstance(verdict.document, Trust):
-            return _refused("the bundle may contain only trust documents")
+            return _refused("the request may contain only trust documents (signed key lists)")
         ledger.record(verdict)
         chain.append(verdict)
     return _check_names_hub(ledger, hub) or AdoptionResult(ledger=ledger, chain=tuple(chain))
 
 
 def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
-    """Parse the first document, without verifying it yet."""
+    """Parse the first document of an adoption request, without verifying it yet."""
     if not envelopes:
-        return Refused(reason="malformed", problem="the bundle is empty")
+        return Refused(reason="malformed", problem="the request has no documents")
     try:
         sealed = envelope.decode(envelopes[0])
         document = documents.parse(sealed.payload_type, sealed.body)
@@ -115,9 +115,9 @@ def _check_authorised(anchor: str, code: str, meta: Mapping[str, str]) -> Refuse
 def _check_names_hub(ledger: Ledger, hub: AdoptableHub) -> Refused | None:
     trust = ledger.trust
     if trust is None or all(each.key != hub.key for each in trust.hubs):
-        return _refused(f"its newest trust document does not name this hub, {hub.key}")
+        return _refused(f"the fleet's signed key list does not name this hub, {hub.key}")
     if hub.ca and hubkeys.ca_certificate(trust.ca).strip() != hub.ca.strip():
-        return _refused("its newest trust document does not carry this hub's CA")
+        return _refused("the fleet's signed key list lacks this hub's CA certificate")
     return None
 
 

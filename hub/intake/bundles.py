@@ -1,8 +1,8 @@
-"""Verifies the documents in a submitted bundle, stopping at the first refusal.
+"""Verifies a submitted batch of signed documents (a bundle), stopping at the first refusal.
 
-Nothing is written here: the caller commits the accepted documents, or discards its
-state and reloads the database. Reports are refused, because they are valid only on
-their device's own MQTT topic.
+Nothing is written here: the caller commits the accepted documents, or discards its state and
+reloads the database. Device status reports are refused, because they are valid only on their
+device's own MQTT topic.
 """
 
 from collections.abc import Iterable, Mapping
@@ -60,7 +60,7 @@ class CertificateSubject(Struct, frozen=True, kw_only=True):
 
 
 class BundleResult(Struct, frozen=True, kw_only=True):
-    """The verdicts on a bundle's documents, in order; the last may be a refusal."""
+    """The verification result of each document in a batch; the last may be a refusal."""
 
     verdicts: tuple[Accepted | Known | Refused, ...]
 
@@ -71,24 +71,24 @@ class BundleResult(Struct, frozen=True, kw_only=True):
 
     @property
     def refused(self) -> Refused | None:
-        """Return the refusal that ended the bundle, if any."""
+        """Return the refusal that stopped the verification of the batch, if any."""
         last = self.verdicts[-1] if self.verdicts else None
         return last if isinstance(last, Refused) else None
 
     @property
     def all_refused(self) -> tuple[Refused, ...]:
-        """Return all refusals, for bundles whose documents are verified separately."""
+        """Return all refusals, for a batch whose documents are verified independently."""
         return tuple(each for each in self.verdicts if isinstance(each, Refused))
 
     @property
     def assignments(self) -> tuple[Assignment, ...]:
-        """Return the newly accepted assignments, which a device returned."""
+        """Return the accepted replica assignments, which a device sent to a restored hub."""
         accepted = (each.document for each in self.accepted)
         return tuple(each for each in accepted if isinstance(each, Assignment))
 
     @property
     def affects_placement(self) -> bool:
-        """Return whether the placement may have to change."""
+        """Return whether the accepted documents may change where replicas run."""
         return self._has(*SCHEDULING_KINDS)
 
     @property
@@ -143,12 +143,11 @@ def accept_bundle(
 def accept_recovered(
     state: HubState, envelopes: Iterable[bytes], node: str, now: float
 ) -> BundleResult:
-    """Verify documents that a device returned, each separately; add the valid ones.
+    """Verify the documents that a device sent back to a restored hub; add the valid ones.
 
-    They were verified once before, and each device decides for itself what may run.
-    ``node`` is the name in the device's certificate, which proves that it enrolled in
-    time. That proves nothing about other devices: their join tokens must still be
-    valid.
+    Each is verified separately. They were verified once before, and each device decides for itself
+    what may run. ``node`` is the name in the device's certificate, which proves that it enrolled in
+    time. That proves nothing about other devices: their join tokens must still be valid.
     """
     verdicts: list[Accepted | Known | Refused] = []
     for data in envelopes:
@@ -167,7 +166,10 @@ def accept_recovered(
 def _verify_as_enrolled(
     data: bytes, state: HubState, bearer: CertificateSubject, now: float
 ) -> Accepted | None:
-    """Accept the bearer's own member document or a voucher: it enrolled in time."""
+    """Accept a join token, or a certified device's own enrolment record, even if expired.
+
+    The device's certificate proves that it enrolled in time.
+    """
     verdict = judge(data, state.ledger, now, is_held=True)
     if not isinstance(verdict, Accepted):
         return None
@@ -177,7 +179,7 @@ def _verify_as_enrolled(
 
 
 def claimed_versions(envelopes: Iterable[bytes]) -> dict[str, int]:
-    """Return stream → the highest version in these envelopes, unverified."""
+    """Return the highest version of each document in these envelopes, without verifying."""
     versions: dict[str, int] = {}
     for data in envelopes:
         with suppress(WireError):
@@ -224,7 +226,7 @@ def affected_nodes(bundle: BundleResult, state: HubState) -> frozenset[str]:
 
 
 def to_api_result(verdict: Accepted | Known | Refused, certificate: bytes = b"") -> Result:
-    """Convert a verdict into its API result."""
+    """Convert a document's verification result into its API form."""
     if isinstance(verdict, Refused):
         return Result(
             kind=verdict.kind, result="refused", reason=verdict.reason, problem=verdict.problem
@@ -239,12 +241,12 @@ def to_api_result(verdict: Accepted | Known | Refused, certificate: bytes = b"")
 
 
 def http_status(refused: Refused | None) -> int:
-    """Return the HTTP status for a bundle, given its refusal if there was one."""
+    """Return the HTTP status for a submitted batch of documents, given any refusal."""
     return HTTP_STATUSES.get(refused.reason, FORBIDDEN) if refused else 200
 
 
 def _holders(state: HubState, stream: str) -> set[str]:
-    """Return the devices that hold a document of a stream, and so need its update."""
+    """Return the devices that hold some version of a document, and so need its update."""
     return {
         latest.report.node
         for latest in state.reports.values()
@@ -253,7 +255,7 @@ def _holders(state: HubState, stream: str) -> set[str]:
 
 
 def _check_hub_policy(state: HubState, verdict: Accepted | Known, now: float) -> Refused | None:
-    """Return a refusal if the hub does not take a document although it is valid."""
+    """Return a refusal if the hub's own policy rejects a validly signed document."""
     document = verdict.document
     if isinstance(document, Report):
         problem = "a report is accepted only on its device's own MQTT topic"
@@ -276,7 +278,7 @@ def _check_hub_policy(state: HubState, verdict: Accepted | Known, now: float) ->
 
 
 def _check_not_aborted(state: HubState, control: Control) -> Refused | None:
-    """Refuse to control an aborted revision: devices roll back on the abort."""
+    """Refuse a rollout command for an aborted revision: devices roll back on the abort."""
     is_aborted = state.aborted.get(control.name, 0) == control.target
     if not is_aborted or control.action == "abort":
         return None

@@ -1,8 +1,8 @@
-"""Issues the client certificates that the documents in a bundle call for.
+"""Issues the client certificates that submitted enrolments and certificate requests need.
 
-`hub.keys.enrolment` has the policy and `hub.keys.authority` signs. A member document or
-certificate request that is already known gets the same certificate again, so a device
-that lost the response can retry.
+`hub.keys.enrolment` has the policy and `hub.keys.authority` signs. A enrolment record or
+certificate request that is already known gets the same certificate again, so a device that lost the
+response can retry.
 """
 
 from msgspec import Struct
@@ -27,7 +27,9 @@ class CertificateIssuer(Struct, frozen=True, kw_only=True):
     def certify(
         self, state: HubState, bundle: BundleResult, now: float
     ) -> tuple[tuple[Result, ...], tuple[IssuedCertificate, ...]]:
-        """Return an API result for each verdict, and the newly issued certificates.
+        """Issue the certificates that a batch of verified documents requests.
+
+        Returns an API result for each document, and the newly issued certificates.
 
         New certificates are added to ``state``; the caller must commit them.
         """
@@ -56,7 +58,7 @@ class CertificateIssuer(Struct, frozen=True, kw_only=True):
 def certificate_owner(certificate: str, state: HubState) -> CertificateSubject | None:
     """Return the subject of a certificate (DER, base64url) issued by a fleet CA.
 
-    Any CA in the trust history counts, because an earlier hub may have had another.
+    Any CA that the fleet ever trusted counts, because an earlier hub may have had another.
     """
     try:
         der = sealing.from_text(certificate)

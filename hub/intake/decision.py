@@ -1,9 +1,9 @@
 """The hub's scheduling decision: which device runs which replica.
 
-It computes device status, autoscales, places replicas, advances rollouts, and plans the
-assignments to sign. The same state gives the same result, and a second decision in a
-row is empty. Nothing is decided unless the trust document names this hub, and only
-deployments signed by an operator are scheduled.
+It computes device status, autoscales, places replicas, advances rollouts, and plans the assignments
+to sign. The same state gives the same result, and a second decision in a row is empty. Nothing is
+decided unless the fleet's signed key list names this hub, and only deployments signed by an
+operator are scheduled.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -48,9 +48,9 @@ class SchedulingDecision(Struct, frozen=True, kw_only=True):
     rollout_records: Mapping[str, RolloutRecord] = field(default_factory=dict)
     """The rollout records that changed and must be stored."""
     evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
-    """The health reports that each rollout forwards to devices."""
+    """The signed health reports that each rollout forwards to devices."""
     new_evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
-    """The evidence that changed and must be stored."""
+    """The rollouts' selections of health reports that changed and must be stored."""
     scales: ScaleStatuses = field(default_factory=dict)
     """The autoscaled workloads."""
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
@@ -59,7 +59,7 @@ class SchedulingDecision(Struct, frozen=True, kw_only=True):
 
     @property
     def documents(self) -> tuple[Document, ...]:
-        """Return the documents to sign, in order."""
+        """Return the replica assignments and failover plans to sign, in order."""
         return (*self.plan.assignments, *self.site_plans.plans)
 
 
@@ -72,7 +72,7 @@ class SignedDocument(Struct, frozen=True, kw_only=True):
 
 
 def decide(state: HubState, now: float) -> SchedulingDecision:
-    """Decide what should change; ``now`` is in seconds since the epoch."""
+    """Decide which device runs which replica; ``now`` is in seconds since the epoch."""
     trust = state.ledger.trust
     if trust is None or not state.is_adopted:
         deployments = state.ledger.deployments
@@ -123,7 +123,7 @@ def decide(state: HubState, now: float) -> SchedulingDecision:
 
 
 def sign_document(document: Document, key: SigningKey) -> SignedDocument:
-    """Sign one of the hub's own documents."""
+    """Sign a document that the hub issues, such as a device's replica assignment."""
     data = documents.sign(document, key)
     kind = documents.type_of(document)
     digest = envelope.digest(kind, documents.encode(document))
@@ -131,7 +131,7 @@ def sign_document(document: Document, key: SigningKey) -> SignedDocument:
 
 
 def apply(state: HubState, decision: SchedulingDecision, signed: Iterable[SignedDocument]) -> None:
-    """Apply a decision and its signed documents to the in-memory state."""
+    """Apply a scheduling decision and its signed documents to the in-memory state."""
     for item in signed:
         state.add_own_document(item.document, item.digest, item.envelope)
     state.planned_at.update(decision.site_plans.signed_at)
@@ -150,7 +150,7 @@ def apply(state: HubState, decision: SchedulingDecision, signed: Iterable[Signed
 
 
 def next_beacon(ledger: Ledger, now: float, term: int = 1) -> Beacon:
-    """Return the next hub beacon, which proves that the published state is fresh."""
+    """Return the hub's next timestamp (beacon), which shows devices its state is current."""
     head = ledger.head("beacon")
     return Beacon(
         fleet=ledger.fleet,
@@ -162,7 +162,7 @@ def next_beacon(ledger: Ledger, now: float, term: int = 1) -> Beacon:
 
 
 class _FleetSnapshot(Struct, frozen=True, kw_only=True):
-    """The state of the fleet at the start of a decision."""
+    """The state of the fleet at the start of a scheduling decision."""
 
     statuses: Mapping[NodeName, devices.DeviceStatus]
     reports: Iterable[Report]
@@ -248,7 +248,10 @@ def _place(state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets)
 def _stored_data(
     state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets, plan: AssignmentPlan
 ) -> tuple[Mapping[NodeName, Sequence[Slot]], Sequence[LeftBehindVolume]]:
-    """Return former slots and left-behind volumes, as after ``plan`` is signed."""
+    """Return the replicas that last ran on each device, and the volumes left behind.
+
+    The result assumes that the assignments in ``plan`` are signed.
+    """
     owners = {**state.slot_owners, **plan.slot_owners}
     places = snapshot.holders
     if plan.assignments:
@@ -282,7 +285,7 @@ def _site_plan_input(
     targets: PlacementTargets,
     plan: AssignmentPlan,
 ) -> site_plans.SitePlanInput:
-    """Return the input for the site plans, as after ``plan`` is signed."""
+    """Return the input for the sites' failover plans, given the new assignments in ``plan``."""
     ledger = state.ledger
     return site_plans.SitePlanInput(
         fleet=ledger.fleet,
@@ -307,15 +310,15 @@ def _document_versions(ledger: Ledger, device: str) -> tuple[int, int]:
 
 
 def _assignments_after(state: HubState, plan: AssignmentPlan) -> dict[str, Assignment]:
-    """Return each device's assignment after ``plan`` is signed, by device id."""
+    """Return each device's list of replicas once ``plan`` is signed, by device id."""
     return dict(state.assignments) | {each.device: each for each in plan.assignments}
 
 
 def _with_pending_reasons(placed: Placement, state: HubState, plan: AssignmentPlan) -> Placement:
-    """Return the placement, listing as unplaced only slots that have no device.
+    """Return the placement, listing as unplaced only replicas that have no device.
 
-    A replica that stays although no filter allows it (`hub.placement.moves`) is placed.
-    A revoked device keeps its last assignment, but that does not count as placed.
+    A replica that stays although no filter allows it (`hub.placement.moves`) is placed. A revoked
+    device keeps its last assignment, but that does not count as placed.
     """
     has_place = {
         place.slot

@@ -21,13 +21,13 @@ from hub.rollouts import events
 from hub.store.state import HubState
 
 MAX_LISTED_NAMES = 10
-"""Devices or slots listed in one event."""
+"""Devices or replicas listed in one event."""
 MAX_PLACEMENT_EVENTS = 100
 """Limit per decision, so that a thousand new devices do not push out other events."""
 
 
 class PendingEvent(Struct, frozen=True, kw_only=True):
-    """An event to emit once its decision is committed."""
+    """An event to emit once the scheduling decision that caused it is committed."""
 
     kind: str
     subject: str
@@ -36,7 +36,7 @@ class PendingEvent(Struct, frozen=True, kw_only=True):
 
 
 def for_decision(state: HubState, decision: SchedulingDecision) -> list[PendingEvent]:
-    """Return the events for a decision; ``state`` is the state before it."""
+    """Return the events for a scheduling decision; ``state`` is the state before it."""
     return [
         *_placement_events(state, decision),
         *islice(_data_left_behind(state, decision), MAX_PLACEMENT_EVENTS),
@@ -72,7 +72,7 @@ def for_accepted(ledger: Ledger, accepted: Iterable[Document]) -> Iterator[Pendi
 
 
 def for_signed(signed: Sequence[Document]) -> Iterator[PendingEvent]:
-    """Yield events for the assignments and site plans that the hub signed."""
+    """Yield events for the replica assignments and failover plans that the hub signed."""
     nodes = [each.node for each in signed if isinstance(each, Assignment)]
     sites = [each.site for each in signed if isinstance(each, Plan)]
     if nodes:

@@ -12,7 +12,9 @@ from edge.units import DAY
 from hub.fleet.devices import Presence
 
 MAX_QUEUED_TIME = 400 * DAY
-"""Seconds. A longer time means the clock was set meanwhile, as on boards without one.
+"""Longest plausible time, in seconds, that a device queued an event.
+
+A longer time means that its clock was set meanwhile, as on boards without a hardware clock.
 """
 
 NEIGHBOUR_KINDS = frozenset({"alive", "dead", "leaving", "unknown"})
@@ -20,7 +22,7 @@ NEIGHBOUR_KINDS = frozenset({"alive", "dead", "leaving", "unknown"})
 
 
 def from_device(event: DeviceEvent, node: str, site: str, now: float) -> Event:
-    """Return the hub's event for a device event received at ``now``."""
+    """Convert a device's event, received at ``now``, into an entry for the hub's event log."""
     parts: EventFields = {
         **fields_from_subject(event.subject),
         "node": node,

@@ -42,8 +42,11 @@ from hub.telemetry.history import MetricsHistory
 
 STATUS_MAX = 256  # bytes
 EVENT_RATE = RateLimit(burst=200.0, per_second=0.2)
-"""A device that was offline for a month can send its latest events; a faulty one fills
-7 % of the hub's event log per hour."""
+"""Rate limit for each device's events.
+
+A device that was offline for a month can send its latest events; a faulty one fills 7 % of the
+hub's event log per hour.
+"""
 FLEET_BUCKET = ""
 """Shared rate limit key, so that a fleet-wide outage cannot fill the event log."""
 Decoded = TypeVar("Decoded")
@@ -92,7 +95,7 @@ class MessageHandler(Struct, kw_only=True):
     dropped_events: Counter[str] = field(default_factory=Counter)
     """Device name → events dropped by the rate limit since the last accepted one."""
     missing_streams: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    """Device id → streams that it has newer than the hub, as last reported."""
+    """Device id → documents that it last reported in a newer version than the hub has."""
     stale_reports: Counter[str] = field(default_factory=Counter)
     """Device id → stale reports since it was sent the corrected boot counter."""
     reconnects: Counter[str] = field(default_factory=Counter)
@@ -151,7 +154,7 @@ class MessageHandler(Struct, kw_only=True):
     def _reject_sender(
         self, node: NodeName, leaf: str, message: MqttMessage, *, is_revoked: bool
     ) -> MessageEffects:
-        """Count a message from an unknown or revoked device; flag a connected one."""
+        """Count a message from an unknown or revoked device; flag the device if connected."""
         self._refuse(leaf, "revoked" if is_revoked else "unknown-device")
         # The last will that its eviction triggers is a status, and needs no new eviction.
         is_connected = is_revoked and not message.retain and leaf != "status"
@@ -161,7 +164,7 @@ class MessageHandler(Struct, kw_only=True):
     def _is_forgotten(
         state: HubState, node: NodeName, leaf: str, message: MqttMessage, now: float
     ) -> bool:
-        """Return whether the sender may be a device that a restored backup lacks."""
+        """Return whether the sender may be an enrolled device missing from a restored backup."""
         if leaf != "report" or not state.is_adopted:
             return False
         until = now + recovery.REQUEST_TIMEOUT
@@ -246,7 +249,7 @@ class MessageHandler(Struct, kw_only=True):
 
     @staticmethod
     def _is_waited_for(state: HubState, device: str) -> bool:
-        """Return whether scheduling or a rollout can proceed now that it is back."""
+        """Return whether scheduling or a rollout was waiting for this device to come back."""
         rollouts, assigned = state.rollout_states, state.assignments.get(device)
         return (
             bool(state.placement.unplaced)
@@ -282,7 +285,7 @@ class MessageHandler(Struct, kw_only=True):
         restored = f"{node} reports from a restored disk"
         if state.recovery.boot_counters.get(device) != newest.boot:
             state.recovery.boot_counters[device] = newest.boot
-            text = f"{restored}: asked it to continue after start {newest.boot}"
+            text = f"{restored}: asked it to raise its boot counter above {newest.boot}"
             event = Event(at=now, kind="restored", subject=node, text=text)
             return MessageEffects(node=node, events=(event,))
         self.stale_reports[device] += 1
@@ -292,7 +295,7 @@ class MessageHandler(Struct, kw_only=True):
         return _raise_alarm(state, report, text, now)
 
     def _clear_restored_disk(self, state: HubState, device: str) -> None:
-        """Clear the restored-disk state of a device whose report was accepted."""
+        """Stop marking a device as restored from a disk image, once its report is accepted."""
         if state.recovery.boot_counters.pop(device, 0):
             del self.stale_reports[device]
             state.alarms.pop(device, None)
@@ -348,12 +351,12 @@ class MessageHandler(Struct, kw_only=True):
         return MessageEffects(events=(*self._dropped_event(node, now), event))
 
     def _dropped_event(self, node: NodeName, now: float) -> tuple[Event, ...]:
-        """Return an event that counts the dropped events, once events resume."""
+        """Return an event with the number of a device's events that the rate limit dropped."""
         missing = self.dropped_events.pop(node, 0)
         if not missing:
             return ()
         count = text_utils.pluralise(missing, "event")
-        text = f"{count} dropped; run `edge-node events` on the device"
+        text = f"{count} dropped by the rate limit; run `edge-node events` on the device"
         return (Event(at=now, kind="cut", subject=node, text=text),)
 
     def _missing_document_events(
@@ -389,7 +392,7 @@ def _raise_alarm(state: HubState, report: Report, text: str, now: float) -> Mess
 def _record_load(
     state: HubState, node: NodeName, metrics: telemetry.MetricsMessage, now: float
 ) -> bool:
-    """Record an autoscaled workload's load; return whether a decision is needed."""
+    """Record an autoscaled workload's CPU load; return whether to run the scheduler."""
     scaling = state.scales.get(metrics.workload)
     used = metrics.window.series.get("cpu_percent")
     latest = state.reports.get(state.ledger.names[node])

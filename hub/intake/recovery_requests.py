@@ -1,7 +1,7 @@
-"""Drives a restored hub's recovery: requests lost documents and emits the events.
+"""After a restore from backup, asks devices for the documents that the hub lost.
 
-`hub.store.recovery` tracks what is missing; this module connects it to the hub's loops
-and the event log.
+`hub.store.recovery` tracks what is missing; this module connects it to the hub's loops and emits
+the events.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -22,14 +22,14 @@ EmitEvent = Callable[[str, str, str], None]
 
 
 class DocumentSender(Struct, frozen=True, kw_only=True):
-    """A device that was asked for documents; an unknown device's id is unverified."""
+    """A device asked to return documents that the hub lost; if unknown, its id is unverified."""
 
     node: NodeName
     device: str
 
 
 class RecoveryCoordinator:
-    """Requests lost documents from devices, and pauses signing until they arrive."""
+    """Asks devices for documents missing from a restored hub; pauses signing until then."""
 
     def __init__(self, queue: WorkQueue, changes: ChangeNotifier, emit: EmitEvent) -> None:
         self._queue = queue
@@ -38,7 +38,7 @@ class RecoveryCoordinator:
         self.is_paused = False
 
     def update_pause(self, state: HubState) -> None:
-        """Emit one event when signing pauses, and one when it resumes."""
+        """Emit an event when the hub pauses signing for recovery, and one when it resumes."""
         tracker = state.recovery
         if tracker.is_active == self.is_paused:
             return
@@ -53,7 +53,7 @@ class RecoveryCoordinator:
         self._changes.notify()
 
     def expire(self, state: HubState, now: float) -> None:
-        """Give up on the documents that no device returned in time."""
+        """Stop waiting for the lost documents that no device returned in time."""
         names = device_names(state, state.recovery.asked_devices)
         distrust_until = now + recovery.DISTRUST_PERIOD
         unknown = state.recovery.unknown_devices.expire(distrust_until, now)
@@ -66,13 +66,16 @@ class RecoveryCoordinator:
             self._emit("lost", "hub", text)
             self._queue.publish(*names)
         for name in (*device_names(state, expired.distrusted), *unknown):
-            self._emit("doubted", name, "did not return the documents that it reported")
+            self._emit("doubted", name, "did not send the restored hub the documents it reported")
         self.update_pause(state)
 
     def on_documents(
         self, state: HubState, sender: DocumentSender, envelopes: Iterable[bytes], now: float
     ) -> MqttMessage | None:
-        """Record returned documents; return a held-back report that is now usable."""
+        """Record the lost documents that a device returned.
+
+        Returns the device's status report if it was postponed and can be processed now.
+        """
         tracker = state.recovery
         tracker.record_returned(state.cache, sender.device, bundles.claimed_versions(envelopes))
         tracker.quiet_at = now + recovery.QUIET_PERIOD
@@ -92,7 +95,7 @@ class RecoveryCoordinator:
 
 
 def identify_sender(state: HubState, message: MqttMessage) -> DocumentSender | None:
-    """Return the sender if the hub asked it for documents, otherwise None."""
+    """Return a message's sender if the hub asked it for lost documents, otherwise None."""
     parsed = topics.parse_node(FleetName(state.ledger.fleet), message.topic)
     node = parsed[0] if parsed else NodeName("")
     device = state.ledger.names.get(node, "")
@@ -104,7 +107,7 @@ def identify_sender(state: HubState, message: MqttMessage) -> DocumentSender | N
 
 
 def split_bundle(payload: bytes) -> tuple[bytes, ...]:
-    """Return the envelopes in a device's bundle, or none if it is malformed."""
+    """Split a device's batch into its signed documents; return none if it is malformed."""
     try:
         return envelope.unbundle(payload)
     except WireError:

@@ -15,7 +15,7 @@ from edge.api.broker import BrokerChecks
 
 
 class PublishBatch(Struct, frozen=True, kw_only=True):
-    """The devices, and possibly the fleet-wide topics, that are due for publishing."""
+    """The devices whose MQTT messages are due for publishing, and whether the fleet's are."""
 
     nodes: tuple[str, ...] = ()
     """Sorted by name."""
@@ -45,7 +45,7 @@ class WorkQueue(Struct):
     decision_due: asyncio.Event = field(default_factory=asyncio.Event)
     access_due: asyncio.Event = field(default_factory=asyncio.Event)
     certificate_due: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set by a new trust document, which may list new addresses for this hub."""
+    """Set by a new signed key list (trust document), which may have new hub addresses."""
     deploy_started: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when an operator starts a deploy, before any document arrives."""
     fleet_published: asyncio.Event = field(default_factory=asyncio.Event)
@@ -62,7 +62,7 @@ class WorkQueue(Struct):
             self.publish_due.set()
 
     def republish(self, *nodes: str) -> None:
-        """Queue these devices, ignoring what was published for them before."""
+        """Queue these devices' messages for publishing, even those already published."""
         self.stale.update(nodes)
         self.publish(*nodes)
 
@@ -72,7 +72,7 @@ class WorkQueue(Struct):
         self.publish(node)
 
     def publish_fleet(self) -> None:
-        """Queue the fleet-wide messages."""
+        """Queue the MQTT messages that all devices receive for publishing."""
         self.is_fleet_due = True
         self.fleet_published.clear()
         self.publish_due.set()
@@ -116,7 +116,7 @@ class WorkQueue(Struct):
 
 
 class ChangeNotifier:
-    """Wakes long polls. No change is missed, and a spurious wake-up is harmless."""
+    """Wakes long-polling API requests. No change is missed; a spurious wake-up is harmless."""
 
     def __init__(self) -> None:
         self._next = asyncio.Event()
@@ -127,7 +127,7 @@ class ChangeNotifier:
         self._next = asyncio.Event()
 
     def next_change(self) -> asyncio.Event:
-        """Return the event that the next change sets; get it before reading state."""
+        """Return the event that the next state change sets; get it before reading the state."""
         return self._next
 
 

@@ -53,7 +53,7 @@ RETRY_PAUSE_FACTOR = 4.0
 
 
 class BundleResponse(Struct, frozen=True, kw_only=True):
-    """The API's response to a submitted bundle."""
+    """The API's response to a submitted batch of signed documents."""
 
     results: tuple[Result, ...]
     status: int
@@ -65,7 +65,7 @@ class StateWriter:
     def __init__(
         self, hub_keys: HubIdentity, database: DatabaseThread, clock: Clock, certificate_for: float
     ) -> None:
-        """``certificate_for`` is the lifetime of device certificates, in seconds."""
+        """Create the writer; ``certificate_for`` is device certificates' lifetime in seconds."""
         self.identity = hub_keys
         self.database = database
         self.clock = clock
@@ -98,7 +98,7 @@ class StateWriter:
         """The current decision's events, emitted once it is committed."""
 
     async def open(self, preloaded: HubState | None = None) -> None:
-        """Load the state from the database, unless a follower ``preloaded`` it."""
+        """Load the hub's state from the database, unless it was ``preloaded`` as a follower."""
         if preloaded is not None:
             self._meta = await self.database.meta()
             self.state, self._is_stale = preloaded, False
@@ -112,10 +112,10 @@ class StateWriter:
     async def submit(
         self, body: bytes, code: str = "", keys: str = "", certificate: str = ""
     ) -> BundleResponse:
-        """Process a submitted bundle; raise `StoreError` if it cannot be stored.
+        """Process a batch of signed documents; raise `StoreError` if it cannot be stored.
 
-        ``code`` is the one-time adoption code, and ``keys`` are those of a lost hub to
-        replace. ``certificate`` proves that a device unknown to this hub is enrolled.
+        ``code`` is the one-time adoption code, and ``keys`` are those of a lost hub to replace.
+        ``certificate`` proves that a device unknown to this hub is enrolled.
         """
         try:
             envelopes = envelope.unbundle(body)
@@ -131,12 +131,15 @@ class StateWriter:
 
     @property
     def adoption_code(self) -> str:
-        """Return the one-time code for adopting this hub, or "" if there is none."""
+        """Return the one-time code for attaching this hub to a fleet, or "" if there is none."""
         return self._meta.get(adoption.CODE_KEY, "")
 
     @property
     def sealed_keys(self) -> str:
-        """Return this hub's keys sealed to root, or "" once root has signed them."""
+        """Return this hub's private keys, encrypted for the fleet's root key.
+
+        Returns "" once the root key has signed them.
+        """
         trust = self.state.ledger.trust
         if trust is None or not self.state.is_adopted or hubkeys.has_sealed_keys(trust.ca):
             return ""
@@ -148,7 +151,7 @@ class StateWriter:
         return self._handler.reconnects
 
     def get_meta(self, key: str) -> str:
-        """Return a value from the meta table, or "" if it is absent."""
+        """Return a value from the database's key-value metadata table, or "" if absent."""
         return self._meta.get(key, "")
 
     def handle_message(self, message: MqttMessage) -> None:
@@ -190,7 +193,7 @@ class StateWriter:
         self._after_commit(signed)
 
     async def sign_beacon(self) -> None:
-        """Sign, store and queue a beacon, which proves the published state fresh."""
+        """Sign, store and queue the timestamp that shows devices the hub's state is current."""
         if not self.state.is_adopted or self.state.recovery.is_active:
             return
         async with self._writing():
@@ -215,7 +218,7 @@ class StateWriter:
             self.changes.notify()
 
     async def update_meta(self, key: str, change: Callable[[str], str]) -> None:
-        """Store ``change(value)`` in the meta table, unless ``change`` raises."""
+        """Replace a metadata value in the database by ``change(value)``, unless that raises."""
         async with self._locked():
             value = change(self.get_meta(key))
             await self.database.commit(WriteBatch(meta={key: value}))
@@ -315,7 +318,7 @@ class StateWriter:
         return _adoption_response(adopted)
 
     async def _replace_lost_hub(self, request: AdoptionRequest, text: str) -> BundleResponse:
-        """Adopt this hub as a lost hub's replacement; it restarts with those keys."""
+        """Make this hub the replacement of a lost hub; it restarts with the lost hub's keys."""
         try:
             keys = hubkeys.parse(text)
             hub = adoption.AdoptableHub(key=keys.public, ca="", meta=self._meta)
@@ -334,7 +337,7 @@ class StateWriter:
         return _adoption_response(adopted)
 
     def _sign(self, decided: SchedulingDecision) -> tuple[SignedDocument, ...]:
-        """Sign a decision's documents and apply it to the state."""
+        """Sign a scheduling decision's documents, and apply the decision to the state."""
         key = self.identity.key
         self._pending_events = [*decision_events.for_autoscaling(self.state, decided, self.clock())]
         self._pending_events += decision_events.for_decision(self.state, decided)
@@ -423,7 +426,7 @@ def _batch(
     accepted: Iterable[Accepted] = (),
     issued: tuple[IssuedCertificate, ...] = (),
 ) -> WriteBatch:
-    """Return one transaction with the documents and the resulting decision."""
+    """Build one database transaction with the accepted documents and scheduling decision."""
     rows = tuple(records.accepted_row(each, now) for each in accepted)
     return WriteBatch(
         documents=(*rows, *(_stored(each, now) for each in signed)),

@@ -56,7 +56,7 @@ class Leadership:
         return any(each.host == proxy_protocol.normalise_address(address) for each in peers)
 
     async def track_hubs(self, writer: StateWriter) -> None:
-        """Keep the writer's list of hubs current and emit events, until cancelled."""
+        """Keep the list of leader and follower hubs current and emit events, until cancelled."""
         meta = {key: writer.get_meta(key) for key in (TERM_KEY, LEADER_SINCE_KEY)}
         while True:
             before, writer.hubs = writer.hubs, roles.hub_rows(self.heartbeat.hubs, meta)
@@ -70,7 +70,10 @@ LeaderMain = Callable[[Leadership], Awaitable[bool]]
 
 @dataclass(slots=True, kw_only=True)
 class LeaderCandidate:
-    """A hub that follows until it is elected and runs ``lead``, or until ``stop``."""
+    """A hub that waits as a follower until it is elected leader or stopped.
+
+    Once elected, it runs the ``lead`` callback.
+    """
 
     config: Settings
     lead: LeaderMain
@@ -82,7 +85,7 @@ class LeaderCandidate:
     _last_message: str = ""
 
     async def run(self) -> bool:
-        """Return the result of ``lead``, or False if stopped before being elected."""
+        """Wait for election, then return the result of ``lead``; False if stopped earlier."""
         while not self.stop.is_set():
             try:
                 return await self._run_session()
@@ -98,7 +101,7 @@ class LeaderCandidate:
         return False
 
     async def _run_session(self) -> bool:
-        """Follow, then lead, for the lifetime of one database connection."""
+        """Run as follower, then as leader, for the lifetime of one database connection."""
         postgres, api = connect.connect_postgres(self.config), self.config.api_address
         with closing(Database(postgres)) as store:
             follower = FollowerState(store, self._check(store))
@@ -137,7 +140,7 @@ class LeaderCandidate:
         return not self.stop.is_set()
 
     def _begin_term(self, store: Database, follower: FollowerState) -> HubState:
-        """Load the remaining state and store a term higher than all earlier ones."""
+        """Load the remaining state and store a leader term higher than all earlier ones."""
         self._check(store)
         state = follower.load_all()
         state.term = min(state.term + 1, TERM_MAX)

@@ -25,7 +25,7 @@ def find_leader(hubs: Sequence[HubSession]) -> HubSession | None:
 
 
 class LeaderWatchdog(Struct):
-    """Detects a hung leader from a follower; ``now`` is a monotonic time."""
+    """Lets a follower hub detect that the leader hangs; ``now`` is a monotonic time."""
 
     _leader: HubSession | None = None
     _since: float = 0.0

@@ -1,1 +1,1 @@
-"""Turns placement into signed documents: assignments and site failover plans."""
+"""Turns scheduling results into signed documents: per-device replica lists and failover plans."""

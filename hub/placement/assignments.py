@@ -1,16 +1,15 @@
-"""Builds one assignment per device from the placement, with terms and revisions.
+"""Builds each device's assignment: the signed list of the replicas that it must run.
 
-- A slot's term rises by one when it moves to another device, and only then. A slot
-  bound to a device (`every`) never moves, so its term is 1.
-- A replica of a newer revision keeps its slot and term. In a rollout it gets the
-  revision that the rollout gives it (`hub.rollouts.manager`), and does not move until
-  then.
-- After a failover among devices, the hub adopts their owner and term
-  (`hub.placement.takeovers`). A later move uses a term above all reported ones.
-- A replica moves only for a cause, whatever placement prefers. A drained device keeps
-  an ``available`` replica during the hand-over (`hub.placement.moves`), and those that
-  its neighbours will take over themselves (`hub.placement.drains`).
-- A ``strict`` slot is unassigned while it moves between devices
+- A replica's term (its ownership counter) rises by one when it moves to another device, and only
+  then. A replica bound to a device (`every`) never moves, so its term is 1.
+- A replica of a newer revision keeps its ID and term. In a rollout it gets the revision that the
+  rollout gives it (`hub.rollouts.manager`), and does not move until then.
+- After a failover among devices, the hub adopts their owner and term (`hub.placement.takeovers`). A
+  later move uses a term above all reported ones.
+- A replica moves only for a cause, whatever placement prefers. A drained device keeps an
+  ``available`` replica during the hand-over (`hub.placement.moves`), and those that its neighbours
+  will take over themselves (`hub.placement.drains`).
+- An at-most-once (``strict``) replica is unassigned while it moves between devices
   (`hub.placement.fencing`).
 - An assignment that equals the last signed one is not signed again.
 """
@@ -37,71 +36,71 @@ PreviousPlaces = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
 
 
 class SlotOwner(Struct, frozen=True, kw_only=True, gc=False):
-    """The device that owns a slot; ``term`` rises with each change of owner."""
+    """The device that owns a replica; ``term`` is a counter that rises with each new owner."""
 
     node: NodeName
     term: int
 
 
 class DesiredPlacement(Struct, frozen=True, kw_only=True):
-    """The signed deployments, and the devices that placement chose for their slots."""
+    """The signed deployments, and the devices that the scheduler chose for their replicas."""
 
     deployments: Mapping[str, Deployment]
     places: Mapping[Slot, NodeName]
     generation: int
-    """Root's generation; assignments from an older one are invalid."""
+    """The generation number signed with the fleet's root key; older assignments are invalid."""
     term: int = 1
-    """The leader hub's term."""
+    """The leader hub's election term."""
     stale_terms: frozenset[int] = frozenset()
-    """Terms whose documents must be signed again."""
+    """Leader terms whose documents must be signed again."""
     rolling: frozenset[str] = frozenset()
     """Deployments that use a rollout; their replicas move only when they must."""
     previous: Mapping[str, Deployment] = field(default_factory=dict)
     """The previous revisions of rollouts in progress, which are still valid."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
-    """Slot in a rollout → the revision it gets, or 0 for none yet."""
+    """Replica in a rollout → the revision it gets, or 0 for none yet."""
 
 
 class CurrentPlacement(Struct, frozen=True, kw_only=True):
-    """The current assignments, slot owners and device statuses."""
+    """The current state: each device's assigned replicas and status, and each replica's owner."""
 
     fleet: str
     statuses: Mapping[NodeName, DeviceStatus]
     last: Mapping[str, Assignment]
     """Device id → the last assignment signed for it."""
     slot_owners: Mapping[Slot, SlotOwner]
-    """All numbered slots, including unplaced ones, because terms never decrease."""
+    """Owners of all numbered replicas, even unscheduled ones: takeover counters never fall."""
     seq_floors: Mapping[str, int] = field(default_factory=dict)
     """Device id → a sequence number already used, if ``last`` was lost."""
     taken_over: TakenOverSlots = field(default_factory=dict)
-    """Slots that devices took over, in terms above those in ``slot_owners``."""
+    """Replicas that devices took over, with a higher takeover counter than the hub's."""
     reported_terms: Mapping[Slot, int] = field(default_factory=dict)
-    """The highest term reported for each slot."""
+    """The highest takeover counter (term) reported for each replica."""
     plans: Mapping[str, documents.Plan] = field(default_factory=dict)
-    """Site → the last plan signed for it."""
+    """Site → the last failover plan signed for it."""
     voters: Mapping[str, Voters] = field(default_factory=dict)
-    """Site → the voters whose quorum grants leases there."""
+    """Site → the devices whose quorum grants leases at that site."""
     handed_over: frozenset[Slot] = frozenset()
-    """Slots of drained devices that their neighbours will take over."""
+    """Replicas of drained devices that their neighbours will take over."""
 
 
 class AssignmentPlan(Struct, frozen=True, kw_only=True):
-    """The assignments to sign, and the slot owners that changed."""
+    """The per-device replica lists (assignments) to sign, and the replicas whose owner changed."""
 
     assignments: tuple[Assignment, ...] = ()
     slot_owners: Mapping[Slot, SlotOwner] = field(default_factory=dict)
     taken_over: Mapping[Slot, SlotOwner] = field(default_factory=dict)
     """Ownership changes from failovers that the devices made themselves."""
     waiting: Mapping[Slot, tuple[NodeName, str]] = field(default_factory=dict)
-    """Slots withheld from their next device: that device, and the reason."""
+    """Replicas withheld from their next device: that device, and the reason."""
     deferred: Mapping[Slot, NodeName] = field(default_factory=dict)
-    """New slots that a rollout has not reached yet, and their future devices."""
+    """New replicas that a rollout has not reached yet, and their future devices."""
     is_handing_over: bool = False
     """Whether a move is waiting for a device's report."""
 
 
 def plan_assignments(desired: DesiredPlacement, current: CurrentPlacement) -> AssignmentPlan:
-    """Return the assignments that must be signed; empty if nothing changed."""
+    """Return the per-device replica lists (assignments) that changed and must be signed."""
     taken_over = _takeover_owners(current)
     previous = previous_places(current)
     known_owners = {**current.slot_owners, **taken_over}
@@ -132,20 +131,20 @@ def plan_assignments(desired: DesiredPlacement, current: CurrentPlacement) -> As
 
 
 def stable_places(desired: DesiredPlacement, current: CurrentPlacement) -> dict[Slot, NodeName]:
-    """Return the places, leaving replicas where they are unless they must move."""
+    """Return the device for each replica, leaving it where it is unless it must move."""
     owners = {**current.slot_owners, **_takeover_owners(current)}
     return _revert_causeless_moves(desired, current, previous_places(current), owners)
 
 
 def previous_places(current: CurrentPlacement) -> PreviousPlaces:
-    """Return the devices that were assigned or took each slot; two in a hand-over."""
+    """Return the devices that were assigned or took over each replica; two in a hand-over."""
     return _previous_places(current.last.values(), current.taken_over)
 
 
 def current_owner(
     current: CurrentPlacement, slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
 ) -> NodeName:
-    """Return which of the devices that had a slot owns it now."""
+    """Return the device that owns a replica now, among those that were assigned it."""
     taken = current.taken_over.get(slot)
     return taken[0] if taken else _holder(current.slot_owners, slot, nodes)
 
@@ -155,7 +154,7 @@ def owners_by_slot(
     owners: Mapping[Slot, SlotOwner],
     taken: TakenOverSlots = NO_TAKEOVERS,
 ) -> dict[Slot, NodeName]:
-    """Return each slot's owner: the device that took it over or was last assigned."""
+    """Return the device that owns each replica: the one that took it over or was assigned it."""
     assigned = {
         slot: _holder(owners, slot, each) for slot, each in _previous_places(last, {}).items()
     }
@@ -165,7 +164,7 @@ def owners_by_slot(
 def former_slots(
     owners: Mapping[Slot, SlotOwner], assigned: Container[Slot]
 ) -> dict[NodeName, list[Slot]]:
-    """Return, by node, the slots that ran there last and are not assigned now."""
+    """Return, by device, the replicas that last ran on it and are now unassigned."""
     former: dict[NodeName, list[Slot]] = {}
     for slot, owner in owners.items():
         if slot not in assigned:
@@ -196,7 +195,7 @@ def _revert_causeless_moves(
     previous: PreviousPlaces,
     owners: Mapping[Slot, SlotOwner],
 ) -> dict[Slot, NodeName]:
-    """Return the places, with moves that have no cause reverted."""
+    """Return the device for each replica, undoing moves that no operator action requires."""
     places = dict(desired.places)
     for slot, nodes in previous.items():
         holder = _holder(owners, slot, nodes)
@@ -214,7 +213,7 @@ def _colocated(
     owners: Mapping[Slot, SlotOwner],
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
-    """Return the places, with co-located slots following the one that stays."""
+    """Return the device for each replica, keeping a co-located group with a member that stays."""
     current = {slot: _holder(owners, slot, nodes) for slot, nodes in previous.items()}
     return dict(sorted(colocation.keep_together(desired.deployments, places, current).items()))
 
@@ -222,9 +221,9 @@ def _colocated(
 def _may_leave(
     desired: DesiredPlacement, slot: Slot, place: ReplicaPlace, node: DeviceStatus | None
 ) -> bool:
-    """Return whether there is a cause for a slot to leave a device.
+    """Return whether an operator's change allows a replica to leave its device.
 
-    A slot that the newest revision cannot place stays until the rollout is over.
+    A replica that the newest revision cannot schedule stays until the rollout is over.
     """
     spec = moves.spec_for(desired.deployments, slot)
     is_staged = place.deployment in desired.rolling
@@ -246,7 +245,7 @@ def _hold_for_rollout(
     previous: PreviousPlaces,
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
-    """Return the places, keeping slots that a rollout has not reached in place."""
+    """Return the device for each replica, not moving those that a rollout has yet to update."""
     result = dict(places)
     for slot in desired.versions.keys() & places.keys():
         spec = moves.spec_for(desired.deployments, slot)
@@ -263,10 +262,10 @@ def _hold_for_rollout(
 def _without_renamed(
     desired: DesiredPlacement, places: dict[Slot, NodeName]
 ) -> dict[Slot, NodeName]:
-    """Return the places without old slots whose volume a new workload uses.
+    """Drop from the placement the old replicas whose volume a new workload uses.
 
-    A rollout keeps a removed workload until it is done. After a rename, two copies of a
-    database would then write to one volume.
+    A rollout keeps a removed workload until it is done. After a rename, two copies of a database
+    would then write to one volume.
     """
     removed = {
         slot: old[1]
@@ -298,7 +297,7 @@ def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
 
 
 def _spec_for(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
-    """Return a slot's deployment and workload, at the revision the slot gets."""
+    """Return a replica's deployment and workload, at the revision that it should run."""
     spec = moves.spec_for(desired.deployments, slot) or moves.spec_for(desired.previous, slot)
     version = desired.versions.get(slot)
     if spec is None or version is None:
@@ -320,7 +319,7 @@ def _new_owners(
     previous: Mapping[Slot, SlotOwner],
     reported: Mapping[Slot, int],
 ) -> dict[Slot, SlotOwner]:
-    """Return the owner and term of every numbered slot that is placed."""
+    """Return the owning device and ownership counter (term) of each numbered replica."""
     owners: dict[Slot, SlotOwner] = {}
     for slot, node in places.items():
         owner = previous.get(slot)
@@ -338,7 +337,7 @@ def _fenced_slots(
     owners: Mapping[Slot, SlotOwner],
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, tuple[NodeName, str]]:
-    """Return the ``strict`` slots that may still run elsewhere, with their targets."""
+    """Return the at-most-once replicas that may still run on their old device, with targets."""
     waiting: dict[Slot, tuple[NodeName, str]] = {}
     fences = fencing.FencingInput(
         statuses=current.statuses, last=current.last, plans=current.plans, voters=current.voters
@@ -380,7 +379,7 @@ def _with_finished_runs(
     previous: PreviousPlaces,
     node: NodeName,
 ) -> ReplicaPlace:
-    """Return a job's place with the runs that other devices report as finished.
+    """Add to a job's assignment the runs that other devices report as finished.
 
     A value already sent to a device is kept, to avoid a new assignment for each run.
     """
@@ -407,7 +406,7 @@ def _kept_during_drain(
     previous: PreviousPlaces,
     places: Mapping[Slot, NodeName],
 ) -> list[tuple[NodeName, ReplicaPlace]]:
-    """Return the replicas that drained devices keep until a successor is healthy."""
+    """Return the replicas that drained devices keep until a replacement is healthy."""
     lingering: list[tuple[NodeName, ReplicaPlace]] = []
     for slot, nodes in sorted(previous.items()):
         target = places.get(slot)
@@ -448,7 +447,7 @@ def _changed_assignments(
 def _within_limit(
     places: Iterable[ReplicaPlace], last: Assignment | None
 ) -> tuple[ReplicaPlace, ...]:
-    """Limit the replicas to one document, preferring those already assigned."""
+    """Cap a device's replicas at the limit of one assignment, preferring existing ones."""
     existing = {each.slot for each in last.replicas} if last else set()
     ordered = sorted(places, key=lambda each: (each.slot not in existing, each.slot))
     return tuple(sorted(ordered[:REPLICAS_MAX], key=lambda each: each.slot))

@@ -1,7 +1,6 @@
-"""Explains which replicas new assignments move, and by which rule.
+"""Explains which replicas a scheduling decision moves, and by which placement rule.
 
-The explanations go into events, so that users can find out why a replica runs where it
-does.
+The explanations go into events, so that users can find out why a replica runs where it does.
 """
 
 from collections.abc import Iterator, Mapping
@@ -33,7 +32,7 @@ def find_changes(
     deployments: Mapping[str, Deployment],
     plan: AssignmentPlan,
 ) -> Iterator[PlacementChange]:
-    """Yield the slots that change device, except failovers among devices."""
+    """Yield the replicas that change device, except failovers among devices."""
     new = [
         (place, NodeName(each.node))
         for each in plan.assignments
@@ -51,7 +50,7 @@ def find_changes(
 
 
 def _previous_nodes(last: Mapping[str, Assignment], slots: set[str]) -> dict[str, str]:
-    """Return the device that each of these slots was assigned to."""
+    """Return the device that each of these replicas was assigned to."""
     return {p.slot: each.node for each in last.values() for p in each.replicas if p.slot in slots}
 
 

@@ -1,6 +1,6 @@
 """Co-location (affinity): workloads that share a device move and fail over together.
 
-Reports and rollouts work slot by slot; this module makes the slots of a co-location
+Reports and rollouts work on one replica at a time; this module makes the replicas of a co-location
 group follow each other.
 """
 
@@ -16,7 +16,7 @@ from edge.placement import colocation
 from hub.placement import moves
 
 TakenOverSlots = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
-"""Slot → the device that took it over, and its place as reported."""
+"""Replica ID → the device that took it over, and the assignment that it reports."""
 
 
 def keep_together(
@@ -24,9 +24,9 @@ def keep_together(
     places: Mapping[Slot, NodeName],
     current: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
-    """Return the places, with each co-location group on one device.
+    """Return the device for each replica, keeping each co-located group on one device.
 
-    A slot that stays on its ``current`` device keeps the rest of its group there.
+    A replica that stays on its ``current`` device keeps the rest of its group there.
     """
     result = dict(places)
     for slots in _groups(deployments, places):
@@ -41,9 +41,10 @@ def keep_together(
 def extend_takeovers(
     deployments: Mapping[str, Deployment], taken: TakenOverSlots, terms: Mapping[Slot, int]
 ) -> dict[Slot, tuple[NodeName, ReplicaPlace]]:
-    """Extend each takeover to its whole group; ``terms`` are the known terms.
+    """Extend the failover of one replica to all replicas that are co-located with it.
 
-    If two devices report parts of a group, the one with the higher term gets all of it.
+    ``terms`` are the known takeover counters. If two devices report parts of a group, the one with
+    the higher counter gets all of it.
     """
     result = dict(taken)
     for slots in _groups(deployments, taken):
@@ -64,7 +65,7 @@ def extend_takeovers(
 def _groups(
     deployments: Mapping[str, Deployment], slots: Mapping[Slot, object]
 ) -> Iterator[list[Slot]]:
-    """Yield the slots of each co-location group."""
+    """Yield the replica IDs of each group that must run on the same device."""
     names = {name for name, each in deployments.items() if each.together}
     groups: dict[tuple[str, str], list[Slot]] = {}
     for slot in slots if names else ():

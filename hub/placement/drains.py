@@ -1,9 +1,9 @@
-"""Decides which slots of a drained device its neighbours take over by themselves.
+"""Decides which replicas of a drained device its neighbours take over by themselves.
 
-- A movable slot is handed over within its site without downtime: a neighbour takes it
-  in the next term, and the drained device stops once that replica is healthy. The hub
-  then adopts the higher term (`hub.placement.takeovers`).
-- The hub moves the slot itself if no online neighbour that holds the site plan passes
+- A failover-enabled replica is handed over within its site without downtime: a neighbour takes it
+  with the next term (takeover counter), and the drained device stops once that replica is healthy.
+  The hub then adopts the higher term (`hub.placement.takeovers`).
+- The hub moves the replica itself if no online neighbour that holds the site failover plan passes
   the placement filters, or if the hand-over times out.
 """
 
@@ -20,25 +20,25 @@ from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
 HANDOVER_TIMEOUT = 120.0
-"""Seconds from the drain order; a neighbour normally takes over within a few."""
+"""Seconds that a drain waits for a neighbour to take a replica; it normally takes a few."""
 
 
 class DrainInput(Struct, frozen=True, kw_only=True):
-    """The device statuses and slot owners needed to plan drains."""
+    """The device statuses, and the device that owns each replica, needed to plan drains."""
 
     statuses: Mapping[NodeName, DeviceStatus]
     deployments: Mapping[str, Deployment]
     holders: Mapping[Slot, NodeName]
     sealed: Mapping[str, frozenset[str]]
-    """Device id → names of the secrets sealed to it."""
+    """Device id → names of the secrets encrypted for it."""
     plans: Mapping[str, Plan]
-    """Site → the newest plan for it."""
+    """Site → its newest failover plan."""
     drained_at: Mapping[str, float]
-    """Device id → when its latest node document was signed, in epoch seconds."""
+    """Device id → when its latest node settings were signed, in epoch seconds."""
 
 
 def slots_left_to_neighbours(inputs: DrainInput, now: float) -> frozenset[Slot]:
-    """Return the slots of drained devices that the hub does not move now."""
+    """Return the replicas on drained devices that neighbours, not the hub, will move."""
     draining = {name for name, each in inputs.statuses.items() if _is_draining(inputs, each, now)}
     if not draining:
         return frozenset()
@@ -88,7 +88,7 @@ def _has_successor(
 
 
 def _neighbours(inputs: DrainInput, holder: DeviceStatus) -> Iterator[DeviceStatus]:
-    """Yield the site's other devices that are online and hold its plan."""
+    """Yield the site's other devices that are online and have its failover plan."""
     stream = f"plan/{holder.site}"
     for other in inputs.statuses.values():
         if other.site != holder.site or other.device == holder.device:

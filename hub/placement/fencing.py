@@ -1,16 +1,15 @@
-"""Fencing: when a ``strict`` slot may move to another device without a split brain.
+"""Fencing: when an at-most-once (``strict``) replica may move without a split brain.
 
-A site's voters prevent two copies within the site, but only the hub can prevent copies
-at two sites. So a moving ``strict`` slot stays unassigned until:
+A site's voters (its lease quorum members) prevent two copies within the site, but only the hub can
+prevent copies at two sites. So a moving ``strict`` replica stays unassigned until:
 
-- the previous device has confirmed the assignment that removes it, and no device but
-  the next one reports it in any state other than waiting;
-- and, if the next device is at another site, a quorum of the previous site's voters
-  holds a plan without the slot, so they grant no more leases for it
-  (`node.lease.protocol`).
+- the previous device has confirmed the assignment that removes it, and no device but the next one
+  reports it in any state other than waiting;
+- and, if the next device is at another site, a quorum of the previous site's voters holds a
+  failover plan without the replica, so they grant no more leases for it (`node.lease.protocol`).
 
-The hub does not wait for a revoked device: the operator vouches that it runs nothing.
-The voters ignore it, which stops its replica within one lease.
+The hub does not wait for a revoked device: the operator vouches that it runs nothing. The voters
+ignore it, which stops its replica within one lease.
 """
 
 from collections.abc import Mapping
@@ -23,33 +22,33 @@ from hub.fleet.devices import DeviceStatus
 
 
 class FencingInput(Struct, frozen=True, kw_only=True):
-    """The hub's last signed documents, and the device statuses since."""
+    """The input to fencing: the hub's last signed documents and the current device statuses."""
 
     statuses: Mapping[NodeName, DeviceStatus]
     last: Mapping[str, Assignment]
     """Device id → the last assignment signed for it."""
     plans: Mapping[str, Plan]
-    """Site → the last plan signed for it."""
+    """Site → the last failover plan signed for it."""
     voters: Mapping[str, Voters]
-    """Site → the voters whose quorum grants leases there."""
+    """Site → the devices whose quorum grants leases at that site."""
 
 
 def blocking_reason(inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName) -> str:
-    """Return why a slot may not move between two devices yet, or "" if it may."""
+    """Return why an at-most-once replica may not move to another device yet, or "" if it may."""
     statuses = inputs.statuses
     holder, successor = statuses.get(before), statuses.get(after)
     if holder is not None and not _has_released(inputs, slot, holder):
-        return f"waits until {before} confirms that it stopped"
+        return f"waits until {before} confirms that the replica stopped"
     for status in statuses.values():
         if status.name != after and not status.is_revoked and _has_copy(slot, status):
-            return f"waits until {status.name} stops its copy"
+            return f"waits until {status.name} stops its copy of the replica"
     if holder is None or successor is None or holder.site == successor.site:
         return ""
     return _voters_problem(inputs, slot, holder.site)
 
 
 def _has_released(inputs: FencingInput, slot: Slot, holder: DeviceStatus) -> bool:
-    """Return whether a device has confirmed an assignment without the slot."""
+    """Return whether a device has confirmed that a replica is no longer assigned to it."""
     last = inputs.last.get(holder.device)
     if holder.is_revoked or last is None:
         return True
@@ -58,7 +57,7 @@ def _has_released(inputs: FencingInput, slot: Slot, holder: DeviceStatus) -> boo
 
 
 def _has_copy(slot: Slot, status: DeviceStatus) -> bool:
-    """Return whether a device reports a slot in any state other than waiting."""
+    """Return whether a device reports a replica in any state other than waiting."""
     replicas = status.latest.report.replicas if status.latest else ()
     return any(each.slot == slot and each.state != "waiting" for each in replicas)
 
@@ -72,11 +71,11 @@ def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:
     is_listed = any(each.slot == slot for each in plan.slots)
     if not is_listed and 2 * confirmed > len(voters.voters):
         return ""
-    return f"waits until most voters of site {site} have learned of the move"
+    return f"waits until most voters of site {site} (its lease quorum) know of the move"
 
 
 def holds_document(status: DeviceStatus, document: Document) -> bool:
-    """Return whether a device reports this document, or a newer one of its stream."""
+    """Return whether a device reports having this document, or a newer version of it."""
     held = status.latest.report.held if status.latest else ()
     return any(
         each.stream == document.stream and each.version >= document.counter[-1] for each in held

@@ -1,9 +1,9 @@
 """Chooses the site gateways that link sites whose workloads call each other.
 
-- Two sites are linked if a workload of one may call a service of the other that is
-  exposed to the fleet (`reach = "fleet"` in its manifest).
-- Each end has one gateway device: the previous one while it is online, otherwise the
-  first by name. The site's other devices route through it.
+- Two sites are linked if a workload of one may connect to a service of the other that is exposed to
+  the fleet (`reach = "fleet"` in its manifest).
+- Each end has one gateway device: the previous one while it is online, otherwise the first by name.
+  The site's other devices route through it.
 - The two gateways keep one port of the UDP relay on the hub's machine.
 - The operator configures the relay's address and ports (`hub.settings`).
 """
@@ -92,7 +92,7 @@ def plan_gateways(
 def _calls_between_sites(
     sites: GatewayInput, deployments: Mapping[str, Deployment], exposed: frozenset[WorkloadKey]
 ) -> dict[tuple[str, str], tuple[str, ...]]:
-    """Return (calling site, called site) → the services it may call, if any.
+    """Return the services that one site may connect to at another, by (source, target).
 
     Sites with the same workloads are evaluated once: 500 sites are 250,000 pairs.
     """
@@ -116,7 +116,7 @@ def _callable_services(
     source: str,
     target: str,
 ) -> tuple[str, ...]:
-    """Return the services at site ``target`` that site ``source`` may call."""
+    """Return the services at site ``target`` that site ``source`` may connect to."""
     offered = exposed & sites.running.get(target, frozenset())
     if not offered:
         return ()

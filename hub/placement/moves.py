@@ -1,13 +1,11 @@
 """Rules for when a replica may leave its device.
 
-- A slot leaves a device only for a cause that an operator signed: its removal, a newer
-  revision, changed labels or sites, a drain or a revocation. The device would not stop
-  it for any other reason, so moving it would create two copies. In a rollout, a newer
-  revision alone is not a cause. A job also moves to follow the service that it shares a
-  volume with.
-- A drained device keeps an ``available`` replica until the new owner reports healthy,
-  so draining causes no outage. Other replicas move at once, because two copies may be
-  worse than none.
+- A replica leaves a device only for a cause that an operator signed: its removal, a newer revision,
+  changed labels or sites, a drain or a revocation. The device would not stop it for any other
+  reason, so moving it would create two copies. In a rollout, a newer revision alone is not a cause.
+  A job also moves to follow the service that it shares a volume with.
+- A drained device keeps an ``available`` replica until the new owner reports healthy, so draining
+  causes no outage. Other replicas move at once, because two copies may be worse than none.
 """
 
 from collections.abc import Mapping
@@ -35,7 +33,7 @@ class PlacementTargets(Struct, frozen=True, kw_only=True):
     """The deployments that use a rollout."""
 
     def with_replica_counts(self, counts: ReplicaCounts) -> "PlacementTargets":
-        """Return these targets with a fixed replica count for each range."""
+        """Return these deployments with each autoscaling range replaced by a replica count."""
         after, before = (
             {name: replica_counts.with_replica_counts(e, counts) for name, e in revisions.items()}
             for revisions in (self.deployments, self.previous)
@@ -43,12 +41,12 @@ class PlacementTargets(Struct, frozen=True, kw_only=True):
         return PlacementTargets(deployments=after, previous=before, rolling=self.rolling)
 
     def spec_for(self, slot: Slot) -> WorkloadSpec | None:
-        """Return a slot's deployment and workload, or None if it was removed."""
+        """Return a replica's deployment and workload, or None if the replica was removed."""
         return spec_for(self.deployments, slot) or spec_for(self.previous, slot)
 
 
 def spec_for(deployments: Mapping[str, Deployment], slot: Slot) -> WorkloadSpec | None:
-    """Return a slot's deployment and workload, or None if it was removed."""
+    """Return a replica's deployment and workload, or None if the replica was removed."""
     deployment = deployments.get(deployment_of(slot))
     for workload in deployment.workloads if deployment else ():
         if slot_kinds.has_slot(workload, slot):
@@ -57,7 +55,7 @@ def spec_for(deployments: Mapping[str, Deployment], slot: Slot) -> WorkloadSpec 
 
 
 def can_fail_over(workload: Workload, slot: str) -> bool:
-    """Return whether a slot may fail over to another device without the hub."""
+    """Return whether a replica may fail over to another device without the hub."""
     return workload.failover != "none" and "@" not in slot
 
 
@@ -68,7 +66,10 @@ def has_cause_to_leave(
     *,
     is_staged: bool = False,
 ) -> bool:
-    """Return whether ``place`` may leave ``node``; ``is_staged`` means in a rollout."""
+    """Return whether an operator's change allows a replica to leave the device ``node``.
+
+    ``is_staged`` is true during a rollout.
+    """
     if node is None or must_leave(node) or spec is None:
         return True
     deployment, workload = spec
@@ -79,7 +80,7 @@ def has_cause_to_leave(
 
 
 def is_move_requested(spec: WorkloadSpec | None, place: ReplicaPlace, target: str | None) -> bool:
-    """Return whether a newer revision moves a replica back to its data on a device."""
+    """Return whether a newer revision moves a replica back to the device that has its data."""
     if spec is None or target is None or spec[0].version <= place.version:
         return False
     ask = colocation.ask(*spec, copy=colocation.replica_number(place.slot))
@@ -87,9 +88,9 @@ def is_move_requested(spec: WorkloadSpec | None, place: ReplicaPlace, target: st
 
 
 def follows_service(spec: WorkloadSpec | None, slot: str, node: DeviceStatus | None) -> bool:
-    """Return whether a slot is a job that may move to the service it shares data with.
+    """Return whether a replica is a job that may move to the service whose volume it shares.
 
-    A device that reports no volumes is too old to give a job up for that reason.
+    A device that reports no volumes runs a release too old to give up a job for that reason.
     """
     if spec is None or "@" in slot or node is None or node.volumes is None:
         return False
@@ -123,10 +124,10 @@ def stays_during_drain(
     *,
     is_staged: bool = False,
 ) -> bool:
-    """Return whether a drained ``node`` keeps a replica until its successor is up.
+    """Return whether a drained device keeps a replica until its replacement is healthy.
 
-    ``spec`` has the revision that ``successor`` gets. In a rollout that may be older or
-    newer than the one on ``node``; the serving replica stays either way.
+    ``spec`` has the revision that ``successor`` gets. In a rollout that may be older or newer than
+    the one on ``node``; the serving replica stays either way.
     """
     if node is None or node.is_revoked or node.scheduling != "drained":
         return False
@@ -140,7 +141,7 @@ def stays_during_drain(
 
 
 def _unknown_facts(workload: Workload, node: DeviceStatus) -> dict[str, str]:
-    """Return required facts as satisfied while a device has reported no facts."""
+    """Assume that a device has the hardware a workload requires, until it reports its own."""
     if node.facts_labels:
         return {}
     return {key: value for key, value in workload.require.items() if key.startswith(FACT_PREFIX)}

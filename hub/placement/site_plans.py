@@ -1,19 +1,17 @@
 """Builds each site's failover plan, which lets its devices fail over without the hub.
 
-- A slot can fail over if it is not bound to a device and its ``failover`` is not
-  ``none``. It appears once, in the plan of its owner's site, even during a hand-over.
-  Slots that other devices call are listed too, so that they know the owner.
-- Members are the approved devices that have reported at least once. The plan has what
-  is needed to check their eligibility, and nothing volatile: no free disk space, and
-  only the ports and host devices that some slot needs.
+- A replica can fail over if it is not bound to a device and its ``failover`` is not ``none``. It
+  appears once, in the plan of its owner's site, even during a hand-over. Replicas that other
+  devices call are listed too, so that they know the owner.
+- Members are the approved devices that have reported at least once. The plan has what is needed to
+  check their eligibility, and nothing volatile: no free disk space, and only the ports and host
+  devices that some replica needs.
 - A plan that equals the last signed one is not signed again.
-- Every device gets a plan that lists all devices, so traffic grows with the square of
-  the site's size. New plans are therefore rate-limited, more so for large sites and
-  while devices are still processing the last one. A moved slot or a removed device is
-  published at once.
-- Whatever does not fit in one document is omitted and reported. While a device runs an
-  earlier release, the plan has only as many devices as that release accepts, and no
-  per-site slots.
+- Every device gets a plan that lists all devices, so traffic grows with the square of the site's
+  size. New plans are therefore rate-limited, more so for large sites and while devices are still
+  processing the last one. A moved replica or a removed device is published at once.
+- Whatever does not fit in one document is omitted and reported. While a device runs an earlier
+  release, the plan has only as many devices as that release accepts, and no per-site replicas.
 """
 
 import math
@@ -37,18 +35,18 @@ from hub.placement.moves import PlacementTargets, WorkloadSpec
 
 SLOTS_MAX = 1024  # the limit of `edge.documents.Plan`
 MEMBER_ENTRIES_PER_SECOND = 10_000.0
-"""Rate limit per site, summed over all copies of a plan: about 4 MB.
+"""Rate limit on device entries per site, summed over all copies of its plan: about 4 MB.
 
 A site of 60 devices can get a new plan after 0.4 s, one of 250 after 6 s.
 """
 MAX_DELAY_FACTOR = 4
 """Maximum multiple of the plan interval to wait while a device lacks the last plan."""
 RECHECK_INTERVAL = 1.0
-"""Seconds between checks whether all devices have the last plan."""
+"""Seconds between checks whether all of a site's devices have its latest failover plan."""
 
 
 class SitePlanInput(Struct, frozen=True, kw_only=True):
-    """The input for site plans: device statuses and the new assignments."""
+    """The input for the sites' failover plans: device statuses and new replica assignments."""
 
     fleet: str
     generation: int
@@ -59,11 +57,11 @@ class SitePlanInput(Struct, frozen=True, kw_only=True):
     term: int = 1
     """The leader hub's term; a new term alone does not cause a new plan."""
     stale_terms: frozenset[int] = frozenset()
-    """Terms whose documents must be signed again."""
+    """Leader terms whose documents must be signed again."""
     sealed: Mapping[str, frozenset[str]] = field(default_factory=dict)
-    """Device id → names of the secrets sealed to it."""
+    """Device id → names of the secrets encrypted for it."""
     versions: Mapping[str, tuple[int, int]] = field(default_factory=dict)
-    """Device id → versions of its member and node document, the latter 0 for none."""
+    """Device id → versions of its enrolment record and its node settings (0 for none)."""
     last: Mapping[str, Plan] = field(default_factory=dict)
     """Site → the last plan signed for it."""
     seq_floors: Mapping[str, int] = field(default_factory=dict)
@@ -75,7 +73,7 @@ class SitePlanInput(Struct, frozen=True, kw_only=True):
 
 
 class SitePlanUpdate(Struct, frozen=True, kw_only=True):
-    """The site plans to sign, and what did not fit in them."""
+    """The sites' failover plans to sign, and what exceeded their size limit."""
 
     plans: tuple[Plan, ...] = ()
     problems: tuple[tuple[str, str], ...] = ()
@@ -87,22 +85,22 @@ class SitePlanUpdate(Struct, frozen=True, kw_only=True):
 
 
 class SiteNetwork(Struct, frozen=True, kw_only=True):
-    """The network part of a site plan: device numbers and gateways."""
+    """The network part of a site's failover plan: devices' address numbers and gateways."""
 
     numbers: Mapping[str, int] = field(default_factory=dict)
-    """By device id."""
+    """Device id → the number from which its containers' addresses derive."""
     gateways: tuple[Door, ...] = ()
 
 
 class _Movable(Struct, frozen=True, kw_only=True):
-    """A slot in a site plan, with its workload."""
+    """A replica listed in a site's failover plan, with its workload."""
 
     slot: PlanSlot
     workload: Workload
 
 
 class _Needs(Struct, frozen=True, kw_only=True):
-    """The secrets, host devices and ports that any of a site's slots needs."""
+    """The secrets, host devices and ports that any of a site's replicas needs."""
 
     secrets: frozenset[str]
     devices: frozenset[str]
@@ -110,7 +108,7 @@ class _Needs(Struct, frozen=True, kw_only=True):
 
 
 def plan_sites(inputs: SitePlanInput, now: float = 0.0) -> SitePlanUpdate:
-    """Return the site plans that must be signed; empty if nothing changed."""
+    """Return the sites' failover plans that changed and must be signed."""
     plans: list[Plan] = []
     problems: list[tuple[str, str]] = []
     postponed: list[float] = []
@@ -144,15 +142,15 @@ def plan_sites(inputs: SitePlanInput, now: float = 0.0) -> SitePlanUpdate:
 
 
 def min_plan_interval(members: int) -> float:
-    """Return the minimum seconds between two plans of a site with this many devices."""
+    """Return the minimum seconds between two failover plans for a site of this size."""
     return members**2 / MEMBER_ENTRIES_PER_SECOND
 
 
 def allocate_numbers(devices: Iterable[str], last: Mapping[str, Plan]) -> dict[str, int]:
     """Give each device a unique number, from which its containers' addresses derive.
 
-    ``last`` are the plans of all sites: a device keeps its number while a plan names
-    it. When all numbers are taken, a new device gets 0, which means none.
+    ``last`` are the failover plans of all sites: a device keeps its number while a plan names it.
+    When all numbers are taken, a new device gets 0, which means none.
     """
     ordered = sorted(devices)
     owners: dict[int, str] = {}
@@ -191,7 +189,7 @@ def _gateway_input(
 
 
 def _movable(inputs: SitePlanInput) -> dict[str, list[_Movable]]:
-    """Return each site's slots in order; the highest term decides the owner."""
+    """Return each site's replicas in order; the highest takeover counter decides the owner."""
     holders: dict[str, tuple[int, NodeName, ReplicaPlace]] = {}
     for name, status in inputs.statuses.items():
         for place in _places(inputs, status):
@@ -219,7 +217,7 @@ def _places(inputs: SitePlanInput, status: DeviceStatus) -> tuple[ReplicaPlace, 
 
 
 def _spec_for(inputs: SitePlanInput, place: ReplicaPlace) -> WorkloadSpec | None:
-    """Return a place's deployment and workload, at its own revision if known."""
+    """Return an assigned replica's deployment and workload, at its own revision if known."""
     before = inputs.targets.previous.get(place.deployment)
     if before is not None and before.version == place.version:
         return moves.spec_for({before.name: before}, Slot(place.slot))
@@ -229,7 +227,7 @@ def _spec_for(inputs: SitePlanInput, place: ReplicaPlace) -> WorkloadSpec | None
 def _supported_slots(
     movable: list[_Movable], members: Iterable[DeviceStatus]
 ) -> tuple[list[_Movable], str]:
-    """Return the slots that all devices' releases support, and any problem."""
+    """Return the replicas that every device's release can fail over, and a warning or ""."""
     since = schemas.FEATURE_SCHEMAS[schemas.SITE_SLOTS]
     old = [each.name for each in members if each.schema < since]
     supported = [each for each in movable if not old or "~" not in each.slot.slot]
@@ -246,7 +244,7 @@ def _fit_plan(
     movable: Iterable[_Movable],
     network: SiteNetwork,
 ) -> tuple[Plan, str]:
-    """Return a site's plan, cut to fit one document, and what was omitted."""
+    """Return a site's failover plan, cut to the document size limit, and what was omitted."""
     listed, slots = _listed_members(members), sorted(movable, key=_is_droppable)
     included = slots[:SLOTS_MAX]
     is_supported = all(each.schema >= schemas.FEATURE_SCHEMAS[schemas.NUMBERED] for each in members)
@@ -265,14 +263,14 @@ def _fit_plan(
 
 
 def _listed_members(members: list[DeviceStatus]) -> list[DeviceStatus]:
-    """Return the members that fit in a plan, preferring those with old releases."""
+    """Return the devices that fit in a failover plan, preferring those with old releases."""
     limit = schemas.max_plan_members(each.schema for each in members)
     listed = sorted(members, key=lambda each: (each.schema, each.name))[:limit]
     return sorted(listed, key=lambda each: each.name)
 
 
 def _is_droppable(movable: _Movable) -> bool:
-    """Sort ``strict`` slots first, because an unlisted one gets no lease."""
+    """Sort at-most-once replicas first: one omitted from the failover plan gets no lease."""
     return movable.workload.failover != "strict"
 
 
@@ -305,7 +303,7 @@ def _is_unchanged(last: Plan, new_plan: Plan) -> bool:
 def _postponed_until(
     last: Plan | None, members: list[DeviceStatus], signed_at: float, now: float
 ) -> float:
-    """Return when to check a site again, or ``now`` if its plan may be signed."""
+    """Return when to check a site again, or ``now`` if its failover plan may be signed."""
     interval = min_plan_interval(len(members))
     if last is None or not 0 <= now - signed_at < MAX_DELAY_FACTOR * interval:
         return now  # or the clock was set
@@ -319,7 +317,7 @@ def _postponed_until(
 
 
 def _is_urgent(last: Plan | None, new_plan: Plan) -> bool:
-    """Return whether the last plan lists an owner or a member that has changed."""
+    """Return whether a replica moved or a device changed since the last failover plan."""
     if last is None:
         return True
     members = {each.device for each in new_plan.members}
@@ -373,7 +371,7 @@ def _fixed(inputs: SitePlanInput, status: DeviceStatus) -> Iterator[Workload]:
 
 
 def _facts(facts: Facts | None, fixed: Iterable[Workload], needs: _Needs) -> Facts | None:
-    """Return a device's facts, without those that are volatile or not needed."""
+    """Return a device's hardware details, without the volatile or unneeded ones."""
     if facts is None:
         return None
     used = [*facts.ports, *(port for each in fixed for port in each.ports)]

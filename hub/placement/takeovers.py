@@ -1,10 +1,12 @@
-"""Learns of failovers among devices from their reports; the highest term wins.
+"""Detects, from devices' status reports, the failovers that they performed without the hub.
 
-- A device that reports a movable slot in a higher term than the hub knows owns it. An
-  equal or lower term changes nothing, and neither does a replica that is stopping or
-  still waiting for a lease or for its neighbours.
-- A claim is ignored if the slot cannot move or is in no deployment, if the device is
-  revoked, unapproved or at another site, or if the term is more than `VERSION_JUMP_MAX` ahead.
+Each takeover raises the replica's term, a counter. The device with the highest term wins.
+
+- A device that reports a failover-enabled replica in a higher term than the hub knows owns it. An
+  equal or lower term changes nothing, and neither does a replica that is stopping or still waiting
+  for a lease or for its neighbours.
+- A claim is ignored if the replica cannot move or is in no deployment, if the device is revoked,
+  unapproved or at another site, or if the term is more than `VERSION_JUMP_MAX` ahead.
 - Of two devices that report the same term, the larger id wins, as on the devices
   (`node.failover.conflicts`).
 """
@@ -31,7 +33,7 @@ def find_takeovers(
     reports: Iterable[Report],
     targets: PlacementTargets,
 ) -> TakenOverSlots:
-    """Return the slots whose owner or term differs from the hub's record."""
+    """Return the replicas that devices took over without the hub having recorded it."""
     best: dict[Slot, tuple[tuple[int, str], NodeName, ReplicaPlace]] = {}
     for report in reports:
         for replica in valid_claims(ledger, owners, report, targets):
@@ -46,7 +48,10 @@ def find_takeovers(
 def valid_claims(
     ledger: Ledger, owners: Mapping[Slot, SlotOwner], report: Report, targets: PlacementTargets
 ) -> Iterator[ReplicaStatus]:
-    """Yield the replicas that a device validly reports in a higher term."""
+    """Yield the replicas that a device validly reports having taken over.
+
+    Their takeover counter (term) is higher than the one that the hub knows.
+    """
     for replica in report.replicas:
         owner = owners.get(Slot(replica.slot))
         known_term = owner.term if owner else 0
@@ -59,9 +64,9 @@ def valid_claims(
 
 
 def highest_terms(reports: Iterable[Report]) -> dict[Slot, int]:
-    """Return the highest term reported for each slot, whether valid or not.
+    """Return the highest takeover counter (term) reported for each replica, valid or not.
 
-    The hub's next term for a slot is higher than this.
+    The hub uses a higher one when it next moves the replica.
     """
     terms: dict[Slot, int] = {}
     for report in reports:
@@ -88,7 +93,7 @@ def _may_hold(
 
 
 def _belongs_to_site(ledger: Ledger, owner: SlotOwner, slot: str, site: str) -> bool:
-    """Return whether a slot's owner is at a site, or that site's plan lists it."""
+    """Return whether a replica's device is at a site, or the site's failover plan lists it."""
     plan = ledger.plans.get(site)
     is_planned = plan is not None and any(each.slot == slot for each in plan.slots)
     return is_planned or site == ledger.site_of(ledger.names.get(owner.node, ""))

@@ -30,7 +30,7 @@ MAX_IDLE_CHECKS = 14
 
 
 class PortRouter(Struct, kw_only=True):
-    """Routing state of one relay port; ``keys`` are both ends' public keys."""
+    """Routing state of one relay port; ``keys`` are its two gateways' WireGuard public keys."""
 
     keys: tuple[bytes, bytes]
     confirmed: dict[int, Address] = field(default_factory=dict)
@@ -58,7 +58,7 @@ class PortRouter(Struct, kw_only=True):
         return ()
 
     def check_activity(self) -> bool:
-        """Update `is_active`; return whether it changed."""
+        """Check whether both gateways still send traffic; return whether `is_active` changed."""
         before = self.is_active
         if len(self._recent_senders) == len(self.keys):
             self.is_active, self._idle_checks = True, 0
@@ -79,7 +79,7 @@ class PortRouter(Struct, kw_only=True):
         return ()
 
     def _record_session(self, index: bytes, end: int, source: Address) -> None:
-        """Record the owner of a session index; the first sender keeps it."""
+        """Record which gateway owns a WireGuard session index; the first sender keeps it."""
         self._unconfirmed[end] = source
         self._sessions.setdefault(index, (end, source))
         if len(self._sessions) > MAX_SESSIONS:
@@ -88,7 +88,7 @@ class PortRouter(Struct, kw_only=True):
             del self._sessions[next(unconfirmed, next(iter(self._sessions)))]
 
     def _route_reply(self, index: bytes, source: Address) -> tuple[Address, ...]:
-        """Route to the owner of a session index, which confirms its address."""
+        """Route a reply to the gateway that owns a session index, confirming its address."""
         if index not in self._sessions:
             self._unknown_sources.pop(source, None)
             self._unknown_sources[source] = None
@@ -104,7 +104,7 @@ class PortRouter(Struct, kw_only=True):
         return (address,)
 
     def _candidate_addresses(self, end: int, source: Address) -> tuple[Address, ...]:
-        """Return the addresses at which one end may be."""
+        """Return the addresses at which one of the two gateways may be reachable."""
         addresses = (self.confirmed.get(end), self._unconfirmed.get(end))
         targets = dict.fromkeys(each for each in addresses if each) or self._unknown_sources
         return tuple(each for each in targets if each != source)

@@ -32,7 +32,7 @@ class UdpRelay:
         self._open: dict[int, tuple[socket.socket, PortRouter]] = {}
 
     def set_ports(self, table: PortTable) -> None:
-        """Open and close ports to match the table."""
+        """Open and close UDP ports to match the port table from the hub."""
         loop = asyncio.get_running_loop()
         keys = {
             port: (base64.urlsafe_b64decode(f"{a}="), base64.urlsafe_b64decode(f"{b}="))

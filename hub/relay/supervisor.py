@@ -1,4 +1,4 @@
-"""Runs the UDP relay process and sends it the ports that the site plans use."""
+"""Runs the UDP relay process and sends it the ports that the site gateways use."""
 
 import asyncio
 import os
@@ -32,7 +32,7 @@ def port_table(ledger: Ledger, plans: Iterable[Plan]) -> dict[int, tuple[str, st
 
 
 async def run(writer: StateWriter, log: Callable[[str], None]) -> None:
-    """Keep the relay in line with the site plans; start it once a gateway exists."""
+    """Keep the relay's ports in sync with the site gateways; start it once a gateway exists."""
     while True:
         latest = writer.changes.next_change()
         if not _current_ports(writer):

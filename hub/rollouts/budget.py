@@ -1,12 +1,12 @@
-"""The disruption budget: which units of a rollout may change now.
+"""The disruption budget: which replicas (units) of a rollout may be updated now.
 
-- An updating unit counts as unavailable until it passes its health checks, and one that
-  is rolling back until it is healthy. Any other online, unhealthy unit counts too.
+- An updating unit counts as unavailable until it passes its health checks, and one that is rolling
+  back until it is healthy. Any other online, unhealthy unit counts too.
 - Units that were failing before, and new units, do not count and change at once.
-- An offline unit is not updated. One that goes offline while updating counts until the
-  deadline; if it never started the new revision, that is then withdrawn.
-- Once the rollout is done or rolling back, no unit counts beyond the deadline, so it
-  cannot block the others for ever.
+- An offline unit is not updated. One that goes offline while updating counts until the deadline; if
+  it never started the new revision, that is then withdrawn.
+- Once the rollout is done or rolling back, no unit counts beyond the deadline, so it cannot block
+  the others for ever.
 - With ``group_by = "site"``, only one device per site changes at a time.
 """
 
@@ -23,21 +23,21 @@ from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutScope, Rollo
 
 
 class BudgetDecision(Struct, frozen=True, kw_only=True):
-    """The units that start changing now, and those already in progress."""
+    """The replicas that a rollout starts updating now, and those already being updated."""
 
     starting: frozenset[str] = frozenset()
     changing: dict[str, float] = field(default_factory=dict)
-    """Slot → when it was assigned the revision that it has not reached yet."""
+    """Replica → when it was assigned the revision that it has not reached yet."""
     withdrawn: frozenset[str] = frozenset()
-    """Slots that were assigned the new revision but never started it."""
+    """Replicas that were assigned the new revision but never started it."""
     unavailable: int = 0
     allowed: int = 0
     wake_at: float | None = None
-    """When the next unit in progress times out."""
+    """When the next replica that is being updated times out."""
 
 
 class WindowState(Struct, frozen=True, kw_only=True):
-    """A rollout's time window, if any: when it opened, or when it opens next."""
+    """The state of a rollout's maintenance window, if any: when it opened or next opens."""
 
     window: Window | None
     now: float
@@ -45,7 +45,7 @@ class WindowState(Struct, frozen=True, kw_only=True):
     opens_at: float | None = None
 
     def opens_for(self, unit: RolloutUnit) -> float | None:
-        """Return when a unit may change: now at the earliest, or None for never."""
+        """Return the earliest time, from now on, to update a replica; None for never."""
         if self.window is None or unit.is_new:
             return self.now
         delay = windows.own_delay(self.window, unit.node)
@@ -55,15 +55,15 @@ class WindowState(Struct, frozen=True, kw_only=True):
 
 
 class _BudgetUsage(Struct, frozen=True, kw_only=True):
-    """The units that currently count against the budget."""
+    """The replicas that currently count against a rollout's disruption budget."""
 
     counted: Sequence[RolloutUnit]
     changing: Mapping[str, float]
-    """All units in progress, whether they count or not."""
+    """All replicas being updated, whether or not they count against the budget."""
 
 
 def max_unavailable(rollout: Rollout, scope: RolloutScope) -> int:
-    """Return how many units may be unavailable at once because of the rollout."""
+    """Return how many replicas may be unavailable at once because of the rollout."""
     count = len(scope.units)
     if not strategies.get_strategy(rollout.strategy).is_limited:
         return count
@@ -71,7 +71,7 @@ def max_unavailable(rollout: Rollout, scope: RolloutScope) -> int:
 
 
 def select_updates(inputs: RolloutInput, candidates: Iterable[RolloutUnit]) -> BudgetDecision:
-    """Select the ``candidates`` that the budget allows to update now."""
+    """Select the candidate replicas that the disruption budget allows to update now."""
     scope, memory = inputs.scope, inputs.memory
     is_over = memory.verdict == "done"
     changing = {
@@ -101,7 +101,7 @@ def select_updates(inputs: RolloutInput, candidates: Iterable[RolloutUnit]) -> B
 
 
 def select_rollbacks(inputs: RolloutInput, candidates: Sequence[RolloutUnit]) -> BudgetDecision:
-    """Select the units to roll back now; unhealthy ones roll back at once."""
+    """Select the replicas to roll back now; unhealthy ones roll back at once."""
     scope, memory = inputs.scope, inputs.memory
     changing = {
         unit.slot: memory.changing.get(unit.slot, inputs.now)
@@ -134,7 +134,7 @@ def _is_healthy_at(unit: RolloutUnit, version: int) -> bool:
 
 
 def window_state(rollout: Rollout, now: float) -> WindowState:
-    """Return the current state of a rollout's time window."""
+    """Return the current state of the maintenance window in which a rollout may run."""
     window = rollout.window
     if window is None or windows.malformed(window):
         return WindowState(window=window, now=now)
@@ -145,7 +145,7 @@ def window_state(rollout: Rollout, now: float) -> WindowState:
 def _counts_as_unavailable(
     inputs: RolloutInput, unit: RolloutUnit, since: float | None, *, is_over: bool
 ) -> bool:
-    """Return whether a unit uses budget; ``since`` is when it started changing."""
+    """Return whether a replica counts as unavailable; ``since`` is when its update began."""
     if since is None:
         return not is_over and unit.online and bool(unit.running) and not unit.healthy
     is_capped = is_over or not unit.online
@@ -155,7 +155,7 @@ def _counts_as_unavailable(
 def _select(
     inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutUnit]
 ) -> frozenset[str]:
-    """Return the candidates that fit in the budget, in wave and hash order."""
+    """Return the replicas that fit in the disruption budget, in wave and hash order."""
     rollout, scope = inputs.rollout, inputs.scope
     # With a budget of zero, the new replica starts beside the old one.
     free = max(1, max_unavailable(rollout, scope)) - len(usage.counted)
@@ -179,9 +179,9 @@ def _select(
 def _update_groups(
     scope: RolloutScope, candidates: Iterable[RolloutUnit]
 ) -> Iterator[list[RolloutUnit]]:
-    """Yield the units in update order, grouping those that change together.
+    """Yield the replicas in update order, grouping those that are updated together.
 
-    A group may exceed the budget; it then changes when no other unit does.
+    A group may exceed the disruption budget; it is then updated when no other replica is.
     """
     groups: dict[str, list[RolloutUnit]] = {}
     for unit in sorted(candidates, key=lambda each: _order(scope, each)):

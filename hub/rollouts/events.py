@@ -1,4 +1,4 @@
-"""Builds the rollout events for what changed between two decisions."""
+"""Builds the rollout events for what changed between two runs of the scheduler."""
 
 from collections.abc import Iterator, Mapping
 
@@ -25,7 +25,7 @@ def blocked_events(
     after: Mapping[str, RolloutEvidence],
     rollouts: RolloutStates,
 ) -> Iterator[tuple[str, str]]:
-    """Yield (deployment, event text) for devices that newly need an operator's help."""
+    """Yield (deployment, event text) when devices newly need a manual promote or abort."""
     for name, evidence in sorted(after.items()):
         previous = before.get(name)
         is_same = previous is not None and previous.version == evidence.version
@@ -62,7 +62,7 @@ def _phase_text(rollout: RolloutState, before: RolloutMemory) -> str:
     memory, scope = rollout.step.memory, rollout.scope
     why = f": {memory.reason}" if memory.reason else ""
     texts = {
-        "rolling": "resumed" if before.phase != "waiting" else "started in its window",
+        "rolling": "resumed" if before.phase != "waiting" else "started in its rollout window",
         "waiting": "is waiting for its rollout window",
         "paused": f"is paused{why}",
         "promotable": f"is ready to be promoted{why}",

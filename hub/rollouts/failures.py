@@ -1,14 +1,14 @@
 """Decides whether a replica's failure counts against the new revision.
 
-- A device that already failed with the old revision proves nothing about the new one.
-  It is updated as usual, but neither waited for nor counted.
-- Every other failure counts until the rollout is done. A device that comes back later
-  and fails rolls back alone, not with the whole fleet.
-- If a device was never seen healthy before (it was offline, or the record was lost),
-  its behaviour after rolling back decides. If it is healthy with the old revision, the
-  failure counts. If it fails again or misses the deadline, the failure does not count.
-- A failed slot that was assigned the old revision has already been counted, since only
-  a rollback does that. So a hub that lost its record continues the rollback.
+- A device that already failed with the old revision proves nothing about the new one. It is updated
+  as usual, but neither waited for nor counted.
+- Every other failure counts until the rollout is done. A device that comes back later and fails
+  rolls back alone, not with the whole fleet.
+- If a device was never seen healthy before (it was offline, or the record was lost), its behaviour
+  after rolling back decides. If it is healthy with the old revision, the failure counts. If it
+  fails again or misses the deadline, the failure does not count.
+- A failed replica that was assigned the old revision has already been counted, since only a
+  rollback does that. So a hub that lost its record continues the rollback.
 """
 
 import msgspec
@@ -23,14 +23,14 @@ before. A port or file left by the new revision may take a moment to be freed.""
 
 
 class FailureAnalysis(Struct, frozen=True, kw_only=True):
-    """The updated rollout memory, and the units whose failure counts."""
+    """A rollout's updated progress record, and the replicas whose failure counts against it."""
 
     memory: RolloutMemory
     blamed: tuple[RolloutUnit, ...] = ()
 
 
 def initial_memory(scope: RolloutScope, now: float) -> RolloutMemory:
-    """Return the memory for a new rollout, or for one whose record was lost."""
+    """Return the initial progress record for a new rollout, or one whose record was lost."""
     failing = {unit.slot for unit in scope.units if _is_failing_on_old(scope, unit)}
     unseen = [
         unit.slot
@@ -49,7 +49,7 @@ def initial_memory(scope: RolloutScope, now: float) -> RolloutMemory:
 
 
 def analyse_failures(inputs: RolloutInput) -> FailureAnalysis:
-    """Classify the failures of all units."""
+    """Decide which replica failures are caused by the new revision."""
     analysis = FailureAnalysis(memory=_refresh_memory(inputs.scope, inputs.memory))
     for unit in inputs.scope.units:
         if unit.bad and unit.slot not in analysis.memory.ignored_slots:
@@ -60,7 +60,7 @@ def analyse_failures(inputs: RolloutInput) -> FailureAnalysis:
 def _add_failure(
     analysis: FailureAnalysis, inputs: RolloutInput, unit: RolloutUnit
 ) -> FailureAnalysis:
-    """Return the analysis with one more failed unit classified."""
+    """Return the failure analysis with one more failed replica classified."""
     memory, scope = analysis.memory, inputs.scope
     if memory.verdict == "done":
         harmless = (*memory.harmless, unit.slot)
@@ -79,20 +79,20 @@ def _add_failure(
 
 
 def _mark_failing_before(memory: RolloutMemory, unit: RolloutUnit) -> RolloutMemory:
-    """Record that a unit also fails with the previous revision."""
+    """Record that a replica also fails with the previous revision."""
     doubted = {slot: at for slot, at in memory.doubted.items() if slot != unit.slot}
     return update_memory(memory, failing=(*memory.failing, unit.slot), doubted=doubted)
 
 
 def _undecided_until(inputs: RolloutInput, unit: RolloutUnit, since: float) -> float:
-    """Return when an undecided failure is classified, if the unit does not change."""
+    """Return the deadline for deciding whether the new revision caused a replica's failure."""
     fails_now = unit.running != inputs.scope.version and unit.is_failing
     deadline = inputs.rollout.progress_deadline
     return since + (min(OLD_FAILURE_GRACE, deadline) if fails_now else deadline)
 
 
 def _refresh_memory(scope: RolloutScope, memory: RolloutMemory) -> RolloutMemory:
-    """Update the memory from the units' current state, dropping stale entries."""
+    """Update a rollout's progress record from its replicas' state, dropping stale entries."""
     units = {unit.slot: unit for unit in scope.units}
     unseen, failing = set(memory.unseen), set(memory.failing)
     healthy = {
@@ -116,19 +116,19 @@ def _refresh_memory(scope: RolloutScope, memory: RolloutMemory) -> RolloutMemory
 
 
 def _is_healthy_on_old(scope: RolloutScope, unit: RolloutUnit) -> bool:
-    """Return whether a unit is healthy on its previous revision."""
+    """Return whether a replica is healthy on its previous revision."""
     is_on_old = not (scope.has_new_revision(unit) or unit.bad)
     return is_on_old and unit.online and unit.healthy
 
 
 def _is_failing_on_old(scope: RolloutScope, unit: RolloutUnit) -> bool:
-    """Return whether a unit is failing on its previous revision."""
+    """Return whether a replica is failing on its previous revision."""
     is_on_old = not (scope.has_new_revision(unit) or unit.bad)
     return is_on_old and unit.online and unit.is_failing
 
 
 def _late_failures(scope: RolloutScope) -> tuple[str, ...]:
-    """Return the failed slots of a finished rollout, which were updated late.
+    """Return the replicas that were updated after their rollout finished, and failed.
 
     Had there been a rollback, they would have been assigned the old revision.
     """
@@ -140,5 +140,5 @@ def _late_failures(scope: RolloutScope) -> tuple[str, ...]:
 
 
 def update_memory(memory: RolloutMemory, **changes: object) -> RolloutMemory:
-    """Return a copy of the memory with these fields changed."""
+    """Return a copy of a rollout's progress record with these fields changed."""
     return msgspec.structs.replace(memory, **changes)

@@ -1,17 +1,17 @@
-"""Selects the signed health reports that justify a rollout step to a device.
+"""Selects the signed health reports that a device needs before it updates or rolls back.
 
-- A device in a later wave gets reports from devices on which the revision passed its
-  health checks, preceded by their vouchers and member documents.
+- A device in a later wave gets reports from devices on which the revision passed its health checks,
+  preceded by their join tokens and enrolment records.
 - A device that must roll back gets reports from devices on which the revision failed.
-- It also gets the operator's latest control document, if that promotes or aborts. Other
-  controls concern only the hub.
+- It also gets the operator's latest rollout command, if that promotes or aborts. Other commands
+  concern only the hub.
 
-Reports change constantly, so those selected when a wave started are kept and stored.
-Each new one would be sent to a thousand devices, and its author may be drained by then.
-Replacements are selected only when one becomes invalid.
+Reports change constantly, so those selected when a wave started are kept and stored. Each new one
+would be sent to a thousand devices, and its author may be drained by then. Replacements are
+selected only when one becomes invalid.
 
-A device gets only reports that it can read, so enough are selected for each schema
-number, where available. Newer devices can read the older reports too.
+A device gets only reports that it can read, so enough are selected for each schema number, where
+available. Newer devices can read the older reports too.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -33,60 +33,63 @@ from hub.rollouts.models import RolloutScope
 
 
 class HealthProof(Struct, frozen=True, kw_only=True):
-    """A selected health report, with the identity that its device had at the time."""
+    """A device's signed health report on a revision, with that device's identity at the time."""
 
     device: str
     node: str
     member: str
-    """Digest of its member document."""
+    """Digest of the reporting device's enrolment record."""
     report: CachedDocument
 
     @property
     def schema(self) -> int:
-        """Return the schema number needed to read the report."""
+        """Return the document schema version needed to read the health report."""
         return self.report.schema
 
 
 class RolloutEvidence(Struct, frozen=True, kw_only=True):
-    """The health reports selected for one revision; stored in the database."""
+    """The signed health reports that justify a revision's rollout waves or its rollback.
+
+    They are stored in the database.
+    """
 
     version: int
     waves: Mapping[int, tuple[HealthProof, ...]] = field(default_factory=dict)
     """Wave → the reports that justify starting it."""
     bad: tuple[HealthProof, ...] = ()
     stranded: tuple[str, ...] = ()
-    """Devices that still have to change but would reject the remaining evidence."""
+    """Devices that have yet to update or roll back, but lack valid health reports for it."""
 
     @property
     def proofs(self) -> Iterator[HealthProof]:
-        """Yield all selected reports."""
+        """Yield all health reports selected for this revision."""
         yield from self.bad
         for proofs in self.waves.values():
             yield from proofs
 
 
 class EvidenceSources(Struct, frozen=True, kw_only=True):
-    """The documents and reports to select evidence from, and the current selection."""
+    """The input for selecting a rollout's health reports, with the current selection."""
 
     ledger: Ledger
     cache: DocumentCache
     rollouts: Mapping[str, RolloutState] = field(default_factory=dict)
     evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
-    """By deployment."""
+    """The health reports selected so far, by deployment."""
     reports: Mapping[str, ReceivedReport] = field(default_factory=dict)
     """The newest report of each device, by its id."""
 
 
 class DeviceEvidence(Struct, frozen=True, kw_only=True):
-    """The rollout evidence that accompanies one device's assignment."""
+    """The signed health reports and rollout commands sent with one device's list of replicas."""
 
     documents: tuple[CachedDocument, ...] = ()
     surplus: frozenset[str] = frozenset()
-    """Digests of the evidence that it may have been sent before."""
+    """Digests of the health reports that the device may have been sent before."""
 
 
 def select_evidence(sources: EvidenceSources) -> dict[str, RolloutEvidence]:
-    """Return the evidence for every rollout, keeping earlier selections."""
+    """Select the health reports that justify each rollout's steps, keeping earlier choices."""
     return {
         name: _select(sources, state, sources.evidence.get(name))
         for name, state in sources.rollouts.items()
@@ -96,7 +99,7 @@ def select_evidence(sources: EvidenceSources) -> dict[str, RolloutEvidence]:
 def evidence_for_device(
     sources: EvidenceSources, status: DeviceStatus, assignment: Assignment | None
 ) -> DeviceEvidence:
-    """Return the evidence that a device needs to accept its assignment."""
+    """Return the signed health reports that a device needs to accept an update or rollback."""
     names = _relevant_rollouts(sources, status, assignment)
     if assignment is None or not names:
         return DeviceEvidence()
@@ -150,10 +153,10 @@ def _select(
 def _blocked_devices(
     sources: EvidenceSources, state: RolloutState, selected: RolloutEvidence
 ) -> tuple[str, ...]:
-    """Return the devices that must change but now need an operator's order for it.
+    """Return the devices that can update or roll back only on a manual promote or abort.
 
-    Proofs from devices that were revoked since do not count, nor do those that a device
-    cannot read.
+    They lack valid health reports. Reports from devices that were revoked since do not count, nor
+    do those that a device cannot read.
     """
     scope, memory = state.scope, state.step.memory
     if memory.is_rollback:
@@ -175,7 +178,7 @@ def _blocked_devices(
 
 
 def _device_schema(sources: EvidenceSources, node: str) -> int:
-    """Return a device's schema number, capped at the newest that the hub knows."""
+    """Return a device's document schema version, capped at the newest that the hub knows."""
     enrolled = sources.ledger.member_named(node)
     latest = sources.reports.get(enrolled.member.device) if enrolled else None
     schema = schemas.reported_schema(latest.report.schemas) if latest else schemas.FIRST_SCHEMA
@@ -185,7 +188,7 @@ def _device_schema(sources: EvidenceSources, node: str) -> int:
 def _is_wave_justified(
     state: RolloutState, selected: RolloutEvidence, wave: int, schema: int
 ) -> bool:
-    """Return whether the evidence that a wave's devices can read is sufficient."""
+    """Return whether a wave's devices can read enough health reports to start updating."""
     control = state.scope.control
     if control is not None and control.wave >= wave:
         return True
@@ -200,10 +203,10 @@ def _is_enough(state: RolloutState, proofs: Iterable[HealthProof], wave: int) ->
 
 
 def _failure_results(sources: EvidenceSources, scope: RolloutScope) -> list[Seen]:
-    """Return the results of the devices on which the revision failed.
+    """Return the health results of the devices on which the revision failed.
 
-    This includes devices without a unit: the failed slot may not exist in the previous
-    revision, and so has no place after the rollback starts.
+    This includes devices that no longer have a replica in the rollout: the failed replica may not
+    exist in the previous revision, and so is unassigned once the rollback starts.
     """
     results = (
         evidence.seen(each.report, scope.deployment, scope.version)
@@ -216,7 +219,7 @@ def _failure_results(sources: EvidenceSources, scope: RolloutScope) -> list[Seen
 def _wave_proofs(
     sources: EvidenceSources, state: RolloutState, before: tuple[HealthProof, ...], wave: int
 ) -> tuple[HealthProof, ...]:
-    """Return a wave's proofs: the earlier selection, topped up if insufficient.
+    """Return the health reports that let a wave start: the earlier ones, topped up if needed.
 
     A promoted wave can start before there are enough.
     """
@@ -236,7 +239,7 @@ def _wave_proofs(
 
 
 def _readable_results(sources: EvidenceSources, results: Iterable[Seen], schema: int) -> list[Seen]:
-    """Return the results whose reports a device with this schema can read."""
+    """Return the health results whose reports a device with this schema version can read."""
     by_node = {each.node: each for each in results}
     proofs = devices.filter_readable(_current_proofs(sources, by_node), schema)
     return [by_node[each.node] for each in proofs]
@@ -245,7 +248,7 @@ def _readable_results(sources: EvidenceSources, results: Iterable[Seen], schema:
 def _still_valid(
     sources: EvidenceSources, proofs: tuple[HealthProof, ...]
 ) -> tuple[HealthProof, ...]:
-    """Return the proofs whose devices are not revoked and still have the same keys."""
+    """Return the health reports whose devices are not revoked and still have the same keys."""
     return tuple(each for each in proofs if _is_valid(sources.ledger, each))
 
 
@@ -278,7 +281,7 @@ def _control_document(sources: EvidenceSources, name: str) -> Iterator[CachedDoc
 def _needed_proofs(
     sources: EvidenceSources, name: str, status: DeviceStatus, assignment: Assignment
 ) -> Iterable[HealthProof]:
-    """Return the evidence that a device needs for a change it has not made yet."""
+    """Return the health reports that a device needs for a pending update or rollback."""
     scope, selected = sources.rollouts[name].scope, sources.evidence[name]
     report = status.latest.report if status.latest else None
     running = _slots_on_new_revision(report.replicas if report else (), scope)
@@ -294,7 +297,7 @@ def _needed_proofs(
 def _slots_on_new_revision(
     replicas: Iterable[ReplicaPlace | ReplicaStatus], scope: RolloutScope
 ) -> set[str]:
-    """Return the slots that run, or are assigned, the new revision."""
+    """Return the replicas that run, or are assigned, the new revision."""
     return {
         each.slot
         for each in replicas
@@ -305,10 +308,10 @@ def _slots_on_new_revision(
 def _documents(
     sources: EvidenceSources, proofs: Iterable[HealthProof]
 ) -> tuple[CachedDocument, ...]:
-    """Return the proofs after their signers' documents, in verification order.
+    """Return health reports after their signers' identity documents, in verification order.
 
-    Two rollouts may have selected different reports from one device. The older one must
-    come first, or the device would refuse it as a replay.
+    Two rollouts may have selected different reports from one device. The older one must come first,
+    or the device would refuse it as a replay.
     """
     ledger, cache = sources.ledger, sources.cache
     reports = {

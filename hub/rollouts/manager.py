@@ -1,7 +1,7 @@
-"""Advances all rollouts, between placement and the building of assignments.
+"""Advances all rollouts, after scheduling and before devices' replica lists are built.
 
-- During a rollout, placement follows the newest revision, and slots that only the
-  previous revision has stay. After a rollback, placement follows the previous revision.
+- During a rollout, placement follows the newest revision, and replicas that only the previous
+  revision has stay. After a rollback, placement follows the previous revision.
 - A deployment with no rollout, or no revision to roll back to, is not managed here.
 """
 
@@ -21,40 +21,40 @@ FINAL_PHASES = frozenset({"done", "failed", "aborted"})
 
 
 class RolloutRecord(Struct, frozen=True, kw_only=True):
-    """The memory of one revision's rollout, as stored in the database."""
+    """The progress of one revision's rollout, as stored in the database."""
 
     version: int
     memory: RolloutMemory
 
 
 RolloutRecords = Mapping[str, RolloutRecord]
-"""By deployment; only the record of the newest revision applies."""
+"""Stored rollout progress, by deployment; only the newest revision's record applies."""
 
 
 class RolloutState(Struct, frozen=True, kw_only=True):
-    """A rollout's input and result at its latest step."""
+    """The current state of one rollout: its replicas, settings and latest progress."""
 
     spec: RolloutSpec
     scope: RolloutScope
     step: RolloutStep
     pinned: Mapping[Slot, int] = field(default_factory=dict)
-    """Slots that are not units of the rollout, and the revision they keep."""
+    """Replicas that the rollout does not update, and the revision they keep."""
 
     @property
     def is_in_progress(self) -> bool:
-        """Return whether the rollout still depends on device reports."""
+        """Return whether the rollout still depends on status reports from devices."""
         memory = self.step.memory
         return memory.phase not in FINAL_PHASES or bool(memory.changing)
 
     @property
     def target_revision(self) -> int:
-        """Return the revision that all slots are currently heading for."""
+        """Return the revision that all replicas are currently heading for."""
         is_rollback = self.step.memory.is_rollback
         return self.scope.fallback if is_rollback else self.scope.version
 
     @property
     def versions(self) -> dict[Slot, int]:
-        """Return the revision of each slot."""
+        """Return the revision that each replica should run now."""
         stepped = {Slot(slot): each for slot, each in self.step.versions.items()}
         return {**self.pinned, **stepped}
 
@@ -65,7 +65,7 @@ def rollout_specs(
     controls: Mapping[str, Control],
     aborted: Mapping[str, int],
 ) -> dict[str, RolloutSpec]:
-    """Return the deployments that use a rollout, with their signed controls."""
+    """Return the deployments that use a rollout, with operators' commands such as pause."""
     return {
         name: RolloutSpec(
             newest=newest,
@@ -82,7 +82,7 @@ def rollout_specs(
 def placement_targets(
     deployments: Mapping[str, Deployment], specs: Mapping[str, RolloutSpec], records: RolloutRecords
 ) -> PlacementTargets:
-    """Return the revisions that placement should follow, given the records."""
+    """Return the deployment revisions to schedule, given each rollout's stored progress."""
     followed, before = dict(deployments), {}
     for name, spec in specs.items():
         memory = _memory(records, name, spec.newest.version)
@@ -118,7 +118,7 @@ def step_all(
 
 
 def to_records(states: Mapping[str, RolloutState]) -> dict[str, RolloutRecord]:
-    """Return the records to store for these rollouts."""
+    """Return the progress records to store in the database for these rollouts."""
     return {
         name: RolloutRecord(version=each.scope.version, memory=each.step.memory)
         for name, each in states.items()
@@ -126,16 +126,16 @@ def to_records(states: Mapping[str, RolloutState]) -> dict[str, RolloutRecord]:
 
 
 def slot_revisions(states: Iterable[RolloutState]) -> dict[Slot, int]:
-    """Return the revision of every slot in a rollout."""
+    """Return the revision that each replica in a rollout should run now."""
     return {slot: each for state in states for slot, each in state.versions.items()}
 
 
 def affects_rollout(
     states: Mapping[str, RolloutState], before: Report | None, after: Report
 ) -> bool:
-    """Return whether a report changes anything for a rollout in progress.
+    """Return whether a device's status report changes anything for a rollout in progress.
 
-    Ten thousand devices report constantly, and few of those reports need a decision.
+    Ten thousand devices report constantly, and few of those reports need the scheduler to run.
     """
     active = {name for name, each in states.items() if each.is_in_progress}
     if not active:
@@ -151,7 +151,7 @@ def involves_device(states: Mapping[str, RolloutState], assigned: Assignment | N
 
 
 def is_behind(states: Mapping[str, RolloutState], assigned: Assignment | None) -> bool:
-    """Return whether a device still has to change, although the rollout is over."""
+    """Return whether a device has yet to update or roll back, although the rollout is over."""
     for place in assigned.replicas if assigned else ():
         state = states.get(place.deployment)
         if state is not None and place.version != state.target_revision:
@@ -171,13 +171,13 @@ def lagging_nodes(states: Iterable[RolloutState]) -> list[str]:
 
 
 def next_wake_time(states: Iterable[RolloutState]) -> float | None:
-    """Return when to step again even if nothing is reported."""
+    """Return when to advance the rollouts again even if no device reports anything."""
     times = [each.step.wake_at for each in states]
     return min((each for each in times if each is not None), default=None)
 
 
 def _rollout_facts(names: Collection[str], report: Report) -> set[tuple[object, ...]]:
-    """Return the parts of a report that can affect these deployments' rollouts."""
+    """Return the parts of a device's report that can affect these deployments' rollouts."""
     replicas = [each for each in report.replicas if each.deployment in names]
     failures = {(each.slot, each.version) for each in report.failures if each.deployment in names}
     return units.rollout_facts(replicas) | failures

@@ -1,9 +1,9 @@
-"""Immutable data types of the hub's rollouts: inputs, stored memory and results.
+"""Immutable data types of the hub's rollouts: inputs, stored progress and results.
 
-`hub.rollouts.units` builds units from assignments and reports, and
-`hub.rollouts.state_machine` advances them. The memory is stored in the database with
-its decision. A hub that lost it continues from assignments and reports: more slowly,
-but to the same verdict.
+`hub.rollouts.units` builds a unit (a replica on its device) from assignments and device reports,
+and `hub.rollouts.state_machine` advances the rollout. Its progress (`RolloutMemory`) is stored in
+the database with each scheduling decision. A hub that lost it continues from assignments and
+reports: more slowly, but to the same outcome.
 """
 
 from collections.abc import Mapping
@@ -29,7 +29,7 @@ RolloutVerdict = Literal["", "done", "failed", "aborted"]
 
 
 class RolloutUnit(Struct, frozen=True, kw_only=True):
-    """The unit of a rollout: one replica slot, on the device where it is placed."""
+    """One replica that a rollout updates, on the device where it is scheduled."""
 
     slot: str
     node: str
@@ -51,42 +51,42 @@ class RolloutUnit(Struct, frozen=True, kw_only=True):
     """Whether the new revision failed here."""
     online: bool = True
     can_roll_back: bool = True
-    """Whether the previous revision has this slot and may run on this device."""
+    """Whether the previous revision has this replica and may run on this device."""
     reason: str = ""
     log: SealedText | None = None
 
     @property
     def is_new(self) -> bool:
-        """Return whether no revision of it ran or was assigned here before."""
+        """Return whether no revision of this replica ran on, or was assigned to, its device."""
         return not (self.running or self.assigned)
 
 
 class StrayReplica(Struct, frozen=True, kw_only=True):
-    """A device that runs the new revision in a slot that is not a unit there."""
+    """A replica that runs the new revision on a device where the rollout does not expect it."""
 
     node: str
     online: bool
 
 
 class RolloutScope(Struct, frozen=True, kw_only=True):
-    """The units of one deployment's rollout, with the operator's controls."""
+    """The replicas in one deployment's rollout, with operators' commands such as pause."""
 
     deployment: str
     version: int
     fallback: int
     units: tuple[RolloutUnit, ...]
     together: bool = False
-    """Whether all units on a device change together."""
+    """Whether all replicas on a device are updated together."""
     control: Control | None = None
-    """The latest control document for this revision."""
+    """The operator's latest command (such as pause or promote) for this revision."""
     is_aborted: bool = False
-    """Whether any control was an abort, which cannot be undone."""
+    """Whether an operator aborted the rollout, which cannot be undone."""
     strays: tuple[StrayReplica, ...] = ()
     presence_known_at: float = 0.0
     """When the hub knows which devices are online; no update starts before then."""
 
     def has_new_revision(self, unit: RolloutUnit) -> bool:
-        """Return whether a unit runs, or is assigned, the new revision."""
+        """Return whether a replica runs, or is assigned, the new revision."""
         return self.version in {unit.assigned, unit.running}
 
     @property
@@ -102,14 +102,14 @@ class RolloutMemory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     since: float
     """When it entered this phase or wave."""
     progress_at: float
-    """When a unit last passed its health checks, or a wave started."""
+    """When a replica last passed its health checks, or a wave started."""
     phase: Phase = "rolling"
     reason: str = ""
     wave: int = 0
     verdict: RolloutVerdict = ""
     """Final once set; ``failed`` and ``aborted`` are set when the rollback begins."""
     proved: int = 0
-    """How many units had passed their health checks at the last step."""
+    """How many replicas had passed their health checks at the last step."""
     is_timed: bool = False
     """Whether the progress deadline applied at the last step."""
     is_rested: bool = False
@@ -118,27 +118,27 @@ class RolloutMemory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     All timers restart while this is set.
     """
     control: int = 0
-    """The version of the latest control document that was applied."""
+    """The version of the latest operator command (such as pause) that was applied."""
     paused: str = ""
     """Why the hub paused the rollout by itself."""
     accused: tuple[str, ...] = ()
-    """The slots whose failure caused that pause."""
+    """The replicas whose failure caused that pause."""
     failing: tuple[str, ...] = ()
-    """Slots that also failed on the previous revision."""
+    """Replicas that also failed on the previous revision."""
     unseen: tuple[str, ...] = ()
-    """Slots that were never seen healthy on the previous revision."""
+    """Replicas that were never seen healthy on the previous revision."""
     harmless: tuple[str, ...] = ()
-    """Slots where the revision failed without stopping the rollout."""
+    """Replicas where the revision failed without stopping the rollout."""
     new: tuple[str, ...] = ()
-    """New slots that are not up yet; they do not count as unavailable."""
+    """New replicas that are not up yet; they do not count as unavailable."""
     changing: dict[str, float] = {}
-    """Slots that are changing revision, and when they started."""
+    """Replicas that are changing revision, and when they started."""
     doubted: dict[str, float] = {}
-    """Failed slots that may have been failing before, and since when."""
+    """Failed replicas that may have been failing before, and since when."""
 
     @property
     def ignored_slots(self) -> frozenset[str]:
-        """Return the slots that are neither waited for nor counted as failures."""
+        """Return the replicas that are neither waited for nor counted as failures."""
         return frozenset((*self.failing, *self.harmless))
 
     @property
@@ -148,7 +148,7 @@ class RolloutMemory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 
 
 class RolloutInput(Struct, frozen=True, kw_only=True):
-    """The input to one rollout step; ``now`` is in seconds since the epoch."""
+    """The input to one step of the rollout state machine; ``now`` is a Unix time."""
 
     rollout: Rollout
     scope: RolloutScope
@@ -166,13 +166,13 @@ class RolloutInput(Struct, frozen=True, kw_only=True):
 
 
 class RolloutStep(Struct, frozen=True, kw_only=True):
-    """The result of a rollout step: the new memory and each slot's revision."""
+    """The result of advancing a rollout: its new progress and the revision for each replica."""
 
     memory: RolloutMemory
     versions: Mapping[str, int]
-    """Slot → its revision; 0 means that nothing may run there yet."""
+    """Replica → its revision; 0 means that nothing may run there yet."""
     unavailable: int = 0
-    """Units that are unavailable because of the rollout, as far as the hub knows."""
+    """Replicas that are unavailable because of the rollout, as far as the hub knows."""
     allowed: int = 0
     deadline: float | None = None
     """When it pauses for lack of progress, or when its window opens."""

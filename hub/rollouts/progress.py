@@ -1,10 +1,10 @@
 """Tracks a rollout's progress: the current wave and the progress deadline.
 
-A wave starts when the new revision has passed its health checks on every online device
-of the earlier waves, and there are enough proofs for the next wave's devices
-(`edge.rollout`). An operator's promote starts it regardless. Nothing is waited for
-beyond the deadline, except offline devices, their share of the disruption budget, and
-closed windows. A blue-green rollout is done only when the operator promotes it.
+A wave starts when the new revision has passed its health checks on every online device of the
+earlier waves, and there are enough signed health reports for the next wave's devices
+(`edge.rollout`). An operator's promote starts it regardless. Nothing is waited for beyond the
+deadline, except offline devices, their share of the disruption budget, and closed windows. A
+blue-green rollout is done only when the operator promotes it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,11 +17,11 @@ from hub.rollouts.failures import update_memory
 from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutUnit
 
 WindowTimes = Mapping[str, float | None]
-"""Slot that is ready to update → when its window opens, or None for never."""
+"""Replica that is ready to update → when its window opens, or None for never."""
 
 
 def advance(inputs: RolloutInput, *, is_halted: bool) -> RolloutMemory:
-    """Return the memory with all possible waves started, and done if complete.
+    """Start every rollout wave that may start, and mark the rollout done if it is complete.
 
     A paused rollout never completes, or devices that come back would update at once.
     """
@@ -44,10 +44,10 @@ def advance(inputs: RolloutInput, *, is_halted: bool) -> RolloutMemory:
 def update_deadline(
     inputs: RolloutInput, windows: WindowTimes, *, is_halted: bool
 ) -> tuple[RolloutMemory, float | None]:
-    """Return the updated memory and the progress deadline, or None if there is none.
+    """Return a rollout's updated progress record and its progress deadline, if it has one.
 
-    The timer restarts whenever a unit starts or passes its health checks, and when
-    there is a unit to wait for again.
+    The timer restarts whenever a replica starts or passes its health checks, and when there is a
+    replica to wait for again.
     """
     memory = inputs.memory
     if is_halted or not _is_timed(inputs, windows):
@@ -59,10 +59,10 @@ def update_deadline(
 
 
 def _start_times(inputs: RolloutInput, active: Iterable[RolloutUnit]) -> Iterable[float]:
-    """Return when the units that are updating started.
+    """Return when the replicas that are being updated started.
 
-    A unit that waits for an offline unit's share of the budget starts when that times
-    out.
+    A replica may wait for the disruption budget that an offline replica holds. It starts when the
+    offline one times out.
     """
     scope, changing = inputs.scope, inputs.memory.changing
     if any(scope.has_new_revision(unit) for unit in active):
@@ -73,12 +73,12 @@ def _start_times(inputs: RolloutInput, active: Iterable[RolloutUnit]) -> Iterabl
 
 
 def stall_reason(inputs: RolloutInput, windows: WindowTimes) -> str:
-    """Describe the units that missed the progress deadline."""
+    """Describe the replicas that missed the rollout's progress deadline."""
     rollout, scope = inputs.rollout, inputs.scope
     active = _active_units(inputs, windows)
     if not active:
         wave = inputs.memory.wave + 1
-        return f"no device in wave {wave} can verify revision {scope.version}"
+        return f"no device in wave {wave} can run health checks on revision {scope.version}"
     details = join_some(
         f"{each.slot} on {each.node}: {_describe(each, is_given=scope.has_new_revision(each))}"
         for each in active
@@ -88,7 +88,7 @@ def stall_reason(inputs: RolloutInput, windows: WindowTimes) -> str:
 
 
 def offline_units(inputs: RolloutInput) -> list[RolloutUnit]:
-    """Return the offline units in started waves that have not passed health checks."""
+    """Return the offline replicas in started waves that have not passed health checks."""
     excused, wave = inputs.memory.ignored_slots, inputs.memory.wave
     return [
         unit
@@ -98,7 +98,7 @@ def offline_units(inputs: RolloutInput) -> list[RolloutUnit]:
 
 
 def is_waiting(inputs: RolloutInput) -> bool:
-    """Return whether an online unit has yet to pass its health checks."""
+    """Return whether a replica on an online device has yet to pass its health checks."""
     return any(_awaited(inputs, inputs.memory.wave))
 
 
@@ -134,7 +134,7 @@ def _current_wave(inputs: RolloutInput) -> int:
 
 
 def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutUnit]:
-    """Yield the online units up to a wave that have not passed health checks."""
+    """Yield the online replicas, up to a wave, that have not passed their health checks."""
     excused = inputs.memory.ignored_slots
     for unit in inputs.scope.units:
         if unit.wave <= wave and unit.online and not (unit.proved or unit.slot in excused):
@@ -142,7 +142,7 @@ def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutUnit]:
 
 
 def _is_timed(inputs: RolloutInput, windows: WindowTimes) -> bool:
-    """Return whether the progress deadline applies: some unit could make progress."""
+    """Return whether the progress deadline applies: some replica could make progress."""
     is_over = inputs.memory.verdict or is_promotable(inputs)
     if is_over or not inputs.scope.units:
         return False
@@ -151,7 +151,7 @@ def _is_timed(inputs: RolloutInput, windows: WindowTimes) -> bool:
 
 
 def _active_units(inputs: RolloutInput, windows: WindowTimes) -> list[RolloutUnit]:
-    """Return the units that could pass their health checks now."""
+    """Return the replicas that could pass their health checks now."""
     scope, wave = inputs.scope, inputs.memory.wave
     return [
         unit
@@ -161,7 +161,7 @@ def _active_units(inputs: RolloutInput, windows: WindowTimes) -> list[RolloutUni
 
 
 def device_results(units: Iterable[RolloutUnit]) -> tuple[Seen, ...]:
-    """Return each device's result for the revision, as other devices would read it."""
+    """Return whether the revision passed or failed on each device, as other devices see it."""
     by_node: dict[str, Seen] = {}
     for unit in units:
         before = by_node.get(unit.node, Seen(node=unit.node))

@@ -1,22 +1,21 @@
-"""The rollout state machine: decides which slots get the new revision, or roll back.
+"""The rollout state machine: decides which replicas get the new revision, or roll back.
 
 Rules (docs/adr/0011-rollouts.md):
 
-- Waves start in order and never close (`hub.rollouts.progress`). `hub.rollouts.budget`
-  limits how many units change at once, and `hub.rollouts.failures` decides which
-  failures count.
+- Waves start in order and never close (`hub.rollouts.progress`). `hub.rollouts.budget` limits how
+  many replicas change at once, and `hub.rollouts.failures` decides which failures count.
 - Offline devices block nothing; they get the new revision when they are back.
-- No update starts until the hub knows which devices are online, because an offline one
-  would use up the disruption budget.
-- A failure causes a rollback or a pause, as the manifest says. An abort causes a
-  rollback. Once a rollback has begun, no slot gets the new revision any more.
+- No update starts until the hub knows which devices are online, because an offline one would use up
+  the disruption budget.
+- A failure causes a rollback or a pause, as the manifest says. An abort causes a rollback. Once a
+  rollback has begun, no replica gets the new revision any more.
 - A blue-green rollout whose new replicas are healthy waits for the operator's promote.
-- If no unit passes its health checks within the deadline, the rollout pauses. A later
-  resume or promote continues it.
+- If no replica passes its health checks within the deadline, the rollout pauses. A later resume or
+  promote continues it.
 - A newer revision starts its own rollout, which ends this one.
 
-This is a pure function of the signed documents, the reports and the stored memory.
-Repeating a step with the same input changes nothing.
+This is a pure function of the signed documents, the reports and the stored progress. Repeating a
+step with the same input changes nothing.
 """
 
 import math
@@ -43,9 +42,10 @@ from hub.rollouts.progress import WindowTimes
 def step(
     rollout: Rollout, memory: RolloutMemory | None, scope: RolloutScope, now: float
 ) -> RolloutStep:
-    """Advance the rollout to ``now``, in seconds since the epoch.
+    """Advance a rollout to the time ``now``, in seconds since the epoch.
 
-    ``memory`` is from the previous step; None for the first step or if it was lost.
+    ``memory`` is the progress record from the previous step; None for the first step or if it was
+    lost.
     """
     updated = memory or failures.initial_memory(scope, now)
     inputs = RolloutInput(rollout=rollout, scope=scope, memory=updated, now=now)
@@ -58,7 +58,7 @@ def step(
 
 
 def _restart_timers(inputs: RolloutInput) -> RolloutMemory:
-    """Restart all running timers if the hub was down."""
+    """Restart a rollout's running timers if the hub was down."""
     memory, now = inputs.memory, inputs.now
     if not memory.is_rested:
         return memory
@@ -72,7 +72,7 @@ def _restart_timers(inputs: RolloutInput) -> RolloutMemory:
 
 
 def _apply_control(inputs: RolloutInput) -> RolloutMemory:
-    """Apply the operator's latest control document, if it is new."""
+    """Apply the operator's latest pause, resume, promote or abort command, if it is new."""
     control, memory = inputs.scope.control, inputs.memory
     if control is None or control.version <= memory.control:
         return memory
@@ -129,10 +129,11 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStep:
 
 
 def _rollback_revision(scope: RolloutScope, unit: RolloutUnit, budget: BudgetDecision) -> int:
-    """Return the revision that a unit runs during a rollback.
+    """Return the revision that a replica should run during a rollback.
 
-    A serving replica keeps running until its turn. An offline one is left alone, or a
-    whole site would change at once on reconnecting; but it never gets the new revision.
+    A serving replica keeps running until the disruption budget lets it roll back. An offline one is
+    left alone, or a whole site would change at once on reconnecting; but it never gets the new
+    revision.
     """
     if not unit.can_roll_back:
         return 0
@@ -143,7 +144,7 @@ def _rollback_revision(scope: RolloutScope, unit: RolloutUnit, budget: BudgetDec
 
 
 def _is_rollback_complete(inputs: RolloutInput, budget: BudgetDecision) -> bool:
-    """Return whether every online unit is healthy on the old revision or timed out."""
+    """Return whether every online replica is healthy on the old revision or timed out."""
     scope, failing = inputs.scope, frozenset(inputs.memory.failing)
     if inputs.now < (_stray_deadline(inputs) or 0.0):
         return False
@@ -160,7 +161,7 @@ def _is_rollback_complete(inputs: RolloutInput, budget: BudgetDecision) -> bool:
 
 
 def _stray_deadline(inputs: RolloutInput) -> float | None:
-    """Return how long to wait for slots that the previous revision does not have."""
+    """Return how long to wait for replicas that the previous revision does not have."""
     if not any(each.online for each in inputs.scope.strays):
         return None
     memory = inputs.memory
@@ -206,7 +207,7 @@ def _pause_reason(inputs: RolloutInput) -> str:
 
 
 def _window_times(inputs: RolloutInput) -> WindowTimes:
-    """Return the units that are ready to update, and when their windows open."""
+    """Return the replicas that are ready to update, and when their update windows open."""
     scope, wave = inputs.scope, inputs.memory.wave
     window = window_state(inputs.rollout, inputs.now)
     return {
@@ -240,7 +241,7 @@ def _wait_reason(inputs: RolloutInput) -> str:
     if not inputs.is_presence_known:
         return "waiting to learn which devices are online"
     if not scope.units:
-        return "no device runs it yet"
+        return "no device runs this deployment yet"
     offline = [] if progress.is_waiting(inputs) else progress.offline_units(inputs)
     names = join_some(unit.node for unit in offline)
     if progress.is_promotable(inputs):
@@ -255,7 +256,7 @@ def _new_slots(inputs: RolloutInput, budget: BudgetDecision) -> tuple[str, ...]:
 
 
 def _forward_revision(scope: RolloutScope, unit: RolloutUnit, budget: BudgetDecision) -> int:
-    """Return the new revision for a unit that has or gets it, else its current one."""
+    """Return the new revision if a replica has or now gets it, else its current revision."""
     is_given = scope.has_new_revision(unit) and unit.slot not in budget.withdrawn
     if is_given or unit.slot in budget.starting:
         return scope.version
@@ -284,7 +285,7 @@ def _result(
 def _with_deadlines(
     result: RolloutStep, inputs: RolloutInput, windows: WindowTimes, deadline: float | None
 ) -> RolloutStep:
-    """Return the result with its deadline and its next wake-up time."""
+    """Add the progress deadline and the next wake-up time to a rollout step's result."""
     opens_at = min((at for at in windows.values() if at and at > inputs.now), default=None)
     reported = opens_at if result.memory.phase == "waiting" else deadline
     undecided = [at + OLD_FAILURE_GRACE for at in inputs.memory.doubted.values()]
@@ -294,7 +295,7 @@ def _with_deadlines(
 
 
 def _with_wake_time(result: RolloutStep, inputs: RolloutInput, *times: float | None) -> RolloutStep:
-    """Return the result, set to wake at the earliest of these future times."""
+    """Set a rollout step's wake-up time to the earliest of these future times."""
     known_at = inputs.scope.presence_known_at
     candidates = (result.wake_at, None if math.isinf(known_at) else known_at, *times)
     future = (each for each in candidates if each is not None and each > inputs.now)

@@ -1,8 +1,8 @@
-"""Builds a rollout's units from the placement, the assignments and the reports.
+"""Collects the replicas (units) of a rollout from the placement and the devices' reports.
 
-A unit is a slot on the device where it is placed. While the slot still runs on another
-device, its state is taken from there. A slot that the newest revision cannot place is
-not a unit, and keeps its revision until the rollout is over.
+A unit is a replica on the device where it is placed. While the replica still runs on another
+device, its state is taken from there. A replica that the newest revision cannot place is not a
+unit, and keeps its revision until the rollout is over.
 """
 
 from collections.abc import Iterable, Mapping
@@ -26,28 +26,28 @@ FAILING_STATES = frozenset({"failed", "backing-off"})
 
 
 ReportedSlot = tuple[str, str]
-"""A slot, and a device that reports it."""
+"""A replica, and a device that reports it."""
 
 
 class RolloutSpec(Struct, frozen=True, kw_only=True):
-    """A deployment with a rollout, its previous revision and its controls."""
+    """A deployment being rolled out, its previous revision, and commands such as pause."""
 
     newest: Deployment
     rollout: Rollout
     previous: Deployment | None = None
     """The revision to roll back to; None if the hub does not have it."""
     control: Control | None = None
-    """The operator's latest control document, for any revision."""
+    """The operator's latest rollout command (such as pause), for any revision."""
     aborted: int = 0
     """The newest revision that was aborted."""
 
 
 class RolloutFleetView(Struct, frozen=True, kw_only=True):
-    """The fleet as rollouts see it, with cached lookups of the reports."""
+    """A snapshot of the fleet for rollouts, with cached lookups in devices' status reports."""
 
     statuses: Mapping[NodeName, DeviceStatus]
     previous_places: Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
-    """The devices that were assigned each slot."""
+    """The devices that were assigned each replica."""
     current: CurrentPlacement
     presence_known_at: float = 0.0
     """When the hub knows which devices are online."""
@@ -61,7 +61,7 @@ class RolloutFleetView(Struct, frozen=True, kw_only=True):
         return self._reports[node]
 
     def slots_at_revision(self, deployment: str, version: int) -> Iterable[ReportedSlot]:
-        """Return the slots that are reported at a revision, with their devices."""
+        """Return the replicas that are reported at a revision, with their devices."""
         if not self._runs:
             for status in self.statuses.values():
                 for replica in self.reported(status.name).statuses.values():
@@ -76,7 +76,7 @@ class _Reported(Struct, frozen=True):
 
 
 class DeploymentUnits(Struct, frozen=True, kw_only=True):
-    """A deployment's rollout units, and the other slots, which keep their revision."""
+    """The replicas that a deployment's rollout updates, and those that keep their revision."""
 
     scope: RolloutScope
     pinned: Mapping[Slot, int] = field(default_factory=dict)
@@ -95,7 +95,7 @@ def take_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> RolloutFl
 def build_units(
     spec: RolloutSpec, snapshot: RolloutFleetView, places: Mapping[Slot, NodeName]
 ) -> DeploymentUnits:
-    """Return the units of a deployment; ``places`` are those of its slots."""
+    """Return a deployment's replicas for its rollout; ``places`` maps them to devices."""
     newest, control = spec.newest, spec.control
     deployments = {newest.name: newest}
     units: list[RolloutUnit] = []
@@ -178,7 +178,7 @@ def _unit(
 def _strays(
     spec: RolloutSpec, snapshot: RolloutFleetView, units: Iterable[RolloutUnit]
 ) -> tuple[StrayReplica, ...]:
-    """Return the devices that report the newest revision outside any unit."""
+    """Return the replicas that run the newest revision where the rollout does not expect it."""
     newest, unit_keys = spec.newest, {(unit.slot, unit.node) for unit in units}
     online = {
         node: snapshot.statuses[NodeName(node)].is_reporting
@@ -191,10 +191,10 @@ def _strays(
 def _source(
     snapshot: RolloutFleetView, slot: Slot, node: NodeName
 ) -> tuple[NodeName, ReplicaPlace | None]:
-    """Return the device whose report describes a slot, and its assignment there.
+    """Return the device whose report describes a replica, and the replica's assignment.
 
-    While a slot is moving, that is its current owner, unless that is drained or
-    revoked.
+    While a replica is moving, that is the device that currently owns it, unless that device is
+    drained or revoked.
     """
     nodes = snapshot.previous_places.get(slot, {})
     if node in nodes or not nodes:
@@ -207,7 +207,7 @@ def _source(
 
 
 def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus) -> bool:
-    """Return whether the previous revision has this slot and may run on the device.
+    """Return whether the previous revision has this replica and may run on the device.
 
     If the hub lost that revision, the devices still have it on disk.
     """

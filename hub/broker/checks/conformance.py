@@ -1,10 +1,10 @@
-"""Fifteen conformance checks that are safe to run against a broker in use.
+"""Fifteen MQTT conformance checks that are safe to run against a broker in use.
 
-- Two probe clients act as devices. The hub uses its existing connection, because a
-  second one with its name would close that.
+- Two probe clients act as devices. The hub uses its existing connection, because a second one with
+  its name would close that.
 - Only probe clients try things that a broker may answer by closing the connection.
-- All messages use the probes' topics, to which no device or dashboard subscribes.
-  Retained messages and sessions are removed afterwards.
+- All messages use the probes' topics, to which no device or dashboard subscribes. Retained messages
+  and sessions are removed afterwards.
 - A missing message counts as blocked only if a control message does arrive.
 """
 
@@ -29,10 +29,10 @@ from hub.keys.authority import PROBE_PREFIX
 
 PROBE_A, PROBE_B = NodeName(f"{PROBE_PREFIX}a"), NodeName(f"{PROBE_PREFIX}b")
 ANONYMOUS = NodeName(f"{PROBE_PREFIX}c")
-"""The probe client without a certificate."""
+"""The name of the test client that connects without a certificate."""
 LARGE_MESSAGE_BYTES = 1023 * KIB  # with its topic, the largest packet that devices accept
 MESSAGES_MIN, RETAINED_MAX, QUEUED_MAX = 50, 1200, 6000
-"""Two messages are sent per device, up to just above the brokers' usual limits."""
+"""Limits on test messages: two per device, up to just above the brokers' usual limits."""
 PUBLISH_BATCH = 10  # half of the hub's in-flight limit
 SESSION_EXPIRY = 120  # seconds
 TOKEN_BYTES = 16
@@ -47,7 +47,7 @@ CheckOutcome = tuple[bool, str]
 
 
 class CheckSuite(Struct, kw_only=True):
-    """One run of the checks; a check that cannot run raises `EdgeError`."""
+    """One run of the MQTT broker checks; a check that cannot run raises `EdgeError`."""
 
     fleet: FleetName
     devices: frozenset[str]
@@ -62,7 +62,7 @@ class CheckSuite(Struct, kw_only=True):
 
     @property
     def checks(self) -> Mapping[str, Callable[[], Awaitable[CheckOutcome]]]:
-        """Return the checks that follow the hub's own login, in order."""
+        """Return the broker checks by name, in order; they run after the hub's login check."""
         return {
             "device-login": self._device_login,
             "no-certificate": lambda: self._on_every_address(self._rejects_anonymous),
@@ -129,7 +129,7 @@ class CheckSuite(Struct, kw_only=True):
 
     async def _second_machine(self) -> CheckOutcome:
         if len(self.addresses) == 1:
-            return True, "skipped, only one address responds"
+            return True, "skipped, only one broker address responds"
         return await self._closes_first_connection(-1)
 
     async def _client_id(self) -> CheckOutcome:
@@ -140,11 +140,14 @@ class CheckSuite(Struct, kw_only=True):
             return not await client.wait_closed(ABSENCE_TIMEOUT), ""
 
     async def _case_sensitivity(self) -> CheckOutcome:
-        """Test with a probe's name: logging in as ``hub`` might disconnect the hub."""
+        """Check whether the broker treats user names as case-sensitive.
+
+        This uses a test client's name: logging in as ``hub`` might disconnect the hub.
+        """
         if await self._hides_topics(NodeName(PROBE_A.upper()), 0):
             return True, ""
         if not await self._hides_topics(PROBE_B, 0):
-            raise Unreachable("every device may read everything")
+            raise Unreachable("the broker lets every device read every topic")
         if "hub" in self.devices:
             return False, ""
         return True, "the broker ignores case, but no device may be named hub"
@@ -157,7 +160,7 @@ class CheckSuite(Struct, kw_only=True):
         ):
             await other.publish(topic, token := self._token())
             if not await client.inbox.count(token):
-                raise Unreachable("a small message does not arrive either")
+                raise Unreachable("even a small test message does not arrive")
             large = self._token(LARGE_MESSAGE_BYTES)
             sent = await other.connection.publish(topic, large, 1, retain=False)
             return bool(sent and await client.inbox.count(large)), ""

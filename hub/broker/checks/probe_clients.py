@@ -17,7 +17,7 @@ ABSENCE_TIMEOUT = 0.3
 
 
 class ProbeInbox(Struct):
-    """Records which expected payloads arrived, and ignores all others."""
+    """Records which expected MQTT test payloads arrived, and ignores all others."""
 
     expected: set[bytes] = field(default_factory=set)
     received: set[bytes] = field(default_factory=set)
@@ -59,7 +59,7 @@ class ProbeClient(Struct, frozen=True):
 async def connect_probe(
     settings: MqttSettings, expected: set[bytes], *topics: str
 ) -> AsyncIterator[ProbeClient]:
-    """Connect and subscribe to ``topics``; raise `Unreachable` or `TrustError`."""
+    """Connect a test client and subscribe; raise `Unreachable` or `TrustError`."""
     inbox, loop = ProbeInbox(expected), asyncio.get_running_loop()
 
     def receive(connection: MqttConnection, received: ReceivedPacket) -> bool:

@@ -24,7 +24,7 @@ MAX_BROKER_ADDRESSES = 8
 
 
 class CheckRunner(Struct):
-    """Runs the checks next to the hub's own connection, which uses ``settings``."""
+    """Runs the broker checks while the hub stays connected; ``settings`` are the hub's."""
 
     writer: StateWriter
     broker: MqttClient
@@ -34,7 +34,7 @@ class CheckRunner(Struct):
     """Why the hub last lost its connection."""
 
     def consume(self, event: MqttEvent) -> bool:
-        """Inspect an MQTT event; return whether it was a probe client's message."""
+        """Inspect an MQTT event; return whether it was a message from a check's test client."""
         if isinstance(event, Disconnected):
             self.disconnect_reason = event.reason
         prefix = f"{topics.root(self._fleet)}/nodes/{PROBE_PREFIX}"

@@ -36,7 +36,7 @@ class TopicGrant(Struct, frozen=True, kw_only=True):
 def list_grants(
     broker: ExternalBroker, placeholder: str = USERNAME_PLACEHOLDER
 ) -> tuple[TopicGrant, ...]:
-    """Return all permissions; ``placeholder`` is the product's user name variable."""
+    """Return all MQTT topic permissions; ``placeholder`` is the broker's user name variable."""
 
     def under(*leaves: str) -> tuple[str, ...]:
         return tuple(
