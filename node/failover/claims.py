@@ -1,9 +1,8 @@
-"""Claims: a device's gossip that it owns, or is about to own, a movable slot.
+"""Claims: gossip in which a device announces that it runs, or will take over, a replica.
 
-A claim is the body of a gossip entry whose key is the slot. The mesh signs it, so its
-author is known. It uses MessagePack, because claims share datagrams of 1,200 bytes.
-Peers keep gossip entries, so a claim is resent only when it changes or when a peer
-appears that may have missed it.
+A claim is the body of a gossip entry whose key is the replica ID. The mesh signs it, so its author
+is known. It uses MessagePack, because claims share datagrams of 1,200 bytes. Peers keep gossip
+entries, so a claim is resent only when it changes or when a peer appears that may have missed it.
 """
 
 from collections.abc import Mapping
@@ -17,7 +16,7 @@ from edge.names import SLOT, Counter, Slot
 from netmesh.view import MeshView
 
 ClaimState = Literal["prepared", "starting", "running"]
-"""``prepared``: ready to start, but waiting for the lease of a ``strict`` slot."""
+"""``prepared``: ready to start, but waiting for the lease of a ``strict`` replica."""
 MAX_CLAIM_BYTES = 64  # a real claim has about 30
 STATES: tuple[ClaimState, ...] = ("prepared", "starting", "running")
 """A state is encoded as its index here."""
@@ -33,7 +32,7 @@ class _Body(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Claim(Struct, frozen=True, kw_only=True):
-    """One device's claim to a slot."""
+    """A device's announcement to its peers that it runs, or is about to run, a replica."""
 
     slot: Slot
     device: str
@@ -48,15 +47,15 @@ class Claim(Struct, frozen=True, kw_only=True):
 
     @property
     def is_holding(self) -> bool:
-        """Return whether the device is running or starting the slot."""
+        """Return whether the device is running or starting the replica."""
         return self.state != "prepared"
 
 
 def encode(claim: Claim) -> bytes:
-    """Encode a claim as the body of a gossip entry.
+    """Encode a device's claim to run a replica as the body of a gossip entry.
 
-    The first release cannot read a claim with ``ended`` and would treat the slot as
-    free. Only jobs have that field, and that release does not run jobs.
+    The first release cannot read a claim with ``ended`` and would treat the replica as free. Only
+    jobs have that field, and that release does not run jobs.
     """
     state, running_for = STATES.index(claim.state), float(round(claim.running_for, 1))
     body = (claim.term, claim.version, state, claim.is_healthy, running_for)
@@ -64,7 +63,7 @@ def encode(claim: Claim) -> bytes:
 
 
 def decode(device: str, slot: str, body: bytes) -> Claim | None:
-    """Decode a peer's claim; return None if it is withdrawn or malformed."""
+    """Decode a peer's claim to run a replica; return None if withdrawn or malformed."""
     if not body or len(body) > MAX_CLAIM_BYTES or SLOT.fullmatch(slot) is None:
         return None
     try:
@@ -87,13 +86,13 @@ WITHDRAWN = b""
 
 
 class ClaimAnnouncer(Struct):
-    """Tracks the claims last announced, and the peers that were alive to get them."""
+    """Tracks which replicas this device last announced as its own, and to which live peers."""
 
     _sent: dict[Slot, bytes] = field(default_factory=dict)
     _recipients: frozenset[str] = frozenset()
 
     def updates(self, view: MeshView, current: Mapping[Slot, Claim]) -> dict[Slot, bytes]:
-        """Return the gossip to send now, by slot; `WITHDRAWN` removes an entry."""
+        """Return the ownership claims to gossip now, by replica ID; `WITHDRAWN` removes one."""
         alive = frozenset(each.device for each in view.peers.values() if each.state == "alive")
         has_new_peer = bool(alive - self._recipients)
         gone = sorted(self._sent.keys() - current.keys())

@@ -1,7 +1,7 @@
-"""Failover of co-located slots: the owner of a group's first slot owns all of it.
+"""Failover of co-located replicas: the device that owns a group's first replica owns them all.
 
-A failover step considers only the first slot, so that two neighbours cannot end up with
-parts of a group. The other slots copy its owner, term, waits and claims.
+A failover step considers only the first replica, so that two neighbours cannot end up with parts of
+a group. The other replicas copy its owner, takeover counter, wait reasons and ownership claims.
 """
 
 from collections.abc import Callable, Mapping
@@ -19,12 +19,12 @@ from node.failover.owners import OwnershipTable, SlotOwner
 from node.failover.state_machine import FailoverMachine
 
 ColocationGroups = Mapping[Slot, tuple[Slot, ...]]
-"""The first slot of each group → all its slots, including the first."""
+"""The first replica of each group → all its replicas, including the first."""
 Value = TypeVar("Value")
 
 
 def step(failover: FailoverMachine, inputs: FailoverInput, now: float) -> FailoverOutcome:
-    """Run a failover step, treating each co-location group as one slot."""
+    """Run the failover state machine once, treating co-located replicas as one replica."""
     groups = find_groups(inputs.movable)
     if not groups:
         return failover.step(inputs, now)
@@ -43,7 +43,7 @@ def step(failover: FailoverMachine, inputs: FailoverInput, now: float) -> Failov
 
 
 def find_groups(movable: Mapping[Slot, MovableSlot]) -> dict[Slot, tuple[Slot, ...]]:
-    """Return the co-location groups, keyed by their first slot."""
+    """Return the groups of replicas that must share a device, keyed by their first replica."""
     groups: dict[Slot, tuple[Slot, ...]] = {}
     for slot, entry in movable.items():
         if entry.co_located:
@@ -54,9 +54,10 @@ def find_groups(movable: Mapping[Slot, MovableSlot]) -> dict[Slot, tuple[Slot, .
 
 
 def _seed_first_slot(ownership: OwnershipTable, slots: tuple[Slot, ...]) -> None:
-    """Give the first slot the group's owner; another revision may order it otherwise.
+    """Give a co-located group's first replica the owner of the group.
 
-    If an operator's order took one slot away, it took all of them.
+    Another revision may order the group differently. If an operator's order took one replica away
+    from a device, it took all of them.
     """
     recorded = [ownership.owners[slot] for slot in slots if slot in ownership.owners]
     if not recorded:
@@ -75,7 +76,7 @@ def _copy_owner(ownership: OwnershipTable, first: Slot, slots: tuple[Slot, ...])
 
 
 def collapse_groups(inputs: FailoverInput, groups: ColocationGroups) -> FailoverInput:
-    """Return an input in which each group is represented by its first slot."""
+    """Return the failover input with each co-located group reduced to its first replica."""
     return replace(
         inputs,
         view=_collapse_claims(inputs.view, groups),
@@ -97,7 +98,10 @@ def expand_groups(
     groups: ColocationGroups,
     ownership: OwnershipTable,
 ) -> FailoverOutcome:
-    """Expand an outcome to all slots; ``ownership`` knows what ran in each."""
+    """Copy the failover result of each co-located group's first replica to the others.
+
+    ``ownership`` records what each replica last ran.
+    """
     places = _expand(outcome.owned, groups)
     standby = tuple(_expand(dict.fromkeys(outcome.standby), groups))
     claims = {}
@@ -135,7 +139,7 @@ def _combine(replicas: list[LocalReplicaState]) -> LocalReplicaState:
 
 
 def _collapse_claims(view: MeshView, groups: ColocationGroups) -> MeshView:
-    """Return a view in which a claim to any slot of a group claims the first."""
+    """Treat a peer's claim to any replica of a co-located group as a claim to the first."""
     gossip = {
         device: {**_first_slot_claims(entries, groups), **entries}
         for device, entries in view.gossip.items()
@@ -157,7 +161,7 @@ def _only(values: Mapping[Slot, Value], slots: frozenset[Slot]) -> dict[Slot, Va
 
 
 def _without_followers(values: Mapping[Slot, Value], groups: ColocationGroups) -> dict[Slot, Value]:
-    """Drop the values of all group members but the first."""
+    """Drop the values of all replicas in a co-located group but the first."""
     others = {slot for slots in groups.values() for slot in slots[1:]}
     return {slot: each for slot, each in values.items() if slot not in others}
 
@@ -165,7 +169,7 @@ def _without_followers(values: Mapping[Slot, Value], groups: ColocationGroups) -
 def _collapse_to_highest(
     values: Mapping[Slot, Value], groups: ColocationGroups, rank: Callable[[Value], Any]
 ) -> dict[Slot, Value]:
-    """Keep one value per group, the highest, under the group's first slot."""
+    """Keep the highest value of each co-located group, under the group's first replica."""
     highest = {
         first: max((values[slot] for slot in slots if slot in values), key=rank)
         for first, slots in groups.items()
@@ -175,5 +179,5 @@ def _collapse_to_highest(
 
 
 def _expand(values: Mapping[Slot, Value], groups: ColocationGroups) -> dict[Slot, Value]:
-    """Copy the value of each group's first slot to all its slots."""
+    """Copy the value of each co-located group's first replica to its other replicas."""
     return {slot: each for first, each in values.items() for slot in groups.get(first, (first,))}

@@ -1,30 +1,28 @@
-"""Split-brain resolution: decides who owns a slot when devices' claims conflict.
+"""Split-brain resolution: decides which device keeps a replica that several claim to run.
 
-- The highest term wins, but a claim is ignored while the owner is reachable and claims
-  the slot itself, so a lying device cannot take it away. An owner that is leaving or
+- The highest term (takeover counter) wins, but a claim is ignored while the owner is reachable and
+  claims the replica itself, so a lying device cannot take it away. An owner that is leaving or
   drained wants to be relieved, and has no such protection.
-- This device yields its own slot only to a *healthy* claim with a higher term, and only
-  if one of these holds: two-way contact with the claimant was lost since it got the
-  slot; its replica is not running; it is leaving; the claimant is the original owner;
-  or both took the slot in the same race. Agreement by the hub's plan proves nothing,
-  because the hub learned it from the claimant.
-- If this device's replica stays (see below), it raises its term above all others, which
-  informs them. It does the same if the other replica should stay but its claim is
-  unproven. If both insist, a hash decides; if its winner is not trusted either, the
-  device that may yield does.
-- ``strict`` slots follow their lease: no claim counts while this device holds it. It
-  still outbids a higher term, or peers would look for the slot elsewhere long after the
-  claimant gave up. A peer whose recorded owner is reachable but claims nothing accepts
-  the device that does claim the slot, whatever its term.
+- This device yields its own replica only to a *healthy* claim with a higher term, and only if one
+  of these holds: two-way contact with the claimant was lost since it got the replica; its container
+  is not running; it is leaving; the claimant is the original owner; or both took the replica in the
+  same race. Agreement by the hub's plan proves nothing, because the hub learned it from the
+  claimant.
+- If this device's copy stays (see below), it raises its term above all others, which informs them.
+  It does the same if the other copy should stay but its claim is unproven. If both insist, a hash
+  decides; if its winner is not trusted either, the device that may yield does.
+- At-most-once (``strict``) replicas follow their lease: no claim counts while this device holds it.
+  It still outbids a higher term, or peers would look for the replica elsewhere long after the
+  claimant gave up. A peer whose recorded owner is reachable but claims nothing accepts the device
+  that does claim the replica, whatever its term.
 
-When two devices run one slot and reconnect, the workload's ``rejoin`` policy says which
-replica stays. All devices compute the same answer from the same claims, without
-negotiating:
+When two devices run one replica and reconnect, the workload's ``rejoin`` policy says which copy
+stays. All devices compute the same answer from the same claims, without negotiating:
 
 - ``keep_original``: the owner before the takeover;
 - ``keep_taker``: the highest term;
-- ``keep_longest``: the replica with the longest uninterrupted run. A partition then
-  restarts nothing that never stopped, and a rebooted device yields to its replacement.
+- ``keep_longest``: the copy with the longest uninterrupted run. A partition then restarts nothing
+  that never stopped, and a rebooted device yields to its replacement.
 """
 
 import hashlib
@@ -46,7 +44,7 @@ UPTIME_TOLERANCE = 2.0
 
 
 class Contender(Struct, frozen=True, kw_only=True):
-    """One of several devices that run the same slot."""
+    """One of several devices that run the same replica after a network split."""
 
     device: str
     term: int
@@ -55,7 +53,7 @@ class Contender(Struct, frozen=True, kw_only=True):
 
 
 def choose_winner(policy: Rejoin, contenders: Iterable[Contender], original: str) -> Contender:
-    """Return the contender whose replica stays; ``original`` is the former owner."""
+    """Choose which device keeps a duplicated replica; ``original`` is the former owner."""
     ordered = sorted(contenders, key=lambda contender: contender.device)
     if policy == "keep_original":
         for contender in ordered:
@@ -68,9 +66,9 @@ def choose_winner(policy: Rejoin, contenders: Iterable[Contender], original: str
 
 
 def break_tie(contenders: Iterable[Contender]) -> Contender:
-    """Pick a winner by hash, for devices that apply the policy and still disagree.
+    """Choose by hash which device keeps a replica, if the ``rejoin`` policy leaves a dispute.
 
-    That happens when a restored disk has lost the slot's original owner.
+    That happens when a restored disk has lost the replica's original owner.
     """
     return max(contenders, key=lambda each: _device_hash(each.device))
 
@@ -80,23 +78,28 @@ def _device_hash(device: str) -> bytes:
 
 
 RACE_WINDOW = 10.0
-"""Seconds after a takeover in which another device may turn out to have taken the slot
-too. Claims can be lost, and the hub reassigns a revoked device's slots."""
-RAISES_BEFORE_TIE_BREAK = 3
-"""Term raises in one conflict before a hash decides it."""
-RAISES_BEFORE_YIELD = 2 * RAISES_BEFORE_TIE_BREAK
-"""Term raises before this device yields, in case the other is not allowed to."""
-MAX_RAISES = 4 * RAISES_BEFORE_TIE_BREAK
-"""Term raises against an unproven claim.
+"""Seconds after a takeover in which another device may prove to have taken the replica too.
 
-Each is a disk write, and a lying device could otherwise cause them for ever.
+Claims can be lost, and the hub reassigns a revoked device's replicas.
+"""
+RAISES_BEFORE_TIE_BREAK = 3
+"""How often a device raises its takeover counter in one conflict before a hash decides."""
+RAISES_BEFORE_YIELD = 2 * RAISES_BEFORE_TIE_BREAK
+"""How often this device raises its takeover counter before it yields a replica.
+
+The other device may not be allowed to yield.
+"""
+MAX_RAISES = 4 * RAISES_BEFORE_TIE_BREAK
+"""How often this device raises its takeover counter against an unproven claim.
+
+Each raise is a disk write, and a lying device could otherwise cause them for ever.
 """
 REACHABLE_STATES = frozenset({"alive", "suspect", "leaving"})
 ClaimsBySlot = Mapping[Slot, tuple[Claim, ...]]
 
 
 def collect_claims(snapshot: FailoverInput) -> ClaimsBySlot:
-    """Return the peers' claims by slot, sorted by device."""
+    """Return the peers' claims to run each replica, by replica ID and sorted by device."""
     by_slot: dict[Slot, list[Claim]] = {}
     for device, entries in sorted(snapshot.view.gossip.items()):
         if device not in snapshot.view.peers:
@@ -109,7 +112,7 @@ def collect_claims(snapshot: FailoverInput) -> ClaimsBySlot:
 
 
 class ConflictResolver(Struct, kw_only=True):
-    """Applies the current claims to the slot ownership, and reports the changes."""
+    """Updates which device owns each replica from the peers' claims, and reports changes."""
 
     me: str
     ownership: OwnershipTable
@@ -117,10 +120,10 @@ class ConflictResolver(Struct, kw_only=True):
     claimed: ClaimsBySlot
     now: float
     leased: frozenset[Slot] = frozenset()
-    """The ``strict`` slots whose lease this device holds."""
+    """The ``strict`` replicas whose lease this device holds."""
 
     def resolve(self) -> list[FailoverEvent]:
-        """Apply the valid claims; return the resulting events."""
+        """Apply the peers' valid ownership claims; return the resulting events."""
         events: list[FailoverEvent] = []
         for slot, slot_claims in sorted(self.claimed.items()):
             holding = [
@@ -135,7 +138,7 @@ class ConflictResolver(Struct, kw_only=True):
         return events
 
     def _follow(self, slot: Slot, holding: list[Claim]) -> list[FailoverEvent]:
-        """Accept the highest claim to a slot that another device owns."""
+        """For another device's replica, accept the claim with the highest takeover counter."""
         owner = self.ownership.holder(slot)
         better = [each for each in holding if each.term > self.ownership.term(slot)]
         if not better and self._is_owner_stale(slot, owner):
@@ -150,11 +153,11 @@ class ConflictResolver(Struct, kw_only=True):
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
     def _is_owner_stale(self, slot: Slot, owner: str) -> bool:
-        """Return whether the recorded owner of a ``strict`` slot is out of date.
+        """Return whether the recorded owner of an at-most-once replica is out of date.
 
-        That owner took the slot without the lease, then yielded to a device whose claim
-        was missed or has a lower term. It has been reachable long enough to claim the
-        slot, and no plan is about to assign it.
+        That owner took the replica without the lease, then yielded to a device whose claim was
+        missed or has a lower takeover counter. It has been reachable long enough to claim the
+        replica, and no failover plan is about to assign it.
         """
         peer = self.snapshot.view.peers.get(owner)
         if self.snapshot.movable[slot].workload.failover != "strict" or peer is None:
@@ -165,16 +168,17 @@ class ConflictResolver(Struct, kw_only=True):
         return is_silent and is_reachable and not is_planned
 
     def _next_term(self, slot: Slot, holding: list[Claim]) -> list[Claim]:
-        """Return the only reachable claim to a slot, if there is exactly one.
+        """Return the claim to a replica, if exactly one reachable device claims it.
 
-        It gets the term it would have if it had taken over from the recorded owner.
+        The claim gets the takeover counter (term) that it would have after a takeover from the
+        recorded owner.
         """
         reachable = [each for each in holding if self._is_reachable(each.device)]
         term = self.ownership.term(slot) + 1
         return [replace(each, term=term) for each in reachable] if len(reachable) == 1 else []
 
     def _is_held_by(self, owner: str, holding: list[Claim], better: list[Claim]) -> bool:
-        """Return whether the owner is reachable and claims the slot itself."""
+        """Return whether a replica's recorded owner is reachable and still claims to run it."""
         if any(each.device == owner for each in better):
             return False
         if self._is_handing_over(owner):
@@ -182,7 +186,7 @@ class ConflictResolver(Struct, kw_only=True):
         return self._is_reachable(owner) and any(each.device == owner for each in holding)
 
     def _defend(self, slot: Slot, holding: list[Claim]) -> list[FailoverEvent]:
-        """Resolve a conflict between this device's replica and others."""
+        """Resolve a conflict in which other devices also run one of this device's replicas."""
         rivals = [each for each in holding if self._is_reachable(each.device)]
         if not rivals:
             return []
@@ -204,7 +208,7 @@ class ConflictResolver(Struct, kw_only=True):
         return self._yield(slot, other, movable.workload.rejoin)
 
     def _keep(self, slot: Slot, rivals: list[Claim]) -> list[FailoverEvent]:
-        """Keep a slot, or yield to a device that is not allowed to give it up."""
+        """Keep a disputed replica, or yield to a device that is not allowed to give it up."""
         if self.ownership.raise_count(slot, self.now) >= RAISES_BEFORE_YIELD:
             events = self._yield(slot, max(rivals, key=_by_term), "it cannot yield")
             if events:
@@ -231,7 +235,7 @@ class ConflictResolver(Struct, kw_only=True):
         return choose_winner(policy, (mine, *others), owner.original or self.me).device
 
     def _outbid(self, slot: Slot, rivals: list[Claim]) -> list[FailoverEvent]:
-        """Raise the term against an unproven claim, a limited number of times."""
+        """Raise a replica's takeover counter above an unproven claim, a limited number of times."""
         is_exhausted = self.ownership.raise_count(slot, self.now) >= MAX_RAISES
         return [] if is_exhausted else self._raise(slot, rivals)
 
@@ -258,7 +262,7 @@ class ConflictResolver(Struct, kw_only=True):
         )
 
     def _is_unproved(self, slot: Slot, claim: Claim) -> bool:
-        """Return whether a healthy claim is no reason to stop the local replica."""
+        """Return whether a peer's claim, though healthy, is no reason to stop the local copy."""
         if not self._own(slot).is_running or not claim.is_healthy:
             return False
         if self.snapshot.is_stuck(self.me, slot):
@@ -271,7 +275,7 @@ class ConflictResolver(Struct, kw_only=True):
         return not (self.snapshot.is_leaving or is_rival or was_lost)
 
     def _note_race(self, slot: Slot, rivals: Iterable[Claim]) -> None:
-        """Record the devices that took a slot at the same time as this one."""
+        """Record the devices that took a replica at the same time as this one."""
         since = self.ownership.since.get(slot, float("-inf"))
         term = self.ownership.term(slot)
         is_given = term == 1 or slot in self.ownership.raised  # not won by takeover
@@ -282,7 +286,7 @@ class ConflictResolver(Struct, kw_only=True):
             self.ownership.rivals.setdefault(slot, set()).update(racing)
 
     def _is_handing_over(self, owner: str) -> bool:
-        """Return whether the owner is leaving or drained."""
+        """Return whether the device that owns a replica is shutting down or drained."""
         peer = self.snapshot.view.peers.get(owner)
         is_leaving = peer is not None and peer.state == "leaving"
         return is_leaving or is_drained(self.snapshot, owner)
@@ -296,7 +300,7 @@ class ConflictResolver(Struct, kw_only=True):
 
 
 def record_revisions(ownership: OwnershipTable, claimed: ClaimsBySlot) -> None:
-    """Record the revisions and finished job runs that the slots' owners claim."""
+    """Record the revision and finished job runs that each replica's owner announces."""
     for slot, slot_claims in claimed.items():
         holder = ownership.holder(slot)
         for claim in slot_claims:
@@ -309,7 +313,7 @@ def record_revisions(ownership: OwnershipTable, claimed: ClaimsBySlot) -> None:
 def is_claimed_by_other(
     snapshot: FailoverInput, claimed: ClaimsBySlot, slot: Slot, besides: str
 ) -> bool:
-    """Return whether a reachable device other than ``besides`` claims a slot."""
+    """Return whether a reachable device other than ``besides`` claims to run a replica."""
     peers = snapshot.view.peers
     return any(
         each.is_holding

@@ -1,7 +1,7 @@
 """The failover I/O loop: feeds the state machine, saves its state and acts on it.
 
-Each iteration reads the mesh and the local containers, decides, writes, and only then
-acts. Slot ownership is on disk before a container starts or a lease grant is sent.
+Each iteration reads the mesh and the local containers, decides, writes, and only then acts. Replica
+ownership is on disk before a container starts or a lease grant is sent.
 """
 
 import asyncio
@@ -58,7 +58,7 @@ class FailoverMesh(MeshSender, Protocol):
 
     @property
     def view(self) -> MeshView:
-        """Return the latest membership view of the site."""
+        """Return the latest list of the site's devices and their liveness."""
 
     def set_roster(self, roster: Roster) -> None:
         """Set the devices that belong to the site."""
@@ -82,7 +82,7 @@ class FailoverLoop:
     request_report: Callable[[], None]
     """Called when the hub should get a new report about the neighbours."""
     on_owner_change: Callable[[], None]
-    """Called when slot owners changed, to refresh the local status only."""
+    """Called when replica owners changed, to refresh the local status only."""
     wakeup: asyncio.Event
     """Set when documents, containers or neighbours may need another iteration."""
     on_takeover_likely: Callable[[], None] = lambda: None
@@ -108,10 +108,10 @@ class FailoverLoop:
     _sleep: asyncio.Timeout | None = None
     _owners: dict[Slot, SlotOwner] = field(default_factory=dict)
     _guarded: dict[Slot, tuple[Path, str, float]] = field(default_factory=dict)
-    """Slot → the PID file, container and deadline last written for the guard."""
+    """Replica → the PID file, container and deadline last written for the guard."""
 
     def __post_init__(self) -> None:
-        """Restore the saved owners, promises and leases."""
+        """Restore the saved replica owners, lease votes and leases."""
         now = self.clock()
         self.site_config = SiteConfig(ledger=self.agent.ledger, port=self.port)
         saved = self._load_state()
@@ -145,7 +145,7 @@ class FailoverLoop:
                     break
 
     def _reschedule_sleep(self) -> None:
-        """Sleep until the next iteration or lease deadline, which replies postpone."""
+        """Sleep until the next iteration or lease deadline; lease replies postpone the latter."""
         if self._sleep is not None and not self._sleep.expired():
             remaining = min(self._step_at, self.next_lease_deadline()) - self.clock()
             now = asyncio.get_running_loop().time()
@@ -165,9 +165,9 @@ class FailoverLoop:
         self._reschedule_sleep()
 
     def maintain_leases(self) -> bool:
-        """Answer lease requests and renew; return False if a full step is needed.
+        """Answer lease requests and renew leases; return False if a full iteration is needed.
 
-        A quiet site wakes for little else, and a full step examines every slot.
+        A quiet site wakes for little else, and a full iteration examines every replica.
         """
         now, leasing = self.clock(), self.failover.leasing
         self._unsent += [*self._process_inbox(now), *leasing.renew(now)]
@@ -187,7 +187,7 @@ class FailoverLoop:
         return self._update_guard()
 
     def step(self) -> float:
-        """Read, decide, write and act; return when the next iteration is due."""
+        """Run one failover iteration: read, decide, save, act. Return when the next is due."""
         now = self.clock()
         self._update_roster()
         outgoing = [*self._unsent, *self._process_inbox(now)]
@@ -236,10 +236,11 @@ class FailoverLoop:
     async def admit(
         self, slot: Slot, container: str, inspect: InspectContainer, note: str = ""
     ) -> None:
-        """Admit a container start; a ``strict`` one needs the lease and the guard.
+        """Check that a container may start; raise `RuntimeFailure` if it may not.
 
-        ``note`` identifies a job's attempt, which a quorum of voters must record first.
-        Raises `RuntimeFailure` if the container may not start.
+        An at-most-once (``strict``) replica needs its lease, and a running lease guard to kill it
+        when the lease expires. ``note`` identifies a job's attempt, which a majority of the lease
+        quorum must record first.
         """
         if not self.is_strict(slot):
             return
@@ -253,22 +254,22 @@ class FailoverLoop:
         self._guarded[slot] = (pidfile, identity, held.kill_at)
         written_at = self.clock()
         if not await wait_until(self.clock, lambda: self.leases.has_seen(written_at)):
-            raise RuntimeFailure(f"cannot start {slot}: the guard has not seen its lease")
+            raise RuntimeFailure(f"cannot start {slot}: the lease guard has not read its lease")
         leasing = self.failover.leasing
         if note:
             self.record_note(slot, note)
             if not await wait_until(self.clock, lambda: leasing.is_note_recorded(slot, note)):
-                problem = f"cannot start {slot}: too few voters recorded the attempt"
+                problem = f"cannot start {slot}: too few quorum members recorded the job attempt"
                 raise RuntimeFailure(f"{problem}; do all of them run this release?")
         self._lease_of(slot)  # again: the guard may have been slow
 
     def record_note(self, slot: Slot, note: str) -> None:
-        """Ask the voters to record that a job started or ended under a lease."""
+        """Ask the lease quorum to record that an at-most-once job started or ended."""
         self.failover.leasing.record_note(slot, note)
         self.wakeup.set()
 
     def is_strict(self, slot: Slot) -> bool:
-        """Return whether a slot may only run under a lease."""
+        """Return whether a replica may only run under a lease."""
         movable = self.site_config.movable_slot(slot)
         return movable is not None and movable.workload.failover == "strict"
 
@@ -279,11 +280,11 @@ class FailoverLoop:
         return held
 
     def neighbours(self) -> tuple[Neighbour, ...]:
-        """Return the state of the neighbours, for this device's report."""
+        """Return the state of the neighbours, for this device's status report to the hub."""
         return self._detours.record_reported(site_view.report_neighbours(self.mesh.view))
 
     def status(self) -> dict[str, Any]:
-        """Return the site's peers and slots for ``edge-node status``."""
+        """Return the site's peers and replicas for ``edge-node status``."""
         view, now = self.mesh.view, self.clock()
         names = {each.device: each.name for each in view.peers.values()}
         names[self.failover.me] = self.agent.device.name
@@ -297,13 +298,13 @@ class FailoverLoop:
         }
 
     def leave(self) -> None:
-        """Start handing over movable replicas, and announce the departure."""
+        """Start handing replicas over to neighbours, and announce that this device leaves."""
         self.is_leaving = True
         self.mesh.leave()
         self.wakeup.set()
 
     def _site_decision(self) -> SiteDecision:
-        """Return the last iteration's result in the form that the agent needs."""
+        """Return the last failover result in the form that the container reconciler needs."""
         outcome, me = self.outcome, self.failover.me
         owners = self.failover.ownership.owners.items()
         settled = SlotOwnership(
@@ -322,14 +323,14 @@ class FailoverLoop:
         )
 
     def _apply_to_agent(self, decision: SiteDecision) -> None:
-        """Pass the site's decision to the agent, and trigger reconciliation."""
+        """Pass the failover result to the device's agent, and trigger reconciliation."""
         self.agent.site_decision = decision
         self.agent.decide()
         self.on_desired_change()
 
     @property
     def has_handed_over(self) -> bool:
-        """Return whether no movable replica runs here any more."""
+        """Return whether this device no longer runs any replica that can fail over."""
         if not self.is_leaving or self.outcome.owned:
             return False
         owners = self.failover.ownership.owners
@@ -372,7 +373,7 @@ class FailoverLoop:
         )
 
     def _update_roster(self) -> None:
-        """Give the mesh the site's roster if it has changed."""
+        """Give the mesh the site's device list if it has changed."""
         self.site_config.refresh()
         roster = self.site_config.roster
         if roster is not self._roster and roster != self._roster:
@@ -398,7 +399,7 @@ class FailoverLoop:
             self.mesh.send_message(device, protocol.encode(message))
 
     def _announce(self, view: MeshView, outcome: FailoverOutcome) -> None:
-        """Gossip this device's claims when they change or a peer comes back."""
+        """Gossip which replicas this device claims, when that changes or a peer comes back."""
         for slot, body in self._announcer.updates(view, outcome.claims).items():
             if body == WITHDRAWN:
                 self.mesh.withdraw(slot)
@@ -406,7 +407,7 @@ class FailoverLoop:
                 self.mesh.announce(slot, body)
 
     def _step_permits(self, messages: list[PeerMessage], view: MeshView) -> float | None:
-        """Request update permits from the neighbours; return when to step again."""
+        """Ask neighbours for permission to stop replicas for updates; return when to retry."""
         owners = {s: each.device for s, each in self.failover.ownership.owners.items()}
         inputs = PermitSiteInput(view=view, site_config=self.site_config, owners=owners)
         result = self.permits.step(inputs, messages, self.clock())
@@ -420,7 +421,7 @@ class FailoverLoop:
         return result.wake_at
 
     def _update_guard(self) -> bool:
-        """Write the current leases for the guard; return whether that succeeded."""
+        """Write the leases for the process that enforces their expiry; return success."""
         try:
             self._write_guard_files(self.outcome)
         except StoreError as error:
@@ -430,7 +431,7 @@ class FailoverLoop:
         return True
 
     def _write_guard_files(self, outcome: FailoverOutcome) -> None:
-        """Update the guard's files for renewed leases, and remove finished ones."""
+        """Update the lease guard's files for renewed leases, and remove finished ones."""
         for slot, (pidfile, container, deadline) in sorted(self._guarded.items()):
             held = outcome.leases.get(slot)
             if held is None:
@@ -456,7 +457,7 @@ class FailoverLoop:
             return SavedState()
 
     def _save_state(self) -> bool:
-        """Save the owners and promises; return whether that succeeded.
+        """Save the replica owners and this device's lease votes; return whether that worked.
 
         If it failed, nothing that depends on them may be done or sent.
         """
@@ -469,7 +470,7 @@ class FailoverLoop:
         return True
 
     def _restore_leases(self) -> None:
-        """Restore the leases of running containers from the guard's files."""
+        """Restore the leases of running containers from the lease guard's files."""
         restored: list[Lease] = []
         lengths: dict[Slot, float] = {}
         for slot, guarded in self.leases.read_all().items():

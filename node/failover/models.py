@@ -1,4 +1,4 @@
-"""Plain data types for the input and outcome of a failover step."""
+"""Plain data types for the input and output of the failover state machine."""
 
 from collections.abc import Mapping
 
@@ -15,7 +15,7 @@ from node.lease.protocol import Lease, LeaseMessage
 
 
 class LocalReplicaState(Struct, frozen=True, kw_only=True):
-    """The state of one slot's container on this device."""
+    """The state of one replica's container on this device."""
 
     is_running: bool = False
     """Whether a process is running, or actions that may start one are in progress."""
@@ -31,29 +31,29 @@ class LocalReplicaState(Struct, frozen=True, kw_only=True):
 
 
 class FailoverInput(Struct, frozen=True, kw_only=True):
-    """The input to one failover step."""
+    """The input to one run of the failover state machine."""
 
     view: MeshView
     movable: Mapping[Slot, MovableSlot]
-    """Every movable slot of this site or assigned to this device."""
+    """Every failover-enabled replica of this site or assigned to this device."""
     nodes: Mapping[str, NodeView]
     """The site's devices, including this one, as placement sees them, by device id."""
     listed: frozenset[str] = frozenset()
-    """The unrevoked devices in the site plan; some may still be unknown here."""
+    """The unrevoked devices in the site failover plan; some may still be unknown here."""
     planned: Mapping[Slot, tuple[str, int]] = field(default_factory=dict)
-    """Each slot's owner and term, according to the site plan."""
+    """Each replica's owner and takeover counter, according to the site's failover plan."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
-    """Each slot's revision, according to the site plan."""
+    """Each replica's revision, according to the site failover plan."""
     has_plan: bool = False
-    """Whether there is a site plan; if so, unlisted slots are not of this site."""
+    """Whether there is a site failover plan; if so, unlisted replicas are not of this site."""
     assigned: Mapping[Slot, int] = field(default_factory=dict)
-    """The slots that the hub assigned to this device, with their terms."""
+    """The replicas that the hub assigned to this device, with their takeover counters."""
     local: Mapping[Slot, LocalReplicaState] = field(default_factory=dict)
     voters: Voters | None = None
     can_take_over: bool = True
-    """Whether this device may take over slots: it is active and approved."""
+    """Whether this device may take over replicas: it is active and approved."""
     is_leaving: bool = False
-    """Whether this device is handing over its slots before it stops."""
+    """Whether this device is handing over its replicas before it stops."""
 
     def name_of(self, device: str) -> str:
         """Return a peer's name, or its device id if the peer is unknown."""
@@ -61,9 +61,9 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         return peer.name if peer else device
 
     def is_stuck(self, me: str, slot: Slot) -> bool:
-        """Return whether a local slot is unhealthy while Podman is not working.
+        """Return whether a local replica is unhealthy while Podman is not working.
 
-        A ``strict`` replica never counts as stuck: an interrupted start may have
+        An at-most-once (``strict``) replica never counts as stuck: an interrupted start may have
         launched its container.
         """
         node, movable = self.nodes.get(me), self.movable.get(slot)
@@ -82,28 +82,28 @@ class FailoverEvent(Struct, frozen=True, kw_only=True):
 
 
 class FailoverOutcome(Struct, frozen=True, kw_only=True):
-    """The result of a failover step, not yet acted on: slots, waits and messages."""
+    """The failover state machine's result: replicas to run, wait reasons, messages to send."""
 
     owned: Mapping[Slot, int] = field(default_factory=dict)
-    """The slots that this device owns, with their terms."""
+    """The replicas that this device owns, with their takeover counters."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
-    """The revision that each owned or standby slot had on its previous owner."""
+    """The revision that each owned or standby replica had on its previous owner."""
     ended: Mapping[Slot, int] = field(default_factory=dict)
     """For owned jobs, the runs that finished on their previous owner."""
     waits: Mapping[Slot, str] = field(default_factory=dict)
-    """Owned slots that may not start yet, with the reason."""
+    """Owned replicas that may not start yet, with the reason."""
     lapsed: frozenset[Slot] = frozenset()
-    """Owned slots that must stop at once, because their lease has expired."""
+    """Owned replicas that must stop at once, because their lease has expired."""
     standby: tuple[Slot, ...] = ()
-    """Other devices' slots whose images should be pulled in advance."""
+    """Other devices' replicas whose images should be pulled in advance."""
     unschedulable: Mapping[Slot, str] = field(default_factory=dict)
-    """Slots with no owner that no device can take, with the reason."""
+    """Replicas with no owner that no device can take, with the reason."""
     claims: Mapping[Slot, Claim] = field(default_factory=dict)
-    """The claims to gossip, by slot."""
+    """The claims to gossip, by replica."""
     messages: tuple[tuple[str, LeaseMessage], ...] = ()
     leases: Mapping[Slot, Lease] = field(default_factory=dict)
     notes: Mapping[Slot, str] = field(default_factory=dict)
-    """The latest note that the voters recorded under each of these leases."""
+    """The latest job run that the lease quorum recorded under each of these leases."""
     events: tuple[FailoverEvent, ...] = ()
     wake_at: float | None = None
     """When to step again even if nothing happens; leases have their own deadlines."""

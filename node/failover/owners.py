@@ -1,8 +1,8 @@
-"""This device's record of who owns each movable slot, which survives power cuts.
+"""This device's record of which device owns each replica; it survives power cuts.
 
-The highest term wins, whether it comes from the hub's plan or assignments, a
-neighbour's claim, or this device's own takeover. Owners, and this device's promises as
-a voter, are on disk before they are acted on.
+The owner with the highest term (takeover counter) wins, whether the term comes from the hub's
+failover plan or assignments, a neighbour's claim, or this device's own takeover. Owners, and this
+device's votes for leases, are on disk before they are acted on.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,7 +16,7 @@ from edge.trust.versions import VERSION_JUMP_MAX
 from edge.units import MIB
 
 CONFLICT_WINDOW = 10.0
-"""Maximum seconds between two term raises that belong to the same conflict."""
+"""Maximum seconds between two raises of a takeover counter that count as one conflict."""
 STATE_FILE_MAX = MIB  # bytes; 1,024 slots are about 150 KiB
 
 
@@ -24,7 +24,7 @@ class SlotOwner(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
-    """A slot's owner; ``original`` is the device it was taken from, or ""."""
+    """The device that owns a replica; ``original`` is the device it was taken from, or ""."""
 
     device: Short
     term: Counter
@@ -39,46 +39,46 @@ class SavedState(
 
     owners: dict[Slot, SlotOwner] = {}
     promised: dict[SlotName, tuple[Counter, Short]] = {}
-    """Slot → the highest term this device promised as a voter, and to which device."""
+    """Replica → the highest takeover counter this device voted for, and for which device."""
     notes: dict[SlotName, tuple[Counter, Counter, Text]] = {}
-    """Slot → the latest note that this device recorded as a voter."""
+    """Replica → the latest job run that this device recorded as a lease quorum member."""
     longest: Seconds = 0.0
     """The longest lease this device has ever promised or known of, in seconds."""
 
 
 def encode(saved: SavedState) -> bytes:
-    """Encode the saved state deterministically."""
+    """Encode the failover state for storage on disk, deterministically."""
     return msgspec.json.encode(saved, order="deterministic")
 
 
 def decode(content: bytes) -> SavedState:
-    """Decode the saved state; raise `WireError` if it is damaged."""
+    """Decode the stored failover state; raise `WireError` if it is damaged."""
     if len(content) > STATE_FILE_MAX:
-        raise WireError(f"cannot read the slot owners: larger than {STATE_FILE_MAX} bytes")
+        raise WireError(f"cannot read the failover state: larger than {STATE_FILE_MAX} bytes")
     try:
         return msgspec.json.decode(content, type=SavedState)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot read the slot owners: {error}") from error
+        raise WireError(f"cannot read the failover state: {error}") from error
 
 
 class OwnershipTable(Struct):
-    """The owners of all slots; ``since`` is when this device got each of its own."""
+    """Which device owns each replica; ``since`` is when this device got each of its own."""
 
     owners: dict[Slot, SlotOwner] = field(default_factory=dict)
     since: dict[Slot, float] = field(default_factory=dict)
     rivals: dict[Slot, set[str]] = field(default_factory=dict)
-    """Devices that took a slot at the same time as this one."""
+    """Devices that took a replica at the same time as this one."""
     raised: dict[Slot, tuple[int, float]] = field(default_factory=dict)
-    """How many times in a row this device raised a slot's term, and when last."""
+    """How many times in a row this device raised a replica's term, and when last."""
 
     versions: dict[Slot, int] = field(default_factory=dict)
-    """The revision that each slot's owner claimed; kept after the owner is gone."""
+    """The revision that each replica's owner claimed; kept after the owner is gone."""
 
     ended: dict[Slot, int] = field(default_factory=dict)
     """For jobs, the finished runs that the owner claimed; kept after it is gone."""
 
     def copy(self) -> "OwnershipTable":
-        """Return a copy to revert to if saving fails."""
+        """Return a copy of the ownership table, to revert to if saving fails."""
         return OwnershipTable(
             owners={**self.owners},
             since={**self.since},
@@ -87,22 +87,22 @@ class OwnershipTable(Struct):
         )
 
     def last_revisions(self, slots: Iterable[Slot], planned: Mapping[Slot, int]) -> dict[Slot, int]:
-        """Return the revision each slot last ran; claims override the plan."""
+        """Return the revision each replica last ran, preferring peers' claims to the hub's."""
         revisions = {slot: self.versions.get(slot) or planned.get(slot, 0) for slot in slots}
         return {slot: version for slot, version in revisions.items() if version}
 
     def term(self, slot: Slot) -> int:
-        """Return the highest known term, or 0 for a slot that never had an owner."""
+        """Return a replica's highest known takeover counter, or 0 if it never had an owner."""
         owner = self.owners.get(slot)
         return owner.term if owner else 0
 
     def holder(self, slot: Slot) -> str:
-        """Return the id of a slot's owner, or "" if it has none."""
+        """Return the id of the device that owns a replica, or "" if none does."""
         owner = self.owners.get(slot)
         return owner.device if owner else ""
 
     def update_owner(self, slot: Slot, device: str, term: int) -> bool:
-        """Record a new owner if its term is higher; return whether it was."""
+        """Record a replica's new owner if its takeover counter is higher; return whether so."""
         if term <= self.term(slot) or not self.is_plausible_term(slot, term):
             return False
         before = self.owners.get(slot)
@@ -112,14 +112,14 @@ class OwnershipTable(Struct):
         return True
 
     def is_plausible_term(self, slot: Slot, term: int) -> bool:
-        """Return whether a term is plausible, given that a takeover adds only one.
+        """Return whether a claimed takeover counter (term) is plausible.
 
-        Otherwise a single false claim could use up all terms.
+        A takeover adds only one. Without this check, one false claim could exhaust the counter.
         """
         return term - self.term(slot) <= VERSION_JUMP_MAX
 
     def take_over(self, slot: Slot, me: str, now: float) -> int:
-        """Make this device a slot's owner in the next term; return that term."""
+        """Make this device a replica's owner; return the incremented takeover counter."""
         before = self.owners.get(slot)
         original = (before.original or before.device) if before else ""
         term = self.term(slot) + 1
@@ -136,20 +136,20 @@ class OwnershipTable(Struct):
         self.raised.pop(slot, None)
 
     def record_raise(self, slot: Slot, now: float) -> None:
-        """Record that this device raised a slot's term in a conflict."""
+        """Record that this device raised a replica's takeover counter to win a conflict."""
         self.raised[slot] = (self.raise_count(slot, now) + 1, now)
 
     def raise_count(self, slot: Slot, now: float) -> int:
-        """Return how many times in a row this device raised a slot's term."""
+        """Return how many times in a row this device raised a replica's takeover counter."""
         count, last = self.raised.get(slot, (0, now))
         return count if now - last <= CONFLICT_WINDOW else 0
 
     def raise_term(self, slot: Slot, term: int) -> None:
-        """Set a higher term for a slot that this device owns."""
+        """Set a higher takeover counter (term) for a replica that this device owns."""
         self.owners[slot] = msgspec.structs.replace(self.owners[slot], term=term)
 
     def keep_only(self, slots: Iterable[Slot]) -> None:
-        """Forget slots that no deployment has any more."""
+        """Forget replicas that no deployment has any more."""
         wanted = set(slots)
         for slot in [each for each in self.owners if each not in wanted]:
             del self.owners[slot]

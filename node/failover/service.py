@@ -1,4 +1,4 @@
-"""Wires the mesh, the lease guard and failover into the device's daemon.
+"""Connects the peer-to-peer mesh, lease enforcement and failover to the device's daemon.
 
 The mesh runs in its own thread; its callbacks are handed over to the event loop here.
 """
@@ -39,7 +39,7 @@ OUTBOX_MAX = 64
 
 @dataclass(slots=True, kw_only=True)
 class FailoverService:
-    """Owns the mesh, the failover loop and the document exchange with neighbours."""
+    """Owns the peer-to-peer mesh, the failover loop and document sync with neighbours."""
 
     agent: Agent
     runtime: PodmanRuntime
@@ -121,7 +121,7 @@ class FailoverService:
             group.create_task(self._peer_discovery().run())
 
     def leave(self) -> None:
-        """Start handing over the movable replicas."""
+        """Start handing over to neighbours the replicas that can fail over."""
         self.agent.emit_event("leaving", self.agent.device.name, "handing over its replicas")
         self.failover_loop.leave()
         self.report_due.set()
@@ -131,7 +131,7 @@ class FailoverService:
         return self.failover_loop.status()
 
     def slot_owner(self, slot: str) -> str:
-        """Return the id of the device that owns a slot, or "" if none does."""
+        """Return the id of the device that owns a replica, or "" if none does."""
         owner = self.failover_loop.failover.ownership.owners.get(Slot(slot))
         planned, _ = self.failover_loop.site_config.planned.get(Slot(slot), ("", 0))
         return owner.device if owner else planned
@@ -148,11 +148,11 @@ class FailoverService:
         return tuple(addresses) or hub_discovery.saved_proxy(self.agent.device.store.folder)
 
     def record_note(self, slot: Slot, note: str) -> None:
-        """Ask the voters to record the state of a ``strict`` job."""
+        """Ask the lease quorum to record the state of an at-most-once (``strict``) job."""
         self.failover_loop.record_note(slot, note)
 
     async def admit(self, slot: Slot, container: str, note: str) -> None:
-        """Admit a container start; raise `RuntimeFailure` if it may not start."""
+        """Check that a container may start; raise `RuntimeFailure` if it may not."""
         await self.failover_loop.admit(slot, container, self.runtime.id_and_pid_file, note)
 
     def _create_mesh(self) -> Mesh:

@@ -1,11 +1,10 @@
-"""The failover state machine: every device of a site computes the same slot owners.
+"""The failover state machine: a site's devices all compute which device runs each replica.
 
-It does no I/O. `step` takes a `FailoverInput` and returns a `FailoverOutcome`. The
-caller must write `saved` to disk before acting on the outcome. `receive` handles lease
-messages.
+It does no I/O. `step` takes a `FailoverInput` and returns a `FailoverOutcome`. The caller must
+write `saved` to disk before acting on the outcome. `receive` handles lease messages.
 
-A step processes the hub's documents, the neighbours' claims, orphaned slots and leases,
-in that order.
+A step processes the hub's documents, the neighbours' claims, orphaned replicas and leases, in that
+order.
 """
 
 from collections.abc import Mapping
@@ -36,17 +35,17 @@ UNKNOWN_PEER_TIMEOUT = 10.0
 """Seconds, from start-up or its first listing in the plan, until a peer that was never
 seen counts as down. A whole site boots within that after a power cut."""
 UNCLAIMED_TIMEOUT = 15.0
-"""Seconds that a live owner may leave its slot unclaimed before it is taken over.
+"""Seconds that a live owner may leave its replica unclaimed before it is taken over.
 
 That happens if two devices yielded to each other, or an assignment never arrived.
 """
 RECLAIM_DELAY = 3.0
-"""Seconds for which another device must claim this device's ``strict`` slot.
+"""Seconds for which another device must claim this device's ``strict`` replica.
 
 When a peer returns, its old claims are still around for a moment.
 """
 LEASE_BACKOFF = 0.7
-"""Seconds of back-off per voter rank after a failed lease round."""
+"""Seconds of back-off after a failed lease request, per position in the quorum list."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -59,12 +58,12 @@ class FailoverMachine:
     ownership: OwnershipTable = field(default_factory=OwnershipTable)
     leasing: LeaseManager = field(init=False)
     _orphans: dict[Slot, float] = field(default_factory=dict)
-    """When each slot was first seen without an owner."""
+    """When each replica was first seen without an owner."""
     _unschedulable: dict[Slot, str] = field(default_factory=dict)
     _reclaimed_since: dict[Slot, float] = field(default_factory=dict)
-    """Since when another device has claimed a ``strict`` slot that this one took."""
+    """Since when another device has claimed a ``strict`` replica that this one took."""
     _unclaimed_since: dict[Slot, float] = field(default_factory=dict)
-    """Since when each slot's owner has been alive without claiming it."""
+    """Since when each replica's owner has been alive without claiming it."""
     _standby_cache: tuple[object, tuple[Slot, ...]] = (None, ())
     """The input of the last standby computation, and its result."""
     _is_isolated: bool = False
@@ -75,7 +74,7 @@ class FailoverMachine:
 
     @property
     def saved(self) -> SavedState:
-        """Return the state that must survive a power cut."""
+        """Return the failover state that must survive a power cut."""
         return SavedState(
             owners={**self.ownership.owners},
             promised=dict(self.voter.terms),
@@ -88,17 +87,17 @@ class FailoverMachine:
     def receive(
         self, device: str, message: LeaseMessage, now: float
     ) -> list[AddressedLeaseMessage]:
-        """Handle a lease message; write `saved` before sending the reply."""
+        """Handle a lease message; the caller must store `saved` before sending the reply."""
         return self.leasing.receive(device, message, now)
 
     def give_up(self, slot: Slot) -> None:
-        """Release a slot that an operator's order took from this device."""
+        """Release a replica that an operator's order took from this device."""
         owner = self.ownership.owners.get(slot)
         if owner is not None and owner.device == self.me:
             self.ownership.owners[slot] = SlotOwner(device="", term=owner.term)
 
     def step(self, inputs: FailoverInput, now: float) -> FailoverOutcome:
-        """Decide this device's slots and claims; ``now`` uses the view's clock."""
+        """Decide which replicas this device runs and claims; ``now`` uses the mesh's clock."""
         self._apply_hub_documents(inputs, now)
         claimed = conflicts.collect_claims(inputs)
         conflicts.record_revisions(self.ownership, claimed)
@@ -127,7 +126,7 @@ class FailoverMachine:
         )
 
     def _apply_hub_documents(self, inputs: FailoverInput, now: float) -> None:
-        """Apply the voters, assignments and site plan from operators and the hub."""
+        """Apply the signed lease quorum list, replica assignments and site failover plan."""
         workloads = (each.workload for each in inputs.movable.values())
         strict = [each.lease for each in workloads if each.failover == "strict"]
         self.voter.longest_lease = max([self.voter.longest_lease, *strict])
@@ -153,7 +152,7 @@ class FailoverMachine:
     def _apply_claims(
         self, inputs: FailoverInput, claimed: ClaimsBySlot, now: float
     ) -> list[FailoverEvent]:
-        """Apply the neighbours' claims and the voters' denials of ``strict`` slots."""
+        """Update replica owners from neighbours' claims and from denied lease requests."""
         events: list[FailoverEvent] = []
         for slot, owner in sorted(self.ownership.owners.items()):
             denial = self.leasing.conflicting_holder(slot) if owner.device == self.me else None
@@ -184,10 +183,10 @@ class FailoverMachine:
         return events + resolver.resolve()
 
     def _is_reclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
-        """Return whether another device has kept claiming a ``strict`` slot.
+        """Return whether another device has kept claiming an at-most-once replica.
 
-        It was unreachable for less than its lease, is not drained, and the hub did not
-        assign the slot to this device.
+        It was unreachable for less than its lease, is not drained, and the hub did not assign the
+        replica to this device.
         """
         if not self._claims_ownership(inputs, slot, device):
             self._reclaimed_since.pop(slot, None)
@@ -197,7 +196,7 @@ class FailoverMachine:
 
     @staticmethod
     def _claim_of(inputs: FailoverInput, slot: Slot, device: str) -> Claim | None:
-        """Return a live device's claim to a slot, if any."""
+        """Return a live device's claim to run a replica, if any."""
         peer = inputs.view.peers.get(device)
         if peer is None or peer.state != "alive":
             return None
@@ -217,10 +216,10 @@ class FailoverMachine:
     def _rankings(
         self, inputs: FailoverInput, claimed: ClaimsBySlot, now: float
     ) -> dict[Slot, TakeoverRanking]:
-        """Return the takeover order for each slot that has no owner.
+        """Return, for each replica without an owner, the order in which devices take it over.
 
-        Slots are ranked one after another, so that two of them do not end up on the
-        same port of one device.
+        Replicas are ranked one after another, so that two of them do not end up on the same port of
+        one device.
         """
         holders = {slot: each.device for slot, each in self.ownership.owners.items()}
         orphans = [
@@ -253,7 +252,7 @@ class FailoverMachine:
     def _take_over(
         self, inputs: FailoverInput, rankings: Mapping[Slot, TakeoverRanking], now: float
     ) -> list[FailoverEvent]:
-        """Take over the orphaned slots for which it is this device's turn."""
+        """Take over the orphaned replicas for which this device is next in the takeover order."""
         self._orphans = {slot: self._orphans.get(slot, now) for slot in rankings}
         isolation = takeover_order.isolation_state(inputs.view)
         events = self._isolation_events(inputs, isolation, bool(rankings))
@@ -267,7 +266,7 @@ class FailoverMachine:
         return events
 
     def _turn_at(self, slot: Slot, ranking: TakeoverRanking, isolation: IsolationState) -> float:
-        """Return when this device may take a slot; infinite if it is not eligible."""
+        """Return when this device may take a replica; infinite if it is not eligible."""
         if self.me not in ranking.order:
             return float("inf")
         delay = takeover_order.HALF_SITE_DELAY if isolation == "half" else 0.0
@@ -283,7 +282,7 @@ class FailoverMachine:
     def _step_leases(
         self, inputs: FailoverInput, now: float
     ) -> tuple[list[AddressedLeaseMessage], dict[Slot, str]]:
-        """Acquire and renew the leases of this device's ``strict`` slots."""
+        """Acquire and renew the leases of this device's at-most-once (``strict``) replicas."""
         strict, wanted = self._strict_slots(inputs), {}
         for slot in strict:
             if not self._is_handed_over(inputs, slot):
@@ -297,7 +296,7 @@ class FailoverMachine:
         return messages, waits
 
     def _is_handed_over(self, inputs: FailoverInput, slot: Slot) -> bool:
-        """Return whether this leaving device may release a ``strict`` slot now."""
+        """Return whether this departing device may release an at-most-once replica now."""
         if not inputs.is_leaving:
             return False
         peer_claims = (self._claim_of(inputs, slot, device) for device in inputs.view.gossip)
@@ -317,7 +316,7 @@ class FailoverMachine:
         )
 
     def _startup_waits(self, inputs: FailoverInput, now: float) -> dict[Slot, str]:
-        """Return the slots that must wait for the neighbours' claims after start-up."""
+        """Return the replicas that wait, after start-up, to learn if a neighbour runs them."""
         self._is_synced = self._is_synced or self._has_synced(inputs, now)
         if self._is_synced:
             return {}
@@ -356,7 +355,7 @@ class FailoverMachine:
         return is_gone or conflicts.is_drained(inputs, owner.device)
 
     def _is_unclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
-        """Return whether a live owner has left its slot unclaimed for too long."""
+        """Return whether a replica's owner is alive but has not claimed it for too long."""
         is_alive = inputs.view.peers[device].state == "alive"
         if not is_alive or self._has_claim(inputs, slot, device):
             self._unclaimed_since.pop(slot, None)
@@ -380,12 +379,12 @@ class FailoverMachine:
         ]
 
     def _strict_slots(self, inputs: FailoverInput) -> list[Slot]:
-        """Return this device's slots that may only run under a lease."""
+        """Return this device's replicas that may only run under a lease."""
         owned = self._owned_slots(inputs)
         return [slot for slot in owned if inputs.movable[slot].workload.failover == "strict"]
 
     def _standby(self, inputs: FailoverInput) -> tuple[Slot, ...]:
-        """Return the slots for which this device is a standby, and pulls images."""
+        """Return the replicas for which this device is a standby, and so pre-pulls images."""
         if not inputs.can_take_over:
             return ()
         holders = {slot: each.device for slot, each in self.ownership.owners.items()}

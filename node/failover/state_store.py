@@ -1,7 +1,7 @@
-"""Persists failover state: terms across reboots, and promises across daemon restarts.
+"""Stores the failover state: replica owners on disk, and lease votes on a tmpfs.
 
-Owners and terms are on disk. Promises are on a tmpfs, so after a reboot they are gone
-and the voter abstains.
+Owners and their takeover counters (terms) survive a reboot. The votes (promises) survive only a
+daemon restart, so after a reboot this device abstains from voting.
 """
 
 from collections.abc import Mapping
@@ -26,14 +26,14 @@ class FailoverStore:
     """Reads and writes the two failover state files, skipping unchanged writes."""
 
     def __init__(self, disk: Path, run: Path) -> None:
-        """Store terms in the folder ``disk``, and promises in the folder ``run``."""
+        """Store replica owners in the folder ``disk``, and lease votes in the folder ``run``."""
         self._disk = disk
         self._run = run
         self._saved = b""
         self._promises: Mapping[str, LeasePromise] = {}
 
     def read(self) -> SavedState:
-        """Return the saved state, or an empty one if there is none yet.
+        """Return the saved failover state, or an empty one if there is none yet.
 
         Raises `StoreError` or `WireError` if the file is damaged.
         """
@@ -41,14 +41,14 @@ class FailoverStore:
         return owners.decode(content) if content else SavedState()
 
     def write(self, saved: SavedState) -> None:
-        """Save the state durably; raise `StoreError` if the write fails."""
+        """Save the failover state durably; raise `StoreError` if the write fails."""
         content = owners.encode(saved)
         if content != self._saved:
             self._store(content)
             self._saved = content
 
     def read_promises(self) -> Mapping[str, LeasePromise] | None:
-        """Return all promises made since boot, or None if they are unknown."""
+        """Return this device's lease votes since boot, or None if they are unknown."""
         try:
             content = (self._run / PROMISES_FILE).read_bytes()[:PROMISES_MAX]
             entries = msgspec.json.decode(content, type=dict[str, tuple[str, int, float, int]])
@@ -60,10 +60,10 @@ class FailoverStore:
         }
 
     def write_promises(self, promises: Mapping[str, LeasePromise]) -> None:
-        """Save the promises; raise `StoreError` if the write fails.
+        """Save this device's lease votes; raise `StoreError` if the write fails.
 
-        No file is written until there is a promise; a start that finds no file
-        abstains.
+        No file is written until there is a vote. A daemon that finds no file at start abstains from
+        voting.
         """
         if promises == self._promises:
             return

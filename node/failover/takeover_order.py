@@ -1,13 +1,11 @@
-"""Decides which device takes over a failed device's slot; all survivors agree.
+"""Decides which device takes over a failed device's replica; all survivors agree.
 
-There is no election: candidates are sorted by `edge.placement.takeover_order`. Rank 0
-acts at once. Rank r acts after r steps, and only if no lower rank has claimed the slot
-by then.
+There is no election: candidates are sorted by `edge.placement.takeover_order`. Rank 0 acts at once.
+Rank r acts after r steps, and only if no lower rank has claimed the replica by then.
 
-The isolation guard limits split brain. A device that reaches less than half of its
-site, including itself, is probably the isolated one, and takes over nothing. With
-exactly half it waits an extra delay, so that the other half goes first if it is in a
-better position.
+The isolation guard limits split brain. A device that reaches less than half of its site, including
+itself, is probably the isolated one, and takes over nothing. With exactly half it waits an extra
+delay, so that the other half goes first if it is in a better position.
 """
 
 from collections.abc import Iterable, Mapping
@@ -23,27 +21,26 @@ from netmesh.view import MeshView
 from node.desired.site_config import MovableSlot
 
 RANK_DELAY = 0.6
-"""Seconds that each rank waits for the previous one.
+"""Seconds that each candidate in the takeover order waits for the previous one.
 
-A claim crosses a LAN in milliseconds, and under packet loss it arrives at the second
-attempt.
+A claim crosses a LAN in milliseconds, and under packet loss it arrives at the second attempt.
 """
 HALF_SITE_DELAY = 2.0
 """Extra seconds before exactly half of a site takes over from the other half."""
 STANDBY_COUNT = 2
-"""How many devices pull a slot's images in advance."""
+"""How many devices pull a replica's images in advance."""
 IsolationState = Literal["free", "half", "held"]
 
 
 class TakeoverRanking(Struct, frozen=True, kw_only=True):
-    """The eligible devices in takeover order, and why the others are not eligible."""
+    """The devices that may take over a replica, in order, and why the others may not."""
 
     order: tuple[str, ...]
     reasons: Mapping[NodeName, str]
 
 
 def isolation_state(view: MeshView) -> IsolationState:
-    """Return whether this device reaches enough of its site to take over slots."""
+    """Return whether this device reaches enough of its site to take over replicas."""
     staying = [each for each in view.peers.values() if each.state != "leaving"]
     site_size = len(staying) + 1
     reached = sum(each.state in {"alive", "suspect"} for each in staying) + 1
@@ -53,7 +50,7 @@ def isolation_state(view: MeshView) -> IsolationState:
 
 
 def is_any_suspect(holders: Iterable[str], view: MeshView) -> bool:
-    """Return whether any of these devices is suspected, so failover may be near."""
+    """Return whether any of these devices is suspected to be down, so failover may be near."""
     peers = (view.peers.get(each) for each in holders)
     return any(peer is not None and peer.state == "suspect" for peer in peers)
 
@@ -61,7 +58,7 @@ def is_any_suspect(holders: Iterable[str], view: MeshView) -> bool:
 def loads_by_device(
     owners: Mapping[Slot, str], slots: Mapping[Slot, MovableSlot]
 ) -> dict[str, Load]:
-    """Return each device's load from movable slots, by device id."""
+    """Return each device's load from replicas that can fail over, by device id."""
     by_device: dict[str, Load] = {}
     for slot, device in sorted(owners.items()):
         if slot in slots:
@@ -70,7 +67,7 @@ def loads_by_device(
 
 
 def add_to_load(load: Load, movable: MovableSlot) -> None:
-    """Add a slot and its co-located slots to a device's load."""
+    """Add a replica and its co-located replicas to a device's load."""
     for slot, ask in colocation.colocated_slots(movable.placement_request, movable.slot):
         load.add(slot, ask.workload)
 
@@ -82,7 +79,7 @@ def rank_candidates(
     device_loads: Mapping[str, Load],
     owners: Mapping[Slot, str],
 ) -> TakeoverRanking:
-    """Return the devices that may take over a slot, in takeover order.
+    """Return the devices that may take over a replica, in takeover order.
 
     ``candidates`` are the ids of live devices; ``device_loads`` is their current load.
     """

@@ -1,6 +1,7 @@
-"""Exchanges update permits (`node.rollout.update_permits`) with neighbours over the mesh.
+"""Asks neighbours for a permit before a replica stops for an update, and answers theirs.
 
-Neighbours count a replica as down as soon as its permit is granted, before it stops.
+Neighbours count a replica as down as soon as its permit is granted, before it stops. The rules are
+in `node.rollout.update_permits`.
 """
 
 from collections.abc import Mapping
@@ -33,7 +34,7 @@ class MeshSender(Protocol):
 
 
 class PermitSiteInput(Struct, frozen=True, kw_only=True):
-    """The state of the site at one step of the permit exchange."""
+    """The state of the site, as input for requesting permits to stop replicas for updates."""
 
     view: MeshView
     site_config: SiteConfig
@@ -41,10 +42,10 @@ class PermitSiteInput(Struct, frozen=True, kw_only=True):
 
 
 class PermitStepResult(Struct, frozen=True, kw_only=True):
-    """The result of one step of the permit exchange."""
+    """The result of one round of requesting and granting permits to update replicas."""
 
     permits: frozenset[tuple[str, int]]
-    """The slots whose replica may stop now, each with the revision that replaces it."""
+    """The replicas that may stop now, each with the revision that replaces it."""
     waits_changed: bool = False
     """Whether the reasons for waiting have changed."""
     wake_at: float | None = None
@@ -75,7 +76,7 @@ class PermitExchange(Struct, kw_only=True):
     def step(
         self, inputs: PermitSiteInput, messages: list[PeerMessage], now: float
     ) -> PermitStepResult:
-        """Request this device's permits, and answer the neighbours' requests."""
+        """Request permits to update this device's replicas, and answer neighbours' requests."""
         before, previous_waits = self.permits.outcome, self.waits
         ready = {
             Slot(slot): each.version

@@ -1,1 +1,1 @@
-"""Quorum leases and fencing, so that a `strict` replica never runs twice."""
+"""Quorum leases and fencing, so that an at-most-once (`strict`) replica never runs twice."""

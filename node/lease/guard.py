@@ -1,10 +1,9 @@
-"""Fencing: the daemon's interface to the lease guard and its lease files.
+"""Fencing: the daemon's interface to the watchdog (guard) that enforces lease expiry.
 
-The guard (`guard.sh`) is a separate process that kills a container at its lease's
-deadline, even if the daemon hangs or has exited. The daemon writes the lease file
-*before* it starts the container, and again at each renewal. It starts no container
-while `is_guarded` is false. The files are on a tmpfs, so a reboot clears leases and
-containers together.
+The guard (`guard.sh`) is a separate process that kills a container at its lease's deadline, even if
+the daemon hangs or has exited. The daemon writes the lease file *before* it starts the container,
+and again at each renewal. It starts no container while `is_guarded` is false. The files are on a
+tmpfs, so a reboot clears leases and containers together.
 """
 
 import asyncio
@@ -27,9 +26,9 @@ HEARTBEAT_FILE = "guard"
 LEASE_SUFFIX = ".lease"
 LINE_MAX = 4096  # bytes; a path and an ID
 WAIT_TIMEOUT = 3.0
-"""Seconds for the guard to start, and for voters to answer."""
+"""Seconds to wait for the lease watchdog to start, and for quorum members to answer."""
 HEARTBEAT_MAX_AGE = 5.0
-"""In seconds; the guard writes a heartbeat at least every 2.5 s."""
+"""Seconds until the watchdog counts as hung; it writes a heartbeat at least every 2.5 s."""
 HEARTBEAT_MAX_LEAD = 0.1
 """Seconds by which a heartbeat may be later than a `now` read just before."""
 # The shell exits at once, so the guard is reparented and leaves no zombie. It gets a
@@ -47,49 +46,50 @@ class GuardedLease(Struct, frozen=True, kw_only=True):
 
 
 def guard_command(run: Path) -> tuple[str, ...]:
-    """Return the command line that starts the guard for this run folder."""
+    """Return the command that starts the watchdog that kills containers whose lease expired."""
     return ("/bin/sh", str(GUARD_SCRIPT), str(run / LEASE_FOLDER))
 
 
 class LeaseGuard:
-    """Manages the guard process and the folder of lease files that it watches.
+    """Manages the watchdog (guard) that kills containers whose lease expired, and its files.
 
     If the guard is its own systemd unit, the daemon does not start it.
     """
 
     def __init__(self, run: Path, *, is_unit: bool = False) -> None:
-        """``run`` is the daemon's run folder, on a tmpfs; nothing is written yet."""
+        """Set up the paths under ``run``, the daemon's tmpfs folder; write nothing yet."""
         self.folder = run / LEASE_FOLDER
         self._is_unit = is_unit
 
     def write(self, slot: Slot, deadline: float, pidfile: Path, container: str) -> None:
-        """Have a slot's container killed at ``deadline``, replacing any earlier one.
+        """Write a lease file, so that a replica's container is killed at ``deadline``.
 
-        Raises `StoreError`, in which case the earlier deadline still applies.
+        This replaces any earlier deadline. Raises `StoreError`, in which case the earlier deadline
+        still applies.
         """
         line = f"{deadline:.2f} {pidfile} {container}\n"
         files.make_folder(self.folder)
         files.write_volatile(str(self._path(slot)), line.encode())
 
     def remove(self, slot: Slot) -> None:
-        """Stop guarding a slot; call this only after its container is gone."""
+        """Delete a replica's lease file; call this only after its container is gone."""
         files.remove(self._path(slot))
 
     def read_all(self) -> Mapping[Slot, GuardedLease]:
-        """Return all readable leases, for a daemon that has restarted."""
+        """Read all valid lease files, for a daemon that has restarted."""
         paths = sorted(self.folder.glob(f"*{LEASE_SUFFIX}"))
         read = {_slot(path): _read(path) for path in paths}
         return {slot: lease for slot, lease in read.items() if lease is not None}
 
     def is_guarded(self, now: float) -> bool:
-        """Return whether the guard's heartbeat is recent."""
+        """Return whether the lease watchdog (guard) has a recent heartbeat."""
         heartbeat = self._read_heartbeat()
         if heartbeat is None:
             return False
         return -HEARTBEAT_MAX_LEAD <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE
 
     def ensure_running(self, now: float) -> None:
-        """Start the guard if it is not running, and replace one that hangs.
+        """Start the lease watchdog (guard) if it is not running, and replace one that hangs.
 
         Raises `StoreError` if the folder cannot be created or the shell cannot start.
         """
@@ -100,7 +100,7 @@ class LeaseGuard:
         _start(guard_command(self.folder.parent))
 
     def has_seen(self, since: float) -> bool:
-        """Return whether the guard has checked since then; if not, wake it."""
+        """Return whether the watchdog has read the leases after ``since``; if not, wake it."""
         heartbeat = self._read_heartbeat()
         if heartbeat is None or heartbeat[0] > since:
             return heartbeat is not None
@@ -112,7 +112,7 @@ class LeaseGuard:
         return False
 
     def _kill(self) -> None:
-        """Kill a hung guard, checking first that its PID has not been reused."""
+        """Kill a hung lease watchdog, checking first that its PID has not been reused."""
         heartbeat = self._read_heartbeat()
         if heartbeat is None:
             return
@@ -133,7 +133,7 @@ class LeaseGuard:
         return self.folder / f"{slot.replace('/', ':')}{LEASE_SUFFIX}"
 
     def _read_heartbeat(self) -> tuple[float, int] | None:
-        """Return the time of the guard's last check, and its PID."""
+        """Return the time of the lease watchdog's last check, and its PID."""
         try:
             content = files.read_small(f"{self.folder}/{HEARTBEAT_FILE}")
             # The guard overwrites in place, so the rest of a longer line may follow.
@@ -168,7 +168,7 @@ def _start(argv: Sequence[str]) -> None:
             start_new_session=True,
         )
     except OSError as error:
-        raise StoreError(f"cannot start the guard: {error}") from error
+        raise StoreError(f"cannot start the lease guard process: {error}") from error
     started.wait()
 
 

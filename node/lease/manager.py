@@ -1,8 +1,8 @@
-"""Manages one device's leases: its own vote, and a holder for each ``strict`` slot.
+"""Manages a device's quorum leases: votes on requests, and holds its own replicas' leases.
 
-The device's own vote is asked directly, without a message. A slot's promises are
-released only after its container has stopped, or when a round fails for a slot that is
-not running.
+The device's own vote is asked directly, without a message. The votes for a replica's lease are
+released only after its container has stopped, or when a round fails for a replica that is not
+running.
 """
 
 from collections.abc import Iterable, Mapping
@@ -26,7 +26,7 @@ AddressedLeaseMessage = tuple[str, LeaseMessage]
 
 
 class DesiredLease(Struct, frozen=True, kw_only=True):
-    """A ``strict`` slot that this device owns: its term and its lease duration."""
+    """A lease that this device needs for a replica: the takeover counter and the duration."""
 
     term: int
     lease: float
@@ -44,7 +44,7 @@ class LeaseManager(Struct, kw_only=True):
     """When this device learned of a new voter list, or read one at start-up."""
 
     def set_voters(self, document: Voters | None, now: float) -> bool:
-        """Adopt a voter list if it is newer; return whether it was."""
+        """Adopt a list of lease quorum members if it is newer; return whether it was."""
         if document is None or document.version <= self.voter.version:
             return False
         self.voter.set_voters(document.version, document.voters, now)
@@ -68,7 +68,7 @@ class LeaseManager(Struct, kw_only=True):
     def receive(
         self, device: str, message: LeaseMessage, now: float
     ) -> list[AddressedLeaseMessage]:
-        """Handle a peer's message; return the reply, if any."""
+        """Handle a peer's lease message; return the reply, if any."""
         match message:
             case LeaseRequest():
                 return [(device, self.voter.receive(message, device, now))]
@@ -83,7 +83,7 @@ class LeaseManager(Struct, kw_only=True):
     def step(
         self, wanted: Mapping[Slot, DesiredLease], running: frozenset[Slot], now: float
     ) -> list[AddressedLeaseMessage]:
-        """Request the wanted leases, and release the others once they have stopped."""
+        """Request the wanted leases, and release the others once their replicas have stopped."""
         self._wanted = wanted
         messages: list[AddressedLeaseMessage] = []
         for slot in sorted(self.holders.keys() - wanted.keys()):
@@ -92,7 +92,7 @@ class LeaseManager(Struct, kw_only=True):
         return [*messages, *self.renew(now)]
 
     def renew(self, now: float) -> list[AddressedLeaseMessage]:
-        """Send the requests that are due for the leases wanted at the last step."""
+        """Return the renewal requests that are due for the leases that this device wants."""
         messages: list[AddressedLeaseMessage] = []
         for slot, want in sorted(self._wanted.items()):
             messages += self._advance(self._holder(slot, want), now)
@@ -104,9 +104,10 @@ class LeaseManager(Struct, kw_only=True):
         return {slot: lease for slot, lease in leases if lease is not None}
 
     def notes(self, now: float) -> dict[Slot, str]:
-        """Return earlier holders' last notes for the held leases, where known.
+        """Return, for each held lease, what its previous holder last started, where known.
 
-        The note is "" if there was none. This device's own runs are on its own disk.
+        This record (the note) is "" if there was none. This device's own job runs are on its own
+        disk.
         """
         holders = ((slot, self.holders[slot]) for slot in self.held(now))
         return {
@@ -114,17 +115,17 @@ class LeaseManager(Struct, kw_only=True):
         }
 
     def record_note(self, slot: Slot, text: str) -> None:
-        """Ask a majority of the voters to record what is about to start."""
+        """Ask a majority of the lease quorum to record which job run is about to start."""
         if (holder := self.holders.get(slot)) is not None:
             holder.record_note(text)
 
     def is_note_recorded(self, slot: Slot, text: str) -> bool:
-        """Return whether a majority of the voters has recorded the note."""
+        """Return whether a majority of the lease quorum has recorded this job run (note)."""
         holder = self.holders.get(slot)
         return holder is not None and holder.is_note_recorded(text)
 
     def wait_reason(self, slot: Slot, now: float) -> str:
-        """Return why a slot has no lease, or "" while it has one."""
+        """Return why a replica has no lease, or "" while it has one."""
         holder = self.holders.get(slot)
         if holder is None:
             return "waiting for the lease"
@@ -132,15 +133,15 @@ class LeaseManager(Struct, kw_only=True):
 
     @property
     def is_contested(self) -> bool:
-        """Return whether a voter denied a request in the current or last round."""
+        """Return whether a quorum member denied a lease request in this or the last round."""
         rounds = (each.open_round or each.failed_round for each in self.holders.values())
         return any(each.denied for each in rounds if each)
 
     def conflicting_holder(self, slot: Slot) -> tuple[str, int] | None:
-        """Return the holder and term that the voters' denials name for a slot.
+        """Return the device and takeover counter that lease denials name as a replica's holder.
 
-        This device is returned only if they name no other: then it forgot a term. An
-        abstaining voter is ignored, because it only knows the holder from before its
+        This device is returned only if the denials name no other: then it forgot a takeover. An
+        abstaining quorum member is ignored, because it only knows the holder from before its
         reboot.
         """
         holder = self.holders.get(slot)
@@ -157,7 +158,7 @@ class LeaseManager(Struct, kw_only=True):
         return device, term
 
     def deadline(self, now: float) -> float | None:
-        """Return when `step` must be called next."""
+        """Return when `step` must be called next to request or renew a lease."""
         if not self.voter.voters:
             return None
         asking = self.holders.keys() & self._wanted.keys()

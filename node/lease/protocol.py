@@ -1,23 +1,23 @@
-"""The quorum lease protocol that prevents split brain for ``strict`` replicas.
+"""The quorum lease protocol that prevents split brain for at-most-once (``strict``) replicas.
 
-A `Voter` promises a slot to one device at a time. A `LeaseHolder` collects promises and
-may run the replica while a majority of the site's voters backs it. Neither does I/O.
+A `Voter` (a quorum member) promises a replica's lease to one device at a time. A `LeaseHolder`
+collects promises and may run the replica while a majority of the site's voters backs it. Neither
+does I/O.
 
-- A lease counts from when its requests were *sent*, a promise from when the request
-  *arrived*. So the holder's time always ends first, whatever the network delay. Only
-  durations are compared, never clocks.
-- A voter promises nothing to another device while a promise stands, nothing at all for
-  one lease after losing its memory (a reboot), and never a lower term than before.
-- It refuses slots that the latest site plan does not list, since another site may have
+- A lease counts from when its requests were *sent*, a promise from when the request *arrived*. So
+  the holder's time always ends first, whatever the network delay. Only durations are compared,
+  never clocks.
+- A voter promises nothing to another device while a promise stands, nothing at all for one lease
+  after losing its memory (a reboot), and never a lower term (takeover counter) than before.
+- It refuses replicas that the latest site failover plan does not list, since another site may have
   them by now. The last promised holder may continue, so the hub takes nothing away.
-- A request based on an older voter list is refused. A voter that adopts a newer list
-  abstains for one lease, except towards current holders. A device without a lease waits
-  as long before asking, because a holder may still not know the first of two
-  consecutive changes. With one change at a time, any two simultaneous majorities
-  overlap.
-- A request may carry a note about what the holder is about to start. Voters keep the
-  newest note and return it with each promise. Any two majorities share a voter, so the
-  next holder learns what was started before it.
+- A request based on an older voter list is refused. A voter that adopts a newer list abstains for
+  one lease, except towards current holders. A device without a lease waits as long before asking,
+  because a holder may still not know the first of two consecutive changes. With one change at a
+  time, any two simultaneous majorities overlap.
+- A request may carry a note about what the holder is about to start. Voters keep the newest note
+  and return it with each promise. Any two majorities share a voter, so the next holder learns what
+  was started before it.
 
 Messages are MessagePack arrays, which the mesh encrypts per pair of devices.
 """
@@ -50,7 +50,7 @@ CLOCK_DRIFT_MARGIN = 0.02
 LEASE_MIN, LEASE_MAX = 3.0, 3600.0
 MESSAGE_MAX = 768  # bytes
 NOTE_MAX = 256
-"""In characters; the longest job run name is shorter."""
+"""Maximum characters in the job run name that a lease records; real ones are shorter."""
 
 DenialReason = Literal[
     "held", "abstaining", "older-term", "older-voters", "no-voter", "not-planned"
@@ -59,7 +59,10 @@ SlotText = Annotated[str, Meta(max_length=160)]
 
 
 class LeaseNote(msgspec.Struct, frozen=True, array_like=True, order=True):
-    """What a slot's holder last started, as recorded by voters; newer sorts higher."""
+    """A record of the job run that a lease holder last started; newer records sort higher.
+
+    The quorum members store it for the next holder.
+    """
 
     term: Counter = 0
     serial: Counter = 0
@@ -70,7 +73,7 @@ NO_NOTE = LeaseNote()
 
 
 class LeaseRequest(msgspec.Struct, frozen=True, array_like=True, tag="r"):
-    """Asks a voter for a promise; ``round`` is echoed in the reply."""
+    """Asks a quorum member to vote for a replica's lease; ``round`` is echoed in the reply."""
 
     slot: SlotText
     term: Counter
@@ -83,7 +86,7 @@ class LeaseRequest(msgspec.Struct, frozen=True, array_like=True, tag="r"):
 
 
 class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
-    """A promise for the requested duration, counted from the request's arrival."""
+    """A quorum member's vote for a lease, valid for the requested time from its arrival."""
 
     slot: SlotText
     term: Counter
@@ -93,7 +96,7 @@ class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
 
 
 class LeaseDenied(msgspec.Struct, frozen=True, array_like=True, tag="d"):
-    """A refused request; ``device`` and ``term`` identify the conflicting holder.
+    """A refused lease request; ``device`` and ``term`` identify the conflicting holder.
 
     ``left`` is the seconds until it could be granted, or 0.0 if that is unknown.
     """
@@ -107,7 +110,7 @@ class LeaseDenied(msgspec.Struct, frozen=True, array_like=True, tag="d"):
 
 
 class LeaseReleased(msgspec.Struct, frozen=True, array_like=True, tag="x"):
-    """Releases the promises of this round and earlier rounds.
+    """Gives up a lease: cancels the votes (promises) of this request round and earlier ones.
 
     The round number stops a delayed release from cancelling a newer promise.
     """
@@ -136,7 +139,7 @@ def decode(body: bytes) -> LeaseMessage | None:
 
 
 class LeasePromise(Struct, frozen=True, kw_only=True):
-    """A voter's promise that a slot is ``device``'s in a term, until a time."""
+    """A quorum member's promise to grant a replica's lease only to ``device``, until a time."""
 
     device: str
     term: int
@@ -145,9 +148,9 @@ class LeasePromise(Struct, frozen=True, kw_only=True):
 
 
 class Voter(Struct, kw_only=True):
-    """One device's vote in the quorum. Save its state before sending any reply.
+    """One device's role in the lease quorum. Save its state before sending any reply.
 
-    ``terms`` survives reboots: the highest term promised for each slot, and to which
+    ``terms`` survives reboots: the highest takeover counter promised for each replica, and to which
     device. ``promises`` may be lost in a reboot, after which the voter must `abstain`.
     """
 
@@ -156,22 +159,22 @@ class Voter(Struct, kw_only=True):
     """The version of the voter list; 0 if there is none."""
     voters: frozenset[str] = frozenset()
     planned: frozenset[str] | None = None
-    """The slots in the latest site plan; None if there is no plan."""
+    """The replicas in the latest site failover plan; None if there is no plan."""
     longest_lease: float = 0.0
     """The longest lease ever promised or known of, in seconds; survives reboots."""
     terms: dict[str, tuple[int, str]] = field(default_factory=dict)
     promises: dict[str, LeasePromise] = field(default_factory=dict)
     notes: dict[str, LeaseNote] = field(default_factory=dict)
-    """The latest note recorded for each slot; survives reboots."""
+    """The latest note recorded for each replica; survives reboots."""
     abstains_since: float = float("-inf")
     """When this voter lost its memory or adopted a new voter list."""
 
     def abstain(self, now: float) -> None:
-        """Make no new promises for one lease, because earlier ones are unknown."""
+        """Grant no new leases for one lease duration, because earlier grants are unknown."""
         self.abstains_since = max(self.abstains_since, now)
 
     def set_voters(self, version: int, voters: Iterable[str], now: float) -> None:
-        """Adopt a newer version of the voter list."""
+        """Adopt a newer version of the list of quorum members."""
         if version <= self.version:
             return
         if version > 1:
@@ -179,7 +182,7 @@ class Voter(Struct, kw_only=True):
         self.version, self.voters = version, frozenset(voters)
 
     def receive(self, message: LeaseRequest, device: str, now: float) -> LeaseGranted | LeaseDenied:
-        """Grant or deny a request from ``device``."""
+        """Grant or deny a lease request from ``device``."""
         why, other = self._objection(message, device, now)
         if why:
             last = self.terms.get(message.slot, (0, ""))
@@ -196,7 +199,7 @@ class Voter(Struct, kw_only=True):
     def _denial_duration(
         self, message: LeaseRequest, why: DenialReason, other: LeasePromise | None, now: float
     ) -> float:
-        """Return how long a denial will last, as far as this voter knows."""
+        """Return how long a lease will be denied, as far as this quorum member knows."""
         if other is not None:
             return min(other.until - now, LEASE_MAX)
         if why != "abstaining":
@@ -204,7 +207,7 @@ class Voter(Struct, kw_only=True):
         return min(self.abstains_since + max(self.longest_lease, message.lease) - now, LEASE_MAX)
 
     def _promise(self, message: LeaseRequest, device: str, now: float) -> None:
-        """Promise the slot; a delayed request never shortens a promise."""
+        """Promise a replica's lease to a device; a delayed request never shortens a promise."""
         held = self.promises.get(message.slot)
         if held is None or held.device != device:
             held = LeasePromise(device=device, term=0, until=now)
@@ -218,7 +221,7 @@ class Voter(Struct, kw_only=True):
         )
 
     def release(self, message: LeaseReleased, device: str) -> None:
-        """Cancel a promise that its holder has released."""
+        """Cancel this device's vote for a lease that its holder has released."""
         held = self.promises.get(message.slot)
         if held is None or held.device != device:
             return
@@ -247,7 +250,7 @@ class Voter(Struct, kw_only=True):
         return None, None
 
     def _check_term_and_plan(self, message: LeaseRequest, device: str) -> DenialReason | None:
-        """Return a denial reason based on the slot's past terms or the site plan."""
+        """Return why to deny a lease, given past takeover counters and the failover plan."""
         term, last = self.terms.get(message.slot, (0, ""))
         if message.term < term or (message.term == term and last not in {"", device}):
             return "older-term"
@@ -258,7 +261,7 @@ class Voter(Struct, kw_only=True):
 
 
 class Lease(Struct, frozen=True, kw_only=True):
-    """A slot that may run here until ``until`` by the holder's clock."""
+    """The right to run a replica on this device until ``until``, by this device's clock."""
 
     slot: Slot
     term: int
@@ -266,12 +269,12 @@ class Lease(Struct, frozen=True, kw_only=True):
 
     @property
     def kill_at(self) -> float:
-        """Return when the guard kills the container unless the lease is renewed."""
+        """Return when the watchdog kills the container unless the lease is renewed."""
         return self.until - KILL_MARGIN
 
 
 class _Round(Struct, frozen=True, kw_only=True):
-    """One round of collecting promises; all of them count from ``sent_at``."""
+    """One round of collecting votes for a lease; all of them count from ``sent_at``."""
 
     number: int
     sent_at: float
@@ -283,7 +286,7 @@ class _Round(Struct, frozen=True, kw_only=True):
 
 
 class LeaseHolder(Struct, kw_only=True):
-    """Acquires and renews the lease of one slot for this device."""
+    """Acquires and renews the lease of one replica for this device."""
 
     me: str
     slot: Slot
@@ -310,19 +313,19 @@ class LeaseHolder(Struct, kw_only=True):
     _rounds: int = 0
 
     def record_note(self, text: str) -> None:
-        """Ask a majority to record a note; `is_note_recorded` reports the result."""
+        """Ask the quorum to record a job run (note); `is_note_recorded` has the result."""
         last = max(self.newest_note or NO_NOTE, self.note)
         serial = last.serial + 1 if last.term == self.term else 1
         self.note = LeaseNote(self.term, serial, text)
         self.restart()
 
     def is_note_recorded(self, text: str) -> bool:
-        """Return whether a majority has recorded this note and no newer one."""
+        """Return whether a majority has recorded this job run (note) and no newer one."""
         return self.newest_note == self.note and self.note.text == text
 
     @property
     def previous_note(self) -> str | None:
-        """Return the last note from an earlier term; None if not known yet."""
+        """Return the job run (note) that an earlier lease holder recorded; None if unknown."""
         if self.newest_note is None:
             return None
         return "" if self.newest_note.term == self.term else self.newest_note.text
@@ -332,15 +335,15 @@ class LeaseHolder(Struct, kw_only=True):
         return (self.lease - KILL_MARGIN) * RENEW_FRACTION
 
     def held(self, now: float) -> Lease | None:
-        """Return the lease until the guard's kill time, otherwise None."""
+        """Return the lease if it is held and its kill deadline has not passed, else None."""
         lease = Lease(slot=self.slot, term=self.term, until=self.until)
         return lease if now < lease.kill_at else None
 
     def next_request(self, version: int, now: float) -> LeaseRequest | None:
-        """Return the request to send to the voters now, or None if none is due.
+        """Return the lease request to send to the quorum now, or None if none is due.
 
-        A renewal may be sent early: the caller is awake anyway, and a site whose
-        devices renew together wakes less often.
+        A renewal may be sent early: the caller is awake anyway, and a site whose devices renew
+        together wakes less often.
         """
         current = self.open_round
         if current is None:
@@ -363,9 +366,9 @@ class LeaseHolder(Struct, kw_only=True):
         return LeaseRequest(self.slot, self.term, lease, version, number, self.note)
 
     def recipients(self, voters: frozenset[str]) -> list[str]:
-        """Return the voters to send the request to, excluding this device.
+        """Return the quorum members to send the lease request to, excluding this device.
 
-        Voters that already granted in the open round are skipped.
+        Members that already granted it in the current round are skipped.
         """
         current = self.open_round
         if current is None:
@@ -381,7 +384,7 @@ class LeaseHolder(Struct, kw_only=True):
     def receive(
         self, message: LeaseGranted | LeaseDenied, voter: str, voters: frozenset[str], now: float
     ) -> None:
-        """Count a voter's reply; late replies to earlier rounds are ignored."""
+        """Count a quorum member's reply; late replies to earlier rounds are ignored."""
         current = self.open_round
         if current is None or message.round != current.number or voter not in voters:
             return
@@ -396,11 +399,11 @@ class LeaseHolder(Struct, kw_only=True):
         self._finish_round(voters, now)
 
     def restart(self) -> None:
-        """Start a new round, because the voters or the note changed."""
+        """Start a new round of lease requests, because the quorum or the job note changed."""
         self.open_round, self.next_round_at = None, float("-inf")
 
     def release_failed_round(self) -> LeaseReleased | None:
-        """Return the release message for a failed round, once."""
+        """Return, once, the message that releases the votes of a round that won no majority."""
         failed, self.round_to_release = self.round_to_release, None
         return LeaseReleased(self.slot, self.term, failed.number) if failed else None
 
@@ -416,11 +419,11 @@ class LeaseHolder(Struct, kw_only=True):
         return self.open_round.asked_at + RESEND_INTERVAL
 
     def wait_reason(self, voters: frozenset[str], now: float) -> str:
-        """Return why there is no lease, or "" while there is one."""
+        """Return why the lease is not held, or "" while it is."""
         if self.held(now) is not None:
             return ""
         if not voters:
-            return "no voters are named for this site: `edgectl site voters`"
+            return "this site has no lease quorum; set one with `edgectl site voters`"
         current = self.open_round
         granted = len(current.granted) if current else 0
         text = f"waiting for the lease: {granted} of {_quorum(voters)} grants"
@@ -444,7 +447,7 @@ class LeaseHolder(Struct, kw_only=True):
                 self.round_to_release = current
 
     def _collect_notes(self, current: _Round, voters: frozenset[str]) -> None:
-        """Take in the voters' notes; our own counts only once a majority has it."""
+        """Merge the quorum's job notes; this device's counts only once a majority has it."""
         notes = [note for voter, note in current.notes.items() if voter in voters]
         newest = max(notes, default=NO_NOTE)
         is_ours = newest == self.note
@@ -453,10 +456,10 @@ class LeaseHolder(Struct, kw_only=True):
 
     @staticmethod
     def _retry_delay(failed: _Round, voters: frozenset[str]) -> float:
-        """Return the delay until enough voters can grant, capped at the retry delay.
+        """Return the delay until a majority can grant the lease, capped at the retry delay.
 
-        Without this, a takeover would wait out a pause that began long before the old
-        lease ended. A lying voter can only change when the request is sent.
+        Without this, a takeover would wait out a pause that began long before the old lease ended.
+        A lying voter can only change when the request is sent.
         """
         needed = _quorum(voters) - len(failed.granted & voters)
         waits = sorted(each.left for each in failed.denied.values() if each.left > 0)

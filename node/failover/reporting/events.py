@@ -21,7 +21,7 @@ GONE_STATES = frozenset({"dead", "leaving"})
 def takeover_event(
     inputs: FailoverInput, slot: Slot, before: str, term: int, now: float
 ) -> FailoverEvent:
-    """Return the event for a takeover; ``before`` is the slot's previous owner."""
+    """Return the event for taking over a replica; ``before`` is its previous device."""
     text = f"taken over in term {term}: {_takeover_cause(inputs, before)}"
     parts = DeviceEventFields(term=term)
     peer = inputs.view.peers.get(before)
@@ -36,7 +36,7 @@ def takeover_event(
 
 
 def _takeover_cause(inputs: FailoverInput, device: str) -> str:
-    """Return why a slot needs a new owner."""
+    """Return why a replica must fail over from the device that owned it."""
     peer = inputs.view.peers.get(device)
     if peer is None:
         return f"{device} left"
@@ -54,11 +54,11 @@ def _dead_after(peer: Peer) -> float:
 
 
 class PeerEventTracker(Struct):
-    """Emits events when peers change state, and when taken-over slots serve again."""
+    """Emits events when peers change state, and when taken-over replicas serve again."""
 
     _states: dict[str, str] = field(default_factory=dict)
     _awaited: dict[Slot, tuple[float, DeviceEventFields]] = field(default_factory=dict)
-    """Taken-over slot → its old owner's last heartbeat, and the takeover's details."""
+    """Taken-over replica → its old owner's last heartbeat, and the takeover's details."""
 
     def peer_changes(self, view: MeshView) -> list[FailoverEvent]:
         """Return an event for each peer whose state changed since the last call."""
@@ -76,7 +76,7 @@ class PeerEventTracker(Struct):
         return events
 
     def watch_takeovers(self, events: Iterable[FailoverEvent], now: float) -> None:
-        """Remember the slots that were just taken over from a dead device."""
+        """Remember the replicas that were just taken over from a dead device."""
         for event in events:
             taken_after = event.parts.get("taken_after", 0.0)
             if event.kind == "takeover" and taken_after:
@@ -85,7 +85,7 @@ class PeerEventTracker(Struct):
     def recovery_events(
         self, owned: Collection[Slot], local: ObservedState, now: float
     ) -> list[FailoverEvent]:
-        """Return one event for each taken-over slot that is serving again."""
+        """Return one event for each taken-over replica that is serving again."""
         events: list[FailoverEvent] = []
         for slot, (last_seen, parts) in [*self._awaited.items()]:
             version = local.healthy_revision(slot)

@@ -15,24 +15,24 @@ from edge.text_utils import one_line
 from netmesh.view import MeshView
 
 GOSSIP_KEY = "trouble"
-"""Cannot collide with a slot's key, which contains a slash."""
+"""The gossip key for Podman errors; unlike a replica ID, it contains no slash."""
 BODY_MAX = 128  # bytes in a gossip entry
 
 
 def encode(fault: str) -> bytes:
-    """Encode a fault message as a gossip body, truncated to fit."""
+    """Encode a Podman error message as a gossip body, truncated to fit."""
     return one_line(fault).encode()[:BODY_MAX]
 
 
 def decode(body: bytes) -> str:
-    """Return a neighbour's fault message, safe to display; "" for none."""
+    """Decode a neighbour's Podman error message, made safe to display; "" for none."""
     return one_line(body.decode(errors="ignore"))
 
 
 def with_faults(
     nodes: Mapping[str, NodeView], view: MeshView, own: Mapping[str, str]
 ) -> Mapping[str, NodeView]:
-    """Return the site's devices with their faults; ``own`` is this device's."""
+    """Return the site's devices with their Podman errors; ``own`` is this device's error."""
     gossiped = {
         device: decode(entries.get(GOSSIP_KEY, b"")) for device, entries in view.gossip.items()
     }
@@ -53,7 +53,7 @@ class FaultAnnouncer(Struct):
     _announced: str = ""
 
     def update(self, fault: str) -> None:
-        """Announce a changed fault; "" withdraws it."""
+        """Gossip this device's Podman error if it changed; "" withdraws it."""
         if fault == self._announced:
             return
         self._announced = fault

@@ -28,7 +28,7 @@ Beyond that, healthy ones that reach the hub themselves are omitted first.
 
 
 def report_neighbours(view: MeshView) -> tuple[Neighbour, ...]:
-    """Return the state of the neighbours, for this device's report."""
+    """Return the state of the neighbours, for this device's status report to the hub."""
     peers = sorted(view.peers.values(), key=_is_healthy)[:NEIGHBOURS_MAX]
     return tuple(
         Neighbour(
@@ -66,10 +66,10 @@ def slot_rows(
     view: MeshView,
     now: float,
 ) -> list[dict[str, Any]]:
-    """Return a status row for each movable slot; ``names`` maps ids to names.
+    """Return a status row for each replica that can fail over; ``names`` maps ids to names.
 
-    The term shown is the one that the owner claims. The recorded term may be higher,
-    after a claim that lost, because the next takeover must exceed that too.
+    The takeover counter (term) shown is the one that the owning device claims. The recorded one may
+    be higher, after a claim that lost, because the next takeover must exceed that too.
     """
     return [
         {
@@ -102,7 +102,7 @@ def _peer(peer: Peer, now: float) -> dict[str, Any]:
 
 
 def _claimed_term(view: MeshView, slot: Slot, device: str) -> int:
-    """Return the term in which a neighbour claims a slot, or 0."""
+    """Return the takeover counter (term) with which a neighbour claims a replica, or 0."""
     claim = claims.decode(device, slot, view.gossip.get(device, {}).get(slot, b""))
     return claim.term if claim else 0
 
@@ -130,7 +130,7 @@ class HeartbeatForwarder(Struct, kw_only=True):
     _forwarded_at: float = float("-inf")
 
     def is_due(self, view: MeshView, now: float) -> bool:
-        """Return whether to report now, and if so record it as done."""
+        """Return whether to forward heartbeats to the hub now; if so, record it as done."""
         beats = {
             device: each.heartbeat
             for device, each in view.peers.items()
@@ -162,12 +162,12 @@ class RouteReporter(Struct, kw_only=True):
     _cleared: float = float("-inf")
 
     def record_reported(self, neighbours: tuple[Neighbour, ...]) -> tuple[Neighbour, ...]:
-        """Remember which neighbours a report lists as suspect; return them all."""
+        """Remember which neighbours a report lists as possibly down; return all neighbours."""
         self._suspected = frozenset(e.device for e in neighbours if e.state == "suspect")
         return neighbours
 
     def is_due(self, view: MeshView, now: float) -> bool:
-        """Return whether to report now, and if so record it as done."""
+        """Return whether to report peer routes to the hub now; if so, record it as done."""
         alive = {device for device, each in view.peers.items() if each.state == "alive"}
         if self._suspected & alive and now >= self._cleared + self.interval:
             self._suspected, self._cleared = frozenset(), now
