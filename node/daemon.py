@@ -57,7 +57,7 @@ REPORT_RETRY_INTERVAL = 5.0
 HOUSEKEEPING_INTERVAL = 10.0
 """Seconds; also the interval between retries after a full disk."""
 FACTS_DELAY = 5.0
-"""Seconds by which reading the facts is postponed during a deploy."""
+"""Seconds by which the scan of hardware and open ports is postponed during a deploy."""
 PODMAN_RECHECK_INTERVAL = 10.0
 """Seconds between checks of a Podman that cannot run containers."""
 FIREWALL_CHECK_INTERVAL, FIREWALL_RECHECK_INTERVAL = 300.0, 30.0
@@ -76,7 +76,7 @@ def boot_time() -> float:
 
 
 class _Counters(Struct, kw_only=True):
-    """The counters that order this run's reports; ``boot`` is 0 until it is saved."""
+    """The boot and sequence numbers that order status reports; ``boot`` is 0 until saved."""
 
     boot: int = 0
     seq: int = 0
@@ -97,7 +97,7 @@ class _Daemon:
         self.site_changed = asyncio.Event()
         self.counters = _Counters()
         self._has_read_facts = False
-        """Whether the facts were read after Tutti's own containers were known."""
+        """Whether open ports were scanned after Tutti's own containers were known."""
         self._facts_later: asyncio.TimerHandle | None = None
         settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
         clock = ClockJumpDetector(device.clock() - boot_time())
@@ -221,9 +221,10 @@ class _Daemon:
             self.agent.journal.save_sent()
 
     def _count_start(self) -> bool:
-        """Increment the boot counter; a failed write delays reports but nothing else.
+        """Increment the boot counter on disk; a failed write only delays status reports.
 
-        It runs once, and again if the hub knows a higher value than a restored disk.
+        It is called at startup, and again if the disk was restored from a backup and the hub knows
+        a higher value.
         """
         if self.counters.boot <= self.hub.hub_boot_number:
             try:
@@ -267,7 +268,7 @@ class _Daemon:
             await self._check_firewall()
 
     async def _check_firewall(self) -> None:
-        """Use Podman's network for new containers while a firewall blocks the veths."""
+        """Use Podman's network for new containers while a host firewall blocks Tutti's veths."""
         if self.runtime.veths.is_ready:
             blocker = firewalls.blocking_firewall(await asyncio.to_thread(nft.list_ruleset))
             self.runtime.veths.is_blocked = bool(blocker)
@@ -294,7 +295,7 @@ class _Daemon:
                 self.send_due.set()
 
     async def _report_loop(self) -> None:
-        """Send a report to the hub after every change, and periodically."""
+        """Send a status report to the hub after every change, and periodically."""
         while True:
             await self._wait_for_report(self.send_due, self.hub.reconnected)
             self.send_due.clear()
@@ -308,7 +309,7 @@ class _Daemon:
             await self.hub.send_events()
 
     async def _wait_for_report(self, *events: asyncio.Event) -> None:
-        """Return when one of the events is set, or when a periodic report is due."""
+        """Wait until something has changed, or until a periodic status report is due."""
         waiting = [asyncio.ensure_future(event.wait()) for event in events]
         interval = self.settings.uplink_profile.report_every
         try:
@@ -347,14 +348,14 @@ class _Daemon:
         self.report_due.set()
 
     def _forget_jobs_that_filled(self, removed: VolumeStatus) -> None:
-        """Let one-time jobs run again, because the volume that they filled is gone."""
+        """Let the one-time jobs that populate a volume run again after that volume is removed."""
         deployment = self.agent.ledger.deployments.get(removed.deployment)
         workloads = deployment.workloads if deployment else ()
         for job in volumes.seeding_jobs(workloads, removed.volume):
             self.reconciler.runs.forget(removed.deployment, job)
 
     def _refresh_facts(self) -> None:
-        """Read the device's facts again, or later if containers are being changed.
+        """Re-read the device's hardware and open ports; postpone it while containers change.
 
         With many open ports this takes 20 ms, which would delay a deploy.
         """
@@ -373,7 +374,7 @@ class _Daemon:
             self.agent.facts = facts.debounce_disk(before, current)
 
     def _report_facts(self) -> None:
-        """Trigger a report, which reads the postponed facts."""
+        """Trigger a status report, which also performs the postponed hardware and port scan."""
         self._facts_later = None
         self.report_due.set()
 

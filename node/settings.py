@@ -22,7 +22,7 @@ GuardMode = Literal["process", "unit"]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UplinkProfile:
-    """How often and how much a device sends, for one kind of uplink."""
+    """Intervals and size limits for a device's traffic on one link type: lan, wan or metered."""
 
     telemetry_every: float
     """Seconds between telemetry messages of the device, and of each workload."""
@@ -86,7 +86,7 @@ class Settings:
     The default comes from the host name: ``Store_7.lan`` becomes ``store-7``.
     """
     hub: str = ""
-    """``https://host:port``; defaults to the join file, the trust document or mDNS."""
+    """``https://host:port``; defaults to the join file, the fleet's signed hub list or mDNS."""
     uplink: Uplink = "lan"
     """The bandwidth profile; ``metered`` sends telemetry only every six hours."""
     guard: GuardMode = "process"
@@ -105,7 +105,7 @@ class Settings:
 
     @property
     def uplink_profile(self) -> UplinkProfile:
-        """Return the uplink profile, with this device's overrides applied."""
+        """Return the bandwidth profile (lan, wan or metered) with this device's overrides."""
         profile = UPLINK_PROFILES[self.uplink]
         if every := self.telemetry_every:
             profile = replace(

@@ -147,7 +147,7 @@ def _format_age(seconds: float) -> str:
 
 
 def _rollout_lines(status: dict[str, Any]) -> list[str]:
-    """Return lines for the revisions that are baking or have failed."""
+    """Return status lines for revisions that have failed or must still stay healthy for a time."""
     lines = [
         f"baking  {revision['slot']} revision {revision['version']}: "
         f"must stay healthy for {revision['healthy_for']:g} s"
@@ -162,7 +162,7 @@ def _rollout_lines(status: dict[str, Any]) -> list[str]:
 
 
 def _site_lines(site: dict[str, Any]) -> list[str]:
-    """Return lines for the neighbours and for the owners of movable slots."""
+    """Return status lines for neighbouring devices and for where each failover replica runs."""
     lines = ["leaving moving replicas to neighbours"] if site.get("leaving") else []
     for peer in site.get("peers", ()):
         path = f" ({peer['path']})" if peer["path"] not in {"", "direct"} else ""

@@ -20,7 +20,7 @@ class Pull(Struct, frozen=True, kw_only=True):
     reason: str
 
     def describe(self) -> str:
-        """Return the action as a line of a plan."""
+        """Describe the action in one line, for the event log."""
         return f"pull {self.image.reference}:{self.image.tag or '-'}: {self.reason}"
 
 
@@ -35,7 +35,7 @@ class Create(Struct, frozen=True, kw_only=True):
     """Containers stopped or removed before it starts; it may inherit their volumes."""
 
     def describe(self) -> str:
-        """Return the action as a line of a plan."""
+        """Describe the action in one line, for the event log."""
         return _format_action("create", self.replica.slot, self.container, self.reason)
 
 
@@ -47,7 +47,7 @@ class ProvideSecrets(Struct, frozen=True, kw_only=True):
     reason: str
 
     def describe(self) -> str:
-        """Return the action as a line of a plan."""
+        """Describe the action in one line, for the event log."""
         return _format_action("provide secrets", self.replica.slot, self.container, self.reason)
 
 
@@ -63,7 +63,7 @@ class Reload(Struct, frozen=True, kw_only=True):
     reason: str = "its files changed"
 
     def describe(self) -> str:
-        """Return the action as a line of a plan."""
+        """Describe the action in one line, for the event log."""
         return _format_action("reload", self.replica.slot, self.container, self.reason)
 
 
@@ -76,7 +76,7 @@ class Start(Struct, frozen=True, kw_only=True):
     reason: str
 
     def describe(self) -> str:
-        """Return the action as a line of a plan."""
+        """Describe the action in one line, for the event log."""
         return _format_action("start", self.slot, self.container, self.reason)
 
 
@@ -89,20 +89,20 @@ class Stop(Struct, frozen=True, kw_only=True):
     is_immediate: bool = False
 
     def describe(self) -> str:
-        """Return the action as a line of a plan."""
+        """Describe the action in one line, for the event log."""
         verb = "kill" if self.is_immediate else "stop"
         return _format_action(verb, self.slot, self.container, self.reason)
 
 
 class Remove(Struct, frozen=True, kw_only=True):
-    """Remove a container with its writable layer; named and image volumes stay."""
+    """Action: remove a container and its writable layer, but keep its persistent volumes."""
 
     slot: Slot
     container: str
     reason: str
 
     def describe(self) -> str:
-        """Return the action as a line of a plan."""
+        """Describe the action in one line, for the event log."""
         return _format_action("remove", self.slot, self.container, self.reason)
 
 
@@ -114,7 +114,7 @@ class WipeSecrets(Struct, frozen=True, kw_only=True):
     reason: str
 
     def describe(self) -> str:
-        """Return the action as a line of a plan."""
+        """Describe the action in one line, for the event log."""
         return f"wipe the secrets of {self.container}: {self.reason}"
 
 

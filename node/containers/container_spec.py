@@ -6,9 +6,9 @@ Podman would run it through systemd timers. Only fields of the signed workload c
 these settings.
 
 Containers are identified by labels; one without this fleet's `FLEET_LABEL` is not ours.
-`spec_digest` shows whether a container still matches its workload. It excludes replica
-count, placement, probes and revision, so a deploy that changes one workload leaves the
-others running. It includes the term only for ``strict`` workloads.
+`spec_digest` shows whether a container still matches its workload. It excludes replica count,
+placement, probes and revision, so a deploy that changes one workload leaves the others running. It
+includes the takeover counter only for at-most-once (``strict``) workloads.
 `edge.rollout.replacement` uses the same fields to predict what a revision replaces.
 
 The spec is Podman's SpecGenerator (libpod API 4.0 and later).
@@ -115,7 +115,7 @@ def container_name(replica: Replica) -> str:
 
 
 def image_id(replica: Replica, architecture: str) -> str:
-    """Return the signed image ID for an architecture, "" if there is none."""
+    """Return the image ID that the deployment pins for a CPU architecture, "" if there is none."""
     return next(iter(image_ids(replica, architecture)), "")
 
 

@@ -24,7 +24,7 @@ LIBRARY = re.compile(r"^\s*(?:(\S+) => )?(/\S+) \(0x", re.MULTILINE)
 
 
 def install(folder: Path) -> None:
-    """Copy the shell into ``folder`` unless it is there.
+    """Copy the host's shell and its libraries into ``folder``, unless already copied.
 
     Raises `StoreError` if the copy cannot be written, and `ConfigError` if the device
     has no shell that can be copied.
@@ -45,7 +45,7 @@ def install(folder: Path) -> None:
 
 
 def _sources() -> dict[str, str]:
-    """Return the name in the copy → path on the device, with the shell last."""
+    """Map each file name in the shell's copy to its source path on the host, the shell last."""
     for shell in filter(os.path.exists, SHELL_CANDIDATES):
         # With this variable the loader lists the libraries instead of running it.
         traced = subprocess.run(
@@ -66,7 +66,7 @@ def _sources() -> dict[str, str]:
 
 
 def parse_ldd_output(trace: str) -> dict[str, str]:
-    """Return the name in the copy → path on the device, from the output of ldd(1)."""
+    """Parse the output of ldd(1) into a map of library file name to path on the host."""
     sources = {}
     for name, path in LIBRARY.findall(trace):
         # Libraries from /etc/ld.so.preload have no name either (Raspberry Pi OS).

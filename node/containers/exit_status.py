@@ -97,7 +97,7 @@ class ExitTracker:
         return LastExit(exit_reason=cached.reason, restart_pending=_is_restart_pending(inspected))
 
     def _describe_missed_exit(self, run: ListedProcess, cached: _CachedExit) -> str:
-        """Describe an exit between two observations, if Podman recorded it."""
+        """Describe a container exit that happened between two polls, if Podman recorded it."""
         try:
             code = self._last_code(run)
             if code is None:
@@ -136,7 +136,10 @@ def _is_restart_pending(inspected: dict[str, Any]) -> bool:
 
 
 def may_be_init_failure(inspected: Mapping[str, Any], code: int) -> bool:
-    """Return whether the exit code may come from the init; only the log can confirm."""
+    """Return whether the exit code may mean that podman-init could not start the command.
+
+    Only the container's log can confirm it.
+    """
     return code == INIT_FAILED and str(inspected.get("Path", "")).endswith(INIT_BINARY)
 
 

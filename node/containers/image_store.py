@@ -44,9 +44,9 @@ class ImageStore:
         self._seen.discard(image_id)
 
     def pull(self, image: Image, platform: PlatformImage, proxy: ProxyPull | None) -> str:
-        """Pull the signed image and return its ID; any other image is removed.
+        """Pull the image that the deployment pins and return its ID; remove it on a mismatch.
 
-        The ID is needed when only the manifest digest was signed.
+        The caller needs the ID when the deployment pins only the manifest digest.
         """
         name = f"{proxy.source if proxy else image.reference}@{platform.manifest}"
         query = {"reference": name, "quiet": "true"}
@@ -100,7 +100,7 @@ class ImageStore:
         raise TrustError("image-differs", problem)
 
     def _rename(self, image_id: str, name: str, proxy: ProxyPull) -> None:
-        """Replace an image's proxy name with the name of its origin."""
+        """Rename an image pulled through the local registry proxy to its original registry name."""
         repository, _, tag = proxy.name.rpartition(":")
         path = f"/images/{without_prefix(image_id)}/tag"
         self._api.call(PodmanCall("POST", path, {"repo": repository, "tag": tag}))

@@ -1,11 +1,10 @@
-"""Keeps the data in an image's `VOLUME` paths while containers come and go.
+"""Preserves the data in an image's `VOLUME` paths when a replica's container is replaced.
 
-Podman would give each container anonymous volumes there. Containers of services get the
-slot's image volumes instead (`node.containers.stored_volumes`). Anonymous volumes of
-containers that an older release created are adopted in place. Jobs and functions keep
-anonymous volumes, which are removed with their container.
-
-Calls block, as in `podman_api`.
+Podman would give each container new anonymous volumes there. A service's containers instead get
+persistent volumes that belong to the replica, called image volumes
+(`node.containers.stored_volumes`). Anonymous volumes created under an older Tutti release are
+registered as image volumes without moving their data. Jobs and functions keep anonymous volumes,
+which are removed with their container. Calls block, as in `podman_api`.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -32,7 +31,7 @@ not show that: after a power cut, a container that ran is "created" again."""
 
 
 class _Inspected(Struct, frozen=True, kw_only=True):
-    """The slot, state and volumes of one Tutti container, from Podman's inspect output."""
+    """The replica ID, state and volumes of a Tutti container, from Podman's inspect output."""
 
     slot: str
     version: int
@@ -44,23 +43,26 @@ class _Inspected(Struct, frozen=True, kw_only=True):
 
 
 class ImageVolumeMounts:
-    """The image volumes of one fleet's containers on this device."""
+    """Manages the persistent volumes that containers mount at their image's `VOLUME` paths."""
 
     def __init__(self, api: PodmanApi, fleet: str) -> None:
         self._api = api
         self._fleet = fleet
         self._store = VolumeStore(api)
         self._locks: dict[str, Lock] = {}
-        """By slot: both copies of a blue-green slot can change at the same time."""
+        """By replica: both copies of a blue-green replica can change at the same time."""
         self._mounted: dict[str, tuple[str, ...]] = {}
         """Container ID → its image volumes, once all of them are adopted."""
 
     def prune(self, containers: Collection[str]) -> None:
-        """Forget all containers but these."""
+        """Drop the cached data of every container that is not in ``containers``."""
         self._mounted = {k: v for k, v in self._mounted.items() if k in containers}
 
     def observe(self, container: Container) -> Container:
-        """Return a container with its image volumes, and adopt its anonymous ones."""
+        """Return the container with the volumes at its image's `VOLUME` paths filled in.
+
+        Its anonymous volumes are registered as the replica's persistent volumes.
+        """
         if container.id in self._mounted:
             return replace(container, volumes=self._mounted[container.id])
         inspected = self._inspect(container.id)
@@ -88,7 +90,7 @@ class ImageVolumeMounts:
         declared: Collection[str],
         replaces: Collection[Container],
     ) -> Iterator[Mapping[str, Any]]:
-        """Yield ``spec`` with image volumes; the caller creates the container.
+        """Yield ``spec`` with mounts for the `VOLUME` paths; the caller creates the container.
 
         ``declared`` are the image's `VOLUME` paths, ``replaces`` the containers that
         are stopped or removed before the new one starts.
@@ -125,9 +127,10 @@ class ImageVolumeMounts:
 
     @contextmanager
     def removing(self, container: str) -> Iterator[bool]:
-        """Yield whether a container's anonymous volumes may go; the caller removes it.
+        """Yield whether a container's anonymous volumes may be deleted along with it.
 
-        Raises, before anything is removed, if its data cannot be adopted.
+        The caller removes the container. Raises, before anything is removed, if the volumes' data
+        cannot be preserved for the replica.
         """
         inspected = self._inspect(container)
         if inspected is None or not inspected.volumes:
@@ -144,7 +147,7 @@ class ImageVolumeMounts:
             self._remove_empty(inspected.slot)
 
     def _remember_last(self, container: _Inspected) -> None:
-        """Make the volumes of a slot's last container the ones its next one gets."""
+        """Ensure that a replica's next container gets the volumes of its last container."""
         if len(self._containers(container.slot)) > 1:
             return
         for volume in self._store.inventory().of_slot(container.slot):
@@ -152,9 +155,10 @@ class ImageVolumeMounts:
                 self._store.make_current(volume)
 
     def _remove_empty(self, slot: str) -> None:
-        """Remove the slot's volumes that have no files and that nothing mounts.
+        """Remove the replica's volumes that have no files and that no container mounts.
 
-        An empty current volume stays if the next container would get stale data.
+        The newest volume stays even if empty when removing it would give the next container an
+        older volume with stale data.
         """
         with suppress(RuntimeFailure):  # the next removal tries again
             inventory = self._store.inventory()
@@ -178,14 +182,14 @@ class ImageVolumeMounts:
                 self._store.adopt(container.slot, path, container.version, anonymous)
 
     def _unadopted(self, container: _Inspected) -> dict[str, str]:
-        """Return path → name of a container's anonymous volumes without a record."""
+        """Map path to volume name for a container's anonymous volumes not yet registered."""
         mounted = container.volumes.items()
         anonymous = {k: v for k, v in mounted if stored_volumes.is_anonymous(v)}
         adopted = self._store.inventory().image_volumes if anonymous else {}
         return {path: name for path, name in anonymous.items() if name not in adopted}
 
     def _resolve(self, mount: dict[str, Any], replica: Replica) -> dict[str, Any]:
-        """Return the mount of a named volume; a manifest may name an adopted one."""
+        """Return a named volume's mount, pointing at the Podman volume that holds its data."""
         if not stored_volumes.is_generated(mount["Name"]):
             return mount
         volume = mount["Name"].partition("_")[2]
@@ -193,7 +197,7 @@ class ImageVolumeMounts:
         return mount | {"Name": data}
 
     def _siblings(self, slot: str, replaces: Collection[Container]) -> list[SiblingContainer]:
-        """Return the slot's containers, with their anonymous volumes adopted."""
+        """Return a replica's containers, after registering their anonymous volumes as its own."""
         replaced = {each.id for each in replaces}
         siblings = {
             each.id: SiblingContainer(
@@ -219,7 +223,7 @@ class ImageVolumeMounts:
         return list(siblings.values())
 
     def _containers(self, slot: str) -> list[str]:
-        """Return the IDs of a slot's containers, oldest first."""
+        """Return the IDs of a replica's containers, oldest first."""
         filters = msgspec.json.decode(podman_api.LIST_CONTAINERS.query["filters"])
         filters["label"] = [f"{FLEET_LABEL}={self._fleet}", f"{SLOT_LABEL}={slot}"]
         encoded = msgspec.json.encode(filters).decode()

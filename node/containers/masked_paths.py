@@ -1,4 +1,4 @@
-"""Computes the paths to mask when a container mounts a parent of private folders.
+"""Computes the paths to hide when a container mounts a parent of Tutti's or Podman's folders.
 
 Mounting ``/:/host`` is legitimate, but must not expose Tutti's or Podman's state. Each
 such folder is masked in the container by an empty read-only one. Paths here are plain
@@ -31,7 +31,7 @@ def paths_to_mask(mounts: Sequence[ContainerMount], private: Iterable[str]) -> t
 
 
 def masked_host_paths(mounts: Iterable[ContainerMount], masks: Iterable[str]) -> tuple[str, ...]:
-    """Return the host folders that lie under the given masks."""
+    """Return the host folders that are hidden by masking these container paths."""
     return tuple(
         _below(mount.source, mask.removeprefix(mount.target.rstrip("/")))
         for mask in masks
@@ -41,7 +41,7 @@ def masked_host_paths(mounts: Iterable[ContainerMount], masks: Iterable[str]) ->
 
 
 def _is_visible(mount: ContainerMount, folder: str, mounts: Iterable[ContainerMount]) -> bool:
-    """Return whether the folder is not already hidden by another mount."""
+    """Return whether a host folder shows through ``mount``, with no other mount covering it."""
     path = _below(mount.target, folder.removeprefix(mount.source.rstrip("/")))
     return not any(
         is_within(path, other.target) and is_within(other.target, mount.target)
@@ -55,5 +55,5 @@ def _below(target: str, rest: str) -> str:
 
 
 def _is_inside(path: str, masks: Iterable[str]) -> bool:
-    """Return whether a path is inside another mask, where it cannot be mounted."""
+    """Return whether a path lies inside another masked path, where nothing can be mounted."""
     return any(path != other and is_within(path, other) for other in masks)

@@ -96,7 +96,7 @@ class PodmanApi:
         self._session: APIClient | None = None
 
     def load(self) -> None:
-        """Import podman-py now: 0.1 s that the first request need not wait for."""
+        """Import podman-py in advance, which saves the first request 0.1 s."""
         if self._session is None:
             self._session = _client_class()(base_url=self.url, version=API_VERSION)
 

@@ -69,7 +69,7 @@ ADDRESS_FIELDS = ("IPAddress", "GlobalIPv6Address")  # in order of preference
 
 
 class _Listed(msgspec.Struct, frozen=True):
-    """The fields that are used of one entry in Podman's container list."""
+    """One entry in Podman's container list, reduced to the fields that Tutti uses."""
 
     id: str = msgspec.field(name="Id")
     names: tuple[str, ...] | None = msgspec.field(name="Names", default=())
@@ -152,7 +152,7 @@ class PodmanRuntime:
     async def pull(
         self, image: Image, platform: PlatformImage, proxy: ProxyPull | None = None
     ) -> str:
-        """Pull the signed image and return its ID; any other image is removed."""
+        """Pull the image that the deployment pins and return its ID; remove it on a mismatch."""
         return await run_in_thread(self._images.pull, image, platform, proxy)
 
     async def create(
@@ -160,7 +160,7 @@ class PodmanRuntime:
     ) -> tuple[str, ...]:
         """Create a replica's container and return Podman's warnings.
 
-        It may take over the image volumes of the containers in ``replaces``.
+        The new container may reuse the `VOLUME` data of the containers in ``replaces``.
         """
         sources = (each.source for each in replica.workload.volumes)
         if self._store is None and any(map(host_access.is_host_path, sources)):
@@ -214,7 +214,7 @@ class PodmanRuntime:
         await run_in_thread(self._remove, container)
 
     async def volumes(self) -> tuple[StoredVolume, ...]:
-        """Return the named and image volumes of all deployments, without sizes."""
+        """Return all deployments' named volumes and volumes for `VOLUME` paths, without sizes."""
         return (await run_in_thread(VolumeStore(self._api).inventory)).deployment_volumes()
 
     async def process_owner(self, container: str) -> UserIds:
@@ -279,7 +279,7 @@ class PodmanRuntime:
         return await run_in_thread(self._images.has_uncached, image_id)
 
     async def remove_image(self, image_id: str, repositories: Collection[str]) -> bool:
-        """Remove an image if all its names are Tutti's; never by force."""
+        """Remove an image, without force, if Tutti gave it all of its names."""
         return await run_in_thread(self._images.discard, image_id, frozenset(repositories))
 
     async def image_folder(self) -> Path:
@@ -303,7 +303,7 @@ class PodmanRuntime:
         return info
 
     def _can_never_start(self, container: str, problem: str) -> bool:
-        """Return whether a folder that it masks is gone, or its network is unsupported."""
+        """Return whether a container needs a missing masked folder or an unsupported network."""
         details = self._api.inspect(container)
         binds = [
             ContainerMount(each["Source"], each["Destination"])
@@ -339,7 +339,7 @@ class PodmanRuntime:
         )
 
     def _with_image_volumes(self, containers: list[Container]) -> tuple[Container, ...]:
-        """Return containers with their image volumes; older revisions adopt first."""
+        """Fill in the volumes at each container's `VOLUME` paths, oldest revision first."""
         self._image_volumes.prune({each.id for each in containers})
         observed = {
             each.id: self._image_volumes.observe(each)

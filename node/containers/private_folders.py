@@ -1,8 +1,8 @@
-"""The host folders that no container may see, under all their paths.
+"""Tutti's and Podman's host folders, which must stay hidden from containers.
 
-`edge.trust.host_access` rejects their default paths. A device may be configured differently,
-and symlinks and mounts add more paths. Accepted documents are not checked again:
-`DocumentVerifier` checks new ones, and a container gets its masks when it is created.
+`edge.trust.host_access` rejects mounts of their default paths. This module also covers paths that
+are configured differently or reached through symlinks and mounts. `DocumentVerifier` checks only
+new deployments, and the folders are masked when a container is created.
 """
 
 import os
@@ -23,7 +23,7 @@ SHARED_FOLDER_DEPTH = 2
 
 
 class PrivateFolders:
-    """Tutti's and Podman's folders on one device."""
+    """Tutti's and Podman's folders on this device, which containers must not see."""
 
     def __init__(self, folders: Iterable[str] = ()) -> None:
         """Start with the default private folders plus ``folders``."""
@@ -34,7 +34,7 @@ class PrivateFolders:
         self._folders.update(each for each in folders if each.startswith("/"))
 
     def check_document(self, document: Document) -> Refused | None:
-        """Return a refusal if a deployment mounts a private folder, or else None."""
+        """Return a refusal if a deployment mounts one of Tutti's or Podman's folders, else None."""
         if not isinstance(document, Deployment) or not _has_paths(document.workloads):
             return None
         names = self._all_paths()
@@ -85,7 +85,7 @@ def _has_paths(workloads: Iterable[Workload]) -> bool:
 
 
 def _folder_of(path: str, names: Iterable[str]) -> str:
-    """Return the private folder a path leads to, by its name or by its links."""
+    """Return the protected host folder that a path leads to, directly or through symlinks."""
     return host_access.protected_folder_of(path) or host_access.protected_folder_of(
         os.path.realpath(path), names
     )

@@ -35,9 +35,9 @@ class Prober:
         """Use ``runtime`` to look up addresses and to run commands."""
         self._runtime = runtime
         self.latencies: dict[str, float] = {}
-        """Slot → seconds that its last health check took."""
+        """Replica ID → seconds that its last health check took."""
         self._addresses: dict[str, dict[str, str]] = {}
-        """Slot → address by process; a blue-green slot has two."""
+        """Replica ID → address by process; a blue-green replica has two."""
 
     async def probe(
         self,
@@ -114,7 +114,7 @@ class Prober:
 
 
 async def _connect(target: DialTarget, within: float) -> Streams:
-    """Connect to the first permitted address that accepts the connection."""
+    """Connect to the first of the probe target's allowed addresses that accepts."""
     failure = OSError()
     for _, address in await dial.resolve(target, within):
         try:
@@ -149,7 +149,7 @@ def _target(health: Health) -> str:
 def _error_text(error: OSError) -> str:
     """Return the kernel's error text, which asyncio replaces with its own."""
     if error.errno is None:
-        return "none of its addresses responds"
+        return "none of the host's addresses responds"
     return os.strerror(error.errno) if error.errno > 0 else str(error.strerror)
 
 

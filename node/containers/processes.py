@@ -152,10 +152,10 @@ def find_conmons(prefix: str, proc: Path = PROC) -> tuple[Conmon, ...]:
 
 
 def find_orphans(running: Iterable[Conmon], containers: Iterable[str]) -> tuple[Conmon, ...]:
-    """Return the monitors whose container Podman does not list.
+    """Return the conmon processes whose container Podman does not list.
 
-    Look for monitors first and list containers after: a container is in Podman's
-    database before its monitor starts.
+    Find the conmon processes first and list the containers afterwards: a container is in Podman's
+    database before its conmon starts.
     """
     known = frozenset(containers)
     return tuple(each for each in running if each.container not in known)

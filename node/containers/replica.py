@@ -16,7 +16,7 @@ HealthVerdict = Literal["starting", "healthy", "unhealthy"]
 
 STARTABLE_STATES = frozenset({"created", "configured", "initialized", "exited", "stopped"})
 BLUE_KEY_SUFFIX = " elder"
-"""Appended to a slot to identify the old (blue) replica of a blue-green rollout."""
+"""Appended to a replica ID to identify the old (blue) side of a blue-green rollout."""
 TRANSIENT_STATES = frozenset({"stopping", "removing"})
 """States that Podman leaves by itself, unless the container's conmon died."""
 
@@ -38,7 +38,7 @@ class TriggerMessage(Struct, frozen=True, kw_only=True):
 
 
 class Replica(Struct, frozen=True, kw_only=True):
-    """A replica that this node should run, as signed and assigned."""
+    """A replica that this device should run: the operator's workload, as assigned by the hub."""
 
     slot: Slot
     deployment: DeploymentName
@@ -52,7 +52,7 @@ class Replica(Struct, frozen=True, kw_only=True):
     starts_first: bool = False
     """Whether it may run next to the replica it replaces until it is healthy."""
     has_baked: bool = False
-    """Whether this revision has passed its bake time on this device."""
+    """Whether this revision has stayed healthy on this device for the required period."""
     is_blue: bool = False
     """Whether it is the old (blue) replica, kept until the new one is promoted."""
     pause_reason: str = ""
@@ -68,21 +68,21 @@ class Replica(Struct, frozen=True, kw_only=True):
     fills_volume: bool = False
     """For a one-time job: whether it must run here even if it ran on another device."""
     note: str | None = None
-    """For a ``strict`` job: the last attempt started on any device, "" for none.
+    """For an at-most-once job: the last attempt started on any device, "" for none.
 
-    None until a majority of voters has confirmed it under this device's lease.
+    None until a majority of the lease quorum has confirmed it under this device's lease.
     """
     issued_at: float = 0.0
     """When an operator signed this revision, in seconds since the epoch."""
 
     @property
     def key(self) -> str:
-        """Return its unique key: the slot, plus a suffix if it is blue."""
+        """Return the replica ID, plus a suffix for the old side of a blue-green rollout."""
         return f"{self.slot}{BLUE_KEY_SUFFIX}" if self.is_blue else self.slot
 
     @property
     def is_strict(self) -> bool:
-        """Return whether it must never run twice; Podman may not restart it."""
+        """Return whether this is an at-most-once replica, which Podman must not auto-restart."""
         return self.workload.failover == "strict"
 
 
@@ -136,7 +136,7 @@ class Container(Struct, frozen=True, kw_only=True):
 
     @property
     def is_lost(self) -> bool:
-        """Return whether Podman reports a process that no longer exists."""
+        """Return whether Podman lists the container as running although its process is gone."""
         return self.state in {"running", *TRANSIENT_STATES} and not self.is_alive
 
     @property
@@ -156,7 +156,7 @@ class Container(Struct, frozen=True, kw_only=True):
 
 
 class RuntimeSnapshot(Struct, frozen=True, kw_only=True):
-    """The containers and images observed in Podman; ``foreign`` counts others'."""
+    """The containers and images seen in Podman; ``foreign`` counts non-Tutti containers."""
 
     containers: tuple[Container, ...] = ()
     images: frozenset[str] = frozenset()

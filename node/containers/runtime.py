@@ -19,7 +19,7 @@ PROXY_NAMESPACE = "tutti"
 
 
 class ProxyPull(NamedTuple):
-    """A pull through the local registry proxy, and the image's final name."""
+    """An image pull through the local registry proxy, and the name to give the image afterwards."""
 
     source: str
     """``PROXY_HOST:port/PROXY_NAMESPACE/…``, without a digest."""
@@ -28,7 +28,7 @@ class ProxyPull(NamedTuple):
 
 
 def is_proxy_name(name: str) -> bool:
-    """Return whether an image name points to the proxy, as left by a power cut."""
+    """Return whether an image still has its temporary registry proxy name, as after a power cut."""
     host, _, path = name.partition("/")
     return host.partition(":")[0] == PROXY_HOST and path.startswith(f"{PROXY_NAMESPACE}/")
 

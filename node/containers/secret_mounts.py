@@ -1,14 +1,14 @@
-"""Where secrets appear in a container, and which folder of the vault each comes from.
+"""Maps each secret's path in a container to its decrypted file in the host's tmpfs.
 
-A bind mount of a *folder* follows a rename, so a new value appears atomically; but it
-hides what was in that folder. A folder is therefore mounted only where it hides
-nothing, and otherwise each file is mounted alone and rewritten in place. The vault has
-the same layout in both cases: secrets under one folder share its place, including those
-in nested folders. Paths here are strings, for a Linux container on a Linux device.
+A bind mount of a *folder* follows a rename, so a new value appears atomically; but it hides what
+was in that folder. A folder is therefore mounted only where it hides nothing, and otherwise each
+file is mounted alone and rewritten in place. The host layout is the same in both cases: all secrets
+under one container folder, even nested ones, share one host folder. Paths here are strings, for a
+Linux container on a Linux device.
 
-``$NAME`` in place of a path is a variable. Podman would write its value to flash, in
-two places; so it is a file as well, and a short shell script exports it before it runs
-the program. The shell is the image's, or the device's (`node.containers.device_shell`).
+``$NAME`` in place of a path is an environment variable. Podman would write its value to flash, in
+two places; so it is a file as well, and a short shell script exports it before it runs the program.
+The shell is the image's, or the device's (`node.containers.device_shell`).
 """
 
 import re
@@ -33,7 +33,7 @@ _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 def secret_folders(targets: Iterable[str]) -> tuple[str, ...]:
-    """Return the outermost folders of secrets that appear at ``targets``.
+    """Return the outermost container folders that hold the secret paths in ``targets``.
 
     ``/`` stands for the files directly in it. Raises `ConfigError` for a target that is
     relative or not normalized.
@@ -43,10 +43,10 @@ def secret_folders(targets: Iterable[str]) -> tuple[str, ...]:
 
 
 def host_folder(root: str, container: str, folder: str) -> str:
-    """Return the path on the device that is mounted at ``folder``.
+    """Return the host folder whose secrets are mounted at ``folder`` in a container.
 
-    ``/run/secrets`` of container ``tutti-x`` is ``<root>/tutti-x/run_secrets``. A ``_``
-    in the folder is doubled, so that no two folders share a place.
+    ``/run/secrets`` of container ``tutti-x`` is ``<root>/tutti-x/run_secrets``. A ``_`` in the
+    folder is doubled, so that no two folders get the same host path.
     """
     flat = folder.strip("/").replace("_", "__").replace("/", "_")
     return f"{root}/{container}/{flat or '_root'}"
@@ -69,7 +69,7 @@ def files_in(
 
 
 def image_folders(workload: Workload) -> tuple[str, ...]:
-    """Return the secrets' folders for which it matters whether the image has them."""
+    """Return the secret folders to look up in the image, as mounting them could hide its files."""
     mounted = secret_folders(workload.secrets.values())
     return tuple(each for each in mounted if not _is_runtime_folder(each))
 
@@ -77,7 +77,7 @@ def image_folders(workload: Workload) -> tuple[str, ...]:
 def unmountable_folders(
     workload: Workload, in_image: Collection[str], mounts: Iterable[str]
 ) -> frozenset[str]:
-    """Return the secrets' folders that must not be mounted as a whole.
+    """Return the secret folders whose files must be mounted singly, so as not to hide others.
 
     ``in_image`` are the folders that the image has, ``mounts`` the destinations of the
     container's other mounts.
@@ -95,7 +95,7 @@ def unmountable_folders(
 
 
 def variable_names(targets: Iterable[str]) -> tuple[str, ...]:
-    """Return the names of the variables among ``targets``."""
+    """Return the environment variable names (``$NAME``) among the secrets' ``targets``."""
     prefixed = (each for each in targets if each.startswith(VARIABLE_PREFIX))
     return tuple(sorted(each.removeprefix(VARIABLE_PREFIX) for each in prefixed))
 
@@ -127,7 +127,7 @@ def wrap_command(
 
 
 def _is_runtime_folder(folder: str) -> bool:
-    """Return whether a folder is where secrets usually go, and images keep nothing."""
+    """Return whether a folder is a usual place for secrets, in which images have no files."""
     return folder in {VARIABLES_FOLDER, "/run/secrets", "/var/run/secrets"}
 
 

@@ -33,7 +33,7 @@ class SecretSetup:
         self._lock = Lock()
 
     def adapt(self, spec: dict[str, Any], replica: Replica) -> dict[str, Any]:
-        """Return ``spec`` with the mounts and entrypoint that its secrets need."""
+        """Return the container spec with the mounts and entrypoint that its secrets need."""
         workload = replica.workload
         if workload.disk or not workload.secrets:
             return spec
@@ -49,7 +49,7 @@ class SecretSetup:
     def _with_file_mounts(
         self, spec: dict[str, Any], replica: Replica, existing: Collection[str]
     ) -> dict[str, Any]:
-        """Replace each folder mount that would hide something by mounts of files."""
+        """Mount secrets file by file wherever mounting their folder would hide other files."""
         root, name = self._host.secrets, spec["name"]
         targets = replica.workload.secrets.values()
         folders = {
@@ -81,7 +81,7 @@ class SecretSetup:
             arguments = workload.command or config.get("Cmd") or ()
             command = [*(config.get("Entrypoint") or ()), *arguments]
         if not command:
-            raise ConfigError("cannot start it: its image has no command; set `command`")
+            raise ConfigError("cannot start the container: its image has no command; set `command`")
         names = [each.partition("=")[0] for each in config.get("Env") or ()]
         has_device_shell = secret_mounts.needs_device_shell(
             [*names, *spec["env"]], has_shell=secret_mounts.SHELL in existing
@@ -136,5 +136,5 @@ class SecretSetup:
         finally:
             has_survived = self._api.delete(url, force="true")
         if not has_survived:  # then a 404 above did not refer to the path
-            raise RuntimeFailure(f"cannot inspect its image: {name} was removed")
+            raise RuntimeFailure(f"cannot inspect the image: container {name} was removed")
         return exists

@@ -1,8 +1,8 @@
-"""The volumes on a device, and which image volume a new container gets.
+"""Lists a device's volumes, and chooses the one to mount at an image's `VOLUME` path.
 
-An *image volume* holds what a replica writes to a `VOLUME` path of its image. It
-belongs to one slot and one path. A slot has several for a path when two copies ran side
-by side (start-first, blue-green); the one with the highest generation is the current.
+An *image volume* holds what a replica writes to a `VOLUME` path of its image. It belongs to one
+replica and one path. A replica has several for a path when two of its containers ran side by side
+(start-first, blue-green); the one with the highest generation is the current.
 
 All of this is stored in labels of Podman volumes, so it does not depend on the daemon's
 state folder. Podman can neither rename a volume nor change its labels. To adopt an
@@ -54,7 +54,7 @@ class PodmanVolume(Struct, frozen=True, rename="pascal"):
 
 
 class ImageVolume(Struct, frozen=True, kw_only=True):
-    """The volume of one slot for one `VOLUME` path."""
+    """The persistent volume that holds one replica's data for one `VOLUME` path of its image."""
 
     slot: str
     path: str
@@ -68,22 +68,25 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
 
     @property
     def deployment(self) -> str:
-        """Return the deployment of its slot."""
+        """Return the name of the deployment that the volume's replica belongs to."""
         return names.deployment_of(self.slot)
 
     @property
     def is_adopted(self) -> bool:
-        """Return whether the data is in an anonymous volume of an older release."""
+        """Return whether the data is in an anonymous volume created by an older Tutti release."""
         return is_anonymous(self.data)
 
     @property
     def record(self) -> str:
-        """Return Podman's name of a record; no manifest can name such a volume."""
+        """Return the name of the empty Podman volume that stores this volume's metadata.
+
+        No manifest can use such a name.
+        """
         return f"{volume_name(self.deployment, self.name)}.{self.generation}"
 
     @property
     def labels(self) -> dict[str, str]:
-        """Return the labels of the volume itself, or of its record."""
+        """Return the Podman labels that store this volume's metadata."""
         return {
             SLOT_LABEL: self.slot,
             PATH_LABEL: self.path,
@@ -95,7 +98,7 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
 
 
 class SiblingContainer(Struct, frozen=True, kw_only=True):
-    """Another container of the slot that gets a new one."""
+    """An existing container of the replica for which a new container is being created."""
 
     version: int
     volumes: frozenset[str]
@@ -106,10 +109,10 @@ class SiblingContainer(Struct, frozen=True, kw_only=True):
 
 
 class VolumeListing:
-    """Podman's list of volumes, in Tutti's terms."""
+    """Podman's volumes, parsed into named volumes and volumes for images' `VOLUME` paths."""
 
     def __init__(self, listed: Iterable[PodmanVolume]) -> None:
-        """Read the labels; a record whose data was removed by hand is ignored."""
+        """Parse the volumes' labels, ignoring metadata whose data volume was removed by hand."""
         self.podman = {each.name: each for each in listed}
         labelled = filter(None, (_parse(e.labels or {}) for e in self.podman.values()))
         self._labelled = sorted(labelled, key=lambda each: each.generation)
@@ -130,7 +133,7 @@ class VolumeListing:
         return tuple(sorted(volumes, key=lambda each: (each.deployment, each.volume)))
 
     def find(self, deployment: str, volume: str) -> ImageVolume | None:
-        """Return the image volume that users know by this name, if it is one."""
+        """Return the volume for a `VOLUME` path that has this user-facing name, or None."""
         for each in self.image_volumes.values():
             if (each.deployment, each.name) == (deployment, volume):
                 return each
@@ -142,13 +145,13 @@ class VolumeListing:
         return image_volume.data if image_volume else volume_name(deployment, volume)
 
     def of_slot(self, slot: str, path: str = "") -> list[ImageVolume]:
-        """Return a slot's image volumes, for one path or all, the current one last."""
+        """Return a replica's volumes for one `VOLUME` path or for all, the newest last."""
         volumes = (e for e in self.image_volumes.values() if e.slot == slot)
         wanted = (each for each in volumes if path in {"", each.path})
         return sorted(wanted, key=lambda each: each.generation)
 
     def records(self, volume: ImageVolume) -> list[str]:
-        """Return Podman's names of the records that point to a volume."""
+        """Return the names of the empty, metadata-only Podman volumes that refer to a volume."""
         return sorted(
             name
             for name, each in self.podman.items()
@@ -156,11 +159,11 @@ class VolumeListing:
         )
 
     def next_generation(self, slot: str) -> int:
-        """Return a generation above all that the slot's volumes and records have."""
+        """Return a generation number higher than that of any of the replica's volumes."""
         return 1 + max((e.generation for e in self._labelled if e.slot == slot), default=0)
 
     def new(self, slot: str, path: str, revision: int, data: str = "") -> ImageVolume:
-        """Return a volume with an unused name; ``data`` names one to adopt."""
+        """Return a volume entry with an unused name; ``data`` is an anonymous volume to reuse."""
         deployment, generation = names.deployment_of(slot), self.next_generation(slot)
         while volume_name(deployment, _image_volume_name(slot, path, generation)) in self.podman:
             generation += 1
@@ -178,11 +181,11 @@ class VolumeListing:
 def choose_image_volume(
     replica: Replica, volumes: Iterable[ImageVolume], siblings: Collection[SiblingContainer]
 ) -> ImageVolume | None:
-    """Return which of a path's volumes a new container gets; None means a fresh one.
+    """Choose the volume for a new container's `VOLUME` path; None means create a fresh one.
 
-    It never gets the volume of a container that keeps running. Beside an older copy it
-    does not get the stale data of an earlier rollout either. A revision that is rolled
-    back to gets the volume it had before.
+    The container never gets the volume of a container that keeps running. If it starts next to an
+    older container, it does not get stale data from an earlier rollout either. After a rollback, a
+    revision gets the volume that it had before.
     """
     staying = [each for each in siblings if not each.is_replaced]
     replaced = [each for each in siblings if each.is_replaced]
@@ -213,17 +216,17 @@ def is_anonymous(podman_volume: str) -> bool:
 
 
 def is_generated(volume: str) -> bool:
-    """Return whether a name, ours or Podman's, has the form of an image volume's."""
+    """Return whether a volume name looks like one generated for an image's `VOLUME` path."""
     return re.search(r"-[0-9a-f]{8}-[0-9]+$", volume) is not None
 
 
 def belongs_to(volume: str, slot: str) -> bool:
-    """Return whether a name that users see is that of an image volume of this slot."""
+    """Return whether a user-facing volume name was generated for this replica's `VOLUME` path."""
     return volume.rpartition("-")[0].endswith(f"-{_hash(slot)}")
 
 
 def _image_volume_name(slot: str, path: str, generation: int) -> str:
-    """Return ``db-1-data-3fa2c1d0-1``; the hash sets it apart from users' names."""
+    """Return a volume name such as ``db-1-data-3fa2c1d0-1``; the hash avoids users' names."""
     replica = _slug(names.replica_of(slot))[:REPLICA_MAX]
     folder = _slug(path.rpartition("/")[2])[:FOLDER_MAX]
     return _slug(f"{replica}-{folder}-{_hash(slot)}-{generation}")

@@ -19,7 +19,7 @@ ID_MAX = 2**32 - 2  # the kernel's largest; one more means "unchanged" to chown(
 
 
 class UserIds(NamedTuple):
-    """A user and group, by number, as the container's own processes carry them."""
+    """A numeric UID and GID, as seen inside the container."""
 
     uid: int = 0
     gid: int = 0

@@ -58,7 +58,7 @@ class Vault:
         self.root = root
 
     def open(self) -> str:
-        """Ensure that the root is in memory; return a warning, or "" if there is none.
+        """Ensure that the secrets folder is on a tmpfs; return a warning, or "" if none.
 
         Mounts a tmpfs if there is none, or if the existing one can be swapped out.
         Raises `ConfigError` if secrets would certainly reach a disk.
@@ -80,7 +80,7 @@ class Vault:
         return ""
 
     def digests(self) -> dict[str, str]:
-        """Return container → digest of its secrets; "" if none are written yet."""
+        """Map each container to the digest of its secrets, or to "" if none are written yet."""
         try:
             folders = [each for each in self.root.iterdir() if each.is_dir()]
         except OSError as error:
@@ -88,7 +88,7 @@ class Vault:
         return {each.name: _digest_in(each) for each in folders}
 
     def prepare(self, container: str, targets: Iterable[str]) -> None:
-        """Make the folders that a container with secrets at ``targets`` mounts."""
+        """Create the host folders to mount for a container's secret paths (``targets``)."""
         mounted = secret_mounts.secret_folders(targets)
         try:
             for folder in mounted:
@@ -137,7 +137,7 @@ class Vault:
             raise self._failure("wipe", error) from error
 
     def _make(self, folder: Path) -> None:
-        """Make a folder below the root, traversable regardless of the umask."""
+        """Create a subfolder of the secrets folder, traversable regardless of the umask."""
         if folder == self.root or folder.is_dir():
             return
         self._make(folder.parent)
@@ -187,7 +187,7 @@ class Vault:
 
 
 def create_placeholder(path: Path) -> None:
-    """Create an empty file in a prepared folder: Podman mounts only what exists."""
+    """Create an empty secret file, because Podman can only mount files that exist."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         if not path.exists():

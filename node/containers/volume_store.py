@@ -1,6 +1,7 @@
-"""Podman's volumes: listed, created, adopted and removed.
+"""Lists, creates, registers and removes Podman volumes.
 
-`node.containers.stored_volumes` has the rules. Calls block, as in `podman_api`.
+`node.containers.stored_volumes` decides which volume a container gets. Calls block, as in
+`podman_api`.
 """
 
 import os
@@ -19,7 +20,7 @@ EMPTY_IMAGE = "localhost/tutti-empty:1"
 
 
 class VolumeStore:
-    """The volumes behind one Podman socket."""
+    """Manages volumes through one Podman API socket."""
 
     def __init__(self, api: PodmanApi) -> None:
         """Nothing is cached: Podman's labels are the only state."""
@@ -35,19 +36,19 @@ class VolumeStore:
         return VolumeListing(listed or ())
 
     def create(self, slot: str, path: str, revision: int) -> ImageVolume:
-        """Create an image volume; Podman fills it from the image at the first start."""
+        """Create a replica's volume for a `VOLUME` path; Podman fills it at the first start."""
         volume = self.inventory().new(slot, path, revision)
         self._create(volume.data, volume)
         return volume
 
     def adopt(self, slot: str, path: str, revision: int, anonymous: str) -> None:
-        """Make an anonymous volume the current one of a path; no data is moved."""
+        """Register an anonymous volume as a replica's volume for a path, without moving data."""
         volume = self.inventory().new(slot, path, revision, anonymous)
         self._pin(volume)
         self._create(volume.record, volume)
 
     def make_current(self, volume: ImageVolume) -> None:
-        """Make a volume the one that the slot's next container gets."""
+        """Make a volume the one that the replica's next container gets."""
         inventory = self.inventory()
         volumes = inventory.of_slot(volume.slot, volume.path)
         if not volumes or volumes[-1].data == volume.data:
@@ -80,10 +81,10 @@ class VolumeStore:
             self._api.call(PodmanCall("POST", "/images/import", query, archive))
 
     def _pin(self, volume: ImageVolume) -> None:
-        """Mount an anonymous volume in a container that is never started.
+        """Protect an anonymous volume by mounting it in a container that is never started.
 
-        After a rollback of the daemon, the older release removes containers together
-        with their anonymous volumes. Podman keeps a volume that another container has.
+        If the daemon is downgraded, the older release removes containers together with their
+        anonymous volumes. Podman keeps a volume that another container mounts.
         """
         spec = {
             "name": _pin_name(volume),

@@ -2,7 +2,8 @@
 
 It has no event loop and does not call Podman. `receive` takes a message from the hub, and
 `replicas` returns what should run. Every change is written to disk before the device acts on it.
-`node.desired.receiver` stores the documents, and `node.desired.report` builds the status report.
+`node.desired.receiver` stores the hub's signed documents, and `node.desired.report` builds the
+status report.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -50,7 +51,7 @@ class Agent:
     observed: ObservedState = field(default_factory=ObservedState)
     """The latest observed state of the containers."""
     given_up: set[str] = field(default_factory=set)
-    """Slots that an operator removed from this device, until failover learns of it."""
+    """Replicas that an operator removed from this device, until failover learns of it."""
     image_ids: ImageIdCache = field(init=False)
     _offered: frozenset[str] = frozenset()
     _status_cache: tuple[int, Facts, DeviceStatus] | None = None
@@ -61,7 +62,7 @@ class Agent:
     """Revision changes that stop a replica, and so need an update permit."""
     _awaiting_permit: AssignedSlots = field(default_factory=dict)
     _desired: tuple[Replica, ...] | None = None
-    """The desired replicas, cached until slots, revisions or secrets change."""
+    """The desired replicas, cached until replicas, revisions or secrets change."""
     _standbys: tuple[Mapping[str, int], tuple[Replica, ...]] | None = None
     detect_clock_jump: Callable[[], float] = lambda: 0.0
     """Returns the seconds that the wall clock jumped since the last call."""
@@ -86,7 +87,7 @@ class Agent:
 
     @property
     def ledger(self) -> Ledger:
-        """Return the trust ledger: all documents that the device has verified."""
+        """Return the store of all signed documents that this device has verified."""
         return self.device.ledger
 
     def emit_event(
@@ -116,8 +117,8 @@ class Agent:
     def decide(self) -> None:
         """Recompute the desired state and save it before anything acts on it.
 
-        Nothing changes if it cannot be saved, or while this device's node document is
-        damaged and has not been resent.
+        Nothing changes if it cannot be saved, or while the signed document with this device's
+        labels and approval is damaged and has not been resent.
         """
         self._load_revisions()
         ledger, me = self.ledger, self.device.identity.device
@@ -147,7 +148,7 @@ class Agent:
             self.device.store.prune(ledger, used)
 
     def _record_decision(self, decision: DesiredState) -> None:
-        """Log a decision's refusals, and store its results other than the slots."""
+        """Log what a new desired state refused, and store all of it except the replica list."""
         for refused in decision.refused:
             self.intake.count_refusal(refused)
             self.emit_event("refused", "assignment", refused.problem)
@@ -160,11 +161,11 @@ class Agent:
             self.site_decision = replace(self.site_decision, ownership=ownership)
 
     def rollback_targets(self) -> tuple[ReplicaPlace, ...]:
-        """Return each slot's rollback revision and its old (blue) replica, if any."""
+        """Return each replica at its rollback revision, plus the old side of any blue-green."""
         return rollback_targets(self.assigned, self.rollouts.bake.state)
 
     def _set_assigned(self, places: dict[str, ReplicaPlace]) -> None:
-        """Replace the assigned slots, and log every rollback."""
+        """Replace the assigned replicas, and log every rollback."""
         before, self.assigned = self.assigned, places
         self._load_revisions()
         for slot, place in places.items():
@@ -174,13 +175,13 @@ class Agent:
                 self.emit_event("went back", slot, text)
 
     def offered_slots(self) -> dict[Slot, int]:
-        """Return the valid slots in the hub's assignment, with their terms."""
+        """Return the valid replica IDs that the hub assigned here, with their takeover counts."""
         assignment = self.ledger.assignment
         replicas = assignment.replicas if assignment else ()
         return {Slot(each.slot): each.term for each in replicas if each.slot in self._offered}
 
     def retry_after_store_error(self) -> bool:
-        """Retry after a failed write; return whether to request documents again.
+        """Retry after a failed disk write; return whether the hub should resend documents.
 
         If the disk has room again, documents that were stored but not applied take
         effect.
@@ -192,14 +193,14 @@ class Agent:
         return not self.receiver.needs_resend
 
     def check_clock(self) -> None:
-        """Log a wall clock jump, and request documents that it may have invalidated."""
+        """Log a wall clock jump, and re-request documents that the wrong time may have rejected."""
         if seconds := self.detect_clock_jump():
             text = f"the clock jumped by {seconds:.0f} s"
             self.emit_event("clock", self.device.name, text)
             self.receiver.needs_resend = True
 
     def device_status(self) -> DeviceStatus:
-        """Return the device's site, labels (facts included) and scheduling state.
+        """Return the device's site, labels (detected ones included) and scheduling state.
 
         The result does not include failover decisions.
         """
@@ -212,7 +213,7 @@ class Agent:
         return cached[2]
 
     def _rollback_policy(self) -> RollbackPolicy:
-        """Combine the signed limits, the failover state and the bake time results."""
+        """Build the rollback policy from placement limits, failover state and health results."""
         ownership, gates = self.site_decision.ownership, self.rollouts.gates()
         status = replace(self.device_status(), ownership=ownership, rollout_gates=gates)
         limits = SignedLimits(
@@ -221,7 +222,7 @@ class Agent:
         return RollbackPolicy(bake=self.rollouts.bake, controls=self.ledger.controls, limits=limits)
 
     def revision_of(self, slot: str) -> int:
-        """Return the revision assigned to a slot on this device, or 0."""
+        """Return the revision that a replica is assigned to run on this device, or 0."""
         place = self.assigned.get(slot)
         return place.version if place else 0
 
@@ -234,13 +235,13 @@ class Agent:
         return desired_replicas.apply_holds(replicas, site.waits, site.lapsed)
 
     def blue_replicas(self) -> tuple[Replica, ...]:
-        """Return the old (blue) replicas that run next to a newer revision."""
+        """Return the old (blue) replicas that still run during blue-green rollouts."""
         site, places = self.site_decision, self._rollback_policy().allowed_blue_slots(self.assigned)
         replicas = desired_replicas.mark_blue(self._replicas(places))
         return desired_replicas.apply_holds(replicas, site.waits, site.lapsed)
 
     def replica(self, slot: str) -> Replica | None:
-        """Return the replica assigned to a slot, even if it may not start yet."""
+        """Return the assigned replica with this ID, even if it may not start yet."""
         place = self.assigned.get(slot)
         return next(iter(self._replicas((place,) if place else ())), None)
 
@@ -257,12 +258,12 @@ class Agent:
         return self._standbys[1]
 
     def is_prepared(self, slot: str) -> bool:
-        """Return whether a slot's replica has its image and could be started."""
+        """Return whether a replica has its image and could be started."""
         replica = self.replica(slot)
         return replica is not None and self._has_image(replica)
 
     def is_update_ready(self, slot: str, version: int) -> bool:
-        """Return whether a slot's pending revision has its image and its secrets."""
+        """Return whether the image and secrets of a replica's next revision are on this device."""
         return all(
             self._has_image(each) and not each.waits_for
             for each in self.standbys()
@@ -290,24 +291,27 @@ class Agent:
         self._clear_cache()
 
     def evaluate_bake(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
-        """Evaluate the slots that are in bake time; ``now`` is CLOCK_BOOTTIME."""
+        """Check whether updated replicas stayed healthy long enough; ``now`` is CLOCK_BOOTTIME."""
         results = self.rollouts.evaluate(samples, now)
         if results.passed:
             self._clear_cache()
         return results
 
     def fail_revision(self, slot: str, reason: str, log: str, version: int = 0) -> None:
-        """Mark a baking revision (0 for any) as failed, and roll back if possible."""
+        """Mark a replica's unconfirmed new revision as failed, and roll back if possible.
+
+        A ``version`` of 0 matches any revision.
+        """
         if self.rollouts.mark_failed(slot, reason, log, version) is not None:
             self.decide()
 
     def has_bake_time(self, place: ReplicaPlace) -> bool:
-        """Return whether this revision's deployment has a rollout with a bake time."""
+        """Return whether a revision must stay healthy for a set period before it is accepted."""
         signed = self.revisions.get((place.deployment, place.version))
         return signed is None or signed.rollout is not None
 
     def apply_due_updates(self) -> bool:
-        """Apply updates whose window has opened; return whether there were any."""
+        """Apply updates whose maintenance window has opened; return whether there were any."""
         if not self.deferred or not self.rollouts.is_due(self.deferred, self.device.name):
             return False
         self.decide()
@@ -322,7 +326,7 @@ class Agent:
         return (*self.ledger.deployments, *missing)
 
     def frozen_slots(self) -> frozenset[str]:
-        """Return the slots whose revision is lost; their containers are left alone."""
+        """Return the replicas whose revision is missing on disk; their containers stay as is."""
         return frozenset(
             slot
             for slot, place in self.assigned.items()
@@ -330,7 +334,7 @@ class Agent:
         )
 
     def _unreadable(self) -> dict[str, ReplicaPlace]:
-        """Return the slots of deployments whose newest document is damaged.
+        """Return the replicas of deployments whose newest revision is damaged on disk.
 
         They stay in `frozen_slots` until the hub has resent the document.
         """

@@ -1,19 +1,19 @@
-"""Validates the hub's assignment against the limits that the operator signed.
+"""Checks the replicas that the hub assigns against the deployments that the operator signed.
 
 Rules:
 
 - The operator signs what may run and the hub signs where; a replica needs both.
 - An assignment outside the signed limits (labels, sites, replica count, revision) is
   refused and changes nothing.
-- A replica is removed only for a cause that the operator signed: a newer revision, a
-  tombstone, a drain, a label change or a revocation. If an assignment merely omits a
-  replica, the replica keeps running.
+- A replica is removed only for a cause that the operator signed: a newer revision, a deletion, a
+  drain, a label change or a revocation. If an assignment merely omits a replica, the replica keeps
+  running.
 - A job that shares a volume with a service follows that service, so it may also be
   removed while the service is not on this device.
-- With autoscaling, the hub may add and remove replicas above the minimum. One that was
-  taken over stays for as long as it is in the site plan.
+- With autoscaling, the hub may add and remove replicas above the minimum. A replica taken over by
+  failover stays for as long as the site's failover plan lists it.
 - `node.rollout.revision_rules` decides which revision may run.
-- A device whose voucher needs approval runs nothing until it has a node document.
+- A device whose join token requires approval runs nothing until an operator has approved it.
 """
 
 from collections.abc import Container, Mapping
@@ -31,7 +31,7 @@ from node.rollout.limits import AssignedSlots, DeviceStatus, SignedLimits
 
 
 class ValidatedAssignment(Struct, frozen=True, kw_only=True):
-    """The slots to run, and the parts of the assignment that were refused."""
+    """The replicas to run, and those that the hub assigned but this device refused."""
 
     places: AssignedSlots
     refused: tuple[Refused, ...] = ()
@@ -42,9 +42,9 @@ class ValidatedAssignment(Struct, frozen=True, kw_only=True):
 def apply_assignment(
     current: AssignedSlots, assignment: Assignment | None, rules: SignedLimits
 ) -> ValidatedAssignment:
-    """Return the slots to run after applying the hub's assignment to ``current``.
+    """Return the replicas to run after applying the hub's replica list to ``current``.
 
-    A slot that failover has moved is not counted as a refusal if the hub omits it.
+    A replica that failover has moved is not counted as a refusal if the hub omits it.
     """
     status = rules.device
     if status.is_revoked or not status.is_ready:
@@ -81,10 +81,10 @@ def apply_assignment(
 def apply_failover(
     validated: ValidatedAssignment, before: AssignedSlots, rules: SignedLimits
 ) -> ValidatedAssignment:
-    """Add the slots that this device took over, and drop those that it handed over.
+    """Add the replicas that this device took over by failover, and drop those it handed over.
 
-    Takeovers are checked against the signed limits too. A slot that was here and that
-    the assignment removed for a valid cause is not added back.
+    Takeovers are also checked against the signed placement limits. A replica that the hub removed
+    from this device for a valid cause is not added back.
     """
     ownership = rules.device.ownership
     places = {slot: each for slot, each in validated.places.items() if slot not in ownership.others}
@@ -104,7 +104,7 @@ def apply_failover(
 
 
 def takeover_candidates(slots: Mapping[str, int], rules: SignedLimits) -> tuple[ReplicaPlace, ...]:
-    """Return other devices' slots as they would run here after a takeover."""
+    """Return other devices' replicas as they would run on this device after a failover."""
     return tuple(_taken_over(slot, term, rules) for slot, term in slots.items())
 
 
@@ -125,7 +125,7 @@ def _taken_over(slot: str, term: int, rules: SignedLimits) -> ReplicaPlace:
 def _accept_offered(
     valid: AssignedSlots, offered: AssignedSlots, rules: SignedLimits
 ) -> ValidatedAssignment:
-    """Return the offered slots within limits; a refused one keeps its revision."""
+    """Accept the hub's replicas that meet the signed limits; refused ones keep their revision."""
     accepted: dict[str, ReplicaPlace] = {}
     deferred: dict[str, ReplicaPlace] = {}
     refused: list[Refused] = []
@@ -146,7 +146,7 @@ def _accept_offered(
 def _check_offer(
     place: ReplicaPlace, current: ReplicaPlace | None, rules: SignedLimits
 ) -> Refused | revision_rules.RevisionDecision:
-    """Return whether the hub may put this revision into the slot."""
+    """Check whether the hub may assign this revision of a replica to this device."""
     newest, status = (rules.deployments.get(place.deployment), rules.device)
     if newest is None:
         problem = f"this device has no signed deployment {place.deployment!r}"
@@ -162,7 +162,7 @@ def _check_offer(
 
 
 def _still_valid(current: AssignedSlots, rules: SignedLimits) -> dict[str, ReplicaPlace]:
-    """Return the current slots that no tombstone or change of limits has ended."""
+    """Return the current replicas that are neither deleted nor outside their placement limits."""
     return {
         slot: place
         for slot, place in sorted(current.items())
@@ -172,10 +172,10 @@ def _still_valid(current: AssignedSlots, rules: SignedLimits) -> dict[str, Repli
 
 
 def _is_within_limits(place: ReplicaPlace, rules: SignedLimits) -> bool:
-    """Return whether a running replica is still within its signed limits.
+    """Return whether a running replica still meets the placement limits the operator signed.
 
-    An older revision stays until the hub assigns the newer one, but only within its own
-    limits: a label change takes effect without the hub.
+    An older revision runs until the hub assigns the newer one, but only while this device meets the
+    older revision's limits. So a label change takes effect without the hub.
     """
     return rules.deployment_for(place) is None or limits.check_limits(place, rules) is None
 
@@ -192,7 +192,7 @@ def _may_remove(place: ReplicaPlace, rules: SignedLimits) -> bool:
 def _has_lost_service(
     place: ReplicaPlace, present: Container[tuple[str, str]], rules: SignedLimits
 ) -> bool:
-    """Return whether a job shares a volume with services, none of them ``present``."""
+    """Return whether a job shares a volume with services of which none is on this device."""
     signed = rules.deployment_for(place)
     job = limits.workload_of(place, signed) if signed else None
     if signed is None or job is None or signed.together or slot_kinds.is_per_device(job):
@@ -208,7 +208,7 @@ def _is_autoscaled(place: ReplicaPlace, rules: SignedLimits) -> bool:
 
 
 def _is_dropped_by_rollback(place: ReplicaPlace, newest: Deployment, rules: SignedLimits) -> bool:
-    """Return whether a rollback removes this slot from the device.
+    """Return whether a rollback removes this replica from the device.
 
     The rollback revision may have fewer replicas, or require other sites or labels.
     """
@@ -228,7 +228,7 @@ def _refuse_removal(place: ReplicaPlace) -> Refused:
 
 
 def device_status(ledger: Ledger, me: str, name: str, facts: Facts) -> DeviceStatus:
-    """Return the device's site, labels and scheduling state, from its trust ledger."""
+    """Return the device's site, labels and scheduling state, from its verified documents."""
     node, approval = ledger.nodes.get(me), ledger.word_on(me)
     return DeviceStatus(
         name=name,

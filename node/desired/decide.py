@@ -1,8 +1,8 @@
 """Computes the device's desired state, as a pure function.
 
-It combines the operator's documents (what may run), the hub's assignment (where),
-failover (who owns movable slots) and the bake time results (which revisions failed
-here). `node.desired.agent` saves the result before anything acts on it.
+It combines the operator's signed deployments (what may run), the hub's scheduling (where), failover
+(which device runs each movable replica) and rollout health checks (which revisions failed here).
+`node.desired.agent` saves the result before anything acts on it.
 """
 
 from collections.abc import Mapping
@@ -19,43 +19,43 @@ from node.rollout.update_permits import RevisionChange, needs_permit
 
 
 class SiteDecision(Struct, frozen=True, kw_only=True):
-    """The result of site coordination: slot owners, holds and update permits."""
+    """What the site's devices agreed: where replicas run, and which must wait or may update."""
 
     ownership: SlotOwnership = field(default_factory=SlotOwnership)
     waits: Mapping[str, str] = field(default_factory=dict)
-    """Slot → why it must not start yet."""
+    """Replica ID → why it must not start yet."""
     lapsed: frozenset[str] = frozenset()
-    """Slots whose lease has lapsed; they must stop immediately."""
+    """Replicas whose lease has lapsed; they must stop immediately."""
     standby: Mapping[str, int] = field(default_factory=dict)
-    """Other devices' slots that this one may take over, with the term it would use."""
+    """Other devices' replicas that this one may take over, each with its next takeover counter."""
     ended: Mapping[str, int] = field(default_factory=dict)
     """For jobs: the last run that finished on the previous owner."""
     notes: Mapping[str, str] = field(default_factory=dict)
     """For ``strict`` jobs under a lease: the last attempt started on any device."""
     permits: frozenset[tuple[str, int]] = frozenset()
-    """Slots whose replica may be stopped now, each with its new revision."""
+    """Replicas that may be stopped for an update now, each with its new revision."""
 
 
 class DesiredStateInput(Struct, frozen=True, kw_only=True):
     """Everything that the desired state is computed from."""
 
     places: AssignedSlots
-    """The slots currently assigned."""
+    """The replicas currently assigned."""
     unreadable: AssignedSlots
-    """Slots of deployments whose newest document is damaged; they keep running."""
+    """Replicas of deployments whose newest document is damaged; they keep running."""
     assignment: Assignment | None
     rollback_policy: RollbackPolicy
     site: SiteDecision
 
 
 class DesiredState(Struct, frozen=True, kw_only=True):
-    """The slots that this device should run, and the pending changes."""
+    """The replicas that this device should run, and the pending changes."""
 
     places: dict[str, ReplicaPlace]
     offered: frozenset[str]
-    """Slots assigned by the hub, before failover is applied."""
+    """Replicas assigned by the hub, before failover is applied."""
     given_up: frozenset[str]
-    """Slots that failover gave this device and that an operator has removed."""
+    """Replicas that failover gave this device and that an operator has removed."""
     deferred: AssignedSlots
     """Revision changes that wait for their maintenance window."""
     disruptive_updates: AssignedSlots
@@ -93,7 +93,7 @@ def decide(inputs: DesiredStateInput) -> DesiredState:
 
 
 def _needs_permit(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
-    """Return whether the change stops a replica under the site's disruption budget."""
+    """Return whether an update stops a replica and so counts against the disruption budget."""
     bake, limits = inputs.rollback_policy.bake, inputs.rollback_policy.limits
     current = inputs.places.get(place.slot)
     change = RevisionChange(

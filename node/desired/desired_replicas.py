@@ -1,4 +1,4 @@
-"""Builds the desired replicas from the assigned slots and their signed revisions.
+"""Builds the replicas to run from the hub's scheduling and the signed deployment revisions.
 
 A replica is not started until all its secrets have arrived, because a partial
 configuration is worse than none. A running replica keeps running while a newer version
@@ -29,11 +29,11 @@ def build_replicas(
     secret_versions: Mapping[str, int],
     baked: Mapping[str, int] = MappingProxyType({}),
 ) -> tuple[Replica, ...]:
-    """Return the replicas to run, sorted by slot.
+    """Return the replicas to run, sorted by replica ID.
 
-    ``revisions`` are the stored deployments, ``secret_versions`` the secrets that this
-    device can decrypt, and ``baked`` the revision that passed its bake time in each
-    slot. A slot whose revision is not stored is omitted.
+    ``revisions`` are the stored deployments, and ``secret_versions`` the secrets that this device
+    can decrypt. ``baked`` is each replica's revision that stayed healthy for the required period. A
+    replica whose revision is not stored is omitted.
     """
     result = []
     for place in sorted(places, key=lambda each: each.slot):
@@ -64,7 +64,7 @@ def build_replicas(
 
 
 def _steps_before(workload: Workload, deployment: Deployment) -> tuple[str, ...]:
-    """Return the jobs that a job follows in its run."""
+    """Return the jobs that precede this job in its workflow."""
     if workload.run is None or not workload.needs:
         return ()
     jobs = [each.name for each in deployment.workloads if each.run is not None]
@@ -79,9 +79,10 @@ def substitute_labels(replicas: Iterable[Replica], status: DeviceStatus) -> tupl
 
 
 def _with_labels(replica: Replica, labels: Mapping[str, str]) -> Replica:
-    """Substitute labels in one replica; if one is missing, make it wait.
+    """Fill in a replica's label placeholders; make the replica wait if a label is missing.
 
-    Placement required these labels, so their document must have been damaged since.
+    Scheduling required these labels, so a missing one means that the device's stored labels were
+    damaged.
     """
     if missing := substitution.missing_label(replica.workload, labels):
         return replace(replica, waits_for=f"this device's label {missing} is missing")
@@ -103,9 +104,10 @@ def mark_blue(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
 def with_job_progress(
     replicas: Iterable[Replica], ended: Mapping[str, int], notes: Mapping[str, str]
 ) -> tuple[Replica, ...]:
-    """Add to each job what other devices have finished or started.
+    """Add to each job the runs that other devices have finished or started.
 
-    ``ended`` comes from the previous owners, and ``notes`` from the voters.
+    ``ended`` comes from the devices that ran the job before, and ``notes`` from the quorum members
+    that grant its lease.
     """
     return tuple(
         _with_progress(each, ended.get(each.slot, 0), notes.get(each.slot))
@@ -124,7 +126,7 @@ def _with_progress(job: Replica, ended: int, note: str | None) -> Replica:
 def apply_holds(
     replicas: Iterable[Replica], waits: Mapping[str, str], lapsed: frozenset[str]
 ) -> tuple[Replica, ...]:
-    """Set each replica's wait reason, and drop those whose lease has lapsed."""
+    """Record why each replica must wait to start, and drop replicas whose lease has expired."""
     return tuple(
         replace(each, waits_for=waits[each.slot])
         if each.slot in waits and not each.waits_for

@@ -1,8 +1,8 @@
-"""Lists the documents that a device has, so that the hub does not resend them.
+"""Lists the signed documents that a device has, so that the hub does not resend them.
 
-Other devices' documents are omitted: in a site of a hundred they would triple every
-report. The site plan represents them. It is listed only while all documents that it
-depends on are present; otherwise the hub resends it together with them.
+Documents about other devices are omitted: in a site of a hundred devices they would triple every
+status report. The site's failover plan stands for them. That plan is listed only while all
+documents that it depends on are stored; otherwise the hub resends the plan and those documents.
 """
 
 from collections.abc import Set as AbstractSet
@@ -14,9 +14,9 @@ from edge.trust import Ledger
 
 
 def stored_documents(ledger: Ledger, missing: AbstractSet[str]) -> tuple[Held, ...]:
-    """Return the newest version of every stream that is stored on this device.
+    """Return the name and newest version of every signed document stored on this device.
 
-    ``missing`` are streams whose counter is known but whose document is lost.
+    ``missing`` names the documents whose version is known but whose file is lost.
     """
     return tuple(
         Held(stream=stream, version=head.counter[-1], digest=head.digest)
@@ -26,7 +26,7 @@ def stored_documents(ledger: Ledger, missing: AbstractSet[str]) -> tuple[Held, .
 
 
 def is_own(stream: str, ledger: Ledger) -> bool:
-    """Return whether a stream is about this device or everyone, not a neighbour."""
+    """Return whether a document is about this device or the whole fleet, not about a neighbour."""
     kind, _, about = stream.partition("/")
     if kind in {"member", "node"}:
         return about == ledger.me
@@ -35,7 +35,7 @@ def is_own(stream: str, ledger: Ledger) -> bool:
 
 
 def is_complete(plan: Plan, ledger: Ledger, missing: AbstractSet[str]) -> bool:
-    """Return whether all documents that a site plan depends on are stored."""
+    """Return whether all documents that the site's failover plan depends on are stored."""
     revisions = {deployment_of(each.slot): each.version for each in plan.slots}
     return all(has_member_documents(each, ledger) for each in plan.members) and all(
         _is_known(name, version, ledger, missing) for name, version in revisions.items()
@@ -52,7 +52,7 @@ def _is_reported(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> bool
 
 
 def has_member_documents(member: SiteMember, ledger: Ledger) -> bool:
-    """Return whether a neighbour's documents are stored; a revoked one needs none."""
+    """Return whether a neighbour's enrolment records are stored; a revoked device needs none."""
     enrolled, node = ledger.members.get(member.device), ledger.nodes.get(member.device)
     if ledger.is_revoked(member.device):
         return True
@@ -62,6 +62,6 @@ def has_member_documents(member: SiteMember, ledger: Ledger) -> bool:
 
 
 def _is_known(name: str, version: int, ledger: Ledger, missing: AbstractSet[str]) -> bool:
-    """Return whether a deployment, or its later tombstone, is stored."""
+    """Return whether a deployment revision, or a later record of its deletion, is stored."""
     head = ledger.head(f"deployment/{name}")
     return head is not None and f"deployment/{name}" not in missing and head.counter >= (version,)

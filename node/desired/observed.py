@@ -12,14 +12,14 @@ class ObservedState(Struct, frozen=True, kw_only=True):
     containers: tuple[Container, ...] = ()
     images: frozenset[str] = frozenset()
     busy: frozenset[str] = frozenset()
-    """Slots with an action in progress, or whose result has not been observed yet."""
+    """Replicas with an action in progress, or whose result has not been observed yet."""
     statuses: tuple[ReplicaStatus, ...] = ()
 
     def finished_run(self, slot: str) -> int:
-        """Return a job's last finished run (`ReplicaStatus.ended`), or 0."""
+        """Return the number of a job's last finished run (`ReplicaStatus.ended`), or 0."""
         return next((each.ended for each in self.statuses if each.slot == slot), 0)
 
     def healthy_revision(self, slot: str) -> int:
-        """Return the revision that is healthy in a slot, or 0."""
+        """Return the revision at which a replica is healthy, or 0."""
         healthy = (e.version for e in self.statuses if e.slot == slot and e.healthy)
         return next(healthy, 0)

@@ -1,7 +1,7 @@
-"""Document intake: verifies received messages and stores the accepted documents.
+"""Verifies the signed documents that a device receives, and stores the accepted ones.
 
-A document is on disk before the device acts on it. If a write fails, the trust ledger
-is reloaded from disk and the documents are requested again later.
+A document is on disk before the device acts on it. If a write fails, the in-memory set of verified
+documents is reloaded from disk and the documents are requested again later.
 """
 
 from collections.abc import Callable, Container, Iterable
@@ -17,7 +17,7 @@ from node.device.device import Device
 
 @dataclass(slots=True, kw_only=True)
 class DocumentReceiver:
-    """Verifies and stores documents, and remembers whether any were lost."""
+    """Verifies and stores signed documents, and tracks whether a failed write lost any."""
 
     device: Device
     intake: DocumentVerifier
@@ -50,7 +50,7 @@ class DocumentReceiver:
         return received, bool(new)
 
     def record_store_error(self, error: StoreError) -> None:
-        """Count and log a failed write, and mark that a resend is needed."""
+        """Count and log a failed disk write, and note that the hub must resend documents."""
         refused = Refused(reason="not-stored", problem=str(error), kind="store")
         self.intake.count_refusal(refused)
         self.emit("failed", "store", str(error))
@@ -59,7 +59,7 @@ class DocumentReceiver:
     def _missing(
         self, rollbacks: Iterable[Accepted], revisions: Container[tuple[str, int]]
     ) -> list[Accepted]:
-        """Return the rollback revisions that this device does not have yet.
+        """Return the received rollback target revisions that this device has not stored yet.
 
         Skips deployments whose newest revision is damaged: their target is unknown.
         """

@@ -1,9 +1,8 @@
-"""Derives the site's mesh roster and placement inputs from the stored documents.
+"""Derives the site's device list and scheduling inputs from the stored signed documents.
 
-The hub's site plan lists the devices and their addresses. Their identities and limits
-come from operator and device documents that this device verified itself. The site loop
-runs every second or two while the documents change every few days, so the results are
-cached.
+The site's failover plan, signed by the hub, lists the devices and their addresses. Their identities
+and limits come from operator and device documents that this device verified itself. The failover
+loop runs every second or two while the documents change every few days, so the results are cached.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -20,7 +19,7 @@ from netmesh.view import Roster, RosterEntry
 
 
 class MovableSlot(Struct, frozen=True, kw_only=True):
-    """A slot that can fail over, with its workload."""
+    """A replica that can fail over, with its workload."""
 
     slot: Slot
     deployment: str
@@ -33,12 +32,12 @@ class MovableSlot(Struct, frozen=True, kw_only=True):
 
     @property
     def placement_request(self) -> Ask:
-        """Return the placement request for the slot and its co-located workloads."""
+        """Return the scheduling request for the replica and the workloads co-located with it."""
         return Ask(deployment=self.deployment, workload=self.workload, beside=self.co_located)
 
 
 def verified_members(ledger: Ledger, plan: Plan | None) -> tuple[SiteMember, ...]:
-    """Return the plan's devices whose membership is verified and not revoked."""
+    """Return the devices in the site's failover plan that are enrolled and not revoked."""
     listed = plan.members if plan else ()
     return tuple(
         each
@@ -89,7 +88,7 @@ def movable_slots(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, MovableSlo
 
 
 def _followed(deployment: Deployment, job: Workload) -> tuple[str, ...]:
-    """Return the services a job follows; none if one of them runs on every device."""
+    """Return the services that a job is co-located with; none if one runs on every device."""
     services = volumes.followed_services(deployment.workloads, job)
     if deployment.together or any(map(slot_kinds.is_per_device, services)):
         return ()
@@ -126,9 +125,9 @@ def _view(ledger: Ledger, member: SiteMember) -> NodeView:
 
 
 class SiteConfig(Struct, kw_only=True):
-    """The site's configuration, cached until the trust ledger changes.
+    """The site's devices and failover replicas, cached until a verified document changes.
 
-    ``port`` is the mesh's UDP port.
+    ``port`` is the UDP port of the site's gossip mesh.
     """
 
     ledger: Ledger
@@ -138,12 +137,12 @@ class SiteConfig(Struct, kw_only=True):
     nodes: Mapping[str, NodeView] = field(default_factory=dict)
     """The site's devices as placement input, by device ID."""
     planned: Mapping[Slot, tuple[str, int]] = field(default_factory=dict)
-    """Slot → (owner, term) in the hub's site plan."""
+    """Replica ID → (owning device, takeover counter) in the site's failover plan."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
-    """Slot → revision in the site plan."""
+    """Replica ID → revision in the site's failover plan."""
     has_plan: bool = False
     listed: frozenset[str] = frozenset()
-    """The devices in the site plan that are not revoked."""
+    """The devices in the site's failover plan that are not revoked."""
     _revision: int = -1
     _known: dict[str, MovableSlot | None] = field(default_factory=dict)
     _asked: frozenset[str] = frozenset()
@@ -151,7 +150,7 @@ class SiteConfig(Struct, kw_only=True):
     """The cached result for `_asked`; its identity changes only with its content."""
 
     def refresh(self) -> None:
-        """Recompute the cached values if the trust ledger has changed."""
+        """Recompute the cached site configuration if any verified document has changed."""
         ledger = self.ledger
         if ledger.revision == self._revision:
             return
@@ -169,7 +168,7 @@ class SiteConfig(Struct, kw_only=True):
         self._revision = ledger.revision
 
     def movable(self, slots: Iterable[str]) -> Mapping[Slot, MovableSlot]:
-        """Return those of ``slots`` that can fail over, plus their co-located slots."""
+        """Return those of the given replicas that can fail over, plus their co-located replicas."""
         self.refresh()
         requested = frozenset(slots)
         if requested != self._asked:
@@ -182,20 +181,20 @@ class SiteConfig(Struct, kw_only=True):
         return self._movable
 
     def permanent_slots(self, slots: Iterable[str]) -> Iterator[str]:
-        """Yield the movable slots that do not depend on autoscaling by the hub."""
+        """Yield the replicas that can fail over and that do not exist only through autoscaling."""
         for slot in slots:
             entry = self.movable_slot(slot)
             if entry and not slot_kinds.is_autoscaled_slot(entry.workload, slot):
                 yield slot
 
     def movable_slot(self, slot: str) -> MovableSlot | None:
-        """Return a slot's workload, or None if the slot cannot fail over."""
+        """Return a replica's workload, or None if the replica cannot fail over."""
         self.refresh()
         self._load((slot,))
         return self._known[slot]
 
     def _co_located(self, slots: Iterable[str]) -> Iterator[str]:
-        """Yield the slots that share a device with these."""
+        """Yield the replicas that must run on the same device as the given ones."""
         for slot in slots:
             entry = self._known[slot]
             if entry is not None and entry.co_located:

@@ -1,12 +1,13 @@
-"""Verifies each document in a message from the hub.
+"""Verifies each signed document in a message from the hub.
 
-The broker and the hub may send anything, in any order, any number of times. The result
-is the accepted documents, and refusals counted by reason. The trust ledger is updated
-in memory at once; the caller stores the documents before acting, and reloads the ledger
-if that fails.
+The broker and the hub may send anything, in any order, any number of times. The result is the
+accepted documents, and refusals counted by reason. The store of verified documents (the ledger) is
+updated in memory at once; the caller stores the documents before acting, and reloads the ledger if
+that fails.
 
-Other devices' reports are evidence for rollouts. They and their signers' member and
-voucher documents are trusted for one bundle only; storing them would fill the disk.
+Other devices' status reports show whether a rollout is healthy. Those reports, and their signers'
+enrolment records and join tokens, are trusted for one message only; storing them would fill the
+disk.
 
 An older deployment revision is refused, unless the newest revision names it as its
 rollback target. It is then stored without changing the ledger.
@@ -26,7 +27,7 @@ from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, judge
 
 REPORT_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
 TRANSIENT_KINDS: tuple[type[Document], ...] = (Report, Member, Voucher)
-"""Document kinds that are trusted only within a bundle that contains reports."""
+"""Document kinds that are trusted only within one message that carries status reports."""
 
 
 class VerifiedBundle(Struct, frozen=True, kw_only=True):
@@ -36,7 +37,7 @@ class VerifiedBundle(Struct, frozen=True, kw_only=True):
     known: tuple[Known, ...] = ()
     refused: tuple[Refused, ...] = ()
     rollback_targets: tuple[Accepted, ...] = ()
-    """Older revisions needed for rollback; they are stored but not put in the ledger."""
+    """Older revisions needed for rollback; they are stored but do not replace the newest."""
     evidence: tuple[Report, ...] = ()
     """Other devices' signed reports; never stored."""
 
@@ -52,7 +53,7 @@ class DocumentVerifier(Struct, kw_only=True):
     """(Deployment, revision) → why that local check rejected it."""
 
     def receive(self, payload: bytes, now: float) -> VerifiedBundle:
-        """Verify every document in a bundle; ``now`` is seconds since the epoch."""
+        """Verify every signed document in a message; ``now`` is seconds since the epoch."""
         if not payload:
             return VerifiedBundle()  # a cleared retained topic
         try:
@@ -79,13 +80,13 @@ class DocumentVerifier(Struct, kw_only=True):
         )
 
     def count_refusal(self, refused: Refused) -> None:
-        """Count a refusal that was decided elsewhere (`node.desired.assigned`)."""
+        """Count a rejected replica assignment (see `node.desired.assigned`) in the statistics."""
         self.refusals[f"{refused.kind or 'message'}: {refused.reason}"] += 1
 
     def rejected_statuses(self, statuses: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
         """Return a failed status for each assigned replica that was rejected locally.
 
-        Slots already in ``statuses`` are skipped. Without this, the operator would not
+        Replicas already in ``statuses`` are skipped. Without this, the operator would not
         learn why one device refuses a revision that all others accept.
         """
         assignment, reported = self.ledger.assignment, {each.slot for each in statuses}
@@ -107,7 +108,7 @@ class DocumentVerifier(Struct, kw_only=True):
     def _verify_all(
         self, envelopes: Iterable[bytes], now: float, transient: tuple[type[Document], ...]
     ) -> Iterator[Verdict]:
-        """Yield a verdict per document; ``transient`` kinds use a scratch ledger."""
+        """Yield each document's verification result; ``transient`` kinds are not remembered."""
         scratch: Ledger | None = None
         for data in envelopes:
             verdict = judge(data, self.ledger, now)
@@ -129,7 +130,7 @@ class DocumentVerifier(Struct, kw_only=True):
         return Refused(reason="wrong-kind", problem=problem, kind=kind)
 
     def _check_locally(self, verdict: Verdict) -> Verdict:
-        """Apply the local check to a new document; known ones are not checked again."""
+        """Run this device's own checks on a new document; known ones are not checked again."""
         if not isinstance(verdict, Accepted):
             return verdict
         document = verdict.document
@@ -158,7 +159,7 @@ class DocumentVerifier(Struct, kw_only=True):
         return newest is not None and newest.version > document.version == newest.fallback
 
     def _is_allowed_kind(self, verdict: Accepted | Known) -> bool:
-        """Return False for this device's own reports and new memberships."""
+        """Return False for this device's own status reports and new enrolment records."""
         document = verdict.document
         if isinstance(document, Report):
             return document.device != self.ledger.me
@@ -168,7 +169,7 @@ class DocumentVerifier(Struct, kw_only=True):
 
 
 def _scratch_ledger(ledger: Ledger) -> Ledger:
-    """Return a copy of the ledger in which other devices can be recorded."""
+    """Return a throwaway copy of the verified documents, for checking other devices' reports."""
     uses = {voucher: set(devices) for voucher, devices in ledger.uses.items()}
     return replace(
         ledger,
@@ -181,7 +182,7 @@ def _scratch_ledger(ledger: Ledger) -> Ledger:
 
 
 def _ledger_before_rollbacks(ledger: Ledger) -> Ledger:
-    """Return a copy of the ledger whose counters allow each rollback target."""
+    """Return a copy of the verified documents that also accepts older rollback revisions."""
     heads = dict(ledger.heads)
     for deployment in ledger.deployments.values():
         head = ledger.head(deployment.stream)
@@ -198,10 +199,10 @@ def _is_one_of(verdict: Verdict, kinds: tuple[type[Document], ...]) -> bool:
 
 
 def _noteworthy(verdicts: list[Verdict]) -> tuple[Refused, ...]:
-    """Return the refusals worth reporting.
+    """Return the document rejections that are worth reporting.
 
-    The trust topic carries the whole recent chain for devices that are behind. Its
-    older links are expected, and are not counted.
+    The hub publishes all recent versions of the fleet's signed key list, for devices that are
+    behind. Rejections of the older versions are expected, and are not counted.
     """
     documents_seen = (each.document for each in verdicts if not isinstance(each, Refused))
     has_newest = any(isinstance(each, documents.Trust) for each in documents_seen)

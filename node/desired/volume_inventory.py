@@ -37,7 +37,7 @@ def volume_statuses(
     slots: Iterable[str],
     containers: Collection[Container] = (),
 ) -> tuple[VolumeStatus, ...]:
-    """Return the status of each stored volume; ``slots`` are this device's assigned slots."""
+    """Return each volume's status; ``slots`` are the IDs of the replicas on this device."""
     users = {(each.deployment, each.volume): each.slot for each in before}
     assigned = sorted(slots)
     result = []
@@ -99,7 +99,7 @@ class VolumeInventory:
         activity: object,
         now: float,
     ) -> tuple[VolumeStatus, ...] | None:
-        """Return the volumes, the last known ones if Podman fails, or None.
+        """Return the device's volumes; if Podman fails, the last known list or None.
 
         ``activity`` is any value that changes whenever containers do.
         """

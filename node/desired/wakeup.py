@@ -23,11 +23,11 @@ class Wakeup(Struct):
         self._event.set()
 
     def request_plan(self) -> None:
-        """Wake the reconciler to replan from its last observation, as after a probe."""
+        """Wake the reconciler to replan without querying Podman, as after a health check."""
         self._event.set()
 
     async def wait(self, seconds: float) -> None:
-        """Wait to be woken; after that many seconds, request an observation."""
+        """Wait for a wake-up; after ``seconds`` without one, ask for containers to be re-read."""
         try:
             async with asyncio.timeout(max(0.0, seconds)):
                 await self._event.wait()

@@ -1,1 +1,1 @@
-"""The device itself: identity keys, state on disk, hardware facts and event log."""
+"""The device itself: identity keys, state on disk, hardware information and event log."""

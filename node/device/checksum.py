@@ -1,9 +1,9 @@
 """Small state files with a SHA-256 trailer line, to detect corruption.
 
-JSON with a flipped bit may still parse. A counter of 7 instead of 3 would make the
-device reject every version up to 7, a time floor in the next century would reject
-everything signed until then, and a changed key seed would make it a different device.
-The checksum is not a signature: anyone who can write to the disk can forge it.
+JSON with a flipped bit may still parse. A version counter of 7 instead of 3 would make the device
+reject every version up to 7, a last known time in the next century would reject everything signed
+until then, and a changed key seed would make it a different device. The checksum is not a
+signature: anyone who can write to the disk can forge it.
 """
 
 import hashlib

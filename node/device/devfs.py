@@ -68,7 +68,7 @@ def resolve_device(name: str, root: Path) -> ResolvedDevice | None:
 
 
 def resolve_for_workload(workload: Workload) -> dict[str, ResolvedDevice | None]:
-    """Resolve a workload's devices; a virtual machine gets KVM if the host has it."""
+    """Look up the /dev nodes that a workload uses; a virtual machine gets KVM if available."""
     if workload.disk is None:
         return resolve_devices(workload.devices)
     return {name: device for name, device in resolve_devices([KVM_DEVICE]).items() if device}
@@ -84,7 +84,7 @@ def resolve_devices(entries: Iterable[str]) -> dict[str, ResolvedDevice | None]:
 
 
 def numbers_changed(label: str) -> bool:
-    """Return whether the device numbers in a container's label are out of date."""
+    """Return whether the major:minor numbers in a container's device label are out of date."""
     names = passthrough.names_in_label(label)
     return bool(names) and passthrough.numbers_differ(
         label, passthrough.encode_label(resolve_devices(names))

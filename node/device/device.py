@@ -1,4 +1,4 @@
-"""Opens a device's state folder: its keys, stored documents and trust ledger.
+"""Opens a device's state folder, which holds its keys and verified signed documents.
 
 Every command starts with `open_device`. It generates the keys on the first start, and
 verifies every stored document again on later starts.
@@ -34,7 +34,7 @@ Clock = Callable[[], float]
 
 
 class Device(Struct, frozen=True, kw_only=True):
-    """This device's keys, state store, trust ledger and wall clock."""
+    """This device's keys, state on disk, verified documents and wall clock."""
 
     identity: Identity
     store: StateStore
@@ -57,12 +57,12 @@ class Device(Struct, frozen=True, kw_only=True):
     def is_enrolled(self) -> bool:
         """Return whether this device is a member of a fleet.
 
-        The certificate is stored before the membership; a lost one is reissued.
+        The certificate is stored before the enrolment record; a lost certificate is reissued.
         """
         return bool(self.name)
 
     def secret_versions(self) -> dict[str, int]:
-        """Return the version of each secret sealed for this device, by full name."""
+        """Map the full name of each secret encrypted for this device to its version."""
         me = self.identity.device
         return {name: sealed[me] for name, sealed in self.ledger.secrets.items() if me in sealed}
 
@@ -85,8 +85,8 @@ class Device(Struct, frozen=True, kw_only=True):
     def registry_access(self, image: str, scopes: Collection[str] = ()) -> RegistryAccess | None:
         """Return the registry login and settings for an image, or None if none are set.
 
-        ``image`` is the signed reference: ``registry.example:5000/shop/till``.
-        ``scopes`` are the scopes of the deployments that use it.
+        ``image`` is the signed reference: ``registry.example:5000/shop/till``. ``scopes`` are the
+        permission scopes of the deployments that use the image.
         """
         return access.select_access_for_scopes(image, scopes, self._access, self._login_scope)
 
@@ -101,7 +101,7 @@ class Device(Struct, frozen=True, kw_only=True):
             return None
 
     def verify_peer_certificate(self, certificate: object) -> None:
-        """Check a server's certificate against the time floor; raise `TrustError`.
+        """Check a server's certificate against the latest signed time seen; raise `TrustError`.
 
         The wall clock is not used: with a dead RTC battery it may report 1970 or 2100,
         which would cut the device off from the hub. This is safe because the device
@@ -143,7 +143,7 @@ def has_fleet(folder: Path) -> bool:
 
 
 def pinned_fleet(folder: Path) -> str:
-    """Return the fleet that this state folder is pinned to, "" for none."""
+    """Return the name of the fleet that this state folder belongs to, "" for none."""
     return _anchor(folder)[0]
 
 
@@ -163,7 +163,7 @@ def lock_state_folder(folder: Path) -> Iterator[None]:
 
 
 def _anchor(folder: Path) -> tuple[str, str]:
-    """Return the pinned fleet and root fingerprint, or ("", "") if they are invalid.
+    """Return the stored fleet name and root key fingerprint, or ("", "") if they are invalid.
 
     Worn flash can return zeros or garbage. Every use of a state folder starts here, so
     this is also where a newer folder format is refused.
@@ -182,7 +182,7 @@ def is_member(folder: Path) -> bool:
 
 
 def _pin_fleet(folder: Path, join: JoinFile) -> None:
-    """Pin the join file's fleet; once enrolled, no join file changes that."""
+    """Bind the state folder to the join file's fleet; after enrolment this cannot change."""
     pinned, offered = _anchor(folder), (join.fleet, join.root)
     if not is_member(folder):
         if pinned != offered:

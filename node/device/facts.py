@@ -1,7 +1,7 @@
-"""Collects the device's facts (the ``fact.`` labels), its free space and Podman's problems.
+"""Detects the device's hardware (``fact.*`` labels), free space and Podman problems.
 
-Facts come from /proc, /sys and statvfs; unavailable ones are omitted. They are self-reported, so
-they never decide which device receives a secret.
+The values come from /proc, /sys and statvfs; unavailable ones are omitted. They are self-reported,
+so they never decide which device receives a secret.
 """
 
 import os
@@ -71,9 +71,10 @@ def architecture(machine: str | None = None, maxsize: int = sys.maxsize) -> str:
 
 
 def collect_facts(store: Path, own_ports: Iterable[Port] = ()) -> Facts:
-    """Collect this device's facts; ``own_ports`` are published by Tutti containers.
+    """Collect this device's hardware details, free disk space and ports in use.
 
-    ``store`` is Podman's image folder. Raises `RuntimeFailure` if it is unreadable.
+    ``own_ports`` are the ports that Tutti's containers publish. ``store`` is Podman's image folder;
+    raises `RuntimeFailure` if it is unreadable.
     """
     space = free_space(store)
     listed = hardware.devices(FILESYSTEM_ROOT)[:DEVICES_MAX]
@@ -95,9 +96,9 @@ def collect_facts(store: Path, own_ports: Iterable[Port] = ()) -> Facts:
 
 
 def debounce_disk(before: Facts, now: Facts) -> Facts:
-    """Return the new facts, but keep the old free disk space if it barely changed.
+    """Return the new device information, keeping the old free disk space if it barely changed.
 
-    The hub re-evaluates placement when facts change; log growth should not cause that.
+    The hub reschedules whenever this information changes, which mere log growth should not cause.
     """
     is_significant = abs(now.disk - before.disk) > DISK_CHANGE_THRESHOLD * before.disk
     return now if is_significant else msgspec.structs.replace(now, disk=before.disk)

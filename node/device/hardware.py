@@ -84,7 +84,7 @@ def missing_cgroup_controllers(root: Path) -> tuple[str, ...]:
 
 
 def devices(root: Path) -> tuple[str, ...]:
-    """Return the sorted paths of commonly used devices, which reports list by name.
+    """Return the sorted /dev paths of common peripherals, for the device's status report.
 
     Reads sysfs, because the daemon's systemd unit has a private, empty /dev.
     """

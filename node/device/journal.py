@@ -83,14 +83,14 @@ class Journal:
         return tuple(event for event in self.events if event.seq > self.sent)
 
     def mark_sent(self, seq: int) -> None:
-        """Mark events up to ``seq`` as sent, and periodically save that cursor."""
+        """Mark events up to ``seq`` as sent to the hub, and periodically save that number."""
         self.sent = max(self.sent, seq)
         if self.sent >= self.saved_cursor + EVENTS_PER_CHECKPOINT:
             with suppress(StoreError):  # at worst, some events are sent twice
                 self.save_sent()
 
     def save_sent(self) -> None:
-        """Write the cursor of sent events; raise `StoreError` if that fails."""
+        """Save the number of the last event sent to the hub; raise `StoreError` on failure."""
         self.saved_cursor = self.sent
         files.write(self.path.with_suffix(".sent"), b"%d" % self.sent)
 

@@ -1,21 +1,21 @@
 """The device's state on disk, which lets it run without the hub.
 
-There is one file per document: the newest of each stream, and each deployment revision
-that is in use or a rollback target. Further files hold the version counters, the
-assigned replicas and the bake time state. Rules:
+There is one file per document: the newest version of each signed document, and each deployment
+revision that is in use or a rollback target. Further files hold the version counters, the assigned
+replicas and the state of rollout health checks. Rules:
 
 - A document is written (temp file, fsync, rename) before the device acts on it.
-- At startup every document is verified again. An invalid one is moved to ``damaged/``.
-  Its counter stays in ``heads.json``, so older versions are still rejected, and the hub
-  resends it because the report no longer lists it.
-- The whole trust chain is kept, because all verification depends on it. If it is
-  damaged, `load` fails and moves nothing.
-- Documents that identify and authorise the device (trust, voucher, member, node) are
-  stored twice, so one bad flash block costs neither membership nor labels.
-- Neighbours' documents are stored once. A damaged one is resent with the site plan,
-  which the report omits while it is incomplete (`node.desired.inventory`).
-- A sealed secret is deleted with its deployment, because a thief would find the key on
-  the same disk. Its counter stays, so older versions are still rejected.
+- At startup every document is verified again. An invalid one is moved to ``damaged/``. Its counter
+  stays in ``heads.json``, so older versions are still rejected, and the hub resends it because the
+  status report no longer lists it.
+- Every version of the fleet's signed key list is kept, because all verification depends on it. If
+  it is damaged, `load` fails and moves nothing.
+- Documents that identify and authorise the device (key list, join token, enrolment record, labels)
+  are stored twice, so one bad flash block costs neither membership nor labels.
+- Neighbours' documents are stored once. A damaged one is resent with the site's failover plan,
+  which the status report omits while it is incomplete (`node.desired.inventory`).
+- An encrypted secret is deleted with its deployment, because a thief would find the key on the same
+  disk. Its counter stays, so older versions are still rejected.
 """
 
 from collections.abc import Container, Iterable
@@ -65,15 +65,15 @@ class StateStore:
         """Secrets received since their deployment's last removal; they are not pruned."""
 
     def load(self, ledger: Ledger) -> None:
-        """Verify all stored documents and record them in ``ledger``.
+        """Verify all stored signed documents and add them to the in-memory store ``ledger``.
 
-        Raises `Damaged` if the trust chain is invalid.
+        Raises `Damaged` if the fleet's signed key lists do not lead back to its root key.
         """
         self.damaged, self.repaired, self.missing = [], [], set()
         self.new_secrets = set()  # they are resent on the next connection
         for path in self._in_order():
             if _kind(path) != "trust" and ledger.trust is None:
-                problem = f"cannot use {self.folder}: its trust documents or its anchor"
+                problem = f"cannot use {self.folder}: the fleet's key lists or the file `anchor`"
                 advice = "restore them from a backup, or move the folder aside and enrol again"
                 raise Damaged(f"{problem} are damaged; {advice}")
             self._replay(path, ledger)
@@ -86,7 +86,7 @@ class StateStore:
                 files.remove_temporary(folder)
 
     def save_documents(self, verdicts: Iterable[Accepted | Known], ledger: Ledger) -> None:
-        """Write new documents and then the counters; raise `StoreError` if it fails.
+        """Write new documents and then their version counters; raise `StoreError` on failure.
 
         A document that is known but whose file was lost is written again.
         """
@@ -101,7 +101,7 @@ class StateStore:
             self._write_heads(ledger)
 
     def document(self, stream: str) -> Document | None:
-        """Return the stored document of a stream that keeps one file, or None."""
+        """Return the stored document with this name, or None; only for single-version kinds."""
         path = self.documents / f"{stream.replace('/', '+')}.json"
         data = files.read(path, at_most=envelope.ENVELOPE_MAX)
         if data is None:
@@ -110,9 +110,9 @@ class StateStore:
         return documents.parse(sealed.payload_type, sealed.body)
 
     def envelopes(self, stream: str) -> tuple[bytes, ...]:
-        """Return the stored signed envelopes of a stream, oldest first.
+        """Return all stored versions of the named document, in signed form, oldest first.
 
-        The stream name must be trusted, because it becomes a file name.
+        The name must come from a trusted source, because it becomes a file name.
         """
         name = stream.replace("/", "+")
         paths = [*self.documents.glob(f"{name}.json")]
@@ -134,7 +134,7 @@ class StateStore:
             return frozenset()
 
     def prune(self, ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> None:
-        """Delete deployment revisions and sealed secrets that are no longer needed."""
+        """Delete deployment revisions and encrypted secrets that are no longer needed."""
         running = tuple(places)
         retained = revisions_to_keep(ledger, running)
         for path in sorted(self.documents.glob("deployment+*.json")):
@@ -149,14 +149,14 @@ class StateStore:
             self._remove_secrets(secrets, ledger)
 
     def lacks_secrets_for(self, document: Document) -> bool:
-        """Return whether this is a deployment whose secrets were deleted here."""
+        """Return whether a document is a deployment whose secrets this device has deleted."""
         prefix = f"secret/{getattr(document, 'name', '')}/"
         return isinstance(document, Deployment) and any(
             each.startswith(prefix) for each in self.missing
         )
 
     def read_assigned(self) -> tuple[model.ReplicaPlace, ...]:
-        """Return the replica slots that this device was last running."""
+        """Return the saved list of replicas that this device was last running."""
         path = self.folder / "share.json"
         try:
             content = checksum.read(path, at_most=STATE_MAX) or b"[]"
@@ -166,13 +166,13 @@ class StateStore:
             return ()
 
     def write_assigned(self, places: Iterable[model.ReplicaPlace]) -> None:
-        """Save the replica slots to run; call it before starting or stopping any."""
+        """Save the list of replicas to run; call this before starting or stopping any."""
         wanted = tuple(places)
         if self.read_assigned() != wanted:
             checksum.write(self.folder / "share.json", msgspec.json.encode(wanted))
 
     def read_bake_state(self) -> bytes:
-        """Return the encoded bake time state, or b"" if it is missing or damaged."""
+        """Return the saved state of rollout health checks, or b"" if missing or damaged."""
         path = self.folder / BAKE_STATE_FILE
         try:
             return checksum.read(path, at_most=STATE_MAX) or b""
@@ -181,11 +181,11 @@ class StateStore:
             return b""
 
     def write_bake_state(self, content: bytes) -> None:
-        """Save the bake time state; call it before switching revisions."""
+        """Save the state of rollout health checks; call this before switching revisions."""
         checksum.write(self.folder / BAKE_STATE_FILE, content)
 
     def discard_bake_state(self) -> None:
-        """Move an unreadable bake time state file to ``damaged/``."""
+        """Move the unreadable state file of rollout health checks to ``damaged/``."""
         self._set_aside(self.folder / BAKE_STATE_FILE)
 
     def has_free_space(self) -> bool:
@@ -232,7 +232,7 @@ class StateStore:
         return isinstance(verdict, Accepted) or verdict.document.stream in self.missing
 
     def _in_order(self) -> list[Path]:
-        """Return the paths of all documents and copies, in verification order."""
+        """Return the paths of all stored documents and their backups, in verification order."""
         names = {each.name for each in self.documents.glob("*.json")}
         names |= {each.name for each in self.copies.glob("*.json")}
         paths = [self.documents / each for each in names]
@@ -255,7 +255,7 @@ class StateStore:
             self._set_aside(path)
 
     def _is_accepted(self, data: bytes, ledger: Ledger) -> bool:
-        """Verify a stored document, and record it in ``ledger`` if it is valid."""
+        """Verify a stored document, and add it to the verified documents if it is valid."""
         verdict = judge(data, ledger, None)
         if isinstance(verdict, Accepted):
             ledger.record(verdict)
@@ -294,7 +294,7 @@ class StateStore:
         checksum.write(self.folder / "heads.json", content)
 
     def _restore_counters(self, ledger: Ledger) -> None:
-        """Restore counters whose documents are gone, so versions never go back."""
+        """Restore the version counters of lost documents, so older versions stay rejected."""
         path = self.folder / "heads.json"
         try:
             content = checksum.read(path, at_most=STATE_MAX)
@@ -328,9 +328,9 @@ def revisions_to_keep(ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> s
 def obsolete_secrets(
     ledger: Ledger, exempt: Container[str], places: Iterable[model.ReplicaPlace]
 ) -> tuple[str, ...]:
-    """Return the secret streams of deployments that were removed and have stopped.
+    """Return the document names of secrets whose deployment was removed and has stopped.
 
-    Streams in ``exempt`` are skipped, as are deployments with a damaged tombstone.
+    Names in ``exempt`` are skipped, as are deployments whose deletion record is damaged.
     """
     running = {place.deployment for place in places}
     return tuple(
@@ -349,7 +349,10 @@ def _kind(path: Path) -> str:
 
 
 def _is_vital(path: Path, ledger: Ledger) -> bool:
-    """Return whether a document is kept twice; ``me`` is "" in tools and tests."""
+    """Return whether a document identifies or authorises this device, and so is stored twice.
+
+    The ledger's own device ID (``me``) is "" in tools and tests.
+    """
     kind = _kind(path)
     if kind in {"member", "node"} and ledger.me:
         return path.name == f"{kind}+{ledger.me}.json"
@@ -365,7 +368,7 @@ def _content(path: Path) -> bytes:
 
 
 def _revision(path: Path) -> tuple[str, Any]:
-    """Return (name, version) of ``deployment+web.3.json``, version 0 where none."""
+    """Parse a file name such as ``deployment+web.3.json`` into (name, version or 0)."""
     stem = path.name.removesuffix(".json").partition("+")[2] or path.stem
     name, _, version = stem.rpartition(".")
     return (name, int(version)) if version.isdigit() else (stem, 0)

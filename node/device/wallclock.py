@@ -1,8 +1,8 @@
 """Detects wall clock jumps, after which rejected documents are requested again.
 
 Jumps are measured against the time since boot. A clock at 1970 rejects nothing, because
-`edge.trust` uses its time floor. A clock in the next century treats every operator key
-as expired until NTP corrects it.
+`edge.trust` uses the latest signed time that it has seen instead. A clock in the next century
+treats every operator key as expired until NTP corrects it.
 """
 
 from msgspec import Struct

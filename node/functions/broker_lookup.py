@@ -21,13 +21,14 @@ def find_broker(
 ) -> BrokerAddress | str:
     """Return the broker's address, or a message that says why it is unavailable.
 
-    ``reached`` is what the function may call; ``table`` is the current nftables state.
+    ``reached`` is what the network policy lets the function connect to; ``table`` is the current
+    nftables state.
     """
     service = next((e.service for e in reached if e.name == source.host), None)
     if service is None:
         if source.is_address:
             return BrokerAddress(source.host, source.port)
-        return f"may not call {source.host}: add `serves` there, or `calls` here"
+        return f"may not call {source.host}: add `serves` to the broker, or `calls` to the function"
     if source.port not in {each.port for each in service.serves}:
         return f"{service.name} does not serve port {source.port}"
     key = f"{service.address} . tcp . {source.port} . "

@@ -74,7 +74,7 @@ class HttpTrigger:
 
 
 class _Server(ThreadingHTTPServer):
-    """Without an address it listens on IPv4 and IPv6 alike."""
+    """The function's HTTP server; without an address it listens on both IPv4 and IPv6."""
 
     daemon_threads = True
     serve: InvokeFunction
@@ -86,7 +86,7 @@ class _Server(ThreadingHTTPServer):
         super().__init__((address, port), _Handler)
 
     def get_request(self) -> tuple[socket.socket, object]:
-        """Accept a connection, and remove its filter so rule changes do not cut it."""
+        """Accept a connection, and detach its socket filter so firewall changes do not cut it."""
         connection, caller = super().get_request()
         if self._mark:
             connection.setsockopt(socket.SOL_SOCKET, DETACH_FILTER, 0)
@@ -105,7 +105,7 @@ class _Server(ThreadingHTTPServer):
 
 
 def _require_mark(listening: socket.socket, mark: int) -> None:
-    """Make the kernel drop all packets for a socket that lack the mark."""
+    """Make the kernel drop all packets for a socket that lack the firewall mark (fwmark)."""
     steps = (  # classic BPF: opcode, jump if true, jump if false, operand
         (0x20, 0, 0, 0xFFFF_F014),  # load the packet's mark
         (0x15, 0, 1, mark),  # is it this one?
@@ -118,7 +118,7 @@ def _require_mark(listening: socket.socket, mark: int) -> None:
 
 
 class _Handler(BaseHTTPRequestHandler):
-    """One connection."""
+    """Handles the HTTP requests of one connection."""
 
     server: _Server
     timeout = READ_TIMEOUT

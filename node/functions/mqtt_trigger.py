@@ -67,7 +67,7 @@ class MqttTrigger(Struct, frozen=True, kw_only=True):
                     case MqttMessage():
                         await self._store(event)
                     case Disconnected():
-                        self.on_problem(f"cannot reach its broker: {event.reason}")
+                        self.on_problem(f"cannot reach the MQTT broker: {event.reason}")
                         return
                     case _:
                         self.inbox.mark_subscribed()

@@ -73,7 +73,7 @@ class FunctionTriggers(Struct, kw_only=True):
         return run, ports.function_ports(function.workload), self._broker_permissions(function)
 
     def _broker_permissions(self, function: Replica) -> tuple[bool, ...]:
-        """Return the permissions that an open subscription may depend on.
+        """Return the network policy permissions that a function's MQTT subscription needs.
 
         When one changes, the subscription is closed and checked again.
         """

@@ -43,7 +43,7 @@ class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
     report_due: asyncio.Event
     before_start: BeforeStart
     record_job_note: Callable[[Slot, str], None]
-    """Asks the site's voters to record the progress of a ``strict`` job."""
+    """Asks the site's lease quorum to record the progress of an at-most-once job."""
     before_stop: BeforeStop
 
     @property

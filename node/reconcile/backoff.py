@@ -89,14 +89,14 @@ def delay(failures: int) -> float:
 
 
 def retry_at(record: RestartRecord) -> float:
-    """Return the earliest time for the next try."""
+    """Return the earliest time at which a failed replica may be started again."""
     return record.failed_at + max(delay(record.failures), record.retry_after)
 
 
 def observe(
     record: RestartRecord, container: Container | None, now: float, *, unhealthy: str = ""
 ) -> RestartRecord:
-    """Return the record updated with an observation of the replica's container.
+    """Return the restart history, updated with the current state of the replica's container.
 
     ``unhealthy`` is why its health check failed, or "".
     """
@@ -115,31 +115,31 @@ def grace_until(record: RestartRecord, container: Container) -> float | None:
 
 
 def adopt(record: RestartRecord, container: Container, now: float) -> RestartRecord:
-    """Return the record for a container that was running before it was observed."""
+    """Return the restart history for a container that was already running when first seen."""
     return replace(record, process_key=container.process_key, since=now - MIN_UPTIME)
 
 
 def record_start(record: RestartRecord, now: float) -> RestartRecord:
-    """Return the record after the daemon has started the container."""
+    """Return the restart history, updated after the daemon has started the container."""
     return replace(record, since=now, gone_at=None, is_counted=False, is_started=True)
 
 
 def stable_at(record: RestartRecord) -> float:
-    """Return when the current process reaches the minimum uptime."""
+    """Return when the container's process will have run long enough to count as started."""
     return record.since + MIN_UPTIME
 
 
 def exit_reason(container: Container) -> str:
     """Return why a container last exited, as a message for users."""
     if container.is_lost:
-        return "its process is gone and Podman did not notice"
+        return "the container's process is gone and Podman did not notice"
     return container.exit_reason or f"ended with exit code {container.exit_code}"
 
 
 def record_failure(
     record: RestartRecord, problem: str, now: float, retry_after: float = 0.0
 ) -> RestartRecord:
-    """Return the record after a failed action."""
+    """Return the restart history, updated with a failed container action such as a start."""
     record = replace(record, failed_actions=record.failed_actions + 1, retry_after=retry_after)
     return replace(record, failures=record.failures + 1, failed_at=now, problem=problem)
 

@@ -102,7 +102,7 @@ def _next_probe_at(now: float, health: Health) -> float:
 def health_sample(
     status: ReplicaStatus, record: RestartRecord, state: ProbeState | None
 ) -> HealthSample:
-    """Combine a replica's status, restart record and probe state into a sample."""
+    """Summarise a replica's status, restarts and health checks, for judging a rollout."""
     is_unhealthy = state is not None and state.verdict == "unhealthy"
     probed = state.reason if state else ""
     return HealthSample(

@@ -32,7 +32,7 @@ class HealthChecker(Struct, kw_only=True):
     """Each process's health check; a revision may change it without a restart."""
 
     def verdicts(self) -> dict[str, HealthVerdict]:
-        """Return the health verdict of each process."""
+        """Return starting, healthy or unhealthy for each checked container process."""
         return {key: state.verdict for key, state in self.states.items()}
 
     def unhealthy_reasons(self) -> dict[str, str]:

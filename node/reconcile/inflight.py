@@ -1,7 +1,7 @@
-"""Tracks the slots with actions in progress or with results not yet observed.
+"""Tracks the replicas whose container actions are running or not yet visible in Podman.
 
-A container that was just started is not visible until the next observation. Until then
-its slot counts as busy. Otherwise it would look stopped, and a running ``strict``
+A container that was just started is not visible until the containers are next listed. Until then
+its replica counts as busy. Otherwise it would look stopped, and a running at-most-once (``strict``)
 replica would release its lease.
 """
 
@@ -11,31 +11,31 @@ from msgspec import Struct, field
 
 
 class InFlightActions(Struct):
-    """The slots whose action chains are running or not yet observed."""
+    """The replicas whose container actions are running, or ended after the last Podman listing."""
 
     busy: set[str] = field(default_factory=set)
-    """Slots with a running chain."""
+    """Replicas whose container actions are running."""
     _unseen: set[str] = field(default_factory=set)
-    """Slots whose chain finished after the last observation began."""
+    """Replicas whose actions finished after the last Podman listing began."""
 
     def begin(self, slot: str) -> None:
-        """Record that a slot's chain has started."""
+        """Record that a replica's container actions have started."""
         self.busy.add(slot)
 
     def end(self, slot: str) -> None:
-        """Record that a slot's chain has finished or failed."""
+        """Record that a replica's container actions have finished or failed."""
         self._unseen.add(slot)
         self.busy.discard(slot)
 
     def begin_observation(self) -> AbstractSet[str]:
-        """Return the slots whose results an observation starting now will include."""
+        """Return the replicas whose finished actions will show in a Podman listing begun now."""
         return frozenset(self._unseen)
 
     def end_observation(self, observed: AbstractSet[str]) -> None:
-        """Record that an observation of these slots has completed."""
+        """Record that a Podman listing has picked up the finished actions of these replicas."""
         self._unseen -= observed
 
     @property
     def uncertain(self) -> frozenset[str]:
-        """Return the slots whose actual state is not known for certain."""
+        """Return the replicas whose actual state is not known for certain."""
         return frozenset(self.busy | self._unseen)

@@ -17,7 +17,7 @@ from node.runs.job_state import JobState
 
 
 def plan_job(inputs: ReplicaInput, job: JobState) -> ReplicaStep:
-    """Return a job's next step; it has no actions if none are due."""
+    """Return the next container actions and the status of a job; no actions if none are due."""
     idle = _cleanup_actions(inputs) if job.attempt is None else ()
     step = ReplicaStep(
         state=job.state,
@@ -35,7 +35,7 @@ def plan_job(inputs: ReplicaInput, job: JobState) -> ReplicaStep:
 
 
 def _start(inputs: ReplicaInput, step: ReplicaStep) -> ReplicaStep:
-    """Return the step that starts the due run, or waits for a backoff or port."""
+    """Return the actions that start a job's due run, or wait for a backoff or a host port."""
     if inputs.now < backoff.retry_at(inputs.record):
         return next_step.backoff_step(inputs)
     blocked = next_step.port_conflict_step(inputs)
@@ -44,9 +44,9 @@ def _start(inputs: ReplicaInput, step: ReplicaStep) -> ReplicaStep:
 
 
 def health_sample(status: ReplicaStatus) -> HealthSample:
-    """Return a job's health sample, for the bake time of its revision.
+    """Summarise a job's health, for deciding whether its new revision is rolled back.
 
-    A running job does not start the deadline, because its own timeout may be longer.
+    A running job does not start the rollout's deadline, because its own timeout may be longer.
     """
     has_failed = status.state == "failed"
     return HealthSample(
@@ -62,7 +62,7 @@ def health_sample(status: ReplicaStatus) -> HealthSample:
 
 
 def _stop_actions(inputs: ReplicaInput, job: JobState) -> tuple[Action, ...]:
-    """Return the action that stops a run over its timeout or storage limit."""
+    """Return the action that stops a job that has exceeded its timeout or storage limit."""
     current, reason = inputs.current, job.stop_reason or inputs.storage_violation
     if current is None or not current.is_running or not reason:
         return ()
@@ -73,7 +73,7 @@ def _stop_actions(inputs: ReplicaInput, job: JobState) -> tuple[Action, ...]:
 
 
 def _cleanup_actions(inputs: ReplicaInput) -> tuple[Action, ...]:
-    """Return the cleanup for an idle job: only the last run's container stays."""
+    """Return the actions that remove an idle job's containers, except that of its last run."""
     last = max(inputs.others, key=lambda each: (each.started_at, each.name), default=None)
     actions: list[Action] = []
     for container in inputs.others:

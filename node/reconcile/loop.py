@@ -1,12 +1,12 @@
 """The reconcile loop: observe the containers, plan the difference, act, repeat.
 
-It is level-triggered: events only wake it, and only the failure history carries over
-between passes. Action chains run concurrently, so a slow pull delays no restart and a
-new revision never waits for an older one.
+It is level-triggered: events only wake it, and only the failure history carries over between
+passes. The action sequences of different replicas run concurrently, so a slow pull delays no
+restart and a new revision never waits for an older one.
 
-An observation starts Podman's service, so it happens only after an event (a document, a
-process exit, a finished chain) or periodically. A health check result is planned on the
-last observation.
+Listing the containers starts Podman's service, so it happens only after an event (a document, a
+process exit, a finished action sequence) or periodically. A health check result is handled using
+the last listing.
 """
 
 import asyncio
@@ -50,7 +50,7 @@ from node.runs.scheduler import JobScheduler
 
 Clock = Callable[[], float]
 BeforeStart = Callable[[Slot, str, str], Awaitable[None]]
-"""Called with the slot, the container and, for a ``strict`` job, its attempt."""
+"""Called with the replica, the container and, for a ``strict`` job, its attempt."""
 BeforeStop = Callable[[str], Awaitable[None]]
 Diagnosis = Callable[[Replica], Awaitable[object]]
 PODMAN_RETRY_INTERVAL = 2.0
@@ -96,7 +96,7 @@ class Reconciler(Struct, kw_only=True):
     _hours_at: float = float("inf")
     """When the next replica's active hours start or end."""
     _diagnosing: set[str] = field(default_factory=set)
-    """Failed slots whose log or image is being examined."""
+    """Failed replicas whose log or image is being examined."""
 
     @property
     def is_busy(self) -> bool:
@@ -226,7 +226,7 @@ class Reconciler(Struct, kw_only=True):
     def _evaluate_bake(
         self, group: asyncio.TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica], now: float
     ) -> AbstractSet[str]:
-        """Evaluate the baking slots; return those whose revision has failed."""
+        """Check the health of newly updated replicas; return those whose revision has failed."""
         watched = self.agent.rollouts.bake.state.watched
         if not watched:
             return frozenset()
@@ -244,7 +244,7 @@ class Reconciler(Struct, kw_only=True):
     def _detect_crash_loops(
         self, group: asyncio.TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica]
     ) -> None:
-        """Report crash loops of replicas that have no bake time."""
+        """Report crash loops of replicas that no rollout health check is watching."""
         unwatched = {s for s, e in self.agent.assigned.items() if not self.agent.has_bake_time(e)}
         samples = [self._health_sample(e, plan) for e in plan.statuses if e.slot in unwatched]
         looping = self.agent.rollouts.crash_loops.detect(samples)
@@ -254,7 +254,7 @@ class Reconciler(Struct, kw_only=True):
                 self._diagnose(group, replica, partial(self._report_crash_loop, reason=reason))
 
     def _diagnose(self, group: asyncio.TaskGroup, replica: Replica, examine: Diagnosis) -> None:
-        """Examine a failing replica in a new task, unless its slot is being examined already."""
+        """Diagnose a failing replica in a new task, unless a diagnosis is already running."""
 
         async def run() -> None:
             try:
@@ -380,7 +380,7 @@ class Reconciler(Struct, kw_only=True):
             self._pulls[key].cancel()
 
     async def _perform(self, chain: ActionChain) -> None:
-        """Perform a chain; log a failure and record it for the backoff."""
+        """Perform a sequence of container actions; log a failure and count it for the backoff."""
         try:
             self._check_secrets(chain)
             for action in chain.actions:
@@ -426,7 +426,7 @@ class Reconciler(Struct, kw_only=True):
         return ()
 
     async def _prepare_start(self, start: Start) -> None:
-        """Wait until the start is allowed, and record it."""
+        """Wait until a container is allowed to start, and record the start."""
         await self.before_start(start.slot, start.container, self.runs.start_note(start.slot))
         self.agent.rollouts.mark_started(start.slot, start.version)
         self.runs.mark_started(start.slot, start.version)  # must be the last step before the start
@@ -440,7 +440,7 @@ class Reconciler(Struct, kw_only=True):
             return
         known = (each.id for each in snapshot.containers)
         for orphan in processes.find_orphans(running, known):
-            self.agent.emit_event("orphan", orphan.name, "killed: Podman lost track of it")
+            self.agent.emit_event("orphan", orphan.name, "killed a container that Podman had lost")
             processes.kill_orphan(orphan)
 
     def _open_secrets(self, replica: Replica) -> dict[str, bytes]:

@@ -2,11 +2,11 @@
 
 - A replica that waits (for a secret or its image) is not started, and its running
   container is left alone. Its image is pulled meanwhile.
-- An update creates the new container, stops the old one, then starts the new one. So a
-  slot never runs twice, and a container that cannot be created stops nothing.
-- In a start-first rollout, the old container serves until the new one is healthy. A
-  rollback stops the newer one at once. So does a secret change for a container with
-  image volumes, because a second container would lack its data.
+- An update creates the new container, stops the old one, then starts the new one. So a replica
+  never runs twice, and a container that cannot be created stops nothing.
+- In a start-first rollout, the old container serves until the new one is healthy. A rollback stops
+  the newer one at once. So does a secret change for a container with volumes at its image's
+  `VOLUME` paths, because a second container would lack its data.
 - An exited or unhealthy container is restarted when `backoff` allows.
 - A container over its storage limit is removed at once, and recreated with backoff.
 - A container that Podman wrongly reports as running, or cannot start, is recreated.
@@ -57,9 +57,9 @@ class ReplicaInput(Struct, frozen=True, kw_only=True):
     current: Container | None
     """The container that matches the replica's spec."""
     others: tuple[Container, ...] = ()
-    """The slot's other containers, which must be removed."""
+    """The replica's other containers, which must be removed."""
     neighbours: tuple[Container, ...] = ()
-    """Running containers of other slots, which may hold a port that it needs."""
+    """Running containers of other replicas, which may hold a port that it needs."""
     leaving: frozenset[str] = frozenset()
     """The IDs of the containers that will be removed."""
     has_image: bool = True
@@ -74,7 +74,7 @@ class ReplicaInput(Struct, frozen=True, kw_only=True):
 
     @property
     def reusable(self) -> Container | None:
-        """Return `current` if it is usable, or None if it must be recreated."""
+        """Return the replica's current container if usable, or None if it must be recreated."""
         current = None if self.storage_violation else self.current
         if current is None or current.is_running:
             return current
@@ -102,7 +102,7 @@ class ReplicaInput(Struct, frozen=True, kw_only=True):
         return min(older, key=lambda each: (each.version, each.name), default=None)
 
     def _hands_over_volumes(self, old: Container) -> bool:
-        """Return whether the wanted container has or gets the old one's volumes."""
+        """Return whether the new container has or will get the old container's volumes."""
         if not old.volumes:
             return False
         if self.current and not set(old.volumes).isdisjoint(self.current.volumes):
@@ -112,7 +112,7 @@ class ReplicaInput(Struct, frozen=True, kw_only=True):
 
     @property
     def image_id(self) -> str:
-        """Return the signed image ID for this device, "" if there is none."""
+        """Return the image ID that the deployment pins for this device, "" if there is none."""
         return container_spec.image_id(self.replica, self.host.architecture)
 
 
@@ -129,7 +129,7 @@ class ReplicaStep(Struct, frozen=True, kw_only=True):
 
 
 def plan_replica(inputs: ReplicaInput) -> ReplicaStep:
-    """Return a service replica's next step; it has no actions if none are due."""
+    """Return the next container actions and the status of a service's replica."""
     if inputs.replica.pause_reason:
         return _paused(inputs)
     if inputs.current and inputs.current.is_running:
@@ -141,7 +141,7 @@ def plan_replica(inputs: ReplicaInput) -> ReplicaStep:
 
 
 def prerequisite_step(inputs: ReplicaInput) -> ReplicaStep | None:
-    """Return the step that waits for a replica's image or secrets, or None."""
+    """Return the waiting status of a replica that lacks its image or secrets, or else None."""
     if not inputs.image_id:
         reason = f"cannot run here: the image was not signed for {inputs.host.architecture}"
         return ReplicaStep(state="failed", reason=reason)
@@ -152,7 +152,7 @@ def prerequisite_step(inputs: ReplicaInput) -> ReplicaStep | None:
 
 
 def _paused(inputs: ReplicaInput) -> ReplicaStep:
-    """Return the step for a paused replica: its container is stopped but kept."""
+    """Return the actions and status for a paused replica: its container is stopped but kept."""
     containers = (inputs.current, *inputs.others) if inputs.current else inputs.others
     reason = inputs.replica.pause_reason
     if stops := _stops(containers, reason):
@@ -163,7 +163,7 @@ def _paused(inputs: ReplicaInput) -> ReplicaStep:
 
 
 def describe_blue(blue: Replica, step: ReplicaStep) -> str:
-    """Describe the old (blue) replica, for the status of the new one."""
+    """Describe the old replica of a blue-green rollout, for the status of the new one."""
     state = "" if step.is_healthy else f", which is {step.state}"
     reason = f": {step.reason}" if state and step.reason else ""
     return f"running alongside revision {blue.version}{state}{reason}"
@@ -207,7 +207,7 @@ def _is_healthy(inputs: ReplicaInput, current: Container) -> bool:
 
 
 def _is_tracked(inputs: ReplicaInput, current: Container) -> bool:
-    """Return whether the restart record is of this process; not yet during a start."""
+    """Return whether the restart history refers to this process; False while it is starting."""
     return inputs.record.process_key == current.process_key
 
 
@@ -244,7 +244,7 @@ def _restart_actions(current: Container, version: int) -> tuple[Action, ...]:
 
 
 def _wake_at(inputs: ReplicaInput, current: Container) -> float | None:
-    """Return when the uptime will next change the health or reset the backoff."""
+    """Return when a container's uptime will next make it healthy or reset its backoff."""
     stable_at = backoff.stable_at(inputs.record)
     if inputs.replica.workload.health is None and inputs.now < stable_at:
         return stable_at if _is_tracked(inputs, current) else None
@@ -295,7 +295,7 @@ def start_actions(inputs: ReplicaInput) -> tuple[Action, ...]:
 
 
 def _conflicting(inputs: ReplicaInput) -> tuple[Container, ...]:
-    """Return the containers to remove first: a broken one, or one with its name.
+    """Return the containers to remove before creating one: broken ones, or one of the same name.
 
     A broken container may still hold its ports through Podman's firewall rules.
     """
@@ -354,7 +354,7 @@ def _removals(
 
 
 def backoff_step(inputs: ReplicaInput) -> ReplicaStep:
-    """Return the step that waits for the restart backoff."""
+    """Return the waiting status of a replica whose restart backoff has not ended."""
     seconds = backoff.delay(inputs.record.failures)
     return ReplicaStep(
         state="backing-off",
@@ -364,10 +364,10 @@ def backoff_step(inputs: ReplicaInput) -> ReplicaStep:
 
 
 def port_conflict_step(inputs: ReplicaInput) -> ReplicaStep | None:
-    """Return the step that waits for a host port, or None if none is in use.
+    """Return the waiting status of a replica whose host port is in use, or else None.
 
-    If the port's holder is leaving too, this slot's old containers stop right away, so
-    that two replicas that swap ports do not deadlock.
+    If the container that holds the port is also being removed, this replica's old containers stop
+    right away, so that two replicas that swap ports do not deadlock.
     """
     for neighbour in inputs.neighbours:
         port = _shared_port(inputs.replica.workload.ports, neighbour.ports)

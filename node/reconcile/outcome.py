@@ -1,4 +1,4 @@
-"""Updates the restart history after an action chain has succeeded or failed."""
+"""Updates the restart history after a replica's container actions have succeeded or failed."""
 
 from node.containers.actions import Start
 from node.reconcile import backoff
@@ -6,7 +6,7 @@ from node.reconcile.planner import ActionChain, RestartHistory
 
 
 def chain_succeeded(history: RestartHistory, chain: ActionChain, now: float) -> RestartHistory:
-    """Return the history after all actions of a chain succeeded."""
+    """Return the restart history after a sequence of container actions has succeeded."""
     record = history.get(chain.key)
     has_started = any(isinstance(each, Start) for each in chain.actions)
     if record is None or record.subject != chain.subject or not has_started:
@@ -17,10 +17,10 @@ def chain_succeeded(history: RestartHistory, chain: ActionChain, now: float) -> 
 def chain_failed(
     history: RestartHistory, chain: ActionChain, problem: str, now: float, retry_after: float = 0.0
 ) -> RestartHistory:
-    """Return the history after an action of a chain failed.
+    """Return the restart history after a container action has failed.
 
-    ``history`` may be newer than the chain; an old revision's failure does not count
-    against a new one. ``retry_after`` is the minimum delay in seconds.
+    ``history`` may be newer than the actions; an old revision's failure does not count against a
+    new one. ``retry_after`` is the minimum delay in seconds.
     """
     record = history.get(chain.key)
     if record is None or record.subject != chain.subject:

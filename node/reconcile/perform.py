@@ -1,7 +1,7 @@
-"""Performs one action, using the container runtime, the vault, or both.
+"""Performs one reconciler action on a container, on its secret files, or on both.
 
-Actions carry no secret values. Secrets are decrypted here, just in time, and are passed
-only to the vault.
+Actions carry no secret values. Secrets are decrypted here, just in time, and are passed only to the
+tmpfs that holds them (`Vault`).
 """
 
 from collections.abc import Callable, Mapping

@@ -1,14 +1,14 @@
 """The reconcile planner: compares desired replicas with containers, plans actions.
 
-A plan is a set of chains. A chain's actions run in order and stop at the first failure.
-Chains are independent, so a slow pull delays no restart. A running chain has its key in
-``busy`` and is not planned again.
+A plan is a set of action sequences, called chains. A chain's actions run in order and stop at the
+first failure. Chains are independent, so a slow pull delays no restart. A running chain has its key
+in ``busy`` and is not planned again.
 
 Invariants, checked by property tests:
 
 - A converged device gets an empty plan, and performing plans converges.
 - Other programs' containers are never in a plan.
-- A slot never runs two containers, except in start-first and blue-green rollouts.
+- A replica never runs two containers, except in start-first and blue-green rollouts.
 - A backoff never delays a newer revision.
 
 The only state is `RestartHistory`, which each plan rebuilds without obsolete entries.
@@ -54,7 +54,7 @@ TRANSITIONAL_STATES = frozenset({"pulling", "starting", "stopping"})
 
 
 class PlannerInput(Struct, frozen=True, kw_only=True):
-    """The observed state of the device, as input for one plan."""
+    """The observed state of the device, as input for planning one reconcile pass."""
 
     snapshot: RuntimeSnapshot
     secret_digests: Mapping[str, str] = field(default_factory=dict)
@@ -76,13 +76,13 @@ class PlannerInput(Struct, frozen=True, kw_only=True):
     pull_progress: Mapping[str, str] = field(default_factory=dict)
     """Key of a slow pull → progress message."""
     jobs: Mapping[str, JobState] = field(default_factory=dict)
-    """Slot → run status, for jobs."""
+    """Replica ID → run status, for jobs."""
     clock: float = 0.0
     """The device's wall clock, used only for display."""
 
 
 class ActionChain(Struct, frozen=True, kw_only=True):
-    """Actions to perform in order; ``key`` identifies the replica, pull or wipe."""
+    """Actions to perform in order for one replica, image pull or secret deletion (``key``)."""
 
     key: str
     actions: tuple[Action, ...]
@@ -91,7 +91,7 @@ class ActionChain(Struct, frozen=True, kw_only=True):
 
 
 class ReconcilePlan(Struct, frozen=True, kw_only=True):
-    """The actions to perform and the statuses to report; no chains means converged."""
+    """The container actions to perform and the statuses to report; no actions means converged."""
 
     chains: tuple[ActionChain, ...]
     statuses: tuple[ReplicaStatus, ...]
@@ -101,12 +101,12 @@ class ReconcilePlan(Struct, frozen=True, kw_only=True):
 
     @property
     def actions(self) -> tuple[Action, ...]:
-        """Return all actions, chain after chain."""
+        """Return all planned container actions as one flat sequence."""
         return tuple(action for chain in self.chains for action in chain.actions)
 
 
 class _Entry(Struct, frozen=True, kw_only=True):
-    """The plan for one key: its actions (if any), restart record and status."""
+    """The planned actions, restart history and status of one replica, pull or secret deletion."""
 
     key: str
     record: RestartRecord
@@ -145,7 +145,7 @@ def plan(
 
 
 class _Planner:
-    """The inputs of one `plan` call, indexed by slot."""
+    """The inputs of one reconcile planning pass, indexed by replica ID."""
 
     def __init__(
         self,
@@ -170,7 +170,7 @@ class _Planner:
         }
         self.greens = newer
         self.blue_notes: dict[Slot, str] = {}
-        """Slot → status text about its blue replica."""
+        """Replica ID → status text about its blue replica."""
         self.replicas = (*newer.values(), *self.blues.values())
         snapshot = observed.snapshot
         stateless = (
@@ -207,14 +207,14 @@ class _Planner:
         return step, record
 
     def pulls(self, replicas: list[Replica]) -> dict[str, _Entry]:
-        """Return one entry for each missing image, by image ID."""
+        """Plan a pull for each missing image, keyed by image ID."""
         wanted: dict[str, list[Replica]] = {}
         for replica in replicas:
             wanted.setdefault(self._missing_image(replica) or "", []).append(replica)
         return {each: self._pull(each, wanted[each]) for each in sorted(wanted)}
 
     def prefetches(self, needed: Mapping[str, _Entry], *, is_idle: bool) -> Iterable[_Entry]:
-        """Yield an entry for each missing standby image; at most one is pulled.
+        """Plan pulls of the images needed for a failover or update; at most one runs at a time.
 
         Only an idle device prefetches. A failed pull backs off, and the next one runs.
         """
@@ -227,7 +227,7 @@ class _Planner:
                 is_idle = is_idle and not pull.actions
 
     def standby_containers(self, *, is_idle: bool) -> Iterable[_Entry]:
-        """Yield an entry for each standby container; an idle device creates one."""
+        """Plan the containers to create ahead of a failover; only an idle device creates one."""
         for slot, replica in self.standbys.items():
             if self._missing_image(replica) is not None or slot in self.slots:
                 continue
@@ -246,9 +246,9 @@ class _Planner:
         record: RestartRecord,
         pulls: Mapping[str, _Entry],
     ) -> _Entry:
-        """Return a replica's entry, with its status.
+        """Return a replica's planned actions, restart history and status.
 
-        A blue replica has no status of its own; the new replica's status mentions it.
+        In a blue-green rollout, the old replica appears only in the status of the new one.
         """
         if step.needs_image:
             step = self._with_pull_status(step, pulls[self._missing_image(replica) or ""])
@@ -280,7 +280,7 @@ class _Planner:
         )
 
     def unwanted(self) -> Iterable[_Entry]:
-        """Yield the removal of the containers of slots that are no longer assigned."""
+        """Yield the removal of the containers of replicas that are no longer assigned."""
         for slot in sorted(self.slots.keys() - self.greens.keys()):
             containers = self.slots[slot]
             leaving = [e for e in containers if not standby.is_standby(e, self.standbys, self.host)]
@@ -299,9 +299,9 @@ class _Planner:
             yield self._with_backoff(_Entry(key=key, record=record, actions=(wipe,)))
 
     def is_busy(self, key: str) -> bool:
-        """Return whether a chain is running for this key or for the same slot.
+        """Return whether actions are already running for this key or for the same replica ID.
 
-        A green or standby container can change roles, and must not be acted on twice.
+        A new (green) or standby container can change roles, and must not be acted on twice.
         """
         same = {key, _counterpart_key(key), f"{STANDBY_KEY_PREFIX}{key}"}
         return not same.isdisjoint(self.observed.busy)
@@ -310,7 +310,7 @@ class _Planner:
         return standby.next_missing_image(replica, self.observed.snapshot.images, self.host)
 
     def _needs_own_container(self, blue: Replica, newer: Replica | None) -> bool:
-        """Return whether a blue replica needs a different container than green."""
+        """Return whether the old side of a blue-green rollout needs a container of its own."""
         if newer is None:
             return False
         architecture = self.host.architecture
@@ -362,12 +362,12 @@ class _Planner:
         )
 
     def _others(self, replica: Replica, current: Container | None) -> list[Container]:
-        """Return the slot's containers to remove; blue removes only its own."""
+        """Return a replica's containers to remove; in blue-green, the old side only its own."""
         others = [e for e in self.slots.get(replica.slot, []) if e is not current]
         return [each for each in others if self._belongs_to_blue(each) == replica.is_blue]
 
     def _belongs_to_blue(self, container: Container) -> bool:
-        """Return whether it is the blue replica's container, or one it replaces."""
+        """Return whether a container belongs to the old blue-green side, or is replaced by it."""
         blue = self.blues.get(container.slot)
         if blue is None:
             return False
@@ -432,7 +432,7 @@ class _Planner:
         return self._with_backoff(entry)
 
     def _with_backoff(self, entry: _Entry) -> _Entry:
-        """Return the entry without its actions while it is backing off."""
+        """Drop the planned actions while their retry backoff has not ended."""
         ready = backoff.retry_at(entry.record)
         if self.now >= ready:
             return entry
@@ -441,7 +441,7 @@ class _Planner:
     def _with_known_uptime(
         self, key: str, record: RestartRecord, current: Container
     ) -> RestartRecord:
-        """Return a new record that keeps the uptime of an already running container.
+        """Return a new restart history that keeps the uptime of an already running container.
 
         It ran under an earlier revision with the same spec, or before the daemon
         started.
@@ -456,7 +456,7 @@ class _Planner:
         return record
 
     def _record_of(self, replica: Replica) -> RestartRecord:
-        """Return a replica's restart record, from under its blue or green key."""
+        """Return a replica's restart history, from either side of a blue-green rollout."""
         subject = self._subject(replica)
         known = (self.history.get(each) for each in (replica.key, _counterpart_key(replica.key)))
         same = (each for each in known if each is not None and each.subject == subject)
@@ -468,7 +468,7 @@ class _Planner:
         return f"{subject}:{attempt.run}:{attempt.number}" if attempt else subject
 
     def _record(self, key: str, subject: str) -> RestartRecord:
-        """Return the record under ``key``, or a new one if its subject differs."""
+        """Return the restart history under ``key``, or a new one if it was for something else."""
         record = self.history.get(key, RestartRecord())
         return record if record.subject == subject else RestartRecord(subject=subject)
 
@@ -479,7 +479,7 @@ def _is_run(container: Container) -> bool:
 
 
 def _counterpart_key(key: str) -> str:
-    """Return the slot's blue key for its green key, and vice versa."""
+    """Return the key of the same replica's other side in a blue-green rollout."""
     green = key.removesuffix(BLUE_KEY_SUFFIX)
     return f"{key}{BLUE_KEY_SUFFIX}" if key == green else green
 

@@ -1,8 +1,8 @@
-"""Standby images and containers, prepared for slots that may fail over to this device.
+"""Standby images and containers, prepared for replicas that may fail over to this device.
 
-A pull takes minutes, and creating a container takes longer than starting it, so both
-are done ahead of a takeover. A standby container has never run. It is removed when this
-device is no longer next in line for its slot.
+A pull takes minutes, and creating a container takes longer than starting it, so both are done ahead
+of a takeover. A standby container has never run. It is removed when this device is no longer the
+first failover candidate for its replica.
 """
 
 from collections.abc import Iterable, Mapping
@@ -23,17 +23,17 @@ def missing_images(
 
 
 def next_missing_image(replica: Replica, present: AbstractSet[str], host: HostConfig) -> str | None:
-    """Return the next image to pull; None if all are present, "" if none is signed."""
+    """Return a replica's next image ID to pull; None if all are present, "" if none is pinned."""
     wanted = container_spec.image_ids(replica, host.architecture) or ("",)
     return next((each for each in wanted if each not in present), None)
 
 
 def standby_slots(standbys: Iterable[Replica], own: AbstractSet[Slot]) -> dict[Slot, Replica]:
-    """Return the neighbours' slots whose containers can be created in advance.
+    """Return the neighbours' replicas whose containers can be created ahead of a failover.
 
-    Excluded are ``strict`` replicas, whose spec includes the takeover's term; replicas
-    with volumes, which would be left behind; and jobs, whose containers belong to a
-    run.
+    At-most-once (``strict``) replicas are excluded, because their spec includes the takeover
+    counter. So are replicas with volumes, which would be left behind, and jobs, whose containers
+    belong to one run.
     """
     return {
         each.slot: each
@@ -46,14 +46,14 @@ def standby_slots(standbys: Iterable[Replica], own: AbstractSet[Slot]) -> dict[S
 
 
 def has_image_volumes(replica: Replica, snapshot: RuntimeSnapshot, host: HostConfig) -> bool:
-    """Return whether its container would create volumes, which a standby must not."""
+    """Return whether a replica's image has `VOLUME` paths, which rules out a standby container."""
     image_id = container_spec.image_id(replica, host.architecture)
     declared = snapshot.volume_paths.get(image_id, ())
     return bool(image_volumes.unmounted_paths(replica.workload, declared))
 
 
 def is_standby(container: Container, standbys: Mapping[Slot, Replica], host: HostConfig) -> bool:
-    """Return whether a container is a standby that is still up to date."""
+    """Return whether a container was created ahead of a failover and is still up to date."""
     replica = standbys.get(container.slot)
     return (
         replica is not None

@@ -1,4 +1,4 @@
-"""Start order: makes workloads wait for their ``needs``, also after a reboot.
+"""Start order: makes workloads wait for their dependencies (``needs``), also after a reboot.
 
 A service must be healthy, and a job must be done in the same revision. Running
 containers are left alone, including those of the previous revision.
@@ -17,7 +17,7 @@ from node.containers.replica import Container, Replica
 def wait_for_needs(
     replicas: Iterable[Replica], statuses: Iterable[ReplicaStatus]
 ) -> tuple[Replica, ...]:
-    """Set the wait reason of each replica whose ``needs`` are not met.
+    """Mark each replica as waiting if its dependencies (``needs``) are not ready.
 
     ``statuses`` come from the last pass. `node.runs` orders the steps of a workflow.
     """

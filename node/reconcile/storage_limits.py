@@ -41,7 +41,7 @@ class LayerUsage(Struct, frozen=True, kw_only=True):
 
 
 def with_free_space(usage: LayerUsage, free: int) -> LayerUsage:
-    """Return the usage updated with the current free disk space."""
+    """Return a container's disk usage estimate, updated with the current free disk space."""
     return replace(usage, free=free, growth=usage.growth + max(0, usage.free - free))
 
 
@@ -83,7 +83,7 @@ class StorageLimiter(Struct, kw_only=True):
     _counts: dict[str, LayerUsage] = field(default_factory=dict)
 
     def watch(self, limits: Mapping[str, int]) -> None:
-        """Watch exactly these containers: ID → bytes that each may write."""
+        """Set the containers to watch: container ID → writable-layer limit in bytes."""
         self._limits = limits
         self.violations = {k: why for k, why in self.violations.items() if k in limits}
         self._counts = {k: each for k, each in self._counts.items() if k in limits}

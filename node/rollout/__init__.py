@@ -1,1 +1,1 @@
-"""Rollouts on the device: bake time, rollback, blue-green and disruption budgets."""
+"""Rollouts on the device: health checks, rollback, blue-green and disruption budgets."""

@@ -1,17 +1,17 @@
-"""Bake time: watches a new revision until it passes its health checks or fails.
+"""Watches a new revision during its bake time, the period for which it must stay healthy.
 
 Rules (docs/adr/0011-rollouts.md):
 
-- A slot that gets the newest revision of a deployment with a rollout starts baking. It
+- A replica that gets the newest revision of a deployment with a rollout starts baking. It
   passes after ``healthy_for`` seconds of uninterrupted health.
 - It fails if its health check fails, if it exits or cannot start twice, or if it is not
   healthy by the deadline. It also fails if the device or daemon restarts three times,
   because the revision may be the cause.
-- The deadline counts from the revision's first start. Time spent pulling its image or
-  waiting for a secret, lease or window does not count.
+- The deadline counts from the revision's first start. Time spent pulling its image or waiting for a
+  secret, lease or maintenance window does not count.
 - A failed revision is rolled back if there is a rollback target. Otherwise it keeps
   being retried, and may still pass.
-- A failure is reported until a newer revision has passed in the same slot.
+- A failure is reported until a newer revision has passed for the same replica.
 
 This module is pure. `BakeState` must survive a power cut, and is saved before a
 revision is switched. If it is lost, running revisions bake again but are not rolled
@@ -41,7 +41,10 @@ class BakingRevision(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
-    """A revision in its bake time; ``starts`` counts daemon restarts since it began."""
+    """A new revision that must still stay healthy for a period before it is accepted.
+
+    ``starts`` counts the daemon's restarts since that period began.
+    """
 
     version: Counter
     starts: Counter = 0
@@ -53,23 +56,23 @@ class BakeState(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
-    """The stored bake time state of all slots."""
+    """The stored record of which new revisions are being watched, have passed or have failed."""
 
     watched: dict[SlotName, BakingRevision] = {}
     proved: dict[SlotName, Counter] = {}
-    """The last revision that passed its bake time."""
+    """The last revision that stayed healthy for the required period."""
     bad: dict[Short, Failure] = {}
     """Failed revisions, by `failure_key`."""
     lines: dict[Short, str] = {}
     """The failures' last log lines in plain text; shown only on the device."""
     before: dict[SlotName, Counter] = {}
-    """The revision that ran before the one now baking."""
+    """The revision that ran before the one whose health is now being watched."""
     elders: dict[SlotName, BlueReplica] = {}
     """The old (blue) replicas of blue-green rollouts."""
 
 
 class BakeCriteria(Struct, frozen=True, kw_only=True):
-    """What a revision must achieve to pass its bake time; times are in seconds."""
+    """How long a new revision must stay healthy, and its deadline to become so, in seconds."""
 
     version: int
     healthy_for: float
@@ -78,7 +81,7 @@ class BakeCriteria(Struct, frozen=True, kw_only=True):
 
 
 class HealthSample(Struct, frozen=True, kw_only=True):
-    """The health of one slot at one point in time."""
+    """The health of one replica at one point in time."""
 
     slot: str
     version: int
@@ -94,7 +97,7 @@ class HealthSample(Struct, frozen=True, kw_only=True):
 
 
 class BakeResults(Struct, frozen=True, kw_only=True):
-    """The slots that passed their bake time, and why others failed."""
+    """The replicas whose new revision stayed healthy long enough, and why others failed."""
 
     passed: tuple[str, ...] = ()
     failing: Mapping[str, str] = field(default_factory=dict)
@@ -108,11 +111,11 @@ class _Timer(Struct, frozen=True, kw_only=True):
 
 
 class BakeTracker(Struct):
-    """Tracks the bake time of all slots; times are CLOCK_BOOTTIME seconds."""
+    """Tracks whether each replica's new revision stays healthy; times are CLOCK_BOOTTIME."""
 
     state: BakeState = field(default_factory=BakeState)
     criteria: Mapping[str, BakeCriteria] = field(default_factory=dict)
-    """By slot, from the last call of `set_slots`."""
+    """By replica, from the last call of `set_slots`."""
     _timers: dict[str, _Timer] = field(default_factory=dict)
 
     @property
@@ -123,27 +126,27 @@ class BakeTracker(Struct):
 
     @property
     def failed_slots(self) -> frozenset[tuple[str, int]]:
-        """Return (slot, revision) of each failure."""
+        """Return (replica ID, revision) for each revision that failed its rollout health checks."""
         return frozenset((each.slot, each.version) for each in self.state.bad.values())
 
     @property
     def admitted(self) -> frozenset[tuple[str, int]]:
-        """Return (slot, revision) of each revision that is baking or has passed."""
+        """Return (replica ID, revision) for each new revision being watched or already passed."""
         state = self.state
         watched = ((slot, each.version) for slot, each in state.watched.items())
         return frozenset((*watched, *state.proved.items()))
 
     def baking_revision(self, slot: str) -> int:
-        """Return the revision that is baking in a slot, or 0."""
+        """Return the revision of a replica whose health is still being watched, or 0."""
         watch = self.state.watched.get(slot)
         return watch.version if watch else 0
 
     def has_failed(self, slot: str, version: int) -> bool:
-        """Return whether a revision has failed in this slot."""
+        """Return whether a revision failed its rollout health checks for this replica."""
         return failure_key(slot, version) in self.state.bad
 
     def has_passed(self, slot: str, version: int) -> bool:
-        """Return whether a revision has passed its bake time in this slot."""
+        """Return whether a revision stayed healthy for the required period for this replica."""
         return self.state.proved.get(slot) == version
 
     def count_restart(self, at: float) -> tuple[Failure, ...]:
@@ -176,11 +179,11 @@ class BakeTracker(Struct):
         previous: Mapping[str, int] = MappingProxyType({}),
         blues: BlueReplicas = MappingProxyType({}),
     ) -> None:
-        """Update the state for the slots that are now assigned.
+        """Update which revisions are watched, after the assigned replicas have changed.
 
-        ``criteria`` has an entry for every slot, `NO_BAKE_TIME` if it has no rollout.
-        ``heads`` is each active deployment's newest revision, ``previous`` each slot's
-        revision until now, and ``blues`` the blue replicas.
+        ``criteria`` has an entry for every replica, `NO_BAKE_TIME` if it has no rollout. ``heads``
+        is each active deployment's newest revision, and ``previous`` each replica's revision until
+        now. ``blues`` are the old replicas of blue-green rollouts.
         """
         state = self.state
         self.criteria = criteria
@@ -209,7 +212,7 @@ class BakeTracker(Struct):
         }
 
     def evaluate(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
-        """Evaluate health samples; a slot without a sample counts as not healthy."""
+        """Decide which new revisions pass or fail; a replica without a sample is not healthy."""
         by_slot = {each.slot: each for each in samples}
         passed: list[str] = []
         failing: dict[str, str] = {}
@@ -233,7 +236,7 @@ class BakeTracker(Struct):
     def mark_failed(
         self, slot: str, reason: str, at: float, log: FailureLog = EMPTY_LOG
     ) -> Failure | None:
-        """Mark a slot's baking revision as failed; return None if there is none.
+        """Mark a replica's watched new revision as failed; return None if there is none.
 
         ``at`` is seconds since the epoch by the device's clock.
         """
@@ -256,7 +259,7 @@ class BakeTracker(Struct):
         return history.bad.get(failure_key(slot, watch.version), failure)
 
     def wake_at(self) -> float | None:
-        """Return when the next bake time ends or reaches its deadline."""
+        """Return when a watched revision will next pass its healthy period or hit its deadline."""
         times: list[float] = []
         for slot, timer in self._timers.items():
             criteria = self.criteria.get(slot, NO_BAKE_TIME)
@@ -273,7 +276,7 @@ class BakeTracker(Struct):
         return self.state.lines.get(failure_key(failure.slot, failure.version), "")
 
     def failures(self) -> tuple[Failure, ...]:
-        """Return the newest failures, trimmed to fit into a report."""
+        """Return the newest revision failures, trimmed to fit into a status report."""
         return failures.for_report(self.state.bad.values())
 
     def _baking_entry(self, slot: str, version: int) -> BakingRevision:
@@ -283,7 +286,7 @@ class BakeTracker(Struct):
     def _previous_revisions(
         self, watched: Mapping[str, BakingRevision], previous: Mapping[str, int]
     ) -> dict[str, int]:
-        """Return each baking slot's previous revision, which a rollback may need."""
+        """Return the previous revision of each watched replica, which a rollback may need."""
         stored = self.state.before
         last = {slot: previous.get(slot, 0) for slot in watched}
         revisions = {
@@ -293,7 +296,7 @@ class BakeTracker(Struct):
         return {slot: version for slot, version in revisions.items() if version}
 
     def _is_undecided(self, slot: str, criteria: BakeCriteria) -> bool:
-        """Return whether a revision still has to bake."""
+        """Return whether a revision has yet to stay healthy for the required period."""
         if self.has_passed(slot, criteria.version):
             return False
         return not (criteria.can_roll_back and self.has_failed(slot, criteria.version))
@@ -334,11 +337,11 @@ class BakeTracker(Struct):
 
 
 NO_BAKE_TIME = BakeCriteria(version=0, healthy_for=0.0, deadline=0.0, can_roll_back=False)
-"""The criteria of a slot whose deployment has no rollout."""
+"""The criteria of a replica whose deployment has no rollout."""
 
 
 def bake_criteria(deployment: Deployment, *, can_roll_back: bool) -> BakeCriteria:
-    """Return the bake time criteria from a deployment's rollout settings."""
+    """Return how long a deployment's new revision must stay healthy, and its deadline."""
     rollout = deployment.rollout
     if rollout is None:
         return NO_BAKE_TIME
@@ -351,12 +354,12 @@ def bake_criteria(deployment: Deployment, *, can_roll_back: bool) -> BakeCriteri
 
 
 def encode(state: BakeState) -> bytes:
-    """Encode the bake time state deterministically."""
+    """Encode the state of rollout health checks deterministically, for storage on disk."""
     return msgspec.json.encode(state, order="deterministic")
 
 
 def decode(content: bytes) -> BakeState:
-    """Decode the bake time state; raise `WireError` if it is damaged."""
+    """Decode the stored state of rollout health checks; raise `WireError` if it is damaged."""
     try:
         return msgspec.json.decode(content, type=BakeState)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:

@@ -3,12 +3,12 @@
 Rules (docs/adr/0011-rollouts.md):
 
 - When a newer revision is assigned, the serving one becomes blue and keeps running. If
-  nothing ran before, blue is the rollback revision, so a moved or taken-over slot has
+  nothing ran before, blue is the rollback revision, so a moved or taken-over replica has
   both sides too.
-- Blue is removed `keep_for` seconds after the new revision is promoted and has passed
-  its bake time here. Once removed, it never returns.
-- If a third revision arrives, it replaces an unpromoted one and blue stays, while a
-  promoted one becomes blue. So a slot never has more than two replicas.
+- Blue is removed `keep_for` seconds after the new revision is promoted and has stayed healthy here
+  for the required period. Once removed, it never returns.
+- If a third revision arrives, it replaces an unpromoted one and blue stays, while a promoted one
+  becomes blue. So at most two revisions of a replica run at once.
 
 Time is measured with CLOCK_BOOTTIME, so wall clock jumps have no effect. After a
 reboot, only the saved time plus the uptime count. So blue may be removed late, but
@@ -36,7 +36,7 @@ class BlueReplica(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
-    """The stored state of the old (blue) replica in one slot."""
+    """The stored state of the old (blue) replica in a blue-green rollout."""
 
     beside: Counter
     """The new (green) revision."""
@@ -49,22 +49,22 @@ class BlueReplica(
 
     @property
     def is_expiring(self) -> bool:
-        """Return whether green was promoted and the `keep_for` period is running."""
+        """Return whether the new revision is promoted and the old one's removal timer runs."""
         return self.version > 0 and self.since is not None
 
 
 BlueReplicas = Mapping[str, BlueReplica]
-"""By slot."""
+"""By replica."""
 
 
 class GreenRevision(Struct, frozen=True, kw_only=True):
-    """A new (green) revision assigned to a slot in a blue-green rollout."""
+    """The new (green) revision of a replica in a blue-green rollout."""
 
     version: int
     previous: int = 0
-    """The revision that was in the slot until now, or 0."""
+    """The revision that the replica ran until now, or 0."""
     rollback: int = 0
-    """The rollback revision, or 0 if it cannot run in this slot."""
+    """The rollback revision, or 0 if it cannot run for this replica."""
     is_promoted: bool = False
     was_promoted: bool = False
     """Whether the previous revision was promoted."""
@@ -80,7 +80,7 @@ def keeps_blue(deployment: Deployment, workload: Workload) -> bool:
 
 
 def choose_blue(green: GreenRevision, current: BlueReplica | None) -> BlueReplica:
-    """Return the blue replica for a green revision, given the slot's current one."""
+    """Choose the old (blue) replica to keep running next to a new (green) revision."""
     if current is not None and current.beside == green.version:
         return current
     if green.previous in {0, green.version}:
@@ -93,7 +93,10 @@ def choose_blue(green: GreenRevision, current: BlueReplica | None) -> BlueReplic
 
 
 def advance_timer(blue: BlueReplica, keep_for: float, now: float) -> BlueReplica:
-    """Advance the `keep_for` timer after the promotion; ``now`` is CLOCK_BOOTTIME."""
+    """Advance the timer that removes the old replica `keep_for` seconds after promotion.
+
+    ``now`` is CLOCK_BOOTTIME.
+    """
     if blue.since is None:
         blue = replace(blue, since=now)
     elif blue.since > now:  # the device has rebooted
@@ -107,7 +110,7 @@ def advance_timer(blue: BlueReplica, keep_for: float, now: float) -> BlueReplica
 
 
 def expires_at(blue: BlueReplica, keep_for: float) -> float | None:
-    """Return the CLOCK_BOOTTIME at which blue is removed; None before promotion."""
+    """Return the CLOCK_BOOTTIME at which the old replica is removed; None before promotion."""
     if not blue.version or blue.since is None:
         return None
     return blue.since + keep_for - blue.counted

@@ -1,10 +1,9 @@
 """The messages with which the devices of a site enforce a disruption budget.
 
-An `UpdateIntent` is a gossip entry, one per deployment: how many replicas cannot move,
-how many are down, and whether the device is waiting to stop another. `BudgetRequest`
-and `BudgetReply` are sent directly between two devices
-(`node.rollout.disruption_budget`). They use MessagePack, like claims, because a
-datagram has only 1,200 bytes.
+An `UpdateIntent` is a gossip entry, one per deployment: how many replicas cannot move, how many are
+down, and whether the device is waiting to stop another. `BudgetRequest` and `BudgetReply` are sent
+directly between two devices (`node.rollout.disruption_budget`). They use MessagePack, like failover
+messages, because a datagram has only 1,200 bytes.
 """
 
 from typing import Annotated
@@ -15,7 +14,7 @@ from msgspec import Meta, Struct
 from edge.names import Counter, Name
 
 GOSSIP_KEY_PREFIX = "switch:"
-"""Precedes the deployment's name in a gossip key; slot keys contain a slash."""
+"""Precedes the deployment's name in a gossip key; replica keys contain a slash."""
 INTENT_MAX = 32  # bytes of a body; a real one has about 10
 MESSAGE_MAX = 128  # bytes; a deployment's name has at most 63
 ReplicaCount = Annotated[int, Meta(ge=0, le=1024)]
@@ -28,7 +27,7 @@ class _Body(msgspec.Struct, frozen=True, array_like=True):
 
 
 class UpdateIntent(Struct, frozen=True, kw_only=True):
-    """A device's gossiped state of its replicas of one deployment."""
+    """What a device gossips about a deployment: replicas down, and whether it wants to stop one."""
 
     fixed: int = 0
     """Replicas that no neighbour can take over; they are down if the device is."""
@@ -39,7 +38,7 @@ class UpdateIntent(Struct, frozen=True, kw_only=True):
 
 
 class BudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag="ask"):
-    """Asks a neighbour how many replicas are down, and to stop no more for now."""
+    """Asks a neighbour how many of its replicas are down, and not to stop any more for now."""
 
     deployment: Name
     ticket: Counter
@@ -62,7 +61,7 @@ BudgetMessage = BudgetRequest | BudgetReply
 
 
 def gossip_key(deployment: str) -> str:
-    """Return the gossip key of a deployment's intent."""
+    """Return the gossip key under which a device announces its update state for a deployment."""
     return f"{GOSSIP_KEY_PREFIX}{deployment}"
 
 
@@ -71,7 +70,7 @@ def encode_intent(intent: UpdateIntent) -> bytes:
 
 
 def decode_intent(body: bytes) -> UpdateIntent | None:
-    """Decode a peer's intent; return None if it is withdrawn or invalid."""
+    """Decode a peer's gossiped update state; return None if it is withdrawn or invalid."""
     if not body or len(body) > INTENT_MAX:
         return None
     try:

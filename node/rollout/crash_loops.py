@@ -1,8 +1,8 @@
 """Detects and reports crash loops in deployments without a ``[rollout]`` section.
 
-Such a revision is not rolled back when it fails, but the operator still gets the same
-`Failure` report as after a failed bake time. The report is only informational, so it is
-kept in memory; after a daemon restart, further crashes produce it again.
+Such a revision is not rolled back when it fails, but the operator still gets the same `Failure`
+report as after failed rollout health checks. The report is only informational, so it is kept in
+memory; after a daemon restart, further crashes produce it again.
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,12 +17,12 @@ CRASH_LOOP_THRESHOLD = 3
 
 
 class CrashLoopTracker(Struct):
-    """The crash-looping replicas that were already reported, by slot."""
+    """The crash-looping replicas that were already reported, by replica ID."""
 
     reported: dict[str, Failure] = field(default_factory=dict)
 
     def detect(self, samples: Iterable[HealthSample]) -> Mapping[str, str]:
-        """Return slot → reason for each crash loop that is not yet reported.
+        """Map replica ID to reason for each crash loop that is not yet reported.
 
         A loop is forgotten after a stable run or a change of revision. A replica that
         is briefly healthy between crashes is reported only once.

@@ -49,7 +49,7 @@ PeerMessage = tuple[str, BudgetMessage]
 
 
 class BudgetPeer(Struct, frozen=True, kw_only=True):
-    """Another device of the site, as the disruption budget sees it."""
+    """Another device of the site, with its replica counts for the disruption budget."""
 
     device: str
     name: str
@@ -58,21 +58,21 @@ class BudgetPeer(Struct, frozen=True, kw_only=True):
     """When it became unreachable; `NEVER` if it was not seen since startup."""
     intent: UpdateIntent | None = None
     movable_replicas: int = 0
-    """The movable replicas that it owns, according to the site plan and claims."""
+    """How many failover replicas the peer runs, according to the failover plan and gossip."""
 
     @property
     def replicas(self) -> int:
-        """Return how many replicas it is known to run."""
+        """Return how many of the deployment's replicas this peer is known to run."""
         return self.movable_replicas + (self.intent.fixed if self.intent else 0)
 
     @property
     def is_waiting(self) -> bool:
-        """Return whether it is waiting to stop a replica."""
+        """Return whether this peer is waiting for permission to stop a replica."""
         return self.is_reachable and self.intent is not None and self.intent.ticket > 0
 
 
 class BudgetInput(Struct, frozen=True, kw_only=True):
-    """The input for one deployment's budget; only ``others`` is costly to compute."""
+    """The input for one deployment's disruption budget; only ``others`` is costly to compute."""
 
     wants_update: bool = False
     """Whether a local replica is ready to be stopped for a newer revision."""
@@ -92,13 +92,16 @@ class BudgetInput(Struct, frozen=True, kw_only=True):
 
 
 class BudgetDecision(Struct, frozen=True, kw_only=True):
-    """The result of one step; once a stop is granted, the replica counts as down."""
+    """Whether the disruption budget lets this device stop a replica, and the messages to send.
+
+    Once a stop is granted, the replica counts as down.
+    """
 
     is_granted: bool = False
     waits: str = ""
     """Why the stop is not granted yet, as a message for users."""
     intent: UpdateIntent = field(default_factory=UpdateIntent)
-    """The intent to gossip."""
+    """This device's update state, to gossip to its peers."""
     messages: tuple[PeerMessage, ...] = ()
     wake_at: float | None = None
 
@@ -119,7 +122,7 @@ class _Reply(Struct, frozen=True):
 
 
 class _Weight(Struct, frozen=True):
-    """How much of the budget another device uses, and why."""
+    """How many replicas of another device count as down in the disruption budget, and why."""
 
     name: str
     replicas: int
@@ -128,7 +131,10 @@ class _Weight(Struct, frozen=True):
 
 
 class DisruptionBudget(Struct, kw_only=True):
-    """This device's state machine for one deployment; ``name`` sets its priority."""
+    """Decides when this device may stop one of a deployment's replicas for an update.
+
+    ``name`` determines the device's position among the waiting devices.
+    """
 
     deployment: str
     name: str
@@ -175,7 +181,7 @@ class DisruptionBudget(Struct, kw_only=True):
         return not self.ticket and all(now >= each.until for each in self._promises.values())
 
     def _update_queue(self, inputs: BudgetInput, now: float) -> None:
-        """Take a ticket when an update becomes pending, and drop it when none is."""
+        """Join the queue of devices waiting to update if an update is pending; else leave it."""
         if not inputs.wants_update:
             self._leave_queue()
         elif not self.ticket:
@@ -186,7 +192,7 @@ class DisruptionBudget(Struct, kw_only=True):
         self._ahead = {each: self._ahead.get(each, now) for each in sorted(ahead)}
 
     def _leave_queue(self) -> None:
-        """Leave the queue, and discard the replies to this ticket."""
+        """Leave the queue of devices waiting to update, and discard the peers' replies."""
         self.ticket = 0
         self._asking_since = None
         for state in (self._sent, self._answers, self._counts_from, self._silent):
@@ -196,7 +202,7 @@ class DisruptionBudget(Struct, kw_only=True):
         return bool(self.ticket) and other.is_waiting and self._is_before(other)
 
     def _is_before(self, other: BudgetPeer) -> bool:
-        """Return whether another device is ahead of this one in the hash order."""
+        """Return whether another device is ahead of this one in the hash-ordered update queue."""
         theirs = waves.lot(self.deployment, other.name)
         ours = waves.lot(self.deployment, self.name)
         return (theirs, other.name) < (ours, self.name)
@@ -228,9 +234,10 @@ class DisruptionBudget(Struct, kw_only=True):
     def _reply_to(
         self, inputs: BudgetInput, device: str, ask: BudgetRequest, now: float
     ) -> BudgetReply | None:
-        """Promise to stop no more replicas; return None if the peer must wait for us.
+        """Promise a peer to stop no more replicas; return None if the peer must wait for us.
 
-        Only peers with a visible intent get a reply: withdrawing it ends the promise.
+        Only a peer that gossips its wish to update gets a reply, because withdrawing that gossip
+        entry ends the promise.
         """
         other = inputs.others.get(device)
         if other is None or other.intent is None or other.intent.ticket != ask.ticket:
@@ -272,7 +279,7 @@ class DisruptionBudget(Struct, kw_only=True):
         return max(1, waves.allowed(inputs.limit, replicas))
 
     def _promised_to(self, inputs: BudgetInput, now: float) -> list[str]:
-        """Return the devices to which we have promised to stop nothing more."""
+        """Return the peers to which this device has promised not to stop more replicas."""
         self._promises = {
             device: each
             for device, each in self._promises.items()
@@ -313,7 +320,7 @@ class DisruptionBudget(Struct, kw_only=True):
         return _Weight(other.name, count, count, "is unreachable")
 
     def _unanswered(self, other: BudgetPeer, inputs: BudgetInput, now: float) -> _Weight:
-        """Return the budget use of a reachable device that has not replied."""
+        """Return how many replicas count as down for a reachable peer that has not replied."""
         silent_for = now - self._silent.get(other.device, now)
         count = other.replicas or (1 if silent_for < SILENCE_GRACE else 0)
         if silent_for >= inputs.timeout:
@@ -326,7 +333,7 @@ class DisruptionBudget(Struct, kw_only=True):
         return _Weight(other.name, count, count, why)
 
     def _ask(self, inputs: BudgetInput, now: float) -> list[PeerMessage]:
-        """Return the requests to send, if it may be our turn and they are due."""
+        """Return the due requests for permission to stop a replica, if this device may be next."""
         if not self._is_our_turn(inputs, now):
             self._asking_since = None
             self._silent.clear()
@@ -353,7 +360,7 @@ class DisruptionBudget(Struct, kw_only=True):
         return reply is not None and now < reply.until - RENEW_BEFORE
 
     def _is_our_turn(self, inputs: BudgetInput, now: float) -> bool:
-        """Return whether we are first in line and the intents leave room in the budget.
+        """Return whether this device is first in the update queue and the budget has room.
 
         A device that has been ahead of us for twice the timeout is ignored.
         """

@@ -1,6 +1,6 @@
 """The bounded history of revisions that failed on this device.
 
-The newest few failures of each slot are kept. A few also keep their last log lines: as
+The newest few failures of each replica are kept. A few also keep their last log lines: as
 plain text for the device, and encrypted (`edge.sealed_text`) for reports.
 """
 
@@ -32,14 +32,14 @@ EMPTY_LOG = FailureLog()
 
 
 class FailureHistory(Struct, frozen=True, kw_only=True):
-    """Failures and the log lines of some of them, both by `failure_key`."""
+    """Failed revisions, and the last log lines of some of them, both keyed by `failure_key`."""
 
     bad: dict[str, Failure]
     lines: dict[str, str]
 
 
 def failure_key(slot: str, version: int) -> str:
-    """Return the key for a revision in a slot."""
+    """Return the key under which the failure of one revision of a replica is stored."""
     return f"{slot} {version}"
 
 
@@ -63,7 +63,7 @@ def trim_logs(bad: Mapping[str, Failure], lines: Mapping[str, str]) -> dict[str,
 
 
 def for_report(bad: Iterable[Failure]) -> tuple[Failure, ...]:
-    """Return the newest failures, trimmed to fit into a report."""
+    """Return the newest revision failures, trimmed to fit into a status report."""
     newest = sorted(bad, key=lambda each: -each.at)[:MAX_REPORTED]
     with_logs = [each for each in newest if each.sealed_log][:LOGS_MAX]
     trimmed = (each if each in with_logs else _without_log(each) for each in newest)
@@ -78,7 +78,7 @@ def last_lines(log: bytes) -> str:
 
 
 def _drop_oldest(bad: Mapping[str, Failure], slot: str) -> dict[str, Failure]:
-    """Drop a slot's oldest failures if it has more than the limit."""
+    """Drop a replica's oldest failures if it has more than the limit."""
     revisions = sorted(each.version for each in bad.values() if each.slot == slot)
     dropped = {failure_key(slot, version) for version in revisions[:-MAX_FAILURES_PER_SLOT]}
     return {name: each for name, each in bad.items() if name not in dropped}

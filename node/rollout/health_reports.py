@@ -1,8 +1,8 @@
 """Other devices' signed health reports about a revision, kept in memory.
 
-They arrive with an assignment and allow this device to update or to roll back. Only the
-newest revision of a deployment with a rollout is tracked. A reported failure is final:
-replaying that device's older report does not undo it.
+The hub forwards them with this device's replica list. They allow this device to update or to roll
+back. Only the newest revision of a deployment with a rollout is tracked. A reported failure is
+final: replaying that device's older report does not undo it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,12 +19,12 @@ DEVICES_MAX = 4 * (PROOFS_MAX + BAD_MAX)
 
 
 class HealthProofs(Struct):
-    """Each device's reported result, by deployment and revision; not persisted."""
+    """Whether each device found a revision healthy or failed, by deployment; kept in memory."""
 
     results: dict[tuple[str, int], dict[str, Seen]] = field(default_factory=dict)
 
     def add_reports(self, reports: Iterable[Report], deployments: Mapping[str, Deployment]) -> bool:
-        """Record verified reports; return whether they contained anything new.
+        """Record other devices' verified health reports; return whether they held anything new.
 
         ``deployments`` are the newest stored revisions, by name.
         """
@@ -43,7 +43,7 @@ class HealthProofs(Struct):
         return is_new
 
     def results_for(self, deployment: str, version: int) -> tuple[Seen, ...]:
-        """Return all devices' results for a revision."""
+        """Return each device's reported result (healthy or failed) for a revision."""
         return tuple(self.results.get((deployment, version), {}).values())
 
     def has_failed(self, deployment: str, version: int) -> bool:

@@ -1,7 +1,7 @@
-"""Checks whether a slot may run here, under the limits that the operator signed.
+"""Checks whether a replica may run on this device, under the operator's signed placement rules.
 
-A slot outside its revision's labels, sites or replica count is refused.
-`node.desired.assigned` applies these checks to a whole assignment.
+A replica is refused if it violates its revision's required labels, sites or replica count.
+`node.desired.assigned` applies these checks to all replicas that the hub assigns.
 """
 
 from collections.abc import Mapping
@@ -23,28 +23,28 @@ AssignedSlots = Mapping[str, ReplicaPlace]
 
 
 class SlotOwnership(Struct, frozen=True, kw_only=True):
-    """The owners of the movable slots, as decided by failover (`node.failover`)."""
+    """Which device runs each replica that can fail over, as decided by `node.failover`."""
 
     ours: Mapping[str, int] = field(default_factory=dict)
-    """Slots of this device, with their terms."""
+    """Replicas of this device, with their takeover counters."""
     others: frozenset[str] = frozenset()
-    """Slots of other devices."""
+    """Replicas of other devices."""
     versions: Mapping[str, int] = field(default_factory=dict)
-    """The revision that each slot last ran on its previous owner, if known."""
+    """The revision that each replica last ran on its previous owner, if known."""
 
     @property
     def slots(self) -> frozenset[str]:
-        """Return all slots, on this device or on others."""
+        """Return the IDs of all replicas that can fail over, on this device or on others."""
         return self.others | self.ours.keys()
 
     def without(self, slots: AbstractSet[str]) -> Self:
-        """Return a copy without the given slots of this device."""
+        """Return a copy in which this device no longer owns the given replicas."""
         ours = {slot: term for slot, term in self.ours.items() if slot not in slots}
         return replace(self, ours=ours)
 
 
 class DeviceStatus(Struct, frozen=True, kw_only=True):
-    """The device's site, labels (facts included) and scheduling state."""
+    """The device's site, labels (detected ones included) and scheduling state."""
 
     name: str
     site: str
@@ -53,13 +53,13 @@ class DeviceStatus(Struct, frozen=True, kw_only=True):
     is_ready: bool = True
     is_revoked: bool = False
     planned: frozenset[str] = frozenset()
-    """Slots in the hub's plan for its site."""
+    """Replicas in the hub's plan for its site."""
     ownership: SlotOwnership = field(default_factory=SlotOwnership)
     rollout_gates: RolloutGates = field(default_factory=RolloutGates)
 
 
 class SignedLimits(Struct, frozen=True, kw_only=True):
-    """The signed deployments, and the device that they are checked against."""
+    """The signed deployments and this device's status, for checking where replicas may run."""
 
     deployments: Mapping[str, Deployment]
     """The newest revision of each deployment, by name."""
@@ -67,7 +67,7 @@ class SignedLimits(Struct, frozen=True, kw_only=True):
     revisions: Revisions
 
     def deployment_for(self, place: ReplicaPlace) -> Deployment | None:
-        """Return the document of a slot's exact revision, or None if it is missing."""
+        """Return the deployment at a replica's exact revision, or None if it is not stored."""
         newest = self.deployments.get(place.deployment)
         if newest is not None and newest.version == place.version:
             return newest
@@ -75,7 +75,7 @@ class SignedLimits(Struct, frozen=True, kw_only=True):
 
 
 def check_limits(place: ReplicaPlace, limits: SignedLimits) -> Refused | None:
-    """Return a refusal if a slot exceeds its revision's signed limits, or else None."""
+    """Return a refusal if a replica violates its revision's signed placement rules, else None."""
     signed = limits.deployment_for(place)
     if signed is None:
         about = f"revision {place.version} of deployment {place.deployment!r}"
@@ -89,22 +89,22 @@ def check_limits(place: ReplicaPlace, limits: SignedLimits) -> Refused | None:
 
 
 def workload_of(place: ReplicaPlace, deployment: Deployment) -> Workload | None:
-    """Return a slot's workload in a deployment, or None if it has none."""
+    """Return a replica's workload in a deployment, or None if it has none."""
     return next((each for each in deployment.workloads if each.name == place.workload), None)
 
 
 def slot_problem(place: ReplicaPlace, workload: Workload, status: DeviceStatus) -> str:
-    """Return why the slot is invalid for this workload and device, or ""."""
+    """Return why a replica ID is invalid for this workload and device, or "" if it is valid."""
     match = SLOT.fullmatch(place.slot)
     owner = (place.deployment, place.workload)
     if match is None or (match["deployment"], match["workload"]) != owner:
-        return "the slot belongs to another workload"
+        return "the replica belongs to another workload"
     if not slot_kinds.has_slot(workload, place.slot):
         return f"the operator signed {slot_kinds.describe_replicas(workload)}"
     if match["node"] not in {None, status.name}:
-        return "the slot belongs to another node"
+        return "the replica belongs to another node"
     if match["site"] not in {None, status.site}:
-        return "the slot belongs to another site"
+        return "the replica belongs to another site"
     return ""
 
 
@@ -125,6 +125,6 @@ def check_eligibility(
 
 
 def out_of_limits(place: ReplicaPlace, problem: str) -> Refused:
-    """Return the refusal for an assignment that exceeds the signed limits."""
+    """Return the refusal for an assigned replica that violates the signed placement rules."""
     sentence = f"cannot run {place.slot} as assigned: {problem}"
     return Refused(reason="out-of-limits", problem=sentence, kind="assignment")

@@ -1,8 +1,8 @@
-"""The device's rollout manager: saves bake time state and emits rollout events.
+"""The device's rollout manager: saves the health state of new revisions and emits events.
 
-A new revision starts only after its bake time state is on disk. A rollback goes ahead
-even if the write fails, because the failed revision may have filled the disk. At worst,
-that revision is tried once more after a restart.
+A new revision starts only after that state is on disk. A rollback goes ahead even if the write
+fails, because the failed revision may have filled the disk. At worst, that revision is tried once
+more after a restart.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -43,7 +43,7 @@ class RolloutManager(Struct, kw_only=True):
     _saved: bytes = b""
 
     def load(self) -> None:
-        """Load the bake time state from disk, and count this daemon start."""
+        """Load the state of rollout health checks from disk, and count this daemon start."""
         self._saved = self.device.store.read_bake_state()
         try:
             if self._saved:
@@ -67,7 +67,7 @@ class RolloutManager(Struct, kw_only=True):
     def start_baking(
         self, places: AssignedSlots, current: AssignedSlots, policy: RollbackPolicy
     ) -> None:
-        """Start the bake time of new revisions, and save it.
+        """Start the period for which new revisions must stay healthy, and save that state.
 
         Raises `StoreError`, with nothing changed, if it cannot be saved.
         """
@@ -93,7 +93,7 @@ class RolloutManager(Struct, kw_only=True):
         self._try_to_save()  # if not saved, only its failures count, not daemon restarts
 
     def lost_blues(self, places: AssignedSlots, revisions: Revisions) -> frozenset[tuple[str, int]]:
-        """Return blue replicas whose document is lost; they are left running."""
+        """Return old blue-green replicas whose revision is missing on disk; they keep running."""
         return frozenset(
             (each.slot, each.version)
             for each in rollback.blue_slots(places, self.bake.state)
@@ -101,7 +101,7 @@ class RolloutManager(Struct, kw_only=True):
         )
 
     def expire_blues(self, now: float) -> None:
-        """Remove blue replicas after their `keep_for`; ``now`` is CLOCK_BOOTTIME."""
+        """Remove old blue-green replicas once `keep_for` has passed; ``now`` is CLOCK_BOOTTIME."""
         state = self.bake.state
         blues = dict(state.elders)
         for slot, blue in state.elders.items():
@@ -114,7 +114,7 @@ class RolloutManager(Struct, kw_only=True):
         self._try_to_save()  # if not saved, the blue replica stays longer after a restart
 
     def next_blue_expiry(self) -> float | None:
-        """Return the CLOCK_BOOTTIME at which the next blue replica expires."""
+        """Return the CLOCK_BOOTTIME at which the next old blue-green replica is removed."""
         times = (
             blue_green.expires_at(blue, self._keep_for(slot, blue))
             for slot, blue in self.bake.state.elders.items()
@@ -122,7 +122,7 @@ class RolloutManager(Struct, kw_only=True):
         return min((each for each in times if each is not None), default=None)
 
     def evaluate(self, samples: Iterable[HealthSample], now: float) -> bake_time.BakeResults:
-        """Evaluate the slots that are in bake time; ``now`` is CLOCK_BOOTTIME."""
+        """Check whether updated replicas stayed healthy long enough; ``now`` is CLOCK_BOOTTIME."""
         results = self.bake.evaluate(samples, now)
         for slot in results.passed:
             version = self.bake.state.proved[slot]
@@ -132,7 +132,7 @@ class RolloutManager(Struct, kw_only=True):
         return results
 
     def mark_failed(self, slot: str, reason: str, log: str, version: int = 0) -> Failure | None:
-        """Mark a slot's baking revision as failed; return None if there is none.
+        """Mark a replica's watched new revision as failed; return None if there is none.
 
         If ``version`` is given it must match: a newer one may have arrived meanwhile.
         """
@@ -145,7 +145,7 @@ class RolloutManager(Struct, kw_only=True):
         return failure
 
     def record_crash_loop(self, slot: str, version: int, reason: str, log: str) -> None:
-        """Record a crash loop and its log for the next report."""
+        """Record a crash loop and its log for the next status report to the hub."""
         failure = Failure(
             slot=slot,
             deployment=deployment_of(slot),
@@ -158,7 +158,7 @@ class RolloutManager(Struct, kw_only=True):
         self.emit_event("failing", slot, f"revision {version}: {reason}")
 
     def failures(self) -> tuple[Failure, ...]:
-        """Return the failed revisions and crash loops for a report."""
+        """Return the failed revisions and crash loops for the status report to the hub."""
         return failures.for_report((*self.bake.failures(), *self.crash_loops.reported.values()))
 
     def is_due(self, deferred: AssignedSlots, node: str) -> bool:
@@ -184,19 +184,19 @@ class RolloutManager(Struct, kw_only=True):
         return self.device.ledger
 
     def _time(self) -> float | None:
-        """Return the wall clock time, or None while it is before the time floor."""
+        """Return the wall clock time, or None if it is earlier than the latest signed time seen."""
         at = self.device.clock()
         return at if at >= self._ledger.floor else None
 
     def _is_promoted(self, slot: str, blue: BlueReplica) -> bool:
-        """Return whether blue's removal timer runs; once started, it never stops."""
+        """Return whether an old blue-green replica's removal timer runs; it never stops again."""
         if not blue.version or blue.is_expiring:
             return blue.is_expiring
         is_promoted = rollback.is_promoted(self._ledger.controls, deployment_of(slot), blue.beside)
         return is_promoted and self.bake.has_passed(slot, blue.beside)
 
     def _keep_for(self, slot: str, blue: BlueReplica) -> float:
-        """Return the signed `keep_for`, or infinity if the document is missing."""
+        """Return the seconds to keep an old blue-green replica; infinity if they are unknown."""
         name = deployment_of(slot)
         signed = self._ledger.deployments.get(name)
         if signed is None or signed.version != blue.beside:

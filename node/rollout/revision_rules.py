@@ -1,18 +1,18 @@
-"""Decides whether the revision that the hub assigned may run in a slot.
+"""Decides whether a replica may run the revision that the hub assigned.
 
 Rules (docs/adr/0011-rollouts.md); N is the newest stored revision, and F its rollback
 target:
 
 - N is allowed if there is no rollout or no F, or if N is already running.
-- Otherwise N needs this device's wave to be open: it is the first wave, N passed in the
-  previous wave, or the operator promoted that far (later orders for N keep that
-  promotion). N is never allowed after it failed here or was aborted. A running replica
-  is updated only during the maintenance window.
-- A revision that was admitted before is allowed again if a damaged file lost the slot,
-  so that it does not stop for lack of health proofs.
-- A revision that failed in this slot may still be assigned, because the hub may not
-  know yet. `node.rollout.rollback` decides what runs instead.
-- F is allowed unless the slot is at N. A rollback from N needs a cause: N failed here,
+- Otherwise N needs this device's rollout wave to be open: it is the first wave, N passed in the
+  previous wave, or the operator promoted that far (later orders for N keep that promotion). N is
+  never allowed after it failed here or was aborted. A running replica is updated only during the
+  maintenance window.
+- A revision that was admitted before is allowed again if the saved replica list was damaged, so
+  that the replica does not stop for lack of other devices' health reports.
+- A revision that failed for this replica may still be assigned, because the hub may not know yet.
+  `node.rollout.rollback` decides what runs instead.
+- F is allowed unless the replica is at N. A rollback from N needs a cause: N failed here,
   it failed elsewhere and the rollout says to roll back, or it was aborted.
 - The current revision is always allowed, and everything else is refused.
 """
@@ -43,14 +43,14 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     failed_revisions: frozenset[tuple[str, int]] = frozenset()
     """(Deployment, revision) of each revision that failed on this device."""
     admitted: frozenset[tuple[str, int]] = frozenset()
-    """(Slot, revision) of each revision that was admitted before."""
+    """(Replica, revision) of each revision that was admitted before."""
     failed_slots: frozenset[tuple[str, int]] = frozenset()
-    """(Slot, revision) of each failure."""
+    """(Replica, revision) of each failure."""
     at: float | None = None
     """Seconds since the epoch; None if the device's clock is not set."""
 
     def is_aborted(self, newest: Deployment) -> bool:
-        """Return whether the operator's newest signed order aborts this revision."""
+        """Return whether the operator's latest signed rollout command aborts this revision."""
         order = self.controls.get(newest.name)
         return order is not None and (order.target, order.action) == (newest.version, "abort")
 
@@ -83,7 +83,7 @@ def check_revision(
     gates: RolloutGates,
     node: str,
 ) -> RevisionDecision:
-    """Decide whether the revision of ``place`` may replace the ``current`` one.
+    """Decide whether a replica's newly assigned revision may replace its current one.
 
     ``node`` is this device's name.
     """
@@ -103,7 +103,7 @@ def check_revision(
 def takeover_revision(
     newest: Deployment, last_revision: int, revisions: Revisions, gates: RolloutGates, node: str
 ) -> int:
-    """Return the revision to run when taking over a slot from a neighbour.
+    """Return the revision to run when taking over a replica from a neighbour.
 
     That is ``last_revision`` (0 if unknown) if it is stored and allowed here. Otherwise
     it is the rollback target or, for availability, the newest revision.

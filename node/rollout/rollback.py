@@ -17,7 +17,7 @@ from node.rollout.limits import AssignedSlots, SignedLimits
 
 
 def blue_slots(places: AssignedSlots, state: BakeState) -> tuple[ReplicaPlace, ...]:
-    """Return the slots that have an old (blue) replica, with its revision."""
+    """Return the replicas whose old blue-green side still runs, at that old revision."""
     blues = state.elders
     return tuple(
         structs.replace(each, version=blues[slot].version)
@@ -28,7 +28,7 @@ def blue_slots(places: AssignedSlots, state: BakeState) -> tuple[ReplicaPlace, .
 
 
 def rollback_targets(places: AssignedSlots, state: BakeState) -> tuple[ReplicaPlace, ...]:
-    """Return the slots with their previous revision and with their blue revision."""
+    """Return each replica at its previous revision, and at its old blue-green revision."""
     previous = (
         structs.replace(each, version=state.before[slot])
         for slot, each in places.items()
@@ -40,7 +40,7 @@ def rollback_targets(places: AssignedSlots, state: BakeState) -> tuple[ReplicaPl
 def only_rollbacks(
     places: AssignedSlots, current: AssignedSlots, bake: BakeTracker
 ) -> dict[str, ReplicaPlace]:
-    """Return ``current`` with only those changes that leave a failed revision."""
+    """Return the current replicas, applying only changes that move off a failed revision."""
     return {
         slot: places[slot] if slot in places and bake.has_failed(slot, place.version) else place
         for slot, place in current.items()
@@ -54,14 +54,14 @@ def is_promoted(controls: Mapping[str, Control], name: str, version: int) -> boo
 
 
 class RollbackPolicy(Struct, frozen=True, kw_only=True):
-    """Decides rollbacks and blue replicas from bake time results and documents."""
+    """Decides which revisions to roll back to, and which old blue-green replicas to keep."""
 
     bake: BakeTracker
     controls: Mapping[str, Control]
     limits: SignedLimits
 
     def apply(self, places: AssignedSlots, current: AssignedSlots) -> dict[str, ReplicaPlace]:
-        """Return the slots with each failed revision rolled back."""
+        """Return the replicas with each failed revision rolled back."""
         result = dict(places)
         for slot, place in places.items():
             if not self.bake.has_failed(slot, place.version):
@@ -74,7 +74,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         return result
 
     def bake_criteria(self, place: ReplicaPlace) -> BakeCriteria:
-        """Return what a revision must do to pass its bake time in a slot."""
+        """Return how long a replica's new revision must stay healthy, and its deadline."""
         signed = self.limits.revisions.get((place.deployment, place.version))
         if signed is None or signed.rollout is None:
             return NO_BAKE_TIME
@@ -82,11 +82,11 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         return bake_time.bake_criteria(signed, can_roll_back=can_roll_back)
 
     def allowed_blue_slots(self, places: AssignedSlots) -> tuple[ReplicaPlace, ...]:
-        """Return the slots' blue replicas that are within their signed limits."""
+        """Return the old blue-green replicas that still meet their signed placement rules."""
         return tuple(each for each in blue_slots(places, self.bake.state) if self._is_allowed(each))
 
     def choose_blues(self, places: AssignedSlots, current: AssignedSlots) -> dict[str, BlueReplica]:
-        """Return the blue replica of each slot that is in a blue-green rollout."""
+        """Return the old (blue) side of each replica that is in a blue-green rollout."""
         blues: dict[str, BlueReplica] = {}
         for slot, place in places.items():
             blue = self.bake.state.elders.get(slot)
@@ -118,7 +118,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         )
 
     def _rollback_target(self, place: ReplicaPlace) -> ReplicaPlace | None:
-        """Return the slot with the revision to roll back to, or None."""
+        """Return the replica at the revision to roll back to, or None if there is none."""
         signed = self.limits.revisions.get((place.deployment, place.version))
         if signed is None or not signed.fallback:
             return None
@@ -130,9 +130,11 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         return None
 
     def _candidates(self, place: ReplicaPlace, fallback: int) -> Iterator[int]:
-        """Yield the blue revision, the signed rollback target and the previous one.
+        """Yield the revisions to try rolling back to, in order of preference.
 
-        The last is used if the signed target is missing or has failed here too.
+        They are the old side of a blue-green rollout, the deployment's signed rollback target, and
+        the replica's previous revision. The last is used if the signed target is missing or has
+        failed here too.
         """
         state = self.bake.state
         yield from (each.version for each in blue_slots({place.slot: place}, state))
@@ -140,5 +142,5 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         yield state.before.get(place.slot, 0)
 
     def _is_allowed(self, place: ReplicaPlace) -> bool:
-        """Return whether the revision's document is stored and allows this slot."""
+        """Return whether a replica's revision is stored and lets it run on this device."""
         return limits.check_limits(place, self.limits) is None

@@ -1,7 +1,7 @@
 """Update permits: which local replicas may be stopped for a newer revision.
 
-This module runs one `node.rollout.disruption_budget` per deployment and tracks its
-grants. A granted replica counts as down until its slot is healthy at the new revision.
+This module runs one `node.rollout.disruption_budget` per deployment and tracks its grants. A
+granted replica counts as down until it is healthy at the new revision.
 
 - Only one replica per deployment waits at a time.
 - A replica that stays unhealthy past its rollout's progress deadline stops counting, so
@@ -49,7 +49,7 @@ REACHABLE_STATES = frozenset({"alive", "suspect"})
 
 
 class LocalReplica(Struct, frozen=True, kw_only=True):
-    """The update state of one slot on this device."""
+    """The update state of one replica on this device."""
 
     deployment: str
     version: int
@@ -66,24 +66,24 @@ class LocalReplica(Struct, frozen=True, kw_only=True):
 
 
 class PermitInput(Struct, frozen=True, kw_only=True):
-    """The local replicas and the site's state, as input for one step."""
+    """The local replicas and the site's state, for deciding which replicas may be updated."""
 
     replicas: Mapping[Slot, LocalReplica]
     roster: Roster
     view: MeshView
     owners: Mapping[Slot, str] = field(default_factory=dict)
-    """Movable slot → its owner's device ID."""
+    """ID of each replica that can fail over → ID of the device that runs it."""
     rollouts: Mapping[str, Rollout | None] = field(default_factory=dict)
     """The rollout settings of each deployment's newest revision, by name."""
 
 
 class PermitOutcome(Struct, frozen=True, kw_only=True):
-    """The granted permits and the messages to send; the caller acts on them."""
+    """The replicas that may now be stopped for an update, and the messages to send to peers."""
 
     granted: Mapping[Slot, int] = field(default_factory=dict)
-    """Slot → the revision for which its replica may be stopped."""
+    """Replica ID → the new revision for which the replica may be stopped."""
     waits: Mapping[Slot, str] = field(default_factory=dict)
-    """Slot → why its replica must keep running."""
+    """Replica ID → why the replica must keep running."""
     intents: Mapping[str, bytes] = field(default_factory=dict)
     """Gossip entries to publish, by key."""
     messages: tuple[PeerMessage, ...] = ()
@@ -97,7 +97,10 @@ class _Grant(Struct, frozen=True):
 
 
 class UpdatePermits(Struct, kw_only=True):
-    """All update permits of one device; ``me`` is its ID, ``name`` its node name."""
+    """Decides which of this device's replicas the disruption budget allows to update.
+
+    ``me`` is the device's ID, and ``name`` its node name.
+    """
 
     me: str
     name: str
@@ -110,13 +113,13 @@ class UpdatePermits(Struct, kw_only=True):
     _not_before: dict[Slot, float] = field(default_factory=dict)
 
     def set_pending(self, pending: Mapping[Slot, int]) -> bool:
-        """Set all pending updates (slot → revision); return whether they changed."""
+        """Set the pending updates (replica ID → revision); return whether they changed."""
         has_changed = dict(pending) != self._wants
         self._wants = dict(pending)
         return has_changed
 
     def step(self, inputs: PermitInput, inbox: Iterable[PeerMessage], now: float) -> PermitOutcome:
-        """Process received messages; return the permits and the messages to send."""
+        """Process peers' messages; return the replicas that may update and messages to send."""
         self._track_grants(inputs, now)
         by_deployment: dict[str, list[PeerMessage]] = {}
         for device, message in inbox:
@@ -146,7 +149,7 @@ class UpdatePermits(Struct, kw_only=True):
         return self.outcome
 
     def _track_grants(self, inputs: PermitInput, now: float) -> None:
-        """Release finished grants, and note which replicas are down."""
+        """Release the permits of finished updates, and note which replicas are down."""
         replicas = inputs.replicas
         for slot, grant in list(self._granted.items()):
             remaining = self._renew_grant(slot, grant, inputs, now)
@@ -161,7 +164,7 @@ class UpdatePermits(Struct, kw_only=True):
     def _renew_grant(
         self, slot: Slot, grant: _Grant, inputs: PermitInput, now: float
     ) -> _Grant | None:
-        """Return the grant while its replica still counts as down, or else None."""
+        """Return an update permit while its replica still counts as down, or else None."""
         replica = inputs.replicas.get(slot)
         if replica is None:
             return None
@@ -184,13 +187,13 @@ class UpdatePermits(Struct, kw_only=True):
     def _active_deployments(
         self, inputs: PermitInput, by_deployment: Mapping[str, list[PeerMessage]]
     ) -> list[str]:
-        """Return the deployments that need an intent or a decision."""
+        """Return the deployments whose disruption budget needs an announcement or a decision."""
         local = {each.deployment for each in inputs.replicas.values()}
         announced = {name for name in local if self._is_announced(name, inputs)}
         return sorted({*announced, *by_deployment, *self._budgets})
 
     def _is_announced(self, name: str, inputs: PermitInput) -> bool:
-        """Return whether to gossip an intent for a deployment."""
+        """Return whether to gossip this device's update state for a deployment."""
         if not _has_replicas(name, inputs):
             return False
         key = budget_messages.gossip_key(name)
@@ -235,7 +238,7 @@ class UpdatePermits(Struct, kw_only=True):
         )
 
     def _next_slot(self, name: str, inputs: PermitInput) -> Slot | None:
-        """Return the slot of a deployment to update next."""
+        """Return the replica of a deployment to update next."""
         for slot, version in sorted(self._wants.items()):
             replica = inputs.replicas.get(slot)
             is_free = slot not in self._granted and slot not in self._not_before
@@ -254,7 +257,7 @@ def _timeout(name: str, inputs: PermitInput) -> float:
 
 
 def _budget_peers(me: str, name: str, inputs: PermitInput) -> dict[str, BudgetPeer]:
-    """Return the other devices of the site, as input for a deployment's budget."""
+    """Return the site's other devices, as input for a deployment's disruption budget."""
     key = budget_messages.gossip_key(name)
     holds = Counter(device for slot, device in inputs.owners.items() if deployment_of(slot) == name)
     peers: dict[str, BudgetPeer] = {}
@@ -282,12 +285,12 @@ def _empty_replies(inbox: Iterable[PeerMessage]) -> Iterable[tuple[str, BudgetMe
 
 
 class RevisionChange(Struct, frozen=True, kw_only=True):
-    """A proposed change of revision in one slot."""
+    """A proposed change of revision for one replica."""
 
     place: ReplicaPlace
-    """The slot with its proposed revision."""
+    """The replica with its proposed revision."""
     current: ReplicaPlace | None
-    """The slot with its current revision, or None if it is new."""
+    """The replica with its current revision, or None if it is new."""
     newest: Deployment | None
     """The deployment's newest revision; None if it was removed."""
     has_failed: bool = False

@@ -1,13 +1,13 @@
-"""Enrolment: uses a join file to make the device a member with a certificate.
+"""Enrolment: uses a join file to add the device to a fleet and obtain its certificate.
 
 Every step is idempotent, and their order makes an interruption harmless:
 
 - The device's keys are on disk before they are sent anywhere.
-- The fleet's trust document is fetched over an unverified connection, and checked
-  against the root fingerprint in the join file.
+- The fleet's signed list of keys (the trust document) is fetched over an unverified connection, and
+  checked against the root key fingerprint in the join file.
 - Only then is the hub's certificate verified, against the CA in that document.
-- The member document is the same on every attempt.
-- Certificate, voucher and member are stored once the hub has accepted them.
+- The device's enrolment record is the same on every attempt.
+- The certificate, join token and enrolment record are stored once the hub has accepted them.
 """
 
 import re
@@ -45,7 +45,7 @@ MAX_SERIAL_SKIPS = 8
 
 
 def apply_minimum_versions(ledger: Ledger, join: JoinFile) -> None:
-    """Make an empty ledger reject documents older than the join file allows."""
+    """Make a new device reject signed documents older than the versions in its join file."""
     for stream, low in join.floors.items():
         if ledger.head(stream) is None and low > 1:
             ledger.heads[stream] = Head(counter=(low - 1,), digest="")
@@ -97,7 +97,7 @@ def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
 
 
 def _find_trust(device: Device, url: str) -> None:
-    """Fetch trust from an unverified server, whose refusal is not authoritative."""
+    """Fetch the fleet's signed key list from an unverified server, whose refusal is not final."""
     try:
         fetch_trust(device, HubApi(url, tls.unverified_context()))
     except (RequestError, WireError) as error:
@@ -107,8 +107,8 @@ def _find_trust(device: Device, url: str) -> None:
 def remove_join_file(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
     """Delete a used join file, unless it is another fleet's; return whether it did.
 
-    The file is not overwritten first, because flash would write to another block. A
-    leaked file is limited by its voucher's scope and expiry.
+    The file is not overwritten first, because flash would write to another block. A leaked file is
+    limited by its join token's permissions and expiry.
 
     Raises `StoreError` if it cannot be deleted.
     """
@@ -128,8 +128,8 @@ def remove_join_file(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
 def renew(device: Device, url: str, learned: list[bytes]) -> None:
     """Request a new certificate with the device's signing key, even after expiry.
 
-    Newer trust documents are fetched first, because the hub may have been replaced or
-    moved. A hub that does not know the device gets its enrolment documents. New
+    Newer versions of the fleet's signed key list are fetched first, because the hub may have been
+    replaced or moved. A hub that does not know the device gets its enrolment documents. New
     documents are appended to ``learned`` but not stored: only the daemon writes them.
 
     Raises `RequestError`, `TrustError` or `Unreachable`.
@@ -161,7 +161,7 @@ def _refresh_trust(device: Device, url: str, learned: list[bytes]) -> None:
 
 
 def _record_documents(device: Device, fetched: Iterable[bytes], learned: list[bytes]) -> None:
-    """Record the valid documents in the ledger, in memory only."""
+    """Add the valid fetched documents to the verified documents, in memory only."""
     for data in fetched:
         verdict = judge(data, device.ledger, device.clock())
         if isinstance(verdict, Accepted):
@@ -182,9 +182,12 @@ def _rejoin(device: Device, hub: HubApi, member: Member) -> None:
 
 
 def fetch_trust(device: Device, hub: HubApi) -> None:
-    """Fetch the newest trust; raise `TrustError` if it does not chain to the root."""
+    """Fetch the fleet's newest signed key list; raise `TrustError` if it cannot be verified.
+
+    Its signatures must lead back to the fleet's root key.
+    """
     current = device.ledger.trust.version if device.ledger.trust else 0
-    problem = f"cannot trust {hub.url}: it has no trust document"
+    problem = f"cannot trust {hub.url}: the server did not send the fleet's signed key list"
     for data in hub.fetch_trust(current):
         verdict = judge(data, device.ledger, device.clock())
         if isinstance(verdict, Refused):
@@ -198,16 +201,17 @@ def fetch_trust(device: Device, hub: HubApi) -> None:
 def _verified_hub(device: Device, url: str) -> HubApi:
     trust = device.ledger.trust
     if trust is None or not trust.ca:
-        problem = f"cannot trust {url}: the root key has not named a CA yet"
+        problem = f"cannot trust {url}: the fleet's root key has not authorised a CA yet"
         raise TrustError("not-authorised", problem)
     context = tls.client_context(trust.ca.encode())
     return HubApi(url, context, device.verify_peer_certificate, _expected_name(url, trust))
 
 
 def _expected_name(url: str, trust: Trust) -> str:
-    """Return the host name that the certificate must have: always a trusted hub's.
+    """Return the host name to expect in the hub's certificate: always that of a known hub.
 
-    Any other URL is a neighbour's hub proxy, or an address local to this network.
+    A URL with another host belongs to a neighbour that proxies the hub, or is an address local to
+    this network.
     """
     hosts = [urlsplit(hub.url).hostname or "" for hub in trust.hubs]
     own = urlsplit(url).hostname or ""
@@ -217,7 +221,7 @@ def _expected_name(url: str, trust: Trust) -> str:
 def _verify_voucher(device: Device, join: JoinFile) -> Accepted | Known:
     verdict = judge(join.voucher, device.ledger, device.clock())
     if isinstance(verdict, Refused) or not isinstance(verdict.document, Voucher):
-        problem = verdict.problem if isinstance(verdict, Refused) else "it has no voucher"
+        problem = verdict.problem if isinstance(verdict, Refused) else "it has no join token"
         raise TrustError("unknown-voucher", f"cannot use the join file: {problem}")
     return verdict
 

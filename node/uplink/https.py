@@ -1,4 +1,4 @@
-"""A device's HTTPS client for the hub: fetches trust and submits documents.
+"""A device's HTTPS client for the hub: fetches the fleet's key list and submits documents.
 
 It is used for enrolment and certificate renewal, in a separate process, so the daemon
 does not keep `http.client` in memory. Responses are limited in size. Their content is
@@ -51,7 +51,9 @@ class HubApi:
         check_certificate: client.CertificateCheck | None = None,
         name: str = "",
     ) -> None:
-        """``check_certificate`` runs before data is sent; it may raise `TrustError`.
+        """Set up the client; ``check_certificate`` runs before any data is sent.
+
+        That callback may raise `TrustError`.
 
         ``name`` is the host name expected in the certificate if it differs from the
         URL's, as when a neighbour proxies the connection.
@@ -65,19 +67,19 @@ class HubApi:
         self._check_certificate = check_certificate
 
     def fetch_trust(self, since: int) -> tuple[bytes, ...]:
-        """Return trust documents newer than version ``since``, oldest first."""
+        """Return the versions of the fleet's signed key list after ``since``, oldest first."""
         status, body = self._request("GET", f"/v1/trust?since={since}", None)
         if status != http.client.OK:
-            raise _request_error(status, body, f"cannot fetch trust from {self.url}")
+            raise _request_error(status, body, f"cannot fetch the fleet's keys from {self.url}")
         return envelope.unbundle(body)
 
     def fetch_revocation(self) -> tuple[bytes, ...]:
-        """Return the newest revocation, if there is one."""
+        """Return the fleet's newest signed revocation list, if there is one."""
         status, body = self._request("GET", "/v1/revocation", None)
         return envelope.unbundle(body) if status == http.client.OK else ()
 
     def submit(self, *documents: bytes, certificate: str = "") -> str:
-        """Submit documents; return the certificate issued for the last one.
+        """Submit signed documents to the hub; return the TLS certificate issued for the last.
 
         ``certificate`` (DER, base64url) proves membership to a hub that has lost this
         device's record. Raises `RequestError` with the hub's reason code on rejection.

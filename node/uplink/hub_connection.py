@@ -1,4 +1,4 @@
-"""The device's MQTT connection: passes documents to the agent and sends reports.
+"""The device's MQTT connection to the hub: receives signed documents, sends status reports.
 
 The connection holds no important state. Reports are rebuilt when they can be sent,
 events wait in the event log, and all incoming documents are verified. While the broker
@@ -55,7 +55,7 @@ class StateListener(Protocol):
     """Called when the broker connection goes up or down."""
 
     def __call__(self, *, is_connected: bool, is_passed_on: bool) -> None:
-        """Receive the new state; ``is_passed_on`` means through a hub proxy."""
+        """Handle a connection change; ``is_passed_on`` means via a neighbour's proxy."""
 
 
 class HubConnection(Struct, kw_only=True):
@@ -105,7 +105,7 @@ class HubConnection(Struct, kw_only=True):
     _notice_due: asyncio.TimerHandle | None = None
     _broker: MqttClient | None = None
     _trust: int = 0
-    """The version of the trust document used for this connection."""
+    """The version of the fleet's signed hub list used for this connection."""
     _proxy: tuple[str, int] | None = None
     """The neighbour used as a hub proxy; None for a direct connection."""
     _tried: int = 0
@@ -117,8 +117,8 @@ class HubConnection(Struct, kw_only=True):
     def address(self) -> str:
         """Return this device's address on the route to the broker, or "".
 
-        IPv4 is preferred, because first-release neighbours need it. If the broker is on
-        this machine, an externally reachable address is returned.
+        IPv4 is preferred, because neighbours that run Tutti's first release need it. If the broker
+        is on this machine, an externally reachable address is returned.
         """
         own = self._broker.local_address if self._broker is not None else ""
         is_plain = not own or (":" not in own and addresses.is_usable(own))
@@ -176,10 +176,10 @@ class HubConnection(Struct, kw_only=True):
                 self._on_event(event)
 
     def settings(self) -> connection.MqttSettings:
-        """Return the connection settings, from the newest trust and certificate."""
+        """Return the MQTT settings, from the fleet's newest signed hub list and our certificate."""
         device, trust = self.agent.device, self.agent.ledger.trust
         if trust is None or not trust.hubs:
-            raise ConfigError("cannot connect: the root key has not named a hub yet")
+            raise ConfigError("cannot connect: the fleet's root key has not authorised a hub yet")
         self._trust = trust.version
         parts = urlsplit(trust.hubs[0].broker)
         certificate = device.certificate.read_bytes()
@@ -196,7 +196,7 @@ class HubConnection(Struct, kw_only=True):
 
     @property
     def needs_reconnect(self) -> bool:
-        """Return whether the trust document changed, or another route should be tried.
+        """Return whether the fleet's signed hub list changed, or another route should be tried.
 
         While the broker is unreachable, direct attempts alternate with each proxy.
         """
@@ -234,7 +234,7 @@ class HubConnection(Struct, kw_only=True):
             await self._broker.reload(settings)
 
     async def send_report(self, report: Report) -> bool:
-        """Sign and publish a report in a schema that the hub reads; return whether it was sent."""
+        """Sign and publish a status report in the hub's format; return whether it was sent."""
         report = replace(report, passed_on=self._proxy is not None)
         compatible = schemas.downgrade_report(report, self._reads)
         data = documents.sign(compatible, self.agent.device.identity.sign)
@@ -269,7 +269,7 @@ class HubConnection(Struct, kw_only=True):
             journal.mark_sent(event.seq)
 
     async def send_requested_documents(self) -> None:
-        """Send the documents that the hub lost; it asks again if a message is lost."""
+        """Resend the signed documents that the hub lost; it asks again if they do not arrive."""
         streams, self._asked = self._asked, ()
         store, heads = self.agent.device.store, self.agent.ledger.heads
         topic = topics.documents(self._fleet, self._name)
@@ -278,17 +278,17 @@ class HubConnection(Struct, kw_only=True):
                 self._asked = streams
                 return
         if streams:
-            text = f"resent {len(streams)} document streams that the hub had lost"
+            text = f"resent {len(streams)} signed documents that the hub had lost"
             self.agent.emit_event("recovery", "hub", text)
 
     async def publish_mesh(self, topic: str, datagram: bytes) -> bool:
-        """Publish a mesh datagram, with QoS 0 and not retained."""
+        """Relay a datagram of the site's gossip mesh through the broker (QoS 0, not retained)."""
         if self._broker is None or not self._broker.is_connected:
             return False
         return bool(await self._broker.publish(topic, datagram, qos=0))
 
     async def publish_call_frame(self, frame: bytes) -> bool:
-        """Publish one frame of a remote call to the operator."""
+        """Publish one frame of a remote call (exec, logs…) to the operator."""
         topic = topics.answer(self._fleet, self._name)
         return await self._publish(topic, frame, retain=False)
 
@@ -353,14 +353,14 @@ class HubConnection(Struct, kw_only=True):
         self._settle_events(reads_parts=self._reads.hub > schemas.FIRST_SCHEMA)
 
     def _expect_notice(self) -> None:
-        """Start the timeout for the hub's schema notice."""
+        """Start waiting, with a timeout, for the hub to announce its schema version."""
         if self._reads_parts is None and self._notice_due is None:
             self._notice_due = asyncio.get_running_loop().call_later(
                 self.notice_timeout, lambda: self._settle_events(reads_parts=False)
             )
 
     def _settle_events(self, *, reads_parts: bool | None) -> None:
-        """Set the event format, and release the events that were waiting for it."""
+        """Set which event format the hub accepts, and allow the queued events to be sent."""
         if self._notice_due is not None:
             self._notice_due.cancel()
         if self._reads_parts is None and self.agent.journal.unsent():
@@ -368,7 +368,7 @@ class HubConnection(Struct, kw_only=True):
         self._reads_parts, self._notice_due = reads_parts, None
 
     def receive_documents(self, bundle: bytes) -> None:
-        """Pass a bundle of documents from any source to the agent."""
+        """Pass a batch of signed documents, from any source, on for verification and storage."""
         newest = self.agent.journal.last_seq
         has_changed = self.agent.receive(bundle)
         if has_changed:

@@ -1,4 +1,4 @@
-"""Hub discovery: from the settings, the join file, the trust document or mDNS.
+"""Finds hub URLs in the settings, the join file, the fleet's signed hub list or by mDNS.
 
 The results are only candidates; a hub must still present valid signatures and TLS.
 """
@@ -27,7 +27,7 @@ def configured_urls(setting: str, join: Iterable[str], ledger: Ledger) -> tuple[
 
 
 def save_proxy(folder: Path, url: str, ledger: Ledger) -> None:
-    """Save the neighbour whose hub proxy was used to enrol, if any.
+    """Save the address of the neighbour that proxied the hub during enrolment, if any.
 
     A new device knows no other neighbour yet. Raises `StoreError`.
     """
@@ -39,7 +39,7 @@ def save_proxy(folder: Path, url: str, ledger: Ledger) -> None:
 
 
 def saved_proxy(folder: Path) -> tuple[tuple[str, int], ...]:
-    """Return the broker proxy address of the saved neighbour, if there is one."""
+    """Return the broker proxy address of the neighbour used during enrolment, if any."""
     host, _, port = (files.read(folder / PROXY_FILE, at_most=300) or b"").partition(b" ")
     return ((host.decode(), int(port) + 1),) if port.isdigit() else ()
 

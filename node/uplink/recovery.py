@@ -20,7 +20,7 @@ SEPARATOR_BYTES = 1
 
 
 def requested_streams(payload: bytes) -> tuple[str, ...]:
-    """Return the streams that a request names; none if it is malformed."""
+    """Return the names of the documents that the hub asks for; none if the request is malformed."""
     return tuple(dict.fromkeys(_read(payload).streams[:STREAMS_MAX]))
 
 
@@ -35,7 +35,7 @@ def hub_boot_number(payload: bytes) -> int:
 
 
 def has_notice(payload: bytes) -> bool:
-    """Return whether a request also states which schema versions are readable."""
+    """Return whether the hub's request also announces which schema versions the hub can read."""
     return _read(payload).schema > 0
 
 
@@ -49,7 +49,7 @@ def _read(payload: bytes) -> Question:
 def pack_bundles(
     streams: Iterable[str], stored: Container[str], envelopes: Callable[[str], tuple[bytes, ...]]
 ) -> Iterator[bytes]:
-    """Yield bundles with the stored documents of these streams, in order."""
+    """Yield the stored versions of the named documents, in order, in message-sized batches."""
     packed: list[bytes] = []
     size = 0
     for document in (e for stream in streams if stream in stored for e in envelopes(stream)):

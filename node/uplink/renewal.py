@@ -4,8 +4,8 @@ A refusal by the broker also triggers renewal, because the certificate may have 
 while our clock says 1970. The hub authenticates the device's signing key and returns a
 recent certificate unchanged, so an extra request is harmless.
 
-So does a silent broker, which may have moved: renewal also searches the LAN, and
-fetches newer trust documents from any hub of the fleet.
+An unreachable broker triggers it too, because the hub may have moved: renewal also searches the
+LAN, and fetches the fleet's newest signed key list from any hub of the fleet.
 """
 
 import asyncio

@@ -15,14 +15,14 @@ SPOOL_FILE = "learned.json"
 
 
 def write_documents(run: Path, documents: Sequence[bytes]) -> None:
-    """Spool documents for the daemon; do nothing if its run folder is missing."""
+    """Write fetched documents to a file for the daemon; do nothing if its run folder is missing."""
     if documents and run.is_dir():
         with suppress(StoreError):  # they will be fetched again
             files.write(run / SPOOL_FILE, envelope.bundle(documents))
 
 
 def take_documents(run: Path) -> bytes:
-    """Return and delete the spooled bundle; b"" if there is none."""
+    """Return and delete the documents that `edge-node renew` left; b"" if there are none."""
     path = run / SPOOL_FILE
     if not path.exists():
         return b""

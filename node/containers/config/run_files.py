@@ -35,7 +35,7 @@ PARENTS_TO_SYNC = 4
 
 
 def prepare(root: str, replica: Replica) -> None:
-    """Create a job attempt's folders, discarding the previous attempt's output."""
+    """Create a job's input and output folders, discarding the previous attempt's output."""
     for host_path, is_written in host_paths(root, replica).values():
         if is_written:
             remove(host_path)
@@ -51,7 +51,7 @@ def prepare(root: str, replica: Replica) -> None:
 
 
 def read_response(root: str, deployment: str, run: str, workload: str) -> bytes:
-    """Return the response that a function wrote, or b"" if there is none.
+    """Return the response file that a serverless function wrote, or b"" if there is none.
 
     A symlink is ignored, because it would resolve to a file on the host.
     """
@@ -101,7 +101,7 @@ def remove(path: str) -> None:
 
 
 def prune(root: str, deployment: str, runs: Iterable[str]) -> None:
-    """Remove the outputs of a deployment's runs, except those of ``runs``."""
+    """Delete the output folders of a deployment's job runs, except those listed in ``runs``."""
     retained = {run_folder(root, deployment, each) for each in runs}
     with suppress(OSError):
         for path in Path(root, deployment).iterdir():

@@ -1,7 +1,7 @@
 """Host paths of the input and output folders that jobs mount.
 
-Each step of a run has one folder, which it writes and later steps read. The folders
-survive power cuts and daemon restarts.
+Each job in a workflow run has one folder, which it writes and later jobs read. The folders survive
+power cuts and daemon restarts.
 """
 
 from edge.units import MIB
@@ -25,10 +25,10 @@ def host_paths(root: str, replica: Replica) -> dict[str, tuple[str, bool]]:
 
 
 def message_folder(run: str, workload: str) -> str:
-    """Return the folder that holds the message which triggered a function."""
+    """Return the folder that holds the MQTT or HTTP message that triggered a function run."""
     return f"{run}/{workload}.in"
 
 
 def run_folder(root: str, deployment: str, run: str) -> str:
-    """Return the folder of one run of a deployment; ``run`` names any of its steps."""
+    """Return the host folder of one workflow run; ``run`` is the run name of any of its jobs."""
     return f"{root}/{deployment}/{run.partition('@')[2].replace(':', '-')}"

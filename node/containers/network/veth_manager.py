@@ -16,7 +16,7 @@ from node.containers.replica import Container, Replica
 
 
 class VethManager:
-    """The veth endpoints of all containers; new ones get one only if `is_ready`."""
+    """Tracks each container's veth address; new containers get a veth only if `is_ready`."""
 
     def __init__(self, folder: Path) -> None:
         """Start empty; the first `sync` finds the existing containers."""

@@ -1,4 +1,4 @@
-"""Exchanges signed documents with neighbours over the mesh.
+"""Exchanges signed documents with neighbouring devices over the site's gossip mesh.
 
 A device without a hub may have been off, moved or restored from a backup, while its
 neighbours learned of a new hub, deployments, revocations or removals. It asks them
@@ -40,10 +40,10 @@ class DocumentSync:
     call_later: Callable[[float, Callable[[], None]], object]
     """Schedules a callback after a number of seconds."""
     on_bundle: Callable[[bytes], None]
-    """Receives each fetched bundle."""
+    """Receives each fetched batch of signed documents."""
     _client: SyncClient = field(init=False)
     _served: tuple[tuple[str, tuple[int, ...]], bytes] | None = None
-    """The bundle that a neighbour is downloading, cached between its chunks."""
+    """The documents that a neighbour is downloading, cached between chunks."""
 
     def __post_init__(self) -> None:
         self._client = SyncClient(rng=self.rng, held=self._stored_versions)
@@ -77,7 +77,7 @@ class DocumentSync:
         return sync_server.wanted_streams(self.agent.ledger, self.agent.device.store.missing)
 
     def _bundle_for(self, device: str, request: ChunkRequest) -> bytes:
-        """Return the requested bundle, or b"" if the neighbour may not have it."""
+        """Return the requested signed documents, or b"" if the neighbour may not have them."""
         if not sync_server.may_fetch(device, request.stream, self.agent.ledger):
             return b""
         key = (request.stream, request.above)
@@ -87,7 +87,7 @@ class DocumentSync:
         return self._served[1]
 
     def _on_reply(self, bundle: bytes) -> None:
-        """Deliver a completed bundle and continue; after a round, check for more."""
+        """Deliver the documents fetched from a neighbour, and continue syncing."""
         if bundle:
             self.on_bundle(bundle)
         if self._client.is_busy:

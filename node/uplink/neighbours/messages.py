@@ -1,7 +1,7 @@
 """The MessagePack messages of document sync between neighbours.
 
-A device asks which streams a neighbour has newer versions of, then fetches them in
-chunks, because a mesh message holds 600 bytes. Each reply echoes its request number.
+A device asks which signed documents a neighbour has newer versions of, then fetches them in chunks,
+because a mesh message holds 600 bytes. Each reply echoes its request number.
 """
 
 from collections.abc import Iterable, Iterator
@@ -25,21 +25,21 @@ StreamVersions = tuple[tuple[Stream, DocumentCounter], ...]
 
 
 class CompareRequest(msgspec.Struct, frozen=True, array_like=True, tag="compare"):
-    """Asks which of these streams the neighbour has a newer version of."""
+    """Asks a neighbour which of the listed documents it has a newer version of."""
 
     number: Counter
     held: Annotated[StreamVersions, Meta(max_length=STREAMS_MAX)]
 
 
 class CompareReply(msgspec.Struct, frozen=True, array_like=True, tag="newer"):
-    """The requested streams of which the neighbour has a newer version."""
+    """The names of the requested documents of which the neighbour has a newer version."""
 
     number: Counter
     streams: Annotated[tuple[Stream, ...], Meta(max_length=STREAMS_MAX)]
 
 
 class ChunkRequest(msgspec.Struct, frozen=True, array_like=True, tag="read"):
-    """Requests a stream's documents above a counter, starting at a byte offset."""
+    """Requests one chunk, by byte offset, of the versions of a document newer than ours."""
 
     number: Counter
     stream: Stream
@@ -48,11 +48,11 @@ class ChunkRequest(msgspec.Struct, frozen=True, array_like=True, tag="read"):
 
 
 class ChunkReply(msgspec.Struct, frozen=True, array_like=True, tag="piece"):
-    """One chunk of a bundle; the last is shorter than `CHUNK_BYTES`."""
+    """One chunk of a batch of signed documents; the last is shorter than `CHUNK_BYTES`."""
 
     number: Counter
     mark: Annotated[bytes, Meta(max_length=MARK_BYTES)]
-    """A hash of the bundle, to detect a change between chunks."""
+    """A hash of the whole batch of documents, to detect a change between chunks."""
     data: Annotated[bytes, Meta(max_length=CHUNK_BYTES)]
 
 
@@ -75,7 +75,7 @@ def decode(body: bytes) -> SyncMessage | None:
 
 
 def paginate(versions: Iterable[tuple[str, DocumentCounter]]) -> Iterator[StreamVersions]:
-    """Split the stream versions into pages that each fit into one request."""
+    """Split a list of document versions into pages that each fit into one request."""
     page: list[tuple[str, DocumentCounter]] = []
     room = PAGE_BYTES
     for entry in versions:

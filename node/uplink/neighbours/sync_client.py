@@ -35,7 +35,7 @@ OutgoingRequest = tuple[str, CompareRequest | ChunkRequest]
 
 
 class SyncClient(Struct, kw_only=True):
-    """Requests newer documents; ``held`` returns the stored version of each stream."""
+    """Fetches newer documents from neighbours; ``held`` returns each one's stored version."""
 
     rng: Random
     held: Callable[[], StreamVersions]
@@ -57,15 +57,16 @@ class SyncClient(Struct, kw_only=True):
 
     @property
     def is_busy(self) -> bool:
-        """Return whether a request is open."""
+        """Return whether a request to a neighbour is awaiting its reply."""
         return self._request is not None
 
     def start_round(
         self, neighbours: Iterable[str], now: float, *, has_hub: bool = False
     ) -> OutgoingRequest | None:
-        """Start a round with a random neighbour, unless one is running or not yet due.
+        """Start syncing with a random neighbour, unless a sync is running or not yet due.
 
-        Without a hub, having received new documents makes another round due at once.
+        While the hub is unreachable, a sync that fetched new documents is followed by another at
+        once.
         """
         candidates = sorted(neighbours)
         is_due = now >= self._asked_at + (SYNC_INTERVAL_WITH_HUB if has_hub else SYNC_INTERVAL)
@@ -94,7 +95,7 @@ class SyncClient(Struct, kw_only=True):
         return self._send(now)
 
     def receive(self, device: str, answer: CompareReply | ChunkReply, now: float) -> bytes:
-        """Process a reply; return the bundle once it is complete, or else b""."""
+        """Process a neighbour's reply; return the downloaded documents if complete, else b""."""
         request, bundle = self._request, b""
         if request is None or (device, answer.number) != (self._peer, request.number):
             return b""
@@ -111,7 +112,7 @@ class SyncClient(Struct, kw_only=True):
         return bundle
 
     def _add(self, request: ChunkRequest, chunk: ChunkReply) -> bytes:
-        """Append a chunk; restart the download if the bundle has changed."""
+        """Append a downloaded chunk; start over if the neighbour's documents have changed."""
         if request.offset and chunk.mark != self._mark:
             self._content.clear()
             return b""
@@ -126,7 +127,7 @@ class SyncClient(Struct, kw_only=True):
         return bundle
 
     def _ask_next(self) -> None:
-        """Choose the round's next request, or None when it is complete."""
+        """Choose the next request to the neighbour, or None when the sync is complete."""
         self._number, self._tries = self._number + 1, 0
         if self._pages:
             self._request = CompareRequest(self._number, self._pages.pop(0))

@@ -1,7 +1,7 @@
 """Decides which documents a neighbour may fetch, and which this device asks for.
 
-A neighbour gets only what the hub sends to the whole site, and deployments that may run
-on it. So a stolen device learns no more than the broker would give it. Secrets and
+A neighbour gets only what the hub sends to the whole site, and deployments that may run on it. So a
+stolen device learns no more than the broker would give it. Secrets and the hub's replica
 assignments are specific to one device and are never shared.
 """
 
@@ -25,15 +25,15 @@ from node.uplink.neighbours.messages import (
 )
 
 ReadEnvelopes = Callable[[str], tuple[bytes, ...]]
-"""Returns a stream's stored envelopes, oldest first."""
+"""Returns the stored, signed versions of the named document, oldest first."""
 FLEET_WIDE_STREAMS = ("trust", "revocation")
 DEPLOYMENT_KINDS = frozenset({"deployment", "control"})
 
 
 def wanted_streams(ledger: Ledger, missing: AbstractSet[str]) -> StreamVersions:
-    """Return the streams to keep up to date, each with its stored version.
+    """Return the names of the documents to keep up to date, each with its stored version.
 
-    ``missing`` are streams whose newest document is damaged, and so is wanted again.
+    ``missing`` names the documents whose newest version is damaged and must be fetched again.
     """
     site = ledger.site_of(ledger.me)
     streams = {*FLEET_WIDE_STREAMS, f"plan/{site}", f"voters/{site}", f"node/{ledger.me}"}
@@ -48,7 +48,7 @@ def wanted_streams(ledger: Ledger, missing: AbstractSet[str]) -> StreamVersions:
 def newer_streams(
     requested: StreamVersions, ledger: Ledger, missing: AbstractSet[str], neighbour: str
 ) -> tuple[str, ...]:
-    """Return the streams that are newer here and that the neighbour may fetch."""
+    """Return the requested documents that are newer here and that the neighbour may fetch."""
     return tuple(
         stream
         for stream, above in requested
@@ -61,7 +61,7 @@ def newer_streams(
 
 
 def may_fetch(neighbour: str, stream: str, ledger: Ledger) -> bool:
-    """Return whether a neighbour may fetch a stream."""
+    """Return whether a neighbour may fetch the signed document with this name."""
     kind, _, about = stream.partition("/")
     site = ledger.site_of(ledger.me)
     if site != ledger.site_of(neighbour) or ledger.is_revoked(neighbour):
@@ -74,9 +74,9 @@ def may_fetch(neighbour: str, stream: str, ledger: Ledger) -> bool:
 
 
 def build_bundle(request: ChunkRequest, ledger: Ledger, envelopes: ReadEnvelopes) -> bytes:
-    """Bundle a stream's newer documents with those needed to verify them.
+    """Pack a document's newer versions together with the documents needed to verify them.
 
-    The bundle is limited to one broker message; the rest comes in a later round.
+    The batch is limited to the size of one broker message; the rest is sent in a later sync.
     """
     kind, _, device = request.stream.partition("/")
     streams = [request.stream]
@@ -92,7 +92,7 @@ def build_bundle(request: ChunkRequest, ledger: Ledger, envelopes: ReadEnvelopes
 
 
 def chunk_reply(request: ChunkRequest, content: bytes) -> ChunkReply:
-    """Return the requested chunk of a bundle."""
+    """Return the requested chunk of a batch of signed documents."""
     mark = hashlib.blake2b(content, digest_size=MARK_BYTES).digest()
     data = content[request.offset : request.offset + CHUNK_BYTES]
     return ChunkReply(request.number, mark, data)
@@ -111,7 +111,7 @@ def _stored_counter(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> t
 
 
 def _may_run(neighbour: str, name: str, ledger: Ledger) -> bool:
-    """Return whether a deployment was removed, can fail over, or suits the device."""
+    """Return whether a neighbour may fetch a deployment: deleted, movable or runnable there."""
     deployment = ledger.deployments.get(name)
     if deployment is None:
         return ledger.has_ended(name)
@@ -133,7 +133,7 @@ def _is_for(device: str, deployment: Deployment, ledger: Ledger) -> bool:
 
 
 def _counter(data: bytes) -> tuple[int, ...]:
-    """Return a document's counter, or the lowest possible one if it is damaged."""
+    """Return a document's version counter, or the lowest possible one if it is damaged."""
     try:
         sealed = envelope.decode(data)
         return documents.parse(sealed.payload_type, sealed.body).counter
