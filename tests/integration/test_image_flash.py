@@ -112,7 +112,7 @@ def test_a_mounted_disk_is_refused(tmp_path: Path, device: str, image: Path) -> 
     assert done.returncode == 1
     shown = edgectl(tmp_path, "flash", str(image), device, given="n\n")
     assert "contains ext4" in shown.stderr
-    assert f"it is in use; unmount {place} first" in done.stderr
+    assert f"the disk is in use; unmount {place} first" in done.stderr
 
 
 def test_a_disk_that_is_too_small_is_refused(tmp_path: Path, image: Path) -> None:
@@ -123,7 +123,7 @@ def test_a_disk_that_is_too_small_is_refused(tmp_path: Path, image: Path) -> Non
     finally:
         tools.run_command("losetup", "--detach", small)
     assert done.returncode == 1
-    assert "it is too small" in done.stderr
+    assert "the disk is too small" in done.stderr
 
 
 def test_a_disk_with_larger_sectors_is_refused(tmp_path: Path, image: Path) -> None:
@@ -134,7 +134,7 @@ def test_a_disk_with_larger_sectors_is_refused(tmp_path: Path, image: Path) -> N
     finally:
         tools.run_command("losetup", "--detach", large)
     assert done.returncode == 1
-    assert "its sectors have 4096 bytes" in done.stderr
+    assert "the disk's sectors have 4096 bytes" in done.stderr
 
 
 def test_configure_updates_the_join_file_and_checksum(tmp_path: Path, image: Path) -> None:

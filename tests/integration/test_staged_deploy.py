@@ -199,7 +199,7 @@ def test_resume_skips_the_failed_canary(scenario):
     assert "`edgectl rollout resume web` skips the failed devices" in result.stderr
     assert len(scenario.tried) == 1
     result = scenario.lab.edgectl("rollout", "resume", "web", "--yes")
-    assert "continue to wave 2 of 2 without health proofs" in result.stderr
+    assert "continue to wave 2 of 2 without waiting for health checks" in result.stderr
     wait(lambda: len(scenario.tried) == 2, "one device of the next wave to try it")
     wait(lambda: rollouts.is_in(scenario.lab, "web", scenario.newest, "paused"), "a pause")
     assert len(scenario.tried) == 2

@@ -128,7 +128,7 @@ def test_a_failed_over_replica_runs_the_revision_of_its_new_devices_wave() -> No
     shop.until(lambda: shop.count(1) == 2)
     shop.world.nodes[holder].boot()
     shop.until(lambda: shop.phase() == "paused")
-    assert shop.told().endswith("no device in wave 1 can verify revision 2")
+    assert shop.told().endswith("no device in wave 1 can run health checks on revision 2")
     shop.say("promote", 1, target=2, wave=1)
     shop.until(lambda: shop.phase() == "done")
     assert shop.count(2) == 2

@@ -1,5 +1,6 @@
 """Measures work by counting function calls instead of timing it."""
 
+import gc
 import sys
 from collections.abc import Callable
 
@@ -13,9 +14,11 @@ def count_calls(work: Callable[[], object]) -> int:
         count += event in {"call", "c_call"}
 
     before = sys.getprofile()
+    gc.disable()  # a collection would add the finalisers of other tests' objects
     sys.setprofile(note)
     try:
         work()
     finally:
         sys.setprofile(before)
+        gc.enable()
     return count

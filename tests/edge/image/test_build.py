@@ -21,7 +21,7 @@ def work_dir(tmp_path, monkeypatch):
     folder.mkdir()
     monkeypatch.setenv("TMPDIR", str(folder))
     # A gigabyte of empty slots takes seconds to compress and to hash.
-    monkeypatch.setattr(gpt, "MIN_SLOT_SIZE", gpt.SLOT_SIZE_STEP)
+    monkeypatch.setattr(gpt, "MIN_ROOT_PARTITION_SIZE", gpt.SLOT_SIZE_STEP)
     return folder
 
 

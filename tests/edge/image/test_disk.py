@@ -19,7 +19,7 @@ NETWORK = 'hostname = "till-7"\n'
 def image(tmp_path, monkeypatch):
     """A raw image with a join file of fleet shop."""
     monkeypatch.setenv("TMPDIR", str(tmp_path))
-    monkeypatch.setattr(gpt, "MIN_SLOT_SIZE", gpt.SLOT_SIZE_STEP)  # or compressing takes seconds
+    monkeypatch.setattr(gpt, "MIN_ROOT_PARTITION_SIZE", gpt.SLOT_SIZE_STEP)  # or compressing takes seconds
     return images.image(tmp_path)[0]
 
 
@@ -103,8 +103,8 @@ def test_setting_a_hub_requires_a_join_file(image, tmp_path):
     ("table", "problem"),
     [
         (b"label: dos\n2048,2048,c\n", "not a Tutti image .*not GPT"),
-        (b'label: gpt\nsize=2048,name="x"\n', "no partition tutti-root-a"),
-        (b'label: gpt\nsize=2048,name="tutti-root-a"\n', "no partition TUTTI; build"),
+        (b'label: gpt\nsize=2048,name="x"\n', "partition tutti-root-a is missing"),
+        (b'label: gpt\nsize=2048,name="tutti-root-a"\n', "partition TUTTI is missing; build"),
     ],
 )
 def test_rejects_a_disk_with_other_partitions(tmp_path, table, problem):

@@ -47,17 +47,17 @@ def test_describes_the_existing_contents():
 def test_refuses_a_disk_with_a_nested_mount():
     inner = device(name="/dev/mapper/x", type="crypt", mountpoints=["/mnt/x"])
     problem = target.refusal_reason(parse_disk(children=[partition(children=[inner])]), GIB)
-    assert problem == "it is in use; unmount /mnt/x first"
+    assert problem == "the disk is in use; unmount /mnt/x first"
 
 
 def test_refuses_the_system_disk():
     for mount_point in ("/", "/boot", "[SWAP]"):
         system = parse_disk(children=[partition(mountpoints=[None, mount_point])])
-        assert "this machine runs from it" in target.refusal_reason(system, GIB)
+        assert "this machine runs from that disk" in target.refusal_reason(system, GIB)
 
 
 def test_refuses_a_partition():
-    assert target.refusal_reason(parse_disk(type="part"), GIB) == "it is a part, not a whole disk"
+    assert target.refusal_reason(parse_disk(type="part"), GIB) == "the target is a part, not a whole disk"
 
 
 def test_refuses_a_write_protected_card():

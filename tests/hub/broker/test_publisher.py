@@ -125,7 +125,7 @@ async def test_clears_the_topics_of_a_revoked_device(folder: Path) -> None:
 async def test_resends_unretained_documents_to_a_reconnected_device(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(site_messages, "LARGE_SITE", 0)
+    monkeypatch.setattr(site_messages, "LARGE_SITE_DEVICE_COUNT", 0)
     topic = f"{ROOT}/nodes/n1/plan"
     async with offline_hub.open_writer(folder) as writer:
         await offline_hub.adopt_and_enrol(writer, N1, N2)

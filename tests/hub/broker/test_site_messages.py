@@ -124,7 +124,7 @@ def test_rollback_revision_precedes_the_newest_revision() -> None:
 def test_dependencies_are_not_retained_on_a_large_site(monkeypatch: pytest.MonkeyPatch) -> None:
     """The broker would store one copy per device."""
     little = message_for(N1)
-    monkeypatch.setattr(site_messages, "LARGE_SITE", 1)
+    monkeypatch.setattr(site_messages, "LARGE_SITE_DEVICE_COUNT", 1)
     much = message_for(N1)
     assert little.unretained == ()
     assert kinds(much) == ["plan"]

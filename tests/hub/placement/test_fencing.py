@@ -126,7 +126,7 @@ def test_slot_is_unassigned_until_the_move_is_confirmed() -> None:
     )
     assert [(each.node, each.replicas) for each in first.assignments] == [("n1", ())]
     assert first.is_handing_over
-    assert first.waiting == {SLOT: (AFTER, "waits until n1 confirms that it stopped")}
+    assert first.waiting == {SLOT: (AFTER, "waits until n1 confirms that the replica stopped")}
     taken = first.assignments[0]
     number = Held(stream=taken.stream, version=taken.seq, digest=a.INDEX)
     fleet = fleet | {BEFORE: replace(fleet[BEFORE], latest=received_report(N1, held=(number,)))}

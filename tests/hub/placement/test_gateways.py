@@ -95,7 +95,7 @@ def test_service_needs_no_link_to_itself():
 
 
 def test_existing_links_keep_their_ports_when_none_are_free(monkeypatch):
-    monkeypatch.setattr(gateways, "PORTS_MAX", 1)
+    monkeypatch.setattr(gateways, "MAX_RELAY_PORTS", 1)
     members = {**MEMBERS, "0": [FLEET["a2"]]}
     running = {**RUNNING, "0": RUNNING["b"]}
     result = plan_links(members=members, running=running)

@@ -279,7 +279,7 @@ def test_oversized_plan_is_cut_until_it_fits() -> None:
 
 def test_strict_slots_are_dropped_last(monkeypatch: pytest.MonkeyPatch) -> None:
     """Voters grant no lease for an unlisted slot."""
-    monkeypatch.setattr(site_plans, "SLOTS_MAX", 1)
+    monkeypatch.setattr(site_plans, "MAX_REPLICAS_PER_PLAN", 1)
     kinds = {"a": "available", "b": "strict"}
     works = {
         name: builders.deployment(name, workloads=(builders.workload("w", failover=failover),))

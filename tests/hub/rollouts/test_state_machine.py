@@ -239,7 +239,7 @@ def test_waits_for_an_offline_canary_without_a_deadline() -> None:
 def test_empty_first_wave_pauses_the_rollout() -> None:
     memory = after(*ALL[1:])
     result = state_machine.step(CANARY, memory, fleet(*ALL[1:]), LATER)
-    assert result.memory.reason == "no device in wave 1 can verify revision 2"
+    assert result.memory.reason == "no device in wave 1 can run health checks on revision 2"
 
 
 def test_only_new_slots_start_outside_the_window() -> None:
@@ -288,7 +288,7 @@ def test_rollback_removes_a_slot_that_the_previous_revision_lacks() -> None:
 def test_waits_while_there_are_no_units() -> None:
     result = state_machine.step(CANARY, None, fleet(), 0.0)
     assert (result.memory.phase, result.deadline) == ("rolling", None)
-    assert result.memory.reason == "no device runs it yet"
+    assert result.memory.reason == "no device runs this deployment yet"
 
 
 def test_step_is_idempotent() -> None:

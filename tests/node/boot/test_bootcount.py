@@ -86,6 +86,6 @@ def test_detects_boot_counting_from_the_efi_variable(tmp_path):
 
 def test_bless_error_quotes_its_output(monkeypatch):
     command = ("sh", "-c", "echo no ESP >&2; exit 1")
-    monkeypatch.setattr(bootcount, "BLESS_COMMAND", command)
+    monkeypatch.setattr(bootcount, "BLESS_BOOT_COMMAND", command)
     with pytest.raises(ConfigError, match="cannot mark this boot as good: no ESP"):
         bootcount.mark_boot_good()

@@ -58,7 +58,7 @@ def test_forgets_slots_without_a_deployment() -> None:
 def test_saved_state_round_trips_and_rejects_damage() -> None:
     saved = SavedState(owners={SLOT: SlotOwner(device="d-a", term=1)}, longest=8.0)
     assert owners.decode(owners.encode(saved)) == saved
-    with pytest.raises(WireError, match="cannot read the slot owners"):
+    with pytest.raises(WireError, match="cannot read the failover state"):
         owners.decode(b'{"owners": 3}')
     with pytest.raises(WireError, match="larger than"):
         owners.decode(b" " * (owners.STATE_FILE_MAX + 1))

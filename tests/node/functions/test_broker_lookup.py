@@ -27,7 +27,7 @@ TABLE = {"replicas": {"10.9.8.7 . tcp . 1883 . 5": "240.0.5.2 . 1883"}}
         (MessageSource("broker", 8883, "a"), TABLE, "site/broker does not serve port 8883"),
         (MessageSource("10.0.0.1", 1, "a"), TABLE, broker_lookup.BrokerAddress("10.0.0.1", 1)),
         (MessageSource("mqtt.lan", 1, "a"), TABLE, broker_lookup.BrokerAddress("mqtt.lan", 1)),
-        (MessageSource("other", 1, "a"), TABLE, "may not call other: add `serves` there, or"),
+        (MessageSource("other", 1, "a"), TABLE, "may not call other: add `serves` to the broker"),
     ],
 )
 def test_returns_the_address_or_the_reason(source, table, expected):

@@ -30,7 +30,7 @@ def test_slot_is_checked_against_its_own_revision():
         ("web/web.3", ""),
         ("web/web.4", "the operator signed 3 replicas"),
         ("web/web@n1", "the operator signed 3 replicas"),
-        ("web/db.1", "the slot belongs to another workload"),
+        ("web/db.1", "the replica belongs to another workload"),
     ],
 )
 def test_refusal_names_the_exceeded_limit(slot, problem):
@@ -44,7 +44,7 @@ def test_refusal_names_the_exceeded_limit(slot, problem):
     ("slot", "problem"),
     [
         ("web/web~home", ""),
-        ("web/web~shop", "the slot belongs to another site"),
+        ("web/web~shop", "the replica belongs to another site"),
         ("web/web.1", "the operator signed one for each site"),
     ],
 )

@@ -164,7 +164,7 @@ def test_stop_first_with_zero_max_unavailable_never_replaces():
     """The manifest allows this, because ``auto`` might choose start-first."""
     after = next_version(web(network="host"), max_unavailable=Limit())
     (message,) = plan_in_place(impact_input(OLD, after, *THREE), 3).losses
-    assert message.endswith("it is never replaced, as max_unavailable is 0")
+    assert message.endswith("the old replica is never replaced, as max_unavailable is 0")
 
 
 def test_new_and_moved_replicas_have_no_downtime():
@@ -283,7 +283,7 @@ def test_manifest_can_choose_the_order_unless_ports_conflict():
 def test_blue_green_starts_first_despite_published_ports():
     """Port conflicts are checked at signing."""
     ports = (Port(host=8081, container=80),)
-    expected = ("start-first", "both run until promotion")
+    expected = ("start-first", "old and new replicas both run until promotion")
     assert order({"strategy": "blue-green"}, ports=ports) == expected
 
 
@@ -304,7 +304,7 @@ def test_names_devices_too_old_for_the_revision():
     serving = a.workload("db", replicas=0, serves=(Serve(port=5432),))
     after = version(2, OLD.workloads[0], serving)
     assert plan_in_place(impact_input(OLD, after, *old), 3).notes[-1] == (
-        "n1 will stay on the previous revision: edge-node there is too old for `serves`: upgrade it"
+        "n1 will stay on the previous revision: their edge-node is too old for `serves`: upgrade it"
     )
     expected = plan_in_place(impact_input(OLD, version(2, web()), *old), 3).notes
     assert not any("too old" in each for each in expected)

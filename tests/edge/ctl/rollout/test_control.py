@@ -38,7 +38,7 @@ def test_accepts_a_command_that_has_an_effect(phase, action):
         ("going-back", "pause", "it is already rolling back"),
         ("paused", "pause", "it is paused; `edgectl rollout resume web` continues it"),
         ("rolling", "resume", "it is not paused; `edgectl rollout watch web` shows it"),
-        ("waiting", "promote", "its window is closed; devices start when it opens"),
+        ("waiting", "promote", "its maintenance window is closed; devices start when it opens"),
     ],
 )
 def test_rejects_a_command_without_effect(phase, action, problem):
@@ -68,7 +68,7 @@ def test_promote_for_stranded_devices_opens_no_further_wave():
     assert control.wave_to_open(rollout_view(wave=1), "promote", None) == 1
     assert (
         control.describe_intent(rollout, "promote")
-        == "web: revision 2 will reach n2, n3 without health proofs"
+        == "web: revision 2 will reach n2, n3 without waiting for health checks"
     )
     assert control.describe_result(rollout, "promote") == "web: revision 2 released to n2, n3"
     many = rollout_view(stranded=tuple(f"n{n}" for n in range(9)))
@@ -101,7 +101,8 @@ def test_rejects_commands_without_a_rollback_target(action):
 def test_command_applies_only_to_the_newest_revision():
     early = control.rejection_reason(rollout_view(), "pause", 3)
     assert early == (
-        "cannot pause revision 3 of web: the hub has not started it yet; try again in a moment"
+        "cannot pause revision 3 of web: the hub has not started the rollout yet;"
+        " try again in a moment"
     )
     assert "run `edgectl doctor`" in control.rejection_reason(rollout_view(version=4), "pause", 3)
 
@@ -117,7 +118,7 @@ def test_command_applies_only_to_the_newest_revision():
         ("resume", "web: revision 2 will continue with wave 1 of 2", "web: revision 2 resumed"),
         (
             "promote",
-            "web: revision 2 will continue to wave 2 of 2 without health proofs",
+            "web: revision 2 will continue to wave 2 of 2 without waiting for health checks",
             "web: revision 2 continues to wave 2 of 2",
         ),
         (
@@ -192,7 +193,8 @@ def test_resume_opens_the_next_wave_if_proofs_are_lacking():
     assert control.rejection_reason(rollout, "resume", 2, is_unproved=True) == ""
     assert control.wave_to_open(rollout, "resume", None, is_unproved=True) == 1
     assert control.describe_intent(rollout, "resume", is_unproved=True) == (
-        "web: revision 2 will continue to wave 2 of 2 without health proofs: it failed on n1"
+        "web: revision 2 will continue to wave 2 of 2 without waiting for health checks:"
+        " it failed on n1"
     )
     text = control.describe_result(rollout, "resume", is_unproved=True)
     assert text == "web: revision 2 continues to wave 2 of 2"
@@ -218,8 +220,8 @@ def test_remaining_devices_may_provide_the_proofs(units, is_unproved):
 def test_names_a_wave_without_remaining_devices():
     rollout = rollout_view(unit(3), phase="paused")
     assert control.describe_intent(rollout, "resume", is_unproved=True) == (
-        "web: revision 2 will continue to wave 2 of 2 without health proofs: no"
-        " device of wave 1 can verify it"
+        "web: revision 2 will continue to wave 2 of 2 without waiting for health checks: no"
+        " device of wave 1 can confirm that the revision is healthy"
     )
 
 
@@ -235,7 +237,7 @@ def test_failure_during_an_operator_pause_needs_an_explicit_promote():
     assert control.lacks_health_proofs(rollout, NEWEST)
     assert control.rejection_reason(rollout, "resume", 2, is_unproved=True) == (
         "cannot resume revision 2 of web: it failed on n1 while paused, and too few "
-        "can verify it; `edgectl rollout promote web` continues anyway, "
+        "devices can confirm its health; `edgectl rollout promote web` continues anyway, "
         "`edgectl rollout abort web` rolls it back"
     )
     assert control.rejection_reason(rollout, "promote", 2, is_unproved=True) == ""

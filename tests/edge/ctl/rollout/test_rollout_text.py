@@ -144,7 +144,7 @@ def test_live_view_has_summary_countdown_waves_and_replicas():
 
 def test_names_stranded_devices_with_the_command_to_run():
     rollout = rollout_view(phase="done", stranded=("n2", "n3"))
-    line = "no health proofs remain for n2, n3: `edgectl rollout promote web`"
+    line = "no healthy device is left to unblock n2, n3: `edgectl rollout promote web`"
     assert f"  {line}" in rollout_text.screen_lines(rollout, a.NOW)
     assert line in rollout_text.log_lines(rollout)
     back = rollout_view(phase="failed", stranded=("n2",))

@@ -69,6 +69,6 @@ def test_installs_from_site_packages_without_a_clone(tmp_path):
 def test_rejects_an_oversized_wheel(tmp_path, monkeypatch):
     with zipfile.ZipFile(tmp_path / "a.whl", "w") as archive:
         archive.writestr("node/a.py", "x" * 100)
-    monkeypatch.setattr(wheels, "WHEEL_MAX", 10)
+    monkeypatch.setattr(wheels, "MAX_UNPACKED_WHEEL_BYTES", 10)
     with pytest.raises(ImageError, match="larger than"):
         wheels.unpack(tmp_path / "a.whl", tmp_path / "out")

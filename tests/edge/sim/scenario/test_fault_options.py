@@ -31,7 +31,7 @@ def test_boot_ends_the_ongoing_fault_of_a_device():
 
 @pytest.mark.parametrize("boot", ["n2@5s", "n1@20s"])
 def test_rejects_booting_a_device_that_is_on(boot):
-    with pytest.raises(ConfigError, match="is on at that time"):
+    with pytest.raises(ConfigError, match="is already powered on at that time"):
         parse(kill=["n2@10s"], boot=[boot])
 
 
