@@ -15,7 +15,7 @@ from edge.errors import StoreError
 
 PRIVATE_MODE = 0o600
 PRIVATE_FOLDER_MODE = 0o700
-RANDOM_BYTES = 6  # keeps the temporary names of concurrent writers apart
+TEMPORARY_NAME_BYTES = 6  # keeps the temporary names of concurrent writers apart
 READ_CHUNK_BYTES = 16 * 1024  # most files in /proc and /sys fit in one read
 TEMPORARY_SUFFIX = ".part"
 """The suffix of temporary files; no other file may use it."""
@@ -189,7 +189,7 @@ def _replace(
     path: Path, content: bytes, mode: int, move: Callable[[Path, Path], object] = Path.replace
 ) -> None:
     # Not `tempfile`: importing it costs 10 ms and a megabyte.
-    random = os.urandom(RANDOM_BYTES).hex()
+    random = os.urandom(TEMPORARY_NAME_BYTES).hex()
     temporary = path.with_name(f".{path.name}.{random}{TEMPORARY_SUFFIX}")
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
     descriptor = os.open(temporary, flags, PRIVATE_MODE)

@@ -11,7 +11,7 @@ KEY_EXPIRY_WARNING = 30 * DAY
 """Seconds before an operator's key expires."""
 CLOCK_SKEW_MAX = 60.0
 """Seconds. Join tokens tolerate five minutes, but logs are compared across devices."""
-CLOCK_ADVICE = "timedatectl set-ntp true"
+CLOCK_SYNC_COMMAND = "timedatectl set-ntp true"
 
 
 class Diagnosis(NamedTuple):

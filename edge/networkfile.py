@@ -16,9 +16,9 @@ from edge import names
 from edge.errors import ConfigError
 from edge.text_utils import explain_toml_error
 
-FILE_MAX = 16 * 1024
+FILE_BYTES_MAX = 16 * 1024
 """Bytes; a file with every field set has less than two thousand."""
-LIST_MAX = 16
+LIST_ITEMS_MAX = 16
 HOST_PATTERN = re.compile(r"(?=.{1,253}$)[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?")
 REGISTRY_PATTERN = re.compile(
     r"(?=.{1,255}$)([A-Za-z0-9.-]+|\[[0-9a-f:]+\](?=:))(:(?P<port>[0-9]{1,5}))?"
@@ -79,8 +79,8 @@ def parse(text: str) -> NetworkFile:
     Raises `ConfigError`, naming the field and its valid values, if the file is too
     large or not TOML, or if a field is unknown or invalid.
     """
-    if len(text.encode(errors="replace")) > FILE_MAX:
-        raise _unusable("file", f"larger than {FILE_MAX} bytes")
+    if len(text.encode(errors="replace")) > FILE_BYTES_MAX:
+        raise _unusable("file", f"larger than {FILE_BYTES_MAX} bytes")
     try:
         table = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
@@ -124,8 +124,8 @@ def _ethernet(value: object) -> Ethernet:
 
 
 def _wifis(value: object) -> tuple[Wifi, ...]:
-    if not isinstance(value, list) or len(value) > LIST_MAX:
-        raise _unusable("wifi", f"write up to {LIST_MAX} tables [[wifi]]")
+    if not isinstance(value, list) or len(value) > LIST_ITEMS_MAX:
+        raise _unusable("wifi", f"write up to {LIST_ITEMS_MAX} tables [[wifi]]")
     return tuple(_wifi(_table(each, "wifi")) for each in value)
 
 
@@ -146,8 +146,8 @@ def _list(
 ) -> tuple[str, ...]:
     """Read a list; ``path`` is its dotted key in the file, such as ``ethernet.dns``."""
     value = table.get(path.rpartition(".")[2], [])
-    if not isinstance(value, list) or len(value) > LIST_MAX:
-        raise _unusable(path, f"write a list of up to {LIST_MAX} {kind}")
+    if not isinstance(value, list) or len(value) > LIST_ITEMS_MAX:
+        raise _unusable(path, f"write a list of up to {LIST_ITEMS_MAX} {kind}")
     for item in value:
         if not is_valid(item):
             raise _unusable(path, f"{item!r}; expected {kind}")

@@ -19,11 +19,11 @@ from edge.text_utils import join_some, pluralise
 from edge.units import exact_duration
 
 DiffKind = Literal["added", "removed", "changed"]
-DIGEST_CHARS = 12  # enough to compare by eye
+DIGEST_CHARS_SHOWN = 12  # enough to compare by eye
 ROLLOUT_SECTION = "[rollout]"
-TOGETHER_SECTION = "together"
-FILES_PREFIX = "files."
-MANIFEST_PATHS = {"scale.max": "replicas.max", "scale.cpu": "replicas.cpu"}
+COLOCATION_SECTION = "together"
+FILES_PATH_PREFIX = "files."
+MANIFEST_KEY_BY_FIELD_PATH = {"scale.max": "replicas.max", "scale.cpu": "replicas.cpu"}
 """Fields that have a different name in the manifest."""
 
 
@@ -59,7 +59,7 @@ def diff_revisions(before: Deployment | None, after: Deployment) -> tuple[Sectio
     ]
     if before.together != after.together:
         kind: DiffKind = "added" if after.together else "removed"
-        parts.append(SectionDiff(name=TOGETHER_SECTION, kind=kind))
+        parts.append(SectionDiff(name=COLOCATION_SECTION, kind=kind))
     if before.rollout != after.rollout:
         parts.append(_part(ROLLOUT_SECTION, before.rollout, after.rollout))
     return tuple(parts)
@@ -82,7 +82,7 @@ def format_image(image: Image) -> str:
     """Format an image briefly: ``web:2 (1f2e3d4c5b6a)``."""
     name = image.reference.rpartition("/")[2]
     tag = f":{image.tag}" if image.tag else ""
-    return f"{name}{tag} ({image.digest.partition(':')[2][:DIGEST_CHARS]})"
+    return f"{name}{tag} ({image.digest.partition(':')[2][:DIGEST_CHARS_SHOWN]})"
 
 
 def format_port(port: Port) -> str:
@@ -132,7 +132,7 @@ def format_wave(value: Wave) -> str:
     return " and ".join(part for part in (names, share) if part) or "no devices"
 
 
-def format_limit(value: Limit) -> str:
+def format_max_unavailable(value: Limit) -> str:
     """Format ``max_unavailable`` as a count or a percentage."""
     if value.share:
         return f"{units.format_number(value.share * 100 / WHOLE)}%"
@@ -153,7 +153,7 @@ def _field(path: str, old: object, new: object, *, is_verbatim: bool) -> FieldDi
     )
     if before == after:
         before, after = _exact(old), _exact(new)
-    return FieldDiff(path=MANIFEST_PATHS.get(path, path), before=before, after=after)
+    return FieldDiff(path=MANIFEST_KEY_BY_FIELD_PATH.get(path, path), before=before, after=after)
 
 
 def _exact(value: object) -> str:
@@ -187,7 +187,7 @@ def _format_value(path: str, value: object) -> str:
     """Format a value in manifest syntax, "" if it is not set."""
     if value is None or value in ((), ""):
         return '""' if value == "" and path.partition(".")[0] in KEY_VALUE_TABLES else ""
-    if path.startswith(FILES_PREFIX):
+    if path.startswith(FILES_PATH_PREFIX):
         return _file(str(value))
     formatter = FORMATTERS_BY_PATH.get(path) or FORMATTERS_BY_TYPE.get(type(value))
     if formatter is not None:
@@ -199,7 +199,7 @@ def _format_value(path: str, value: object) -> str:
 
 def _file(text: str) -> str:
     """Summarise a file by its line count and a hash prefix."""
-    digest = hashlib.sha256(text.encode()).hexdigest()[:DIGEST_CHARS]
+    digest = hashlib.sha256(text.encode()).hexdigest()[:DIGEST_CHARS_SHOWN]
     return f"{pluralise(text.count(chr(10)), 'line')} ({digest})"
 
 
@@ -218,11 +218,11 @@ FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = {
     Tmpfs: format_tmpfs,
     Ulimit: format_ulimit,
     Wave: format_wave,
-    Limit: format_limit,
+    Limit: format_max_unavailable,
 }
-SIZE_PATHS = ("resources.memory", "resources.ephemeral_storage", "shm_size", "log.size")
+BYTE_SIZE_FIELD_PATHS = ("resources.memory", "resources.ephemeral_storage", "shm_size", "log.size")
 FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = {
-    **dict.fromkeys(SIZE_PATHS, _unless_zero(units.exact_size)),
+    **dict.fromkeys(BYTE_SIZE_FIELD_PATHS, _unless_zero(units.exact_size)),
     "resources.cpus": _unless_zero(units.format_number),
     "scale.cpu": "{}%".format,
     **dict.fromkeys(("lease", "stop_after", "window.lasts", "window.spread"), exact_duration),

@@ -3,9 +3,9 @@
 from edge.model import Workload
 
 SECRET_FILES_FEATURE = "secret-files"  # noqa: S105 - a feature name
-"""Reported by devices that mount secret files one by one, honour `READABLE_PREFIX`, and
+"""Reported by devices that mount secret files one by one, honour `WORLD_READABLE_PREFIX`, and
 set secret variables in images without a shell."""
-READABLE_PREFIX = "readable-"
+WORLD_READABLE_PREFIX = "readable-"
 """A secret with such a name is mounted like a ``files`` entry: every user in the
 container can read it. It is part of the name so that no new field is needed, which
 older devices would refuse."""
@@ -22,7 +22,7 @@ def readable_paths(workload: Workload) -> frozenset[str]:
     return frozenset(
         path
         for name, path in workload.secrets.items()
-        if name.startswith(READABLE_PREFIX) and path.startswith("/")
+        if name.startswith(WORLD_READABLE_PREFIX) and path.startswith("/")
     )
 
 

@@ -16,9 +16,9 @@ from typing import Any
 from edge.errors import ConfigError
 from edge.text_utils import closest_match, decode_text, explain_toml_error
 
-FILE_MAX = 64 * 1024  # bytes
+FILE_BYTES_MAX = 64 * 1024  # bytes
 PORT_MAX = 65535
-TYPO_SIMILARITY = 0.5
+TYPO_SIMILARITY_MIN = 0.5
 """The similarity, from 0 to 1, at which a name counts as a misspelling of another."""
 
 SettingValidator = Callable[[str, object, str], object]
@@ -94,7 +94,7 @@ def parse_number(value: object) -> float:
 
 
 def _unknown_variable_message(prefix: str, suffix: str, known: list[str]) -> str:
-    suggestion = closest_match(suffix.upper(), known, TYPO_SIMILARITY)
+    suggestion = closest_match(suffix.upper(), known, TYPO_SIMILARITY_MIN)
     problem = f"cannot use the variable {prefix}{suffix}: no such setting"
     if suggestion:
         return f"{problem}; did you mean {prefix}{suggestion}? If not, unset it"

@@ -12,10 +12,10 @@ from collections.abc import Iterable
 
 LIST_ITEMS_SHOWN = 3
 REPLACEMENT_CHARACTER = "�"
-LINE_MAX = 400
+LINE_LENGTH_MAX = 400
 """Characters; Tutti's longest reason needs half, and sixteen hub addresses fit."""
 ELLIPSIS = "…"
-ERROR_POSITION = re.compile(r"line (\d+), column (\d+)")
+ERROR_POSITION_PATTERN = re.compile(r"line (\d+), column (\d+)")
 ESCAPE_SEQUENCE = re.compile(
     r"(?:\x1b\[|\x9b)[0-?]{0,64}[ -/]{0,8}[@-~]"  # colours, cursor, screen
     r"|(?:\x1b[]PX^_]|[\x90\x98\x9d-\x9f])[^\x07\x1b\x9c]{0,4096}(?:\x07|\x1b\\|\x9c)"
@@ -49,7 +49,7 @@ def explain_toml_error(text: str, error: ValueError) -> str:
     That parser reads TOML 1.0; manifests are read by one that supports 1.1.
     """
     message = str(error)
-    position = ERROR_POSITION.search(message)
+    position = ERROR_POSITION_PATTERN.search(message)
     if position is None:
         return message
     line, column = int(position[1]), int(position[2])
@@ -95,7 +95,7 @@ def sanitise_output(text: str) -> str:
     return replace_unprintable(shown)
 
 
-def one_line(text: str, at_most: int = LINE_MAX) -> str:
+def one_line(text: str, at_most: int = LINE_LENGTH_MAX) -> str:
     """Collapse text to one printable line of at most ``at_most`` characters.
 
     Runs of spaces are collapsed too, because a terminal would wrap them to a new line.

@@ -10,7 +10,7 @@ KIB, MIB, GIB = 1024, 1024**2, 1024**3
 MINUTE, HOUR, DAY = 60.0, 3600.0, 86_400.0
 SIZE_UNITS = ((GIB, "GiB"), (MIB, "MiB"), (KIB, "KiB"))
 TIME_UNITS = ((3600, "h"), (60, "m"), (1, "s"))
-DECIMAL_BELOW = 10  # larger numbers are shown without a decimal
+SHOW_DECIMAL_BELOW = 10  # larger numbers are shown without a decimal
 
 
 def exact_size(count: int) -> str:
@@ -40,7 +40,7 @@ def format_number(value: float) -> str:
 def format_mib(count: int) -> str:
     """Format bytes as rounded MiB: ``0 MiB``, ``3.4 MiB``, ``120 MiB``."""
     mib = count / MIB
-    return f"{mib:.1f} MiB" if 0 < mib < DECIMAL_BELOW else f"{mib:.0f} MiB"
+    return f"{mib:.1f} MiB" if 0 < mib < SHOW_DECIMAL_BELOW else f"{mib:.0f} MiB"
 
 
 def format_size(count: float) -> str:
@@ -48,7 +48,7 @@ def format_size(count: float) -> str:
     for unit, name in SIZE_UNITS:
         if count >= unit:
             amount = count / unit
-            return f"{amount:.{int(amount < DECIMAL_BELOW)}f} {name}"
+            return f"{amount:.{int(amount < SHOW_DECIMAL_BELOW)}f} {name}"
     return f"{count:.0f} B"
 
 

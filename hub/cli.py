@@ -17,17 +17,17 @@ from edge import debug_log
 from edge.errors import ConfigError, EdgeError
 from edge.units import DAY
 from hub import settings
-from hub.settings import FILE, Settings
+from hub.settings import SETTINGS_FILE, Settings
 from hub.usage import SETTING_FLAGS, parser
 
 if TYPE_CHECKING:
     from hub.store.database import Database
 
 EXIT_FAILURE, EXIT_NOT_FOUND = 1, 3
-CODE_BYTES = 15  # 120 bits, too many to guess
-ROOT_FINGERPRINT = re.compile(r"(?:sha256:)?([0-9a-f]{64})")
+ADOPTION_CODE_BYTES = 15  # 120 bits, too many to guess
+ROOT_KEY_FINGERPRINT_PATTERN = re.compile(r"(?:sha256:)?([0-9a-f]{64})")
 PRIVATE_UMASK = 0o077  # new files are readable by their owner only
-Command = Callable[[argparse.Namespace, Settings], int]
+CommandHandler = Callable[[argparse.Namespace, Settings], int]
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -36,7 +36,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     debug_log.configure(options.log_level, may_block=False)
     os.umask(PRIVATE_UMASK)
     try:
-        _check_unknown_variables(settings.READER.unknown_variables(os.environ), options)
+        _check_unknown_variables(settings.SETTINGS_READER.unknown_variables(os.environ), options)
         flags = {name: getattr(options, name, None) for name in SETTING_FLAGS}
         code = COMMANDS[options.verb](options, settings.load(os.environ, flags))
     except* EdgeError as errors:
@@ -59,7 +59,7 @@ def _check_unknown_variables(problems: Sequence[str], options: argparse.Namespac
         print(f"warning: {problem}; ignoring it", file=sys.stderr)
 
 
-def _needs_hub(command: Command) -> Command:
+def _needs_hub(command: CommandHandler) -> CommandHandler:
     """Decorate a command so that it fails if the state folder has no hub."""
 
     def run(options: argparse.Namespace, config: Settings) -> int:
@@ -95,17 +95,25 @@ def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object
 
     local = addresses.ranked_addresses(netlink.read_network_state())
     config = _with_url(config, local)
-    identity.prepare(config.state, config.certificate_names(local), time.time())
+    identity.create_certificates(config.state, config.certificate_names(local), time.time())
     files.remove(config.state / SQLITE_FILE)
-    code = "" if root else secrets.token_urlsafe(CODE_BYTES)
+    code = "" if root else secrets.token_urlsafe(ADOPTION_CODE_BYTES)
     with closing(connect.open_database(config)) as store:
         connect.check_replaceable(store.engine.name, store.meta(), "")
         key = identity.new_key()
-        owner = {connect.OWNER_KEY: key.public} if config.database else {}
-        files.write(config.state / FILE, settings.render_toml(config).encode())
-        store.commit(WriteBatch(meta={adoption.ROOT_KEY: root, adoption.CODE_KEY: code, **owner}))
-    hub_keys = identity.finish(config.state, key)
-    backup.chown_to_owner(config.state)
+        owner = {connect.OWNER_META_KEY: key.public} if config.database else {}
+        files.write(config.state / SETTINGS_FILE, settings.render_toml(config).encode())
+        store.commit(
+            WriteBatch(
+                meta={
+                    adoption.META_ROOT_FINGERPRINT: root,
+                    adoption.META_ADOPTION_CODE: code,
+                    **owner,
+                }
+            )
+        )
+    hub_keys = identity.write_signing_key(config.state, key)
+    backup.chown_to_folder_owner(config.state)
     return config, _hub_info(config, identity.fingerprint(hub_keys), code)
 
 
@@ -150,13 +158,15 @@ def _run(_options: argparse.Namespace, config: Settings) -> int:
 def _status(options: argparse.Namespace, config: Settings) -> int:
     from hub.intake import adoption
     from hub.keys import identity
-    from hub.store.state import FLEET_KEY
+    from hub.store.state import FLEET_NAME_META_KEY
 
     with _open_database(config) as store:
         meta = store.meta()
     hub_keys = identity.load(config.state)
-    info = _hub_info(config, identity.fingerprint(hub_keys), meta.get(adoption.CODE_KEY, ""))
-    info["key"], info["fleet"] = hub_keys.key.public, meta.get(FLEET_KEY, "")
+    info = _hub_info(
+        config, identity.fingerprint(hub_keys), meta.get(adoption.META_ADOPTION_CODE, "")
+    )
+    info["key"], info["fleet"] = hub_keys.key.public, meta.get(FLEET_NAME_META_KEY, "")
     info["database"], info["running"] = store.engine.name, _is_running(config)
     if config.database:
         info["hubs"] = _list_hubs(options, config, meta)
@@ -172,7 +182,7 @@ def _list_hubs(options: argparse.Namespace, config: Settings, meta: dict[str, st
     from hub.store import connect
 
     with closing(connect.connect_postgres(config, writes=False)) as postgres:
-        rows = roles.hub_rows(postgres.hub_sessions(), meta)
+        rows = roles.hub_status_rows(postgres.hub_sessions(), meta)
     if options.o == "json":
         return msgspec.to_builtins(rows)
     lines = (f"{each.summary} since {time.ctime(each.since)}" for each in rows)
@@ -194,7 +204,7 @@ def _broker(options: argparse.Namespace, config: Settings) -> int:
         )
         contents = export.build_files(hub_keys, store, request, time.time())
     print(export.write_files(options.folder, contents), file=sys.stderr)
-    if product := export.UNTESTED.get(options.kind):
+    if product := export.UNTESTED_BROKERS.get(options.kind):
         problem = f"this configuration has not been tested against {product}"
         remedy = "check it with `edgectl doctor --broker`"
         print(f"warning: {problem}; {remedy}", file=sys.stderr)
@@ -205,17 +215,20 @@ def _broker(options: argparse.Namespace, config: Settings) -> int:
 def _test_alert(options: argparse.Namespace, config: Settings) -> int:
     """Send a test alert to every receiver; works while the hub is running."""
     from hub.alerts.notifications import delivery, receivers
-    from hub.store.state import FLEET_KEY
+    from hub.store.state import FLEET_NAME_META_KEY
 
     with _open_database(config) as store:
-        fleet = store.meta().get(FLEET_KEY, "")
+        fleet = store.meta().get(FLEET_NAME_META_KEY, "")
     problems = delivery.send_test_alert(config.state, fleet, time.time())
     if options.o == "json":
         print(json.dumps(problems))
     for name, problem in problems.items() if options.o != "json" else ():
         print(f"{name:20} {problem or 'delivered'}")
     if not problems:
-        print(f"no receivers are configured in {config.state / receivers.FILE}", file=sys.stderr)
+        print(
+            f"no receivers are configured in {config.state / receivers.ALERTS_CONFIG_FILE}",
+            file=sys.stderr,
+        )
     return EXIT_FAILURE if any(problems.values()) else 0
 
 
@@ -239,9 +252,9 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     contents = backup.read_files(options.file)
     flags = {name: getattr(options, name) for name in SETTING_FLAGS if name != "state"}
     overrides = {"state": config.state, **flags}
-    config = settings.load(os.environ, overrides, contents.get(FILE, b""))
+    config = settings.load(os.environ, overrides, contents.get(SETTINGS_FILE, b""))
     if any(flags.values()):
-        contents[FILE] = settings.render_toml(config).encode()
+        contents[SETTINGS_FILE] = settings.render_toml(config).encode()
     revoked = backup.restore_backup(
         options.file,
         config.state / SQLITE_FILE,
@@ -279,7 +292,7 @@ def _move_database(options: argparse.Namespace, config: Settings) -> int:
         try:
             old = move_database.move_data(config, target, identity.load(config.state).key.public)
         finally:
-            backup.chown_to_owner(config.state)
+            backup.chown_to_folder_owner(config.state)
     print(f"{message} now, and {old} is no longer used; start the hub", file=sys.stderr)
     return 0
 
@@ -292,9 +305,9 @@ def _certificate(options: argparse.Namespace, config: Settings) -> int:
 
     now = time.time()
     ends_at = certificate.install(config.state, options.chain, options.key, now)
-    backup.chown_to_owner(config.state)
+    backup.chown_to_folder_owner(config.state)
     days = f"valid for {(ends_at - now) / DAY:.0f} days"
-    where = config.dashboard or f"no URL yet: set `dashboard` in {config.state / FILE}"
+    where = config.dashboard or f"no URL yet: set `dashboard` in {config.state / SETTINGS_FILE}"
     print(f"installed {options.chain}, {days}; used for {where}", file=sys.stderr)
     return 0
 
@@ -349,7 +362,7 @@ def _parse_root_fingerprint(text: str | None) -> str:
     """Normalise the fingerprint of the fleet's root keys from ``--root``; "" if not given."""
     if text is None:
         return ""
-    match = ROOT_FINGERPRINT.fullmatch(text.strip().lower())
+    match = ROOT_KEY_FINGERPRINT_PATTERN.fullmatch(text.strip().lower())
     if match is None:
         problem = f"cannot use --root {text!r}: expected sha256: and 64 hex digits"
         raise ConfigError(f"{problem}; `edgectl fleet init` prints it")

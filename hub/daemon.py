@@ -68,15 +68,15 @@ GC_THRESHOLD = 10_000
 
 At Python's default of 700, one scheduling decision scans a large fleet repeatedly.
 """
-FLUSH_INTERVAL = 1.0
+REPORT_FLUSH_INTERVAL = 1.0
 """Seconds between writes of device reports to disk; devices resend lost ones."""
-DECIDE_INTERVAL = 60.0
+SCHEDULING_INTERVAL = 60.0
 """Seconds between scheduling decisions when nothing has changed."""
-MIN_DECIDE_DELAY = 0.1
+MIN_SCHEDULING_DELAY = 0.1
 """Minimum seconds between a decision and the next one that a rollout requests."""
 RECOVERY_POLL_INTERVAL = 1.0
 """Seconds between checks whether a restored hub may resume signing."""
-DECIDE_PAUSE_FACTOR = 2.0
+SCHEDULING_PAUSE_FACTOR = 2.0
 """The pause after a background decision, as a multiple of the time it took."""
 RETRY_DELAY = 1.0
 
@@ -115,7 +115,7 @@ async def _run_hub(settings: Settings, stop: asyncio.Event, leadership: Leadersh
     async with DatabaseThread(store) as database:
         install_restored_keys(store, settings.state)
         hub_keys = identity.load(settings.state)
-        if store.meta().get(connect.USAGE_KEY):
+        if store.meta().get(connect.DB_STATUS_META_KEY):
             connect.check_owner(store.engine.name, store.meta(), hub_keys.key.public)
         local = addresses.ranked_addresses(netlink.read_network_state())
         hub_keys = identity.renew_server_certificate(
@@ -145,13 +145,15 @@ def install_restored_keys(store: Database, folder: Path) -> None:
     An operator sent the keys. Their temporary copy in the database is erased.
     """
     meta = store.meta()
-    if not meta.get(adoption.RESTORED_KEYS):
+    if not meta.get(adoption.META_RESTORED_KEYS):
         return
     identity.import_keys(
-        folder, hubkeys.parse(meta[adoption.RESTORED_KEYS]), meta[adoption.RESTORED_CA]
+        folder, hubkeys.parse(meta[adoption.META_RESTORED_KEYS]), meta[adoption.META_RESTORED_CA]
     )
-    owner = {connect.OWNER_KEY: identity.load(folder).key.public}
-    store.commit(WriteBatch(meta={adoption.RESTORED_KEYS: "", adoption.RESTORED_CA: "", **owner}))
+    owner = {connect.OWNER_META_KEY: identity.load(folder).key.public}
+    store.commit(
+        WriteBatch(meta={adoption.META_RESTORED_KEYS: "", adoption.META_RESTORED_CA: "", **owner})
+    )
 
 
 async def forward_connections(settings: Settings, target: str) -> None:
@@ -200,7 +202,7 @@ async def _serve(
         broker=settings.broker_url,
         version=__version__,
         dashboard=settings.dashboard,
-        packages=(settings.state / packages.PACKAGES_FOLDER, packages.BUNDLED_FOLDER),
+        packages=(settings.state / packages.PACKAGES_FOLDER, packages.BUNDLED_PACKAGES_FOLDER),
     )
     api = Api(writer, hub_info)
     dashboard = DashboardService(writer, api, hub_info)
@@ -256,7 +258,7 @@ async def _wait_for_any(*events: asyncio.Event) -> None:
 
 async def _flush_loop(writer: StateWriter) -> None:
     while True:
-        await asyncio.sleep(FLUSH_INTERVAL)
+        await asyncio.sleep(REPORT_FLUSH_INTERVAL)
         await _try_step(writer.flush)
 
 
@@ -265,21 +267,21 @@ async def _decide_loop(writer: StateWriter) -> None:
     loop = asyncio.get_running_loop()
     due = writer.queue.decision_due
     while True:
-        await wait_for_event(due, next_decision_delay(writer))
+        await wait_for_event(due, next_scheduling_delay(writer))
         due.clear()
         started = loop.time()
         if not await _try_step(writer.decide):
             due.set()
-        await asyncio.sleep((loop.time() - started) * DECIDE_PAUSE_FACTOR)
+        await asyncio.sleep((loop.time() - started) * SCHEDULING_PAUSE_FACTOR)
 
 
-def next_decision_delay(writer: StateWriter) -> float:
+def next_scheduling_delay(writer: StateWriter) -> float:
     """Return the seconds until the next periodic scheduling decision."""
     if writer.state.recovery.is_active:
         return RECOVERY_POLL_INTERVAL
     at = writer.state.next_decision_at
-    remaining = DECIDE_INTERVAL if at is None else at - writer.clock()
-    return min(max(remaining, MIN_DECIDE_DELAY), DECIDE_INTERVAL)
+    remaining = SCHEDULING_INTERVAL if at is None else at - writer.clock()
+    return min(max(remaining, MIN_SCHEDULING_DELAY), SCHEDULING_INTERVAL)
 
 
 async def _certificate_loop(

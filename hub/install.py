@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from edge.errors import ConfigError, Unreachable
 from edge.install import packages, runner, steps, system
-from edge.install.steps import FileSpec, Requirements
+from edge.install.steps import FileSpec, InstallRequirements
 from hub.keys import identity
 from hub.settings import DEFAULT_STATE_FOLDER, LOOPBACK, WILDCARD_HOSTS, Settings
 
@@ -45,14 +45,14 @@ def install(options: InstallOptions) -> None:
     system.require_extra("hub")
     system.require_world_readable(system.environment_path(PROGRAM), PROGRAM)
     needs = _requirements()
-    pending = steps.plan(needs, system.inspect(needs))
+    pending = steps.plan_install(needs, system.inspect_system(needs))
     is_new = not identity.exists(DEFAULT_STATE_FOLDER)
     init_step = f"create the hub's keys and database in {DEFAULT_STATE_FOLDER}"
     starts = tuple(each for each in pending if isinstance(each, steps.StartUnit))
     before = tuple(each for each in pending if each not in starts)
     if options.dry_run:
         keys = (init_step,) if is_new else ()
-        runner.print_plan((*before, *keys, *starts), as_json=options.as_json)
+        runner.print_install_steps((*before, *keys, *starts), as_json=options.as_json)
         return
     system.require_root("install a hub")
     runner.perform_steps(before, assume_yes=options.assume_yes)
@@ -64,10 +64,10 @@ def install(options: InstallOptions) -> None:
         _wait_until_listening(options.settings)
 
 
-def _requirements() -> Requirements:
+def _requirements() -> InstallRequirements:
     home = system.environment_path(PROGRAM)
     text = steps.relocate_unit((UNIT_DIR / UNIT_NAME).read_text(), home)
-    return Requirements(
+    return InstallRequirements(
         packages=packages.HUB_PACKAGES,
         units=(FileSpec(path=UNIT_NAME, text=text),),
         links=system.command_links(PROGRAM, home),
@@ -95,10 +95,12 @@ def _wait_until_listening(settings: Settings) -> None:
 def uninstall(options: InstallOptions, *, purge: bool) -> None:
     """Undo `install`; ``purge`` also removes the hub's keys and data."""
     needs = _requirements()
-    pending = steps.plan_uninstall(needs, system.inspect(needs))
+    pending = steps.plan_uninstall(needs, system.inspect_system(needs))
     purge_step = f"remove the hub's keys and database in {DEFAULT_STATE_FOLDER}"
     if options.dry_run:
-        runner.print_plan((*pending, *((purge_step,) if purge else ())), as_json=options.as_json)
+        runner.print_install_steps(
+            (*pending, *((purge_step,) if purge else ())), as_json=options.as_json
+        )
         return
     system.require_root("uninstall")
     question = f"Remove the hub's keys in {DEFAULT_STATE_FOLDER}? Without a backup they are lost."

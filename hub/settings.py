@@ -13,9 +13,9 @@ from urllib.parse import urlsplit
 from edge import files
 from edge.errors import ConfigError
 from edge.names import HOST_SPELLING
-from edge.settings import FILE_MAX, PORT_MAX, SettingsReader, invalid_setting, parse_number
+from edge.settings import FILE_BYTES_MAX, PORT_MAX, SettingsReader, invalid_setting, parse_number
 
-FILE = "hub.toml"
+SETTINGS_FILE = "hub.toml"
 DEFAULT_STATE_FOLDER = Path("/var/lib/tutti-hub")
 ENV_PREFIX = "EDGE_HUB_"
 API_PORT, BROKER_PORT, RELAY_PORT = 8443, 8883, 8500
@@ -23,7 +23,7 @@ LOOPBACK = ("localhost", "127.0.0.1")
 ANY_IPV4, ANY_IPV6 = "0.0.0.0", "::"  # noqa: S104 - compared, not bound
 POSTGRES_SCHEMES = ("postgresql://", "postgres://")
 WILDCARD_HOSTS = frozenset({"", ANY_IPV4})
-OFF = "off"
+RELAY_OFF = "off"
 TRUE_WORDS = frozenset({"true", "yes", "1", "on"})
 FALSE_WORDS = frozenset({"false", "no", "0", "off"})
 
@@ -133,7 +133,7 @@ class Settings:
 
         An empty host means the API's host.
         """
-        if self.relay == OFF:
+        if self.relay == RELAY_OFF:
             return None
         address = parse_host_port(self.relay, RELAY_PORT)
         if not re.search(HOST_SPELLING, address.host):
@@ -163,17 +163,17 @@ def load(
 
     ``content`` is used in place of the folder's ``hub.toml``; None reads that file.
     """
-    overrides = READER.read_overrides(environment, flags)
-    path = overrides.get("state", DEFAULT_STATE_FOLDER) / FILE
+    overrides = SETTINGS_READER.read_overrides(environment, flags)
+    path = overrides.get("state", DEFAULT_STATE_FOLDER) / SETTINGS_FILE
     if content is None:
-        content = files.read(path, at_most=FILE_MAX) or b""
-    return Settings(**(READER.read_file(path, content) | overrides))
+        content = files.read(path, at_most=FILE_BYTES_MAX) or b""
+    return Settings(**(SETTINGS_READER.read_file(path, content) | overrides))
 
 
 def render_toml(settings: Settings) -> str:
     """Return a ``hub.toml`` with the settings that differ from the defaults."""
     defaults = Settings()
-    changed = (key for key in KEYS if getattr(settings, key) != getattr(defaults, key))
+    changed = (key for key in SETTING_KEYS if getattr(settings, key) != getattr(defaults, key))
     return "".join(f"{k} = {_to_toml(getattr(settings, k))}\n" for k in changed if k != "state")
 
 
@@ -257,7 +257,7 @@ def _parse_value(key: str, value: object, source: str) -> object:
 def _parse_text(key: str, value: str, source: str) -> str:
     if key in {"url", "broker", "dashboard"}:
         return _parse_url(key, value, source)
-    if value != OFF or key != "relay":
+    if value != RELAY_OFF or key != "relay":
         parse_host_port(value, API_PORT)
     return value
 
@@ -312,5 +312,5 @@ def _to_toml(value: object) -> str:
             return str(value)
 
 
-KEYS = tuple(each.name for each in fields(Settings))
-READER = SettingsReader(ENV_PREFIX, KEYS, _parse_value)
+SETTING_KEYS = tuple(each.name for each in fields(Settings))
+SETTINGS_READER = SettingsReader(ENV_PREFIX, SETTING_KEYS, _parse_value)

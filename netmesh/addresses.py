@@ -11,7 +11,7 @@ from enum import IntEnum
 
 from msgspec import Struct
 
-IPV6 = 6
+IP_VERSION_6 = 6
 GUEST_PORT_KINDS = frozenset({"veth", "tun"})
 """Kinds of bridge ports that lead to containers and virtual machines."""
 TUNNEL_KINDS = frozenset({"wireguard", "ipip", "sit", "gre", "vti", "xfrm"})
@@ -108,7 +108,7 @@ def is_usable(address: str) -> bool:
     except ValueError:
         return False
     special = ip.is_loopback or ip.is_multicast or ip.is_unspecified or ip.is_reserved
-    return not special and not (ip.version == IPV6 and ip.is_link_local)
+    return not special and not (ip.version == IP_VERSION_6 and ip.is_link_local)
 
 
 def _role(interface: Interface, state: NetworkState) -> InterfaceRole:

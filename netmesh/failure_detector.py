@@ -18,21 +18,21 @@ from msgspec import Struct, field
 
 PathKind = Literal["direct", "peer", "broker"]
 
-LOSS_FLOOR = 0.05
-LOSS_CEILING = 0.75
-LOSS_WEIGHT = 1 / 12  # of the newest probe in the moving average
+LOSS_RATE_MIN = 0.05
+LOSS_RATE_MAX = 0.75
+LOSS_AVERAGE_WEIGHT = 1 / 12  # of the newest probe in the moving average
 RTT_WEIGHT, RTT_DEVIATION_WEIGHT = 1 / 8, 1 / 4  # RFC 6298
 INITIAL_TIMEOUT = 0.3  # seconds, before any round trip was measured
 TIMEOUT_MIN, TIMEOUT_MAX = 0.05, 2.0
-SUSPECT_SCORE = 6.0  # nats: 1 in 400
-DEAD_SCORE = 20.0  # nats: 1 in 500,000,000, while probes fail independently
-SILENCE_MIN = 0.8
+SUSPECT_THRESHOLD = 6.0  # nats: 1 in 400
+DEAD_THRESHOLD = 20.0  # nats: 1 in 500,000,000, while probes fail independently
+DEAD_TIMEOUT_MIN = 0.8
 """Seconds for which a busy small device may be unresponsive although it is healthy."""
-SILENCE_MAX = 1.2
+DEAD_TIMEOUT_MAX = 1.2
 """Seconds of silence required while no other device confirms the suspicion."""
-CONFIRMATIONS = 2  # needed to reduce the dead timeout to its minimum
-PROBING_MIN = 0.45  # seconds that this device must have probed without a reply
-ROUND_INTERVAL_MIN = 0.06  # seconds between two rounds of probes
+SUSPICION_CONFIRMATIONS = 2  # needed to reduce the dead timeout to its minimum
+PROBING_DURATION_MIN = 0.45  # seconds that this device must have probed without a reply
+PROBE_ROUND_INTERVAL_MIN = 0.06  # seconds between two rounds of probes
 MISSES_REQUIRED: dict[PathKind, int] = {"direct": 3, "peer": 3, "broker": 2}
 """Unanswered probes required on each available path."""
 EXTRA_TIMEOUT: dict[PathKind, float] = {"direct": 0.0, "peer": 0.0, "broker": 0.25}
@@ -45,7 +45,7 @@ class LinkEstimate(Struct):
     rtt: float = 0.0
     """The smoothed round-trip time in seconds; 0.0 before the first sample."""
     rtt_deviation: float = 0.0
-    loss: float = LOSS_FLOOR
+    loss: float = LOSS_RATE_MIN
 
     def record_reply(self, seconds: float) -> None:
         """Record a probe that was answered in time."""
@@ -73,8 +73,8 @@ class LinkEstimate(Struct):
         return scaled + EXTRA_TIMEOUT[via]
 
     def _count(self, lost: float) -> None:
-        self.loss += LOSS_WEIGHT * (lost - self.loss)
-        self.loss = min(max(self.loss, LOSS_FLOOR), LOSS_CEILING)
+        self.loss += LOSS_AVERAGE_WEIGHT * (lost - self.loss)
+        self.loss = min(max(self.loss, LOSS_RATE_MIN), LOSS_RATE_MAX)
 
 
 class FailureCheck(Struct, kw_only=True):
@@ -120,7 +120,7 @@ class FailureCheck(Struct, kw_only=True):
 
 def is_suspect(check: FailureCheck) -> bool:
     """Return whether the device should be reported to others as suspect."""
-    return check.score >= SUSPECT_SCORE and check.unanswered.get("direct", 0) > 1
+    return check.score >= SUSPECT_THRESHOLD and check.unanswered.get("direct", 0) > 1
 
 
 def is_dead(check: FailureCheck, silent_for: float, now: float, extra: float) -> bool:
@@ -131,16 +131,16 @@ def is_dead(check: FailureCheck, silent_for: float, now: float, extra: float) ->
     probed_for = now - check.began_at
     return (
         silent_for >= silence_required(len(check.confirmed_by)) + extra
-        and probed_for >= PROBING_MIN + extra
-        and check.score >= DEAD_SCORE
+        and probed_for >= PROBING_DURATION_MIN + extra
+        and check.score >= DEAD_THRESHOLD
     )
 
 
 def silence_required(confirmations: int) -> float:
     """Return the seconds of silence before a device is dead (Lifeguard, IV-B)."""
-    share = math.log(confirmations + 1) / math.log(CONFIRMATIONS + 1)
-    span = SILENCE_MAX - SILENCE_MIN
-    return max(SILENCE_MIN, SILENCE_MAX - span * share)
+    share = math.log(confirmations + 1) / math.log(SUSPICION_CONFIRMATIONS + 1)
+    span = DEAD_TIMEOUT_MAX - DEAD_TIMEOUT_MIN
+    return max(DEAD_TIMEOUT_MIN, DEAD_TIMEOUT_MAX - span * share)
 
 
 def is_probed_enough(check: FailureCheck, paths: frozenset[PathKind]) -> bool:

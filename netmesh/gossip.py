@@ -17,14 +17,14 @@ from netmesh import wire
 from netmesh.cipher import Cipher
 from netmesh.wire import Gossip, GossipEntry
 
-KEYS_MAX = 256  # entries per device, including withdrawn ones
+ENTRIES_PER_DEVICE_MAX = 256  # entries per device, including withdrawn ones
 ENTRY_RATE_LIMIT = RateLimit(burst=300.0, per_second=20.0)
 """Gossip entries accepted per device."""
 RETRANSMIT_FACTOR = 3  # each update is sent this many times log2 of the site's size
 HEARTBEAT_KEY, LEAVING_KEY = "beat", "leaving"
 """Keys used by the mesh itself; the keys of replica slots contain a slash."""
 SIGNATURE_DOMAIN = b"tutti-rumour-v1"
-SUPERSEDE_INTERVAL = 1.0  # seconds between responses to own stale entries
+REPUBLISH_INTERVAL_MIN = 1.0  # seconds between responses to own stale entries
 
 
 class GossipFeed(Struct):
@@ -50,7 +50,7 @@ class GossipFeed(Struct):
 
     def make_room(self) -> bool:
         """Return whether another key fits; if full, evict the oldest deleted entry."""
-        if len(self.entries) < KEYS_MAX:
+        if len(self.entries) < ENTRIES_PER_DEVICE_MAX:
             return True
         withdrawn = [each for each in self.entries.values() if not each.body]
         if not withdrawn:
@@ -168,8 +168,8 @@ class GossipStore(Struct, kw_only=True):
     def digest_pages(self) -> Iterator[tuple[tuple[bytes, int], ...]]:
         """Yield a checksum of each device's gossip entries, in pages that fit one datagram."""
         listed = [(h, self.feed(d).digest) for h, d in sorted(self.devices.items())]
-        for start in range(0, len(listed), wire.DIGESTS_MAX):
-            yield tuple(listed[start : start + wire.DIGESTS_MAX])
+        for start in range(0, len(listed), wire.SYNC_DIGESTS_MAX):
+            yield tuple(listed[start : start + wire.SYNC_DIGESTS_MAX])
 
     def differing_entries(self, listed: Iterable[tuple[bytes, int]]) -> Iterator[GossipEntry]:
         """Yield the gossip entries of each device whose checksum differs from a peer's."""
@@ -191,7 +191,7 @@ class GossipStore(Struct, kw_only=True):
         """Republish this device's entries above a stale one from before a restart."""
         if now < self._next_supersede_at:
             return
-        self._next_supersede_at = now + SUPERSEDE_INTERVAL
+        self._next_supersede_at = now + REPUBLISH_INTERVAL_MIN
         self.sequence = max(self.sequence, entry.sequence)
         own = self.feed(self.me).entries
         for key in sorted({*own, entry.key}):

@@ -14,7 +14,7 @@ from netmesh.transport import MeshTransport, SendEffect
 from netmesh.wire import Hello
 
 RETRY_INTERVAL_MAX = 2.0  # seconds between handshakes with a missing member
-INTERVAL_PER_MISSING = 0.3  # seconds per missing member, if that is longer
+RETRY_INTERVAL_PER_PEER = 0.3  # seconds per missing member, if that is longer
 
 
 class HandshakeSender(Struct, kw_only=True):
@@ -33,7 +33,7 @@ class HandshakeSender(Struct, kw_only=True):
     def send_due(self, now: float, *, has_broker: bool) -> list[SendEffect]:
         """Send the handshakes that are due."""
         missing = [n for n in self.neighbours.values() if not n.is_reachable]
-        longest = max(RETRY_INTERVAL_MAX, INTERVAL_PER_MISSING * len(missing))
+        longest = max(RETRY_INTERVAL_MAX, RETRY_INTERVAL_PER_PEER * len(missing))
         sent: list[SendEffect] = []
         for neighbour in missing:
             if now < neighbour.handshake_at:

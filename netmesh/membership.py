@@ -36,13 +36,13 @@ from netmesh.transport import MeshTransport, ReceivedDatagram, SendEffect
 from netmesh.view import Address, MeshView, Roster, RosterEntry
 from netmesh.wire import GossipEntry, GossipOnly, Suspicion
 
-LATE_AFTER = 0.15  # seconds of tick delay that count as a local pause
-LONG_PAUSE = 0.7  # seconds after which others may have declared this device dead
+LOCAL_PAUSE_THRESHOLD = 0.15  # seconds of tick delay that count as a local pause
+LONG_PAUSE_THRESHOLD = 0.7  # seconds after which others may have declared this device dead
 HEARTBEAT_INTERVAL = 10.0  # seconds; only while this device cannot reach the hub
 HEARTBEAT_FORWARDERS = 2  # hub-connected neighbours that get each heartbeat
 ACKS_WHEN_SUSPECTED = 2  # replies to a ping from a member that suspects us
 SUSPICION_FANOUT = 8  # members that are sent a suspicion immediately
-DIGEST_GRACE, SYNC_INTERVAL = 1.0, 3.0
+GOSSIP_MISMATCH_GRACE, GOSSIP_SYNC_INTERVAL = 1.0, 3.0
 """Seconds that digests may differ while gossip spreads, and seconds between syncs."""
 SYNC_ENTRIES_MAX = 300  # gossip entries in the reply to one sync
 SUSPICION_PROBE_INTERVAL = 1.0  # seconds between probes caused by others
@@ -163,7 +163,7 @@ class Membership:
     def tick(self, now: float) -> list[MeshEffect]:
         """Run the probes, failure detection, handshakes and heartbeats that are due."""
         late = now - self.deadline
-        if late > LATE_AFTER:
+        if late > LOCAL_PAUSE_THRESHOLD:
             self._discount_pause(late, now)
         effects: list[MeshEffect] = [*self.prober.advance(now)]
         effects += self._detect_failures(now)
@@ -186,30 +186,30 @@ class Membership:
     def send_message(self, device: str, body: bytes, now: float) -> list[MeshEffect]:
         """Send a message of up to 600 bytes to one member; it may be lost."""
         neighbour = self.neighbours.get(device)
-        if neighbour is None or not neighbour.has_session or len(body) > wire.BODY_MAX:
+        if neighbour is None or not neighbour.has_session or len(body) > wire.APP_MESSAGE_BYTES_MAX:
             return []
         return [*self.transport.send(neighbour, wire.AppMessage(body), neighbour.route(now), 0)]
 
     def leave(self, now: float) -> list[MeshEffect]:
         """Announce to all peers that this device is leaving the site mesh."""
-        self.transport.flags |= wire.IS_LEAVING
+        self.transport.flags |= wire.FLAG_LEAVING
         # Bound to this session, so that it no longer applies after a restart.
         return self.announce(LEAVING_KEY, self.transport.session, now)
 
     def restart(self, now: float) -> list[MeshEffect]:
         """Announce that the daemon is only restarting; twice, in case one is lost."""
-        self.transport.flags |= wire.IS_RESTARTING
+        self.transport.flags |= wire.FLAG_RESTARTING
         return [*self._broadcast((), now), *self._broadcast((), now)]
 
     def set_links(self, *, hub: bool, broker: bool, now: float) -> list[MeshEffect]:
         """Record whether the hub is reachable, and whether the broker is usable."""
-        had_hub = bool(self.transport.flags & wire.HAS_HUB)
+        had_hub = bool(self.transport.flags & wire.FLAG_HUB_CONNECTED)
         if broker and not self.prober.has_broker:
             self.handshakes.retry_now(now)
         self.prober.has_broker = broker
         if hub == had_hub and self._heartbeat_at != float("inf"):
             return []
-        self.transport.flags ^= wire.HAS_HUB if hub != had_hub else 0
+        self.transport.flags ^= wire.FLAG_HUB_CONNECTED if hub != had_hub else 0
         self._heartbeat_at = float("inf") if hub else min(self._heartbeat_at, now)
         return self._broadcast((), now)
 
@@ -235,7 +235,7 @@ class Membership:
     def _discount_pause(self, late: float, now: float) -> None:
         """Keep a local pause from counting against other members."""
         self.prober.discount_pause(late)
-        if late > LONG_PAUSE:
+        if late > LONG_PAUSE_THRESHOLD:
             for neighbour in self.neighbours.values():
                 if neighbour.is_reachable:
                     neighbour.lost_at = now
@@ -267,7 +267,7 @@ class Membership:
         return effects
 
     def _update_state(self, sender: Neighbour, received: ReceivedDatagram, now: float) -> None:
-        if sender.flags & wire.IS_LEAVING:
+        if sender.flags & wire.FLAG_LEAVING:
             sender.set_state("leaving", "it is leaving", now)
             sender.failure_check = None
             return
@@ -406,12 +406,12 @@ class Membership:
             sender.differs_since = float("inf")
             return []
         sender.differs_since = min(sender.differs_since, now)
-        if now - sender.differs_since < DIGEST_GRACE or now < sender.sync_at:
+        if now - sender.differs_since < GOSSIP_MISMATCH_GRACE or now < sender.sync_at:
             return []
         return self._start_sync(sender, now)
 
     def _start_sync(self, peer: Neighbour, now: float) -> list[SendEffect]:
-        peer.sync_at = now + SYNC_INTERVAL
+        peer.sync_at = now + GOSSIP_SYNC_INTERVAL
         sent: list[SendEffect] = []
         for page in self.gossip.digest_pages():
             sent += self.transport.send(peer, wire.SyncRequest(page), peer.route(now), 0)

@@ -33,9 +33,9 @@ from netmesh.view import Address, MeshView, Roster
 
 DATAGRAMS_PER_TICK = 64
 RECEIVE_BUFFER_BYTES = 256 * 1024
-VIEW_INTERVAL = 1.0  # seconds between snapshots when nothing changed
+VIEW_REFRESH_INTERVAL = 1.0  # seconds between snapshots when nothing changed
 RESTART_DELAY = 1.0  # seconds before a crashed state machine restarts
-REQUESTS_MAX = 4096
+QUEUED_REQUESTS_MAX = 4096
 IPV4_MAPPED_PREFIX = "::ffff:"  # on a dual-stack socket
 
 MeshRequest = Callable[[Membership, float], list[MeshEffect]]
@@ -71,7 +71,7 @@ class Mesh(Struct, kw_only=True):
     """The newest snapshot of the site."""
     refused: Mapping[str, int] = field(default_factory=dict)
     """Counts of rejected datagrams, by reason."""
-    _requests: deque[MeshRequest] = field(default_factory=lambda: deque(maxlen=REQUESTS_MAX))
+    _requests: deque[MeshRequest] = field(default_factory=lambda: deque(maxlen=QUEUED_REQUESTS_MAX))
     _persistent: dict[str, MeshRequest] = field(default_factory=dict)
     """Requests to replay if the state machine crashes and restarts."""
     _socket: socket.socket | None = None
@@ -192,7 +192,7 @@ class Mesh(Struct, kw_only=True):
             item.register(self._open_socket, select.POLLIN)
         while not self._is_stopping:
             # A tick usually comes in time to refresh the view, saving a wake-up.
-            until = min(machine.deadline, viewed_at + 2 * VIEW_INTERVAL) - boot_time()
+            until = min(machine.deadline, viewed_at + 2 * VIEW_REFRESH_INTERVAL) - boot_time()
             ready = {item for item, _ in waiting.poll(max(0.0, until) * 1000)}
             if self._wakeup_pipe[0] in ready:  # drain first, so no later wake-up is lost
                 os.read(self._wakeup_pipe[0], 4096)
@@ -203,7 +203,7 @@ class Mesh(Struct, kw_only=True):
             if machine.deadline <= now:
                 effects += machine.tick(now)
             is_changed = any(isinstance(item, ViewChanged) for item in effects)
-            if is_changed or now - viewed_at >= VIEW_INTERVAL:
+            if is_changed or now - viewed_at >= VIEW_REFRESH_INTERVAL:
                 self.view, viewed_at = machine.view(now), now
                 self.refused = dict(machine.transport.refused)
             self._perform(effects)

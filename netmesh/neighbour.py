@@ -55,7 +55,7 @@ class PeerSession(Struct):
 
 KNOWN_ADDRESSES_MAX = 6  # from the device itself or from the hub
 SUGGESTED_ADDRESSES_MAX = 4  # unverified; they never displace known ones
-STALE_AFTER = 3.0  # seconds without a direct reply until another path is preferred
+DIRECT_ROUTE_STALE_AFTER = 3.0  # seconds without a direct reply until another path is preferred
 FIRST_HANDSHAKE_INTERVAL = 0.2  # seconds; doubled after each attempt
 REACHABLE_STATES = frozenset({"alive", "suspect"})
 
@@ -130,7 +130,7 @@ class Neighbour(Struct, kw_only=True):
     @property
     def has_hub(self) -> bool:
         """Return whether the neighbour reports that it is connected to the hub."""
-        return bool(self.flags & wire.HAS_HUB)
+        return bool(self.flags & wire.FLAG_HUB_CONNECTED)
 
     @property
     def direct_route(self) -> Route | None:
@@ -150,7 +150,7 @@ class Neighbour(Struct, kw_only=True):
 
     def route(self, now: float) -> Route | None:
         """Return the route that is most likely to work."""
-        is_stale = now - self.answered_directly_at > STALE_AFTER
+        is_stale = now - self.answered_directly_at > DIRECT_ROUTE_STALE_AFTER
         if self.indirect_route is not None and is_stale:
             return self.indirect_route
         return self.direct_route or self.indirect_route

@@ -16,10 +16,10 @@ from netmesh.addresses import Interface, InterfaceAddress, NetworkState
 RTM_GETLINK, RTM_GETADDR, RTM_GETROUTE = 18, 22, 26
 DUMP_FLAGS = 0x301  # NLM_F_REQUEST | NLM_F_DUMP
 NLMSG_ERROR, NLMSG_DONE = 2, 3
-HEADER, ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")
-LINK = struct.Struct("=BxHiII")  # family, type, index, flags, change
-ADDRESS = struct.Struct("=BBBBI")  # family, prefix, flags, scope, index
-ROUTE = struct.Struct("=BBBBBBBBI")  # family, destination's bits, …, type, flags
+NLMSG_HEADER, ATTRIBUTE_HEADER = struct.Struct("=IHHII"), struct.Struct("=HH")
+IFINFOMSG = struct.Struct("=BxHiII")  # family, type, index, flags, change
+IFADDRMSG = struct.Struct("=BBBBI")  # family, prefix, flags, scope, index
+RTMSG = struct.Struct("=BBBBBBBBI")  # family, destination's bits, …, type, flags
 BUFFER_BYTES = 64 * 1024  # the kernel replies in chunks of at most 32 KiB
 TIMEOUT = 5.0  # seconds; the kernel replies at once
 UINT32 = struct.Struct("=I")
@@ -31,7 +31,7 @@ IFA_F_SECONDARY, IFA_F_DEPRECATED = 0x01, 0x20
 IFA_F_UNUSABLE = 0x48  # tentative, or a duplicate
 RTA_OIF, RTN_UNICAST = 4, 1
 NLA_TYPE_MASK = 0x3FFF
-FAMILIES = (socket.AF_INET, socket.AF_INET6)
+ADDRESS_FAMILIES = (socket.AF_INET, socket.AF_INET6)
 
 
 def read_network_state() -> NetworkState:
@@ -48,8 +48,8 @@ def read_network_state() -> NetworkState:
 
 def _interfaces() -> Iterator[Interface]:
     for message in _dump(RTM_GETLINK):
-        _, _, index, flags, _ = LINK.unpack_from(message)
-        attributes = dict(_attributes(message[LINK.size :]))
+        _, _, index, flags, _ = IFINFOMSG.unpack_from(message)
+        attributes = dict(_attributes(message[IFINFOMSG.size :]))
         info = dict(_attributes(attributes.get(IFLA_LINKINFO, b"")))
         yield Interface(
             index=index,
@@ -63,10 +63,10 @@ def _interfaces() -> Iterator[Interface]:
 
 def _addresses() -> Iterator[InterfaceAddress]:
     for message in _dump(RTM_GETADDR):
-        family, _, flags, _, index = ADDRESS.unpack_from(message)
-        attributes = dict(_attributes(message[ADDRESS.size :]))
+        family, _, flags, _, index = IFADDRMSG.unpack_from(message)
+        attributes = dict(_attributes(message[IFADDRMSG.size :]))
         packed = attributes.get(IFA_LOCAL) or attributes.get(IFA_ADDRESS)
-        if packed and family in FAMILIES and not flags & IFA_F_UNUSABLE:
+        if packed and family in ADDRESS_FAMILIES and not flags & IFA_F_UNUSABLE:
             yield InterfaceAddress(
                 address=str(ipaddress.ip_address(packed)),
                 interface=index,
@@ -76,36 +76,36 @@ def _addresses() -> Iterator[InterfaceAddress]:
 
 def _gateways() -> Iterator[int]:
     for message in _dump(RTM_GETROUTE):
-        family, bits, *_, kind, _ = ROUTE.unpack_from(message)
-        if family in FAMILIES and not bits and kind == RTN_UNICAST:
-            attributes = dict(_attributes(message[ROUTE.size :]))
+        family, bits, *_, kind, _ = RTMSG.unpack_from(message)
+        if family in ADDRESS_FAMILIES and not bits and kind == RTN_UNICAST:
+            attributes = dict(_attributes(message[RTMSG.size :]))
             yield _number(attributes.get(RTA_OIF))
 
 
 def _dump(message_type: int) -> Iterator[bytes]:
     """Yield the body of each message in the kernel's reply."""
-    header = HEADER.pack(HEADER.size + LINK.size, message_type, DUMP_FLAGS, 1, 0)
+    header = NLMSG_HEADER.pack(NLMSG_HEADER.size + IFINFOMSG.size, message_type, DUMP_FLAGS, 1, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as kernel:
         kernel.settimeout(TIMEOUT)
-        kernel.send(header + bytes(LINK.size))
+        kernel.send(header + bytes(IFINFOMSG.size))
         while True:
             reply = kernel.recv(BUFFER_BYTES)
             while reply:
-                length, kind, *_ = HEADER.unpack_from(reply)
+                length, kind, *_ = NLMSG_HEADER.unpack_from(reply)
                 if kind == NLMSG_DONE:
                     return
                 if kind == NLMSG_ERROR:
                     raise OSError("the kernel rejected the netlink request")
-                yield reply[HEADER.size : length]
+                yield reply[NLMSG_HEADER.size : length]
                 reply = reply[_aligned(length) :]
 
 
 def _attributes(content: bytes) -> Iterator[tuple[int, bytes]]:
-    while len(content) >= ATTRIBUTE.size:
-        length, kind = ATTRIBUTE.unpack_from(content)
-        if length < ATTRIBUTE.size:
+    while len(content) >= ATTRIBUTE_HEADER.size:
+        length, kind = ATTRIBUTE_HEADER.unpack_from(content)
+        if length < ATTRIBUTE_HEADER.size:
             return
-        yield kind & NLA_TYPE_MASK, content[ATTRIBUTE.size : length]
+        yield kind & NLA_TYPE_MASK, content[ATTRIBUTE_HEADER.size : length]
         content = content[_aligned(length) :]
 
 

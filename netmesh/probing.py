@@ -26,7 +26,7 @@ PROBE_INTERVAL = 0.4
 Each wake-up is costly on a small CPU, so a probe that is due soon is sent together with
 the reply to an incoming one.
 """
-FOLLOWER_DELAY = 0.05  # seconds added after an incoming probe triggered ours
+TRIGGERED_PROBE_DELAY = 0.05  # seconds added after an incoming probe triggered ours
 PROBES_PER_INTERVAL = 2
 RTT_SAMPLE_INTERVAL = 2.0
 """Seconds after which a neighbour is probed even if it was just seen, because only
@@ -36,8 +36,8 @@ INDIRECT_PROBES = 2  # neighbours asked to forward a probe, per round
 INDIRECT_ROUNDS, OTHER_ADDRESS_ROUNDS, BROKER_ROUNDS = 2, 3, 4
 """Every second round probes through neighbours, every third other addresses, etc."""
 LATE_REPLY_WINDOW = 4.0  # seconds for which a late reply is still accepted
-HEALTH_MAX = 8.0
-HEALTH_PENALTY = 0.15  # extra seconds of silence per point of bad local health
+LOCAL_HEALTH_SCORE_MAX = 8.0
+TIMEOUT_PER_HEALTH_POINT = 0.15  # extra seconds of silence per point of bad local health
 ISOLATED_AFTER, ISOLATED_PROBES = 0.4, 3
 """Seconds and probes without any reply, after which this device counts as isolated."""
 RESTART_GRACE = 15.0
@@ -92,7 +92,7 @@ class Prober(Struct, kw_only=True):
 
     def discount_pause(self, seconds: float) -> None:
         """Extend all deadlines by the length of a local pause."""
-        self.health = min(HEALTH_MAX, self.health + 2)
+        self.health = min(LOCAL_HEALTH_SCORE_MAX, self.health + 2)
         for probe in (*self.pending.values(), *self.overdue.values()):
             probe.due_at += seconds
         for neighbour in self.neighbours.values():
@@ -121,7 +121,7 @@ class Prober(Struct, kw_only=True):
             return []
         self.next_at = now
         sent = self.probe_next(now)
-        self.next_at += FOLLOWER_DELAY  # so that the same peer triggers the next probes too
+        self.next_at += TRIGGERED_PROBE_DELAY  # so that the same peer triggers the next probes too
         return sent
 
     def probe(self, target: Neighbour, route: Route | None, now: float) -> list[SendEffect]:
@@ -164,7 +164,7 @@ class Prober(Struct, kw_only=True):
         """Start probing an unresponsive device intensively."""
         if target.failure_check is None and target.is_reachable and target.has_session:
             loss = max(target.estimate.loss, self.network.loss)
-            gap = max(failure_detector.ROUND_INTERVAL_MIN, target.estimate.timeout() / 4)
+            gap = max(failure_detector.PROBE_ROUND_INTERVAL_MIN, target.estimate.timeout() / 4)
             target.failure_check = FailureCheck(began_at=now, probing_since=now, loss=loss, gap=gap)
             return self._probe_round(target, target.failure_check, now)
         return []
@@ -194,10 +194,10 @@ class Prober(Struct, kw_only=True):
     def is_dead(self, target: Neighbour, now: float) -> bool:
         """Return whether an unresponsive device has missed enough probes to be declared dead."""
         check, silent_for = target.failure_check, now - target.heard_at
-        is_restarting = target.flags & wire.IS_RESTARTING and silent_for < RESTART_GRACE
+        is_restarting = target.flags & wire.FLAG_RESTARTING and silent_for < RESTART_GRACE
         if check is None or is_restarting:
             return False
-        extra = 2 * target.estimate.timeout() + self.health * HEALTH_PENALTY
+        extra = 2 * target.estimate.timeout() + self.health * TIMEOUT_PER_HEALTH_POINT
         is_silent = failure_detector.is_dead(check, silent_for, now, extra)
         return is_silent and failure_detector.is_probed_enough(check, self._paths(target))
 
@@ -218,7 +218,7 @@ class Prober(Struct, kw_only=True):
             target.failure_check.record_miss(probe.route.via)
             probed_for = now - target.failure_check.probing_since
             is_lost = now - target.answered_at >= LOST_AFTER
-            if is_lost and probed_for >= failure_detector.PROBING_MIN:
+            if is_lost and probed_for >= failure_detector.PROBING_DURATION_MIN:
                 target.lost_at = now
         if probe.route.via == "direct":
             target.estimate.record_miss()

@@ -13,16 +13,16 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-VERSION = 1
+PROTOCOL_VERSION = 1
 DATAGRAM_MAX = 1200  # bytes: fits the smallest MTU of IPv6 with room to spare
 ID_HASH_BYTES, SESSION_BYTES = 8, 8
 HEADER_BYTES = 1 + ID_HASH_BYTES + SESSION_BYTES + 4
 AUTH_TAG_BYTES = 16  # Poly1305
-BODY_MAX = 600  # bytes of one application message
-FORWARDED_MAX = 1000  # bytes of a datagram that is forwarded inside another
-KEY_MAX = 160  # characters of a gossip key
+APP_MESSAGE_BYTES_MAX = 600  # bytes of one application message
+FORWARDED_BYTES_MAX = 1000  # bytes of a datagram that is forwarded inside another
+GOSSIP_KEY_LENGTH_MAX = 160  # characters of a gossip key
 GOSSIP_BODY_MAX = 128  # bytes
-DIGESTS_MAX = 60  # feeds in one `SyncRequest`
+SYNC_DIGESTS_MAX = 60  # feeds in one `SyncRequest`
 
 IdHash = Annotated[bytes, Meta(min_length=ID_HASH_BYTES, max_length=ID_HASH_BYTES)]
 UInt32 = Annotated[int, Meta(ge=0, lt=2**32)]
@@ -34,7 +34,7 @@ class GossipEntry(msgspec.Struct, frozen=True, array_like=True, tag=1):
     """A key and value that a device signs about itself; an empty body withdraws it."""
 
     about: IdHash
-    key: Annotated[str, Meta(max_length=KEY_MAX)]
+    key: Annotated[str, Meta(max_length=GOSSIP_KEY_LENGTH_MAX)]
     sequence: SequenceNumber
     body: Annotated[bytes, Meta(max_length=GOSSIP_BODY_MAX)]
     signature: Annotated[bytes, Meta(min_length=64, max_length=64)]
@@ -74,19 +74,19 @@ class Forward(msgspec.Struct, frozen=True, array_like=True, tag=4):
     """Asks the receiver to forward a datagram to a third device, as `Forwarded`."""
 
     to: IdHash
-    datagram: Annotated[bytes, Meta(max_length=FORWARDED_MAX)]
+    datagram: Annotated[bytes, Meta(max_length=FORWARDED_BYTES_MAX)]
 
 
 class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """A third device's datagram, forwarded by the sender."""
 
-    datagram: Annotated[bytes, Meta(max_length=FORWARDED_MAX)]
+    datagram: Annotated[bytes, Meta(max_length=FORWARDED_BYTES_MAX)]
 
 
 class AppMessage(msgspec.Struct, frozen=True, array_like=True, tag=6):
     """An application message for the user of the mesh."""
 
-    body: Annotated[bytes, Meta(max_length=BODY_MAX)]
+    body: Annotated[bytes, Meta(max_length=APP_MESSAGE_BYTES_MAX)]
 
 
 class GossipOnly(msgspec.Struct, frozen=True, array_like=True, tag=7):
@@ -96,7 +96,7 @@ class GossipOnly(msgspec.Struct, frozen=True, array_like=True, tag=7):
 class SyncRequest(msgspec.Struct, frozen=True, array_like=True, tag=8):
     """A gossip sync request with checksums; the receiver replies with differing entries."""
 
-    feeds: Annotated[tuple[tuple[IdHash, Digest], ...], Meta(max_length=DIGESTS_MAX)]
+    feeds: Annotated[tuple[tuple[IdHash, Digest], ...], Meta(max_length=SYNC_DIGESTS_MAX)]
 
 
 MessageBody = Hello | Ping | Ack | Forward | Forwarded | AppMessage | GossipOnly | SyncRequest
@@ -121,7 +121,7 @@ class DatagramHeader(msgspec.Struct, frozen=True):
     count: int
 
 
-HAS_HUB, IS_LEAVING, IS_RESTARTING = 1, 2, 4
+FLAG_HUB_CONNECTED, FLAG_LEAVING, FLAG_RESTARTING = 1, 2, 4
 """Sender flags: it is connected to the hub, is leaving, or is restarting its daemon."""
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Payload)
@@ -136,13 +136,13 @@ def id_hash(device: str) -> bytes:
 
 def encode_header(header: DatagramHeader) -> bytes:
     count = header.count.to_bytes(4, "big")
-    return bytes([VERSION]) + header.hint + header.session + count
+    return bytes([PROTOCOL_VERSION]) + header.hint + header.session + count
 
 
 def decode_header(datagram: bytes) -> DatagramHeader | None:
     """Decode the unverified header; return None if it is not a mesh datagram."""
     shortest = HEADER_BYTES + AUTH_TAG_BYTES
-    if not shortest < len(datagram) <= DATAGRAM_MAX or datagram[0] != VERSION:
+    if not shortest < len(datagram) <= DATAGRAM_MAX or datagram[0] != PROTOCOL_VERSION:
         return None
     middle, end = 1 + ID_HASH_BYTES, HEADER_BYTES - 4
     return DatagramHeader(

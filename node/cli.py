@@ -29,7 +29,7 @@ from edge.errors import (
 from edge.joinfile import JoinFile
 from node import settings, status
 from node.device import systemd
-from node.device.device import Device, has_fleet, lock_state_folder, open_device
+from node.device.device import Device, is_bound_to_fleet, lock_state_folder, open_device
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery, spool
 
@@ -53,7 +53,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     options = parser().parse_args(arguments)
     debug_log.configure(options.log_level, may_block=False)
     try:
-        _check_unknown_variables(settings.READER.unknown_variables(os.environ), options)
+        _check_unknown_variables(settings.SETTINGS_READER.unknown_variables(os.environ), options)
         flags = {name: getattr(options, name, None) for name in SETTING_FLAGS}
         config = settings.load(options.config, os.environ, flags)
         code = options.command(options, config)
@@ -170,7 +170,7 @@ def _run(options: argparse.Namespace, config: Settings) -> int:
 def _open_enrolled(options: argparse.Namespace, config: Settings) -> Device:
     """Open the device and enrol it if needed; raise errors for the user to read."""
     join = _read_join_file(options.join)
-    if join is None and not has_fleet(config.state):
+    if join is None and not is_bound_to_fleet(config.state):
         raise _not_joined_error(options.join, config)
     device = open_device(config, join, os.urandom, time.time)
     device.store.remove_temp_files()
@@ -201,9 +201,9 @@ def _remove_join_file(path: Path, join: JoinFile | None, device: Device) -> None
 
 
 def _open_unattended(options: argparse.Namespace, config: Settings) -> Device:
-    from node.boot.join import JoinDependencies, UnattendedEnrolment
+    from node.boot.join import EnrolmentIO, UnattendedEnrolment
 
-    dependencies = JoinDependencies(
+    dependencies = EnrolmentIO(
         read=_read_join_file,
         clock=time.time,
         sleep=time.sleep,
@@ -339,13 +339,15 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
 
 
 def _status(options: argparse.Namespace, config: Settings) -> int:
-    current = status.with_age(status.read(config.run), time.clock_gettime(time.CLOCK_BOOTTIME))
+    current = status.status_with_age(
+        status.read(config.run), time.clock_gettime(time.CLOCK_BOOTTIME)
+    )
     print(json.dumps(current) if options.output == "json" else status.format_status(current))
     return 0
 
 
 def _events(options: argparse.Namespace, config: Settings) -> int:
-    events = status.events(config.state)[-options.n :]
+    events = status.read_events(config.state)[-options.n :]
     if options.output == "json":
         print(json.dumps(events))
         return 0

@@ -37,7 +37,7 @@ from node.device.wallclock import ClockJumpDetector
 from node.failover.service import FailoverService
 from node.functions.triggers import FunctionTriggers
 from node.network.manager import NetworkManager
-from node.network.overlay import Overlay
+from node.network.overlay import OverlayNetwork
 from node.reconcile import assembly
 from node.reconcile.loop import Reconciler
 from node.remote.calls import RemoteCallServer
@@ -56,7 +56,7 @@ REPORT_DEBOUNCE = 0.02
 REPORT_RETRY_INTERVAL = 5.0
 HOUSEKEEPING_INTERVAL = 10.0
 """Seconds; also the interval between retries after a full disk."""
-FACTS_DELAY = 5.0
+DEVICE_INFO_REFRESH_DELAY = 5.0
 """Seconds by which the scan of hardware and open ports is postponed during a deploy."""
 PODMAN_RECHECK_INTERVAL = 10.0
 """Seconds between checks of a Podman that cannot run containers."""
@@ -70,7 +70,7 @@ def run(device: Device, settings: Settings) -> int:
     return 0
 
 
-def boot_time() -> float:
+def seconds_since_boot() -> float:
     """Return seconds since boot, sleep included; never jumps with the wall clock."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
@@ -100,18 +100,18 @@ class _Daemon:
         """Whether open ports were scanned after Tutti's own containers were known."""
         self._facts_later: asyncio.TimerHandle | None = None
         settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
-        clock = ClockJumpDetector(device.clock() - boot_time())
+        clock = ClockJumpDetector(device.clock() - seconds_since_boot())
         self.agent = Agent(
             device=device,
             journal=journal.load(settings.state / status.EVENTS_FILE),
             facts=facts.collect_facts(settings.state),
-            detect_clock_jump=lambda: clock.detect_jump(device.clock(), boot_time()),
+            detect_clock_jump=lambda: clock.detect_jump(device.clock(), seconds_since_boot()),
         )
         self.image_folder = settings.state
         """Podman's image folder; the state folder until Podman has reported it."""
         self.hotplug = devfs.DeviceWatch(devfs.host_dev_folder())
         self.host = self._build_host_config()
-        self.custom_metrics = CustomMetricsServer(settings.state / endpoint.FOLDER)
+        self.custom_metrics = CustomMetricsServer(settings.state / endpoint.SOCKETS_FOLDER)
         private = private_folders.from_settings(settings)
         self.agent.intake.local_check = private.check_document
         self.runtime = PodmanRuntime(settings.podman, self.host, private)
@@ -161,7 +161,7 @@ class _Daemon:
             secrets=str(run / "secrets"),
             logs=LogLocations(str(state / "logs"), str(run / "logs")),
             unlimited=self.agent.facts.unlimited,
-            metrics_folder=str(state / endpoint.FOLDER),
+            metrics_folder=str(state / endpoint.SOCKETS_FOLDER),
             networks=str(state / "network"),
             files=str(state / "files"),
             outputs_folder=str(state / "handed"),
@@ -341,7 +341,7 @@ class _Daemon:
             self.agent.assigned,
             observed.containers,
             activity=({each.id for each in observed.containers}, observed.statuses),
-            now=boot_time(),
+            now=seconds_since_boot(),
         )
 
     def _report_volumes(self) -> None:
@@ -363,7 +363,7 @@ class _Daemon:
         if self.reconciler.is_busy and self._has_read_facts:
             if self._facts_later is None:
                 loop = asyncio.get_running_loop()
-                self._facts_later = loop.call_later(FACTS_DELAY, self._report_facts)
+                self._facts_later = loop.call_later(DEVICE_INFO_REFRESH_DELAY, self._report_facts)
             return
         if self._facts_later is not None:
             self._facts_later.cancel()
@@ -372,7 +372,7 @@ class _Daemon:
             current = facts.collect_facts(self.image_folder, self.reconciler.own_ports)
             before = self.agent.facts
             current = structs.replace(current, trouble=before.trouble, firewall=before.firewall)
-            self.agent.facts = facts.debounce_disk(before, current)
+            self.agent.facts = facts.ignore_small_disk_change(before, current)
 
     def _report_facts(self) -> None:
         """Trigger a status report, which also performs the postponed hardware and port scan."""
@@ -406,7 +406,7 @@ class _Daemon:
             measure=collector.read,
             send=self.hub.send_telemetry,
             is_connected=lambda: self.hub.is_connected,
-            clock=boot_time,
+            clock=seconds_since_boot,
             wall=self.device.clock,
         )
 
@@ -417,7 +417,9 @@ class _Daemon:
         """
         while True:
             # Aligned with the health checks (`health`), so the device wakes up once.
-            await asyncio.sleep(HOUSEKEEPING_INTERVAL - boot_time() % HOUSEKEEPING_INTERVAL)
+            await asyncio.sleep(
+                HOUSEKEEPING_INTERVAL - seconds_since_boot() % HOUSEKEEPING_INTERVAL
+            )
             self._check_hotplug()
             self.runtime.logs.rotate()
             self.agent.check_clock()
@@ -436,9 +438,9 @@ class _Daemon:
             self.report_due.set()
             self.wakeup.request_observation()
 
-    def _build_overlay(self) -> Overlay:
+    def _build_overlay(self) -> OverlayNetwork:
         """Return the component that handles traffic to and from other devices."""
-        return Overlay(
+        return OverlayNetwork(
             agent=self.agent,
             mesh=self.failover.mesh,
             port=self.settings.mesh_port,
@@ -456,7 +458,7 @@ class _Daemon:
             traffic=self.network,
             runs=lambda: self.reconciler.runs,
             on_volumes_changed=self._report_volumes,
-            clock=boot_time,
+            clock=seconds_since_boot,
         )
 
     def _build_reconciler(self) -> Reconciler:
@@ -466,7 +468,7 @@ class _Daemon:
             runtime=self.runtime,
             host=self.host,
             image_folder=lambda: self.image_folder,
-            clock=boot_time,
+            clock=seconds_since_boot,
             wakeup=self.wakeup,
             report_due=self.report_due,
             before_start=self._before_start,
@@ -480,7 +482,7 @@ class _Daemon:
         current |= {"pid": os.getpid(), "site_view": self.failover.status()}
         own = self.agent.facts
         current |= {"trouble": own.trouble, "firewall": own.firewall}
-        return current | {"written_at": boot_time()}
+        return current | {"written_at": seconds_since_boot()}
 
     def _write_status(self) -> None:
         with suppress(OSError):  # the run folder is full; secrets matter more

@@ -12,10 +12,10 @@ from typing import Literal, get_args
 from edge import files
 from edge.errors import ConfigError
 from edge.install import oci_hook
-from edge.settings import FILE_MAX, PORT_MAX, SettingsReader, invalid_setting, parse_number
+from edge.settings import FILE_BYTES_MAX, PORT_MAX, SettingsReader, invalid_setting, parse_number
 
-DEFAULT_FILE = Path("/etc/tutti/node.toml")
-PREFIX = "EDGE_NODE_"
+DEFAULT_SETTINGS_FILE = Path("/etc/tutti/node.toml")
+ENV_PREFIX = "EDGE_NODE_"
 Uplink = Literal["lan", "wan", "metered"]
 GuardMode = Literal["process", "unit"]
 
@@ -123,12 +123,12 @@ def load(
     file: Path | None, environment: Mapping[str, str], flags: Mapping[str, object]
 ) -> Settings:
     """Return the settings; raise `ConfigError` naming the source of a bad one."""
-    path = file or DEFAULT_FILE
-    content = files.read(path, at_most=FILE_MAX)
+    path = file or DEFAULT_SETTINGS_FILE
+    content = files.read(path, at_most=FILE_BYTES_MAX)
     if content is None and file is not None:
         raise ConfigError(f"cannot use {path}: there is no such file")
-    written = READER.read_file(path, content or b"")
-    return Settings(**(written | READER.read_overrides(environment, flags)))
+    written = SETTINGS_READER.read_file(path, content or b"")
+    return Settings(**(written | SETTINGS_READER.read_overrides(environment, flags)))
 
 
 def _parse_setting(key: str, value: object, source: str) -> object:
@@ -162,4 +162,6 @@ def _parse_amount(key: str, value: object, source: str, unit: str) -> float:
     return amount
 
 
-READER = SettingsReader(PREFIX, tuple(each.name for each in fields(Settings)), _parse_setting)
+SETTINGS_READER = SettingsReader(
+    ENV_PREFIX, tuple(each.name for each in fields(Settings)), _parse_setting
+)

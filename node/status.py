@@ -19,7 +19,7 @@ from node.desired.agent import Agent
 from node.device import journal
 
 STATUS_FILE = "status.json"
-FILE_MAX = 4 * MIB
+MAX_STATUS_FILE_BYTES = 4 * MIB
 EVENTS_FILE = "events.jsonl"
 
 
@@ -59,14 +59,14 @@ def write(run: Path, status: dict[str, Any]) -> None:
 
 def read(run: Path) -> dict[str, Any]:
     """Return the daemon's status; raise `ConfigError` when it never ran here."""
-    content = files.read(run / STATUS_FILE, at_most=FILE_MAX)
+    content = files.read(run / STATUS_FILE, at_most=MAX_STATUS_FILE_BYTES)
     if content is None:
         problem = f"cannot read the status: no edge-node has written one in {run}"
         raise ConfigError(f"{problem}; start it, or name its folder with --run")
     return dict(msgspec.json.decode(content, type=dict[str, Any]))
 
 
-def with_age(status: dict[str, Any], now: float) -> dict[str, Any]:
+def status_with_age(status: dict[str, Any], now: float) -> dict[str, Any]:
     """Return the status with its age in seconds and whether the daemon is running.
 
     ``now`` is CLOCK_BOOTTIME, like the file's timestamp, because the wall clock can
@@ -93,7 +93,7 @@ def _is_running(pid: int) -> bool:
     return b"edge-node" in command_line or b"node.cli" in command_line
 
 
-def events(state: Path) -> list[dict[str, Any]]:
+def read_events(state: Path) -> list[dict[str, Any]]:
     """Return the device's event log, oldest first."""
     logged = journal.load(state / EVENTS_FILE).events
     return [msgspec.to_builtins(event) for event in logged]

@@ -16,13 +16,13 @@ FILE = Path("docs/asyncapi.json")
 
 def written() -> str:
     """Return the document with one value per line, for readable diffs."""
-    text = msgspec.json.encode(asyncapi.describe())
+    text = msgspec.json.encode(asyncapi.asyncapi_document())
     return msgspec.json.format(text, indent=1).decode() + "\n"
 
 
 def check(name: str, message: bytes) -> None:
     """Validate a message, and any signed documents in it, against its channel's schema."""
-    components = asyncapi.describe()["components"]
+    components = asyncapi.asyncapi_document()["components"]
     value = msgspec.json.decode(message)
     pairs = [(value, components["messages"][name]["payload"])]
     pairs += _signed(value, components["schemas"])

@@ -133,7 +133,7 @@ def _fields(what: str, shape: type[Any]) -> Iterator[str]:
 
 
 def _http() -> Iterator[str]:
-    described = openapi.describe("")
+    described = openapi.openapi_document("")
     schemas = described["components"]["schemas"]
     for path, verbs in described["paths"].items():
         for verb, what in verbs.items():

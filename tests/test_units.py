@@ -137,7 +137,7 @@ def test_first_boot_may_write_all_its_files() -> None:
         *(network_config.ETHERNET_FILE, network_config.TIMESYNCD_FILE, network_config.WIFI_FILE),
         *(network_config.REGISTRIES_FILE, network_config.NODE_SETTINGS_FILE),
     )
-    for path in (*(Path("/run", name) for name in names), Path("/", firstboot.CARD_STATUS_FILE)):
+    for path in (*(Path("/run", name) for name in names), Path("/", firstboot.CONFIG_STATUS_FILE)):
         assert any(path.is_relative_to(directory) for directory in line.split())
 
 

@@ -8,7 +8,7 @@ from edge.api import doc
 from edge.api.nodes import Timestamp
 from edge.names import Counter
 
-SUBJECTS_MAX = 100
+ALERT_SUBJECTS_MAX = 100
 """The most names listed in one alert; `count` has the total."""
 
 
@@ -22,10 +22,10 @@ class AlertRow(Struct, frozen=True, kw_only=True):
     began_at: Timestamp
     ended_at: Annotated[Timestamp, doc("0 while the alert is active")] = 0.0
     subjects: Annotated[
-        tuple[str, ...], doc(f"affected devices, deployments, …; the first {SUBJECTS_MAX}")
+        tuple[str, ...], doc(f"affected devices, deployments, …; the first {ALERT_SUBJECTS_MAX}")
     ] = ()
     count: Annotated[Counter, doc("total number of affected devices, deployments, …")] = 0
-    sites: Annotated[tuple[str, ...], doc(f"affected sites; the first {SUBJECTS_MAX}")] = ()
+    sites: Annotated[tuple[str, ...], doc(f"affected sites; the first {ALERT_SUBJECTS_MAX}")] = ()
 
 
 class Alerts(Struct, frozen=True, kw_only=True):

@@ -34,7 +34,7 @@ def _machines(ctx: click.Context) -> Iterable[str]:
     name = ctx.params.get("name") or state.default_lab(
         contexts.selected_name(contexts.load()), home
     )
-    lab = state.load(str(name), home)
+    lab = state.load_lab(str(name), home)
     return [machine.name for machine in lab.machines] if lab else ()
 
 

@@ -19,7 +19,7 @@ from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed, problem, warning
 from edge.documents import schemas
 from edge.documents.voices import PLAN_MEMBERS_MAX
-from edge.health_rules import CLOCK_ADVICE, CLOCK_SKEW_MAX
+from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
 from edge.placement.left_behind import LeftBehindVolume
 from edge.services import firewalls
@@ -27,7 +27,7 @@ from edge.text_utils import join_some, pluralise
 from edge.units import DAY
 
 CERTIFICATE_EXPIRY_WARNING = 14 * DAY  # the hub renews long before this
-LISTED_MAX = 5
+MAX_LISTED_ITEMS = 5
 
 
 class DoctorInput(Struct, frozen=True, kw_only=True):
@@ -125,7 +125,7 @@ def _clock(fleet: DoctorInput) -> Iterator[Finding]:
     if abs(skew) > CLOCK_SKEW_MAX:
         side = "ahead of" if skew > 0 else "behind"
         text = f"the hub's clock is {abs(skew):.0f} s {side} this machine's"
-        yield warning("clock", text, f"on the machine that is wrong: {CLOCK_ADVICE}")
+        yield warning("clock", text, f"on the machine that is wrong: {CLOCK_SYNC_COMMAND}")
     else:
         yield passed("clock", "hub and this machine are in sync")
 
@@ -152,11 +152,11 @@ def _documents(fleet: DoctorInput) -> Iterator[Finding]:
         "redeploy the deployments and set the secrets that a removed operator signed; "
         "after a hub restore, the rest is recovered from the devices"
     )
-    for text in fleet.documents[:LISTED_MAX]:
+    for text in fleet.documents[:MAX_LISTED_ITEMS]:
         yield warning("documents", text, advice)
 
 
-STATE_ADVICE = {
+ADVICE_BY_DEVICE_STATE = {
     "offline": "check the device's power and network; run edge-node status on the device",
     "dead": "check the device's power and network; movable replicas have failed over",
     "partitioned": "check the network between the device and its neighbours",
@@ -171,10 +171,10 @@ STATE_ADVICE = {
 
 
 def _nodes(fleet: DoctorInput) -> Iterator[Finding]:
-    for state, next_step in STATE_ADVICE.items():
+    for state, next_step in ADVICE_BY_DEVICE_STATE.items():
         matching = [row.name for row in fleet.nodes if row.state == state]
         if matching:
-            names = " ".join(matching) if len(matching) <= LISTED_MAX else "NAME"
+            names = " ".join(matching) if len(matching) <= MAX_LISTED_ITEMS else "NAME"
             advice = next_step.replace("NAME", names)
             yield warning("devices", f"{_list_names(matching)} {state}", advice)
     for row in fleet.nodes:
@@ -193,13 +193,13 @@ def _nodes(fleet: DoctorInput) -> Iterator[Finding]:
 def _not_ready(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices that cannot run containers, each with its own reason."""
     not_ready = [row for row in fleet.nodes if row.state == "not ready"]
-    for row in not_ready[:LISTED_MAX]:
+    for row in not_ready[:MAX_LISTED_ITEMS]:
         yield problem("devices", f"{row.name} is not ready: {row.reason}", "fix this on the device")
 
 
 def _firewalls(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices on which another firewall drops container traffic."""
-    for row in [each for each in fleet.nodes if each.firewall][:LISTED_MAX]:
+    for row in [each for each in fleet.nodes if each.firewall][:MAX_LISTED_ITEMS]:
         text = f"{row.name}: {firewalls.describe_problem(row.firewall)}"
         yield problem("devices", text, f"on it: {firewalls.fix_command(row.firewall)}")
 
@@ -207,7 +207,7 @@ def _firewalls(fleet: DoctorInput) -> Iterator[Finding]:
 def _disks(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices with a full disk, where replicas may fail at any time."""
     full = [(row.name, tables.disk_warning(row)) for row in fleet.nodes]
-    for name, what in [each for each in full if each[1]][:LISTED_MAX]:
+    for name, what in [each for each in full if each[1]][:MAX_LISTED_ITEMS]:
         yield problem("devices", f"{name}: {what}", health_rules.disk_advice(name))
 
 
@@ -215,11 +215,11 @@ def _alerts(fleet: DoctorInput) -> Iterator[Finding]:
     """Report the hub's alerts, which also cover problems that show only over time."""
     # `_volumes` reports the current state; an alert outlasts its cause.
     alerts = [alert for alert in fleet.alerts if alert.kind != "data-left-behind"]
-    for alert in alerts[:LISTED_MAX]:
+    for alert in alerts[:MAX_LISTED_ITEMS]:
         text = f"{alert.text}, since {tables.format_time(alert.began_at)}"
         yield warning("alerts", text, alert.advice)
-    if len(alerts) > LISTED_MAX:
-        yield warning("alerts", f"and {len(alerts) - LISTED_MAX} more", "edgectl alerts")
+    if len(alerts) > MAX_LISTED_ITEMS:
+        yield warning("alerts", f"and {len(alerts) - MAX_LISTED_ITEMS} more", "edgectl alerts")
     for site, until in sorted(fleet.maintenance.items()):
         text = f"silenced at site {site} until {tables.format_time(until)}"
         yield warning("alerts", text, f"edgectl maintenance {site} --end")
@@ -261,14 +261,14 @@ def extract_advice(text: str, default: str) -> str:
 
 def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
     unhealthy = [row for row in fleet.replicas if not row.healthy]
-    for row in unhealthy[:LISTED_MAX]:
+    for row in unhealthy[:MAX_LISTED_ITEMS]:
         name = f"{row.deployment}/{row.replica}"
         place = f" on {row.node}" if row.node else ""
         text = f"{name}{place} {row.state}: {row.reason or 'not healthy'}"
         advice = f"edgectl describe node {row.node}" if row.node else UNSCHEDULABLE_ADVICE
         yield problem("replicas", text, extract_advice(row.reason, advice))
-    if len(unhealthy) > LISTED_MAX:
-        text = f"and {len(unhealthy) - LISTED_MAX} more that are not healthy"
+    if len(unhealthy) > MAX_LISTED_ITEMS:
+        text = f"and {len(unhealthy) - MAX_LISTED_ITEMS} more that are not healthy"
         yield problem("replicas", text, "edgectl ps")
     if not unhealthy:
         count = pluralise(len(fleet.replicas), "replica")
@@ -276,11 +276,11 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
-    for volume in fleet.left_behind[:LISTED_MAX]:
+    for volume in fleet.left_behind[:MAX_LISTED_ITEMS]:
         remove = f"`edgectl volumes remove {volume.name}` deletes it if it is not needed"
         yield problem("volumes", f"{volume.summary}; {remove}", volume.command)
-    if len(fleet.left_behind) > LISTED_MAX:
-        text = f"and {len(fleet.left_behind) - LISTED_MAX} more that were left behind"
+    if len(fleet.left_behind) > MAX_LISTED_ITEMS:
+        text = f"and {len(fleet.left_behind) - MAX_LISTED_ITEMS} more that were left behind"
         yield problem("volumes", text, "edgectl volumes")
     if fleet.detached:
         text = f"no replica mounts the data in {_list_names(fleet.detached)} any more"
@@ -290,12 +290,12 @@ def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
 
 def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
     refused = sorted(fleet.would_be_refused.items())
-    for name, why in refused[:LISTED_MAX]:
+    for name, why in refused[:MAX_LISTED_ITEMS]:
         text = f"{name} keeps running, but its next revision would be refused: {why}"
         advice = f"fix this before you deploy {name} again; new devices wait for it"
         yield warning("deployments", text, advice)
-    if len(refused) > LISTED_MAX:
-        names = _list_names(name for name, _ in refused[LISTED_MAX:])
+    if len(refused) > MAX_LISTED_ITEMS:
+        names = _list_names(name for name, _ in refused[MAX_LISTED_ITEMS:])
         text = f"the next revision of {names} would also be refused"
         yield warning("deployments", text, "edgectl plan FILE shows the reason")
 
@@ -378,7 +378,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
 
 
 def _list_names(names: Iterable[str]) -> str:
-    return join_some(sorted(names), LISTED_MAX)
+    return join_some(sorted(names), MAX_LISTED_ITEMS)
 
 
 def _format_days(seconds: float) -> str:

@@ -17,7 +17,7 @@ from edge.ctl.output import live, terminal
 Row = TypeVar("Row")
 FetchRows = Callable[[str, float], tuple[Sequence[Row] | None, str]]
 """Takes an ETag and seconds to wait; returns rows (None if unchanged) and ETag."""
-VOLATILE_FIELDS = frozenset({"last_seen"})
+WATCH_IGNORED_FIELDS = frozenset({"last_seen"})
 """Fields whose changes ``--watch`` ignores."""
 WATCH_OPTION = click.option(
     "--watch", "-w", "is_watched", is_flag=True, help="Watch for changes until Ctrl-C."
@@ -49,7 +49,7 @@ def show(opts: GlobalOptions, listing: Listing[Row], *, is_watched: bool) -> Non
         terminal.print_data(listing.table(rows))
 
 
-def diff_keys(
+def diff_row_keys(
     before: Mapping[object, object], after: Mapping[object, object]
 ) -> tuple[list[object], list[object]]:
     """Return the keys of new or changed rows, and those of removed rows."""
@@ -86,7 +86,7 @@ class _ChangeLog(Generic[Row]):
         """Print the changed rows, and the header the first time."""
         listing, known = self._listing, {self._key(row): row for row in rows}
         after = {key: self._stable_fields(row) for key, row in known.items()}
-        changed, removed = diff_keys(self._seen or {}, after)
+        changed, removed = diff_row_keys(self._seen or {}, after)
         titles, *lines = listing.table(rows).split("\n")
         if self._seen is None and not self._opts.is_json:
             terminal.print_data(titles)
@@ -104,4 +104,4 @@ class _ChangeLog(Generic[Row]):
 
     def _stable_fields(self, row: Row) -> object:
         data = self._listing.data(row).items()
-        return {name: value for name, value in data if name not in VOLATILE_FIELDS}
+        return {name: value for name, value in data if name not in WATCH_IGNORED_FIELDS}

@@ -13,7 +13,7 @@ import click
 from edge import debug_log
 from edge.ctl.output import terminal
 
-Arguments = ParamSpec("Arguments")
+CommandParams = ParamSpec("CommandParams")
 
 DURATION_PATTERN = r"(\d{1,9}(?:\.\d{1,6})?)(ms|s|m|h|d|w)"
 SECONDS_PER_UNIT = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
@@ -85,8 +85,8 @@ class DurationParam(click.ParamType[float]):
         return seconds
 
 
-DURATION = DurationParam()
-LIFETIME = DurationParam(is_lifetime=True)
+DURATION_PARAM = DurationParam()
+LIFETIME_PARAM = DurationParam(is_lifetime=True)
 
 
 class NameParam(click.ParamType[str]):
@@ -105,7 +105,7 @@ class NameParam(click.ParamType[str]):
         return str(value)
 
 
-NAME = NameParam()
+NAME_PARAM = NameParam()
 
 
 class SelectorParam(click.ParamType[dict[str, str]]):
@@ -123,7 +123,7 @@ class SelectorParam(click.ParamType[dict[str, str]]):
         return {key: wanted for key, _, wanted in pairs}
 
 
-SELECTOR = SelectorParam()
+SELECTOR_PARAM = SelectorParam()
 
 
 def completer(kind: str) -> Callable[..., list[str]]:
@@ -163,7 +163,7 @@ context_option = click.option(
 
 
 def with_global_options(
-    command: Callable[Concatenate[GlobalOptions, Arguments], int | None],
+    command: Callable[Concatenate[GlobalOptions, CommandParams], int | None],
 ) -> Callable[..., int | None]:
     """Add ``-o`` and ``--context``, passed as `GlobalOptions` in the first argument.
 
@@ -175,7 +175,9 @@ def with_global_options(
     @log_level_option
     @click.pass_context
     @functools.wraps(command)
-    def run(ctx: click.Context, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> int | None:
+    def run(
+        ctx: click.Context, /, *args: CommandParams.args, **kwargs: CommandParams.kwargs
+    ) -> int | None:
         parent = ctx.find_object(GlobalOptions) or GlobalOptions()
         opts = GlobalOptions(
             context=str(name) if (name := kwargs.pop("context_name")) else parent.context,

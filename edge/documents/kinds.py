@@ -13,7 +13,7 @@ from msgspec import Struct
 from edge.documents import operator_signed, root_signed, voices
 from edge.documents.base import Document
 
-KEEP_ALL = 0
+KEEP_ALL_VERSIONS = 0
 RESERVED = ("config", "claim", "grant")
 """Kinds reserved for future features; they are rejected until then."""
 
@@ -23,7 +23,7 @@ class StoredKind(Struct, frozen=True, kw_only=True):
 
     types: tuple[type[Document], ...]
     versions: int = 1
-    """How many versions per stream the hub's database keeps, or `KEEP_ALL`."""
+    """How many versions per stream the hub's database keeps, or `KEEP_ALL_VERSIONS`."""
     is_vital: bool = False
     """Whether a device stores a second copy of its own, as part of its identity."""
 
@@ -31,10 +31,12 @@ class StoredKind(Struct, frozen=True, kw_only=True):
 STORED_KINDS: Mapping[str, StoredKind] = MappingProxyType(
     {
         # The whole chain of trust, against which everything else is verified.
-        "trust": StoredKind(types=(root_signed.Trust,), versions=KEEP_ALL, is_vital=True),
+        "trust": StoredKind(types=(root_signed.Trust,), versions=KEEP_ALL_VERSIONS, is_vital=True),
         "revocation": StoredKind(types=(operator_signed.Revocation,)),
-        "voucher": StoredKind(types=(operator_signed.Voucher,), versions=KEEP_ALL, is_vital=True),
-        "member": StoredKind(types=(voices.Member,), versions=KEEP_ALL, is_vital=True),
+        "voucher": StoredKind(
+            types=(operator_signed.Voucher,), versions=KEEP_ALL_VERSIONS, is_vital=True
+        ),
+        "member": StoredKind(types=(voices.Member,), versions=KEEP_ALL_VERSIONS, is_vital=True),
         "node": StoredKind(types=(operator_signed.Node,), is_vital=True),
         "voters": StoredKind(types=(operator_signed.Voters,)),
         "maintenance": StoredKind(types=(operator_signed.Maintenance,)),
@@ -78,6 +80,6 @@ def in_verification_order(streams: Iterable[str]) -> list[str]:
 
 
 def versions_to_keep(stream: str) -> int:
-    """Return how many versions of the named document the hub keeps, or `KEEP_ALL`."""
+    """Return how many versions of the named document the hub keeps, or `KEEP_ALL_VERSIONS`."""
     kind = STORED_KINDS.get(stream.partition("/")[0])
     return kind.versions if kind else 1

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import inspect
 
 StructT = TypeVar("StructT", bound=msgspec.Struct)
-UNKNOWN = "unknown"
+UNKNOWN_ENUM_VALUE = "unknown"
 """Replaces an unknown enum value, in the enums that have this member."""
 
 
@@ -39,9 +39,9 @@ def _known_parts(data: Any, kind: inspect.Type) -> Any:  # noqa: ANN401 - any JS
         case inspect.UnionType():  # our only unions are ``X | None``
             return _known_parts(data, kind.types[0]) if data is not None else None
         case inspect.LiteralType() if data not in kind.values:
-            if UNKNOWN not in kind.values:
+            if UNKNOWN_ENUM_VALUE not in kind.values:
                 raise LookupError(data)
-            return UNKNOWN
+            return UNKNOWN_ENUM_VALUE
     return data
 
 

@@ -10,7 +10,7 @@ from edge.model import Since
 from edge.names import Counter, Digest, KeyText, Labels, Name, Seconds, Short
 from edge.rollout.shapes import Rollout
 
-COMMAND_MAX = 16 * 1024
+COMMAND_BODY_MAX = 16 * 1024
 """Maximum characters in a command's body; larger data uses the call's stream."""
 
 
@@ -266,5 +266,5 @@ class Command(Document, frozen=True, tag="command"):
     call: Annotated[Short, Since(5)]
     """The operation: a name in the device's table (`node.remote.handlers`)."""
     issued_at: Seconds
-    body: Annotated[str, Meta(max_length=COMMAND_MAX)] = ""
+    body: Annotated[str, Meta(max_length=COMMAND_BODY_MAX)] = ""
     """The call's arguments, as JSON."""

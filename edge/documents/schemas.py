@@ -88,9 +88,9 @@ def _find_features(shapes: Iterable[type[msgspec.Struct]]) -> dict[SchemaFeature
     return features
 
 
-LARGE_SITES = SchemaFeature(voices.Plan, "members", length=PLAN_MEMBERS_MAX_V1)
-NUMBERED = SchemaFeature(voices.SiteMember, "number")
-SITE_SLOTS = SchemaFeature(voices.PlanSlot, "slot", text="~")
+LARGE_SITES_FEATURE = SchemaFeature(voices.Plan, "members", length=PLAN_MEMBERS_MAX_V1)
+DEVICE_NUMBER_FEATURE = SchemaFeature(voices.SiteMember, "number")
+PER_SITE_REPLICA_FEATURE = SchemaFeature(voices.PlanSlot, "slot", text="~")
 FEATURE_SCHEMAS = _find_features(kinds.SIGNED_TYPES)
 """Feature → the schema version that introduced it."""
 
@@ -113,7 +113,7 @@ def required_schema(part: msgspec.Struct) -> tuple[int, str]:
 
 def max_plan_members(numbers: Iterable[int]) -> int:
     """Return how many devices a site's failover plan may list, given their schema versions."""
-    are_new = all(number >= FEATURE_SCHEMAS[LARGE_SITES] for number in numbers)
+    are_new = all(number >= FEATURE_SCHEMAS[LARGE_SITES_FEATURE] for number in numbers)
     return PLAN_MEMBERS_MAX if are_new else PLAN_MEMBERS_MAX_V1
 
 

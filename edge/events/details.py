@@ -14,7 +14,7 @@ from edge.names import SLOT, Counter, Seconds, deployment_of, is_name
 EVENT_BYTES_MAX = 2048
 """The largest event that a device may send to the hub; see docs/protocol.md."""
 KIND_MAX, SUBJECT_MAX = 64, 256
-DEPLOYMENT_STREAMS = frozenset({"deployment", "control", "secret"})
+DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control", "secret"})
 """Stream kinds whose second path segment is a deployment name."""
 Short = Annotated[str, Meta(max_length=SUBJECT_MAX)]
 
@@ -80,7 +80,7 @@ def fields_from_subject(subject: str) -> EventFields:
         return EventFields(slot=subject, deployment=deployment_of(subject))
     stream, _, rest = subject.partition("/")
     name = rest.partition("/")[0]
-    names_deployment = stream in DEPLOYMENT_STREAMS and is_name(name)
+    names_deployment = stream in DEPLOYMENT_DOCUMENT_KINDS and is_name(name)
     return EventFields(deployment=name) if names_deployment else EventFields()
 
 

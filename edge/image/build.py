@@ -12,12 +12,12 @@ from edge import files
 from edge.errors import ImageError
 from edge.image.content import debian, tools
 from edge.image.content.parts import Architecture, BuildOptions, ImageParts
-from edge.image.content.recipe import Recipe
+from edge.image.content.recipe import ImageRecipe
 from edge.image.layout import compression
-from edge.image.layout.assemble import ProgressCallback, assemble
-from edge.image.layout.card import CardContents
+from edge.image.layout.assemble import ProgressCallback, assemble_image
+from edge.image.layout.card import ConfigPartitionFiles
 
-PROGRESS_STAGED = 0.85
+PROGRESS_AFTER_PARTS_BUILT = 0.85
 """Fraction of the build that is done once the image parts exist."""
 DEFAULT_WORK_DIR = "/var/tmp"  # noqa: S108 - only a random subdirectory is used
 """Where images are built unless TMPDIR is set. A build is too large for a tmpfs."""
@@ -40,10 +40,10 @@ class BuildResult:
     sidecar_files: tuple[Path, ...]
 
 
-def build(
-    recipe: Recipe,
+def build_image(
+    recipe: ImageRecipe,
     options: BuildOptions,
-    card: CardContents,
+    card: ConfigPartitionFiles,
     output: Path,
     report: ProgressCallback,
 ) -> BuildResult:
@@ -56,10 +56,15 @@ def build(
     check_emulation(recipe.architecture)
     with work_directory() as folder:
         (folder / "stage").mkdir()
-        parts = debian.build_parts(
-            recipe, options, folder / "stage", scale_progress(report, 0.0, PROGRESS_STAGED)
+        parts = debian.build_image_parts(
+            recipe,
+            options,
+            folder / "stage",
+            scale_progress(report, 0.0, PROGRESS_AFTER_PARTS_BUILT),
         )
-        return write_image(parts, card, output, scale_progress(report, PROGRESS_STAGED, 1.0))
+        return write_image(
+            parts, card, output, scale_progress(report, PROGRESS_AFTER_PARTS_BUILT, 1.0)
+        )
 
 
 def check_output_path(output: Path) -> None:
@@ -90,20 +95,20 @@ def check_emulation(architecture: Architecture) -> None:
 
 
 def write_image(
-    parts: ImageParts, card: CardContents, output: Path, report: ProgressCallback
+    parts: ImageParts, card: ConfigPartitionFiles, output: Path, report: ProgressCallback
 ) -> BuildResult:
     """Assemble a disk image at ``output``; write its checksum, package list and SBOM."""
     with work_directory() as folder, compression.atomic_output(output) as part:
         if output.suffix == compression.ZSTD_SUFFIX:
             raw = folder / "raw.img"
-            assemble(parts, card, raw, scale_progress(report, 0.0, 0.3))
+            assemble_image(parts, card, raw, scale_progress(report, 0.0, 0.3))
             compression.compress(raw, part, scale_progress(report, 0.3, 1.0))
         else:
-            assemble(parts, card, part, report)
+            assemble_image(parts, card, part, report)
     sidecars = {PACKAGES_SUFFIX: parts.packages, SBOM_SUFFIX: parts.sbom}
     for suffix, source in sidecars.items():
         path = sidecar_path(output, suffix)
-        with compression.atomic_output(path, compression.PUBLIC_MODE) as part:
+        with compression.atomic_output(path, compression.PUBLIC_FILE_MODE) as part:
             shutil.copyfile(source, part)
     digest = write_checksum(output)
     return BuildResult(
@@ -118,7 +123,9 @@ def write_checksum(image: Path) -> str:
     """Write ``IMAGE.sha256`` in the format of sha256sum; return the digest."""
     digest = tools.sha256_file(image)
     text = f"{digest}  {image.name}\n"
-    files.write(sidecar_path(image, CHECKSUM_SUFFIX), text.encode(), mode=compression.PUBLIC_MODE)
+    files.write(
+        sidecar_path(image, CHECKSUM_SUFFIX), text.encode(), mode=compression.PUBLIC_FILE_MODE
+    )
     return digest
 
 

@@ -8,7 +8,7 @@ from edge.image.build import scale_progress, work_directory
 from edge.image.content import tools
 from edge.image.layout import assemble, card, compression, fat, gpt
 from edge.image.layout.assemble import ProgressCallback
-from edge.image.layout.card import CardContents
+from edge.image.layout.card import ConfigPartitionFiles
 from edge.image.layout.gpt import PartitionTable
 from edge.text_utils import decode_text
 
@@ -16,7 +16,7 @@ REBUILD_HINT = "build it again with `edgectl image build`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CardUpdate:
+class ConfigPartitionUpdate:
     """New join and network files for an image's configuration partition.
 
     None keeps the old file. ``hubs`` replaces the hub addresses in the join file.
@@ -37,16 +37,16 @@ def read_partition_table(image: Path) -> PartitionTable:
     if not image.is_file():
         raise ImageError(f"cannot read {image}: there is no such file")
     try:
-        table = gpt.parse(tools.run_command("sfdisk", "--json", image))
+        table = gpt.parse_sfdisk_json(tools.run_command("sfdisk", "--json", image))
     except ImageError as error:
         raise ImageError(f"cannot use {image}: it is not a Tutti image ({error})") from error
     names = {each.name for each in table.partitions}
-    if gpt.ROOT_A_NAME not in names:
-        problem = f"partition {gpt.ROOT_A_NAME} is missing"
+    if gpt.ROOT_A_PARTITION_NAME not in names:
+        problem = f"partition {gpt.ROOT_A_PARTITION_NAME} is missing"
         raise ImageError(f"cannot use {image}: it is not a Tutti image ({problem})")
-    if gpt.CARD_NAME not in names:
+    if gpt.CONFIG_PARTITION_NAME not in names:
         raise ImageError(
-            f"cannot use {image}: partition {gpt.CARD_NAME} is missing; {REBUILD_HINT}"
+            f"cannot use {image}: partition {gpt.CONFIG_PARTITION_NAME} is missing; {REBUILD_HINT}"
         )
     end = max(each.start + each.size for each in table.partitions)
     if image.stat().st_size < end:
@@ -54,26 +54,26 @@ def read_partition_table(image: Path) -> PartitionTable:
     return table
 
 
-def read_card(image: Path, table: PartitionTable) -> CardContents:
+def read_config_partition(image: Path, table: PartitionTable) -> ConfigPartitionFiles:
     """Return the files of an image's configuration partition, without validating them.
 
     Raises:
         ImageError: the partition is damaged.
     """
-    volume = fat.partition_volume(image, table[gpt.CARD_NAME], 0)
+    volume = fat.partition_volume(image, table[gpt.CONFIG_PARTITION_NAME], 0)
     try:
-        join = decode_text(fat.read(volume, card.JOIN_FILE) or b"")
-        network = decode_text(fat.read(volume, card.NETWORK_FILE) or b"")
+        join = decode_text(fat.read_file(volume, card.JOIN_FILE) or b"")
+        network = decode_text(fat.read_file(volume, card.NETWORK_FILE) or b"")
     except (ImageError, ValueError) as error:
-        problem = f"cannot read partition {gpt.CARD_NAME} of {image}: it is damaged"
+        problem = f"cannot read partition {gpt.CONFIG_PARTITION_NAME} of {image}: it is damaged"
         advice = "pass both --join and --network to recreate the partition"
         raise ImageError(f"{problem}; {advice} ({error})") from error
-    return CardContents(join=join, network=network)
+    return ConfigPartitionFiles(join=join, network=network)
 
 
-def configure(
-    image: Path, change: CardUpdate, now: float, report: ProgressCallback
-) -> CardContents:
+def configure_image(
+    image: Path, change: ConfigPartitionUpdate, now: float, report: ProgressCallback
+) -> ConfigPartitionFiles:
     """Rewrite the configuration partition of a raw or compressed image; return its files.
 
     The partition is reformatted, so no trace of an older join file or any other file remains. The
@@ -100,17 +100,17 @@ def configure(
         return new_card
 
 
-def _rewrite_card(raw: Path, change: CardUpdate, now: float) -> CardContents:
+def _rewrite_card(raw: Path, change: ConfigPartitionUpdate, now: float) -> ConfigPartitionFiles:
     table = read_partition_table(raw)
     replaces_all = change.join is not None and change.network is not None
-    before = CardContents() if replaces_all else read_card(raw, table)
+    before = ConfigPartitionFiles() if replaces_all else read_config_partition(raw, table)
     join = before.join if change.join is None else change.join
     network = before.network if change.network is None else change.network
     if not join and change.hubs:
         raise ConfigError("cannot set a hub: the image has no join file; pass --join")
-    new_card = CardContents(
+    new_card = ConfigPartitionFiles(
         join=card.prepare_join_file(join, change.hubs, now) if join else "",
         network=card.prepare_network_file(network or card.NETWORK_TEMPLATE, change.wifi),
     )
-    assemble.write_card(new_card, raw, table, int(now))
+    assemble.write_config_partition(new_card, raw, table, int(now))
     return new_card

@@ -20,7 +20,7 @@ from edge.image.build import scale_progress
 from edge.image.content import tools
 from edge.image.layout import gpt
 from edge.image.layout.assemble import ProgressCallback
-from edge.image.layout.gpt import BACKUP_TABLE_BYTES, FIRST_OFFSET
+from edge.image.layout.gpt import BACKUP_TABLE_BYTES, FIRST_PARTITION_OFFSET
 from edge.image.target import BlockDevice
 from edge.units import MIB
 
@@ -29,7 +29,7 @@ CHUNKS_PER_SYNC = 16
 """Chunks written between syncs, so that reported progress does not outrun the disk."""
 BLKRRPART, BLKFLSBUF = 0x125F, 0x1261
 """The ioctls in linux/fs.h that reread the partition table and flush buffers."""
-PROGRESS_WRITTEN = 0.7
+PROGRESS_AFTER_WRITE = 0.7
 """Fraction of the work that is done after writing and before verifying."""
 
 
@@ -46,14 +46,14 @@ def inspect_disk(device: Path) -> BlockDevice:
     if not stat.S_ISBLK(mode):
         raise ImageError(f"cannot write an image to {device}: it is not a block device")
     args = ("--json", "--bytes", "--paths", "--output", target.LSBLK_COLUMNS)
-    disk = target.parse(tools.run_command("lsblk", *args, device.resolve()))
+    disk = target.parse_lsblk_json(tools.run_command("lsblk", *args, device.resolve()))
     return disk if disk.contents else replace(disk, contents=_probe_contents(device))
 
 
 def _probe_contents(device: Path) -> tuple[str, ...]:
     """Probe the disk for file systems, because lsblk knows only what udev has seen."""
     try:
-        table = gpt.parse(tools.run_command("sfdisk", "--json", device))
+        table = gpt.parse_sfdisk_json(tools.run_command("sfdisk", "--json", device))
         return tuple(each.name or each.kind for each in table.partitions)
     except ImageError:
         pass
@@ -73,8 +73,8 @@ def flash(raw: Path, device: Path, report: ProgressCallback) -> str:
     """
     try:
         with _open(device) as disk, raw.open("rb") as image:
-            written = _write(image, disk, scale_progress(report, 0.0, PROGRESS_WRITTEN))
-            report_verified = scale_progress(report, PROGRESS_WRITTEN, 1.0)
+            written = _write(image, disk, scale_progress(report, 0.0, PROGRESS_AFTER_WRITE))
+            report_verified = scale_progress(report, PROGRESS_AFTER_WRITE, 1.0)
             read = _read_digest(disk, raw.stat().st_size, report_verified)
             _try_ioctl(disk, BLKRRPART)
     except OSError as error:
@@ -105,11 +105,11 @@ def _write(image: IO[bytes], disk: int, report: ProgressCallback) -> str:
     size = os.fstat(image.fileno()).st_size
     end = os.lseek(disk, 0, os.SEEK_END)
     # Erase the old table and its backup, which would be used if the new one is damaged.
-    os.pwrite(disk, bytes(FIRST_OFFSET), 0)
+    os.pwrite(disk, bytes(FIRST_PARTITION_OFFSET), 0)
     if end >= size + BACKUP_TABLE_BYTES:
         os.pwrite(disk, bytes(BACKUP_TABLE_BYTES), end - BACKUP_TABLE_BYTES)
     os.fsync(disk)
-    head = image.read(FIRST_OFFSET)
+    head = image.read(FIRST_PARTITION_OFFSET)
     digest, offset, count = hashlib.sha256(head), len(head), 0
     while chunk := image.read(CHUNK_BYTES):
         digest.update(chunk)

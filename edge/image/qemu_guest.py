@@ -16,7 +16,7 @@ from edge.image import qemu_command
 from edge.image.content import tools
 from edge.image.qemu_command import VmFiles, VmHardware
 
-START_CHECK_DELAY = 0.5
+QEMU_START_CHECK_DELAY = 0.5
 """Seconds to wait for QEMU to fail at start-up."""
 SHUTDOWN_TIMEOUT = 60.0
 """Seconds to wait for a shutdown. With emulation on a busy host, one takes half that."""
@@ -73,7 +73,7 @@ class QemuGuest:
                 env=tools.clean_environment(),
                 start_new_session=True,
             )
-        if self._ends_within(START_CHECK_DELAY):
+        if self._ends_within(QEMU_START_CHECK_DELAY):
             self._close()
             output = log_path.read_text(errors="replace").strip()[-MAX_ERROR_CHARS:]
             raise ImageError(f"cannot power on {self.folder.name}: {output}")

@@ -12,7 +12,7 @@ LSBLK_COLUMNS = "NAME,TYPE,SIZE,MODEL,TRAN,RO,FSTYPE,LABEL,PARTLABEL,MOUNTPOINTS
 WHOLE_DISK_TYPES = frozenset({"disk", "loop"})
 """The lsblk types that are a whole disk rather than a partition."""
 SYSTEM_MOUNTS = frozenset({"/", "/boot", "/boot/efi", "/usr", "/var", "/home", "[SWAP]"})
-MIN_STATE_SIZE = 640 * MIB
+MIN_STATE_PARTITION_SIZE = 640 * MIB
 """Space for the state partition: 512 MiB, plus an eighth of the total as spare."""
 GIGABYTE = 1e9
 
@@ -38,7 +38,7 @@ class BlockDevice:
         return f"{self.path} ({model}{self.size / GIGABYTE:.1f} GB)"
 
 
-def parse(output: bytes) -> BlockDevice:
+def parse_lsblk_json(output: bytes) -> BlockDevice:
     """Parse the output of ``lsblk --json --bytes --paths``."""
     device = json.loads(output)["blockdevices"][0]
     parts = tuple(_walk(device))
@@ -55,11 +55,11 @@ def parse(output: bytes) -> BlockDevice:
     )
 
 
-def refusal_reason(target: BlockDevice, image_bytes: int) -> str:
+def flash_refusal_reason(target: BlockDevice, image_bytes: int) -> str:
     """Return why an image must not be written to the disk ``target``, or "" if it may."""
     if target.kind not in WHOLE_DISK_TYPES:
         return f"the target is a {target.kind}, not a whole disk"
-    return _busy_reason(target) or _unfit_reason(target, image_bytes + MIN_STATE_SIZE)
+    return _busy_reason(target) or _unfit_reason(target, image_bytes + MIN_STATE_PARTITION_SIZE)
 
 
 def _busy_reason(target: BlockDevice) -> str:

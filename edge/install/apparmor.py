@@ -10,7 +10,7 @@ from pathlib import Path
 
 from edge.install.steps import FileSpec
 
-RULES_FILE = FileSpec(
+APPARMOR_RULES_FILE = FileSpec(
     path="/etc/apparmor.d/abstractions/base.d/tutti",
     text="""\
 # Installed by Tutti. With no-new-privileges, crun stacks a container's profile on its

@@ -9,7 +9,7 @@ from importlib.util import find_spec
 
 TUTTI_PACKAGES = ("edge", "hub", "netmesh", "node")
 """Tutti's own top-level packages."""
-EXTRA_MODULES = {
+MODULES_BY_EXTRA = {
     "cli": ("click", "cryptography", "sqlalchemy", "tomli", "yaml"),
     "hub": (
         *("alembic", "cryptography", "jinja2", "paho", "sqlalchemy", "starlette"),
@@ -40,15 +40,15 @@ def explain_import_error(error: Exception, extra: str) -> str:
     name = (module or "").partition(".")[0]
     if not name or name in TUTTI_PACKAGES:
         return ""
-    is_own = name in EXTRA_MODULES[extra] or not any(
-        name in each for each in EXTRA_MODULES.values()
+    is_own = name in MODULES_BY_EXTRA[extra] or not any(
+        name in each for each in MODULES_BY_EXTRA.values()
     )
-    return _install_advice(name, extra if is_own else ",".join(EXTRA_MODULES))
+    return _install_advice(name, extra if is_own else ",".join(MODULES_BY_EXTRA))
 
 
-def explain_missing(*extras: str) -> str:
+def explain_missing_extras(*extras: str) -> str:
     """Return a pip install hint if a module of these pip extras is missing, else ""."""
-    modules = (name for extra in extras for name in EXTRA_MODULES[extra])
+    modules = (name for extra in extras for name in MODULES_BY_EXTRA[extra])
     name = next((each for each in modules if find_spec(each) is None), "")
     return _install_advice(name, ",".join(extras)) if name else ""
 

@@ -9,17 +9,17 @@ ADDRESS_ANNOTATION = "tutti.address"
 """The annotation that holds a container's address and triggers the hook."""
 HOOKS_DIR = "/usr/share/containers/oci/hooks.d"
 """The directory in which every Podman version looks for hooks."""
-FILE_NAME = "tutti.json"
-SCRIPT_PATH = "node/containers/network/cable.sh"
+HOOK_FILE_NAME = "tutti.json"
+HOOK_SCRIPT_PATH = "node/containers/network/cable.sh"
 """Path of the hook script, relative to site-packages."""
 
 
-def render(site: str = __file__.rpartition("/edge/")[0]) -> str:
+def render_hook_json(site: str = __file__.rpartition("/edge/")[0]) -> str:
     """Return the hook's JSON file; ``site`` is the site-packages directory."""
     config = {
         "version": "1.0.0",
         # Run through sh, because some installers drop the executable bit.
-        "hook": {"path": "/bin/sh", "args": ["sh", f"{site}/{SCRIPT_PATH}"]},
+        "hook": {"path": "/bin/sh", "args": ["sh", f"{site}/{HOOK_SCRIPT_PATH}"]},
         "when": {"annotations": {f"^{ADDRESS_ANNOTATION.replace('.', '[.]')}$": "."}},
         "stages": ["createRuntime"],
     }

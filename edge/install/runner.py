@@ -9,7 +9,7 @@ from edge.install import system
 from edge.install.steps import InstallPackages, InstallStep
 
 
-def print_plan(steps: Iterable[object], *, as_json: bool) -> None:
+def print_install_steps(steps: Iterable[object], *, as_json: bool) -> None:
     """Print the steps of a dry run."""
     lines = [str(each) for each in steps]
     if as_json:
@@ -31,7 +31,7 @@ def perform_steps(steps: Iterable[InstallStep], *, assume_yes: bool) -> None:
         raise ConfigError("cannot continue without these packages; nothing was changed")
     for step in todo:
         print_progress(str(step))
-        system.perform(step)
+        system.perform_step(step)
 
 
 def print_progress(text: str) -> None:

@@ -26,7 +26,7 @@ class FileSpec:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Requirements:
+class InstallRequirements:
     """What a program needs on its machine.
 
     ``packages`` maps Debian packages to programs or files; if one of those exists, the
@@ -147,7 +147,7 @@ InstallStep = (
 )
 
 
-def plan(needs: Requirements, state: SystemState) -> tuple[InstallStep, ...]:
+def plan_install(needs: InstallRequirements, state: SystemState) -> tuple[InstallStep, ...]:
     """Return the remaining install steps, in order."""
     units = tuple(_unit_steps(needs, state))
     changed = {each.path if isinstance(each, BackUpUnit) else each.file.path for each in units}
@@ -171,7 +171,7 @@ def plan(needs: Requirements, state: SystemState) -> tuple[InstallStep, ...]:
     )
 
 
-def _unit_steps(needs: Requirements, state: SystemState) -> Iterator[BackUpUnit | WriteFile]:
+def _unit_steps(needs: InstallRequirements, state: SystemState) -> Iterator[BackUpUnit | WriteFile]:
     """Yield the steps that update outdated systemd unit files.
 
     A unit that a Debian package provides needs no copy in /etc.
@@ -187,7 +187,7 @@ def _unit_steps(needs: Requirements, state: SystemState) -> Iterator[BackUpUnit 
             yield WriteFile(FileSpec(path=path, text=unit.text))
 
 
-def plan_uninstall(needs: Requirements, state: SystemState) -> tuple[InstallStep, ...]:
+def plan_uninstall(needs: InstallRequirements, state: SystemState) -> tuple[InstallStep, ...]:
     """Return the uninstall steps.
 
     Debian packages stay installed, and services that other programs use keep running.

@@ -17,7 +17,7 @@ from typing import TextIO, assert_never
 from edge import files
 from edge.errors import ConfigError
 from edge.install import extras, steps
-from edge.install.steps import FileSpec, InstallStep, Requirements, SystemState
+from edge.install.steps import FileSpec, InstallRequirements, InstallStep, SystemState
 from edge.units import MIB
 
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -26,11 +26,11 @@ PODMAN_HELPER_DIRS = ("/usr/lib/podman", "/usr/libexec/podman")
 """Directories of the helper programs that only Podman starts."""
 SANDBOX_HIDDEN_DIRS = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
 """Directories that the units' sandbox hides, so no service can start from them."""
-FILE_MAX = MIB  # bytes; units and settings have a few thousand
+MAX_CONFIG_FILE_BYTES = MIB  # bytes; units and settings have a few thousand
 SYSTEMD_RUN_DIR = Path("/run/systemd/system")
 """Exists while systemd is running. In a chroot, units start at the next boot."""
-ACTIVE_STATES = frozenset({"active", "activating", "reloading"})
-INTERRUPTED_STATES = frozenset({"half-installed", "unpacked", "half-configured"})
+ACTIVE_UNIT_STATES = frozenset({"active", "activating", "reloading"})
+INTERRUPTED_DPKG_STATES = frozenset({"half-installed", "unpacked", "half-configured"})
 """The dpkg states of a package whose installation was interrupted."""
 MAX_ERROR_CHARS = 400
 SERVICE_TIMEOUT = 60  # seconds
@@ -44,7 +44,7 @@ def require_root(verb: str) -> None:
 
 def require_extra(name: str) -> None:
     """Raise `ConfigError` if a Python package of this pip extra is missing."""
-    if advice := extras.explain_missing(name):
+    if advice := extras.explain_missing_extras(name):
         raise ConfigError(f"cannot install: {advice}")
 
 
@@ -86,7 +86,7 @@ def command_links(program: str, venv: str) -> dict[str, str]:
     return {str(path): str(target)}
 
 
-def inspect(needs: Requirements) -> SystemState:
+def inspect_system(needs: InstallRequirements) -> SystemState:
     """Return which of the required packages, files and services this machine has."""
     folders = (steps.ADMIN_UNIT_DIR, steps.PACKAGE_UNIT_DIR)
     paths = [file.path for file in needs.files]
@@ -116,7 +116,7 @@ def _half_installed(packages: Iterable[str]) -> set[str]:
     row_format = "${db:Status-Status} ${Package}\n"
     result = _call("dpkg-query", "-W", "-f", row_format, *packages)  # exit code 1: unknown package
     rows = (line.split() for line in result.stdout.splitlines())
-    return {row[1] for row in rows if row[0] in INTERRUPTED_STATES}
+    return {row[1] for row in rows if row[0] in INTERRUPTED_DPKG_STATES}
 
 
 def _exists(name: str) -> bool:
@@ -128,7 +128,7 @@ def _exists(name: str) -> bool:
 def _read_file(path: str) -> FileSpec | None:
     if not Path(path).is_file():
         return None
-    content = files.read(Path(path), at_most=FILE_MAX) or b""
+    content = files.read(Path(path), at_most=MAX_CONFIG_FILE_BYTES) or b""
     mode = Path(path).stat().st_mode & 0o777
     return FileSpec(path=path, text=content.decode(errors="replace"), mode=mode)
 
@@ -141,10 +141,10 @@ def _is_started(unit: str) -> bool:
     is_enabled = _call("systemctl", "is-enabled", unit).returncode == 0
     if not SYSTEMD_RUN_DIR.exists():
         return is_enabled
-    return is_enabled and _call("systemctl", "is-active", unit).stdout.strip() in ACTIVE_STATES
+    return is_enabled and _call("systemctl", "is-active", unit).stdout.strip() in ACTIVE_UNIT_STATES
 
 
-def perform(step: InstallStep) -> None:
+def perform_step(step: InstallStep) -> None:
     """Perform an install step; raise `ConfigError` or `StoreError` on failure."""
     match step:
         case steps.InstallPackages():

@@ -48,8 +48,8 @@ class LabController:
         If that fails for a new lab, the lab is removed again.
         """
         programs.check_requirements()
-        state.check_claim(self.lab)
-        existing = state.load(self.lab.name, self.lab.home)
+        state.check_name_claim(self.lab)
+        existing = state.load_lab(self.lab.name, self.lab.home)
         if existing is not None and existing != self.lab:
             problem = f"cannot bring up lab {self.lab.name}: the name is taken"
             raise LabError(f"{problem}; run `edgectl lab down` first, or use --name")
@@ -67,10 +67,10 @@ class LabController:
     def down(self) -> None:
         """Remove the lab with all its processes, namespaces and files, if it exists.
 
-        Create the controller with the layout from `edge.lab.state.recover`, which works even if
-        ``lab.json`` is missing or damaged.
+        Create the controller with the layout from `edge.lab.state.recover_layout`, which works
+        even if ``lab.json`` is missing or damaged.
         """
-        state.check_claim(self.lab)
+        state.check_name_claim(self.lab)
         with self._locked():
             self._down()
 
@@ -126,7 +126,7 @@ class LabController:
         machine = self._powered(name)
         if not machine.has_podman:
             raise LabError(f"cannot run podman on {name}: only nodes run containers")
-        return podman.command(machine)
+        return podman.podman_command(machine)
 
     def start(self, name: str, title: str, argv: Sequence[str], environ: Mapping[str, str]) -> int:
         """Start a detached process on a machine and return its PID.
@@ -137,7 +137,7 @@ class LabController:
         machine = self._powered(name)
         if self.pid_of(name, title) is not None:
             raise LabError(f"cannot start {title} on {name}: it is already running")
-        process = processes.start(
+        process = processes.start_detached(
             argv, environ=environ, log=self.log_path(name, title), namespace=machine.namespace_path
         )
         processes.save_record(self._record(name, title), process)
@@ -157,8 +157,8 @@ class LabController:
         return self.lab.logs / f"{name}.{title}.log"
 
     def _up(self) -> None:
-        state.save(self.lab)
-        switch.create(self.lab)
+        state.save_lab(self.lab)
+        switch.create_switch(self.lab)
         hosts.add_entries(self.lab)
         server.start(self.lab)
         for machine in self.lab.machines:
@@ -166,7 +166,7 @@ class LabController:
                 self._boot(machine)
         sockets.ensure_listening(self.lab)
         server.wait_until_ready(self.lab)
-        sample_images.push(self.lab)
+        sample_images.push_sample_images(self.lab)
 
     def _boot(self, machine: LabMachine) -> None:
         # Clean up anything left by a crash or a host reboot, as a power loss would.
@@ -178,8 +178,8 @@ class LabController:
         for machine in self.lab.machines:
             power.power_off(self.lab, machine)
         server.stop(self.lab)
-        switch.remove(self.lab)
-        hosts.remove(self.lab)
+        switch.remove_switch(self.lab)
+        hosts.remove_entries(self.lab)
         # Unmount first, or removing the folders would also empty the mounts.
         power.unmount(self.lab.run, self.lab.folder)
         shutil.rmtree(self.lab.run, ignore_errors=True)

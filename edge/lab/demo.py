@@ -21,13 +21,13 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-DEFAULT_OCTET = 91
+DEFAULT_SUBNET_OCTET = 91
 """Second octet of the demo's subnet. The default lab uses 90."""
 STEP_TIMEOUT = 60.0  # seconds; a device boots in about ten on one slow core
 POLL_INTERVAL = 0.5  # seconds
 HTTP_POLL_INTERVAL = 0.02  # short, because the demo prints how long it waited
 WEB_PORT, SHOP_PORT = 8080, 8081
-SECRET = "correct horse battery staple"  # noqa: S105 - shown on purpose
+DEMO_SECRET = "correct horse battery staple"  # noqa: S105 - shown on purpose
 
 WEB_MANIFEST = """name = "web"
 
@@ -120,7 +120,9 @@ class DemoSession:
 def main() -> None:
     """Run the demo; exit with 0 if every step succeeded."""
     parser = argparse.ArgumentParser(prog="demo", description=__doc__)
-    parser.add_argument("--octet", type=int, default=DEFAULT_OCTET, help="use 10.OCTET.0.0/24")
+    parser.add_argument(
+        "--octet", type=int, default=DEFAULT_SUBNET_OCTET, help="use 10.OCTET.0.0/24"
+    )
     octet = parser.parse_args().octet
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     demo = DemoSession(Path(tempfile.mkdtemp(prefix="tutti-demo-")), octet)
@@ -181,13 +183,13 @@ def _secret(demo: DemoSession) -> None:
     _narrate("3. Set a secret: encrypted here, for only the devices that need it.")
     demo.edgectl("node", "label", "n1", "role=sensor")
     args = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
-    demo.edgectl(*args, stdin=SECRET)
+    demo.edgectl(*args, stdin=DEMO_SECRET)
     demo.edgectl("deploy", "sensor.toml", "--yes")
     read = f"podman exec {_container('sensor')} cat /run/secrets/token"
     inside = demo.lab("exec", "n1", "--", "sh", "-c", f"{read}; echo")
-    if inside.strip() != SECRET:
+    if inside.strip() != DEMO_SECRET:
         raise DemoError("the container cannot read its secret")
-    leaks = _files_containing(demo.folder, SECRET.encode())
+    leaks = _files_containing(demo.folder, DEMO_SECRET.encode())
     print(f"secret stored in plain text: {leaks or 'nowhere'}")
     if leaks:
         raise DemoError("the secret is on a disk in plain text")

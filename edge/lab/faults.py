@@ -16,10 +16,10 @@ from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.network import delay, filters
 from edge.lab.network.filters import Direction
 
-HOG_TITLE = "hog"
-HOG_SECONDS = 30.0
+CPU_HOG_PROCESS_NAME = "hog"
+CPU_HOG_SECONDS = 30.0
 # Runs $1 busy loops for $2 seconds. SIGTERM ends all of them.
-HOG_SCRIPT = """
+CPU_HOG_SCRIPT = """
 trap 'trap - TERM; kill 0' TERM
 while [ "$1" -gt "${count:=0}" ]; do
     timeout --foreground "$2" sh -c 'while :; do :; done' &
@@ -27,7 +27,7 @@ while [ "$1" -gt "${count:=0}" ]; do
 done
 wait
 """
-STOPPED_STATE = "T"  # proc(5), /proc/PID/stat
+STOPPED_PROCESS_STATE = "T"  # proc(5), /proc/PID/stat
 
 
 class FaultInjector:
@@ -39,7 +39,7 @@ class FaultInjector:
 
     def one_way(self, name: str, direction: Direction) -> None:
         """Drop all frames that a machine sends (``out``) or receives (``in``)."""
-        filters.set_one_way(self._lab, self._lab.machine(name), direction)
+        filters.block_direction(self._lab, self._lab.machine(name), direction)
 
     def delay(self, name: str, least: float, most: float) -> None:
         """Delay each frame by ``least`` to ``most`` seconds; 0 removes the delay."""
@@ -69,19 +69,19 @@ class FaultInjector:
         """Resume a frozen program. A running one is not affected."""
         os.kill(self._pid(name, title), signal.SIGCONT)
 
-    def hog(self, name: str, loops: int, seconds: float = HOG_SECONDS) -> None:
+    def hog(self, name: str, loops: int, seconds: float = CPU_HOG_SECONDS) -> None:
         """Run busy loops on a lab machine, at normal priority, to load the host's CPUs."""
-        self._controller.stop_process(name, HOG_TITLE)
-        argv = ("sh", "-c", HOG_SCRIPT, "sh", str(loops), f"{seconds:g}")
-        self._controller.start(name, HOG_TITLE, argv, {})
+        self._controller.stop_process(name, CPU_HOG_PROCESS_NAME)
+        argv = ("sh", "-c", CPU_HOG_SCRIPT, "sh", str(loops), f"{seconds:g}")
+        self._controller.start(name, CPU_HOG_PROCESS_NAME, argv, {})
 
     def heal(self, name: str, title: str) -> None:
         """End all injected faults of a lab machine, but do not power it back on."""
         machine = self._lab.machine(name)
-        filters.end_one_way(self._lab, machine)
+        filters.unblock_directions(self._lab, machine)
         filters.remove_from_partition(self._lab, machine)
         delay.remove_delay(self._lab, machine)
-        self._controller.stop_process(name, HOG_TITLE)
+        self._controller.stop_process(name, CPU_HOG_PROCESS_NAME)
         self._controller.heal(name)
         if self._controller.pid_of(name, title) is not None:
             self.thaw(name, title)
@@ -97,7 +97,7 @@ class FaultInjector:
             if status.powered:
                 self.heal(name, titles.get(name, ""))
             else:
-                filters.end_one_way(self._lab, status.machine)
+                filters.unblock_directions(self._lab, status.machine)
                 filters.set_loss(self._lab, status.machine, 0)
 
     def describe(self, titles: dict[str, str]) -> dict[str, tuple[str, ...]]:
@@ -115,9 +115,9 @@ class FaultInjector:
                     rest = [port for port in group if port != machine.port]
                     yield f"partitioned with {', '.join(rest) or 'no other machine'}"
             pid = self._controller.pid_of(machine.name, title) if title else None
-            if pid is not None and processes.state(pid) == STOPPED_STATE:
+            if pid is not None and processes.process_state(pid) == STOPPED_PROCESS_STATE:
                 yield f"{title} is frozen"
-            if self._controller.pid_of(machine.name, HOG_TITLE) is not None:
+            if self._controller.pid_of(machine.name, CPU_HOG_PROCESS_NAME) is not None:
                 yield "CPU hog is running"
 
         machines = self._lab.machines

@@ -24,7 +24,7 @@ from pathlib import Path
 from edge import names
 from edge.errors import LabError, LabMissing
 
-DEFAULT_NAME = "lab"
+DEFAULT_LAB_NAME = "lab"
 DEFAULT_SUBNET = "10.90.0.0/24"
 SUBNET_POOLS = ("10.90.0.0/16", "172.30.0.0/16", "192.168.0.0/16", "198.18.0.0/15")
 """Where to look for a free subnet.
@@ -33,10 +33,10 @@ The last range is reserved for network benchmarks, so it is free even in compani
 route all the others.
 """
 DEFAULT_SITE = "lab"
-DEFAULT_NODES = 3
-HUB = "hub"
-BROKER = "broker"
-DATABASE = "db"
+DEFAULT_NODE_COUNT = 3
+HUB_MACHINE = "hub"
+BROKER_MACHINE = "broker"
+DATABASE_MACHINE = "db"
 LAN = "lan"
 REGISTRY_PORT = 5000
 RUN_DIR = Path("/run/tutti")  # fixed, because a Unix socket path has at most 108 bytes
@@ -46,7 +46,7 @@ HOST_OCTET = 1
 HUB_OCTET = 2
 BROKER_OCTET = 3
 SWITCH_OCTET = 4  # used only with guests, as the DHCP server's address
-OPTIONAL_SERVERS = {"hub2": 5, "hub3": 6, DATABASE: 7, "broker2": 8}
+OPTIONAL_SERVER_OCTETS = {"hub2": 5, "hub3": 6, DATABASE_MACHINE: 7, "broker2": 8}
 """Machines that a lab has only on request, with their last address octet."""
 MAX_HUBS = 3
 FIRST_NODE_OCTET = 11
@@ -55,8 +55,8 @@ LAST_OCTET = 254  # .255 is the broadcast address
 MAX_NODES = FIRST_GUEST_OCTET - FIRST_NODE_OCTET
 MAX_GUESTS = LAST_OCTET - FIRST_GUEST_OCTET + 1
 # Interface names have at most 15 characters, and the host's is called <lab>-lan.
-NAME_PATTERN = re.compile(r"[a-z][a-z0-9]{0,10}")
-RESERVED_NAMES = frozenset({"netns", "cni"})  # Podman's own namespaces: netns-<uuid>
+LAB_NAME_PATTERN = re.compile(r"[a-z][a-z0-9]{0,10}")
+RESERVED_LAB_NAMES = frozenset({"netns", "cni"})  # Podman's own namespaces: netns-<uuid>
 DELAY_PATTERN = re.compile(r"(?P<least>\d{1,6})(ms)?(-(?P<most>\d{1,6})ms)?")
 MAX_DELAY = 60.0  # seconds
 MS_PER_SECOND = 1000
@@ -95,7 +95,7 @@ class LabMachine:
     @property
     def has_podman(self) -> bool:
         """Whether the machine runs containers: nodes do, hub and broker do not."""
-        return self.name not in (HUB, BROKER, *OPTIONAL_SERVERS)
+        return self.name not in (HUB_MACHINE, BROKER_MACHINE, *OPTIONAL_SERVER_OCTETS)
 
     @property
     def namespace_path(self) -> Path:
@@ -152,7 +152,7 @@ class LabLayout:
     node_specs: tuple[NodeSpec, ...]
     home: Path
     servers: tuple[str, ...] = ()
-    """The `OPTIONAL_SERVERS` that this lab has."""
+    """The `OPTIONAL_SERVER_OCTETS` that this lab has."""
 
     @property
     def folder(self) -> Path:
@@ -207,12 +207,12 @@ class LabLayout:
     @property
     def hub(self) -> LabMachine:
         """The machine that runs ``edge-hub``."""
-        return self._machine(HUB, HUB_OCTET)
+        return self._machine(HUB_MACHINE, HUB_OCTET)
 
     @property
     def broker(self) -> LabMachine:
         """The machine that runs a separate MQTT broker."""
-        return self._machine(BROKER, BROKER_OCTET)
+        return self._machine(BROKER_MACHINE, BROKER_OCTET)
 
     @property
     def nodes(self) -> tuple[LabMachine, ...]:
@@ -225,7 +225,7 @@ class LabLayout:
     @property
     def machines(self) -> tuple[LabMachine, ...]:
         """All machines: hub, broker, further servers, nodes."""
-        servers = (self._machine(name, OPTIONAL_SERVERS[name]) for name in self.servers)
+        servers = (self._machine(name, OPTIONAL_SERVER_OCTETS[name]) for name in self.servers)
         return (self.hub, self.broker, *servers, *self.nodes)
 
     def machines_of_kind(self, kind: str) -> tuple[LabMachine, ...]:
@@ -270,7 +270,7 @@ def plan_lab(
     name: str, subnet: str, nodes: tuple[NodeSpec, ...], home: Path, servers: tuple[str, ...] = ()
 ) -> LabLayout:
     """Validate a lab's definition and return its layout, or raise `LabError`."""
-    check_name(name)
+    check_lab_name(name)
     if not nodes:
         raise LabError(f"cannot plan lab {name} without nodes: ask for at least one node")
     return LabLayout(
@@ -278,9 +278,9 @@ def plan_lab(
     )
 
 
-def check_name(name: str) -> None:
+def check_lab_name(name: str) -> None:
     """Raise `LabError` unless ``name`` is a valid lab name."""
-    if not NAME_PATTERN.fullmatch(name) or name in RESERVED_NAMES:
+    if not LAB_NAME_PATTERN.fullmatch(name) or name in RESERVED_LAB_NAMES:
         rule = "a letter, then at most 10 letters or digits, all lower-case"
         raise LabError(f"cannot name a lab {name!r}: use {rule}")
 
@@ -313,7 +313,7 @@ def parse_nodes(count: int | None, sites: str | None) -> tuple[NodeSpec, ...]:
 
     Nodes are numbered across all sites: ``n1`` … ``n5``.
     """
-    default_size = DEFAULT_NODES if count is None else count
+    default_size = DEFAULT_NODE_COUNT if count is None else count
     sizes = _site_sizes(sites) if sites else {DEFAULT_SITE: default_size}
     total = sum(sizes.values())
     if count is not None and count != total:
@@ -334,9 +334,9 @@ def parse_servers(hubs: int, database: str | None, broker: str | None) -> tuple[
     if hubs > 1 and database == "sqlite":
         raise LabError("cannot share SQLite among hubs: use --database postgresql")
     return (
-        *(f"{HUB}{number}" for number in range(2, hubs + 1)),
-        *([DATABASE] if hubs > 1 or database == "postgresql" else ()),
-        *([f"{BROKER}2"] if broker == "cluster" else ()),
+        *(f"{HUB_MACHINE}{number}" for number in range(2, hubs + 1)),
+        *([DATABASE_MACHINE] if hubs > 1 or database == "postgresql" else ()),
+        *([f"{BROKER_MACHINE}2"] if broker == "cluster" else ()),
     )
 
 
@@ -364,7 +364,7 @@ def parse_delay(text: str) -> tuple[float, float]:
     return least, most
 
 
-def parse_groups(args: Sequence[str]) -> tuple[tuple[str, ...], ...]:
+def parse_partition_groups(args: Sequence[str]) -> tuple[tuple[str, ...], ...]:
     """Parse ``n1,n2 n3`` or ``n1,n2 | n3`` into groups of machine names."""
     groups = " ".join(args).replace("|", " ").split()
     return tuple(tuple(filter(None, group.split(","))) for group in groups)

@@ -25,7 +25,7 @@ SCRIPT_MODE = 0o755
 CGROUP_ROOT = Path("/sys/fs/cgroup")
 # Where the host's own hard limits are low, Podman's default of a million is refused.
 ULIMITS = ("nofile=1024:1024", "nproc=4096:4096")
-ACCEPT_ANY_IMAGE = {"default": [{"type": "insecureAcceptAnything"}]}
+ACCEPT_ANY_IMAGE_POLICY = {"default": [{"type": "insecureAcceptAnything"}]}
 API_IDLE_TIMEOUT = 5  # seconds, as in Podman's systemd unit
 CONTAINER_ID_LENGTH = 64
 CONTAINERS_CONF, STORAGE_CONF = "containers.conf", "storage.conf"
@@ -43,8 +43,8 @@ def write_config(lab: LabLayout, machine: LabMachine) -> None:
     registries = f'[[registry]]\nlocation = "{lab.registry}"\ninsecure = true\n'
     files.write(machine.etc / REGISTRIES_CONF, registries.encode())
     policy = machine.etc / ".config" / "containers" / "policy.json"
-    files.write(policy, json.dumps(ACCEPT_ANY_IMAGE).encode())
-    files.write(hooks_dir(machine) / oci_hook.FILE_NAME, oci_hook.render().encode())
+    files.write(policy, json.dumps(ACCEPT_ANY_IMAGE_POLICY).encode())
+    files.write(hooks_dir(machine) / oci_hook.HOOK_FILE_NAME, oci_hook.render_hook_json().encode())
 
 
 def hooks_dir(machine: LabMachine) -> Path:
@@ -52,14 +52,14 @@ def hooks_dir(machine: LabMachine) -> Path:
     return machine.etc / "hooks.d"
 
 
-def command(machine: LabMachine) -> tuple[str, ...]:
+def podman_command(machine: LabMachine) -> tuple[str, ...]:
     """Return the command line for Podman on ``machine``, without a subcommand.
 
     It works from anywhere on the host, as root, with any environment.
     """
     # Not `ip netns exec`, which remounts /sys and hides the cgroups.
     enter = ("nsenter", f"--net={machine.namespace_path}")
-    variables = (f"{key}={value}" for key, value in environment(machine).items())
+    variables = (f"{key}={value}" for key, value in podman_environment(machine).items())
     return (*enter, "env", "--ignore-environment", *variables, *base_args(machine))
 
 
@@ -73,7 +73,7 @@ def base_args(machine: LabMachine) -> tuple[str, ...]:
     )
 
 
-def environment(machine: LabMachine) -> dict[str, str]:
+def podman_environment(machine: LabMachine) -> dict[str, str]:
     """Return the environment that points Podman at the machine's configuration."""
     return {
         "PATH": programs.SEARCH_PATH,

@@ -27,7 +27,7 @@ TMPFS_OPTIONS = "size=64m,mode=0700"  # a device's /run: runroot, sockets, opene
 MOUNTINFO = Path("/proc/self/mountinfo")
 MOUNT_POINT_FIELD = 4  # proc(5): the fifth field, with spaces and such as \\ooo
 OCTAL_ESCAPE = re.compile(rb"\\([0-7]{3})")
-CGROUP_TIMEOUT = 2.0  # a cgroup stays busy briefly after its last task exits
+CGROUP_REMOVAL_TIMEOUT = 2.0  # a cgroup stays busy briefly after its last task exits
 CGROUP_POLL_INTERVAL = 0.01
 
 
@@ -39,7 +39,7 @@ def power_on(lab: LabLayout, machine: LabMachine) -> None:
     programs.run_command("mount", "-t", "tmpfs", "-o", TMPFS_OPTIONS, machine.namespace, target)
     if machine.has_podman:
         podman.write_config(lab, machine)
-    switch.attach(lab, machine)
+    switch.attach_machine(lab, machine)
 
 
 def power_off(lab: LabLayout, machine: LabMachine) -> None:
@@ -77,7 +77,7 @@ def _clear(lab: LabLayout, machine: LabMachine) -> None:
     unmount(machine.run, machine.folder)
     shutil.rmtree(machine.run, ignore_errors=True)
     _remove_cgroups(containers)
-    switch.detach(lab, machine)
+    switch.detach_machine(lab, machine)
 
 
 def unmount(*below: Path) -> None:
@@ -124,7 +124,7 @@ def _unescape(match: re.Match[bytes]) -> bytes:
 
 def _remove_cgroups(containers: frozenset[str]) -> None:
     """Remove the cgroups named after these containers in every hierarchy."""
-    deadline = time.monotonic() + CGROUP_TIMEOUT
+    deadline = time.monotonic() + CGROUP_REMOVAL_TIMEOUT
     while remaining := [path for path in _cgroups(containers) if not _try_remove(path)]:
         if time.monotonic() > deadline:
             raise LabError(f"cannot remove cgroup {remaining[0]}: a process is still in it")
@@ -138,7 +138,7 @@ def _cgroups(containers: frozenset[str]) -> list[Path]:
     return [
         Path(path)
         for path, _, _ in os.walk(podman.CGROUP_ROOT, topdown=False)
-        if not containers.isdisjoint(processes.CONTAINER_CGROUP.findall(path))
+        if not containers.isdisjoint(processes.CONTAINER_CGROUP_PATTERN.findall(path))
     ]
 
 

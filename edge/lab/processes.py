@@ -20,8 +20,8 @@ from edge import files
 from edge.errors import LabError, StoreError
 from edge.lab import programs
 
-RECORD_MAX = 4096
-PROC = Path("/proc")
+MAX_PROCESS_RECORD_BYTES = 4096
+PROC_DIR = Path("/proc")
 # The shell opens the log ($0), prints its PID, then execs the program, which keeps that
 # PID. If the log cannot be opened, the shell exits before printing, so it is never
 # mistaken for the program. setsid --fork reparents it to init, so no command has to
@@ -29,7 +29,7 @@ PROC = Path("/proc")
 # jobs, which containers would inherit.
 LAUNCH_SCRIPT = 'exec 3>&1 </dev/null >>"$0" 2>&1; echo $$ >&3; exec env --default-signal "$@" 3>&-'
 NETNS_GLOBS = ("task/*/ns/net", "fd/*")
-CONTAINER_CGROUP = re.compile(r"libpod-([0-9a-f]{64})")
+CONTAINER_CGROUP_PATTERN = re.compile(r"libpod-([0-9a-f]{64})")
 KILL_TIMEOUT = 5.0  # a killed process is gone in milliseconds unless a disk hangs
 EXIT_TIMEOUT = 1.0
 
@@ -49,7 +49,7 @@ class ProcessRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     boot: str
 
 
-def start(
+def start_detached(
     argv: Sequence[str], *, environ: Mapping[str, str], log: Path, namespace: Path | None = None
 ) -> ProcessRecord:
     """Start a detached process, in a network namespace if one is given.
@@ -64,22 +64,22 @@ def start(
     launch = ("setsid", "--fork", "sh", "-c", LAUNCH_SCRIPT, str(log), *inside, *argv)
     log.parent.mkdir(parents=True, exist_ok=True)
     output = _launch(launch, {"PATH": programs.SEARCH_PATH, **environ})
-    process = identify(int(output)) if output.strip().isdigit() else None
+    process = identify_process(int(output)) if output.strip().isdigit() else None
     if process is None:
         raise LabError(f"cannot start {' '.join(argv)}: see {log}")
     return process
 
 
-def identify(pid: int) -> ProcessRecord | None:
+def identify_process(pid: int) -> ProcessRecord | None:
     """Return a process's PID, start time and boot ID, or None if it has exited."""
     fields = _stat_fields(pid)
     if not fields or fields[0] == "Z":
         return None
-    boot = (PROC / "sys/kernel/random/boot_id").read_text().strip()
+    boot = (PROC_DIR / "sys/kernel/random/boot_id").read_text().strip()
     return ProcessRecord(pid=pid, started=int(fields[19]), boot=boot)
 
 
-def state(pid: int) -> str:
+def process_state(pid: int) -> str:
     """Return a process's state letter (proc(5)), or "" if it has exited."""
     return next(iter(_stat_fields(pid)), "")
 
@@ -87,14 +87,14 @@ def state(pid: int) -> str:
 def _stat_fields(pid: int) -> list[str]:
     """Return the fields of /proc/PID/stat after the name, which may contain anything."""
     try:
-        return (PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()
+        return (PROC_DIR / str(pid) / "stat").read_text().rpartition(")")[2].split()
     except (FileNotFoundError, ProcessLookupError):
         return []
 
 
 def is_alive(process: ProcessRecord) -> bool:
     """Return whether the recorded process still runs, and not another with its PID."""
-    return identify(process.pid) == process
+    return identify_process(process.pid) == process
 
 
 def save_record(path: Path, process: ProcessRecord) -> None:
@@ -108,7 +108,7 @@ def load_record(path: Path) -> ProcessRecord | None:
     A damaged record counts as none; such a process is found by its namespace instead.
     """
     try:
-        content = files.read(path, at_most=RECORD_MAX)
+        content = files.read(path, at_most=MAX_PROCESS_RECORD_BYTES)
         process = msgspec.json.decode(content, type=ProcessRecord) if content else None
     except (StoreError, msgspec.MsgspecError):
         return None
@@ -146,7 +146,7 @@ def kill_matching(matches: ProcessFilter, *, within: float = KILL_TIMEOUT) -> No
     """
     seen: dict[int, float] = {}
     deadline = time.monotonic() + within
-    while pids := [pid for pid in _all_pids() if matches(pid) and identify(pid)]:
+    while pids := [pid for pid in _all_pids() if matches(pid) and identify_process(pid)]:
         now = time.monotonic()
         seen = {pid: seen.get(pid, now) for pid in pids}
         if now > deadline:
@@ -178,7 +178,7 @@ def namespaces_in_use(matches: ProcessFilter) -> frozenset[NetnsId]:
 
 def in_namespace(network: NetnsId) -> ProcessFilter:
     """Return a filter for the processes in this network namespace."""
-    return lambda pid: namespace_id(PROC / str(pid) / "ns" / "net") == network
+    return lambda pid: namespace_id(PROC_DIR / str(pid) / "ns" / "net") == network
 
 
 def entering_namespace(path: Path, network: NetnsId) -> ProcessFilter:
@@ -208,7 +208,7 @@ def with_arguments(*args: str) -> ProcessFilter:
 def command_line(pid: int) -> list[str]:
     """Return a process's arguments, or an empty list if it has exited."""
     try:
-        line = (PROC / str(pid) / "cmdline").read_bytes()
+        line = (PROC_DIR / str(pid) / "cmdline").read_bytes()
     except OSError:
         return []
     return [os.fsdecode(arg) for arg in line.rstrip(b"\0").split(b"\0")]
@@ -242,7 +242,7 @@ def _launch(argv: Sequence[str], environ: Mapping[str, str]) -> str:
 
 
 def _all_pids() -> list[int]:
-    return [int(entry.name) for entry in PROC.iterdir() if entry.name.isdigit()]
+    return [int(entry.name) for entry in PROC_DIR.iterdir() if entry.name.isdigit()]
 
 
 def _kill(pids: Iterable[int], matches: ProcessFilter) -> None:
@@ -262,16 +262,16 @@ def _kill(pids: Iterable[int], matches: ProcessFilter) -> None:
 
 
 def _networks(pid: int) -> frozenset[NetnsId]:
-    handles = (path for pattern in NETNS_GLOBS for path in (PROC / str(pid)).glob(pattern))
+    handles = (path for pattern in NETNS_GLOBS for path in (PROC_DIR / str(pid)).glob(pattern))
     return frozenset(netns for path in handles if (netns := namespace_id(path)))
 
 
 def _containers_of(pid: int) -> set[str]:
     try:
-        groups = (PROC / str(pid) / "cgroup").read_text()
+        groups = (PROC_DIR / str(pid) / "cgroup").read_text()
     except OSError:
         return set()
-    return set(CONTAINER_CGROUP.findall(groups))
+    return set(CONTAINER_CGROUP_PATTERN.findall(groups))
 
 
 def _open(pid: int) -> int | None:

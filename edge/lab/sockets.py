@@ -23,9 +23,9 @@ from edge.errors import LabError
 from edge.lab import podman, processes, state
 from edge.lab.layout import LabLayout, LabMachine
 
-MODULE = "edge.lab.sockets"
+ACTIVATOR_MODULE = "edge.lab.sockets"
 LISTEN_FD = 3  # sd_listen_fds(3): the first descriptor handed over
-BACKLOG = 128
+LISTEN_BACKLOG = 128
 # Seconds before a failed service may start again, so that it cannot hog a core.
 RESTART_DELAY = 1.0
 START_TIMEOUT = 10.0
@@ -57,7 +57,7 @@ def ensure_listening(lab: LabLayout) -> None:
 def stop(lab: LabLayout) -> None:
     """Stop the lab's Podman socket activator, even if its PID file was lost."""
     processes.stop_recorded(_record(lab), within=STOP_TIMEOUT)
-    processes.kill_matching(processes.with_arguments(MODULE, lab.name, str(lab.home)))
+    processes.kill_matching(processes.with_arguments(ACTIVATOR_MODULE, lab.name, str(lab.home)))
 
 
 @dataclass(slots=True, kw_only=True)
@@ -158,7 +158,7 @@ class SocketActivator:
 
 def main(name: str, home: str) -> None:
     """Run Podman socket activation for the lab called ``name`` until SIGTERM."""
-    lab = state.load(name, Path(home))
+    lab = state.load_lab(name, Path(home))
     if lab is None:
         raise LabError(f"cannot serve lab {name}: no such lab in {home}")
     wakeup, signal_writer = socket.socketpair()
@@ -174,8 +174,8 @@ def _start(lab: LabLayout) -> None:
     for machine in _powered(lab):
         machine.socket.unlink(missing_ok=True)  # left by a process that was killed
     source_root = Path(__file__).parents[2]  # contains the package `edge`
-    process = processes.start(
-        (sys.executable, "-Pm", MODULE, lab.name, str(lab.home)),
+    process = processes.start_detached(
+        (sys.executable, "-Pm", ACTIVATOR_MODULE, lab.name, str(lab.home)),
         environ={"PYTHONPATH": str(source_root), "LANG": "C.UTF-8"},
         log=_log(lab),
     )
@@ -193,7 +193,7 @@ def _listen(machine: LabMachine) -> PodmanListener:
     listening.settimeout(0)
     listening.bind(str(machine.socket))
     machine.socket.chmod(0o600)
-    listening.listen(BACKLOG)
+    listening.listen(LISTEN_BACKLOG)
     stat = machine.socket.stat()
     identity = (stat.st_dev, stat.st_ino)
     return PodmanListener(machine=machine, socket=listening, identity=identity)
@@ -208,7 +208,7 @@ def _launch(lab: LabLayout, listener: PodmanListener) -> int:
     return os.posix_spawn(
         "/bin/sh",
         ("sh", "-c", LAUNCH_SCRIPT, "sh", *enter, *podman.base_args(machine), *service),
-        {**podman.environment(machine), "LISTEN_FDS": "1"},
+        {**podman.podman_environment(machine), "LISTEN_FDS": "1"},
         file_actions=[
             (os.POSIX_SPAWN_DUP2, listener.socket.fileno(), LISTEN_FD),
             (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),

@@ -17,10 +17,10 @@ from edge.lab import layout
 from edge.lab.layout import LabLayout, NodeSpec
 from edge.units import KIB
 
-RECORD_MAX = 64 * KIB  # 220 nodes with the longest site names fit three times
+MAX_LAB_RECORD_BYTES = 64 * KIB  # 220 nodes with the longest site names fit three times
 NETNS_DIR = Path("/run/netns")
 # Size limit of /run/tutti/<lab>.home, which names the folder that owns a lab name.
-CLAIM_MAX = 4096
+MAX_NAME_CLAIM_BYTES = 4096
 
 
 class LabRecord(
@@ -38,7 +38,7 @@ class LabRecord(
 RECORD_VERSION = 1
 
 
-def save(lab: LabLayout) -> None:
+def save_lab(lab: LabLayout) -> None:
     """Write the lab's definition to ``lab.json``, durably."""
     record = LabRecord(
         version=RECORD_VERSION,
@@ -50,16 +50,16 @@ def save(lab: LabLayout) -> None:
     files.write(lab.record_file, msgspec.json.encode(record))
 
 
-def load(name: str, home: Path) -> LabLayout | None:
+def load_lab(name: str, home: Path) -> LabLayout | None:
     """Return the lab called ``name``, or None if it does not exist.
 
     Raises:
         LabError: the record is damaged.
     """
-    layout.check_name(name)
+    layout.check_lab_name(name)
     path = home / name / "lab.json"
     try:
-        content = files.read(path, at_most=RECORD_MAX)
+        content = files.read(path, at_most=MAX_LAB_RECORD_BYTES)
         return None if content is None else _decode(content, name, home)
     except (StoreError, msgspec.MsgspecError) as error:
         advice = f"remove the lab with `edgectl lab down --name {name}`"
@@ -76,7 +76,7 @@ def used_subnets(home: Path) -> tuple[IPv4Network, ...]:
     networks = []
     for name in list_labs(home):
         with suppress(LabError):
-            lab = load(name, home)
+            lab = load_lab(name, home)
             networks += [lab.subnet] if lab else []
     return tuple(networks)
 
@@ -91,27 +91,27 @@ def default_lab(current: str, home: Path) -> str:
         LabError: there are several, and none of these rules applies.
     """
     labs = list_labs(home)
-    for candidate in (current, layout.DEFAULT_NAME):
+    for candidate in (current, layout.DEFAULT_LAB_NAME):
         if candidate in labs:
             return candidate
     if len(labs) > 1:
         raise LabError(f"cannot choose a lab: there are {', '.join(labs)}; add --name")
-    return labs[0] if labs else layout.DEFAULT_NAME
+    return labs[0] if labs else layout.DEFAULT_LAB_NAME
 
 
-def recover(name: str, home: Path) -> LabLayout:
+def recover_layout(name: str, home: Path) -> LabLayout:
     """Return a layout with every machine that a crashed lab may have left behind.
 
     It combines ``lab.json`` with the existing namespaces and folders. The subnet may be wrong, but
     the machine names are right.
     """
     try:
-        recorded = load(name, home)
+        recorded = load_lab(name, home)
     except LabError:
         recorded = None
     nodes = {node.name: node for node in recorded.node_specs} if recorded else {}
     traces = _leftover_machines(name, home) | set(recorded.servers if recorded else ())
-    servers = tuple(each for each in layout.OPTIONAL_SERVERS if each in traces)
+    servers = tuple(each for each in layout.OPTIONAL_SERVER_OCTETS if each in traces)
     for node_name in sorted(filter(layout.NODE_NAME_PATTERN.fullmatch, traces)):
         nodes.setdefault(node_name, NodeSpec(name=node_name, site=layout.DEFAULT_SITE))
     if not nodes:
@@ -129,13 +129,13 @@ def claim_name(lab: LabLayout) -> None:
     Raises:
         LabError: the name belongs to another folder that still exists.
     """
-    check_claim(lab)
+    check_name_claim(lab)
     files.write(_claim_path(lab), bytes(lab.folder))
 
 
-def check_claim(lab: LabLayout) -> None:
+def check_name_claim(lab: LabLayout) -> None:
     """Raise `LabError` if a lab in another state folder already uses this lab's name."""
-    owner = files.read(_claim_path(lab), at_most=CLAIM_MAX)
+    owner = files.read(_claim_path(lab), at_most=MAX_NAME_CLAIM_BYTES)
     if owner is None or owner == bytes(lab.folder):
         return
     folder = Path(owner.decode(errors="replace"))
@@ -159,7 +159,7 @@ def _decode(content: bytes, name: str, home: Path) -> LabLayout:
     nodes = tuple(NodeSpec(name=node, site=site) for node, site in record.nodes)
     if not all(layout.NODE_NAME_PATTERN.fullmatch(spec.name) for spec in nodes):
         raise StoreError("a node's name is not n1, n2, …")
-    if not set(record.servers) <= layout.OPTIONAL_SERVERS.keys():
+    if not set(record.servers) <= layout.OPTIONAL_SERVER_OCTETS.keys():
         raise StoreError("the file names an unknown server")
     return layout.plan_lab(name, record.subnet, nodes, home, record.servers)
 

@@ -12,7 +12,7 @@ import msgspec
 from edge import names
 from edge.manifest import converters, kernel, mounts, scalars
 from edge.manifest.drafts import Draft, FileDraft, Manifest
-from edge.manifest.fields import Place, TomlTable, convert_at
+from edge.manifest.fields import Place, TomlTable, convert_or_raise_at
 from edge.model import FILE_MAX, FILES_MAX
 from edge.names import FACT_PREFIX
 from edge.placement import substitution
@@ -30,9 +30,11 @@ def read_files(table: TomlTable) -> tuple[FileDraft, ...]:
     folders = mounts.secret_folders(table)
     drafts = []
     for target, value, place in table.read_entries("files", MAX_FILE_COUNT):
-        convert_at(target, converters.parse_path, place)
+        convert_or_raise_at(target, converters.parse_path, place)
         _check_target(target, taken, folders, place)
-        drafts.append(FileDraft(target, convert_at(value, scalars.parse_text, place), place))
+        drafts.append(
+            FileDraft(target, convert_or_raise_at(value, scalars.parse_text, place), place)
+        )
     return tuple(drafts)
 
 

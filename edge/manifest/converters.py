@@ -8,7 +8,7 @@ import re
 
 from edge import names
 from edge.manifest import scalars
-from edge.manifest.scalars import invalid_value, quote_value
+from edge.manifest.scalars import invalid_value_error, quote_value
 from edge.model import Port, Serve, Tmpfs, Volume
 from edge.placement import device_files, slot_kinds
 
@@ -53,7 +53,7 @@ def parse_name(value: object) -> str:
     """Return a valid name of a deployment, workload, site, volume or secret."""
     text = scalars.parse_text(value)
     if not names.is_name(text):
-        raise invalid_value(text, f"a name is {names.NAME_RULE}")
+        raise invalid_value_error(text, f"a name is {names.NAME_RULE}")
     return text
 
 
@@ -64,7 +64,7 @@ def parse_port(value: object) -> Port:
         return Port(host=number, container=number)
     match = re.fullmatch(_PORT, value) if isinstance(value, str) else None
     if match is None:
-        raise invalid_value(value, _PORT_ADVICE)
+        raise invalid_value_error(value, _PORT_ADVICE)
     container = _port_number(int(match["container"]), value)
     return Port(
         host=_port_number(int(match["host"] or container), value),
@@ -84,7 +84,7 @@ def parse_port_range(value: object) -> tuple[Port, ...]:
     if match["host_first"]:
         host_ports = _range(match["host_first"], match["host_last"], value)
     if len(targets) != len(host_ports):
-        raise invalid_value(value, f"cannot map {len(host_ports)} ports to {len(targets)}")
+        raise invalid_value_error(value, f"cannot map {len(host_ports)} ports to {len(targets)}")
     pairs = zip(host_ports, targets, strict=True)
     prefix, suffix = match["address"] or "", match["protocol"] or ""
     return tuple(parse_port(f"{prefix}{host}:{number}{suffix}") for host, number in pairs)
@@ -93,16 +93,16 @@ def parse_port_range(value: object) -> tuple[Port, ...]:
 def _range(first: str, last: str, value: object) -> range:
     low, high = _port_number(int(first), value), _port_number(int(last), value)
     if low > high:
-        raise invalid_value(value, "a range must start with its lowest port")
+        raise invalid_value_error(value, "a range must start with its lowest port")
     if high - low >= PORTS_MAX:
         advice = f'at most {PORTS_MAX} ports; with network = "host" all are open'
-        raise invalid_value(value, advice)
+        raise invalid_value_error(value, advice)
     return range(low, high + 1)
 
 
 def _port_number(number: int, value: object) -> int:
     if not 1 <= number <= PORT_MAX:
-        raise invalid_value(value, f"a port must be from 1 to {PORT_MAX}")
+        raise invalid_value_error(value, f"a port must be from 1 to {PORT_MAX}")
     return number
 
 
@@ -110,31 +110,31 @@ def _address(text: str, value: object) -> str:
     try:
         return text and str(ipaddress.ip_address(text.strip("[]")))
     except ValueError:
-        raise invalid_value(value, _PORT_ADVICE) from None
+        raise invalid_value_error(value, _PORT_ADVICE) from None
 
 
-def parse_served_port(value: object) -> Serve:
+def parse_service_port(value: object) -> Serve:
     """Return a container port listed in ``serves``: 5432 or ``"53/udp"``."""
     if isinstance(value, int) and not isinstance(value, bool):
         return Serve(port=_port_number(value, value))
     match = _SERVED.fullmatch(value) if isinstance(value, str) else None
     if match is None:
-        raise invalid_value(value, _SERVED_ADVICE)
+        raise invalid_value_error(value, _SERVED_ADVICE)
     number = _port_number(int(match["port"]), value)
     return Serve(port=number, protocol="udp" if match["protocol"] == "udp" else "tcp")
 
 
 def parse_workload_ref(value: object) -> str:
     """Return a reference to a workload of another deployment: ``"shop/db"``."""
-    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
+    text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     deployment, slash, workload = text.partition("/")
     if not slash:
         advice = 'write "shop/db"; workloads of this deployment need not be listed'
-        raise invalid_value(text, advice)
+        raise invalid_value_error(text, advice)
     for part in (deployment, workload):
         if not names.is_name(part):
             problem = f"{quote_value(part)} is invalid, a name is {names.NAME_RULE}"
-            raise invalid_value(text, f'{problem}; write "shop/db"')
+            raise invalid_value_error(text, f'{problem}; write "shop/db"')
     return text
 
 
@@ -144,11 +144,11 @@ def parse_volume(value: object) -> Volume:
     source, _, rest = text.partition(":")
     target, _, mode = rest.partition(":")
     if not target or mode not in _MODES:
-        raise invalid_value(text, _VOLUME_ADVICE)
+        raise invalid_value_error(text, _VOLUME_ADVICE)
     if source.startswith((".", "~")):
-        raise invalid_value(text, 'a host path must be absolute: "/srv/data:/data"')
+        raise invalid_value_error(text, 'a host path must be absolute: "/srv/data:/data"')
     if not source.startswith("/") and not names.is_name(source):
-        raise invalid_value(text, f"a volume's name is {names.NAME_RULE}")
+        raise invalid_value_error(text, f"a volume's name is {names.NAME_RULE}")
     return Volume(
         source=parse_path(source) if source.startswith("/") and source != "/" else source,
         target=parse_path(target),
@@ -160,7 +160,7 @@ def parse_tmpfs(value: object) -> Tmpfs:
     """Return a tmpfs mount: ``"/run"`` or ``"/cache:size=64MiB,mode=1777"``."""
     match = re.fullmatch(_TMPFS, scalars.parse_text(value))
     if match is None:
-        raise invalid_value(value, _TMPFS_ADVICE)
+        raise invalid_value_error(value, _TMPFS_ADVICE)
     options = dict(each.partition("=")[::2] for each in (match["options"] or "").split(","))
     size = options.get("size")
     return Tmpfs(
@@ -175,9 +175,9 @@ def parse_group(value: object) -> str:
     """Return a group name or group id inside the container."""
     if isinstance(value, int) and not isinstance(value, bool) and value >= 0:
         return str(value)
-    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
+    text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if ":" in text or not re.fullmatch(_USER, text):
-        raise invalid_value(text, 'write a group such as "video" or 44')
+        raise invalid_value_error(text, 'write a group such as "video" or 44')
     return text
 
 
@@ -185,7 +185,7 @@ def parse_hostname(value: object) -> str:
     """Return a host name: dot-separated labels of letters, digits and hyphens."""
     text = scalars.parse_text(value, HOST_NAME_MAX)
     if not re.fullmatch(_HOST_NAME, text):
-        raise invalid_value(text, 'write a host name such as "camera"')
+        raise invalid_value_error(text, 'write a host name such as "camera"')
     return text
 
 
@@ -195,14 +195,16 @@ def parse_ip_address(value: object) -> str:
     try:
         return str(ipaddress.ip_address(text))
     except ValueError:
-        raise invalid_value(text, 'write an address such as "192.0.2.10"') from None
+        raise invalid_value_error(text, 'write an address such as "192.0.2.10"') from None
 
 
 def parse_alias(value: object) -> str:
     """Return a DNS alias; unlike a workload name it may contain ``_``."""
     text = scalars.parse_text(value, HOST_NAME_MAX)
     if not re.fullmatch(_ALIAS, text) or text.isdecimal() or text == "localhost":
-        raise invalid_value(text, 'write a name that programs look up in DNS, such as "home_db"')
+        raise invalid_value_error(
+            text, 'write a name that programs look up in DNS, such as "home_db"'
+        )
     return text
 
 
@@ -213,7 +215,7 @@ def parse_path(value: object) -> str:
     is_absolute = len(steps) > 1 and not steps[0] and all(steps[1:])
     is_normalised = is_absolute and not _DOTS.intersection(steps)
     if not is_normalised or not text.isprintable():
-        raise invalid_value(text, 'write the whole path from /, without ".", ".." or "//"')
+        raise invalid_value_error(text, 'write the whole path from /, without ".", ".." or "//"')
     return text
 
 
@@ -222,17 +224,17 @@ def parse_label(value: object) -> tuple[str, str]:
     key, equals, label_text = scalars.parse_text(value).partition("=")
     is_valid = names.LABEL_KEY.fullmatch(key) and names.LABEL_VALUE.fullmatch(label_text)
     if not equals or not is_valid:
-        raise invalid_value(value, 'write a label such as "role=sensor"')
+        raise invalid_value_error(value, 'write a label such as "role=sensor"')
     return key, label_text
 
 
-def parse_every(value: object) -> str:
+def parse_every_selector(value: object) -> str:
     """Parse ``every``, which runs one replica per matching device or per site.
 
     The value is a label ``"key=value"``, ``"site"``, or ``"*"`` for all devices.
     """
     if value == "all":
-        raise invalid_value(value, 'write "*" for all devices, "site" for one in each site')
+        raise invalid_value_error(value, 'write "*" for all devices, "site" for one in each site')
     if value not in (slot_kinds.EVERY_DEVICE, slot_kinds.EVERY_SITE):
         parse_label(value)
     return str(value)
@@ -240,17 +242,17 @@ def parse_every(value: object) -> str:
 
 def parse_user(value: object) -> str:
     """Return a container user: a name or uid, optionally with a group."""
-    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
+    text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if not re.fullmatch(_USER, text):
-        raise invalid_value(text, 'write a user such as "1000", "app" or "app:app"')
+        raise invalid_value_error(text, 'write a user such as "1000", "app" or "app:app"')
     return text
 
 
 def parse_env_name(value: object) -> str:
     """Return the name of an environment variable."""
-    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
+    text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if not re.fullmatch(_VARIABLE, text):
-        raise invalid_value(text, "use letters, digits and _, and do not start with a digit")
+        raise invalid_value_error(text, "use letters, digits and _, and do not start with a digit")
     return text
 
 
@@ -259,9 +261,9 @@ def parse_secret_variable(value: object) -> str:
 
     The name must be valid in a shell, because a shell sets the variable.
     """
-    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
+    text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if not re.fullmatch(_SHELL_VARIABLE, text):
-        raise invalid_value(text, 'write a variable such as "$DB_PASSWORD", or a path')
+        raise invalid_value_error(text, 'write a variable such as "$DB_PASSWORD", or a path')
     return text
 
 
@@ -269,14 +271,14 @@ def parse_env_value(value: object) -> str:
     """Return an environment variable's value; numbers must be quoted."""
     if isinstance(value, (bool, int, float)):
         advice = f'environment values must be strings, write "{quote_value(value)}"'
-        raise invalid_value(value, advice)
+        raise invalid_value_error(value, advice)
     return scalars.parse_text(value)
 
 
 def parse_argument(value: object) -> str:
     """Return one argument of a command."""
     if isinstance(value, (bool, int, float)):
-        raise invalid_value(value, f'arguments must be strings, write "{quote_value(value)}"')
+        raise invalid_value_error(value, f'arguments must be strings, write "{quote_value(value)}"')
     return scalars.parse_text(value)
 
 
@@ -286,9 +288,9 @@ def parse_device(value: object) -> str:
     mapping = device_files.parse_mapping(text)
     for device_path in (mapping.source, mapping.inside):
         if not re.fullmatch(_DEVICE, parse_path(device_path)):
-            raise invalid_value(text, _DEVICE_ADVICE)
+            raise invalid_value_error(text, _DEVICE_ADVICE)
     if re.match(_BY_NUMBER, mapping.source):
-        raise invalid_value(text, "device numbers are not stable; use the device's name")
+        raise invalid_value_error(text, "device numbers are not stable; use the device's name")
     return device_files.format_mapping(mapping)
 
 
@@ -297,7 +299,7 @@ def parse_http_probe(value: object) -> str:
     text = scalars.parse_text(value)
     match = re.fullmatch(_HTTP, text)
     if match is None:
-        raise invalid_value(text, 'write an address such as "http://:80/healthz"')
+        raise invalid_value_error(text, 'write an address such as "http://:80/healthz"')
     if match["port"]:
         _port_number(int(match["port"]), text)
     return text
@@ -305,9 +307,9 @@ def parse_http_probe(value: object) -> str:
 
 def parse_tcp_probe(value: object) -> str:
     """Return the address of a TCP probe; an empty host means the container."""
-    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
+    text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     match = re.fullmatch(_TCP, text)
     if match is None:
-        raise invalid_value(text, 'write ":80" or "host:80"')
+        raise invalid_value_error(text, 'write ":80" or "host:80"')
     _port_number(int(match["port"]), text)
     return text

@@ -21,7 +21,7 @@ from edge.text_utils import closest_match
 T = TypeVar("T")
 Converter = Callable[[object], T]
 
-ENTRIES_MAX = 256  # the longest list or table of `edge.model.Workload`
+MAX_COLLECTION_ENTRIES = 256  # the longest list or table of `edge.model.Workload`
 MAX_ERRORS_SHOWN = 10
 
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
@@ -92,7 +92,7 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
         """Return the converted value of ``key``, or ``default`` if it is absent."""
         if key not in self.content:
             return default
-        return convert_at(self.content[key], convert, self.place.at(key))
+        return convert_or_raise_at(self.content[key], convert, self.place.at(key))
 
     def read_seconds(self, key: str, limits: tuple[float, float], default: float = 0.0) -> float:
         """Return the duration at ``key``, which must be within ``limits``."""
@@ -103,14 +103,14 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
         place = self.place.at(key)
         items: list[T] = []
         for index, item in enumerate(expect_list(self.content.get(key, []), place)):
-            converted_item = convert_at(item, convert, place.at(index))
+            converted_item = convert_or_raise_at(item, convert, place.at(index))
             if converted_item in items:
                 raise place.at(index).error(f"cannot have {quote_value(item)} twice")
             items.append(converted_item)
         return tuple(items)
 
     def read_entries(
-        self, key: str, max_entries: int = ENTRIES_MAX
+        self, key: str, max_entries: int = MAX_COLLECTION_ENTRIES
     ) -> Iterator[tuple[str, object, Place]]:
         """Yield key, value and position of each entry of a free-form table."""
         place = self.place.at(key)
@@ -124,7 +124,10 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
     ) -> dict[str, str]:
         """Return a free-form table with its names and values converted."""
         entries = self.read_entries(key, max_entries)
-        return {convert_at(k, convert_name, at): convert_at(v, convert, at) for k, v, at in entries}
+        return {
+            convert_or_raise_at(k, convert_name, at): convert_or_raise_at(v, convert, at)
+            for k, v, at in entries
+        }
 
     def subtable(self, key: str, known: Mapping[str, str]) -> "TomlTable":
         """Return the nested table at ``key``, empty if it is absent."""
@@ -154,12 +157,12 @@ def combined_error(messages: list[str]) -> ManifestError:
     return ManifestError("\n".join([*messages[:MAX_ERRORS_SHOWN], *more]))
 
 
-def field_keys(struct: type[msgspec.Struct]) -> dict[str, str]:
+def toml_keys_of_struct(struct: type[msgspec.Struct]) -> dict[str, str]:
     """Return a struct's field names as the valid keys of its TOML table."""
     return {field.name: "" for field in msgspec.structs.fields(struct)}
 
 
-def convert_at(value: object, convert: Converter[T], place: Place) -> T:
+def convert_or_raise_at(value: object, convert: Converter[T], place: Place) -> T:
     """Convert ``value``; on failure raise `ManifestError` located at ``place``."""
     try:
         return convert(value)
@@ -178,7 +181,7 @@ def expect_list(value: object, place: Place) -> list[object]:
     """Return ``value`` if it is a list of allowed length, else raise."""
     if not isinstance(value, list):
         raise place.error(f"cannot use {quote_value(value)}: write a list, [ … ]")
-    _check_length(len(value), ENTRIES_MAX, place)
+    _check_length(len(value), MAX_COLLECTION_ENTRIES, place)
     return value
 
 

@@ -8,7 +8,7 @@ import re
 
 from edge import model
 from edge.manifest import scalars
-from edge.manifest.scalars import invalid_value, quote_value
+from edge.manifest.scalars import invalid_value_error, quote_value
 from edge.text_utils import closest_match
 
 _CAPABILITIES = """
@@ -30,7 +30,7 @@ _SYSCTL = (
 CAPABILITIES = frozenset(_CAPABILITIES.split())
 SIGNALS = frozenset(f"SIG{name}" for name in model.SIGNALS)
 ULIMITS = frozenset(_ULIMITS.split())
-UNLIMITED = -1
+ULIMIT_UNLIMITED = -1
 ULIMIT_MAX = 2**53 - 1
 
 
@@ -38,7 +38,7 @@ def parse_capability(value: object) -> str:
     """Return a capability in upper case without ``CAP_``."""
     word = scalars.parse_text(value).upper().removeprefix("CAP_")
     if word == "ALL":
-        raise invalid_value(value, "list each capability that the workload needs")
+        raise invalid_value_error(value, "list each capability that the workload needs")
     return _require(word, CAPABILITIES, value, "a Linux capability such as NET_ADMIN")
 
 
@@ -56,15 +56,15 @@ def parse_ulimit_name(value: object) -> str:
 
 def parse_ulimit(value: object) -> int:
     """Return a ulimit value; -1 means unlimited."""
-    return scalars.int_parser(UNLIMITED, ULIMIT_MAX)(value)
+    return scalars.int_parser(ULIMIT_UNLIMITED, ULIMIT_MAX)(value)
 
 
 def parse_sysctl_name(value: object) -> str:
     """Return the name of a sysctl; only namespaced (per-container) ones are valid."""
-    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
+    text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if not re.fullmatch(_SYSCTL, text):
         advice = "containers can set only net.…, fs.mqueue.…, kernel.shm…, msg…, sem"
-        raise invalid_value(text, f"{advice}; others are set on the device")
+        raise invalid_value_error(text, f"{advice}; others are set on the device")
     return text
 
 
@@ -72,13 +72,13 @@ def parse_sysctl_value(value: object) -> str:
     """Return a sysctl value: one or more numbers or words, separated by spaces."""
     text = str(value) if type(value) is int else scalars.parse_text(value, 64)
     if not re.fullmatch(r"(?a)[\w.-]+(?:[ \t][\w.-]+)*", text):
-        raise invalid_value(text, 'write a value such as 1 or "1024 65535"')
+        raise invalid_value_error(text, 'write a value such as 1 or "1024 65535"')
     return text
 
 
 def ulimit_exceeds(limit: int, other: int) -> bool:
     """Return whether ``limit`` is higher than ``other``; -1 is the highest."""
-    return other != UNLIMITED and (limit == UNLIMITED or limit > other)
+    return other != ULIMIT_UNLIMITED and (limit == ULIMIT_UNLIMITED or limit > other)
 
 
 def _require(word: str, words: frozenset[str], value: object, kind: str) -> str:
@@ -86,4 +86,4 @@ def _require(word: str, words: frozenset[str], value: object, kind: str) -> str:
         return word
     near = closest_match(word, sorted(words))
     hint = f"did you mean {quote_value(near)}?" if near else f"write {kind}"
-    raise invalid_value(value, hint)
+    raise invalid_value_error(value, hint)

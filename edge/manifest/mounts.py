@@ -8,14 +8,14 @@ folders, so system folders and nested folders or disks are rejected there.
 from collections.abc import Mapping
 
 from edge.manifest import converters
-from edge.manifest.fields import Place, TomlTable, convert_at
+from edge.manifest.fields import Place, TomlTable, convert_or_raise_at
 from edge.model import Tmpfs, Volume
 from edge.secret_files import SYSTEM_FOLDERS
 
 PODMAN_MANAGED_FILES = frozenset({"/etc/hosts", "/etc/resolv.conf", "/etc/hostname"})
 """Files that Podman generates for each container."""
 SHM_PATH = "/dev/shm"  # noqa: S108 - a path inside a container
-VARIABLE_PREFIX = "$"
+SECRET_VARIABLE_PREFIX = "$"  # noqa: S105 - not a secret
 """Marks a secret's target as an environment variable instead of a file."""
 KERNEL_FOLDERS = ("/proc", "/sys", "/dev")
 
@@ -60,13 +60,13 @@ def read_secrets(table: TomlTable) -> dict[str, str]:
     targets = [volume.target for volume in read_volumes(table)]
     targets += [folder.target for folder in read_tmpfs(table)]
     for name, value, place in table.read_entries("secrets"):
-        convert_at(name, converters.parse_name, place)
-        if isinstance(value, str) and value.startswith(VARIABLE_PREFIX):
-            by_name[name] = convert_at(value, converters.parse_secret_variable, place)
+        convert_or_raise_at(name, converters.parse_name, place)
+        if isinstance(value, str) and value.startswith(SECRET_VARIABLE_PREFIX):
+            by_name[name] = convert_or_raise_at(value, converters.parse_secret_variable, place)
             if value in [*by_name.values()][:-1]:
                 raise place.error(f"cannot keep two secrets in {value}")
             continue
-        file = convert_at(value, converters.parse_path, place)
+        file = convert_or_raise_at(value, converters.parse_path, place)
         if "disk" in table:
             _check_folder(file, place)
             _check_neighbours(file, _file_targets(by_name), targets, place)
@@ -82,7 +82,7 @@ def secret_folders(table: TomlTable) -> set[str]:
 
 
 def _file_targets(targets: Mapping[str, str]) -> list[str]:
-    return [each for each in targets.values() if not each.startswith(VARIABLE_PREFIX)]
+    return [each for each in targets.values() if not each.startswith(SECRET_VARIABLE_PREFIX)]
 
 
 def _check_file(file: str, files: list[str], targets: list[str], place: Place) -> None:

@@ -40,7 +40,7 @@ def parse(text: str, *, file: str = "") -> Manifest:
 
     Raises `ManifestError`, with path and line, for the first problem.
     """
-    root = load_table(text, file, TOP_LEVEL_KEYS)
+    root = load_toml_table(text, file, TOP_LEVEL_KEYS)
     place = root.place
     if "name" not in root:
         raise place.error('cannot deploy without a name: write name = "…" at the top')
@@ -50,7 +50,7 @@ def parse(text: str, *, file: str = "") -> Manifest:
         raise place.error("cannot deploy with no workload at all: write [workload.NAME]")
     drafts = [
         workloads.read_workload(
-            fields.convert_at(key, converters.parse_name, at),
+            fields.convert_or_raise_at(key, converters.parse_name, at),
             TomlTable(content=fields.expect_table(value, at), place=at),
             name,
         )
@@ -197,7 +197,7 @@ def _resolve_needs(drafts: list[Draft], root: TomlTable, *, is_together: bool) -
     return [replace(each, template=workloads[each.name]) for each in drafts]
 
 
-def load_table(text: str, file: str, known: Mapping[str, str]) -> TomlTable:
+def load_toml_table(text: str, file: str, known: Mapping[str, str]) -> TomlTable:
     """Return a TOML document; raise `ManifestError` if it is invalid or too large."""
     place = Place(source=Source(text=text, file=file))
     try:

@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 
 from edge.model import Resources, Workload
 
-DEFAULT_PIDS = Resources().pids
-DEFAULT_STANDBYS = 2  # `edge.model.Workload.takers`
+DEFAULT_PIDS_LIMIT = Resources().pids
+DEFAULT_STANDBY_DEVICES = 2  # `edge.model.Workload.takers`
 ROOT_USERS = ("root", "0")
 LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 PRIORITY_ULIMITS = frozenset({"nice", "rtprio"})
@@ -46,9 +46,9 @@ def _host_access(workload: Workload) -> list[str]:
 
 def _process(workload: Workload) -> list[str]:
     warnings = []
-    if workload.resources.pids > DEFAULT_PIDS:
+    if workload.resources.pids > DEFAULT_PIDS_LIMIT:
         pids = workload.resources.pids
-        warnings.append(f"may start {pids} processes and threads (default: {DEFAULT_PIDS})")
+        warnings.append(f"may start {pids} processes and threads (default: {DEFAULT_PIDS_LIMIT})")
     warnings += [
         f"may raise its own priority on the CPU (ulimits.{name})"
         for name in sorted(PRIORITY_ULIMITS & workload.ulimits.keys())
@@ -57,9 +57,9 @@ def _process(workload: Workload) -> list[str]:
         warnings.append("runs without an init process, so its image must provide one")
     if workload.user.partition(":")[0] in ROOT_USERS:
         warnings.append("runs as root in the container, overriding the image's user")
-    if workload.secrets and workload.takers > DEFAULT_STANDBYS:
+    if workload.secrets and workload.takers > DEFAULT_STANDBY_DEVICES:
         standbys = f"{workload.takers} stand-ins (standby devices)"
-        warnings.append(f"up to {standbys} hold its secrets (default: {DEFAULT_STANDBYS})")
+        warnings.append(f"up to {standbys} hold its secrets (default: {DEFAULT_STANDBY_DEVICES})")
     return warnings
 
 

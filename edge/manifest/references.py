@@ -11,9 +11,9 @@ import re
 import msgspec
 
 from edge.manifest import scalars
-from edge.manifest.scalars import invalid_value
+from edge.manifest.scalars import invalid_value_error
 
-LATEST = "latest"
+DEFAULT_TAG = "latest"
 
 _REGISTRY = r"(?:[A-Za-z0-9.-]+|\[[0-9a-fA-F:]+\])(?::\d{1,5})?"
 _COMPONENT = r"[a-z0-9]+(?:(?:\.|_{1,2}|-+)[a-z0-9]+)*"
@@ -41,20 +41,20 @@ class Reference(msgspec.Struct, frozen=True, kw_only=True):
 
 def reference(value: object) -> Reference:
     """Parse an image reference; raise ValueError if it is invalid."""
-    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
+    text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     first = text.partition("/")[0]
     match = _REFERENCE.fullmatch(text)
     if "/" not in text or not (match is None or _is_registry(first)):
-        raise invalid_value(
+        raise invalid_value_error(
             text, f"it does not say which registry to use; {_docker_hub_hint(text)}"
         )
     if match is None:
-        raise invalid_value(text, _ADVICE)
+        raise invalid_value_error(text, _ADVICE)
     tag, digest = match["tag"] or "", match["digest"] or ""
     return Reference(
         registry=match["registry"],
         repository=match["repository"],
-        tag=tag if tag or digest else LATEST,
+        tag=tag if tag or digest else DEFAULT_TAG,
         digest=digest,
     )
 

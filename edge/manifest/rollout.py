@@ -12,8 +12,8 @@ from typing import get_args
 
 from edge.manifest import converters, scalars
 from edge.manifest.drafts import RolloutDraft, WaveDraft
-from edge.manifest.fields import TomlTable, field_keys
-from edge.manifest.scalars import invalid_value
+from edge.manifest.fields import TomlTable, toml_keys_of_struct
+from edge.manifest.scalars import invalid_value_error
 from edge.model import Workload
 from edge.rollout import crontab, order, strategies, windows
 from edge.rollout.shapes import WHOLE, Limit, OnFailure, Order, Rollout, Wave, Window
@@ -21,12 +21,12 @@ from edge.rollout.strategies import Strategy, StrategyName
 from edge.units import DAY
 
 WAVES_MAX = 32  # `edge.rollout.shapes.Rollout.waves`
-COUNT_MAX = 10_000
-HEALTHY_FOR_RANGE = (0.0, DAY)
+MAX_ROLLOUT_COUNT = 10_000
+HEALTHY_PERIOD_RANGE = (0.0, DAY)
 PROGRESS_DEADLINE_RANGE = (1.0, 7 * DAY)
-LASTS_RANGE = (windows.LASTS_MIN, windows.LASTS_MAX)
+WINDOW_DURATION_RANGE = (windows.LASTS_MIN, windows.LASTS_MAX)
 ROLLOUT_KEYS = {
-    **field_keys(Rollout),
+    **toml_keys_of_struct(Rollout),
     "auto_promote": "waves advance automatically; on_failure sets what stops them",
     "batch_size": "write max_unavailable",
     "canary": 'write strategy = "canary" and waves = ["1", "100%"]',
@@ -35,10 +35,10 @@ ROLLOUT_KEYS = {
     "min_healthy_time": "write healthy_for",
     "parallelism": "write max_unavailable",
 }
-MACHINE_LOCAL_ZONES = frozenset({"localtime", "posixrules"})
+MACHINE_LOCAL_TIME_ZONES = frozenset({"localtime", "posixrules"})
 """Entries of the time zone database that differ from machine to machine."""
-WINDOW_KEYS = {
-    **field_keys(Window),
+MAINTENANCE_WINDOW_KEYS = {
+    **toml_keys_of_struct(Window),
     "cron": "write opens",
     "duration": "write lasts",
     "schedule": "write opens",
@@ -48,11 +48,11 @@ WINDOW_KEYS = {
 STRATEGIES: tuple[StrategyName, ...] = get_args(StrategyName)
 ON_FAILURE_CHOICES: tuple[OnFailure, ...] = ("rollback", "pause")
 ORDER_CHOICES: tuple[Order, ...] = ("auto", "start-first", "stop-first")
-KEEP_FOR_RANGE = (0.0, 7 * DAY)
-DEFAULT_KEEP_FOR = 600.0
+OLD_REPLICA_RETENTION_RANGE = (0.0, 7 * DAY)
+DEFAULT_OLD_REPLICA_RETENTION = 600.0
 """Seconds for which the old (blue) replicas are kept by default."""
 
-DEFAULTS = Rollout(strategy="rolling", waves=(Wave(share=WHOLE),))
+DEFAULT_ROLLOUT = Rollout(strategy="rolling", waves=(Wave(share=WHOLE),))
 
 _COUNT = re.compile(r"\d{1,5}", re.ASCII)
 _SHARE = re.compile(r"(\d{1,3})(?:\.(\d{1,2}))?%", re.ASCII)
@@ -65,16 +65,18 @@ def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft
     if "rollout" not in root:
         return None
     table = root.subtable("rollout", ROLLOUT_KEYS)
-    name = table.read("strategy", scalars.choice_parser(STRATEGIES), DEFAULTS.strategy)
+    name = table.read("strategy", scalars.choice_parser(STRATEGIES), DEFAULT_ROLLOUT.strategy)
     strategy = strategies.get_strategy(name)
     template = Rollout(
         strategy=name,
-        waves=DEFAULTS.waves,
+        waves=DEFAULT_ROLLOUT.waves,
         max_unavailable=_limit(table, strategy),
         group_by="site" if table.read("group_by", scalars.choice_parser(("site",)), "") else "",
-        healthy_for=table.read_seconds("healthy_for", HEALTHY_FOR_RANGE, DEFAULTS.healthy_for),
+        healthy_for=table.read_seconds(
+            "healthy_for", HEALTHY_PERIOD_RANGE, DEFAULT_ROLLOUT.healthy_for
+        ),
         progress_deadline=table.read_seconds(
-            "progress_deadline", PROGRESS_DEADLINE_RANGE, DEFAULTS.progress_deadline
+            "progress_deadline", PROGRESS_DEADLINE_RANGE, DEFAULT_ROLLOUT.progress_deadline
         ),
         on_failure=table.read("on_failure", scalars.choice_parser(ON_FAILURE_CHOICES), "rollback"),
         order=table.read("order", scalars.choice_parser(ORDER_CHOICES), "auto"),
@@ -88,16 +90,18 @@ def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft
 
 def _keep_for(table: TomlTable, strategy: Strategy) -> float:
     if strategy.has_two_sets:
-        return table.read_seconds("keep_for", KEEP_FOR_RANGE, DEFAULT_KEEP_FOR)
+        return table.read_seconds(
+            "keep_for", OLD_REPLICA_RETENTION_RANGE, DEFAULT_OLD_REPLICA_RETENTION
+        )
     if "keep_for" in table:
         problem = "cannot keep an old set of replicas: only a blue-green rollout has one"
         raise table.error("keep_for", f"{problem}; remove it")
-    return DEFAULTS.keep_for
+    return DEFAULT_ROLLOUT.keep_for
 
 
 def _limit(table: TomlTable, strategy: Strategy) -> Limit:
     if strategy.is_limited:
-        return table.read("max_unavailable", parse_limit, DEFAULTS.max_unavailable)
+        return table.read("max_unavailable", parse_max_unavailable, DEFAULT_ROLLOUT.max_unavailable)
     subject = "an all-at-once rollout"
     if strategy.has_two_sets:
         subject = "a blue-green rollout, where the old set serves until the promote"
@@ -108,13 +112,13 @@ def _limit(table: TomlTable, strategy: Strategy) -> Limit:
     return Limit(share=WHOLE)
 
 
-def parse_limit(value: object) -> Limit:
+def parse_max_unavailable(value: object) -> Limit:
     """Parse ``max_unavailable``: a replica count, or a share such as ``"25%"``."""
     if isinstance(value, str) and (match := _SHARE.fullmatch(value)):
         return Limit(share=_share(match))
     if isinstance(value, str):
-        raise invalid_value(value, _LIMIT_ADVICE)
-    return Limit(count=scalars.int_parser(0, COUNT_MAX)(value))
+        raise invalid_value_error(value, _LIMIT_ADVICE)
+    return Limit(count=scalars.int_parser(0, MAX_ROLLOUT_COUNT)(value))
 
 
 def _waves(table: TomlTable, strategy: Strategy) -> tuple[WaveDraft, ...]:
@@ -149,21 +153,21 @@ def _waves_unsupported(strategy: Strategy) -> str:
 def parse_wave(value: object) -> WaveDraft:
     """Parse one wave; a bare number is a device count."""
     if isinstance(value, int) and not isinstance(value, bool):
-        return WaveDraft(count=scalars.int_parser(1, COUNT_MAX)(value))
-    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
+        return WaveDraft(count=scalars.int_parser(1, MAX_ROLLOUT_COUNT)(value))
+    text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if _COUNT.fullmatch(text) and int(text):
-        return WaveDraft(count=scalars.int_parser(1, COUNT_MAX)(int(text)))
+        return WaveDraft(count=scalars.int_parser(1, MAX_ROLLOUT_COUNT)(int(text)))
     if match := _SHARE.fullmatch(text):
         return WaveDraft(share=_share(match))
     if "=" not in text:
-        raise invalid_value(text, _WAVE_ADVICE)
+        raise invalid_value_error(text, _WAVE_ADVICE)
     return WaveDraft(label=converters.parse_label(text))
 
 
 def _share(match: re.Match[str]) -> int:
     share = int(match[1]) * 100 + int((match[2] or "").ljust(2, "0"))
     if not 0 < share <= WHOLE:
-        raise invalid_value(match[0], "a share is from 0.01% to 100%")
+        raise invalid_value_error(match[0], "a share is from 0.01% to 100%")
     return share
 
 
@@ -184,14 +188,14 @@ def _check_waves_grow(table: TomlTable, waves: tuple[WaveDraft, ...]) -> None:
 def _window(table: TomlTable) -> Window | None:
     if "window" not in table:
         return None
-    inner = table.subtable("window", WINDOW_KEYS)
+    inner = table.subtable("window", MAINTENANCE_WINDOW_KEYS)
     for key, example in (("opens", '"0 2 * * *"'), ("lasts", '"2h"')):
         if key not in inner:
             problem = f"cannot use a window without `{key}`"
             raise inner.place.error(f"{problem}: write {key} = {example}")
     window = Window(
         opens=inner.read("opens", _opens, ""),
-        lasts=inner.read_seconds("lasts", LASTS_RANGE),
+        lasts=inner.read_seconds("lasts", WINDOW_DURATION_RANGE),
         zone=inner.read("zone", parse_time_zone, "UTC"),
         spread=inner.read_seconds("spread", (0.0, windows.LASTS_MAX)),
     )
@@ -202,20 +206,20 @@ def _window(table: TomlTable) -> Window | None:
 
 def _opens(value: object) -> str:
     """Return a cron expression with normalised whitespace."""
-    text = " ".join(scalars.parse_text(value, scalars.SHORT_TEXT_MAX).split())
+    text = " ".join(scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS).split())
     if crontab.read(text).is_never:
-        raise invalid_value(text, "the window never opens, no year has such a day")
+        raise invalid_value_error(text, "the window never opens, no year has such a day")
     return text
 
 
 def parse_time_zone(value: object) -> str:
     """Return the name of a time zone that this machine knows."""
-    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
-    if text.rpartition("/")[2] in MACHINE_LOCAL_ZONES:
+    text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
+    if text.rpartition("/")[2] in MACHINE_LOCAL_TIME_ZONES:
         problem = "this time zone differs from device to device"
-        raise invalid_value(text, f'{problem}, write a time zone such as "Europe/Berlin"')
+        raise invalid_value_error(text, f'{problem}, write a time zone such as "Europe/Berlin"')
     if not windows.is_zone(text):
-        raise invalid_value(text, 'no such time zone, write one such as "Europe/Berlin"')
+        raise invalid_value_error(text, 'no such time zone, write one such as "Europe/Berlin"')
     return text
 
 

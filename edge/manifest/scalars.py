@@ -17,8 +17,8 @@ from edge.units import GIB, KIB, MIB
 L = TypeVar("L", bound=str)
 
 MAX_QUOTED_CHARS = 60  # keeps an error message on one line
-SHORT_TEXT_MAX = 256  # `edge.names.Short`
-TEXT_MAX = 4096  # `edge.names.Text`
+MAX_SHORT_TEXT_CHARS = 256  # `edge.names.Short`
+MAX_TEXT_CHARS = 4096  # `edge.names.Text`
 MAX_SAFE_INT = 2**53 - 1  # the largest integer that every JSON parser can hold
 
 # Digits are bounded: int() of a very long number is slow, and Python rejects it.
@@ -47,25 +47,25 @@ def quote_value(value: object) -> str:
     return "a date or time"
 
 
-def invalid_value(value: object, advice: str) -> ValueError:
+def invalid_value_error(value: object, advice: str) -> ValueError:
     """Return the error for an invalid value, with advice on how to fix it."""
     return ValueError(f"cannot use {quote_value(value)}: {advice}")
 
 
-def parse_text(value: object, max_length: int = TEXT_MAX) -> str:
+def parse_text(value: object, max_length: int = MAX_TEXT_CHARS) -> str:
     """Return a string that is short enough and has no NUL, which would truncate it."""
     if not isinstance(value, str):
-        raise invalid_value(value, "write text in quotes")
+        raise invalid_value_error(value, "write text in quotes")
     if len(value) > max_length:
-        raise invalid_value(value, f"the limit is {max_length} characters")
+        raise invalid_value_error(value, f"the limit is {max_length} characters")
     if "\0" in value:
-        raise invalid_value(value, "a NUL character cannot be passed to a program")
+        raise invalid_value_error(value, "a NUL character cannot be passed to a program")
     return value
 
 
 def parse_bool(value: object) -> bool:
     if not isinstance(value, bool):
-        raise invalid_value(value, "write true or false, without quotes")
+        raise invalid_value_error(value, "write true or false, without quotes")
     return value
 
 
@@ -74,9 +74,9 @@ def int_parser(low: int, high: int) -> Callable[[object], int]:
 
     def convert(value: object) -> int:
         if not isinstance(value, int) or isinstance(value, bool):
-            raise invalid_value(value, f"write a whole number from {low} to {high}")
+            raise invalid_value_error(value, f"write a whole number from {low} to {high}")
         if not low <= value <= high:
-            raise invalid_value(value, f"must be from {low} to {high}")
+            raise invalid_value_error(value, f"must be from {low} to {high}")
         return value
 
     return convert
@@ -101,7 +101,9 @@ def choice_parser(options: Sequence[L]) -> Callable[[object], L]:
                 return option
         near = closest_match(word, options)
         hint = f"did you mean {quote_value(near)}?" if near else ""
-        raise invalid_value(value, hint or f"write one of {', '.join(map(quote_value, options))}")
+        raise invalid_value_error(
+            value, hint or f"write one of {', '.join(map(quote_value, options))}"
+        )
 
     return convert
 
@@ -112,7 +114,7 @@ def size_parser(low: int) -> Callable[[object], int]:
     def convert(value: object) -> int:
         count = _size(value)
         if not low <= count <= MAX_SAFE_INT:
-            raise invalid_value(value, f"must be at least {low} bytes; is a unit missing?")
+            raise invalid_value_error(value, f"must be at least {low} bytes; is a unit missing?")
         return count
 
     return convert
@@ -123,7 +125,7 @@ def _size(value: object) -> int:
         return value
     match = _SIZE.fullmatch(value) if isinstance(value, str) else None
     if match is None:
-        raise invalid_value(value, 'write a size such as "32MiB" (KiB MiB GiB, KB MB GB)')
+        raise invalid_value_error(value, 'write a size such as "32MiB" (KiB MiB GiB, KB MB GB)')
     return int(Decimal(match[1]) * _BYTES[match[2]])
 
 
@@ -142,21 +144,21 @@ def _duration(value: object) -> float:
         return _number(value, advice)
     match = _DURATION.fullmatch(value)
     if match is None:
-        raise invalid_value(value, advice)
+        raise invalid_value_error(value, advice)
     return float(Decimal(match[1]) * _MILLISECONDS[match[2]] / 1000)
 
 
 def _number(value: object, advice: str) -> float:
     if not isinstance(value, (int, float)) or isinstance(value, bool):
-        raise invalid_value(value, advice)
+        raise invalid_value_error(value, advice)
     if isinstance(value, int) and abs(value) > MAX_SAFE_INT:
-        raise invalid_value(value, advice)  # float() of it may overflow
+        raise invalid_value_error(value, advice)  # float() of it may overflow
     if not math.isfinite(value):
-        raise invalid_value(value, advice)
+        raise invalid_value_error(value, advice)
     return float(value)
 
 
 def _check_range(value: float, low: float, high: float, given: object, unit: str = "") -> float:
     if not low <= value <= high:
-        raise invalid_value(given, f"must be from {low:g} to {high:g}{unit}")
+        raise invalid_value_error(given, f"must be from {low:g} to {high:g}{unit}")
     return value

@@ -4,7 +4,7 @@ import re
 
 from edge import virtual_machines
 from edge.manifest import converters, kernel, rollout, scalars
-from edge.manifest.fields import TomlTable, convert_at, expect_list, field_keys
+from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_list, toml_keys_of_struct
 from edge.model import Health, Hours, Log, LogPlace, Publish, Reach, Resources, Run, Security, Serve
 from edge.names import deployment_of, is_name
 from edge.placement import ports
@@ -15,14 +15,14 @@ MEMORY_MIN = MIB  # less means a missing unit, as no program fits
 CPUS_MIN = 0.01  # the kernel's smallest quota: 1 ms in a period of 100 ms
 CPUS_MAX = 4096.0
 PIDS_MAX = 2**22  # Linux's own limit, PID_MAX_LIMIT
-DISK_MIN = MIB  # less means a missing unit, or no disk use at all
+MIN_STORAGE_BYTES = MIB  # less means a missing unit, or no disk use at all
 STORAGE_KEY_HINTS = dict.fromkeys(
     ("disk", "ephemeral-storage", "ephemeral_disk", "size", "storage"), "write `ephemeral_storage`"
 )
 """Names that other tools use for ``ephemeral_storage``."""
-LOG_MIN = 64 * KIB  # less means a missing unit, or fits no stack trace
-LOG_MAX = GIB  # more is never read, and would fill the disk
-LOG_IN_MEMORY_MAX = 64 * MIB  # secrets and sockets share that tmpfs
+MIN_LOG_BYTES = 64 * KIB  # less means a missing unit, or fits no stack trace
+MAX_LOG_BYTES = GIB  # more is never read, and would fill the disk
+MAX_IN_MEMORY_LOG_BYTES = 64 * MIB  # secrets and sockets share that tmpfs
 LOG_KEEP_CHOICES: tuple[LogPlace, ...] = ("disk", "memory")
 PUBLISH_CHOICES: tuple[Publish, ...] = ("node", "site")
 REACH_CHOICES: tuple[Reach, ...] = ("site", "fleet")
@@ -36,10 +36,10 @@ HEALTH_KEY_HINTS = {
     "test": "write `command`",
 }
 """Hints for Compose's names of the health check keys."""
-LATE_MAX = 31 * DAY
+MAX_JOB_START_DELAY = 31 * DAY
 RETRIES_MAX = 100
-RUN_TIMEOUT_RANGE = (1.0, 7 * DAY)
-RUN_KEY_HINTS = {
+JOB_TIMEOUT_RANGE = (1.0, 7 * DAY)
+JOB_KEY_HINTS = {
     "attempts": "write `retries`, the number of restarts after a failure",
     "backoffLimit": "write `retries`",
     "cron": "write `at`",
@@ -49,14 +49,14 @@ RUN_KEY_HINTS = {
     "timezone": "write `zone`",
 }
 """Hints for Kubernetes and Nomad key names, and for a field that is internal."""
-RUN_TRIGGERS = ("at", "called", "topic", "http")
+JOB_TRIGGER_KEYS = ("at", "called", "topic", "http")
 KEYS_INVALID_FOR_JOBS = {
     "health": "a job's exit code decides its success",
     "reload": "a job reads its files at each start",
 }
 ALIASES_MAX = 16  # `edge.model.Workload.aliases`
-HOSTS_MAX = 64  # `edge.model.Workload.hosts`
-SERVES_EXPOSED = "exposed"
+MAX_HOSTS_ENTRIES = 64  # `edge.model.Workload.hosts`
+EXPOSED_PORTS_KEYWORD = "exposed"
 """The value in `serves` that stands for all ports that the image exposes."""
 ADDRESS_LIKE_NAME = re.compile(r"localhost|\d+|0x[0-9a-f]*")
 """Names that programs treat as an address and never look up in DNS."""
@@ -70,7 +70,7 @@ def read_command(table: TomlTable, key: str) -> tuple[str, ...]:
         advice = 'no shell runs commands; write a list such as ["sh", "-c", "…"]'
         raise place.error(f"cannot use {scalars.quote_value(value)}: {advice}")
     return tuple(
-        convert_at(item, converters.parse_argument, place.at(index))
+        convert_or_raise_at(item, converters.parse_argument, place.at(index))
         for index, item in enumerate(expect_list(value, place))
     )
 
@@ -78,18 +78,20 @@ def read_command(table: TomlTable, key: str) -> tuple[str, ...]:
 def read_resources(table: TomlTable) -> Resources:
     """Return a workload's resource limits."""
     default = Resources()
-    inner = table.subtable("resources", field_keys(Resources) | STORAGE_KEY_HINTS)
+    inner = table.subtable("resources", toml_keys_of_struct(Resources) | STORAGE_KEY_HINTS)
     return Resources(
         memory=inner.read("memory", scalars.size_parser(MEMORY_MIN), default.memory),
         cpus=inner.read("cpus", scalars.number_parser(CPUS_MIN, CPUS_MAX), default.cpus),
         pids=inner.read("pids", scalars.int_parser(1, PIDS_MAX), default.pids),
-        ephemeral_storage=inner.read("ephemeral_storage", scalars.size_parser(DISK_MIN), 0),
+        ephemeral_storage=inner.read(
+            "ephemeral_storage", scalars.size_parser(MIN_STORAGE_BYTES), 0
+        ),
     )
 
 
 def read_security(table: TomlTable) -> Security:
     """Return a workload's security settings; seccomp also accepts "unconfined"."""
-    inner = table.subtable("security", field_keys(Security))
+    inner = table.subtable("security", toml_keys_of_struct(Security))
     return Security(
         capabilities=tuple(sorted(inner.read_list("capabilities", kernel.parse_capability))),
         privileges=inner.read("privileges", scalars.parse_bool, default=False),
@@ -109,7 +111,7 @@ def read_health(table: TomlTable) -> Health | None:
     if "health" not in table:
         return None
     default = Health()
-    inner = table.subtable("health", field_keys(Health) | HEALTH_KEY_HINTS)
+    inner = table.subtable("health", toml_keys_of_struct(Health) | HEALTH_KEY_HINTS)
     probes = [probe for probe in PROBE_KINDS if probe in inner]
     if len(probes) != 1 or inner.content[probes[0]] in ("", []):
         problem = "cannot use this health check: write exactly one of http, tcp, command"
@@ -129,17 +131,17 @@ def read_health(table: TomlTable) -> Health | None:
     )
 
 
-def read_run(table: TomlTable) -> Run | None:
+def read_job_settings(table: TomlTable) -> Run | None:
     """Return a job's trigger and limits, None for a long-running workload."""
     if "run" not in table:
         return None
     default = Run()
-    inner = table.subtable("run", field_keys(Run) | RUN_KEY_HINTS)
+    inner = table.subtable("run", toml_keys_of_struct(Run) | JOB_KEY_HINTS)
     for key in ("zone", "spread", "late"):
         if key in inner and "at" not in inner:
             problem = f"cannot have `{key}` without a schedule"
             raise inner.error(key, f'{problem}: write at = "0 2 * * *" as well')
-    triggers = [each for each in RUN_TRIGGERS if inner.content.get(each)]
+    triggers = [each for each in JOB_TRIGGER_KEYS if inner.content.get(each)]
     if len(triggers) > 1:
         problem = "cannot have two triggers for one job"
         advice = f"write `{triggers[0]}` or `{triggers[1]}`"
@@ -148,13 +150,13 @@ def read_run(table: TomlTable) -> Run | None:
         at=inner.read("at", _parse_cron, ""),
         zone=inner.read("zone", rollout.parse_time_zone, default.zone),
         spread=inner.read_seconds("spread", (0.0, DAY)),
-        late=inner.read_seconds("late", (0.0, LATE_MAX), default.late),
+        late=inner.read_seconds("late", (0.0, MAX_JOB_START_DELAY), default.late),
         called=inner.read("called", scalars.parse_bool, default=False),
         topic=inner.read("topic", _topic, ""),
         http=inner.read("http", scalars.int_parser(1, converters.PORT_MAX), 0),
         http_private="http" in inner,
         retries=inner.read("retries", scalars.int_parser(0, RETRIES_MAX), 0),
-        timeout=inner.read_seconds("timeout", RUN_TIMEOUT_RANGE, default.timeout),
+        timeout=inner.read_seconds("timeout", JOB_TIMEOUT_RANGE, default.timeout),
     )
     if job.at:
         from edge.runs import schedule  # noqa: PLC0415 - few manifests have a schedule
@@ -169,18 +171,18 @@ def read_run(table: TomlTable) -> Run | None:
     return job
 
 
-def read_hours(table: TomlTable) -> Hours | None:
+def read_operating_hours(table: TomlTable) -> Hours | None:
     """Return the hours during which a workload runs, None for always."""
     if "hours" not in table:
         return None
-    inner = table.subtable("hours", field_keys(Hours) | {"closes": "write `lasts`"})
+    inner = table.subtable("hours", toml_keys_of_struct(Hours) | {"closes": "write `lasts`"})
     for key, example in (("opens", '"0 8 * * 1-6"'), ("lasts", '"12h"')):
         if key not in inner:
             problem = f"cannot use `hours` without `{key}`: write {key} = {example}"
             raise inner.place.error(problem)
     opening_hours = Hours(
         opens=inner.read("opens", _parse_cron, ""),
-        lasts=inner.read_seconds("lasts", rollout.LASTS_RANGE),
+        lasts=inner.read_seconds("lasts", rollout.WINDOW_DURATION_RANGE),
         zone=inner.read("zone", rollout.parse_time_zone, "UTC"),
     )
     if "run" in table:
@@ -189,7 +191,7 @@ def read_hours(table: TomlTable) -> Hours | None:
     return opening_hours
 
 
-def read_needs(table: TomlTable, name: str) -> tuple[str, ...]:
+def read_dependencies(table: TomlTable, name: str) -> tuple[str, ...]:
     """Return a workload's dependencies; `edge.manifest.parser` checks they exist."""
     dependencies = table.read_list("needs", _need)
     for index, dependency in enumerate(dependencies):
@@ -202,7 +204,9 @@ def _need(value: object) -> str:
     text = scalars.parse_text(value)
     name, colon, outcome = text.partition(":")
     if not is_name(name) or (colon and outcome != "failed"):
-        raise scalars.invalid_value(text, 'write a workload\'s name, "store" or "store:failed"')
+        raise scalars.invalid_value_error(
+            text, 'write a workload\'s name, "store" or "store:failed"'
+        )
     return text
 
 
@@ -216,19 +220,21 @@ def _topic(value: object) -> str:
 
 def _parse_cron(value: object) -> str:
     """Return a cron expression with normalised whitespace."""
-    text = " ".join(scalars.parse_text(value, scalars.SHORT_TEXT_MAX).split())
+    text = " ".join(scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS).split())
     if crontab.read(text).is_never:
-        raise scalars.invalid_value(text, "this schedule is never due, no year has such a day")
+        raise scalars.invalid_value_error(
+            text, "this schedule is never due, no year has such a day"
+        )
     return text
 
 
-def read_log(table: TomlTable) -> Log | None:
+def read_log_settings(table: TomlTable) -> Log | None:
     """Return a workload's log retention settings, None if they are the defaults."""
     default = Log()
-    inner = table.subtable("log", field_keys(Log))
+    inner = table.subtable("log", toml_keys_of_struct(Log))
     keep = inner.read("keep", scalars.choice_parser(LOG_KEEP_CHOICES), default.keep)
-    size = inner.read("size", scalars.size_parser(LOG_MIN), default.size)
-    limit = LOG_IN_MEMORY_MAX if keep == "memory" else LOG_MAX
+    size = inner.read("size", scalars.size_parser(MIN_LOG_BYTES), default.size)
+    limit = MAX_IN_MEMORY_LOG_BYTES if keep == "memory" else MAX_LOG_BYTES
     if size > limit:
         problem = f"cannot keep a log of {size} bytes"
         raise inner.error("size", f"{problem}: the limit for {keep} is {limit}")
@@ -236,10 +242,10 @@ def read_log(table: TomlTable) -> Log | None:
     return settings if settings != default else None
 
 
-def read_serves(table: TomlTable, name: str) -> tuple[Serve, ...]:
+def read_service_ports(table: TomlTable, name: str) -> tuple[Serve, ...]:
     """Return the ports on which a workload can be reached by its service name.
 
-    The ports for `SERVES_EXPOSED` are added when the image is looked up.
+    The ports for `EXPOSED_PORTS_KEYWORD` are added when the image is looked up.
     """
     listed = table.read_list("serves", _served)
     served = tuple(each for each in listed if each is not None)
@@ -258,7 +264,7 @@ def read_serves(table: TomlTable, name: str) -> tuple[Serve, ...]:
 
 
 def _served(value: object) -> Serve | None:
-    return None if value == SERVES_EXPOSED else converters.parse_served_port(value)
+    return None if value == EXPOSED_PORTS_KEYWORD else converters.parse_service_port(value)
 
 
 def read_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
@@ -274,12 +280,14 @@ def read_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
     return names
 
 
-def read_hosts(table: TomlTable) -> dict[str, str]:
+def read_extra_hosts(table: TomlTable) -> dict[str, str]:
     """Return extra /etc/hosts entries for a container, as name → address."""
-    return table.read_map("hosts", converters.parse_alias, converters.parse_ip_address, HOSTS_MAX)
+    return table.read_map(
+        "hosts", converters.parse_alias, converters.parse_ip_address, MAX_HOSTS_ENTRIES
+    )
 
 
-def read_calls(table: TomlTable, deployment: str) -> tuple[str, ...]:
+def read_allowed_egress(table: TomlTable, deployment: str) -> tuple[str, ...]:
     """Return the workloads of other deployments that this workload may connect to."""
     callees = _workload_refs(table, "calls", deployment)
     if callees and table.content.get("network") == "none":
@@ -288,7 +296,7 @@ def read_calls(table: TomlTable, deployment: str) -> tuple[str, ...]:
     return callees
 
 
-def read_accepts(table: TomlTable, deployment: str) -> tuple[str, ...]:
+def read_allowed_ingress(table: TomlTable, deployment: str) -> tuple[str, ...]:
     """Return the workloads of other deployments that may connect to this workload."""
     callers = _workload_refs(table, "accepts", deployment)
     if callers and not _has_port(table):
@@ -297,7 +305,7 @@ def read_accepts(table: TomlTable, deployment: str) -> tuple[str, ...]:
     return callers
 
 
-def read_publish(table: TomlTable) -> Publish:
+def read_port_publish_mode(table: TomlTable) -> Publish:
     """Return where a workload's ports are published: its device, or the whole site."""
     scope = table.read("publish", scalars.choice_parser(PUBLISH_CHOICES), PUBLISH_CHOICES[0])
     if scope == "node":
@@ -313,7 +321,7 @@ def read_publish(table: TomlTable) -> Publish:
     return scope
 
 
-def read_reach(table: TomlTable) -> Reach:
+def read_service_visibility(table: TomlTable) -> Reach:
     """Return from where other workloads may connect to this one: its site or the whole fleet."""
     scope = table.read("reach", scalars.choice_parser(REACH_CHOICES), REACH_CHOICES[0])
     if scope != "site" and not _has_port(table):
@@ -324,7 +332,7 @@ def read_reach(table: TomlTable) -> Reach:
 
 def read_http_port(table: TomlTable) -> int:
     """Return the port of an HTTP-triggered function, 0 for any other workload."""
-    job = read_run(table)
+    job = read_job_settings(table)
     return job.http if job else 0
 
 

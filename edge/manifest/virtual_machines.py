@@ -15,7 +15,7 @@ from edge.units import MIB
 from edge.virtual_machines import DISKS_FOLDER, QEMU_IMAGE
 
 MEMORY_MIN = 16 * MIB  # anything less is a unit mistake
-SERIAL_MAX = 20  # characters; virtio's limit for a disk's serial number
+MAX_DISK_SERIAL_CHARS = 20  # characters; virtio's limit for a disk's serial number
 DISKS_MAX = 16  # each takes one of the 32 slots of the guest's PCI bus
 _SET_BY_GUEST = "the guest operating system controls this; remove it"
 _NO_ENV = "environment variables cannot be passed to a guest"
@@ -63,11 +63,13 @@ def read_disks(table: TomlTable) -> tuple[Volume, ...]:
 def _parse_disk(value: object) -> Volume:
     name, _, size = scalars.parse_text(value).partition(":")
     if "/" in name or not size[:1].isdecimal():
-        raise scalars.invalid_value(value, 'a guest needs a disk size: write "data:20GiB"')
+        raise scalars.invalid_value_error(value, 'a guest needs a disk size: write "data:20GiB"')
     if not names.is_name(name):
-        raise scalars.invalid_value(value, f"a disk's name is {names.NAME_RULE}")
-    if len(name) > SERIAL_MAX:
-        raise scalars.invalid_value(value, f"a disk's name has at most {SERIAL_MAX} characters")
+        raise scalars.invalid_value_error(value, f"a disk's name is {names.NAME_RULE}")
+    if len(name) > MAX_DISK_SERIAL_CHARS:
+        raise scalars.invalid_value_error(
+            value, f"a disk's name has at most {MAX_DISK_SERIAL_CHARS} characters"
+        )
     rounded = -(-scalars.size_parser(MIB)(size) // MIB) * MIB
     return Volume(source=name, target=f"{DISKS_FOLDER}/{name}", size=rounded)
 

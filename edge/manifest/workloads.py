@@ -12,7 +12,7 @@ import msgspec
 from edge import virtual_machines
 from edge.manifest import config_files, converters, kernel, mounts, references, scalars, sections
 from edge.manifest.drafts import UNRESOLVED_IMAGE, Draft
-from edge.manifest.fields import Place, TomlTable, convert_at, field_keys
+from edge.manifest.fields import Place, TomlTable, convert_or_raise_at, toml_keys_of_struct
 from edge.manifest.scalars import quote_value
 from edge.model import Failover, Network, Port, Rejoin, Scale, Ulimit, Workload
 from edge.names import FACT_PREFIX
@@ -22,10 +22,10 @@ from edge.units import HOUR, MIB
 REPLICAS_MAX = 10_000
 AUTOSCALE_KEYS = {"min": "", "max": "", "cpu": "", "memory": "autoscaling uses only `cpu`"}
 DEFAULT_CPU_TARGET = 70  # percent; leaves headroom while a new replica starts
-STANDBYS_MAX = 100
-SHM_MIN = MIB  # less means a missing unit
-STOP_AFTER_RANGE = (0.0, HOUR)
-LEASE_RANGE = (3.0, HOUR)
+MAX_STANDBY_DEVICES = 100
+MIN_SHM_BYTES = MIB  # less means a missing unit
+STOP_TIMEOUT_RANGE = (0.0, HOUR)
+LEASE_DURATION_RANGE = (3.0, HOUR)
 """Below 3 s one late packet loses the lease, as the guard expires it a bit early."""
 FAILOVER_CHOICES: tuple[Failover, ...] = ("available", "strict", "none")
 REJOIN_CHOICES: tuple[Rejoin, ...] = ("keep_original", "keep_taker", "keep_longest")
@@ -35,7 +35,7 @@ RESERVED_ENV = {"EDGE_DEPLOYMENT", "EDGE_FENCE", "EDGE_NODE", "EDGE_REVISION", "
 RESERVED_JOB_ENV = RESERVED_ENV | {"EDGE_ATTEMPT", "EDGE_RUN"}
 # A valid key maps to "". A key known from other tools maps to a hint.
 WORKLOAD_KEYS = {
-    **field_keys(Workload),
+    **toml_keys_of_struct(Workload),
     "qemu": "",
     "name": "the workload's name is in its header, [workload.NAME]",
     "values": "write @{label} in `env` or in a file; labels give the value",
@@ -83,7 +83,7 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
         image=UNRESOLVED_IMAGE,
         replicas=_replicas(table),
         scale=_scale(table),
-        every=table.read("every", converters.parse_every, ""),
+        every=table.read("every", converters.parse_every_selector, ""),
         failover=_failover(table),
         rejoin=_rejoin(table),
         lease=_lease(table),
@@ -105,21 +105,21 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
         resources=sections.read_resources(table),
         security=sections.read_security(table),
         health=sections.read_health(table),
-        run=sections.read_run(table),
-        needs=sections.read_needs(table, name),
-        hours=sections.read_hours(table),
+        run=sections.read_job_settings(table),
+        needs=sections.read_dependencies(table, name),
+        hours=sections.read_operating_hours(table),
         init=table.read("init", scalars.parse_bool, default=True),
         stop_signal=table.read("stop_signal", kernel.parse_signal, ""),
         stop_after=_stop_after(table),
-        takers=table.read("takers", scalars.int_parser(0, STANDBYS_MAX), 2),
+        takers=table.read("takers", scalars.int_parser(0, MAX_STANDBY_DEVICES), 2),
         tmpfs=mounts.read_tmpfs(table),
-        shm_size=table.read("shm_size", scalars.size_parser(SHM_MIN), 0),
+        shm_size=table.read("shm_size", scalars.size_parser(MIN_SHM_BYTES), 0),
         ulimits=_ulimits(table),
         sysctls=_sysctls(table),
         groups=table.read_list("groups", converters.parse_group),
         hostname=table.read("hostname", converters.parse_hostname, ""),
-        hosts=sections.read_hosts(table),
-        log=sections.read_log(table),
+        hosts=sections.read_extra_hosts(table),
+        log=sections.read_log_settings(table),
         telemetry=table.read("telemetry", scalars.parse_bool, default=False),
     )
     template = _with_boot_disk(table, _with_service_fields(table, template, deployment))
@@ -139,7 +139,7 @@ def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> 
         has_default_failover="failover" not in table,
         disk_line=table.place.at("disk").line,
         ports_line=table.place.at("ports").line,
-        is_exposed=sections.SERVES_EXPOSED in table.read_list("serves", lambda each: each),
+        is_exposed=sections.EXPOSED_PORTS_KEYWORD in table.read_list("serves", lambda each: each),
     )
 
 
@@ -160,7 +160,7 @@ def _images(table: TomlTable) -> tuple[str, str]:
 
 def _stop_after(table: TomlTable) -> float:
     default = virtual_machines.STOP_TIMEOUT if "disk" in table else DEFAULT_WORKLOAD.stop_after
-    return table.read_seconds("stop_after", STOP_AFTER_RANGE, default)
+    return table.read_seconds("stop_after", STOP_TIMEOUT_RANGE, default)
 
 
 def _with_boot_disk(table: TomlTable, template: Workload) -> Workload:
@@ -177,12 +177,12 @@ def _with_service_fields(table: TomlTable, template: Workload, deployment: str) 
     """Add the service discovery and network policy fields to a workload."""
     return msgspec.structs.replace(
         template,
-        serves=sections.read_serves(table, template.name),
+        serves=sections.read_service_ports(table, template.name),
         aliases=sections.read_aliases(table, template.name),
-        calls=sections.read_calls(table, deployment),
-        accepts=sections.read_accepts(table, deployment),
-        publish=sections.read_publish(table),
-        reach=sections.read_reach(table),
+        calls=sections.read_allowed_egress(table, deployment),
+        accepts=sections.read_allowed_ingress(table, deployment),
+        publish=sections.read_port_publish_mode(table),
+        reach=sections.read_service_visibility(table),
     )
 
 
@@ -222,12 +222,12 @@ def _scale(table: TomlTable) -> Scale | None:
 def _percent(value: object) -> int:
     match = re.fullmatch(r"([1-9][0-9]?) ?%", str(value))
     if match is None:
-        raise scalars.invalid_value(value, 'write a percentage from "1%" to "99%"')
+        raise scalars.invalid_value_error(value, 'write a percentage from "1%" to "99%"')
     return int(match[1])
 
 
 def _failover(table: TomlTable) -> Failover:
-    if table.read("every", converters.parse_every, "") in {"", slot_kinds.EVERY_SITE}:
+    if table.read("every", converters.parse_every_selector, "") in {"", slot_kinds.EVERY_SITE}:
         return table.read("failover", scalars.choice_parser(FAILOVER_CHOICES), "available")
     if table.read("failover", scalars.choice_parser(FAILOVER_CHOICES), "none") != "none":
         problem = "cannot fail over a workload that runs on `every` matching device"
@@ -247,13 +247,13 @@ def _lease(table: TomlTable) -> float:
     if "lease" in table and _failover(table) != "strict":
         problem = 'cannot hold a lease unless failover = "strict"'
         raise table.error("lease", f"{problem}: remove `lease`, or set that mode")
-    return table.read_seconds("lease", LEASE_RANGE, DEFAULT_WORKLOAD.lease)
+    return table.read_seconds("lease", LEASE_DURATION_RANGE, DEFAULT_WORKLOAD.lease)
 
 
 def _require(table: TomlTable) -> dict[str, str]:
     """Return the device labels that a workload requires; reject one that contradicts `every`."""
     labels = _labels(table, "require")
-    every = table.read("every", converters.parse_every, "")
+    every = table.read("every", converters.parse_every_selector, "")
     key, has_label, word = every.partition("=")
     if has_label and labels.get(key, word) != word:
         is_list = isinstance(table.content["require"], list)
@@ -277,18 +277,18 @@ def _labels(table: TomlTable, key: str) -> dict[str, str]:
 def _label(name: str, value: object, place: Place) -> tuple[str, str]:
     if isinstance(value, dict):
         raise place.error('cannot read dots in a label\'s key: quote it, "fact.arch"')
-    text = f"{name}={convert_at(value, scalars.parse_text, place)}"
-    return convert_at(text, converters.parse_label, place)
+    text = f"{name}={convert_or_raise_at(value, scalars.parse_text, place)}"
+    return convert_or_raise_at(text, converters.parse_label, place)
 
 
 def _environment(table: TomlTable) -> dict[str, str]:
     env: dict[str, str] = {}
     reserved = RESERVED_JOB_ENV if "run" in table else RESERVED_ENV
     for name, value, place in table.read_entries("env"):
-        convert_at(name, converters.parse_env_name, place)
+        convert_or_raise_at(name, converters.parse_env_name, place)
         if name in reserved:
             raise place.error(f"cannot set {name}: the device sets it for each replica")
-        env[name] = convert_at(value, converters.parse_env_value, place)
+        env[name] = convert_or_raise_at(value, converters.parse_env_value, place)
     return env
 
 
@@ -296,14 +296,14 @@ def _ulimits(table: TomlTable) -> dict[str, Ulimit]:
     """Return the ulimits, each written as a number or as ``soft`` and ``hard``."""
     limits: dict[str, Ulimit] = {}
     for name, value, place in table.read_entries("ulimits"):
-        convert_at(name, kernel.parse_ulimit_name, place)
+        convert_or_raise_at(name, kernel.parse_ulimit_name, place)
         if isinstance(value, dict):
             pair = TomlTable(content=value, place=place)
             pair.check_keys({"soft": "", "hard": ""})
-            hard = pair.read("hard", kernel.parse_ulimit, kernel.UNLIMITED)
+            hard = pair.read("hard", kernel.parse_ulimit, kernel.ULIMIT_UNLIMITED)
             soft = pair.read("soft", kernel.parse_ulimit, hard)
         else:
-            soft = hard = convert_at(value, kernel.parse_ulimit, place)
+            soft = hard = convert_or_raise_at(value, kernel.parse_ulimit, place)
         if kernel.ulimit_exceeds(soft, hard):
             raise place.error(f"cannot set soft limit {soft} above hard limit {hard}")
         limits[name] = Ulimit(soft=soft, hard=hard)
@@ -359,7 +359,7 @@ def _check_secret_selectors(table: TomlTable, workload: Workload) -> None:
 def _check_secret_variables(table: TomlTable, workload: Workload) -> None:
     """Raise if a secret's variable is also set in ``env`` or by the device."""
     for name, target in workload.secrets.items():
-        variable = target.removeprefix(mounts.VARIABLE_PREFIX)
+        variable = target.removeprefix(mounts.SECRET_VARIABLE_PREFIX)
         if variable != target and variable in RESERVED_ENV | workload.env.keys():
             problem = f"cannot keep a secret in {variable}: it has another value already"
             place = table.place.at("secrets", name)

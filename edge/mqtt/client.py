@@ -40,7 +40,7 @@ __all__ = [
     "PublishResult",
 ]
 
-EVENTS_MAX = 64  # connection events queued for a slow consumer
+QUEUED_EVENTS_MAX = 64  # connection events queued for a slow consumer
 # Mosquitto 2.0 exceeds the receive maximum by one each time the client publishes, so
 # the count does not prove abuse; the byte count (see `_receive`) is the hard limit.
 QUEUED_MESSAGES_MAX = 1024
@@ -237,7 +237,7 @@ class MqttClient:
         self._awake.clear()
 
     def _emit(self, event: Connected | Disconnected) -> None:
-        if self._events.qsize() - self._queued < EVENTS_MAX:
+        if self._events.qsize() - self._queued < QUEUED_EVENTS_MAX:
             self._events.put_nowait(event)
         else:
             self.counters["forgotten"] += 1

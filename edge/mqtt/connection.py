@@ -32,12 +32,12 @@ from edge.mqtt import dial
 from edge.mqtt.dial import CertificateCheck, DialTarget, LimitedSocket
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE, Disconnected, MqttMessage, PublishResult
 
-READS_PER_TURN = 32  # packets read before yielding to other tasks
+READS_BEFORE_YIELD = 32  # packets read before yielding to other tasks
 DISCONNECT_TIMEOUT = 1.0  # seconds to send the DISCONNECT packet
-BACKLOG_MAX = 1024  # packets paho may hold for a broker that does not read
+UNSENT_PACKETS_MAX = 1024  # packets paho may hold for a broker that does not read
 PACKET_OVERHEAD = 64  # bytes: fixed header, lengths, packet id, properties
 # Reason codes, MQTT 5.0 section 2.4: failures start at FAILURE.
-FAILURE, SESSION_TAKEN_OVER, DISCONNECT_WITH_WILL = 0x80, 0x8E, 0x04
+FAILURE_REASON_CODE, SESSION_TAKEN_OVER, DISCONNECT_WITH_WILL = 0x80, 0x8E, 0x04
 UNSUPPORTED_VERSION = 0x84
 ACCESS_DENIED_CODES = frozenset({0x85, 0x86, 0x87, 0x8A, 0x8C, 0x98})
 TLS_ALERT = "ALERT_"  # in OpenSSL's error when the peer rejects our certificate
@@ -175,7 +175,7 @@ class MqttConnection:
             return PublishResult.OFFLINE
         if qos:  # at QoS 0 the acknowledgement is generated locally
             self._postpone_ping()
-        return PublishResult.REFUSED if code >= FAILURE else PublishResult.ACCEPTED
+        return PublishResult.REFUSED if code >= FAILURE_REASON_CODE else PublishResult.ACCEPTED
 
     async def subscribe(self, topics: list[str], qos: int = 1) -> None:
         """Subscribe, and wait for the broker's acknowledgement."""
@@ -270,9 +270,9 @@ class MqttConnection:
         # With a large queue, keep reading: a hub that takes reports one at a time wakes
         # all its loops for each. Count messages, not reads, because in one read paho
         # takes as many packets as there are unacknowledged publishes.
-        has_room = self._settings.queue_max > 2 * READS_PER_TURN
-        enough = self._messages + (READS_PER_TURN if has_room else 0)
-        for remaining in reversed(range(READS_PER_TURN)):
+        has_room = self._settings.queue_max > 2 * READS_BEFORE_YIELD
+        enough = self._messages + (READS_BEFORE_YIELD if has_room else 0)
+        for remaining in reversed(range(READS_BEFORE_YIELD)):
             moved = self._socket.bytes_moved
             if not self._perform(self._client.loop_read):
                 return
@@ -384,7 +384,7 @@ class _Client(mqtt.Client):
 
     def is_abused(self) -> bool:
         """Return whether paho is piling up QoS 2 messages or unsent packets."""
-        return bool(self._in_messages) or len(self._out_packet) > BACKLOG_MAX
+        return bool(self._in_messages) or len(self._out_packet) > UNSENT_PACKETS_MAX
 
     def _create_socket(self) -> LimitedSocket:
         return self._opened

@@ -20,7 +20,7 @@ from edge.errors import EdgeError, TrustError, Unreachable
 # Data that stays unacknowledged this long means that the path is dead; even at 20 %
 # loss, TCP gets through in well under ten seconds.
 TCP_USER_TIMEOUT = 30.0
-MILLISECONDS = 1000
+MILLISECONDS_PER_SECOND = 1000
 
 # Takes the result of `ssl.SSLSocket.getpeercert`; may raise `TrustError`.
 CertificateCheck = Callable[[Mapping[str, object]], None]
@@ -214,7 +214,7 @@ async def _open(
     try:
         plain.settimeout(0)  # never block: asyncio waits
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        limit = int(TCP_USER_TIMEOUT * MILLISECONDS)
+        limit = int(TCP_USER_TIMEOUT * MILLISECONDS_PER_SECOND)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, limit)
         await asyncio.get_running_loop().sock_connect(plain, address)
         if tls is not None:

@@ -16,21 +16,21 @@ from collections.abc import Collection, Iterable
 
 import msgspec
 
-LISTED_PATTERN = re.compile(
+COMMON_DEVICE_PATTERN = re.compile(
     r"/dev/(video[0-9]+|tty(USB|ACM|AMA)[0-9]+|i2c-[0-9]+|spidev[0-9.]+"
     r"|gpiochip[0-9]+|(dri/)?renderD[0-9]+|(snd/)?pcm[0-9A-Za-z]+|kvm)"
 )
 """Names that a report lists in full, since the first release."""
-UNIVERSAL_PATTERN = re.compile(
+ALWAYS_PRESENT_PATTERN = re.compile(
     r"/dev/(null|zero|full|u?random|kmsg|mem|port|console|ptmx|tty[0-9]*|vcs[au]?[0-9]*"
     r"|std(in|out|err))"
 )
 """Names that every Linux machine has, and that are therefore not reported."""
 HASH_LENGTH = 3  # base64 characters: 18 bits
-HASHES_MAX = 1024
+DEVICE_NAME_HASHES_MAX = 1024
 """The most hashes in a report; only large machines have more device files."""
 TOO_MANY_HASHES = "*"
-"""Reported instead of hashes by a machine with more than `HASHES_MAX` names."""
+"""Reported instead of hashes by a machine with more than `DEVICE_NAME_HASHES_MAX` names."""
 FULL_ACCESS = "rwm"
 _ENTRY = re.compile(r"(?P<source>/.+?)(?::(?P<inside>/[^:]*))?(?::(?P<access>[rwm]{1,3}))?")
 
@@ -65,7 +65,7 @@ def format_mapping(device: DeviceMapping) -> str:
 def hash_names(names: Iterable[str]) -> str:
     """Return short hashes of /dev file names, concatenated for a device's status report."""
     hashes = sorted({_hash(each) for each in names})
-    return "".join(hashes) if len(hashes) <= HASHES_MAX else TOO_MANY_HASHES
+    return "".join(hashes) if len(hashes) <= DEVICE_NAME_HASHES_MAX else TOO_MANY_HASHES
 
 
 def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
@@ -74,9 +74,9 @@ def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
     ``listed`` are the names that it reports in full, ``hashes`` those of all others.
     """
     name = parse_mapping(entry).source
-    if name in listed or UNIVERSAL_PATTERN.fullmatch(name) or hashes == TOO_MANY_HASHES:
+    if name in listed or ALWAYS_PRESENT_PATTERN.fullmatch(name) or hashes == TOO_MANY_HASHES:
         return None
-    if not hashes and not LISTED_PATTERN.fullmatch(name):
+    if not hashes and not COMMON_DEVICE_PATTERN.fullmatch(name):
         return f"does not report whether it has {name}: upgrade its edge-node"
     reported = (hashes[i : i + HASH_LENGTH] for i in range(0, len(hashes), HASH_LENGTH))
     return None if _hash(name) in reported else f"has no {name}"

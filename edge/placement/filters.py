@@ -161,10 +161,10 @@ def _supports_platform(label: str, image: Image, node: NodeView) -> str | None:
     platform = platforms.select_platform(image.platforms, node.architecture)
     if platform is None:
         return f"{label} has no {node.architecture}" if node.is_known else None
-    if platforms.is_unresolved(platform) and 0 < node.schema < platforms.UNRESOLVED_ID_SCHEMA:
+    if platforms.is_unresolved(platform) and 0 < node.schema < platforms.UNRESOLVED_IMAGE_ID_SCHEMA:
         before = f"images signed before the fleet had {node.architecture}"
         return f"its edge-node is too old for {before}: upgrade it"
-    is_old = 0 < node.schema < platforms.OLDER_VARIANTS_SCHEMA
+    is_old = 0 < node.schema < platforms.CPU_VARIANT_FALLBACK_SCHEMA
     if platform.architecture == node.architecture or not is_old:
         return None
     return f"its edge-node is too old for images of {platform.architecture}: upgrade it"

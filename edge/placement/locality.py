@@ -21,7 +21,7 @@ from edge.placement import colocation, filters, volumes
 from edge.placement.filters import Ask
 from edge.placement.views import Held, NodeView
 
-MOVE_PREFIX = "tutti.move."
+MOVE_LABEL_PREFIX = "tutti.move."
 """Keys of `Workload.prefer` that move one replica to a device, once. They are labels
 and not a field, because older devices refuse deployments with unknown fields."""
 
@@ -41,14 +41,14 @@ class DataLocation(Struct, frozen=True, kw_only=True):
 
 def with_move(workload: Workload, slot: str, node: str, revision: int) -> Workload:
     """Return a copy of the workload, marked to move one of its replicas to ``node``."""
-    move = {f"{MOVE_PREFIX}{revision}.{parts_of(slot)[2]}": node}
+    move = {f"{MOVE_LABEL_PREFIX}{revision}.{parts_of(slot)[2]}": node}
     return replace(workload, prefer={**workload.prefer, **move})
 
 
 def without_moves(workload: Workload) -> Workload:
     """Return a workload without its replica move markers, so that no move is repeated."""
     labels = workload.prefer.items()
-    others = {key: value for key, value in labels if not key.startswith(MOVE_PREFIX)}
+    others = {key: value for key, value in labels if not key.startswith(MOVE_LABEL_PREFIX)}
     return replace(workload, prefer=others)
 
 
@@ -60,7 +60,7 @@ def requested_move(ask: Ask, slot: Slot) -> NodeName | None:
         for key, node in member.workload.prefer.items():
             is_done = member.was is not None and key in member.was.prefer
             is_own = key.rpartition(".")[2] == parts_of(member_slot)[2]
-            if key.startswith(MOVE_PREFIX) and is_own and not is_done:
+            if key.startswith(MOVE_LABEL_PREFIX) and is_own and not is_done:
                 return NodeName(node)
     return None
 

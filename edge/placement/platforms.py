@@ -12,9 +12,9 @@ import msgspec
 
 from edge.model import Image, PlatformImage, Workload
 
-OLDER_VARIANTS_SCHEMA = 3
+CPU_VARIANT_FALLBACK_SCHEMA = 3
 """The schema version from which devices run images for older CPU variants."""
-UNRESOLVED_ID_SCHEMA = 4
+UNRESOLVED_IMAGE_ID_SCHEMA = 4
 """The schema version from which devices run images whose ID was not signed."""
 _ARM = ("arm/v7", "arm/v6", "arm/v5", "arm")
 _COMPATIBLE = MappingProxyType({name: _ARM[at:] for at, name in enumerate(_ARM)})

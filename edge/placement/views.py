@@ -19,7 +19,7 @@ from edge.units import GIB, MIB
 Scheduling = Literal["active", "cordoned", "drained"]
 
 LABEL_VALUE_MAX = 63  # `edge.names.LABEL_VALUE`
-SYSTEM_RESERVE = 64 * MIB
+SYSTEM_RESERVED_MEMORY = 64 * MIB
 """Bytes never reserved for workloads: Tutti itself (45 MiB when idle) and a margin."""
 
 GPIO_CHIP_PREFIX = "/dev/gpiochip"
@@ -109,7 +109,7 @@ class Load:
 
 def free_memory(node: NodeView, load: Load) -> int:
     """Return the bytes of memory that are not reserved; may be negative."""
-    return node.memory - SYSTEM_RESERVE - load.memory
+    return node.memory - SYSTEM_RESERVED_MEMORY - load.memory
 
 
 def facts_labels(facts: Facts) -> dict[str, str]:

@@ -16,7 +16,7 @@ from edge.errors import WireError
 DOCKER_HUB = "docker.io"
 DOCKER_HUB_HOST = "registry-1.docker.io"
 DOCKER_HUB_NAMESPACE = "library"
-SECRET_OWNER = "-registry"  # noqa: S105 - a name prefix
+LOGIN_SECRET_PREFIX = "-registry"  # noqa: S105 - a name prefix
 """Takes the place of the deployment name in the names of registry secrets."""
 NAME_PREFIX_MAX, NAME_HASH_DIGITS = 40, 16  # characters in a secret's name
 
@@ -111,12 +111,12 @@ def secret_name(registry: str) -> str:
     """Return the name of the secret that holds the login for an image prefix."""
     readable = re.sub("[^a-z0-9]+", "-", registry.lower()).strip("-")[:NAME_PREFIX_MAX]
     digest = hashlib.sha256(registry.lower().encode()).hexdigest()[:NAME_HASH_DIGITS]
-    return f"{SECRET_OWNER}/{readable}-{digest}".replace("/-", "/")
+    return f"{LOGIN_SECRET_PREFIX}/{readable}-{digest}".replace("/-", "/")
 
 
 def is_secret_name(name: str) -> bool:
     """Return whether a secret is a registry login rather than a deployment's."""
-    return name.startswith(f"{SECRET_OWNER}/")
+    return name.startswith(f"{LOGIN_SECRET_PREFIX}/")
 
 
 def encode(access: RegistryAccess) -> bytes:

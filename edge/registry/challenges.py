@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-CHALLENGE_MAX = 4096  # characters of one header; real ones have about 200
+CHALLENGE_LENGTH_MAX = 4096  # characters of one header; real ones have about 200
 _TOKEN = r"[A-Za-z0-9!#$%&'*+.^_`|~-]+"  # noqa: S105 - RFC 9110's term
 _WORD = (
     rf"(?P<name>{_TOKEN})"
@@ -31,7 +31,7 @@ def parse(headers: Iterable[str]) -> tuple[AuthChallenge, ...]:
     challenges: list[tuple[str, dict[str, str]]] = []
     for header in headers:
         start = len(challenges)
-        for match in re.finditer(_WORD, header[:CHALLENGE_MAX]):
+        for match in re.finditer(_WORD, header[:CHALLENGE_LENGTH_MAX]):
             quoted, bare = match["quoted"], match["bare"]
             if quoted is None and bare is None:
                 challenges.append((match["name"].lower(), {}))

@@ -47,13 +47,16 @@ from edge.registry.connection import (
 )
 from edge.web import proxies
 
-OK, PARTIAL, UNAUTHORISED, OUT_OF_RANGE = 200, 206, 401, 416
-CREATED, ACCEPTED = 201, 202
-READ_STATUSES, WRITE_STATUSES = (OK, PARTIAL, OUT_OF_RANGE), (CREATED, ACCEPTED)
+HTTP_OK, HTTP_PARTIAL_CONTENT, HTTP_UNAUTHORISED, HTTP_BAD_RANGE = 200, 206, 401, 416
+HTTP_CREATED, HTTP_ACCEPTED = 201, 202
+READ_STATUSES, WRITE_STATUSES = (
+    (HTTP_OK, HTTP_PARTIAL_CONTENT, HTTP_BAD_RANGE),
+    (HTTP_CREATED, HTTP_ACCEPTED),
+)
 WRITE_METHODS = ("POST", "PUT")
-REDIRECTS = frozenset({301, 302, 303, 307, 308})
+REDIRECT_STATUSES = frozenset({301, 302, 303, 307, 308})
 ATTEMPTS_MAX = 6  # requests per operation: a login and a few redirects
-INDEX_TYPES = (
+INDEX_MEDIA_TYPES = (
     "application/vnd.oci.image.index.v1+json",
     "application/vnd.docker.distribution.manifest.list.v2+json",
 )
@@ -61,7 +64,7 @@ MANIFEST_TYPES = (
     "application/vnd.oci.image.manifest.v1+json",
     "application/vnd.docker.distribution.manifest.v2+json",
 )
-ACCEPT_HEADER = ", ".join((*INDEX_TYPES, *MANIFEST_TYPES))
+ACCEPT_HEADER = ", ".join((*INDEX_MEDIA_TYPES, *MANIFEST_TYPES))
 SKIP_CHUNK_BYTES = 65536  # per read when skipping ahead, if a registry ignores Range
 
 
@@ -188,7 +191,7 @@ class RegistryClient:
         if at == self._at and repository in self._logins:
             headers["Authorization"] = self._logins[repository]
         with self._exchange(at, "PUT", target, headers, body) as response:
-            if response.status != CREATED:
+            if response.status != HTTP_CREATED:
                 raise self._error(response, path)
             response.read_body()
 
@@ -219,12 +222,12 @@ class RegistryClient:
             else:  # never send credentials to another host, such as a blob store
                 sent_headers.pop("Authorization", None)
             with self._exchange(at, method, target, sent_headers, body) as response:
-                if response.status == UNAUTHORISED and at == self._at and not is_new_login:
+                if response.status == HTTP_UNAUTHORISED and at == self._at and not is_new_login:
                     is_new_login = True
                     response.read_body()
                     self._log_in(response.headers("WWW-Authenticate"), repository)
                     continue
-                if response.status in REDIRECTS:
+                if response.status in REDIRECT_STATUSES:
                     at, target = resolve_url(at, target, response.header("Location"))
                     continue
                 if response.status not in expected:
@@ -306,7 +309,7 @@ class RegistryClient:
             if self._access.username:
                 headers["Authorization"] = self._basic()
         with self._exchange(at, method, path, headers, body) as response:
-            if response.status != OK:
+            if response.status != HTTP_OK:
                 raise self._error(response, "")
             content = response.read_body()
         try:
@@ -338,9 +341,9 @@ def _api_path(repository: str, collection: str, reference: str) -> str:
 def _blob_reader(response: RegistryResponse, offset: int) -> BlobReader:
     """Return a reader at ``offset``, even if the registry sends the whole blob."""
     length = response.header("Content-Length")
-    if response.status == OUT_OF_RANGE:  # nothing is left of it
+    if response.status == HTTP_BAD_RANGE:  # nothing is left of it
         return BlobReader(response, offset, offset)
-    if response.status == PARTIAL:
+    if response.status == HTTP_PARTIAL_CONTENT:
         byte_range, _, total = response.header("Content-Range").partition("/")
         if byte_range.split("-")[0].strip() != f"bytes {offset}":
             raise WireError("cannot read a blob: the registry sent the wrong range")

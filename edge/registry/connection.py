@@ -18,7 +18,7 @@ from edge.web.proxies import Proxy
 CONNECT_TIMEOUT = 10.0  # seconds, for each address of a name
 RESPONSE_TIMEOUT = 30.0  # seconds; extended as data arrives, see `edge.web.client`
 IDLE_TIMEOUT = 60.0  # seconds without data after which a download fails
-URL_SHOWN_MAX = 200  # characters
+URL_DISPLAY_LENGTH_MAX = 200  # characters
 BODY_MAX = 4 * 1024 * 1024  # bytes; distribution-spec, "pushing manifests"
 RequestBody = bytes | Iterable[bytes] | None
 """An iterable body must be repeatable, since the request may be sent again."""
@@ -59,7 +59,7 @@ def resolve_url(at: Origin, path: str, location: str) -> tuple[Origin, str]:
     except ValueError:
         parts, port = urlsplit(""), 0
     if not parts.hostname or not port:
-        raise WireError(f"cannot follow {at} to {location[:URL_SHOWN_MAX]!r}")
+        raise WireError(f"cannot follow {at} to {location[:URL_DISPLAY_LENGTH_MAX]!r}")
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     return Origin(parts.scheme, parts.hostname, port), path
 

@@ -8,11 +8,17 @@ from edge import text_utils
 from edge.errors import EdgeError, RequestError, TemporaryError
 from edge.units import format_duration
 
-UNAUTHORISED, FORBIDDEN, NOT_FOUND, TOO_MANY_REQUESTS, SERVER_ERROR = 401, 403, 404, 429, 500
+HTTP_UNAUTHORISED, HTTP_FORBIDDEN, HTTP_NOT_FOUND, TOO_MANY_REQUESTS, HTTP_SERVER_ERROR = (
+    401,
+    403,
+    404,
+    429,
+    500,
+)
 DEFAULT_RETRY_AFTER = 60.0  # seconds
-TIMESTAMP_MIN = 1e9  # Docker Hub sends a timestamp where RFC 9110 specifies seconds
+RETRY_AFTER_TIMESTAMP_MIN = 1e9  # Docker Hub sends a timestamp where RFC 9110 specifies seconds
 TLS_REQUIRED_MARKER, MARKER_SEARCH_BYTES = (b"HTTPS", 1000)  # in Go's and nginx's error pages
-MESSAGE_MAX = 160  # characters
+ERROR_MESSAGE_LENGTH_MAX = 160  # characters
 
 
 class RegistryErrorResponse(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,13 +49,13 @@ def to_exception(response: RegistryErrorResponse, now: float) -> EdgeError:
     status, name = response.status, response.registry
     message = _error_message(response.body)
     detail = f": {message}" if message else ""
-    if status in {UNAUTHORISED, FORBIDDEN}:
+    if status in {HTTP_UNAUTHORISED, HTTP_FORBIDDEN}:
         return login_error(name, has_login=response.has_login, detail=detail)
-    if status == NOT_FOUND:
+    if status == HTTP_NOT_FOUND:
         resource = response.path.removeprefix("/v2/") or "a token"
         problem = f"cannot find {resource} at {name}: it does not exist in the registry"
         return RequestError(status, "not-found", problem)
-    if status == TOO_MANY_REQUESTS or status >= SERVER_ERROR:
+    if status == TOO_MANY_REQUESTS or status >= HTTP_SERVER_ERROR:
         delay = parse_retry_after(response.retry_after, now)
         problem = f"cannot use registry {name} now: it returned HTTP {status}{detail}"
         advice = f"; try again in {format_duration(delay)}"
@@ -68,10 +74,10 @@ def login_error(registry: str, *, has_login: bool, detail: str = "") -> RequestE
     if has_login:
         problem = f"cannot log in to registry {registry}: credentials rejected{detail}"
         advice = f"renew it with {login_command(registry)}"
-        return RequestError(UNAUTHORISED, "login-refused", f"{problem}; {advice}")
+        return RequestError(HTTP_UNAUTHORISED, "login-refused", f"{problem}; {advice}")
     problem = f"cannot read from registry {registry} without logging in{detail}"
     advice = f"log in with {login_command(registry)}"
-    return RequestError(UNAUTHORISED, "login-needed", f"{problem}; {advice}")
+    return RequestError(HTTP_UNAUTHORISED, "login-needed", f"{problem}; {advice}")
 
 
 def login_command(registry: str) -> str:
@@ -84,7 +90,7 @@ def parse_retry_after(retry_after: str, now: float) -> float:
     text = retry_after.strip()
     if text.isdecimal():
         seconds = float(text)
-        return max(0.0, seconds - now) if seconds > TIMESTAMP_MIN else seconds
+        return max(0.0, seconds - now) if seconds > RETRY_AFTER_TIMESTAMP_MIN else seconds
     try:
         return max(0.0, parsedate_to_datetime(text).timestamp() - now)
     except (ValueError, TypeError, OverflowError):
@@ -98,4 +104,4 @@ def _error_message(body: bytes) -> str:
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return ""
     message = next((each.message for each in parsed.errors if each.message), parsed.details)
-    return text_utils.one_line(message, MESSAGE_MAX).rstrip(".")
+    return text_utils.one_line(message, ERROR_MESSAGE_LENGTH_MAX).rstrip(".")

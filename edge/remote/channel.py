@@ -15,15 +15,15 @@ import msgspec
 from edge.errors import WireError
 from edge.sealing import PairKey
 
-WINDOW_BYTES = 128 * 1024
+FLOW_WINDOW_BYTES = 128 * 1024
 """Bytes in flight in one direction: half a second on a mobile link."""
 CHUNK_MAX = 16 * 1024
 """Bytes per chunk; a deployment waits behind at most one."""
 CHUNK_OVERHEAD = 32
 """Bytes charged per chunk on top of its content, since empty ones use memory too."""
-NUMBER_BYTES = 8
-NONCE_PADDING = bytes(24 - 1 - NUMBER_BYTES)  # to libsodium's 24 bytes
-DATA, CREDIT, FINISH, END = b"d", b"c", b"f", b"e"
+SEQUENCE_NUMBER_BYTES = 8
+NONCE_PADDING = bytes(24 - 1 - SEQUENCE_NUMBER_BYTES)  # to libsodium's 24 bytes
+DATA_RECORD, CREDIT_RECORD, FINISH_RECORD, END_RECORD = b"d", b"c", b"f", b"e"
 
 
 class CallEnd(msgspec.Struct, frozen=True, kw_only=True):
@@ -69,11 +69,11 @@ class CallChannel(msgspec.Struct, kw_only=True):
 
     key: PairKey
     is_device: bool
-    send_credit: int = WINDOW_BYTES
+    send_credit: int = FLOW_WINDOW_BYTES
     """Bytes that the peer can still accept."""
     _sent: int = 0
     _received: int = 0
-    _granted: int = WINDOW_BYTES
+    _granted: int = FLOW_WINDOW_BYTES
     """Bytes that the peer may still send."""
     _consumed: int = 0
     """Bytes consumed here and not yet granted again."""
@@ -85,12 +85,12 @@ class CallChannel(msgspec.Struct, kw_only=True):
     def encode_chunk(self, content: bytes) -> bytes:
         """Encrypt a chunk of the stream; check `can_send` first."""
         self.send_credit -= chunk_cost(content)
-        return self.seal(DATA + content)
+        return self.seal(DATA_RECORD + content)
 
     def consume(self, chunk: bytes) -> bytes:
         """Record that a chunk was read; return a flow control message if one is due, else b""."""
         self._consumed += chunk_cost(chunk)
-        if self._consumed < WINDOW_BYTES // 4:
+        if self._consumed < FLOW_WINDOW_BYTES // 4:
             return b""
         return self.encode_credit()
 
@@ -98,19 +98,19 @@ class CallChannel(msgspec.Struct, kw_only=True):
         """Return an encrypted flow control message; with zero credit it is a keepalive."""
         amount, self._consumed = self._consumed, 0
         self._granted += amount
-        return self.seal(CREDIT + amount.to_bytes(4, "big"))
+        return self.seal(CREDIT_RECORD + amount.to_bytes(4, "big"))
 
     def encode_end_of_stream(self) -> bytes:
         """Return the encrypted message that no more data will be sent."""
-        return self.seal(FINISH)
+        return self.seal(FINISH_RECORD)
 
     def encode_end(self, outcome: CallEnd) -> bytes:
         """Return the encrypted message that ends the remote call and gives its outcome."""
-        return self.seal(END + msgspec.json.encode(outcome))
+        return self.seal(END_RECORD + msgspec.json.encode(outcome))
 
     def seal(self, content: bytes) -> bytes:
         """Encrypt a record, and prefix it with its sequence number."""
-        number = self._sent.to_bytes(NUMBER_BYTES, "big")
+        number = self._sent.to_bytes(SEQUENCE_NUMBER_BYTES, "big")
         self._sent += 1
         return number + self.key.seal(_nonce(number, is_device=self.is_device), content)
 
@@ -119,11 +119,11 @@ class CallChannel(msgspec.Struct, kw_only=True):
 
         Raises `WireError` if it is not authentic or follows a gap.
         """
-        number, box = record[:NUMBER_BYTES], record[NUMBER_BYTES:]
+        number, box = record[:SEQUENCE_NUMBER_BYTES], record[SEQUENCE_NUMBER_BYTES:]
         count = int.from_bytes(number, "big")
         if count < self._received:
             return None
-        nonce = _nonce(number.rjust(NUMBER_BYTES), is_device=not self.is_device)
+        nonce = _nonce(number.rjust(SEQUENCE_NUMBER_BYTES), is_device=not self.is_device)
         content = self.key.open(nonce, box)
         if content is None:
             raise WireError("cannot decrypt call data: it is not from the peer")
@@ -141,20 +141,22 @@ class CallChannel(msgspec.Struct, kw_only=True):
         if content is None:
             return None
         kind, rest = content[:1], content[1:]
-        if kind == DATA:
+        if kind == DATA_RECORD:
             self._granted -= chunk_cost(rest)
             if self._granted < 0:
                 raise WireError("cannot accept call data: flow control limit exceeded")
             return DataChunk(rest)
-        if kind == CREDIT:
-            self.send_credit = min(self.send_credit + int.from_bytes(rest, "big"), WINDOW_BYTES)
+        if kind == CREDIT_RECORD:
+            self.send_credit = min(
+                self.send_credit + int.from_bytes(rest, "big"), FLOW_WINDOW_BYTES
+            )
             return CreditGranted()
-        return EndOfStream() if kind == FINISH else _end(kind, rest)
+        return EndOfStream() if kind == FINISH_RECORD else _end(kind, rest)
 
 
 def _end(kind: bytes, rest: bytes) -> CallEnd:
     try:
-        if kind == END:
+        if kind == END_RECORD:
             return msgspec.json.decode(rest, type=CallEnd)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError("cannot read the result of the remote call") from error

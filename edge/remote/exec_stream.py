@@ -7,7 +7,7 @@ from edge.errors import WireError
 from edge.remote.bodies import TERMINAL_SIZE_MAX, TerminalSize
 
 STDIN, STDOUT, STDERR, RESIZE, EXIT = (bytes([each]) for each in range(5))
-CONTENT_MAX = 16 * 1024 - 1
+CHUNK_CONTENT_MAX = 16 * 1024 - 1
 """Bytes of output per chunk, leaving one for the type."""
 
 

@@ -13,12 +13,14 @@ import msgspec
 
 from edge.errors import WireError
 
-ID_BYTES = 16
+CALL_ID_BYTES = 16
 FRAME_MAX = 64 * 1024
 """Bytes; the largest frame holds a signed command, base64-encoded twice."""
-LENGTH_BYTES = 4
-GREETING, INTRODUCTION, SEALED, UNKNOWN = 1, 2, 3, 4
-KINDS = frozenset({GREETING, INTRODUCTION, SEALED, UNKNOWN})
+LENGTH_PREFIX_BYTES = 4
+CLIENT_HELLO_FRAME, DEVICE_HELLO_FRAME, ENCRYPTED_FRAME, UNKNOWN_CALL_FRAME = 1, 2, 3, 4
+FRAME_KINDS = frozenset(
+    {CLIENT_HELLO_FRAME, DEVICE_HELLO_FRAME, ENCRYPTED_FRAME, UNKNOWN_CALL_FRAME}
+)
 
 
 class CallFrame(msgspec.Struct, frozen=True, kw_only=True):
@@ -35,21 +37,23 @@ def encode(frame: CallFrame) -> bytes:
 
 def decode(data: bytes) -> CallFrame:
     """Decode a frame; raise `WireError` if it is invalid."""
-    if not ID_BYTES < len(data) <= FRAME_MAX or data[ID_BYTES] not in KINDS:
+    if not CALL_ID_BYTES < len(data) <= FRAME_MAX or data[CALL_ID_BYTES] not in FRAME_KINDS:
         raise WireError(f"cannot read a frame of {len(data)} bytes: it is invalid")
-    return CallFrame(call=data[:ID_BYTES], kind=data[ID_BYTES], content=data[ID_BYTES + 1 :])
+    return CallFrame(
+        call=data[:CALL_ID_BYTES], kind=data[CALL_ID_BYTES], content=data[CALL_ID_BYTES + 1 :]
+    )
 
 
 def pack(frames: Iterable[bytes]) -> bytes:
     """Concatenate frames into one body, each prefixed with its length."""
-    return b"".join(len(each).to_bytes(LENGTH_BYTES, "big") + each for each in frames)
+    return b"".join(len(each).to_bytes(LENGTH_PREFIX_BYTES, "big") + each for each in frames)
 
 
 def unpack(body: bytes) -> tuple[bytes, ...]:
     """Split a body into frames; raise `WireError` if it is truncated."""
     frames, offset = [], 0
     while offset < len(body):
-        begin = offset + LENGTH_BYTES
+        begin = offset + LENGTH_PREFIX_BYTES
         offset = begin + int.from_bytes(body[offset:begin], "big")
         if offset > len(body) or begin > len(body):
             raise WireError("cannot read frames: the last one is truncated")

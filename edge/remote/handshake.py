@@ -11,12 +11,12 @@ also the command's nonce: it is valid for one command, and only for minutes.
 
 from edge import envelope, sealing
 from edge.errors import TrustError
-from edge.remote.frames import ID_BYTES
+from edge.remote.frames import CALL_ID_BYTES
 from edge.sealing import PairKey, Signer
 
 KEY_BYTES = 32
 SIGNATURE_BYTES = 64
-INTRODUCTION_TYPE = f"{envelope.TYPE_PREFIX}introduction.v1"
+DEVICE_HELLO_PAYLOAD_TYPE = f"{envelope.TYPE_PREFIX}introduction.v1"
 """A payload type of its own, so that no document signature can be used in its place."""
 
 
@@ -70,6 +70,6 @@ def verify_introduction(call: bytes, own_key: EphemeralKey, content: bytes, devi
 
 
 def _transcript(call: bytes, operator: str, device: str) -> bytes:
-    assert len(call) == ID_BYTES  # noqa: S101 - `frames.decode` ensures it
+    assert len(call) == CALL_ID_BYTES  # noqa: S101 - `frames.decode` ensures it
     keys = sealing.from_text(operator) + sealing.from_text(device)
-    return envelope.pre_authentication(INTRODUCTION_TYPE, call + keys)
+    return envelope.pre_authentication(DEVICE_HELLO_PAYLOAD_TYPE, call + keys)

@@ -21,7 +21,7 @@ from edge.rollout.shapes import WHOLE
 from edge.rollout.waves import lot
 
 MINUTES_PER_DAY = 24 * 60
-MISSED_MAX = 1_000
+MISSED_RUNS_MAX = 1_000
 """Counting stops here, since a device may have been off for years."""
 RUN_TIME_FORMAT = "%Y-%m-%dT%H:%MZ"
 """The format of the scheduled time in a run's name: ``2026-12-18T02:00Z``."""
@@ -54,7 +54,7 @@ def check_schedule(run: Run, handled: float, now: float, node: str) -> ScheduleS
     next_at = None if coming is None else coming + delay
     if newest is None:
         return ScheduleStatus(handled=handled, next_at=next_at)
-    others = sum(1 for _, _ in zip(range(MISSED_MAX - 1), past, strict=False))
+    others = sum(1 for _, _ in zip(range(MISSED_RUNS_MAX - 1), past, strict=False))
     if now - delay - newest <= run.late:
         return ScheduleStatus(due_at=newest, missed=others, handled=newest, next_at=next_at)
     return ScheduleStatus(missed=others + 1, handled=newest, next_at=next_at)

@@ -9,7 +9,7 @@ import re
 CONTAINER_NETWORK = "240.0.0.0/7"
 """Container and service addresses. A table that mentions them has a rule for them."""
 FIREWALLD = "firewalld"
-IDENTIFYING_CHAINS = {
+FIREWALL_SIGNATURE_CHAINS = {
     "Docker": "DOCKER-USER",
     "ufw": "ufw-user-forward",
     FIREWALLD: "filter_FORWARD_ZONES",
@@ -48,7 +48,7 @@ def blocking_firewall(ruleset: str) -> str:
         chains = dict(CHAIN_PATTERN.findall(rules))
         if CONTAINER_NETWORK in rules:
             continue
-        known = [each for each, chain in IDENTIFYING_CHAINS.items() if chain in chains]
+        known = [each for each, chain in FIREWALL_SIGNATURE_CHAINS.items() if chain in chains]
         drops = [each for each, body in chains.items() if DROP_POLICY.search(body)]
         if known == [FIREWALLD]:
             if _firewalld_blocks(chains):

@@ -12,7 +12,7 @@ GATEWAY_ADDRESS = ip_address("240.0.0.1")
 """The device's address as its containers see it."""
 OVERLAY_NETWORKS = (ip_network("240.0.0.0/7"), ip_network("fd54:7574:7469::/48"))
 """Addresses of containers and services."""
-FORBIDDEN = 403
+HTTP_FORBIDDEN = 403
 
 AddressZone = Literal["loopback", "device", "overlay", "external"]
 
@@ -34,7 +34,7 @@ class RedirectGuard:
             problem = f"the registry redirects to port {port} of {address}"
             remedy = "use a registry that does not, or an operator with `--host`"
             text = f"{problem}, which is beyond the operator's scope; {remedy}"
-            raise RequestError(FORBIDDEN, "out-of-scope", text)
+            raise RequestError(HTTP_FORBIDDEN, "out-of-scope", text)
 
 
 def zone_of(address: str) -> AddressZone:

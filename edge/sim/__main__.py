@@ -16,7 +16,7 @@ def main(arguments: list[str]) -> int:
     kind = arguments[1] if len(arguments) > 1 else "general"
     result = replay(int(arguments[0]), kind)
     for line in result.lines:
-        sys.stdout.write(f"{runner.format_entry(line)}\n")
+        sys.stdout.write(f"{runner.format_trace_entry(line)}\n")
     for problem in result.problems:
         sys.stdout.write(f"BROKEN {problem}\n")
     sys.stdout.write(f"digest {result.digest}\n")
@@ -27,7 +27,7 @@ def replay(seed: int, kind: str) -> SimResult:
     """Simulate the scenario that this seed generates."""
     scenario = generators.GENERATORS[kind](seed)
     if kind == "quiet":
-        return runner.run_quiet_scenario(scenario)
+        return runner.run_healthy_scenario(scenario)
     return runner.run_scenario(scenario)
 
 

@@ -14,7 +14,7 @@ from edge.sim.network import BROKER, SimNetwork
 
 KEEPALIVE_TIMEOUT = (4.0, 22.0)
 """Range of seconds until a silent connection is dropped. The keep-alive is 15 s."""
-POLL_INTERVAL = 1.0
+CONNECTION_POLL_INTERVAL = 1.0
 """Seconds between checks of a client's link."""
 MessageHandler = Callable[[str, bytes, bool], None]
 """Called with the topic, the payload and whether the message was retained."""
@@ -57,9 +57,9 @@ class SimBroker:
         def poll() -> None:
             if session.epoch == epoch:
                 self._check_link(session)
-                self.kernel.after(POLL_INTERVAL, poll)
+                self.kernel.after(CONNECTION_POLL_INTERVAL, poll)
 
-        self.kernel.after(0.05 + self.rng.random() * POLL_INTERVAL, poll)
+        self.kernel.after(0.05 + self.rng.random() * CONNECTION_POLL_INTERVAL, poll)
 
     def leave(self, session: MqttSession) -> None:
         """Drop a client without a disconnect, as after a crash or power loss."""

@@ -14,15 +14,15 @@ from edge.sim.operator import SimOperator
 from edge.sim.scenario.faults import SimFault
 from node.failover.state_store import STATE_FILE
 
-BACKUP_TIMES = (3.0, 14.0)
+DISK_BACKUP_TIMES = (3.0, 14.0)
 """When disks are backed up, for faults that restore one: before and after the deploy."""
 DAMAGED_CONTENT = b"\0damaged"
 BOOT_SECONDS = (2.0, 6.0)
 """Range of seconds from a device's power-on to the start of its daemon."""
-STALL_INTERVAL = 0.5
+CPU_STALL_INTERVAL = 0.5
 """Mean seconds between stalls on a device with a busy CPU."""
-STALL_MAX = 0.3
-ADDRESS_STEP, ADDRESS_COUNT = 120, 240
+MAX_CPU_STALL_SECONDS = 0.3
+ADDRESS_CHANGE_STEP, ADDRESS_POOL_SIZE = 120, 240
 """An address change adds the step modulo the count, so a second one undoes it."""
 
 
@@ -48,7 +48,7 @@ class SimFaultInjector:
                 self.kernel.at(fault.until, partial(self._end, fault))
         for name in busy:
             self._stall(self._nodes[name])
-        for at in BACKUP_TIMES:
+        for at in DISK_BACKUP_TIMES:
             self.kernel.at(at, self._back_up)
 
     @property
@@ -142,7 +142,7 @@ class SimFaultInjector:
 
     def _move(self, node: SimDevice) -> None:
         head, _, last = node.address.rpartition(".")
-        node.change_address(f"{head}.{(int(last) + ADDRESS_STEP) % ADDRESS_COUNT}")
+        node.change_address(f"{head}.{(int(last) + ADDRESS_CHANGE_STEP) % ADDRESS_POOL_SIZE}")
 
     def _stop(self, node: SimDevice) -> None:
         for container in sorted(node.containers.running)[:1]:
@@ -160,7 +160,7 @@ class SimFaultInjector:
         rng = self.kernel.random(f"busy {node.name}")
 
         def stall() -> None:
-            node.freeze(self.kernel.now + rng.random() * STALL_MAX)
-            self.kernel.after(rng.expovariate(1 / STALL_INTERVAL), stall)
+            node.freeze(self.kernel.now + rng.random() * MAX_CPU_STALL_SECONDS)
+            self.kernel.after(rng.expovariate(1 / CPU_STALL_INTERVAL), stall)
 
         self.kernel.after(rng.random(), stall)

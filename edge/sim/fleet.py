@@ -17,7 +17,7 @@ from edge.trust.device_rules import device_id
 from edge.units import DAY, GIB
 
 FLEET_NAME = "simulated"
-START_TIME = 1_800_000_000.0
+SIM_START_UNIX_TIME = 1_800_000_000.0
 """The wall clock time at which a simulation starts: January 2027."""
 YEAR = 365 * DAY
 MESH_PORT = 7946
@@ -31,7 +31,7 @@ def signing_key(name: str) -> SigningKey:
 
 
 @functools.cache
-def opening_key(name: str) -> OpeningKey:
+def decryption_key(name: str) -> OpeningKey:
     """Derive a deterministic X25519 decryption key from a name."""
     return OpeningKey(_seed(f"open {name}"))
 
@@ -59,7 +59,7 @@ class DeviceSpec:
     @property
     def opening_key(self) -> OpeningKey:
         """Return the private key that decrypts the secrets sent to this device."""
-        return opening_key(self.name)
+        return decryption_key(self.name)
 
     @property
     def id(self) -> str:
@@ -85,9 +85,9 @@ def _device(name: str) -> str:
 def _keys(name: str) -> DeviceKeys:
     return DeviceKeys(
         sign=signing_key(name).public,
-        seal=opening_key(name).public,
-        mesh=opening_key(f"mesh {name}").public,
-        wireguard=opening_key(f"wireguard {name}").public,
+        seal=decryption_key(name).public,
+        mesh=decryption_key(f"mesh {name}").public,
+        wireguard=decryption_key(f"wireguard {name}").public,
         tls=signing_key(f"tls {name}").public,
     )
 
@@ -113,7 +113,7 @@ def device_specs(
 
 
 @functools.cache
-def signed_trust() -> bytes:
+def signed_trust_document() -> bytes:
     """Return the fleet's signed list of trusted keys, with one operator and one hub."""
     hub = documents.HubSite(
         key=signing_key("hub").public,
@@ -123,13 +123,13 @@ def signed_trust() -> bytes:
     operator = documents.Operator(
         name="operator",
         key=signing_key("operator").public,
-        seal=opening_key("operator").public,
-        expires_at=START_TIME + YEAR,
+        seal=decryption_key("operator").public,
+        expires_at=SIM_START_UNIX_TIME + YEAR,
     )
     document = documents.Trust(
         fleet=FLEET_NAME,
         version=1,
-        issued_at=START_TIME,
+        issued_at=SIM_START_UNIX_TIME,
         root=KeySet(keys=(signing_key("root").public,)),
         operators=(operator,),
         hubs=(hub,),
@@ -138,7 +138,7 @@ def signed_trust() -> bytes:
 
 
 @functools.cache
-def signed_voucher(site: str) -> bytes:
+def signed_join_token(site: str) -> bytes:
     """Return a signed join token (voucher), with which devices enrol at a site."""
     document = documents.Voucher(
         fleet=FLEET_NAME,
@@ -146,15 +146,15 @@ def signed_voucher(site: str) -> bytes:
         key=signing_key(f"join {site}").public,
         site=site,
         uses=1000,
-        opens_at=START_TIME - YEAR,
-        closes_at=START_TIME + YEAR,
-        issued_at=START_TIME,
+        opens_at=SIM_START_UNIX_TIME - YEAR,
+        closes_at=SIM_START_UNIX_TIME + YEAR,
+        issued_at=SIM_START_UNIX_TIME,
     )
     return sign_as_operator(document)
 
 
 @functools.cache
-def signed_member(name: str, site: str) -> tuple[Member, bytes]:
+def signed_enrolment_record(name: str, site: str) -> tuple[Member, bytes]:
     """Return a device's enrolment record, both as an object and as signed bytes."""
     document = Member(
         fleet=FLEET_NAME,
@@ -168,14 +168,14 @@ def signed_member(name: str, site: str) -> tuple[Member, bytes]:
     return document, data
 
 
-def signed_node(spec: DeviceSpec) -> bytes:
+def signed_device_approval(spec: DeviceSpec) -> bytes:
     """Return the operator's signed approval of a device."""
     return _signed_node(spec.name, spec.site, tuple(sorted(spec.labels.items())))
 
 
 @functools.cache
 def _signed_node(name: str, site: str, labels: tuple[tuple[str, str], ...]) -> bytes:
-    member = signed_member(name, site)[0]
+    member = signed_enrolment_record(name, site)[0]
     document = documents.Node(
         fleet=FLEET_NAME,
         name=name,
@@ -183,21 +183,21 @@ def _signed_node(name: str, site: str, labels: tuple[tuple[str, str], ...]) -> b
         version=1,
         member=envelope.digest(documents.type_of(member), documents.encode(member)),
         site=site,
-        issued_at=START_TIME,
+        issued_at=SIM_START_UNIX_TIME,
         labels=dict(labels),
     )
     return sign_as_operator(document)
 
 
 @functools.cache
-def signed_voters(site: str, names: tuple[str, ...], version: int = 1) -> bytes:
+def signed_voter_list(site: str, names: tuple[str, ...], version: int = 1) -> bytes:
     """Return the signed list of the devices that form a site's quorum for leases."""
     document = documents.Voters(
         fleet=FLEET_NAME,
         site=site,
         version=version,
         voters=tuple(sorted(_device(each) for each in names)),
-        issued_at=START_TIME,
+        issued_at=SIM_START_UNIX_TIME,
     )
     return sign_as_operator(document)
 
@@ -210,7 +210,7 @@ def signed_deployment(
         fleet=FLEET_NAME,
         name=name,
         version=version,
-        issued_at=START_TIME,
+        issued_at=SIM_START_UNIX_TIME,
         workloads=workloads,
         together=together,
     )
@@ -228,14 +228,14 @@ def signed_secret(name: str, device: str) -> bytes:
         value=sealing.to_text(b"invented"),
     )
     inside = documents.sign(value, signing_key("operator"))
-    box = sealing.to_text(sealing.seal(opening_key(device).public, inside))
+    box = sealing.to_text(sealing.seal(decryption_key(device).public, inside))
     document = documents.Secret(
         fleet=FLEET_NAME,
         name=name,
         version=1,
         recipient=_device(device),
         box=box,
-        issued_at=START_TIME,
+        issued_at=SIM_START_UNIX_TIME,
     )
     return sign_as_operator(document)
 

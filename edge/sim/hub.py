@@ -25,7 +25,7 @@ from hub.intake.work_queue import PublishBatch
 from hub.rollouts import events
 from hub.store.state import HubState
 
-DECISION_DELAY = 0.05
+SCHEDULING_BATCH_DELAY = 0.05
 """Seconds for which device status reports are batched before the hub schedules."""
 
 
@@ -61,7 +61,7 @@ class SimHub:
     @property
     def now(self) -> float:
         """Return the hub's wall clock."""
-        return fleet.START_TIME + self.kernel.now
+        return fleet.SIM_START_UNIX_TIME + self.kernel.now
 
     def submit(self, *envelopes: bytes) -> str:
         """Submit an operator's documents; return why they were rejected, or ""."""
@@ -120,7 +120,7 @@ class SimHub:
         if is_up:
             if math.isinf(self.state.subscribed_since):
                 self.state.subscribed_since = self.now
-                self.kernel.after(DECISION_DELAY, self.decide)
+                self.kernel.after(SCHEDULING_BATCH_DELAY, self.decide)
             self.publish(*self.state.ledger.names)
 
     def _receive(self, topic: str, payload: bytes, is_retained: bool) -> None:
@@ -130,7 +130,7 @@ class SimHub:
             self._send_again(effects.connected)
         if effects.needs_decision and not self._is_due:
             self._is_due = True
-            self.kernel.after(DECISION_DELAY, self._decide_due)
+            self.kernel.after(SCHEDULING_BATCH_DELAY, self._decide_due)
         elif effects.node:
             self.publish(effects.node)
 
@@ -151,7 +151,7 @@ class SimHub:
                 self.decide()
 
         if at is not None and at != self._wakes_at:
-            self.kernel.after(max(at - self.now, DECISION_DELAY), on_timer)
+            self.kernel.after(max(at - self.now, SCHEDULING_BATCH_DELAY), on_timer)
         self._wakes_at = at
 
     def _decide_due(self) -> None:

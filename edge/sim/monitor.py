@@ -13,7 +13,7 @@ from node.device.journal import MAX_EVENTS
 from node.failover import owners
 from node.failover.state_store import STATE_FILE
 
-STREAMS_MAX = 200
+MAX_STORED_DOCUMENTS = 200
 """Limit on the documents on one disk, for a fleet this small."""
 PENDING_PINGS_MAX = 400
 """Limit on the pings that await a reply: a few seconds' worth."""
@@ -73,7 +73,7 @@ class InvariantMonitor:
         membership = daemon.mesh.membership
         counts = (len(tuple(membership.gossip.entries_of(each))) for each in membership.neighbours)
         sizes = {
-            "streams": (len(node.disk.content.envelopes), STREAMS_MAX),
+            "streams": (len(node.disk.content.envelopes), MAX_STORED_DOCUMENTS),
             "pending pings": (len(membership.prober.pending), PENDING_PINGS_MAX),
             "gossip entries": (max(counts, default=0), GOSSIP_ENTRIES_MAX),
             "events": (len(daemon.agent.journal.events), MAX_EVENTS),
@@ -87,8 +87,8 @@ class InvariantMonitor:
         self.violations.append(f"{node.name} at {now:.3f} s: {text}")
 
 
-def _decode_state(content: bytes) -> owners.SavedState:
+def _decode_state(content: bytes) -> owners.SavedFailoverState:
     try:
-        return owners.decode(content) if content else owners.SavedState()
+        return owners.decode(content) if content else owners.SavedFailoverState()
     except WireError:
-        return owners.SavedState()
+        return owners.SavedFailoverState()

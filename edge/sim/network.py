@@ -32,7 +32,7 @@ class LinkQuality:
     """Maximum extra delay in seconds, drawn uniformly. Large values reorder."""
 
 
-GOOD_LAN = LinkQuality()
+GOOD_LAN_QUALITY = LinkQuality()
 
 
 @dataclass(slots=True)
@@ -40,7 +40,7 @@ class SimNetwork:
     """Decides whether a packet arrives, and after what delay."""
 
     rng: Random
-    link_quality: LinkQuality = GOOD_LAN
+    link_quality: LinkQuality = GOOD_LAN_QUALITY
     cuts: Counter[DirectedLink] = field(default_factory=Counter)
     """The number of faults that cut each link. It works again when all are healed."""
     sent: Counter[str] = field(default_factory=Counter)

@@ -26,12 +26,12 @@ class SimOperator:
 
     def set_up_fleet(self, signed: dict[tuple[str, int], Deployment]) -> None:
         """Submit the fleet's initial documents, and schedule the deploy."""
-        self._post(fleet.signed_trust())
+        self._post(fleet.signed_trust_document())
         for site in self.scenario.sites:
-            self._post(fleet.signed_voucher(site))
+            self._post(fleet.signed_join_token(site))
         for _, node in sorted(self.nodes.items()):
-            self._post(fleet.signed_member(node.name, node.spec.site)[1])
-            self._post(fleet.signed_node(node.spec))
+            self._post(fleet.signed_enrolment_record(node.name, node.spec.site)[1])
+            self._post(fleet.signed_device_approval(node.spec))
         for site in self.scenario.sites:
             local = [n.name for n in self.nodes.values() if n.spec.site == site]
             self._set_voters(site, self.scenario.voters.get(site, tuple(local)))
@@ -55,7 +55,7 @@ class SimOperator:
     def _set_voters(self, site: str, names: tuple[str, ...]) -> None:
         version = self._voters.get(site, 0) + 1
         self._voters[site] = version
-        self._post(fleet.signed_voters(site, names, version))
+        self._post(fleet.signed_voter_list(site, names, version))
 
     def toggle_voter(self, site: str, name: str) -> None:
         """Add a device to a site's lease quorum (its voters), or remove it if it is in.

@@ -21,8 +21,8 @@ from edge.sim.network import SimNetwork
 from edge.sim.operator import SimOperator
 from edge.sim.scenario.scenario import Scenario
 
-BOOT_WINDOW = 1.0
-CHECK_INTERVAL = 10.0
+BOOT_SPREAD_SECONDS = 1.0
+INVARIANT_CHECK_INTERVAL = 10.0
 
 
 @dataclass(slots=True)
@@ -56,7 +56,7 @@ class Simulation:
         operator.set_up_fleet(self.monitor.signed)
         rng = self.kernel.random("world")
         for _, node in sorted(self.nodes.items()):
-            self.kernel.at(rng.random() * BOOT_WINDOW, node.boot)
+            self.kernel.at(rng.random() * BOOT_SPREAD_SECONDS, node.boot)
         injector = SimFaultInjector(
             kernel=self.kernel,
             network=self.network,
@@ -122,4 +122,4 @@ class Simulation:
         """Check the invariants on every device, and schedule the next check."""
         for _, node in sorted(self.nodes.items()):
             self.monitor.check(node)
-        self.kernel.after(CHECK_INTERVAL, self._check_devices)
+        self.kernel.after(INVARIANT_CHECK_INTERVAL, self._check_devices)

@@ -28,9 +28,9 @@ DEVICE_AND_WORKLOAD: tuple[MetricSubject, ...] = ("device", "workload")
 DEVICE_ONLY: tuple[MetricSubject, ...] = ("device",)
 WORKLOAD_ONLY: tuple[MetricSubject, ...] = ("workload",)
 
-APP_PREFIX = "app_"
+CUSTOM_METRIC_PREFIX = "app_"
 """The prefix of all custom metrics that a workload publishes."""
-APP_NAME = re.compile(r"[a-z][a-z0-9_]{0,39}")
+CUSTOM_METRIC_PATTERN = re.compile(r"[a-z][a-z0-9_]{0,39}")
 MIN_SUFFIX, MAX_SUFFIX = "_min", "_max"
 AGGREGATION_BY_SUFFIX: Mapping[str, Aggregation] = {
     "_total": "last",
@@ -139,5 +139,7 @@ def is_counter(name: str) -> bool:
 
 def is_metric_name(name: str) -> bool:
     """Return whether a name is a built-in metric or a valid custom one."""
-    is_custom = name.startswith(APP_PREFIX) and APP_NAME.fullmatch(name.removeprefix(APP_PREFIX))
+    is_custom = name.startswith(CUSTOM_METRIC_PREFIX) and CUSTOM_METRIC_PATTERN.fullmatch(
+        name.removeprefix(CUSTOM_METRIC_PREFIX)
+    )
     return name in METRICS_BY_NAME or bool(is_custom)

@@ -21,12 +21,16 @@ from edge.telemetry import keys
 from edge.telemetry.aggregation import MetricsWindow, SeriesSummary
 from edge.telemetry.keys import MAX_SUFFIX, MIN_SUFFIX
 
-SYSTEM_LEAF, PAST_LEAF, WORKLOAD_LEAF = ("telemetry/system", "telemetry/past", "telemetry/workload")
+SYSTEM_TOPIC_SUFFIX, BUFFERED_TOPIC_SUFFIX, WORKLOAD_TOPIC_SUFFIX = (
+    "telemetry/system",
+    "telemetry/past",
+    "telemetry/workload",
+)
 TIME_KEY, DURATION_KEY, WORKLOAD_KEY = "at", "for_s", "of"
 PAYLOAD_MAX = 16 * 1024
 """Bytes per message; enough for `SERIES_MAX` series with their extremes."""
 SERIES_MAX = 64
-VALUE_MAX = 2.0**53
+METRIC_VALUE_MAX = 2.0**53
 """Larger integers lose precision in programs that read JSON numbers as doubles."""
 DECIMAL_PLACES = 3
 """More than the sensors of a small device can resolve."""
@@ -42,11 +46,11 @@ class MetricsMessage(Struct, frozen=True, kw_only=True):
 
 def topic(fleet: FleetName, node: NodeName, leaf: str) -> str:
     """Return a device's full metrics topic for a topic suffix (``leaf``)."""
-    if leaf == SYSTEM_LEAF:
+    if leaf == SYSTEM_TOPIC_SUFFIX:
         return topics.telemetry_system(fleet, node)
-    if leaf == PAST_LEAF:
+    if leaf == BUFFERED_TOPIC_SUFFIX:
         return topics.telemetry_past(fleet, node)
-    deployment, _, workload = leaf.removeprefix(f"{WORKLOAD_LEAF}/").partition("/")
+    deployment, _, workload = leaf.removeprefix(f"{WORKLOAD_TOPIC_SUFFIX}/").partition("/")
     names = DeploymentName(deployment), WorkloadName(workload)
     return topics.telemetry_workload(fleet, node, *names)
 
@@ -75,11 +79,13 @@ def decode(leaf: str, payload: bytes, now: float) -> MetricsMessage | None:
         fields = msgspec.json.decode(payload, type=dict[str, object])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    workload, is_past = _workload(leaf, fields), leaf == PAST_LEAF
+    workload, is_past = _workload(leaf, fields), leaf == BUFFERED_TOPIC_SUFFIX
     if workload is None:
         return None
     numbers = {
-        key: float(value) for key, value in fields.items() if is_number(value, at_most=VALUE_MAX)
+        key: float(value)
+        for key, value in fields.items()
+        if is_number(value, at_most=METRIC_VALUE_MAX)
     }
     at = numbers.get(TIME_KEY, now) if is_past else now
     lasts = numbers.get(DURATION_KEY, 0.0) if is_past else 0.0
@@ -96,10 +102,14 @@ def is_number(value: object, *, at_most: float) -> TypeGuard[float]:
 
 def _workload(leaf: str, fields: Mapping[str, object]) -> str | None:
     """Return the message's workload, "" for the device itself, or None if invalid."""
-    if leaf == SYSTEM_LEAF or (leaf == PAST_LEAF and WORKLOAD_KEY not in fields):
+    if leaf == SYSTEM_TOPIC_SUFFIX or (
+        leaf == BUFFERED_TOPIC_SUFFIX and WORKLOAD_KEY not in fields
+    ):
         return ""
     name = (
-        str(fields[WORKLOAD_KEY]) if leaf == PAST_LEAF else leaf.removeprefix(f"{WORKLOAD_LEAF}/")
+        str(fields[WORKLOAD_KEY])
+        if leaf == BUFFERED_TOPIC_SUFFIX
+        else leaf.removeprefix(f"{WORKLOAD_TOPIC_SUFFIX}/")
     )
     deployment, _, workload = name.partition("/")
     is_known = name != leaf and is_name(deployment) and is_name(workload)

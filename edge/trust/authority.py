@@ -17,7 +17,7 @@ from edge.trust.ledger import Ledger
 from edge.trust.rule_input import VerificationInput
 from edge.trust.verdict import Refused, not_authorised
 
-TRUST_STREAM = "trust"
+TRUST_DOCUMENT_NAME = "trust"
 ScopeCheck = Callable[[Scope], bool]
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 TIMESTAMP_MAX = 1e11
@@ -37,7 +37,7 @@ def is_signed_by_hub(context: VerificationInput) -> bool:
     ledger = context.ledger
     if context.was_accepted:
         return bool(context.signers & ledger.hubs)
-    if ledger.trust is None or ledger.is_hidden(TRUST_STREAM):
+    if ledger.trust is None or ledger.is_hidden(TRUST_DOCUMENT_NAME):
         return False
     keys = frozenset(hub.key for hub in ledger.trust.hubs)
     return len(context.signers & keys) >= ledger.trust.hub_threshold
@@ -62,7 +62,7 @@ def valid_operators(
         return not_authorised(problem)
     if now is None:
         return signed
-    if ledger.is_hidden(TRUST_STREAM):
+    if ledger.is_hidden(TRUST_DOCUMENT_NAME):
         return not_authorised(
             "the newest list of authorised keys (trust document) is missing; send it first"
         )

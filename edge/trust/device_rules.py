@@ -25,9 +25,9 @@ from edge.trust.ledger import Enrolled
 from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Refused, not_authorised
 
-VIEWER_PREFIX = "view."
+READ_ONLY_CLIENT_PREFIX = "view."
 """The subject prefix of read-only certificates; no device name contains a dot."""
-MEMBERS_MAX = 1_000
+STORED_ENROLMENTS_MAX = 1_000
 """The most members that a device stores: ten times the largest site, to allow for
 turnover. Without a limit, anyone with a voucher and join key could fill its disk."""
 DEVICE_ID_DIGITS = 24  # 96 bits: finding a second key for an id is infeasible
@@ -65,9 +65,9 @@ def _check_member_limit(context: VerificationInput) -> Refused | None:
     """Limit the enrolment records on a device: it needs its neighbours', not the fleet's."""
     ledger = context.ledger
     is_new = cast("Member", context.document).device not in ledger.members
-    if not ledger.me or not is_new or len(ledger.members) < MEMBERS_MAX:
+    if not ledger.me or not is_new or len(ledger.members) < STORED_ENROLMENTS_MAX:
         return None
-    problem = f"the limit of {MEMBERS_MAX} stored device enrolments is reached"
+    problem = f"the limit of {STORED_ENROLMENTS_MAX} stored device enrolments is reached"
     return Refused(reason="out-of-limits", problem=problem)
 
 
@@ -194,7 +194,7 @@ def verify_certificate_request(context: VerificationInput) -> Refused | None:
     Even a known request is verified again, because the response is a new certificate.
     """
     document = cast("CertificateRequest", context.document)
-    if not document.subject.startswith(VIEWER_PREFIX):
+    if not document.subject.startswith(READ_ONLY_CLIENT_PREFIX):
         device = context.ledger.names.get(document.subject, "")
         return _from_device(context, device, document.subject)
     signed = authority.valid_operators(context.ledger, context.signers, context.now)

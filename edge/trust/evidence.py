@@ -2,7 +2,7 @@
 
 A hub can hide a report, but cannot forge one. So a device in a later wave trusts a
 revision once enough devices have reported it healthy themselves: half of the devices
-that the previous wave names, at most `HEALTHY_REPORTS_MAX`, or one if that wave is a percentage.
+that the previous wave names, at most `PROOFS_MAX`, or one if that wave is a percentage.
 """
 
 from collections.abc import Callable, Iterable
@@ -61,8 +61,8 @@ def is_enough(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]
 def pick(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]) -> tuple[str, ...]:
     """Choose the devices whose health reports the hub sends to a device in ``wave``.
 
-    First come up to `FAILURE_REPORTS_MAX` on which the revision failed, which allow a rollback.
-    Then come `needed` healthy ones and a spare, at most `HEALTHY_REPORTS_MAX`: from the nearest
+    First come up to `BAD_MAX` on which the revision failed, which allow a rollback.
+    Then come `needed` healthy ones and a spare, at most `PROOFS_MAX`: from the nearest
     wave first, and in a fixed order within it, so that the same ones are sent each
     time.
     """

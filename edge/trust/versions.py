@@ -17,7 +17,7 @@ VERSION_JUMP_MAX = 1_000_000
 A device that was off for years catches up in one step, and 2**53 versions last for nine
 billion such jumps.
 """
-SEQ_JUMP_MAX = 2**40
+SEQUENCE_JUMP_MAX = 2**40
 """How many sequence numbers a machine may skip: 1,000 a second for 30 years.
 
 Root resets them by raising the generation.
@@ -41,7 +41,7 @@ def _is_near(counter: tuple[int, ...], held: tuple[int, ...]) -> bool:
     """Check the jump limits; the last of several numbers is a sequence number."""
     caps = [VERSION_JUMP_MAX] * len(counter)
     if len(counter) > 1:
-        caps[-1] = SEQ_JUMP_MAX
+        caps[-1] = SEQUENCE_JUMP_MAX
     padded = held + (0,) * (len(counter) - len(held))  # a floor may name fewer
     steps = zip(counter, padded, caps, strict=False)
     return all(new - max(old, 0) <= cap for new, old, cap in steps)

@@ -8,13 +8,13 @@ that no one else can read the pages and that no foreign script runs in them.
 import re
 from collections.abc import Mapping
 
-SECTIONS = ("sites", "nodes", "deployments", "events", "enrol", "wall")
+DASHBOARD_SECTIONS = ("sites", "nodes", "deployments", "events", "enrol", "wall")
 """The first path segment of every page except the fleet overview at ``/``."""
 STATIC_PREFIX, LIVE_PREFIX = "/static", "/live"
 """Prefixes of styles and scripts, and of live updates (followed by the page's path)."""
 # Tutti's names never start with a dot or need escaping.
 _NAME = r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,127}"
-_PAGE = rf"(?:/|/(?:{'|'.join(SECTIONS)})(?:/{_NAME})?)"
+_PAGE = rf"(?:/|/(?:{'|'.join(DASHBOARD_SECTIONS)})(?:/{_NAME})?)"
 _PATH = re.compile(rf"(?:{LIVE_PREFIX})?{_PAGE}|{STATIC_PREFIX}/{_NAME}")
 
 SECURITY_HEADERS: Mapping[str, str] = {

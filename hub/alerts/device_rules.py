@@ -7,7 +7,7 @@ the rules therefore use its last reported disk space and clock skew.
 from collections.abc import Iterator
 
 from edge import placement
-from edge.health_rules import CLOCK_ADVICE, CLOCK_SKEW_MAX, disk_advice
+from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND, disk_advice
 from edge.model import WELL
 from edge.names import deployment_of
 from edge.text_utils import join_some
@@ -16,22 +16,22 @@ from hub.alerts.inputs import AlertInput
 from hub.alerts.models import AlertFinding
 from hub.fleet.devices import DeviceStatus
 
-DEVICE_DOWN_DELAYS = {"dead": 60.0, "offline": 300.0}
+DEVICE_DOWN_ALERT_DELAYS = {"dead": 60.0, "offline": 300.0}
 """Device state → seconds until the alert.
 
 "dead" is confirmed by neighbours; an "offline" device may only be rebooting or have a
 brief uplink outage.
 """
-UNSCHEDULABLE_DELAY = 300.0
+UNSCHEDULABLE_ALERT_DELAY = 300.0
 """Seconds. The operator who deploys sees it at once and may be about to fix it."""
-DISK_LOW_FRACTION, DISK_LOW_MAX, DISK_LOW_MIN = 0.10, 1024 * MIB, 160 * MIB
+DISK_LOW_FRACTION, DISK_LOW_THRESHOLD_MAX, DISK_LOW_THRESHOLD_MIN = 0.10, 1024 * MIB, 160 * MIB
 """A disk is low below 10 % free, capped at 1 GiB, and always below the size of a
 typical image (64 MiB are reserved, see `node.device.disk_space`)."""
-DISK_RECOVERY_FACTOR = 1.5
+DISK_ALERT_HYSTERESIS = 1.5
 """The alert ends when free space reaches this multiple of the threshold."""
 RECONNECTS_MAX, RESTARTS_MAX = 6, 5
 """Per hour. A person who is testing restarts a device two or three times."""
-CLOCK_SKEW_OK = 10.0
+CLOCK_SKEW_RESOLVE_THRESHOLD = 10.0
 """Seconds of clock skew below which the alert ends."""
 CLOCK_ALERT_DELAY = 600.0
 """Seconds. NTP needs time after a boot without a battery-backed clock."""
@@ -43,7 +43,11 @@ def check_devices_down(snapshot: AlertInput) -> Iterator[AlertFinding]:
     for device in snapshot.members:
         link = snapshot.connectivity(device)
         assignment = snapshot.view.assignments.get(device.device)
-        if link.state not in DEVICE_DOWN_DELAYS or device.latest is None or assignment is None:
+        if (
+            link.state not in DEVICE_DOWN_ALERT_DELAYS
+            or device.latest is None
+            or assignment is None
+        ):
             continue
         deployments = snapshot.view.ledger.deployments
         assigned = (e.slot for e in assignment.replicas if e.deployment in deployments)
@@ -57,7 +61,7 @@ def check_devices_down(snapshot: AlertInput) -> Iterator[AlertFinding]:
             site=device.site,
             text=f"{device.name} {state}, and no other device runs {join_some(lost)}",
             advice=f"edgectl describe node {device.name}",
-            delay=DEVICE_DOWN_DELAYS[link.state],
+            delay=DEVICE_DOWN_ALERT_DELAYS[link.state],
         )
 
 
@@ -69,7 +73,7 @@ def check_unschedulable(snapshot: AlertInput) -> Iterator[AlertFinding]:
             subject=replica.slot,
             text=placement.explain(replica),
             advice=f"edgectl ps {deployment_of(replica.slot)}",
-            delay=UNSCHEDULABLE_DELAY,
+            delay=UNSCHEDULABLE_ALERT_DELAY,
         )
 
 
@@ -92,8 +96,11 @@ def check_disk_space(snapshot: AlertInput) -> Iterator[AlertFinding]:
         facts = device.latest.facts if device.latest else None
         if facts is None or not facts.disk_total:
             continue
-        low = max(min(facts.disk_total * DISK_LOW_FRACTION, DISK_LOW_MAX), DISK_LOW_MIN)
-        if facts.disk >= low * DISK_RECOVERY_FACTOR:
+        low = max(
+            min(facts.disk_total * DISK_LOW_FRACTION, DISK_LOW_THRESHOLD_MAX),
+            DISK_LOW_THRESHOLD_MIN,
+        )
+        if facts.disk >= low * DISK_ALERT_HYSTERESIS:
             continue
         name, free = device.name, facts.disk // MIB
         yield AlertFinding(
@@ -142,7 +149,7 @@ def check_clock_skew(snapshot: AlertInput) -> Iterator[AlertFinding]:
     """Yield devices whose clock differs from the hub's."""
     for device in snapshot.members:
         ahead = snapshot.clock_skews.get(device.name, 0.0)
-        if abs(ahead) < CLOCK_SKEW_OK:
+        if abs(ahead) < CLOCK_SKEW_RESOLVE_THRESHOLD:
             continue
         side, skew = "ahead" if ahead > 0 else "behind", abs(ahead)
         amount = f"{skew:.0f} s" if skew < 2 * DAY else f"{skew / DAY:.0f} days"
@@ -151,7 +158,7 @@ def check_clock_skew(snapshot: AlertInput) -> Iterator[AlertFinding]:
             subject=device.name,
             site=device.site,
             text=f"the clock of {device.name} is {amount} {side}",
-            advice=f"on {device.name}: {CLOCK_ADVICE}",
+            advice=f"on {device.name}: {CLOCK_SYNC_COMMAND}",
             delay=CLOCK_ALERT_DELAY,
             only_sustains=abs(ahead) < CLOCK_SKEW_MAX or not device.is_reporting,
         )
@@ -162,7 +169,7 @@ def _running_slots(snapshot: AlertInput) -> frozenset[str]:
     return frozenset(
         replica.slot
         for device in snapshot.members
-        if device.latest and snapshot.connectivity(device).state not in DEVICE_DOWN_DELAYS
+        if device.latest and snapshot.connectivity(device).state not in DEVICE_DOWN_ALERT_DELAYS
         for replica in device.latest.report.replicas
         if replica.state in WELL
     )

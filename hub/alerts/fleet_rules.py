@@ -5,14 +5,14 @@ from collections.abc import Iterator
 from edge import health_rules
 from edge.health_rules import format_expiry
 from edge.text_utils import join_some
-from edge.trust.device_rules import VIEWER_PREFIX
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import DAY
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import AlertFinding
 from hub.keys.enrolment import IssuedCertificate
 
-VIEWER_EXPIRY_WARNING = 14 * DAY
-DEVICE_EXPIRY_FRACTION = 0.25
+MQTT_CERT_WARNING_PERIOD = 14 * DAY
+DEVICE_CERT_WARNING_FRACTION = 0.25
 """Of the certificate's lifetime. Devices start renewing when a third is left."""
 PROMOTION_ALERT_DELAY = DAY
 """Seconds that a rollout may wait for promotion: the operator may be asleep."""
@@ -26,7 +26,7 @@ def check_certificates(snapshot: AlertInput) -> Iterator[AlertFinding]:
         if newest is None:
             continue
         life, left = (newest.not_after - newest.issued_at, newest.not_after - snapshot.now)
-        if left < life * DEVICE_EXPIRY_FRACTION:
+        if left < life * DEVICE_CERT_WARNING_FRACTION:
             what, where = f"the certificate of {device.name}", f"on {device.name}"
             yield AlertFinding(
                 kind="certificate-ending",
@@ -39,11 +39,11 @@ def check_certificates(snapshot: AlertInput) -> Iterator[AlertFinding]:
             )
     for subject in sorted(snapshot.view.issued):
         newest = _newest_certificate(snapshot, subject)
-        if newest is None or not subject.startswith(VIEWER_PREFIX):
+        if newest is None or not subject.startswith(READ_ONLY_CLIENT_PREFIX):
             continue
         left = newest.not_after - snapshot.now
-        if 0.0 < left < min(VIEWER_EXPIRY_WARNING, (newest.not_after - newest.issued_at) / 2):
-            name = subject.removeprefix(VIEWER_PREFIX)
+        if 0.0 < left < min(MQTT_CERT_WARNING_PERIOD, (newest.not_after - newest.issued_at) / 2):
+            name = subject.removeprefix(READ_ONLY_CLIENT_PREFIX)
             yield AlertFinding(
                 kind="certificate-ending",
                 subject=f"dashboard {name}",

@@ -10,7 +10,7 @@ from hub.fleet.neighbours import Connectivity
 from hub.rollouts.manager import RolloutState
 from hub.store.state import FleetView
 
-COUNT_WINDOW = 3600.0
+FLAPPING_WINDOW_SECONDS = 3600.0
 """Seconds over which reconnects and restarts are counted."""
 
 
@@ -67,7 +67,9 @@ def update_counters(
     for key, value in counters.items():
         increase = max(0, value - previous.last.get(key, value))
         fresh = ((now, increase),) if increase else ()
-        recent = (e for e in previous.increases.get(key, ()) if 0 <= now - e[0] < COUNT_WINDOW)
+        recent = (
+            e for e in previous.increases.get(key, ()) if 0 <= now - e[0] < FLAPPING_WINDOW_SECONDS
+        )
         if entries := (*recent, *fresh):
             increases[key] = entries
     return WindowedCounters(last=dict(counters), increases=increases)

@@ -29,7 +29,7 @@ between devices.
 """
 NOTIFY_DELAY = 30.0
 """Seconds from the start of an alert until its notification."""
-ENDED_MAX = 100
+ENDED_ALERTS_MAX = 100
 
 FindingKey = tuple[AlertKind, str]
 GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
@@ -59,7 +59,7 @@ class AlertState(Struct, frozen=True, kw_only=True):
     """When each finding of an open alert disappeared."""
 
 
-def step(state: AlertState, findings: Iterable[AlertFinding], now: float) -> AlertState:
+def next_alert_state(state: AlertState, findings: Iterable[AlertFinding], now: float) -> AlertState:
     """Return the next state of all alerts, given the problems that the rules detect now."""
     current = {(each.kind, each.subject): each for each in findings}
     alerting = {(a.kind, s) for a in state.alerts.open for s in a.subjects}
@@ -76,7 +76,7 @@ def step(state: AlertState, findings: Iterable[AlertFinding], now: float) -> Ale
     ended = [each for each in alerts if each.ended_at and each.is_told]
     updated = AlertList(
         open=tuple(each for each in alerts if not each.ended_at),
-        ended=(*reversed(ended), *state.alerts.ended)[:ENDED_MAX],
+        ended=(*reversed(ended), *state.alerts.ended)[:ENDED_ALERTS_MAX],
     )
     joined = {(each.kind, each.subject) for each in due}
     return AlertState(
@@ -127,11 +127,11 @@ def _add_findings(alert: Alert, findings: list[AlertFinding], now: float) -> Ale
 
 
 def _with_summary(alert: Alert, findings: list[AlertFinding]) -> Alert:
-    text, advice = summarise(alert.kind, alert.subjects, findings)
+    text, advice = summarise_alert(alert.kind, alert.subjects, findings)
     return structs.replace(alert, text=text, advice=advice)
 
 
-def summarise(
+def summarise_alert(
     kind: AlertKind, subjects: Sequence[str], findings: Sequence[AlertFinding]
 ) -> tuple[str, str]:
     """Return an alert's summary and suggested fix, given the objects that it affects."""

@@ -19,12 +19,12 @@ from hub.alerts import inputs, lifecycle, rules
 from hub.alerts.inputs import AlertInput, WindowedCounters
 from hub.alerts.lifecycle import AlertState
 from hub.alerts.models import Alert, AlertList
-from hub.alerts.notifications.delivery import AlertNotifier, LogLine
+from hub.alerts.notifications.delivery import AlertNotifier, LogFunction
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 from hub.store.state import HubState
 
-ALERTS_KEY = "alerts"
+ALERTS_META_KEY = "alerts"
 """Key of the stored alerts in the database's metadata."""
 CLOCK_OFFSET_METRIC = "clock_offset_s"
 """The device metric for how far the hub's clock is ahead of the device's."""
@@ -51,9 +51,13 @@ class AlertEvaluator(Struct, kw_only=True):
     def load(self) -> None:
         """Load the stored alerts; start with none if they are corrupt."""
         try:
-            stored = msgspec.json.decode(self.writer.get_meta(ALERTS_KEY) or "{}", type=AlertList)
+            stored = msgspec.json.decode(
+                self.writer.get_meta(ALERTS_META_KEY) or "{}", type=AlertList
+            )
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.writer.emit_event("damaged", ALERTS_KEY, "cannot read stored alerts; reset them")
+            self.writer.emit_event(
+                "damaged", ALERTS_META_KEY, "cannot read stored alerts; reset them"
+            )
             stored = AlertList()
         self.state = AlertState(alerts=stored)
         self._publish()
@@ -62,7 +66,9 @@ class AlertEvaluator(Struct, kw_only=True):
         """Evaluate the rules once; raise `StoreError` if the result is not stored."""
         state, now = self.writer.state, self.writer.clock()
         if is_ready_to_evaluate(state, now):
-            self.state = lifecycle.step(self.state, rules.evaluate(self._snapshot(now)), now)
+            self.state = lifecycle.next_alert_state(
+                self.state, rules.evaluate(self._snapshot(now)), now
+            )
         if self.state.alerts != self.published:
             self._notify()
         if self.unwritten:
@@ -78,7 +84,7 @@ class AlertEvaluator(Struct, kw_only=True):
             parts = _event_fields(alert, self.writer.state)
             self.writer.emit_event("alert", join_some(alert.subjects), text, **parts)
         self.unwritten = {
-            ALERTS_KEY: msgspec.json.encode(alerts).decode(),
+            ALERTS_META_KEY: msgspec.json.encode(alerts).decode(),
             **self.enqueue(tuple(alert.row for alert in changed)),
         }
         self._publish()
@@ -115,7 +121,7 @@ class AlertEvaluator(Struct, kw_only=True):
         return -self.writer.history.latest(node).get(CLOCK_OFFSET_METRIC, 0.0)
 
 
-async def run(writer: StateWriter, folder: Path, log: LogLine) -> None:
+async def run(writer: StateWriter, folder: Path, log: LogFunction) -> None:
     """Evaluate alerts until cancelled, notifying the receivers in ``folder``'s alerts.toml."""
     await writer.adopted.wait()
     delivery = AlertNotifier(writer=writer, folder=folder, log=log)

@@ -7,7 +7,7 @@ from typing import Literal
 
 import msgspec
 
-from edge.api.alerts import SUBJECTS_MAX, AlertRow
+from edge.api.alerts import ALERT_SUBJECTS_MAX, AlertRow
 
 AlertKind = Literal[
     "device-gone",
@@ -67,9 +67,9 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             advice=self.advice,
             began_at=self.began_at,
             ended_at=self.ended_at,
-            subjects=self.subjects[:SUBJECTS_MAX],
+            subjects=self.subjects[:ALERT_SUBJECTS_MAX],
             count=len(self.subjects),
-            sites=self.sites[:SUBJECTS_MAX],
+            sites=self.sites[:ALERT_SUBJECTS_MAX],
         )
 
 

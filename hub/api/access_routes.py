@@ -15,21 +15,21 @@ from edge.api.access import Certificates
 from edge.api.links import LinkMade, Links, LinkWish
 from edge.errors import RequestError
 from edge.trust import Ledger
-from edge.trust.device_rules import VIEWER_PREFIX
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from hub.api import requests
-from hub.api.requests import BAD_REQUEST, CONFLICT, FORBIDDEN
+from hub.api.requests import HTTP_BAD_REQUEST, HTTP_CONFLICT, HTTP_FORBIDDEN
 from hub.fleet.rate_limits import Quota, Reservation
 from hub.intake.writer import StateWriter
 from hub.keys import links, readers, viewers
 from hub.keys.links import GuestLink
 
-LINK_REQUEST_MAX = 4096  # bytes
-SECRET_BYTES = 10
+LINK_REQUEST_MAX_BYTES = 4096  # bytes
+LINK_SECRET_BYTES = 10
 """80 bits: too many to guess, yet few enough to type on a television."""
-LINK_PATH_PREFIX = "/enter/"
+SHARE_LINK_PATH_PREFIX = "/enter/"
 
 
-class LinkRoutes(Struct):
+class DashboardLinkRoutes(Struct):
     """Routes that create, list and revoke read-only dashboard links."""
 
     _writer: StateWriter
@@ -38,17 +38,17 @@ class LinkRoutes(Struct):
 
     async def list(self, _request: Request) -> Response:
         """List the valid dashboard share links."""
-        rows = links.rows(self._valid_links(), self._writer.state.ledger)
+        rows = links.share_link_rows(self._valid_links(), self._writer.state.ledger)
         return requests.as_json(Links(links=rows))
 
     async def create(self, request: Request) -> Response:
         """Create a dashboard share link. Its URL is returned only in this response."""
-        operator = require_unscoped(request, self._writer.state.ledger, "make a link")
+        operator = require_fleet_wide_operator(request, self._writer.state.ledger, "make a link")
         if not self._url:
             problem = "the hub's shared dashboard is disabled: set `dashboard`"
-            raise RequestError(BAD_REQUEST, "no-dashboard", f"{problem} in its hub.toml")
+            raise RequestError(HTTP_BAD_REQUEST, "no-dashboard", f"{problem} in its hub.toml")
         spec = await _read_link_request(request)
-        secret = base64.b32encode(secrets.token_bytes(SECRET_BYTES)).decode().lower()
+        secret = base64.b32encode(secrets.token_bytes(LINK_SECRET_BYTES)).decode().lower()
         now = self._writer.clock()
         link = GuestLink(
             name=spec.name,
@@ -58,33 +58,37 @@ class LinkRoutes(Struct):
             made_at=now,
             ends_at=now + spec.lasts,
         )
-        await self._writer.update_meta(links.LINKS_KEY, lambda _: self._encode_with(link))
+        await self._writer.update_meta(
+            links.SHARE_LINKS_META_KEY, lambda _: self._encode_with(link)
+        )
         text = f"created a read-only dashboard link that shows {link.shows}"
         self._writer.emit_event("link", link.name, text, operator=operator)
-        url = f"{self._url}{LINK_PATH_PREFIX}{secret}"
+        url = f"{self._url}{SHARE_LINK_PATH_PREFIX}{secret}"
         return requests.as_json(LinkMade(url=url, ends_at=link.ends_at))
 
     async def revoke(self, request: Request) -> Response:
         """Revoke a dashboard share link; browsers that use it lose access."""
-        operator = require_unscoped(request, self._writer.state.ledger, "revoke a link")
+        operator = require_fleet_wide_operator(request, self._writer.state.ledger, "revoke a link")
         name = request.path_params["name"]
-        await self._writer.update_meta(links.LINKS_KEY, lambda _: self._encode_without(name))
+        await self._writer.update_meta(
+            links.SHARE_LINKS_META_KEY, lambda _: self._encode_without(name)
+        )
         self._writer.changes.notify()
         self._writer.emit_event("link", name, "the dashboard link was revoked", operator=operator)
         return await self.list(request)
 
     def _valid_links(self) -> tuple[GuestLink, ...]:
-        stored = links.parse(self._writer.get_meta(links.LINKS_KEY))
+        stored = links.parse(self._writer.get_meta(links.SHARE_LINKS_META_KEY))
         return links.valid_links(stored, self._writer.state.ledger, self._writer.clock())
 
     def _encode_with(self, link: GuestLink) -> str:
         valid = self._valid_links()
         if any(each.name == link.name for each in valid):
             problem = f"link {link.name!r} already exists; revoke it or use --name"
-            raise RequestError(CONFLICT, "conflict", problem)
-        if len(valid) >= links.LINKS_MAX:
+            raise RequestError(HTTP_CONFLICT, "conflict", problem)
+        if len(valid) >= links.SHARE_LINKS_MAX:
             problem = f"there are {len(valid)} dashboard links already; revoke some"
-            raise RequestError(BAD_REQUEST, "too-many", problem)
+            raise RequestError(HTTP_BAD_REQUEST, "too-many", problem)
         return links.encode((*valid, link))
 
     def _encode_without(self, name: str) -> str:
@@ -95,18 +99,18 @@ class LinkRoutes(Struct):
         return links.encode(remaining)
 
 
-def require_unscoped(request: Request, ledger: Ledger, action: str) -> str:
+def require_fleet_wide_operator(request: Request, ledger: Ledger, action: str) -> str:
     """Return the requesting operator's name; refuse one without fleet-wide permissions."""
     key = request.state.operator
-    if key not in readers.unscoped_keys(ledger):
+    if key not in readers.fleet_wide_operator_keys(ledger):
         problem = f"only an operator with no permission scope may {action}: it covers every site"
-        raise RequestError(FORBIDDEN, "out-of-scope", problem)
+        raise RequestError(HTTP_FORBIDDEN, "out-of-scope", problem)
     return readers.operator_name(ledger, key)
 
 
 async def _read_link_request(request: Request) -> LinkWish:
     no_quota = Reservation(Quota(total_max=0, sender_max=0), "")  # too small to need a memory quota
-    body = await requests.read_body(request, LINK_REQUEST_MAX, no_quota)
+    body = await requests.read_body(request, LINK_REQUEST_MAX_BYTES, no_quota)
     try:
         return msgspec.json.decode(body, type=LinkWish)
     except (msgspec.MsgspecError, RecursionError) as error:
@@ -130,16 +134,16 @@ class CertificateRoutes(Struct):
     async def revoke(self, request: Request) -> Response:
         """Revoke all read-only MQTT certificates that have the given name; idempotent."""
         writer, name = self.writer, request.path_params["name"]
-        operator = require_unscoped(request, writer.state.ledger, "revoke a certificate")
+        operator = require_fleet_wide_operator(request, writer.state.ledger, "revoke a certificate")
 
         def add_revoked(stored: str) -> str:
-            issued = writer.state.issued.get(VIEWER_PREFIX + name)
+            issued = writer.state.issued.get(READ_ONLY_CLIENT_PREFIX + name)
             if not issued:
                 problem = f"there is no MQTT certificate {name[:63]!r}"
                 raise requests.not_found(f"{problem}; see `edgectl mqtt list`")
             return viewers.add_revoked(stored, issued)
 
-        await writer.update_meta(viewers.REVOKED, add_revoked)
+        await writer.update_meta(viewers.REVOKED_META_KEY, add_revoked)
         writer.queue.access_due.set()
         writer.emit_event("access", name, "revoked the MQTT certificate", operator=operator)
         return await self.list(request)

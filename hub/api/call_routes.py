@@ -19,20 +19,20 @@ from edge.remote import frames
 from edge.remote.frames import CallFrame
 from hub.api import requests
 from hub.api.polling import LongPoller
-from hub.api.requests import CONFLICT
+from hub.api.requests import HTTP_CONFLICT
 from hub.calls.mailboxes import OutgoingFrame
-from hub.fleet.rate_limits import LONG_POLL_MAX, Quota
+from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, Quota
 from hub.intake.writer import StateWriter
 
 BODY_MAX = 512 * 1024  # bytes: several of the largest frames, in base64
-CALLS_MIN_SCHEMA = 5
+REMOTE_CALL_MIN_SCHEMA_VERSION = 5
 """The first schema version in which devices answer remote calls."""
-PRESENCE_CHECK_INTERVAL = 1.0
+ONLINE_CHECK_INTERVAL = 1.0
 """Seconds within which a waiting caller learns that the device disconnected."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CallRoutes:
+class RemoteCallRoutes:
     """The API routes that relay remote calls (exec, logs, cp) to a device and back."""
 
     writer: StateWriter
@@ -57,7 +57,7 @@ class CallRoutes:
         node, number = (request.path_params[each] for each in ("name", "call"))
         after = requests.query_int(request, "after", 0)
         loop, calls = asyncio.get_running_loop(), self.writer.calls
-        ends_at = loop.time() + min(requests.wait_seconds(request), LONG_POLL_MAX)
+        ends_at = loop.time() + min(requests.wait_seconds(request), MAX_LONG_POLL_SECONDS)
         call = _parse_call_id(number)
         while True:
             self._require_callable(node)
@@ -69,7 +69,7 @@ class CallRoutes:
             if remaining <= 0 or self.poll.is_closing:
                 return requests.as_json(Inbound(last=mailbox.last))
             with suppress(TimeoutError):
-                async with asyncio.timeout(min(remaining, PRESENCE_CHECK_INTERVAL)):
+                async with asyncio.timeout(min(remaining, ONLINE_CHECK_INTERVAL)):
                     await mailbox.has_frames.wait()
 
     def _require_callable(self, node: str) -> None:
@@ -81,15 +81,18 @@ class CallRoutes:
         presence, latest = state.presence.get(device), state.reports.get(device)
         if presence is not None and not presence.is_online:
             problem = f"{node} is not connected to the hub"
-            raise RequestError(CONFLICT, "not-connected", problem)
-        if latest and schemas.reported_schema(latest.report.schemas) < CALLS_MIN_SCHEMA:
+            raise RequestError(HTTP_CONFLICT, "not-connected", problem)
+        if (
+            latest
+            and schemas.reported_schema(latest.report.schemas) < REMOTE_CALL_MIN_SCHEMA_VERSION
+        ):
             problem = f"{node} is too old for remote calls; upgrade its edge-node"
-            raise RequestError(CONFLICT, "too-old", problem)
+            raise RequestError(HTTP_CONFLICT, "too-old", problem)
 
     def _admit(self, frame: CallFrame, node: str, operator_key: str) -> None:
         """Open a new remote call and log its operator, or check that the frame's call exists."""
         calls, trust = self.writer.calls, self.writer.state.ledger.trust
-        if frame.kind == frames.GREETING:
+        if frame.kind == frames.CLIENT_HELLO_FRAME:
             calls.open(frame.call, node, self.writer.clock())
             operators = trust.operators if trust else ()
             name = next((each.name for each in operators if each.key == operator_key), operator_key)

@@ -13,11 +13,11 @@ from starlette.responses import Response
 from edge.api.access import RevokedIntegrations
 from edge.errors import RequestError
 from hub.api import requests, rows
-from hub.api.requests import UNAUTHORISED
+from hub.api.requests import HTTP_UNAUTHORISED
 from hub.intake.writer import StateWriter
 from hub.integrations import metrics, tokens
 from hub.integrations.exposition import CONTENT_TYPE, Exposition
-from hub.store.credentials import REVOKED_TOKENS
+from hub.store.credentials import REVOKED_TOKENS_META_KEY
 
 DEVICES_PER_BATCH = 50
 """Devices rendered before yielding to the event loop: about 5 ms."""
@@ -33,18 +33,20 @@ class MetricsRoutes(Struct):
     async def scrape(self, request: Request) -> Response:
         """Return the metrics if the request has a valid token."""
         token = requests.bearer_token(request)
-        ledger, revoked = self._writer.state.ledger, self._writer.get_meta(REVOKED_TOKENS)
+        ledger, revoked = self._writer.state.ledger, self._writer.get_meta(REVOKED_TOKENS_META_KEY)
         if token is None or not tokens.find_integration(token, ledger, revoked):
             self._admit(request)
             problem = "no integration has this token: see `edgectl integrations`"
-            raise RequestError(UNAUTHORISED, "no-token", problem)
+            raise RequestError(HTTP_UNAUTHORISED, "no-token", problem)
         exposition = await self._exposition()
         return Response("".join(exposition.render()), headers={"Content-Type": CONTENT_TYPE})
 
     async def list_revoked(self, _request: Request) -> Response:
         """Return the names of the enabled integrations whose metrics token has been revoked."""
-        ledger, revoked = self._writer.state.ledger, self._writer.get_meta(REVOKED_TOKENS)
-        return requests.as_json(RevokedIntegrations(names=tokens.revoked_names(ledger, revoked)))
+        ledger, revoked = self._writer.state.ledger, self._writer.get_meta(REVOKED_TOKENS_META_KEY)
+        return requests.as_json(
+            RevokedIntegrations(names=tokens.revoked_integration_names(ledger, revoked))
+        )
 
     async def _exposition(self) -> Exposition:
         exposition, view = Exposition(), self._writer.state.view(self._writer.clock())

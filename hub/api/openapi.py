@@ -26,24 +26,28 @@ from edge.api.schemas import JsonObject
 from edge.api.telemetry import Figures, Telemetry
 from edge.envelope import Envelope
 from edge.names import Counter
-from hub.fleet.rate_limits import LONG_POLL_MAX
+from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS
 
-Signed = Annotated[Envelope, Meta(description=f"DSSE v1, at most {envelope.ENVELOPE_MAX} bytes")]
+SignedEnvelopeSchema = Annotated[
+    Envelope, Meta(description=f"DSSE v1, at most {envelope.ENVELOPE_MAX} bytes")
+]
 
 
 class Bundle(msgspec.Struct):
     """Several signed documents."""
 
-    documents: Annotated[tuple[Signed, ...], Meta(max_length=envelope.BUNDLE_COUNT_MAX)]
+    documents: Annotated[
+        tuple[SignedEnvelopeSchema, ...], Meta(max_length=envelope.BUNDLE_COUNT_MAX)
+    ]
 
 
-Bundled = Annotated[Bundle, Meta(description=f"at most {envelope.BUNDLE_MAX} bytes")]
+DocumentBatchSchema = Annotated[Bundle, Meta(description=f"at most {envelope.BUNDLE_MAX} bytes")]
 SESSION: list[JsonObject] = [{"session": []}]
-WAIT_MAX = f"{LONG_POLL_MAX:g} at most"
+WAIT_LIMIT_TEXT = f"{MAX_LONG_POLL_SECONDS:g} at most"
 
 
 @cache
-def describe(version: str) -> JsonObject:
+def openapi_document(version: str) -> JsonObject:
     """Return the OpenAPI document; ``version`` is the hub's version."""
     paths, named = schemas.expand_schemas(PATHS)
     return {
@@ -112,7 +116,7 @@ def _private(
 
 def _polled(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
     """Describe a long-polling route that requires an operator session."""
-    wait = _query("wait", float, f"seconds to wait for a change, {WAIT_MAX}")
+    wait = _query("wait", float, f"seconds to wait for a change, {WAIT_LIMIT_TEXT}")
     etag = _header("If-None-Match", "the ETag of the previous response; 304 if nothing changed")
     described = _private(summary, schema, *parameters, wait, etag)
     described["responses"]["304"] = {"description": "nothing changed"}
@@ -125,74 +129,77 @@ def _posted(summary: str, body: object, schema: object, *statuses: int) -> JsonO
 
 def _submission(summary: str, *statuses: int) -> JsonObject:
     """Describe a route that accepts signed documents; its errors list a result per document."""
-    described = _posted(summary, Bundled, Results, 413)
+    described = _posted(summary, DocumentBatchSchema, Results, 413)
     refused = _response("a document was refused", Results)
     described["responses"] |= {str(status): refused for status in statuses}
     return described
 
 
-NAME = _path("name")
-AFTER = _query("after", str, "pagination cursor: start after this name")
-LIMIT = _query("limit", Counter, "maximum number of devices")
-CALL_ERRORS = (400, 404, 409)  # 409: the device is offline or too old
-SCOPE_ERRORS = (400, 403, 404)  # 403: the operator has a scope
+NAME_PARAM = _path("name")
+AFTER_PARAM = _query("after", str, "pagination cursor: start after this name")
+LIMIT_PARAM = _query("limit", Counter, "maximum number of devices")
+REMOTE_CALL_ERROR_STATUSES = (400, 404, 409)  # 409: the device is offline or too old
+PERMISSION_ERROR_STATUSES = (400, 403, 404)  # 403: the operator has a scope
 ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ("get", "/v1/hub", "hub"): _public("The hub's identity, addresses and version", HubWord),
     ("get", "/v1/trust", "trust"): _public(
         "Trust documents, oldest first",
-        Bundled,
+        DocumentBatchSchema,
         _query("since", Counter, "only versions after this one"),
     ),
     ("get", "/v1/revocation", "revocation"): _public(
-        "The newest revocation, for devices the broker refuses", Bundled
+        "The newest revocation, for devices the broker refuses", DocumentBatchSchema
     ),
     ("post", "/v1/documents", "submit_documents"): _submission(
         "Submit signed documents; stops at the first refusal", 400, 403, 409
     ),
     ("get", "/v1/documents", "documents"): _private(
         "The newest document of each stream; header Tutti-Next is the next cursor",
-        Bundled,
+        DocumentBatchSchema,
         _query("prefix", str, "only streams whose name has this prefix"),
-        AFTER,
+        AFTER_PARAM,
         _header("Tutti-Deploying", "any value: a deploy is imminent, so devices prepare"),
     ),
     ("get", "/v1/challenge", "challenge"): _public(
         "A nonce to sign, valid once, for a minute", Challenge
     ),
     ("post", "/v1/sessions", "session"): _posted(
-        "Answer a challenge with a session document", Signed, Token, 400, 403
+        "Answer a challenge with a session document", SignedEnvelopeSchema, Token, 400, 403
     ),
-    ("get", "/v1/nodes", "nodes"): _polled("Devices, by name", Nodes, LIMIT, AFTER),
+    ("get", "/v1/nodes", "nodes"): _polled("Devices, by name", Nodes, LIMIT_PARAM, AFTER_PARAM),
     ("get", "/v1/nodes/{name}/telemetry", "telemetry"): _polled(
         "A device's metrics",
         Telemetry,
-        NAME,
+        NAME_PARAM,
         _query("keys", str, "comma-separated metrics whose 24-hour history to add"),
     ),
     ("get", "/v1/telemetry", "latest_metrics"): _private(
         "The latest metrics of devices, by name",
         Figures,
         _query("keys", str, "only these metrics, comma-separated"),
-        LIMIT,
-        AFTER,
+        LIMIT_PARAM,
+        AFTER_PARAM,
     ),
     ("get", "/v1/costs", "costs"): _private(
         "Network traffic and flash writes of each device", Costs
     ),
     ("post", "/v1/nodes/{name}/calls", "calls.send_frames"): {
         **_private(
-            "Send end-to-end encrypted frames to a device", Passed, NAME, errors=CALL_ERRORS
+            "Send end-to-end encrypted frames to a device",
+            Passed,
+            NAME_PARAM,
+            errors=REMOTE_CALL_ERROR_STATUSES,
         ),
         **_body(Outbound),
     },
     ("get", "/v1/nodes/{name}/calls/{call}", "calls.receive_frames"): _private(
         "Receive the device's reply frames",
         Inbound,
-        NAME,
+        NAME_PARAM,
         _path("call"),
         _query("after", Counter, "only frames after this sequence number"),
-        _query("wait", float, f"seconds to wait for more, {WAIT_MAX}"),
-        errors=CALL_ERRORS,
+        _query("wait", float, f"seconds to wait for more, {WAIT_LIMIT_TEXT}"),
+        errors=REMOTE_CALL_ERROR_STATUSES,
     ),
     ("get", "/v1/replicas", "replicas"): _polled(
         "Replicas as assigned and reported",
@@ -200,14 +207,21 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         _query("deployment", str, "of this deployment only"),
     ),
     ("get", "/v1/deployments", "deployments"): _polled("A summary of each deployment", Deployments),
-    ("get", "/v1/deployments/{name}", "deployment"): _polled("A deployment's status", Status, NAME),
+    ("get", "/v1/deployments/{name}", "deployment"): _polled(
+        "A deployment's status", Status, NAME_PARAM
+    ),
     ("get", "/v1/deployments/{name}/revisions", "revisions"): _private(
-        "A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME
+        "A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME_PARAM
     ),
     ("get", "/v1/deployments/{name}/revisions/{version}", "revision"): _private(
-        "The signed document of one revision", Signed, NAME, _path("version", Counter)
+        "The signed document of one revision",
+        SignedEnvelopeSchema,
+        NAME_PARAM,
+        _path("version", Counter),
     ),
-    ("get", "/v1/rollouts/{name}", "rollout"): _polled("A rollout's status", RolloutRow, NAME),
+    ("get", "/v1/rollouts/{name}", "rollout"): _polled(
+        "A rollout's status", RolloutRow, NAME_PARAM
+    ),
     ("get", "/v1/neighbours", "neighbours"): _polled(
         "Mesh connectivity, as reported by devices",
         Neighbours,
@@ -226,7 +240,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         _query("deployment", str, "only of this deployment"),
         _query("kind", str, "only of this kind"),
         _query("since", Counter, "only events since this Unix time"),
-        _query("wait", float, f"seconds to wait for one, {WAIT_MAX}"),
+        _query("wait", float, f"seconds to wait for one, {WAIT_LIMIT_TEXT}"),
     ),
     ("get", "/v1/alerts", "alerts"): _polled("Active and recently ended alerts", Alerts),
     ("get", "/v1/hubs", "hubs"): _private("The leader hub and its followers", Hubs),
@@ -250,13 +264,16 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         "security": SESSION,
     },
     ("delete", "/v1/links/{name}", "links.revoke"): _private(
-        "Revoke a link", Links, NAME, errors=SCOPE_ERRORS
+        "Revoke a link", Links, NAME_PARAM, errors=PERMISSION_ERROR_STATUSES
     ),
     ("get", "/v1/certificates", "certificates.list"): _private(
         "Read-only MQTT certificates", Certificates
     ),
     ("delete", "/v1/certificates/{name}", "certificates.revoke"): _private(
-        "Revoke the certificates of a name", Certificates, NAME, errors=SCOPE_ERRORS
+        "Revoke the certificates of a name",
+        Certificates,
+        NAME_PARAM,
+        errors=PERMISSION_ERROR_STATUSES,
     ),
     ("get", "/v1/integrations/revoked", "metrics.list_revoked"): _private(
         "Integrations whose token is refused", RevokedIntegrations
@@ -264,7 +281,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ("get", "/v1/packages", "packages"): _public("Packages for devices, by file name", Packages),
     ("get", "/v1/packages/{name}", "package"): {
         "summary": "Download a package; verify its digest",
-        "parameters": [NAME],
+        "parameters": [NAME_PARAM],
         "responses": {
             "200": {
                 "description": "the file",

@@ -16,37 +16,37 @@ from msgspec import Struct
 
 from edge.api.nodes import Nodes
 from edge.api.telemetry import Figures
-from hub.fleet.rate_limits import LONG_POLL_MAX
+from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS
 from hub.intake.work_queue import ChangeNotifier
 from hub.store.state import FleetView
 
 REFRESH_INTERVAL = 5.0
 """Seconds between renders without a change: timeouts also change device states."""
-PAUSE_FACTOR = 10.0
+RENDER_THROTTLE_FACTOR = 10.0
 """The pause after a render, as a multiple of the time that the render took."""
-SLEEP_MAX = 1.0
+SLEEP_MAX_SECONDS = 1.0
 """Seconds per sleep, so that the hub can always shut down within two seconds."""
 QUEUE_WAIT_MAX = 3.0
 """Seconds that a poll waits for its turn at most: ten renders of 10,000 devices."""
 PAGE_SNAPSHOT_TTL = 5.0
 """Seconds for which later pages of a list reuse the first page's snapshot."""
-TAG_DIGITS = 32
+ETAG_HEX_DIGITS = 32
 
 Page = TypeVar("Page", Nodes, Figures)
 
 
-class TaggedBody(Struct, frozen=True, kw_only=True):
+class BodyWithEtag(Struct, frozen=True, kw_only=True):
     """A response body and its ETag."""
 
     body: bytes
     tag: str
 
 
-def encode_with_etag(value: object) -> TaggedBody:
+def encode_with_etag(value: object) -> BodyWithEtag:
     """Encode a value as JSON and compute its ETag."""
     body = msgspec.json.encode(value)
     digest = hashlib.sha256(body).hexdigest()
-    return TaggedBody(body=body, tag=f'"{digest[:TAG_DIGITS]}"')
+    return BodyWithEtag(body=body, tag=f'"{digest[:ETAG_HEX_DIGITS]}"')
 
 
 class DevicePaginator:
@@ -82,19 +82,19 @@ class LongPoller(Struct, kw_only=True):
 
     async def wait_for_change(
         self, render: Callable[[], object], known_etag: str, wait: float
-    ) -> TaggedBody:
+    ) -> BodyWithEtag:
         """Return the rendered value as soon as its ETag differs from the known one.
 
         Waits at most ``wait`` seconds. Exceptions from rendering propagate.
         """
         loop = asyncio.get_running_loop()
-        ends_at = loop.time() + min(wait, LONG_POLL_MAX)
+        ends_at = loop.time() + min(wait, MAX_LONG_POLL_SECONDS)
         while True:
             if known_etag:
                 await self._wait_for_turn()
             latest, began = self.changes.next_change(), loop.time()
             result = encode_with_etag(render())
-            self._pause = (loop.time() - began) * PAUSE_FACTOR
+            self._pause = (loop.time() - began) * RENDER_THROTTLE_FACTOR
             self._next_at = max(self._next_at, loop.time() + self._pause)
             if result.tag != known_etag or not await self.sleep_until_change(latest, ends_at):
                 return result
@@ -105,7 +105,7 @@ class LongPoller(Struct, kw_only=True):
         begins_at = min(max(clock(), self._next_at), clock() + QUEUE_WAIT_MAX)
         self._next_at = begins_at + self._pause
         while not self.is_closing:
-            await asyncio.sleep(min(begins_at - clock(), SLEEP_MAX))
+            await asyncio.sleep(min(begins_at - clock(), SLEEP_MAX_SECONDS))
             if clock() >= begins_at:
                 return
 

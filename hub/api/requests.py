@@ -15,35 +15,41 @@ from starlette.routing import Match, Route
 from edge.api.hub import Error, Problem
 from edge.errors import RequestError
 from edge.events.query import EventFilter
-from hub.fleet.rate_limits import Reservation, sender_key
+from hub.fleet.rate_limits import Reservation, rate_limit_key
 
-OK, NOT_MODIFIED = 200, 304
-BAD_REQUEST, UNAUTHORISED, FORBIDDEN, NOT_FOUND, NOT_ALLOWED = 400, 401, 403, 404, 405
-REQUEST_TIMEOUT, CONFLICT, TOO_LARGE, TOO_MANY = 408, 409, 413, 429
-INTERNAL_ERROR, UNAVAILABLE = 500, 503
-JSON = "application/json"
-DEPLOYING_HEADER = "tutti-deploying"
+HTTP_OK, HTTP_NOT_MODIFIED = 200, 304
+HTTP_BAD_REQUEST, HTTP_UNAUTHORISED, HTTP_FORBIDDEN, HTTP_NOT_FOUND, HTTP_METHOD_NOT_ALLOWED = (
+    400,
+    401,
+    403,
+    404,
+    405,
+)
+HTTP_REQUEST_TIMEOUT, HTTP_CONFLICT, HTTP_TOO_LARGE, HTTP_TOO_MANY_REQUESTS = 408, 409, 413, 429
+HTTP_INTERNAL_ERROR, HTTP_UNAVAILABLE = 500, 503
+JSON_MEDIA_TYPE = "application/json"
+DEPLOY_HINT_HEADER = "tutti-deploying"
 """Header with which a client announces that a deploy follows this read."""
 BODY_TIMEOUT = 30.0
 """Seconds for a body to arrive: enough for a bundle at 300 kbit/s."""
-QUOTA_FREE_BYTES = 64 * 1024
+QUOTA_EXEMPT_BODY_BYTES = 64 * 1024
 """Bytes of a body that are exempt from the memory quota, so that a client that exhausts
 the quota cannot stop devices from enrolling."""
-DIGITS_MAX = 16  # of a number in a query; counters stay under 2**53
-WAIT_REQUEST_MAX = 1e6  # seconds a client may request; `hub.api.polling` grants fewer
+QUERY_INT_MAX_DIGITS = 16  # of a number in a query; counters stay under 2**53
+WAIT_PARAM_MAX_SECONDS = 1e6  # seconds a client may request; `hub.api.polling` grants fewer
 
 
-def as_json(value: object, status: int = OK) -> Response:
+def as_json(value: object, status: int = HTTP_OK) -> Response:
     """Return a value as a JSON response."""
-    return Response(msgspec.json.encode(value), status, media_type=JSON)
+    return Response(msgspec.json.encode(value), status, media_type=JSON_MEDIA_TYPE)
 
 
 def not_found(problem: str) -> RequestError:
-    return RequestError(NOT_FOUND, "not-found", problem)
+    return RequestError(HTTP_NOT_FOUND, "not-found", problem)
 
 
 def malformed(problem: str) -> RequestError:
-    return RequestError(BAD_REQUEST, "malformed", problem)
+    return RequestError(HTTP_BAD_REQUEST, "malformed", problem)
 
 
 async def handle_request_error(request: Request, error: Exception) -> Response:
@@ -53,13 +59,13 @@ async def handle_request_error(request: Request, error: Exception) -> Response:
     """
     if isinstance(error, RequestError):
         response = error_response(error.status, error.reason, str(error))
-        if error.status == UNAUTHORISED:
+        if error.status == HTTP_UNAUTHORISED:
             response.headers["WWW-Authenticate"] = "Bearer"
         return response
-    status = error.status_code if isinstance(error, HTTPException) else BAD_REQUEST
-    reason = "not-found" if status == NOT_FOUND else "refused"
+    status = error.status_code if isinstance(error, HTTPException) else HTTP_BAD_REQUEST
+    reason = "not-found" if status == HTTP_NOT_FOUND else "refused"
     response = error_response(status, reason, str(error))
-    if status == NOT_ALLOWED:
+    if status == HTTP_METHOD_NOT_ALLOWED:
         response.headers["Allow"] = ", ".join(sorted(_allowed_methods(request)))
     return response
 
@@ -73,13 +79,13 @@ def _allowed_methods(request: Request) -> set[str]:
 
 async def handle_store_error(_request: Request, error: Exception) -> Response:
     """Respond that nothing changed because the database write failed."""
-    return error_response(UNAVAILABLE, "not-stored", str(error))
+    return error_response(HTTP_UNAVAILABLE, "not-stored", str(error))
 
 
 async def handle_internal_error(_request: Request, error: Exception) -> Response:
     """Respond to a bug in the hub; the traceback goes to the log."""
     problem = f"internal error ({type(error).__name__}); see the hub's log"
-    return error_response(INTERNAL_ERROR, "defect", problem)
+    return error_response(HTTP_INTERNAL_ERROR, "defect", problem)
 
 
 def error_response(status: int, reason: str, problem: str) -> Response:
@@ -89,7 +95,7 @@ def error_response(status: int, reason: str, problem: str) -> Response:
 async def read_body(request: Request, limit: int, quota: Reservation) -> bytes:
     """Read the request body, refusing it as soon as it exceeds the limit in bytes.
 
-    Bytes beyond `QUOTA_FREE_BYTES` count against the shared memory quota.
+    Bytes beyond `QUOTA_EXEMPT_BODY_BYTES` count against the shared memory quota.
     """
     content = bytearray()
     try:
@@ -98,19 +104,19 @@ async def read_body(request: Request, limit: int, quota: Reservation) -> bytes:
                 content += part
                 if len(content) > limit:
                     problem = f"the body is larger than {limit} bytes"
-                    raise RequestError(TOO_LARGE, "too-large", problem)
-                if len(content) > QUOTA_FREE_BYTES and not quota.grow(len(part)):
+                    raise RequestError(HTTP_TOO_LARGE, "too-large", problem)
+                if len(content) > QUOTA_EXEMPT_BODY_BYTES and not quota.grow(len(part)):
                     problem = "too many uploads are in progress; try again in a moment"
-                    raise RequestError(UNAVAILABLE, "busy", problem)
+                    raise RequestError(HTTP_UNAVAILABLE, "busy", problem)
     except TimeoutError as error:
         problem = f"the body did not arrive within {BODY_TIMEOUT:g} s"
-        raise RequestError(REQUEST_TIMEOUT, "too-slow", problem) from error
+        raise RequestError(HTTP_REQUEST_TIMEOUT, "too-slow", problem) from error
     return bytes(content)
 
 
 def client_key(request: Request) -> str:
     """Return the key under which the client's address is rate-limited."""
-    return sender_key(request.client.host if request.client else "")
+    return rate_limit_key(request.client.host if request.client else "")
 
 
 def bearer_token(request: Request) -> str | None:
@@ -129,7 +135,7 @@ def query_int(request: Request, name: str, default: int) -> int:
     value = query_text(request, name)
     if not value:
         return default
-    if not (value.isascii() and value.isdigit() and len(value) <= DIGITS_MAX):
+    if not (value.isascii() and value.isdigit() and len(value) <= QUERY_INT_MAX_DIGITS):
         raise malformed(f"{name} must be a number, not {value[:32]!r}")
     return int(value)
 
@@ -152,6 +158,6 @@ def wait_seconds(request: Request) -> float:
         seconds = float(value)
     except ValueError:
         seconds = -1.0
-    if not 0.0 <= seconds <= WAIT_REQUEST_MAX:
+    if not 0.0 <= seconds <= WAIT_PARAM_MAX_SECONDS:
         raise malformed(f"wait must be in seconds, not {value[:32]!r}")
     return seconds

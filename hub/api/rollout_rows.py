@@ -18,11 +18,11 @@ from hub.fleet.revisions import RevisionHistory
 from hub.placement.assignments import CurrentPlacement
 from hub.rollouts import units
 from hub.rollouts.manager import RolloutState
-from hub.rollouts.models import Phase, RolloutMemory, RolloutStep, RolloutUnit
+from hub.rollouts.models import Phase, RolloutReplica, RolloutStep, StoredRolloutProgress
 from hub.rollouts.units import RolloutSpec
 from hub.store.state import FleetView, HubState
 
-ALL_AT_ONCE = Rollout(strategy="all-at-once", waves=(Wave(share=10_000),))
+ALL_AT_ONCE_ROLLOUT = Rollout(strategy="all-at-once", waves=(Wave(share=10_000),))
 """The rollout that is equivalent to a deployment without limits."""
 
 
@@ -64,7 +64,7 @@ def rollout_row(snapshot: RolloutSnapshot, name: str) -> RolloutRow | None:
         progress = None
     replicas = _units(snapshot, newest, progress)
     step = progress.step if progress else _all_at_once_step(newest, replicas)
-    limits = newest.rollout or ALL_AT_ONCE
+    limits = newest.rollout or ALL_AT_ONCE_ROLLOUT
     control = None
     if order := snapshot.controls.get(name):
         control = ControlRow(version=order.version, action=order.action, target=order.target)
@@ -105,15 +105,17 @@ def revision_rows(history: RevisionHistory, name: str) -> tuple[Revision, ...]:
 
 def _units(
     snapshot: RolloutSnapshot, newest: Deployment, progress: RolloutState | None
-) -> tuple[RolloutUnit, ...]:
+) -> tuple[RolloutReplica, ...]:
     """Return the rollout progress of each of a deployment's replicas, as last reported."""
-    spec = RolloutSpec(newest=newest, rollout=newest.rollout or ALL_AT_ONCE)
+    spec = RolloutSpec(newest=newest, rollout=newest.rollout or ALL_AT_ONCE_ROLLOUT)
     if progress is not None:
         spec = progress.spec
         places = {Slot(u.slot): NodeName(u.node) for u in progress.scope.units}
     else:
         places = _assigned(snapshot, newest.name)
-    return units.build_units(spec, units.take_snapshot(snapshot.placement), places).scope.units
+    return units.collect_rollout_replicas(
+        spec, units.take_fleet_snapshot(snapshot.placement), places
+    ).scope.units
 
 
 def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
@@ -127,7 +129,7 @@ def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
     }
 
 
-def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutUnit]) -> RolloutStep:
+def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) -> RolloutStep:
     """Return the progress of a deployment that updates everywhere at once.
 
     It stays in progress if it has a revision to roll back to, or if no replica is online.
@@ -138,7 +140,7 @@ def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutUnit]) -> Ro
     if online and not newest.fallback:
         is_done = all(unit.proved for unit in online)
         phase = "failed" if bad else "done" if is_done else "rolling"
-    memory = RolloutMemory(
+    memory = StoredRolloutProgress(
         since=newest.issued_at,
         progress_at=newest.issued_at,
         phase=phase,
@@ -148,7 +150,7 @@ def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutUnit]) -> Ro
     return RolloutStep(memory=memory, versions={}, unavailable=unavailable, allowed=len(online))
 
 
-def _unit(unit: RolloutUnit, step: RolloutStep) -> UnitRow:
+def _unit(unit: RolloutReplica, step: RolloutStep) -> UnitRow:
     return UnitRow(
         slot=unit.slot,
         node=unit.node,

@@ -37,13 +37,20 @@ from edge.names import is_name
 from edge.rate_limit import RateLimit
 from edge.units import DAY
 from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
-from hub.api.access_routes import CertificateRoutes, LinkRoutes
-from hub.api.call_routes import CallRoutes
+from hub.api.access_routes import CertificateRoutes, DashboardLinkRoutes
+from hub.api.call_routes import RemoteCallRoutes
 from hub.api.metrics_route import MetricsRoutes
 from hub.api.polling import DevicePaginator, LongPoller
-from hub.api.requests import CONFLICT, FORBIDDEN, JSON, NOT_MODIFIED, TOO_MANY, UNAUTHORISED
-from hub.api.sessions import RANDOM_BYTES, TOKEN_TTL, Sessions, is_operator
-from hub.fleet.rate_limits import LONG_POLL_MAX, Quota, RateLimiter
+from hub.api.requests import (
+    HTTP_CONFLICT,
+    HTTP_FORBIDDEN,
+    HTTP_NOT_MODIFIED,
+    HTTP_TOO_MANY_REQUESTS,
+    HTTP_UNAUTHORISED,
+    JSON_MEDIA_TYPE,
+)
+from hub.api.sessions import NONCE_RANDOM_BYTES, TOKEN_TTL, Sessions, is_operator
+from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, Quota, RateLimiter
 from hub.intake.bundles import HTTP_STATUSES
 from hub.intake.writer import StateWriter
 from hub.integrations import asyncapi
@@ -55,15 +62,15 @@ RATE_LIMIT = RateLimit(burst=200.0, per_second=20.0)
 
 It lets 100 devices behind one router enrol at once, and again after a power cut.
 """
-BODIES_MAX, BODIES_PER_CLIENT_MAX = 64 * envelope.BUNDLE_MAX, 16 * envelope.BUNDLE_MAX
+BUFFERED_BODY_BYTES_MAX, CLIENT_BODY_BYTES_MAX = 64 * envelope.BUNDLE_MAX, 16 * envelope.BUNDLE_MAX
 """Bytes of request bodies in memory, in total and per address.
 
 A body may arrive slowly, and `edgectl` sends one at a time.
 """
-SESSION_MAX = 16 * 1024  # bytes of a signed challenge
-PAGE_MAX = 1000  # devices or events in one response
-VERSION_DIGITS = 16
-TOKEN_BYTES = 32
+LOGIN_BODY_MAX_BYTES = 16 * 1024  # bytes of a signed challenge
+PAGE_SIZE_MAX = 1000  # devices or events in one response
+REVISION_MAX_DIGITS = 16
+SESSION_TOKEN_BYTES = 32
 
 Endpoint = Callable[[Request], Awaitable[Response]]
 Source = TypeVar("Source")
@@ -94,12 +101,14 @@ class Api:
         self._info = info
         self._pages = DevicePaginator(self._view)
         self._rate_limits = RateLimiter(rate=rate_limit)
-        self._bodies = Quota(total_max=BODIES_MAX, sender_max=BODIES_PER_CLIENT_MAX)
-        self._sessions = Sessions(secret=os.urandom(TOKEN_BYTES), hub=writer.identity.key.public)
+        self._bodies = Quota(total_max=BUFFERED_BODY_BYTES_MAX, sender_max=CLIENT_BODY_BYTES_MAX)
+        self._sessions = Sessions(
+            secret=os.urandom(SESSION_TOKEN_BYTES), hub=writer.identity.key.public
+        )
         self._crl: tuple[object, bytes] = (None, b"")
         """The cache key and content of the last certificate revocation list."""
-        self.calls = CallRoutes(writer=writer, poll=self.poll, bodies=self._bodies)
-        self.links = LinkRoutes(writer, info.dashboard)
+        self.calls = RemoteCallRoutes(writer=writer, poll=self.poll, bodies=self._bodies)
+        self.links = DashboardLinkRoutes(writer, info.dashboard)
         self.certificates = CertificateRoutes(writer)
         self.metrics = MetricsRoutes(writer, info.version, self._admit)
         self.app = Starlette(
@@ -144,12 +153,16 @@ class Api:
         """Return the fleet's signed lists of operator and hub keys, after version ``since``."""
         since = requests.query_int(request, "since", 0)
         stored = self._writer.state.cache.trust_since(since)
-        return Response(envelope.bundle(each.envelope for each in stored), media_type=JSON)
+        return Response(
+            envelope.bundle(each.envelope for each in stored), media_type=JSON_MEDIA_TYPE
+        )
 
     async def revocation(self, _request: Request) -> Response:
         """Return the revocation list; revoked devices cannot get it from the broker."""
         stored = self._writer.state.cache.get("revocation")
-        return Response(envelope.bundle([stored.envelope] if stored else []), media_type=JSON)
+        return Response(
+            envelope.bundle([stored.envelope] if stored else []), media_type=JSON_MEDIA_TYPE
+        )
 
     async def crl(self, request: Request) -> Response:
         """Return the certificate revocation list, regenerated daily and on every change."""
@@ -165,7 +178,7 @@ class Api:
         """Test the MQTT broker and return the results."""
         if not self._writer.queue.can_check_broker:
             problem = "cannot test the broker: it has not started; see the hub's log"
-            raise RequestError(CONFLICT, "no-broker", problem)
+            raise RequestError(HTTP_CONFLICT, "no-broker", problem)
         return requests.as_json(await self._writer.queue.check_broker())
 
     async def submit_documents(self, request: Request) -> Response:
@@ -182,33 +195,33 @@ class Api:
 
     async def documents(self, request: Request) -> Response:
         """Return the latest version of each signed document, one batch per request."""
-        if requests.DEPLOYING_HEADER in request.headers:
+        if requests.DEPLOY_HINT_HEADER in request.headers:
             self._writer.queue.deploy_started.set()
         prefix, after = (requests.query_text(request, name) for name in ("prefix", "after"))
         await self._writer.roll_back()  # or edgectl would cache a lost revision
         result, following = self._writer.state.cache.page(prefix, after)
         body = envelope.bundle(each.envelope for each in result)
         headers = {"Tutti-Next": following} if following else {}
-        return Response(body, media_type=JSON, headers=headers)
+        return Response(body, media_type=JSON_MEDIA_TYPE, headers=headers)
 
     async def challenge(self, request: Request) -> Response:
         """Return a nonce that an operator signs to open a session."""
         self._admit(request)
         now = self._writer.clock()
-        nonce = self._sessions.challenge(os.urandom(RANDOM_BYTES), now)
+        nonce = self._sessions.challenge(os.urandom(NONCE_RANDOM_BYTES), now)
         return requests.as_json(Challenge(nonce=nonce, hub=self._writer.state.hub))
 
     async def session(self, request: Request) -> Response:
         """Exchange a signed challenge for a session token."""
         address = self._admit(request)
         with self._bodies.reserve(address) as hold:
-            body = await requests.read_body(request, SESSION_MAX, hold)
-        token = secrets.token_urlsafe(TOKEN_BYTES)
+            body = await requests.read_body(request, LOGIN_BODY_MAX_BYTES, hold)
+        token = secrets.token_urlsafe(SESSION_TOKEN_BYTES)
         ledger, now = self._writer.state.ledger, self._writer.clock()
         refused = self._sessions.open(body, token, ledger, now)
         if refused is not None:
             self._writer.backlog.record_refusal(refused, now)
-            status = HTTP_STATUSES.get(refused.reason, FORBIDDEN)
+            status = HTTP_STATUSES.get(refused.reason, HTTP_FORBIDDEN)
             raise RequestError(status, refused.reason, refused.problem)
         self._rate_limits.refund(address)
         return requests.as_json(Token(token=token, expires_in=TOKEN_TTL))
@@ -241,7 +254,9 @@ class Api:
 
     async def costs(self, _request: Request) -> Response:
         """Return each device's network traffic and flash writes."""
-        result = telemetry_rows.cost_rows(self._view(), self._writer.history, self._writer.traffic)
+        result = telemetry_rows.traffic_and_flash_rows(
+            self._view(), self._writer.history, self._writer.traffic
+        )
         return requests.as_json(result)
 
     async def replicas(self, request: Request) -> Response:
@@ -272,13 +287,13 @@ class Api:
         """Return the signed document of one revision of a deployment."""
         name, version = request.path_params["name"], request.path_params["version"]
         is_number = version.isascii() and version.isdigit()
-        number = int(version) if is_number and len(version) <= VERSION_DIGITS else 0
+        number = int(version) if is_number and len(version) <= REVISION_MAX_DIGITS else 0
         result = self._writer.state.cache.history.revision(name, number)
         if result is None:
             raise requests.not_found(
-                f"{name[:63]!r} has no stored revision {version[:VERSION_DIGITS]}"
+                f"{name[:63]!r} has no stored revision {version[:REVISION_MAX_DIGITS]}"
             )
-        return Response(result.envelope, media_type=JSON)
+        return Response(result.envelope, media_type=JSON_MEDIA_TYPE)
 
     async def rollout(self, request: Request) -> Response:
         """Return the status of a deployment's rollout."""
@@ -299,7 +314,7 @@ class Api:
     async def vouchers(self, request: Request) -> Response:
         """Return join tokens and how often they were used."""
         return await self._long_poll(
-            request, lambda: Vouchers(vouchers=enrolment.voucher_rows(self._writer.state.ledger))
+            request, lambda: Vouchers(vouchers=enrolment.join_token_rows(self._writer.state.ledger))
         )
 
     async def events(self, request: Request) -> Response:
@@ -311,7 +326,7 @@ class Api:
         is_following = bool(requests.query_text(request, "after"))
         after = requests.query_int(request, "after", 0) if is_following else None
         limit, query = _page_size(request), requests.event_filter(request)
-        wait = min(requests.wait_seconds(request), LONG_POLL_MAX)
+        wait = min(requests.wait_seconds(request), MAX_LONG_POLL_SECONDS)
         ends_at = asyncio.get_running_loop().time() + wait
         while True:
             latest = self._writer.changes.next_change()
@@ -342,11 +357,11 @@ class Api:
 
     async def openapi_document(self, _request: Request) -> Response:
         """Return the OpenAPI description of this API."""
-        return requests.as_json(openapi.describe(self._info.version))
+        return requests.as_json(openapi.openapi_document(self._info.version))
 
     async def asyncapi_document(self, _request: Request) -> Response:
         """Return the AsyncAPI description of the MQTT topics."""
-        return requests.as_json(asyncapi.describe())
+        return requests.as_json(asyncapi.asyncapi_document())
 
     def require_session(self, endpoint: Endpoint) -> Endpoint:
         """Wrap an endpoint so that it requires an operator session.
@@ -362,7 +377,7 @@ class Api:
             if not session:
                 self._admit(request)
                 problem = "no valid session; sign a challenge to open one"
-                raise RequestError(UNAUTHORISED, "no-session", problem)
+                raise RequestError(HTTP_UNAUTHORISED, "no-session", problem)
             request.state.operator = session.key
             request.state.is_authorised = lambda: is_operator(
                 session.key, self._writer.state.ledger
@@ -377,7 +392,7 @@ class Api:
         if not self._rate_limits.take(address, asyncio.get_running_loop().time()):
             self._writer.backlog.counters["request: too-many"] += 1
             problem = "too many requests were refused recently; wait a moment"
-            raise RequestError(TOO_MANY, "too-many", problem)
+            raise RequestError(HTTP_TOO_MANY_REQUESTS, "too-many", problem)
         return address
 
     def _view(self) -> FleetView:
@@ -389,12 +404,12 @@ class Api:
         wait = requests.wait_seconds(request) if etag else 0.0
         result = await self.poll.wait_for_change(render, etag, wait)
         if result.tag == etag:
-            return Response(status_code=NOT_MODIFIED, headers={"ETag": etag})
-        return Response(result.body, media_type=JSON, headers={"ETag": result.tag})
+            return Response(status_code=HTTP_NOT_MODIFIED, headers={"ETag": etag})
+        return Response(result.body, media_type=JSON_MEDIA_TYPE, headers={"ETag": result.tag})
 
 
 def _page_size(request: Request) -> int:
-    return max(min(requests.query_int(request, "limit", PAGE_MAX), PAGE_MAX), 1)
+    return max(min(requests.query_int(request, "limit", PAGE_SIZE_MAX), PAGE_SIZE_MAX), 1)
 
 
 def _find_deployment(

@@ -42,11 +42,11 @@ from hub.fleet.devices import DeviceStatus
 from hub.fleet.neighbours import Connectivity
 from hub.store.state import FleetView
 
-FAILOVER_STATES = frozenset({"dead", "leaving"})
+FAILOVER_DEVICE_STATES = frozenset({"dead", "leaving"})
 """Connection states in which neighbours take over a device's replicas."""
 DEFAULT_CONNECTIVITY = {True: Connectivity(state="heard"), False: Connectivity(state="offline")}
 """Whether a device reports → its connection state if no neighbour mentions it."""
-FIRST_RELEASE_FACTS = frozenset(Facts.__struct_fields__) - {
+LEGACY_DEVICE_INFO_FIELDS = frozenset(Facts.__struct_fields__) - {
     each.field for each in schemas.FEATURE_SCHEMAS if each.shape is Facts
 }
 
@@ -128,7 +128,7 @@ def neighbour_rows(view: FleetView, site: str = "") -> tuple[NeighbourRow, ...]:
 
 def _facts(facts: Facts) -> FactsRow:
     """Return a device's system information, without fields that the oldest `edgectl` rejects."""
-    return FactsRow(**{name: getattr(facts, name) for name in FIRST_RELEASE_FACTS})
+    return FactsRow(**{name: getattr(facts, name) for name in LEGACY_DEVICE_INFO_FIELDS})
 
 
 def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
@@ -275,7 +275,7 @@ def _on_node(
         if alarm and slot not in reported:
             row = structs.replace(row, reason=alarm)
         if is_unreachable:
-            is_gone = link.state in FAILOVER_STATES
+            is_gone = link.state in FAILOVER_DEVICE_STATES
             stuck = _takeover_problem(candidates[device.site], Slot(slot)) if is_gone else ""
             row = _mark_unknown(row, link, stuck)
         elif device.scheduling == "drained" and slot in wanted:
@@ -306,7 +306,9 @@ def _mark_unknown(row: ReplicaRow, link: Connectivity, stuck: str) -> ReplicaRow
 
 def _takeover_candidates(view: FleetView) -> dict[str, TakeoverCandidates]:
     """Return the devices available for failover at each site that has a down or drained device."""
-    gone = {name for name, link in view.connectivity.items() if link.state in FAILOVER_STATES}
+    gone = {
+        name for name, link in view.connectivity.items() if link.state in FAILOVER_DEVICE_STATES
+    }
     remaining: dict[str, list[DeviceStatus]] = {
         device.site: []
         for name, device in view.statuses.items()

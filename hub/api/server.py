@@ -34,9 +34,9 @@ KEEPALIVE_TIMEOUT = 75
 """Seconds a connection may be idle: edgectl keeps one open between two commands."""
 SHUTDOWN_TIMEOUT = 1
 """Seconds for requests to finish when the hub shuts down."""
-HEAD_MAX = 16 * 1024  # bytes of a request's line and headers
+REQUEST_HEAD_MAX_BYTES = 16 * 1024  # bytes of a request's line and headers
 DEFAULT_LIMITS = ConnectionLimits()
-BACKLOG = 1024  # connections the kernel holds while the loop is busy
+LISTEN_BACKLOG = 1024  # connections the kernel holds while the loop is busy
 
 
 # ASGI: (scope, receive, send); only the two libraries need to agree on the types.
@@ -128,7 +128,7 @@ def bind(address: str, port: int) -> socket.socket:
     family = socket.AF_INET6 if is_dual or ":" in address else socket.AF_INET
     try:
         listening = socket.create_server(
-            (address, port), family=family, backlog=BACKLOG, dualstack_ipv6=is_dual
+            (address, port), family=family, backlog=LISTEN_BACKLOG, dualstack_ipv6=is_dual
         )
     except OSError as error:
         where = f"{address or 'every address'}, port {port}"
@@ -161,7 +161,7 @@ async def serving(  # noqa: PLR0913 - the application, its socket and its limits
         access_log=False,
         server_header=False,
         proxy_headers=False,
-        h11_max_incomplete_event_size=HEAD_MAX,
+        h11_max_incomplete_event_size=REQUEST_HEAD_MAX_BYTES,
         limit_concurrency=limits.requests_max,
         timeout_keep_alive=KEEPALIVE_TIMEOUT,
         timeout_graceful_shutdown=SHUTDOWN_TIMEOUT,

@@ -24,10 +24,10 @@ from edge.trust import Ledger, Refused, authority
 NONCE_TTL = 60.0
 TOKEN_TTL = 900.0  # fifteen minutes; edgectl renews it without a prompt
 TOKENS_MAX = 1024
-RANDOM_BYTES = 16
-EXPIRY_BYTES = 8
-PROOF_BYTES = 16
-NONCE_BYTES = RANDOM_BYTES + EXPIRY_BYTES + PROOF_BYTES
+NONCE_RANDOM_BYTES = 16
+NONCE_EXPIRY_BYTES = 8
+NONCE_HMAC_BYTES = 16
+NONCE_BYTES = NONCE_RANDOM_BYTES + NONCE_EXPIRY_BYTES + NONCE_HMAC_BYTES
 
 
 class OperatorSession(Struct, frozen=True, kw_only=True):
@@ -49,8 +49,8 @@ class Sessions:
 
     def challenge(self, random: bytes, now: float) -> str:
         """Return a single-use nonce that is valid for a minute."""
-        expiry = int(now + NONCE_TTL).to_bytes(EXPIRY_BYTES)
-        body = random[:RANDOM_BYTES] + expiry
+        expiry = int(now + NONCE_TTL).to_bytes(NONCE_EXPIRY_BYTES)
+        body = random[:NONCE_RANDOM_BYTES] + expiry
         return sealing.to_text(body + self._proof(body))
 
     def open(self, data: bytes, token: str, ledger: Ledger, now: float) -> Refused | None:
@@ -95,11 +95,11 @@ class Sessions:
             content = sealing.from_text(nonce)
         except ValueError:
             return False
-        body, proof = content[:-PROOF_BYTES], content[-PROOF_BYTES:]
+        body, proof = content[:-NONCE_HMAC_BYTES], content[-NONCE_HMAC_BYTES:]
         is_ours = hmac.compare_digest(proof, self._proof(body))
         if len(content) != NONCE_BYTES or not is_ours or nonce in self.answered:
             return False
-        ends_at = float(int.from_bytes(body[RANDOM_BYTES:]))
+        ends_at = float(int.from_bytes(body[NONCE_RANDOM_BYTES:]))
         self.answered[nonce] = ends_at
         return now < ends_at <= now + NONCE_TTL + 1.0
 
@@ -111,7 +111,7 @@ class Sessions:
         self.sessions = live
 
     def _proof(self, body: bytes) -> bytes:
-        return hmac.digest(self.secret, body, "sha256")[:PROOF_BYTES]
+        return hmac.digest(self.secret, body, "sha256")[:NONCE_HMAC_BYTES]
 
 
 def is_operator(key: str, ledger: Ledger) -> bool:

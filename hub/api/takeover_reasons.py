@@ -41,7 +41,7 @@ class TakeoverCandidates:
         self._reasons: dict[tuple[str, str], dict[NodeName, str]] = {}
         for device in neighbours:
             held = _slots_on(device, inputs)
-            view = devices.node_view(device, inputs.sealed.get(device.device, frozenset()))
+            view = devices.to_scheduler_node(device, inputs.sealed.get(device.device, frozenset()))
             self._held |= held
             self._held_undrained |= held if device.scheduling != "drained" else set()
             self._loads.append((view, _load(held, inputs)))
@@ -53,7 +53,7 @@ class TakeoverCandidates:
         fails over. ``is_drained`` means that the replica is on a drained device.
         """
         held = self._held_undrained if is_drained else self._held
-        workload = moves.spec_for(self._inputs.deployments, slot)
+        workload = moves.workload_spec_for_replica(self._inputs.deployments, slot)
         if workload is None or not moves.can_fail_over(workload[1], slot) or slot in held:
             return {}
         key = (workload[0].name, workload[1].name)
@@ -84,7 +84,7 @@ def _slots_on(device: DeviceStatus, inputs: TakeoverInput) -> frozenset[Slot]:
 def _load(held: Iterable[Slot], inputs: TakeoverInput) -> Load:
     load = Load()
     for slot in sorted(held):
-        workload = moves.spec_for(inputs.deployments, slot)
+        workload = moves.workload_spec_for_replica(inputs.deployments, slot)
         if workload is not None:
             load.add(slot, workload[1])
     return load

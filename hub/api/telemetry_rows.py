@@ -9,16 +9,16 @@ from hub.fleet.devices import DeviceStatus
 from hub.store.state import FleetView
 from hub.telemetry import cost
 from hub.telemetry.cost import MqttTraffic
-from hub.telemetry.history import KEYS_MAX, MetricsHistory
+from hub.telemetry.history import METRICS_PER_DEVICE_MAX, MetricsHistory
 
-SERIES_MAX = 32
+SERIES_PER_RESPONSE_MAX = 32
 """Metrics whose 24-hour history fits in one response: half a megabyte."""
 
 
 def device_metrics(history: MetricsHistory, node: str, keys: str) -> Telemetry:
     """Return a device's latest metrics, and 24 hours of those in the comma-separated ``keys``."""
     requested = dict.fromkeys(key for key in keys.split(",") if key)
-    series = history.last_day(node, list(requested)[:SERIES_MAX])
+    series = history.last_day(node, list(requested)[:SERIES_PER_RESPONSE_MAX])
     return Telemetry(
         node=node,
         at=history.last_measured_at(node),
@@ -34,7 +34,7 @@ def latest_metrics(
 
     ``keys`` is a comma-separated list of metrics; empty means all.
     """
-    wanted = frozenset(list(filter(None, keys.split(",")))[:KEYS_MAX])
+    wanted = frozenset(list(filter(None, keys.split(",")))[:METRICS_PER_DEVICE_MAX])
     devices = [
         device for name, device in view.statuses.items() if name > after and not device.is_revoked
     ]
@@ -61,12 +61,12 @@ def _select_keys(values: Mapping[str, float], wanted: frozenset[str]) -> Iterabl
     return wanted & values.keys() if wanted else values
 
 
-def cost_rows(view: FleetView, history: MetricsHistory, traffic: MqttTraffic) -> Costs:
+def traffic_and_flash_rows(view: FleetView, history: MetricsHistory, traffic: MqttTraffic) -> Costs:
     """Return the network traffic and flash writes of each unrevoked device."""
     return Costs(
         counted_at=traffic.since,
         nodes=tuple(
-            cost.cost_row(history, traffic, name, each.site)
+            cost.traffic_and_flash_row(history, traffic, name, each.site)
             for name, each in view.statuses.items()
             if not each.is_revoked
         ),

@@ -75,7 +75,7 @@ class _Replica(Struct, frozen=True, gc=False):
         return next((e for e in reported if (e.slot, e.version) == key), None)
 
 
-def decide_replicas(
+def decide_replica_counts(
     inputs: AutoscalerInput, before: ScaleStatuses, now: float
 ) -> dict[str, ScaleStatus]:
     """Return the new replica count of every autoscaled workload."""
@@ -102,7 +102,7 @@ def decide_replicas(
     return decisions
 
 
-def drop_unplaced_extras(
+def drop_unschedulable_replicas(
     scales: ScaleStatuses, placed: Placement
 ) -> tuple[ScaleStatuses, Placement]:
     """Drop the replicas that the autoscaler added but that fit on no device.

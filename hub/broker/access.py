@@ -18,7 +18,7 @@ from msgspec import Struct, field
 from edge import files, tls
 from edge.errors import TrustError, Unreachable
 from edge.mqtt.dial import CertificateCheck
-from edge.trust.device_rules import VIEWER_PREFIX
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import DAY
 from hub.broker import mosquitto
 from hub.broker.mosquitto import BrokerCredentials, Mosquitto
@@ -31,9 +31,9 @@ from hub.store.state import HubState
 CRL_RENEW_INTERVAL = DAY
 RETRY_DELAY = 1.0
 """Seconds before a failed eviction is retried."""
-NOTIFY_TIMEOUT = 2.0
+REVOCATION_NOTICE_TIMEOUT = 2.0
 """Seconds allowed for delivering a revocation before the connection is closed."""
-VIEWER_EVICT_INTERVAL = 300.0
+DASHBOARD_DISCONNECT_INTERVAL = 300.0
 """Seconds between evictions of revoked dashboards at an external broker. Reloading its
 revocation list does not close a connection that was opened just before."""
 CRL = "crl.pem"
@@ -57,16 +57,16 @@ def broker_credentials(writer: StateWriter, state: HubState, now: float) -> Brok
         certificate=hub_keys.server,
         key=hub_keys.server_key,
         crl=authority.crl(hub_keys.ca, serials, now, number=int(now)),
-        viewers=valid_viewers(state, now),
+        viewers=valid_dashboard_clients(state, now),
     )
 
 
-def valid_viewers(state: HubState, now: float) -> tuple[str, ...]:
+def valid_dashboard_clients(state: HubState, now: float) -> tuple[str, ...]:
     """Return the names of the dashboard MQTT clients that hold a valid certificate."""
     return tuple(
-        subject.removeprefix(VIEWER_PREFIX)
+        subject.removeprefix(READ_ONLY_CLIENT_PREFIX)
         for subject, issued in sorted(state.issued.items())
-        if subject.startswith(VIEWER_PREFIX)
+        if subject.startswith(READ_ONLY_CLIENT_PREFIX)
         and any(
             each.not_after > now and not state.viewers.is_revoked(each, state.ledger)
             for each in issued
@@ -92,7 +92,7 @@ class AccessController(Struct, kw_only=True):
         """Update broker access after each revocation or new dashboard, and periodically."""
         due = self.writer.queue.access_due
         due.set()
-        interval = CRL_RENEW_INTERVAL if self.endpoint.mosquitto else VIEWER_EVICT_INTERVAL
+        interval = CRL_RENEW_INTERVAL if self.endpoint.mosquitto else DASHBOARD_DISCONNECT_INTERVAL
         while True:
             await wait_for_event(due, interval)
             due.clear()
@@ -108,18 +108,18 @@ class AccessController(Struct, kw_only=True):
             self.writer.queue.publish_to_connected(name)
         async with self.writer.committed_state() as state:
             now = self.writer.clock()
-            revoked_names = enrolment.revoked_names(state.ledger)
+            revoked_names = enrolment.revoked_device_names(state.ledger)
             to_evict = [name for name in revoked_names if name not in self.evicted]
             serials = state.revoked_serials(now)
             today = int(now // CRL_RENEW_INTERVAL)
             server = self.writer.identity.server
-            valid, revoked = valid_viewers(state, now), state.revoked_viewers(now)
+            valid, revoked = valid_dashboard_clients(state, now), state.revoked_viewers(now)
             key = (serials, valid, today, server)
             is_changed = key != self.applied_key
             credentials = broker_credentials(self.writer, state, now) if is_changed else None
         if to_evict:
             # Deliver the revocation first: only the device itself can stop its workloads.
-            await wait_for_event(self.writer.queue.fleet_published, NOTIFY_TIMEOUT)
+            await wait_for_event(self.writer.queue.fleet_published, REVOCATION_NOTICE_TIMEOUT)
         if credentials is not None:
             files.write(self.folder / CRL, credentials.crl)
             if self.endpoint.mosquitto is not None:
@@ -139,7 +139,7 @@ class AccessController(Struct, kw_only=True):
         failed = set()
         for subject in sorted({each.subject for each in revoked}):
             serials = {each.serial for each in revoked if each.subject == subject}
-            name = subject.removeprefix(VIEWER_PREFIX)
+            name = subject.removeprefix(READ_ONLY_CLIENT_PREFIX)
             is_new = not serials <= self.evicted_serials
             may_be_back = self.endpoint.mosquitto is None and name not in valid
             if not (is_new or may_be_back):
@@ -163,7 +163,7 @@ class AccessController(Struct, kw_only=True):
 
     async def _disconnect(self, name: str, now: float) -> bool:
         hub_keys = self.writer.identity
-        login = authority.issue_eviction(hub_keys.ca, name, now)
+        login = authority.issue_disconnect_certificate(hub_keys.ca, name, now)
         context = tls.identified_context(hub_keys.ca_pem, login.certificate, login.key)
         endpoint = self.endpoint
         try:

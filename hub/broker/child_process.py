@@ -20,8 +20,8 @@ from edge import files
 from edge.errors import ConfigError
 
 PROC = Path("/proc")
-START_TIME_FIELD = 19  # proc(5): field 22 of stat, counted from after the ")" of the name
-PID_FILE_MAX = 64  # bytes: two numbers
+PROC_STAT_START_TIME_FIELD = 19  # proc(5): field 22 of stat, counted from after the ")" of the name
+PID_FILE_MAX_BYTES = 64  # bytes: two numbers
 STOP_TIMEOUT = 5.0  # seconds from SIGTERM to SIGKILL
 SIGTERM_INTERVAL = 0.5
 POLL_INTERVAL = 0.02
@@ -40,7 +40,7 @@ def find_program(program: str) -> str:
     return executable
 
 
-def tie_to_parent(argv: tuple[str, ...], account: str = "") -> tuple[str, ...]:
+def wrap_to_die_with_parent(argv: tuple[str, ...], account: str = "") -> tuple[str, ...]:
     """Wrap ``argv`` in ``setpriv`` so that it is killed when this process exits.
 
     ``account`` is the user to run as; empty keeps the current user.
@@ -87,7 +87,7 @@ def write_pid_file(pid_file: Path, pid: int) -> None:
 
 async def stop_orphan(pid_file: Path) -> bool:
     """Stop a child left behind by an earlier hub; return whether there was one."""
-    fields = (files.read(pid_file, at_most=PID_FILE_MAX) or b"").split()
+    fields = (files.read(pid_file, at_most=PID_FILE_MAX_BYTES) or b"").split()
     if len(fields) != 2 or not all(word.isdigit() for word in fields):  # noqa: PLR2004
         return False
     pid, started = (int(word) for word in fields)
@@ -136,4 +136,4 @@ def _start_time(pid: int) -> int:
         fields = (PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()
     except OSError:
         return 0
-    return 0 if fields[0] == "Z" else int(fields[START_TIME_FIELD])
+    return 0 if fields[0] == "Z" else int(fields[PROC_STAT_START_TIME_FIELD])

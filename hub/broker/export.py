@@ -21,36 +21,38 @@ from hub.broker.mosquitto_config import ACL_FILE, CONFIG_FILE, BrokerSettings
 from hub.broker.products import ejabberd, emqx, hivemq, vernemq
 from hub.broker.products.grants import ExternalBroker
 from hub.keys import authority
-from hub.keys.identity import SERVER_LIFETIME, HubIdentity
+from hub.keys.identity import SERVER_CERT_LIFETIME, HubIdentity
 from hub.store import database_thread, state
 from hub.store.database import Database
 
-LEFT_TO_ADMIN = ("#", "log_", "persistence", "autosave")
+OMITTED_CONFIG_PREFIXES = ("#", "log_", "persistence", "autosave")
 """Lines omitted for an external Mosquitto: logging and persistence are its
 administrator's choice, and may be set only once."""
 
 
 def _mosquitto_files(broker: ExternalBroker) -> Mapping[str, str]:
     builtin = mosquitto_config.render_config(BrokerSettings(folder=broker.folder, port=broker.port))
-    lines = (e for e in builtin.splitlines(keepends=True) if not e.startswith(LEFT_TO_ADMIN))
+    lines = (
+        e for e in builtin.splitlines(keepends=True) if not e.startswith(OMITTED_CONFIG_PREFIXES)
+    )
     return {
         CONFIG_FILE: "".join(lines),
         ACL_FILE: mosquitto_config.render_acl(broker.fleet, broker.viewers),
     }
 
 
-RENDERERS = {
+CONFIG_RENDERERS = {
     "mosquitto": _mosquitto_files,
     "emqx": emqx.render_files,
     "vernemq": vernemq.render_files,
     "hivemq": hivemq.render_files,
     "ejabberd": ejabberd.render_files,
 }
-UNTESTED = {"emqx": "EMQX", "vernemq": "VerneMQ", "hivemq": "HiveMQ"}
+UNTESTED_BROKERS = {"emqx": "EMQX", "vernemq": "VerneMQ", "hivemq": "HiveMQ"}
 """Brokers that have never been run with the generated configuration."""
 USER_EDITED_FILES = {CONFIG_FILE, *(each.CONFIG_FILE for each in (emqx, vernemq, hivemq, ejabberd))}
 """Configuration files that an administrator may have edited; never overwritten."""
-SAFE_PATH = re.compile(r"[A-Za-z0-9/._+-]+")
+SAFE_PATH_PATTERN = re.compile(r"[A-Za-z0-9/._+-]+")
 """A path that needs no quoting in any broker's configuration format."""
 
 
@@ -73,13 +75,13 @@ def build_files(
         problem = "cannot write rules for a broker: the hub belongs to no fleet yet"
         raise ConfigError(f"{problem}; adopt it first")
     key = authority.generate_key()
-    validity = Validity(not_before=authority.EPOCH, not_after=now + SERVER_LIFETIME)
+    validity = Validity(not_before=authority.CA_VALID_FROM, not_after=now + SERVER_CERT_LIFETIME)
     serials = hub_state.revoked_serials(now)
     target = ExternalBroker(
         fleet=FleetName(hub_state.ledger.fleet),
         folder=str(request.folder.absolute()),
         port=request.port,
-        viewers=access.valid_viewers(hub_state, now),
+        viewers=access.valid_dashboard_clients(hub_state, now),
     )
     return {
         mosquitto_config.CA_FILE: hub_keys.ca_pem,
@@ -96,10 +98,10 @@ def render_config(product: str, broker: ExternalBroker) -> Mapping[str, str]:
     """Render a broker's ACL and settings; raise `ConfigError` if its path needs quoting."""
     if not product:
         return {ACL_FILE: mosquitto_config.render_acl(broker.fleet, broker.viewers)}
-    if not SAFE_PATH.fullmatch(broker.folder):
+    if not SAFE_PATH_PATTERN.fullmatch(broker.folder):
         problem = f"cannot use the folder {broker.folder!r} in a broker's settings"
         raise ConfigError(f"{problem}: choose one of letters, digits and . _ + -")
-    return RENDERERS[product](broker)
+    return CONFIG_RENDERERS[product](broker)
 
 
 def write_files(folder: Path, contents: Mapping[str, bytes]) -> str:

@@ -27,7 +27,7 @@ from hub.keys import enrolment, identity
 from hub.settings import Settings
 
 BROKER_FOLDER = "broker"
-BEACON_INTERVAL = 1800.0
+SIGNED_TIMESTAMP_INTERVAL = 1800.0
 """Seconds between the hub's signed timestamps (beacons), which show its state is current.
 
 Storing one writes 200 kB to a device's flash; an idle device writes nothing else.
@@ -40,18 +40,18 @@ because each ping costs them traffic.
 """
 SESSION_EXPIRY = 3600
 """Seconds for which the broker queues device messages while the hub is down."""
-QUEUE_MAX = 128
+MAX_UNACKED_MESSAGES = 128
 """Unacknowledged messages the broker may send; each takes the hub about 0.3 ms."""
-WAKE_INTERVAL = 3.0
+PODMAN_WAKE_INTERVAL = 3.0
 """Seconds between wake-up messages to devices; Podman's service stays up for five."""
-WAKE_MAX_DEVICES = 250
+PODMAN_WAKE_MAX_DEVICES = 250
 """Largest fleet that gets wake-up messages.
 
 Each costs every device 60 bytes and a tenth of a second, even if the deploy does not
 affect it.
 """
 RETRY_DELAY = 1.0  # seconds, after a beacon could not be stored
-CALL_ATTEMPTS, CALL_RETRY_DELAY = 20, 0.25
+REMOTE_CALL_ATTEMPTS, REMOTE_CALL_RETRY_DELAY = 20, 0.25
 """Attempts to publish a frame of a remote call, and the seconds between them."""
 
 LogFunction = Callable[[str], None]
@@ -87,7 +87,7 @@ class HubMqttClient:
             writer=self.writer, endpoint=endpoint, folder=self.settings.state
         )
         if builtin is not None:  # a freshly started broker has no old connections
-            evictor.evicted.update(enrolment.revoked_names(self.writer.state.ledger))
+            evictor.evicted.update(enrolment.revoked_device_names(self.writer.state.ledger))
             revoked = self.writer.state.revoked_viewers(self.writer.clock())
             evictor.evicted_serials.update(each.serial for each in revoked)
         async with asyncio.TaskGroup() as tasks:
@@ -159,13 +159,13 @@ class HubMqttClient:
         while True:
             outgoing = await self.writer.calls.to_devices.get()
             topic = topics.call(self._fleet, NodeName(outgoing.node))
-            for _ in range(CALL_ATTEMPTS):  # devices ignore duplicates
+            for _ in range(REMOTE_CALL_ATTEMPTS):  # devices ignore duplicates
                 delivery = await broker.publish(topic, outgoing.frame)
                 if delivery is not PublishResult.OFFLINE:
                     break
-                await asyncio.sleep(CALL_RETRY_DELAY)
+                await asyncio.sleep(REMOTE_CALL_RETRY_DELAY)
             if not delivery:
-                self.writer.calls.close(outgoing.frame[: frames.ID_BYTES])
+                self.writer.calls.close(outgoing.frame[: frames.CALL_ID_BYTES])
 
     async def _wake_devices(self, broker: MqttClient) -> None:
         """Ask devices to start Podman's service early, while `edgectl deploy` is starting."""
@@ -173,9 +173,9 @@ class HubMqttClient:
         while True:
             await is_deploying.wait()
             is_deploying.clear()
-            if len(self.writer.state.ledger.names) <= WAKE_MAX_DEVICES:
+            if len(self.writer.state.ledger.names) <= PODMAN_WAKE_MAX_DEVICES:
                 await broker.publish(topics.soon(self._fleet), b"{}", qos=0)
-                await asyncio.sleep(WAKE_INTERVAL)
+                await asyncio.sleep(PODMAN_WAKE_INTERVAL)
 
     async def _beacon_loop(self) -> None:
         while True:
@@ -185,7 +185,7 @@ class HubMqttClient:
                 self.log(str(error))
                 await asyncio.sleep(RETRY_DELAY)
             else:
-                await asyncio.sleep(BEACON_INTERVAL)
+                await asyncio.sleep(SIGNED_TIMESTAMP_INTERVAL)
 
     async def _builtin_broker(self) -> Mosquitto | None:
         if not self.settings.has_builtin_broker:
@@ -212,7 +212,7 @@ class HubMqttClient:
             clean_start=False,
             session_for=SESSION_EXPIRY,
             keepalive=KEEPALIVE,
-            queue_max=QUEUE_MAX,
+            queue_max=MAX_UNACKED_MESSAGES,
         )
 
     def _verify_certificate(self, certificate: object) -> None:

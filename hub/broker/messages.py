@@ -24,21 +24,36 @@ from edge.model import Held
 from edge.mqtt.messages import Question
 from edge.names import FleetName, NodeName
 from hub.fleet.devices import DeviceStatus
-from hub.fleet.document_cache import SEPARATOR_BYTES, CachedDocument, DocumentCache, fit_in_bundle
+from hub.fleet.document_cache import (
+    SEPARATOR_BYTES,
+    CachedDocument,
+    DocumentCache,
+    documents_within_size_limit,
+)
 from hub.fleet.retained import RetainedMessage
-from hub.rollouts.health_reports import DeviceEvidence
+from hub.rollouts.health_reports import HealthReportsForDevice
 
 RETAINED_TRUST_DOCUMENTS = 8
 """Versions of the fleet's signed key list kept on the broker; older ones come by HTTPS."""
-RANK_FIRST, RANK_SECOND, RANK_SECRETS, RANK_PLAN, RANK_DESIRED, RANK_LATER, RANK_LAST = range(7)
+(
+    PUBLISH_ORDER_FIRST,
+    PUBLISH_ORDER_SECOND,
+    PUBLISH_ORDER_SECRETS,
+    PUBLISH_ORDER_PLAN,
+    PUBLISH_ORDER_DESIRED,
+    PUBLISH_ORDER_LATER,
+    PUBLISH_ORDER_LAST,
+) = range(7)
 """The order in which retained messages are published."""
 RESOLVED_ALERT_TTL = 3600.0
 """Seconds for which a resolved alert stays retained, for clients that connect late."""
 DEPLOYMENT_PREFIX = "deployment/"
-NO_EVIDENCE = DeviceEvidence()
+NO_HEALTH_REPORTS = HealthReportsForDevice()
 
 
-def for_fleet(fleet: FleetName, cache: DocumentCache, schema: int) -> tuple[RetainedMessage, ...]:
+def fleet_wide_messages(
+    fleet: FleetName, cache: DocumentCache, schema: int
+) -> tuple[RetainedMessage, ...]:
     """Return the retained MQTT messages that all devices receive.
 
     They carry the status report format, the trusted keys, the revocations and the hub's signed
@@ -48,14 +63,16 @@ def for_fleet(fleet: FleetName, cache: DocumentCache, schema: int) -> tuple[Reta
     revocation = _cached_documents(cache, ["revocation"])
     beacon = _cached_documents(cache, ["beacon"])
     return (
-        RetainedMessage(topic=topics.reads(fleet), text=notice, rank=RANK_FIRST),
-        RetainedMessage(topic=topics.trust(fleet), documents=trust, rank=RANK_FIRST),
-        RetainedMessage(topic=topics.revocation(fleet), documents=revocation, rank=RANK_SECOND),
-        RetainedMessage(topic=topics.beacon(fleet), documents=beacon, rank=RANK_LAST),
+        RetainedMessage(topic=topics.reads(fleet), text=notice, rank=PUBLISH_ORDER_FIRST),
+        RetainedMessage(topic=topics.trust(fleet), documents=trust, rank=PUBLISH_ORDER_FIRST),
+        RetainedMessage(
+            topic=topics.revocation(fleet), documents=revocation, rank=PUBLISH_ORDER_SECOND
+        ),
+        RetainedMessage(topic=topics.beacon(fleet), documents=beacon, rank=PUBLISH_ORDER_LAST),
     )
 
 
-def for_reconnected_node(
+def messages_after_reconnect(
     fleet: FleetName, node: NodeName, cache: DocumentCache, schema: int
 ) -> Iterator[tuple[str, bytes]]:
     """Yield the fleet-wide messages as (topic, payload), addressed to one device.
@@ -71,27 +88,31 @@ def for_reconnected_node(
     yield topics.wanted(fleet, node), msgspec.json.encode(notice)
 
 
-def for_dashboards(fleet: FleetName, alerts: Alerts, now: float) -> Iterator[RetainedMessage]:
+def dashboard_alert_messages(
+    fleet: FleetName, alerts: Alerts, now: float
+) -> Iterator[RetainedMessage]:
     """Yield the alerts as plain JSON; a resolved alert is cleared after an hour."""
     for alert in (*alerts.alerts, *alerts.ended):
         is_shown = not alert.ended_at or now - alert.ended_at < RESOLVED_ALERT_TTL
         text = msgspec.json.encode(alert) if is_shown else b""
-        yield RetainedMessage(topic=topics.alert(fleet, alert.id), text=text, rank=RANK_LAST)
+        yield RetainedMessage(
+            topic=topics.alert(fleet, alert.id), text=text, rank=PUBLISH_ORDER_LAST
+        )
 
 
-def for_node(
+def messages_for_device(
     fleet: FleetName,
     cache: DocumentCache,
     status: DeviceStatus,
     assignment: Assignment | None,
-    evidence: DeviceEvidence = NO_EVIDENCE,
+    evidence: HealthReportsForDevice = NO_HEALTH_REPORTS,
 ) -> tuple[RetainedMessage, ...]:
     """Return the retained messages for one device's topics."""
     if status.is_revoked:
         cleared = retained_topics(fleet, status.name)
-        return tuple(RetainedMessage(topic=topic, rank=RANK_FIRST) for topic in cleared)
+        return tuple(RetainedMessage(topic=topic, rank=PUBLISH_ORDER_FIRST) for topic in cleared)
     report = status.latest.report if status.latest else None
-    held = held_documents(report)
+    held = documents_on_device(report)
     assigned = {place.deployment for place in assignment.replicas} if assignment else ()
     streams = _needed_streams(status.device, sorted(assigned), report)
     owners = (_owner(stream) for stream in sorted(held) if stream.startswith("secret/"))
@@ -103,14 +124,14 @@ def for_node(
     reserved = sum(len(each.envelope) + SEPARATOR_BYTES for each in last)
     desired = RetainedMessage(
         topic=topics.desired(fleet, status.name),
-        documents=(*fit_in_bundle(missing, reserved, len(last)), *last),
+        documents=(*documents_within_size_limit(missing, reserved, len(last)), *last),
         surplus=evidence.surplus.union(each.digest for each in held.values()),
-        rank=RANK_DESIRED,
+        rank=PUBLISH_ORDER_DESIRED,
     )
     return _secrets(fleet, cache, status, set(assigned), held), desired
 
 
-def held_documents(report: Report | None) -> dict[str, Held]:
+def documents_on_device(report: Report | None) -> dict[str, Held]:
     """Return the documents that a device's status report lists as stored, by document name."""
     return {each.stream: each for each in report.held} if report else {}
 
@@ -170,10 +191,10 @@ def _secrets(
     current = [document for document in sealed if not _is_deleted(cache, _owner(document.stream))]
     return RetainedMessage(
         topic=topics.secrets(fleet, status.name),
-        documents=fit_in_bundle(missing_documents(sorted(current, key=order), held)),
+        documents=documents_within_size_limit(missing_documents(sorted(current, key=order), held)),
         # Secrets of deleted deployments must not be delivered again on a reconnect.
         surplus=frozenset(held[e.stream].digest for e in current if e.stream in held),
-        rank=RANK_SECRETS,
+        rank=PUBLISH_ORDER_SECRETS,
     )
 
 

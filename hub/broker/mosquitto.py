@@ -37,20 +37,20 @@ from hub.broker.mosquitto_config import CONFIG_FILE, DATABASE_FILE, STATE_FOLDER
 
 PROGRAM, ACCOUNT = "mosquitto", "mosquitto"  # as in Debian's package
 PID_FILE = "pid"
-READY_SUFFIX = "running"  # the last word of "mosquitto version 2.0.11 running"
-RELOADED_LINE = "Reloading config."
+READY_LOG_SUFFIX = "running"  # the last word of "mosquitto version 2.0.11 running"
+RELOADED_LOG_LINE = "Reloading config."
 DATABASE_ERROR = "open database"  # "Error: Couldn't open database."
 # Signals sent from outside; an exit by any other signal is a crash.
 EXTERNAL_SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGKILL, signal.SIGUSR1}
-LOG_LINES_MAX, LINE_MAX = 50, 512
-CORRUPT_PREFIX = f"{DATABASE_FILE}.corrupt-"
+LOG_LINES_MAX, MAX_LOG_LINE_LENGTH = 50, 512
+CORRUPT_DATABASE_PREFIX = f"{DATABASE_FILE}.corrupt-"
 CORRUPT_FILES_MAX = 3
 RESTART_DELAY_MIN, RESTART_DELAY_MAX = 0.1, 10.0
 BACKOFF_RESET_AFTER = 30.0  # seconds of uptime that reset the restart delay
 RELOAD_TIMEOUT = 2.0
-EVICT_TIMEOUT = 2.0  # seconds per step; a revocation may take five in total
+CLIENT_DISCONNECT_TIMEOUT = 2.0  # seconds per step; a revocation may take five in total
 SPARE_DESCRIPTORS = 200  # open files in addition to the connections
-FILE_MAX = 16 * MIB  # a revocation list of 400,000 certificates
+MAX_FILE_BYTES = 16 * MIB  # a revocation list of 400,000 certificates
 PRIVATE_FILE_MODE, GROUP_FILE_MODE = 0o600, 0o640
 GROUP_FOLDER_MODE, PRIVATE_FOLDER_MODE = 0o750, 0o700
 
@@ -179,7 +179,7 @@ class Mosquitto:
         argv = (child_process.find_program(program), *arguments, "-c", config_file)
         try:
             process = await asyncio.create_subprocess_exec(
-                *child_process.tie_to_parent(argv, self._account),
+                *child_process.wrap_to_die_with_parent(argv, self._account),
                 stdin=asyncio.subprocess.DEVNULL,
                 stdout=asyncio.subprocess.DEVNULL,
                 stderr=asyncio.subprocess.PIPE,
@@ -202,14 +202,14 @@ class Mosquitto:
             self._handle_line(line.decode("utf-8", "replace").rstrip())
 
     def _handle_line(self, line: str) -> None:
-        if line.endswith(READY_SUFFIX):
+        if line.endswith(READY_LOG_SUFFIX):
             self.ready.set()
-        if line == RELOADED_LINE:
+        if line == RELOADED_LOG_LINE:
             self._reloaded.set()
         self._log_line(line)
 
     def _log_line(self, line: str) -> None:
-        clean = text_utils.replace_unprintable(line[:LINE_MAX])
+        clean = text_utils.replace_unprintable(line[:MAX_LOG_LINE_LENGTH])
         self.lines.append(clean)
         self._log(clean)
 
@@ -249,7 +249,7 @@ class Mosquitto:
             child_process.grant_access(folder, self._account, as_owner=folder.name == STATE_FOLDER)
 
     def _write(self, path: Path, content: bytes) -> None:
-        if files.read(path, at_most=FILE_MAX) != content:
+        if files.read(path, at_most=MAX_FILE_BYTES) != content:
             files.write(path, content, mode=GROUP_FILE_MODE if self._account else PRIVATE_FILE_MODE)
         child_process.grant_access(path, self._account, as_owner=False)
 
@@ -263,15 +263,17 @@ class Mosquitto:
         database = self._folder / STATE_FOLDER / DATABASE_FILE
         if not database.exists():
             return
-        paths = database.parent.glob(f"{CORRUPT_PREFIX}*")
-        suffixes = (path.name.removeprefix(CORRUPT_PREFIX) for path in paths)
+        paths = database.parent.glob(f"{CORRUPT_DATABASE_PREFIX}*")
+        suffixes = (path.name.removeprefix(CORRUPT_DATABASE_PREFIX) for path in paths)
         older = sorted(int(suffix) for suffix in suffixes if suffix.isdigit())
         number = older[-1] + 1 if older else 1
-        database.rename(database.with_name(f"{CORRUPT_PREFIX}{number}"))
+        database.rename(database.with_name(f"{CORRUPT_DATABASE_PREFIX}{number}"))
         for old in older[: -CORRUPT_FILES_MAX + 1]:
-            files.remove(database.with_name(f"{CORRUPT_PREFIX}{old}"))
+            files.remove(database.with_name(f"{CORRUPT_DATABASE_PREFIX}{old}"))
         self.corrupt_count += 1
-        self._log_line(f"cannot load the broker database: moved to {CORRUPT_PREFIX}{number}")
+        self._log_line(
+            f"cannot load the broker database: moved to {CORRUPT_DATABASE_PREFIX}{number}"
+        )
 
 
 async def evict(
@@ -279,15 +281,20 @@ async def evict(
 ) -> None:
     """Make any MQTT broker disconnect the client ``name`` and drop its session.
 
-    ``tls`` authenticates as ``name`` with a certificate from `hub.keys.authority.issue_eviction`.
+    ``tls`` authenticates as ``name`` with a certificate from
+    `hub.keys.authority.issue_disconnect_certificate`.
     The revocation list must already be in force, or the client reconnects. Raises `Unreachable` or
     `TrustError`.
     """
     stream = await dial.open_socket(
-        host, DialTarget(host, port), tls=tls, check_certificate=judge, within=EVICT_TIMEOUT
+        host,
+        DialTarget(host, port),
+        tls=tls,
+        check_certificate=judge,
+        within=CLIENT_DISCONNECT_TIMEOUT,
     )
     settings = connection.MqttSettings(
-        host=host, port=port, client_id=name, response_timeout=EVICT_TIMEOUT
+        host=host, port=port, client_id=name, response_timeout=CLIENT_DISCONNECT_TIMEOUT
     )
     client = MqttConnection(settings, stream, lambda _, __: True)
     try:

@@ -22,7 +22,7 @@ from msgspec import Struct
 from edge import names, topics
 from edge.errors import ConfigError
 from edge.names import FleetName
-from edge.trust.device_rules import VIEWER_PREFIX
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import MIB
 
 CA_FILE, CERT_FILE, KEY_FILE = "ca.pem", "server.pem", "server.key"
@@ -90,7 +90,7 @@ DEVICE_WRITE_TOPICS = (
     "nodes/%u/telemetry/workload/+/+",
     "nodes/+/mesh/%u",
 )
-VIEWER_READ_TOPICS = ("nodes/+/status", "nodes/+/versions", "nodes/+/telemetry/#", "alerts/+")
+DASHBOARD_READ_TOPICS = ("nodes/+/status", "nodes/+/versions", "nodes/+/telemetry/#", "alerts/+")
 
 
 class BrokerLimits(Struct, frozen=True, kw_only=True):
@@ -160,8 +160,8 @@ def render_acl(fleet: FleetName, viewers: Iterable[str] = ()) -> str:
     lines = [f"user {names.HUB_IDENTITY}", f"topic readwrite {root}#"]
     lines += [f"topic write {discovery}"]
     for viewer in sorted(set(viewers)):
-        lines += ["", f"user {VIEWER_PREFIX}{_check_name(viewer, 'dashboard')}"]
-        lines += [f"topic read {root}{topic}" for topic in VIEWER_READ_TOPICS]
+        lines += ["", f"user {READ_ONLY_CLIENT_PREFIX}{_check_name(viewer, 'dashboard')}"]
+        lines += [f"topic read {root}{topic}" for topic in DASHBOARD_READ_TOPICS]
         lines += [f"topic read {discovery}"]
     lines += ["", *(f"pattern read {root}{topic}" for topic in DEVICE_READ_TOPICS)]
     lines += [f"pattern write {root}{topic}" for topic in DEVICE_WRITE_TOPICS]

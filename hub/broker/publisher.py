@@ -19,7 +19,7 @@ from edge.mqtt.events import PublishResult
 from edge.names import FleetName, NodeName
 from hub.broker import messages, site_messages
 from hub.broker.reply_tracker import ReplyTracker
-from hub.broker.site_messages import PlanDocuments
+from hub.broker.site_messages import FailoverPlanDocuments
 from hub.fleet import devices, retained
 from hub.fleet.retained import ClearRetained, PublishRetained, RetainedAction, RetainedMessage
 from hub.intake.work_queue import PublishBatch
@@ -34,7 +34,7 @@ NODES_PER_BATCH = 200
 
 After a start all are due; with 3,000 in one batch, the hub's memory grew by 90 MB and stayed there.
 """
-ANSWERED_TOPICS = frozenset({"desired", "secrets", "plan"})
+TOPICS_EXPECTING_REPLY = frozenset({"desired", "secrets", "plan"})
 RETRY_CHECK_INTERVAL = 5.0  # seconds between checks for missing replies
 
 
@@ -94,7 +94,9 @@ class Publisher:
                 self._invalidate(fleet, batch)
                 desired = desired_messages(state, batch, now)
                 if batch.is_fleet_due:
-                    desired += tuple(messages.for_dashboards(fleet, self._writer.alerts, now))
+                    desired += tuple(
+                        messages.dashboard_alert_messages(fleet, self._writer.alerts, now)
+                    )
                 desired += tuple(self._for_home_assistant(state, batch))
                 actions = retained.plan_actions(desired, self.published)
                 direct = self._for_reconnected(state, batch, due.connected)
@@ -110,13 +112,13 @@ class Publisher:
         if self._is_builtin:
             return []
         if batch.is_fleet_due:
-            self._schema = devices.common_schema(state.ledger, state.reports)
+            self._schema = devices.common_schema_version(state.ledger, state.reports)
         fleet = FleetName(state.ledger.fleet)
         return [
             message
             for node in map(NodeName, batch.nodes)
             if node in connected
-            for message in messages.for_reconnected_node(fleet, node, state.cache, self._schema)
+            for message in messages.messages_after_reconnect(fleet, node, state.cache, self._schema)
         ]
 
     def _expected_to_reply(self, fleet: FleetName, sent: Iterable[RetainedAction]) -> Iterator[str]:
@@ -124,7 +126,7 @@ class Publisher:
         for action in () if self._is_builtin else sent:
             node, leaf = topics.parse_node(fleet, action.topic) or ("", "")
             is_publish = isinstance(action, PublishRetained)
-            if leaf == "wanted" or (leaf in ANSWERED_TOPICS and is_publish):
+            if leaf == "wanted" or (leaf in TOPICS_EXPECTING_REPLY and is_publish):
                 yield node
 
     def _for_home_assistant(self, state: HubState, due: PublishBatch) -> Iterator[RetainedMessage]:
@@ -187,9 +189,9 @@ def desired_messages(state: HubState, due: PublishBatch, now: float) -> tuple[Re
     fleet = FleetName(state.ledger.fleet)
     desired: list[RetainedMessage] = []
     if due.is_fleet_due:
-        schema = devices.common_schema(state.ledger, state.reports)
-        desired += messages.for_fleet(fleet, state.cache, schema)
-    source = PlanDocuments(
+        schema = devices.common_schema_version(state.ledger, state.reports)
+        desired += messages.fleet_wide_messages(fleet, state.cache, schema)
+    source = FailoverPlanDocuments(
         fleet=fleet, ledger=state.ledger, cache=state.cache, dependencies=state.plan_dependencies
     )
     sources = state.evidence_sources
@@ -200,11 +202,13 @@ def desired_messages(state: HubState, due: PublishBatch, now: float) -> tuple[Re
             desired.append(_recovery_request(fleet, NodeName(node), streams))
         if status is not None:
             assignment = state.assignments.get(status.device)
-            evidence = health_reports.evidence_for_device(sources, status, assignment)
-            desired += messages.for_node(fleet, state.cache, status, assignment, evidence)
+            evidence = health_reports.health_reports_for_device(sources, status, assignment)
+            desired += messages.messages_for_device(
+                fleet, state.cache, status, assignment, evidence
+            )
         if status is not None and not status.is_revoked:
             plan = state.ledger.plans.get(status.site)
-            desired.append(site_messages.plan_message(source, status, plan))
+            desired.append(site_messages.failover_plan_message(source, status, plan))
             streams = state.recovery.requested_streams(status.device)
             boot = state.recovery.boot_counters.get(status.device, 0)
             desired.append(_recovery_request(fleet, status.name, streams, boot))
@@ -218,5 +222,7 @@ def _recovery_request(
 
     For a device whose disk was restored, it also has the boot counter to continue from.
     """
-    text = recovery.encode_request(streams, boot)
-    return RetainedMessage(topic=topics.wanted(fleet, node), text=text, rank=messages.RANK_FIRST)
+    text = recovery.encode_document_request(streams, boot)
+    return RetainedMessage(
+        topic=topics.wanted(fleet, node), text=text, rank=messages.PUBLISH_ORDER_FIRST
+    )

@@ -21,21 +21,26 @@ from edge.trust import Ledger
 from hub.broker import messages
 from hub.fleet import document_cache
 from hub.fleet.devices import DeviceStatus
-from hub.fleet.document_cache import SEPARATOR_BYTES, CachedDocument, DocumentCache, fit_in_bundle
+from hub.fleet.document_cache import (
+    SEPARATOR_BYTES,
+    CachedDocument,
+    DocumentCache,
+    documents_within_size_limit,
+)
 from hub.fleet.retained import RetainedMessage
 
-LARGE_SITE = 60
+LARGE_SITE_DEVICE_COUNT = 60
 """Site size, in devices, above which the broker retains only the failover plan itself."""
-SURPLUS_MAX = 10
+MAX_REDUNDANT_DOCUMENTS = 10
 """Documents that may stay retained with a failover plan although the device has them.
 
 Each costs a kilobyte of broker memory, and of traffic on every new connection.
 """
-PlanDependencies = Mapping[str, frozenset[str]]
+FailoverPlanDependencies = Mapping[str, frozenset[str]]
 """Digest of a site's failover plan → digests of the documents that it depends on."""
 
 
-class PlanDocuments(Struct, frozen=True, kw_only=True):
+class FailoverPlanDocuments(Struct, frozen=True, kw_only=True):
     """The input for messages that carry a site's failover plan to its devices.
 
     It has the signed documents, and the digests of those that earlier plans depended on.
@@ -44,10 +49,12 @@ class PlanDocuments(Struct, frozen=True, kw_only=True):
     fleet: FleetName
     ledger: Ledger
     cache: DocumentCache
-    dependencies: PlanDependencies
+    dependencies: FailoverPlanDependencies
 
 
-def plan_message(source: PlanDocuments, status: DeviceStatus, plan: Plan | None) -> RetainedMessage:
+def failover_plan_message(
+    source: FailoverPlanDocuments, status: DeviceStatus, plan: Plan | None
+) -> RetainedMessage:
     """Return a device's retained message with its site's failover plan.
 
     The message is empty if no plan lists the device.
@@ -56,25 +63,31 @@ def plan_message(source: PlanDocuments, status: DeviceStatus, plan: Plan | None)
     signed_plan = source.cache.get(f"plan/{status.site}")
     is_named = plan and any(each.device == status.device for each in plan.members)
     if plan is None or signed_plan is None or not is_named:
-        return RetainedMessage(topic=topic, rank=messages.RANK_PLAN)
-    held = messages.held_documents(status.latest.report if status.latest else None)
+        return RetainedMessage(topic=topic, rank=messages.PUBLISH_ORDER_PLAN)
+    held = messages.documents_on_device(status.latest.report if status.latest else None)
     listed = held.get(plan.stream)
     has_digests = source.dependencies.get(listed.digest, frozenset()) if listed else frozenset()
     is_listed = listed is not None and listed.digest == signed_plan.digest
     streams = (
-        () if is_listed and has_digests else document_cache.member_streams(source.ledger, plan)
+        ()
+        if is_listed and has_digests
+        else document_cache.device_identity_documents(source.ledger, plan)
     )
     candidates = status.filter_readable(_possibly_missing(source, plan, streams, has_digests))
     missing = tuple(messages.missing_documents(candidates, held))
-    fitted = fit_in_bundle(iter(missing), len(signed_plan.envelope) + SEPARATOR_BYTES, 1)
-    is_retained = len(plan.members) <= LARGE_SITE and fitted == missing
+    fitted = documents_within_size_limit(
+        iter(missing), len(signed_plan.envelope) + SEPARATOR_BYTES, 1
+    )
+    is_retained = len(plan.members) <= LARGE_SITE_DEVICE_COUNT and fitted == missing
     return RetainedMessage(
         topic=topic,
         documents=(*missing, signed_plan) if is_retained else (signed_plan,),
         unretained=() if is_retained else missing,
         surplus=frozenset(each.digest for each in held.values()) | has_digests,
-        surplus_max=SURPLUS_MAX if is_retained else math.inf,
-        rank=messages.RANK_PLAN if _is_strict(source.ledger, plan) else messages.RANK_LATER,
+        surplus_max=MAX_REDUNDANT_DOCUMENTS if is_retained else math.inf,
+        rank=messages.PUBLISH_ORDER_PLAN
+        if _is_strict(source.ledger, plan)
+        else messages.PUBLISH_ORDER_LATER,
     )
 
 
@@ -98,7 +111,10 @@ def _is_strict(ledger: Ledger, plan: Plan) -> bool:
 
 
 def _possibly_missing(
-    source: PlanDocuments, plan: Plan, member_streams: Iterable[str], has_digests: frozenset[str]
+    source: FailoverPlanDocuments,
+    plan: Plan,
+    member_streams: Iterable[str],
+    has_digests: frozenset[str],
 ) -> Iterator[CachedDocument]:
     """Yield the documents that a failover plan depends on and a device may lack.
 

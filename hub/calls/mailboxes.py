@@ -12,19 +12,19 @@ from dataclasses import dataclass, field
 from edge.errors import RequestError
 from edge.remote import frames
 
-CALLS_MAX = 1024
+CONCURRENT_CALLS_MAX = 1024
 """Concurrent calls of all operators.
 
 Full mailboxes take 512 MiB in total; ones that are being read take a few MiB.
 """
-MAILBOX_MAX = 512 * 1024
+MAILBOX_MAX_BYTES = 512 * 1024
 """Bytes per mailbox: more than a device may have in flight."""
 IDLE_TIMEOUT = 90.0
 """Seconds without a fetch until a call is abandoned; a poll waits at most 60."""
 RECONNECT_GRACE = 3.0
 """Maximum seconds between a device connecting and announcing that it is online."""
 OUTGOING_QUEUE_MAX = 64
-GONE, BUSY = 404, 503
+HTTP_NOT_FOUND, HTTP_UNAVAILABLE = 404, 503
 
 
 @dataclass(slots=True, kw_only=True)
@@ -61,9 +61,9 @@ class Mailboxes:
         abandoned = [k for k, mailbox in self.boxes.items() if _is_abandoned(mailbox, now)]
         for call_id in abandoned:
             self.close(call_id)
-        if len(self.boxes) >= CALLS_MAX:
-            problem = f"{CALLS_MAX} remote calls are already open; try again later"
-            raise RequestError(BUSY, "busy", problem)
+        if len(self.boxes) >= CONCURRENT_CALLS_MAX:
+            problem = f"{CONCURRENT_CALLS_MAX} remote calls are already open; try again later"
+            raise RequestError(HTTP_UNAVAILABLE, "busy", problem)
         self.boxes.setdefault(call, Mailbox(node=node, opened_at=now, fetched_at=now))
 
     def close(self, call: bytes) -> None:
@@ -87,16 +87,16 @@ class Mailboxes:
         mailbox = self.boxes.get(call)
         if mailbox is None or mailbox.node != node:
             problem = "the remote call has ended or the hub has restarted; try again"
-            raise RequestError(GONE, "no-call", problem)
+            raise RequestError(HTTP_NOT_FOUND, "no-call", problem)
         return mailbox
 
     def put(self, node: str, payload: bytes) -> bool:
         """Buffer a device's reply to a remote call; return whether that call is still open."""
-        call = payload[: frames.ID_BYTES]
+        call = payload[: frames.CALL_ID_BYTES]
         mailbox = self.boxes.get(call)
         if mailbox is None or mailbox.node != node:
             return False
-        if mailbox.size + len(payload) > MAILBOX_MAX:
+        if mailbox.size + len(payload) > MAILBOX_MAX_BYTES:
             self.close(call)
             return False
         mailbox.waiting.append(payload)

@@ -18,12 +18,12 @@ from hub.api import server
 from hub.api.server import Application
 from hub.settings import Settings
 
-CERTIFICATE, KEY = "dashboard.pem", "dashboard.key"
+CERTIFICATE_FILE, PRIVATE_KEY_FILE = "dashboard.pem", "dashboard.key"
 """Files in the hub's folder."""
-FILE_MAX = 64 * 1024  # bytes; a chain of four has about 8,000
+PEM_FILE_MAX_BYTES = 64 * 1024  # bytes; a chain of four has about 8,000
 RELOAD_INTERVAL = 30.0
 """Seconds between checks for a renewed certificate."""
-PORT = 443
+DEFAULT_HTTPS_PORT = 443
 
 
 def install(folder: Path, certificate: Path, key: Path, now: float) -> float:
@@ -32,12 +32,14 @@ def install(folder: Path, certificate: Path, key: Path, now: float) -> float:
     Raises `ConfigError` and changes nothing if browsers could not use them.
     """
     _load(_context(), certificate, key)
-    contents = {each: files.read(each, at_most=FILE_MAX) or b"" for each in (certificate, key)}
+    contents = {
+        each: files.read(each, at_most=PEM_FILE_MAX_BYTES) or b"" for each in (certificate, key)
+    }
     expires_at = tls.validity(contents[certificate]).not_after
     if expires_at <= now:
         raise ConfigError(f"cannot use {certificate}: it has expired; renew it first")
-    files.write(folder / KEY, contents[key])
-    files.write(folder / CERTIFICATE, contents[certificate])
+    files.write(folder / PRIVATE_KEY_FILE, contents[key])
+    files.write(folder / CERTIFICATE_FILE, contents[certificate])
     return expires_at
 
 
@@ -51,7 +53,7 @@ async def serve(
             log(f"{problem}; the shared dashboard is off until it has a certificate")
         logged = problem
         await asyncio.sleep(RELOAD_INTERVAL)
-    port = urlsplit(settings.dashboard).port or PORT
+    port = urlsplit(settings.dashboard).port or DEFAULT_HTTPS_PORT
     listening = server.bind(settings.api_address.host, port)
     async with server.serving(application, listening, context, counters):
         log(f"serving the dashboard at {settings.dashboard}")
@@ -74,7 +76,7 @@ async def _reload_on_change(
 def _try_load(context: ssl.SSLContext, folder: Path) -> str:
     """Load the certificate from the hub's folder; return the error, or ""."""
     try:
-        _load(context, folder / CERTIFICATE, folder / KEY)
+        _load(context, folder / CERTIFICATE_FILE, folder / PRIVATE_KEY_FILE)
     except ConfigError as error:
         return str(error)
     return ""
@@ -101,5 +103,5 @@ def _context() -> ssl.SSLContext:
 
 
 def _mtimes(folder: Path) -> tuple[int, ...]:
-    paths = (folder / name for name in (CERTIFICATE, KEY))
+    paths = (folder / name for name in (CERTIFICATE_FILE, PRIVATE_KEY_FILE))
     return tuple(each.stat().st_mtime_ns for each in paths if each.exists())

@@ -15,30 +15,30 @@ from starlette.routing import Route
 
 from edge.errors import RequestError
 from edge.web import pages
-from hub.api.access_routes import LINK_PATH_PREFIX
+from hub.api.access_routes import SHARE_LINK_PATH_PREFIX
 from hub.api.requests import (
-    BAD_REQUEST,
-    FORBIDDEN,
-    INTERNAL_ERROR,
-    TOO_MANY,
-    UNAUTHORISED,
+    HTTP_BAD_REQUEST,
+    HTTP_FORBIDDEN,
+    HTTP_INTERNAL_ERROR,
+    HTTP_TOO_MANY_REQUESTS,
+    HTTP_UNAUTHORISED,
     client_key,
 )
 from hub.api.routes import Endpoint
-from hub.dashboard.routes import HTML, PAGE_HEADERS, Dashboard
+from hub.dashboard.routes import HTML_MEDIA_TYPE, PAGE_HEADERS, Dashboard
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
 from hub.keys import links
 from hub.keys.links import GuestLink
 
-COOKIE = "__Host-tutti"
+GUEST_COOKIE_NAME = "__Host-tutti"
 """Browsers accept a ``__Host-`` cookie only from this exact host, and over TLS."""
 ERROR_TITLES = {
-    UNAUTHORISED: "A dashboard link is required",
-    FORBIDDEN: "Access denied",
-    TOO_MANY: "Too many attempts",
+    HTTP_UNAUTHORISED: "A dashboard link is required",
+    HTTP_FORBIDDEN: "Access denied",
+    HTTP_TOO_MANY_REQUESTS: "Too many attempts",
 }
-LINK_ADVICE = "an operator can create one with `edgectl dashboard --wall`"
+CREATE_LINK_HINT = "an operator can create one with `edgectl dashboard --wall`"
 
 
 class GuestApp:
@@ -57,7 +57,7 @@ class GuestApp:
         self._monotonic = monotonic
         self.app = Starlette(
             routes=[
-                Route(f"{LINK_PATH_PREFIX}{{secret}}", self.enter),
+                Route(f"{SHARE_LINK_PATH_PREFIX}{{secret}}", self.enter),
                 *dashboard.routes(self.require_link),
             ],
             exception_handlers={
@@ -74,20 +74,20 @@ class GuestApp:
         secret = request.path_params["secret"]
         link = self._link(request, secret)
         max_age = int(link.ends_at - self._writer.clock())
-        cookie = f"{COOKIE}={secret}; Path=/; Max-Age={max_age}"
+        cookie = f"{GUEST_COOKIE_NAME}={secret}; Path=/; Max-Age={max_age}"
         headers = {**PAGE_HEADERS, "Set-Cookie": f"{cookie}; Secure; HttpOnly; SameSite=Lax"}
         body = pages.redirect_page(links.home_path(link))
-        return Response(body, media_type=HTML, headers=headers)
+        return Response(body, media_type=HTML_MEDIA_TYPE, headers=headers)
 
     def require_link(self, endpoint: Endpoint) -> Endpoint:
         """Wrap an endpoint so that it requires a share link that grants access to the page."""
 
         async def guarded(request: Request) -> Response:
-            secret = pages.cookie_value(request.headers.get("cookie", ""), COOKIE)
+            secret = pages.cookie_value(request.headers.get("cookie", ""), GUEST_COOKIE_NAME)
             link = self._link(request, secret)
-            if not links.may_see(link, request.scope["path"]):
+            if not links.allows_path(link, request.scope["path"]):
                 problem = f"this dashboard link only gives access to {links.home_path(link)}"
-                raise RequestError(FORBIDDEN, "not-shown", problem)
+                raise RequestError(HTTP_FORBIDDEN, "not-shown", problem)
             request.state.is_authorised = lambda: self._find(secret) is not None
             return await endpoint(request)
 
@@ -100,18 +100,18 @@ class GuestApp:
             return link
         if not self._rate_limits.take(client_key(request), self._monotonic()):
             problem = "too many invalid dashboard links were tried; wait a moment"
-            raise RequestError(TOO_MANY, "too-many", problem)
+            raise RequestError(HTTP_TOO_MANY_REQUESTS, "too-many", problem)
         reason = "the link is expired, revoked or invalid" if secret else "no link given"
-        raise RequestError(UNAUTHORISED, "no-link", f"{reason}; {LINK_ADVICE}")
+        raise RequestError(HTTP_UNAUTHORISED, "no-link", f"{reason}; {CREATE_LINK_HINT}")
 
     def _find(self, secret: str) -> GuestLink | None:
-        stored = links.parse(self._writer.get_meta(links.LINKS_KEY))
+        stored = links.parse(self._writer.get_meta(links.SHARE_LINKS_META_KEY))
         now, ledger = self._writer.clock(), self._writer.state.ledger
         return links.find(links.valid_links(stored, ledger, now), secret)
 
 
 async def _refused(_request: Request, error: Exception) -> Response:
-    status = BAD_REQUEST
+    status = HTTP_BAD_REQUEST
     if isinstance(error, RequestError):
         status = error.status
     elif isinstance(error, HTTPException):
@@ -122,9 +122,9 @@ async def _refused(_request: Request, error: Exception) -> Response:
 
 async def _failed(_request: Request, error: Exception) -> Response:
     problem = f"Internal error ({type(error).__name__}); see the hub's log."
-    return _page(INTERNAL_ERROR, "Something went wrong", f"{problem} Devices keep running.")
+    return _page(HTTP_INTERNAL_ERROR, "Something went wrong", f"{problem} Devices keep running.")
 
 
 def _page(status: int, title: str, problem: str) -> Response:
     body = pages.error_page(title, html.escape(problem))
-    return Response(body, status, media_type=HTML, headers=PAGE_HEADERS)
+    return Response(body, status, media_type=HTML_MEDIA_TYPE, headers=PAGE_HEADERS)

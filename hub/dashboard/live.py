@@ -11,7 +11,7 @@ import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 
-from hub.api.polling import PAUSE_FACTOR, REFRESH_INTERVAL, LongPoller
+from hub.api.polling import REFRESH_INTERVAL, RENDER_THROTTLE_FACTOR, LongPoller
 
 RENDER_INTERVAL_MIN = 1.0
 """Seconds between two renders of a page; people cannot read faster."""
@@ -20,12 +20,12 @@ SUBSCRIBERS_MAX = 500
 KEEPALIVE_EVENT = b": nothing new\n\n"
 """Sent periodically, so that each end notices when the other is gone."""
 
-GONE_EVENT = b"event: gone\ndata: the page\n\n"
+PAGE_GONE_EVENT = b"event: gone\ndata: the page\n\n"
 """The final event when a page no longer exists, such as a deleted deployment's."""
 
-PageParts = Mapping[str, str]
+HtmlByElementId = Mapping[str, str]
 """Element ID → its HTML; empty if the page no longer exists."""
-RenderParts = Callable[[str, str], Awaitable[PageParts]]
+LiveElementRenderer = Callable[[str, str], Awaitable[HtmlByElementId]]
 """Renders the live parts of the page for a path and query."""
 
 
@@ -48,7 +48,7 @@ class LivePage:
         has_changed = self.changed is None or self.changed.is_set()
         return has_changed or now >= self.rendered_at + REFRESH_INTERVAL
 
-    def update(self, parts: PageParts) -> None:
+    def update(self, parts: HtmlByElementId) -> None:
         """Store the page's newly rendered HTML elements."""
         self.generation += 1
         self.parts = {
@@ -74,7 +74,7 @@ def format_sse(element: str) -> bytes:
 class LiveUpdates:
     """Streams updates for all pages that are open in a browser."""
 
-    def __init__(self, poll: LongPoller, render: RenderParts) -> None:
+    def __init__(self, poll: LongPoller, render: LiveElementRenderer) -> None:
         """``poll`` is the long poller that signals fleet changes and the hub's shutdown."""
         self._poll = poll
         self._render = render
@@ -101,7 +101,7 @@ class LiveUpdates:
             while is_authorised():
                 await self._refresh(view, path, query)
                 if not view.parts:
-                    yield GONE_EVENT
+                    yield PAGE_GONE_EVENT
                     return
                 yield view.events_since(sent)
                 sent = view.generation
@@ -124,4 +124,4 @@ class LiveUpdates:
             await asyncio.sleep(max(begins_at - clock(), 0.0))
             view.changed, view.rendered_at = self._poll.changes.next_change(), clock()
             view.update(await self._render(path, query))
-            self._free_at = clock() + (clock() - view.rendered_at) * PAUSE_FACTOR
+            self._free_at = clock() + (clock() - view.rendered_at) * RENDER_THROTTLE_FACTOR

@@ -20,24 +20,31 @@ from starlette.routing import Route
 
 from edge.errors import RequestError
 from edge.web import pages as web
-from hub.api.polling import PAUSE_FACTOR, REFRESH_INTERVAL, SLEEP_MAX, LongPoller
-from hub.api.requests import BAD_REQUEST, FORBIDDEN, NOT_MODIFIED, OK, UNAVAILABLE, not_found
+from hub.api.polling import REFRESH_INTERVAL, RENDER_THROTTLE_FACTOR, SLEEP_MAX_SECONDS, LongPoller
+from hub.api.requests import (
+    HTTP_BAD_REQUEST,
+    HTTP_FORBIDDEN,
+    HTTP_NOT_MODIFIED,
+    HTTP_OK,
+    HTTP_UNAVAILABLE,
+    not_found,
+)
 from hub.api.routes import Endpoint
-from hub.dashboard.live import LiveUpdates, PageParts
+from hub.dashboard.live import HtmlByElementId, LiveUpdates
 from hub.dashboard.pages import RenderedPage
 from hub.intake.work_queue import ChangeNotifier
 
-HTML, EVENTS = "text/html", "text/event-stream"
-STATIC = Path(__file__).parent / "static"
+HTML_MEDIA_TYPE, SSE_MEDIA_TYPE = "text/html", "text/event-stream"
+STATIC_FOLDER = Path(__file__).parent / "static"
 PAGE_HEADERS = {**web.SECURITY_HEADERS, **web.NO_CACHE_HEADERS}
-QUERY_MAX = 1024
+QUERY_MAX_CHARS = 1024
 """Characters in a query string; the search field accepts fewer."""
-PAGES_MAX = 16
+CACHED_PAGES_MAX = 16
 """Rendered pages cached per snapshot; opening one page takes three entries."""
-UNBUFFERED = {"X-Accel-Buffering": "no"}
+NO_PROXY_BUFFERING_HEADERS = {"X-Accel-Buffering": "no"}
 """Stops a reverse proxy from buffering the event stream."""
 
-Guard = Callable[[Endpoint], Endpoint]
+AuthDecorator = Callable[[Endpoint], Endpoint]
 """Wraps an endpoint in an access check that sets ``request.state.is_authorised``."""
 
 
@@ -66,8 +73,8 @@ class SnapshotCache(Generic[Snapshot]):
             if self._snapshot is None or self._is_due(clock()):
                 self._changed, self._made_at = self._changes.next_change(), clock()
                 self._snapshot = await self._take_snapshot()
-                pause = (clock() - self._made_at) * PAUSE_FACTOR
-                self._next_at = clock() + min(pause, SLEEP_MAX)
+                pause = (clock() - self._made_at) * RENDER_THROTTLE_FACTOR
+                self._next_at = clock() + min(pause, SLEEP_MAX_SECONDS)
             return self._snapshot
 
     def _is_due(self, now: float) -> bool:
@@ -98,19 +105,21 @@ class Dashboard:
         self._snapshots = SnapshotCache(poll.changes, take_snapshot)
         self._clock = clock
         self._live = LiveUpdates(poll, self._parts)
-        self._files = {path.name: _read_static(path) for path in STATIC.iterdir() if path.is_file()}
+        self._files = {
+            path.name: _read_static(path) for path in STATIC_FOLDER.iterdir() if path.is_file()
+        }
         """Read once, so that no request touches the disk."""
         self._pages: dict[tuple[str, str], RenderedPage | None] = {}
         self._pages_snapshot: object = None
         """The snapshot from which the cached pages were rendered."""
 
-    def routes(self, guard: Guard) -> list[Route]:
+    def routes(self, guard: AuthDecorator) -> list[Route]:
         """Return the dashboard's routes, with each page wrapped in the access check ``guard``."""
         page, live = guard(self.page), guard(self.live)
         return [
             Route("/", page),
-            *(Route(f"/{section}", page) for section in web.SECTIONS),
-            *(Route(f"/{section}/{{name}}", page) for section in web.SECTIONS),
+            *(Route(f"/{section}", page) for section in web.DASHBOARD_SECTIONS),
+            *(Route(f"/{section}/{{name}}", page) for section in web.DASHBOARD_SECTIONS),
             Route(f"{web.LIVE_PREFIX}/{{path:path}}", live),
             Route(f"{web.STATIC_PREFIX}/{{name}}", self.file),
         ]
@@ -121,7 +130,7 @@ class Dashboard:
         page = await self._cached_page(path, query)
         if page is None:
             raise _not_found(path)
-        return Response(page.page, page.status, media_type=HTML, headers=PAGE_HEADERS)
+        return Response(page.page, page.status, media_type=HTML_MEDIA_TYPE, headers=PAGE_HEADERS)
 
     async def live(self, request: Request) -> Response:
         """Stream a page's updates for as long as the browser is connected."""
@@ -129,12 +138,14 @@ class Dashboard:
         path = path.removeprefix(web.LIVE_PREFIX)
         if self._live.is_full:
             problem = "too many dashboard tabs are open; close some"
-            raise RequestError(UNAVAILABLE, "busy", problem)
+            raise RequestError(HTTP_UNAVAILABLE, "busy", problem)
         page = await self._cached_page(path, query)
-        if page is None or page.status != OK:
+        if page is None or page.status != HTTP_OK:
             raise _not_found(path)
         events = self._live.subscribe(path, query, request.state.is_authorised)
-        return StreamingResponse(events, media_type=EVENTS, headers=PAGE_HEADERS | UNBUFFERED)
+        return StreamingResponse(
+            events, media_type=SSE_MEDIA_TYPE, headers=PAGE_HEADERS | NO_PROXY_BUFFERING_HEADERS
+        )
 
     async def file(self, request: Request) -> Response:
         """Serve a static file. It holds no secrets, so it needs no login."""
@@ -143,20 +154,20 @@ class Dashboard:
             raise _not_found(request.scope["path"])
         headers = {**web.SECURITY_HEADERS, "Cache-Control": "no-cache", "ETag": static.tag}
         if request.headers.get("if-none-match") == static.tag:
-            return Response(status_code=NOT_MODIFIED, headers=headers)
+            return Response(status_code=HTTP_NOT_MODIFIED, headers=headers)
         return Response(static.body, media_type=static.media_type, headers=headers)
 
     async def _cached_page(self, path: str, query: str) -> RenderedPage | None:
         snapshot, key = await self._snapshots.get(), (path, query)
-        if snapshot is not self._pages_snapshot or len(self._pages) >= PAGES_MAX:
+        if snapshot is not self._pages_snapshot or len(self._pages) >= CACHED_PAGES_MAX:
             self._pages, self._pages_snapshot = {}, snapshot
         if key not in self._pages:
             self._pages[key] = self._render(path, query, snapshot, self._clock())
         return self._pages[key]
 
-    async def _parts(self, path: str, query: str) -> PageParts:
+    async def _parts(self, path: str, query: str) -> HtmlByElementId:
         page = await self._cached_page(path, query)
-        return page.parts if page and page.status == OK else {}
+        return page.parts if page and page.status == HTTP_OK else {}
 
 
 def _path_and_query(request: Request) -> tuple[str, str]:
@@ -166,12 +177,12 @@ def _path_and_query(request: Request) -> tuple[str, str]:
     query = request.scope["query_string"].decode("latin-1")
     if web.is_cross_site(request.headers):
         problem = "cross-site request refused; open the address directly"
-        raise RequestError(FORBIDDEN, "other-site", problem)
+        raise RequestError(HTTP_FORBIDDEN, "other-site", problem)
     if not web.is_dashboard_path(path):
         raise _not_found(path)
-    if len(query) > QUERY_MAX:
-        problem = f"the filters have more than {QUERY_MAX} characters"
-        raise RequestError(BAD_REQUEST, "too-large", problem)
+    if len(query) > QUERY_MAX_CHARS:
+        problem = f"the filters have more than {QUERY_MAX_CHARS} characters"
+        raise RequestError(HTTP_BAD_REQUEST, "too-large", problem)
     return path, query
 
 

@@ -15,7 +15,7 @@ from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
 from hub.settings import Settings
 
-RECENT_EVENTS = 1000
+RECENT_EVENTS_MAX = 1000
 """Number of newest events that are available to the pages."""
 
 
@@ -45,7 +45,7 @@ class DashboardService:
             url=self._info.url,
             hubs=self._writer.hubs,
             zone=datetime.fromtimestamp(now, UTC).astimezone().tzinfo or UTC,
-            events=await self._writer.database.events(None, RECENT_EVENTS),
+            events=await self._writer.database.events(None, RECENT_EVENTS_MAX),
             alerts=self._writer.alerts.alerts,
             metrics=self._writer.history,
         )

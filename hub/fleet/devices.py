@@ -36,7 +36,7 @@ NEIGHBOUR_CACHE_SIZE = 16_384
 NodeState = Literal["revoked", "pending", "offline", "drained", "cordoned", "not ready", "ready"]
 
 
-class HasSchema(Protocol):
+class HasSchemaVersion(Protocol):
     """A signed document that a reader can parse only from a certain schema version on."""
 
     @property
@@ -44,7 +44,7 @@ class HasSchema(Protocol):
         """Return the schema version that a reader of this document must support."""
 
 
-Readable = TypeVar("Readable", bound=HasSchema)
+Readable = TypeVar("Readable", bound=HasSchemaVersion)
 
 
 class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
@@ -147,7 +147,7 @@ def filter_readable(documents: Iterable[Readable], schema: int) -> Iterator[Read
     return (each for each in documents if each.schema <= schema)
 
 
-def common_schema(ledger: Ledger, reports: Mapping[str, ReceivedReport]) -> int:
+def common_schema_version(ledger: Ledger, reports: Mapping[str, ReceivedReport]) -> int:
     """Return the highest document schema version that this hub and all devices support.
 
     Devices report in this schema, because in rollouts they read each other's reports.
@@ -202,7 +202,7 @@ def device_statuses(
     return {each.name: each for each in sorted(statuses, key=lambda each: each.name)}
 
 
-def presence_known_at(ledger: Ledger, signals: DeviceSignals) -> float:
+def online_status_known_at(ledger: Ledger, signals: DeviceSignals) -> float:
     """Return when the hub will know which devices are online; 0.0 if it does.
 
     A restarted hub assumes that every device with a recent report is online, until its
@@ -222,7 +222,7 @@ def device_status(
     return _build_status(ledger, enrolled.member, signals, now) if enrolled else None
 
 
-def sealed_secrets(ledger: Ledger) -> dict[str, frozenset[str]]:
+def secret_names_by_device(ledger: Ledger) -> dict[str, frozenset[str]]:
     """Return, by device id, the names of the secrets that are encrypted for that device."""
     by_device: dict[str, set[str]] = {}
     for name, recipients in ledger.secrets.items():
@@ -231,7 +231,7 @@ def sealed_secrets(ledger: Ledger) -> dict[str, frozenset[str]]:
     return {device: frozenset(secrets) for device, secrets in by_device.items()}
 
 
-def node_view(
+def to_scheduler_node(
     status: DeviceStatus, secrets: frozenset[str], former_slots: Iterable[Slot] = ()
 ) -> NodeView:
     """Convert a device's status into the scheduler's input."""

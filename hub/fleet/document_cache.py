@@ -14,11 +14,11 @@ from edge.documents import Deployment, Document, Plan, Secret, Tombstone, Trust,
 from edge.errors import WireError
 from edge.trust import Ledger
 from edge.units import KIB
-from hub.fleet.revisions import RevisionHistory, pinned_revision
+from hub.fleet.revisions import RevisionHistory, revision_kept_for_rollback
 
 SEPARATOR_BYTES = 1
-BUNDLE_OVERHEAD = len(b'{"documents":[]}')
-BUNDLE_BUDGET = envelope.BUNDLE_MAX - 8 * KIB
+BATCH_OVERHEAD_BYTES = len(b'{"documents":[]}')
+MAX_BATCH_BYTES = envelope.BUNDLE_MAX - 8 * KIB
 """Bytes available to a batch of documents; the rest is for the topic and the MQTT header."""
 
 
@@ -64,7 +64,7 @@ class DocumentCache(Struct):
             digest=digest,
             envelope=data,
             is_end=isinstance(document, Tombstone),
-            fallback=pinned_revision(document),
+            fallback=revision_kept_for_rollback(document),
             schema=schemas.required_schema(document)[0],
         )
         self.newest[document.stream] = cached
@@ -101,7 +101,7 @@ class DocumentCache(Struct):
 
         They are sorted oldest first, and limited to what fits in one message.
         """
-        return fit_in_bundle(each for each in self.trust if each.counter > (version,))
+        return documents_within_size_limit(each for each in self.trust if each.counter > (version,))
 
     def trust_documents(self) -> Iterator[Trust]:
         """Yield every version of the fleet's signed key list, oldest first."""
@@ -116,23 +116,23 @@ class DocumentCache(Struct):
 
         They are sorted oldest first, and limited to what fits in one message.
         """
-        return fit_in_bundle(reversed(self.trust[-count:]))[::-1]
+        return documents_within_size_limit(reversed(self.trust[-count:]))[::-1]
 
     def page(self, prefix: str, after: str) -> tuple[tuple[CachedDocument, ...], str]:
         """Return a page of the documents whose names have a prefix, and the next cursor or ""."""
         streams = sorted(each for each in self.newest if each.startswith(prefix) and each > after)
-        documents = fit_in_bundle(self.newest[stream] for stream in streams)
+        documents = documents_within_size_limit(self.newest[stream] for stream in streams)
         return documents, documents[-1].stream if len(documents) < len(streams) else ""
 
 
-def fit_in_bundle(
+def documents_within_size_limit(
     candidates: Iterator[CachedDocument], reserved: int = 0, count: int = 0
 ) -> tuple[CachedDocument, ...]:
     """Return the leading documents that fit in the size limit of one batch (bundle).
 
     ``reserved`` bytes and ``count`` documents are left free for later additions.
     """
-    room = BUNDLE_BUDGET - BUNDLE_OVERHEAD - reserved
+    room = MAX_BATCH_BYTES - BATCH_OVERHEAD_BYTES - reserved
     selected: list[CachedDocument] = []
     for cached in candidates:
         room -= len(cached.envelope) + SEPARATOR_BYTES
@@ -142,7 +142,7 @@ def fit_in_bundle(
     return tuple(selected)
 
 
-def split_into_bundles(
+def split_into_batches(
     documents: Iterable[CachedDocument], size: int
 ) -> tuple[tuple[CachedDocument, ...], ...]:
     """Split documents into batches of about ``size`` bytes, keeping their order."""
@@ -157,7 +157,7 @@ def split_into_bundles(
     return tuple(tuple(part) for part in bundles)
 
 
-def plan_dependencies(ledger: Ledger, cache: DocumentCache, plan: Plan) -> frozenset[str]:
+def failover_plan_dependencies(ledger: Ledger, cache: DocumentCache, plan: Plan) -> frozenset[str]:
     """Return the digests of the device documents that a site's failover plan refers to.
 
     A document that has been updated since is omitted: a device with the plan may have the older
@@ -167,7 +167,7 @@ def plan_dependencies(ledger: Ledger, cache: DocumentCache, plan: Plan) -> froze
         **{f"member/{each.device}": each.member_version for each in plan.members},
         **{f"node/{each.device}": each.node_version for each in plan.members},
     }
-    documents = (cache.get(stream) for stream in member_streams(ledger, plan))
+    documents = (cache.get(stream) for stream in device_identity_documents(ledger, plan))
     return frozenset(
         cached.digest
         for cached in documents
@@ -175,7 +175,7 @@ def plan_dependencies(ledger: Ledger, cache: DocumentCache, plan: Plan) -> froze
     )
 
 
-def member_streams(ledger: Ledger, plan: Plan) -> Iterable[str]:
+def device_identity_documents(ledger: Ledger, plan: Plan) -> Iterable[str]:
     """Return the names of the documents that identify a failover plan's devices.
 
     They are in the order in which they must be verified.

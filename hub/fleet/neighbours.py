@@ -62,7 +62,7 @@ def new_heartbeats(
     return newer
 
 
-def is_fresh(beat: ForwardedHeartbeat | None, now: float) -> bool:
+def is_heartbeat_fresh(beat: ForwardedHeartbeat | None, now: float) -> bool:
     """Return whether a heartbeat proves that its device was alive recently."""
     return beat is not None and beat.at > 0.0 and now - beat.at <= HEARTBEAT_MAX_AGE
 
@@ -136,7 +136,7 @@ def connectivity(
                 dead = [each for each in reports if each.neighbour.state == "dead"]
                 by_name[status.name] = _disconnected_state(dead, is_proven=False)
             else:
-                fresh = is_fresh(beats.get(device), now)
+                fresh = is_heartbeat_fresh(beats.get(device), now)
                 by_name[status.name] = _disconnected_state(reports, is_proven=fresh)
     return by_name
 

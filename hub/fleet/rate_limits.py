@@ -12,10 +12,10 @@ from msgspec import Struct, field
 
 from edge.rate_limit import RateLimit, TokenBucket
 
-SENDERS_MAX = 4096
+MAX_TRACKED_CLIENTS = 4096
 IPV6_PREFIX_BITS = 64
 """Prefix that identifies an IPv6 client, which can vary the rest per connection."""
-LONG_POLL_MAX = 60.0
+MAX_LONG_POLL_SECONDS = 60.0
 """Seconds a long poll may wait; proxies cut longer ones."""
 
 
@@ -39,7 +39,7 @@ class ConnectionLimits(Struct, frozen=True, kw_only=True):
     """
 
 
-def sender_key(address: str) -> str:
+def rate_limit_key(address: str) -> str:
     """Return the rate limit key of an address: itself, or its IPv6 /64 network.
 
     A dual-stack socket shows IPv4 addresses as ``::ffff:10.0.0.1``.
@@ -64,7 +64,7 @@ class RateLimiter(Struct):
     def take(self, sender: str, now: float) -> bool:
         """Take a token from a sender's bucket; return False if the sender is over its rate."""
         bucket = self.buckets.pop(sender, None) or TokenBucket(self.rate)
-        if len(self.buckets) >= SENDERS_MAX:
+        if len(self.buckets) >= MAX_TRACKED_CLIENTS:
             del self.buckets[next(iter(self.buckets))]  # the least recently seen
         self.buckets[sender] = bucket
         return bucket.take(now)

@@ -20,7 +20,7 @@ from msgspec import Struct
 
 from edge import envelope
 from edge.units import KIB
-from hub.fleet.document_cache import CachedDocument, split_into_bundles
+from hub.fleet.document_cache import CachedDocument, split_into_batches
 
 UNRETAINED_CHUNK_BYTES = 128 * KIB
 """Size of an unretained message; small, so that later messages are not held up."""
@@ -68,7 +68,7 @@ class PublishRetained(Struct, frozen=True, kw_only=True):
     @property
     def unretained_payloads(self) -> Iterator[bytes]:
         """Yield the payloads that are too large to retain; they are sent once, first."""
-        for part in split_into_bundles(self.unretained, UNRETAINED_CHUNK_BYTES):
+        for part in split_into_batches(self.unretained, UNRETAINED_CHUNK_BYTES):
             yield envelope.bundle(each.envelope for each in part)
 
     @property

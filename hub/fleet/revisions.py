@@ -33,7 +33,7 @@ class RevisionHistory:
         by_number = self.by_deployment.setdefault(document.name, {})
         revision = SignedRevision(document=document, digest=digest, envelope=data)
         by_number[document.version] = revision
-        pinned = pinned_revision(document)
+        pinned = revision_kept_for_rollback(document)
         for version in [each for each in by_number if each <= document.version - HISTORY_LIMIT]:
             if version != pinned:
                 del by_number[version]
@@ -54,6 +54,6 @@ class RevisionHistory:
         return [by_number[version] for version in sorted(by_number)]
 
 
-def pinned_revision(document: object) -> int:
+def revision_kept_for_rollback(document: object) -> int:
     """Return the older revision that a deployment needs kept for rollback, or 0."""
     return document.fallback if isinstance(document, Deployment) else 0

@@ -24,11 +24,11 @@ from edge.documents import Trust
 from edge.errors import WireError
 from edge.trust import Accepted, Ledger, Refused, hubkeys, judge
 from edge.trust.ledger import root_fingerprint
-from hub.store.state import ANCHOR_KEY, FLEET_KEY
+from hub.store.state import FLEET_NAME_META_KEY, TRUST_ANCHOR_META_KEY
 
-ROOT_KEY, CODE_KEY = "root", "code"
+META_ROOT_FINGERPRINT, META_ADOPTION_CODE = "root", "code"
 """Keys in the meta table, written by ``edge-hub init``."""
-RESTORED_KEYS, RESTORED_CA = "restored keys", "restored ca"
+META_RESTORED_KEYS, META_RESTORED_CA = "restored keys", "restored ca"
 """Keys in the meta table that hold a lost hub's keys and CA until the next start."""
 
 
@@ -63,7 +63,11 @@ class AdoptionResult(Struct, frozen=True, kw_only=True):
     @property
     def meta(self) -> dict[str, str]:
         """Return the database metadata to store on adoption; it erases the one-time code."""
-        return {FLEET_KEY: self.ledger.fleet, ANCHOR_KEY: self.ledger.anchor, CODE_KEY: ""}
+        return {
+            FLEET_NAME_META_KEY: self.ledger.fleet,
+            TRUST_ANCHOR_META_KEY: self.ledger.anchor,
+            META_ADOPTION_CODE: "",
+        }
 
 
 def adopt(request: AdoptionRequest, hub: AdoptableHub) -> AdoptionResult | Refused:
@@ -102,11 +106,13 @@ def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
 
 
 def _check_authorised(anchor: str, code: str, meta: Mapping[str, str]) -> Refused | None:
-    if meta.get(ROOT_KEY):
-        if anchor == meta[ROOT_KEY]:
+    if meta.get(META_ROOT_FINGERPRINT):
+        if anchor == meta[META_ROOT_FINGERPRINT]:
             return None
-        return _refused(f"the fleet's root is {anchor}, but this hub expects {meta[ROOT_KEY]}")
-    expected = meta.get(CODE_KEY, "")
+        return _refused(
+            f"the fleet's root is {anchor}, but this hub expects {meta[META_ROOT_FINGERPRINT]}"
+        )
+    expected = meta.get(META_ADOPTION_CODE, "")
     if expected and hmac.compare_digest(expected.encode(), code.encode()):
         return None
     return _refused("the one-time code is wrong; `edge-hub status` shows it")

@@ -33,14 +33,14 @@ from edge.documents import (
 )
 from edge.errors import WireError
 from edge.trust import Accepted, Known, Refused, judge
-from edge.trust.device_rules import VIEWER_PREFIX
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from hub.keys import enrolment
 from hub.store.state import HubState
 
-SCHEDULING_KINDS = (Deployment, Tombstone, Control, Node, Secret, Revocation, Trust)
+KINDS_TRIGGERING_SCHEDULING = (Deployment, Tombstone, Control, Node, Secret, Revocation, Trust)
 """Document kinds that trigger a scheduling decision before the sender gets a reply."""
 
-UNRECOVERABLE_KINDS = (Report, CertificateRequest, Session)
+UNRECOVERABLE_DOCUMENT_KINDS = (Report, CertificateRequest, Session)
 """Document kinds that are valid only when first sent, and so are never recovered."""
 
 HTTP_STATUSES: Mapping[str, int] = {
@@ -49,7 +49,7 @@ HTTP_STATUSES: Mapping[str, int] = {
     "out-of-limits": 429,
 }
 """HTTP status of a refusal by its reason; 403 for all others."""
-FORBIDDEN = 403
+HTTP_FORBIDDEN = 403
 
 
 class CertificateSubject(Struct, frozen=True, kw_only=True):
@@ -89,7 +89,7 @@ class BundleResult(Struct, frozen=True, kw_only=True):
     @property
     def affects_placement(self) -> bool:
         """Return whether the accepted documents may change where replicas run."""
-        return self._has(*SCHEDULING_KINDS)
+        return self._has(*KINDS_TRIGGERING_SCHEDULING)
 
     @property
     def has_member(self) -> bool:
@@ -100,7 +100,9 @@ class BundleResult(Struct, frozen=True, kw_only=True):
     def has_viewer(self) -> bool:
         """Return whether a dashboard client was granted a certificate."""
         subjects = (certificate_subject(each.document) for each in self.accepted)
-        return any(w is not None and w.subject.startswith(VIEWER_PREFIX) for w in subjects)
+        return any(
+            w is not None and w.subject.startswith(READ_ONLY_CLIENT_PREFIX) for w in subjects
+        )
 
     @property
     def has_revocation(self) -> bool:
@@ -140,7 +142,7 @@ def accept_bundle(
     return BundleResult(verdicts=tuple(verdicts))
 
 
-def accept_recovered(
+def accept_recovered_documents(
     state: HubState, envelopes: Iterable[bytes], node: str, now: float
 ) -> BundleResult:
     """Verify the documents that a device sent back to a restored hub; add the valid ones.
@@ -156,7 +158,7 @@ def accept_recovered(
         if isinstance(member, Member) and member.name != node:
             verdict = judge(data, state.ledger, now)
         if isinstance(verdict, Accepted):
-            if isinstance(verdict.document, UNRECOVERABLE_KINDS):
+            if isinstance(verdict.document, UNRECOVERABLE_DOCUMENT_KINDS):
                 continue
             state.add_document(verdict)
         verdicts.append(verdict)
@@ -178,7 +180,7 @@ def _verify_as_enrolled(
     return verdict if is_own or isinstance(document, Voucher) else None
 
 
-def claimed_versions(envelopes: Iterable[bytes]) -> dict[str, int]:
+def unverified_document_versions(envelopes: Iterable[bytes]) -> dict[str, int]:
     """Return the highest version of each document in these envelopes, without verifying."""
     versions: dict[str, int] = {}
     for data in envelopes:
@@ -211,7 +213,7 @@ def affected_nodes(bundle: BundleResult, state: HubState) -> frozenset[str]:
                 member = state.ledger.members.get(verdict.document.recipient)
                 names.update([member.member.name] if member else [])
             case Revocation():
-                names.update(enrolment.revoked_names(state.ledger))
+                names.update(enrolment.revoked_device_names(state.ledger))
             case Voters() | SiteSettings():
                 plan = state.ledger.plans.get(verdict.document.site)
                 members = plan.members if plan else ()
@@ -242,7 +244,7 @@ def to_api_result(verdict: Accepted | Known | Refused, certificate: bytes = b"")
 
 def http_status(refused: Refused | None) -> int:
     """Return the HTTP status for a submitted batch of documents, given any refusal."""
-    return HTTP_STATUSES.get(refused.reason, FORBIDDEN) if refused else 200
+    return HTTP_STATUSES.get(refused.reason, HTTP_FORBIDDEN) if refused else 200
 
 
 def _holders(state: HubState, stream: str) -> set[str]:
@@ -266,7 +268,7 @@ def _check_hub_policy(state: HubState, verdict: Accepted | Known, now: float) ->
     if request is None:
         return None
     kind = documents.kind_of(type(document))
-    if request.subject.startswith(VIEWER_PREFIX) and request.key in state.viewers.revoked:
+    if request.subject.startswith(READ_ONLY_CLIENT_PREFIX) and request.key in state.viewers.revoked:
         problem = f"this key of {request.subject} was revoked; use a new key"
         return Refused(reason="revoked", problem=problem, kind=kind)
     issued = state.issued.get(request.subject, ())

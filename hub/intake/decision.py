@@ -23,11 +23,11 @@ from hub.autoscaling.autoscaler import AutoscalerInput, ScaleStatuses
 from hub.fleet import devices
 from hub.placement import assignments, drains, site_plans, takeovers
 from hub.placement.assignments import AssignmentPlan, CurrentPlacement, DesiredPlacement
-from hub.placement.colocation import TakenOverSlots
+from hub.placement.colocation import TakenOverReplicas
 from hub.placement.moves import PlacementTargets
 from hub.placement.site_plans import SitePlanUpdate
 from hub.rollouts import health_reports, manager, units
-from hub.rollouts.health_reports import RolloutEvidence
+from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord, RolloutState
 from hub.store.state import HubState
 
@@ -47,9 +47,9 @@ class SchedulingDecision(Struct, frozen=True, kw_only=True):
     """The state of each rollout, by deployment."""
     rollout_records: Mapping[str, RolloutRecord] = field(default_factory=dict)
     """The rollout records that changed and must be stored."""
-    evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
+    evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
     """The signed health reports that each rollout forwards to devices."""
-    new_evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
+    new_evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
     """The rollouts' selections of health reports that changed and must be stored."""
     scales: ScaleStatuses = field(default_factory=dict)
     """The autoscaled workloads."""
@@ -82,20 +82,22 @@ def decide(state: HubState, now: float) -> SchedulingDecision:
     records, states = state.rollout_records, {}
     targets = manager.placement_targets(state.ledger.deployments, specs, records)
     placed, inputs, desired = _schedule(state, snapshot, targets, now)
-    known_at = devices.presence_known_at(state.ledger, state.signals)
+    known_at = devices.online_status_known_at(state.ledger, state.signals)
     for _ in range(MAX_ROLLOUT_PASSES if specs else 0):
-        fleet = units.take_snapshot(inputs, known_at)
-        states = manager.step_all(specs, records, fleet, desired.places, now)
-        records, before = manager.to_records(states), targets
+        fleet = units.take_fleet_snapshot(inputs, known_at)
+        states = manager.advance_all_rollouts(specs, records, fleet, desired.places, now)
+        records, before = manager.to_rollout_records(states), targets
         targets = manager.placement_targets(state.ledger.deployments, specs, records)
         if targets == before:
             break
         # A rollout finished or began to roll back, which changes what must be placed.
         placed, inputs, desired = _schedule(state, snapshot, targets, now)
-    desired = replace(desired, versions=manager.slot_revisions(states.values()))
+    desired = replace(desired, versions=manager.revisions_by_replica(states.values()))
     plan = assignments.plan_assignments(desired, inputs)
-    evidence = health_reports.select_evidence(replace(state.evidence_sources, rollouts=states))
-    scaled, placed = autoscaler.drop_unplaced_extras(
+    evidence = health_reports.select_health_reports(
+        replace(state.evidence_sources, rollouts=states)
+    )
+    scaled, placed = autoscaler.drop_unschedulable_replicas(
         snapshot.scales, _with_pending_reasons(placed, state, plan)
     )
     former, orphaned = _stored_data(state, snapshot, targets, plan)
@@ -105,7 +107,7 @@ def decide(state: HubState, now: float) -> SchedulingDecision:
         left_behind=orphaned,
         scales=scaled,
         plan=plan,
-        site_plans=site_plans.plan_sites(
+        site_plans=site_plans.build_failover_plans(
             _site_plan_input(state, snapshot.statuses, targets, plan), now
         ),
         deployments=targets.deployments,
@@ -149,7 +151,7 @@ def apply(state: HubState, decision: SchedulingDecision, signed: Iterable[Signed
     state.is_handing_over = decision.plan.is_handing_over
 
 
-def next_beacon(ledger: Ledger, now: float, term: int = 1) -> Beacon:
+def next_freshness_beacon(ledger: Ledger, now: float, term: int = 1) -> Beacon:
     """Return the hub's next timestamp (beacon), which shows devices its state is current."""
     head = ledger.head("beacon")
     return Beacon(
@@ -166,7 +168,7 @@ class _FleetSnapshot(Struct, frozen=True, kw_only=True):
 
     statuses: Mapping[NodeName, devices.DeviceStatus]
     reports: Iterable[Report]
-    taken_over: TakenOverSlots
+    taken_over: TakenOverReplicas
     holders: Mapping[Slot, NodeName]
     scales: ScaleStatuses
     sizes: replica_counts.ReplicaCounts
@@ -177,7 +179,7 @@ def _snapshot(state: HubState, now: float) -> _FleetSnapshot:
     taken = takeovers.find_takeovers(state.ledger, state.slot_owners, reports, state.targets)
     last = state.assignments.values()
     statuses = devices.device_statuses(state.ledger, state.signals, now)
-    holders = assignments.owners_by_slot(last, state.slot_owners, taken)
+    holders = assignments.owners_by_replica(last, state.slot_owners, taken)
     phases = {name: each.step.memory.phase for name, each in state.rollout_states.items()}
     inputs = AutoscalerInput(
         deployments=state.targets.deployments,
@@ -185,7 +187,7 @@ def _snapshot(state: HubState, now: float) -> _FleetSnapshot:
         assignments=state.assignments,
         rolling=frozenset(name for name in phases if phases[name] not in manager.FINAL_PHASES),
     )
-    scaled = autoscaler.decide_replicas(inputs, state.scales, now)
+    scaled = autoscaler.decide_replica_counts(inputs, state.scales, now)
     return _FleetSnapshot(
         statuses=statuses,
         scales=scaled,
@@ -210,10 +212,12 @@ def _schedule(
         slot_owners=state.slot_owners,
         seq_floors=state.seq_floors,
         taken_over=snapshot.taken_over,
-        reported_terms=takeovers.highest_terms(snapshot.reports),
+        reported_terms=takeovers.highest_takeover_counters(snapshot.reports),
         plans=ledger.plans,
         voters=ledger.voters,
-        handed_over=drains.slots_left_to_neighbours(_drain_input(state, snapshot, targets), now),
+        handed_over=drains.replicas_moved_by_neighbours(
+            _drain_input(state, snapshot, targets), now
+        ),
     )
     desired = DesiredPlacement(
         deployments=targets.deployments,
@@ -226,19 +230,19 @@ def _schedule(
     )
     if not targets.rolling:
         return placed, inputs, desired
-    settled = assignments.stable_places(desired, inputs)
+    settled = assignments.placement_with_fewest_moves(desired, inputs)
     return placed, inputs, replace(desired, places=settled)
 
 
 def _place(state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets) -> Placement:
-    sealed = devices.sealed_secrets(state.ledger)
+    sealed = devices.secret_names_by_device(state.ledger)
     before = (
         replica_counts.with_replica_counts(each, snapshot.sizes) for each in state.placed.values()
     )
     current = placement.held(before, snapshot.holders)
-    former = assignments.former_slots(state.slot_owners, current)
+    former = assignments.former_replicas_by_device(state.slot_owners, current)
     views = [
-        devices.node_view(each, sealed.get(each.device, frozenset()), former.get(name, ()))
+        devices.to_scheduler_node(each, sealed.get(each.device, frozenset()), former.get(name, ()))
         for name, each in snapshot.statuses.items()
         if not each.is_revoked
     ]
@@ -255,10 +259,10 @@ def _stored_data(
     owners = {**state.slot_owners, **plan.slot_owners}
     places = snapshot.holders
     if plan.assignments:
-        places = assignments.owners_by_slot(_assignments_after(state, plan).values(), owners)
-    former = assignments.former_slots(owners, places)
+        places = assignments.owners_by_replica(_assignments_after(state, plan).values(), owners)
+    former = assignments.former_replicas_by_device(owners, places)
     views = (
-        devices.node_view(each, frozenset(), former.get(name, ()))
+        devices.to_scheduler_node(each, frozenset(), former.get(name, ()))
         for name, each in snapshot.statuses.items()
         if each.volumes and not each.is_revoked
     )
@@ -273,7 +277,7 @@ def _drain_input(
         statuses=snapshot.statuses,
         deployments=targets.deployments,
         holders=snapshot.holders,
-        sealed=devices.sealed_secrets(ledger),
+        sealed=devices.secret_names_by_device(ledger),
         plans=ledger.plans,
         drained_at={device: each.issued_at for device, each in ledger.nodes.items()},
     )
@@ -293,7 +297,7 @@ def _site_plan_input(
         statuses=statuses,
         targets=targets,
         assignments=_assignments_after(state, plan),
-        sealed=devices.sealed_secrets(ledger),
+        sealed=devices.secret_names_by_device(ledger),
         versions={device: _document_versions(ledger, device) for device in ledger.members},
         last=ledger.plans,
         seq_floors=state.seq_floors,

@@ -40,18 +40,18 @@ class PendingEvent(Struct, frozen=True, kw_only=True):
     parts: EventFields = field(default_factory=EventFields)
 
 
-def for_decision(state: HubState, decision: SchedulingDecision) -> list[PendingEvent]:
+def events_for_scheduling(state: HubState, decision: SchedulingDecision) -> list[PendingEvent]:
     """Return the events for a scheduling decision; ``state`` is the state before it."""
     return [
         *_placement_events(state, decision),
         *islice(_data_left_behind(state, decision), MAX_PLACEMENT_EVENTS),
         *_rollout_events(state, decision),
         *_site_plan_problems(decision),
-        *for_gateways(state.ledger, decision.site_plans.plans),
+        *events_for_gateway_changes(state.ledger, decision.site_plans.plans),
     ]
 
 
-def for_autoscaling(
+def events_for_autoscaling(
     state: HubState, decision: SchedulingDecision, now: float
 ) -> Iterator[PendingEvent]:
     """Yield an event for each workload that the autoscaler resizes."""
@@ -60,7 +60,9 @@ def for_autoscaling(
         yield PendingEvent(kind="scaled", subject=name, text=text, parts=parts)
 
 
-def for_accepted(ledger: Ledger, accepted: Iterable[Document]) -> Iterator[PendingEvent]:
+def events_for_accepted_documents(
+    ledger: Ledger, accepted: Iterable[Document]
+) -> Iterator[PendingEvent]:
     """Yield an event for each accepted document, naming the operators who signed it."""
     for document in accepted:
         kind = documents.kind_of(type(document))
@@ -76,7 +78,7 @@ def for_accepted(ledger: Ledger, accepted: Iterable[Document]) -> Iterator[Pendi
         yield PendingEvent(kind="accepted", subject=document.stream, text=text, parts=parts)
 
 
-def for_signed(signed: Sequence[Document]) -> Iterator[PendingEvent]:
+def events_for_signed_documents(signed: Sequence[Document]) -> Iterator[PendingEvent]:
     """Yield events for the replica assignments and failover plans that the hub signed."""
     nodes = [each.node for each in signed if isinstance(each, Assignment)]
     sites = [each.site for each in signed if isinstance(each, Plan)]
@@ -114,7 +116,7 @@ def _data_left_behind(state: HubState, decision: SchedulingDecision) -> Iterator
         if slot in state.slot_owners and state.slot_owners[slot].node != owner.node
     }
     for slot, (old, new) in moved.items():
-        spec = moves.spec_for(decision.deployments, slot)
+        spec = moves.workload_spec_for_replica(decision.deployments, slot)
         latest = state.reports.get(state.ledger.names.get(old, ""))
         if spec is None or latest is None:
             continue
@@ -148,7 +150,7 @@ def _rollout_events(state: HubState, decision: SchedulingDecision) -> Iterator[P
         yield PendingEvent(kind="rollout", subject=name, text=text, parts=parts)
 
 
-def for_gateways(ledger: Ledger, plans: Iterable[Plan]) -> Iterator[PendingEvent]:
+def events_for_gateway_changes(ledger: Ledger, plans: Iterable[Plan]) -> Iterator[PendingEvent]:
     """Yield an event for each pair of sites whose gateways change."""
     for plan in plans:
         last = ledger.plans.get(plan.site)

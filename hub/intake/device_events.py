@@ -17,11 +17,11 @@ MAX_QUEUED_TIME = 400 * DAY
 A longer time means that its clock was set meanwhile, as on boards without a hardware clock.
 """
 
-NEIGHBOUR_KINDS = frozenset({"alive", "dead", "leaving", "unknown"})
+NEIGHBOUR_EVENT_KINDS = frozenset({"alive", "dead", "leaving", "unknown"})
 """Event kinds whose subject is a neighbour."""
 
 
-def from_device(event: DeviceEvent, node: str, site: str, now: float) -> Event:
+def convert_device_event(event: DeviceEvent, node: str, site: str, now: float) -> Event:
     """Convert a device's event, received at ``now``, into an entry for the hub's event log."""
     parts: EventFields = {
         **fields_from_subject(event.subject),
@@ -55,12 +55,12 @@ def presence_event(before: Presence, after: Presence, node: str, site: str, now:
     """Return the event for a device that went offline or came back."""
     seconds = round(now - before.at)
     online = f"online after {text_utils.pluralise(seconds, 'second')}" if seconds else "online"
-    kind = "heard" if after.is_online else "silent"
-    text = online if after.is_online else "connection lost"
-    return _node_event(kind, text, node, site, now)
+    if after.is_online:
+        return _node_event("heard", online, node, site, now)
+    return _node_event("silent", "connection lost", node, site, now)
 
 
-def route_events(before: Report, after: Report, site: str, now: float) -> tuple[Event, ...]:
+def route_change_events(before: Report, after: Report, site: str, now: float) -> tuple[Event, ...]:
     """Return an event if a device's address or its route to the hub changed."""
     changes = []
     if before.address and after.address not in {"", before.address}:
@@ -78,4 +78,4 @@ def _node_event(kind: str, text: str, node: str, site: str, now: float) -> Event
 
 def _neighbour(event: DeviceEvent, node: str) -> str:
     """Return the neighbour that an event is about, or ""."""
-    return event.subject if event.kind in NEIGHBOUR_KINDS and event.subject != node else ""
+    return event.subject if event.kind in NEIGHBOUR_EVENT_KINDS and event.subject != node else ""

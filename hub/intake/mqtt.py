@@ -40,21 +40,21 @@ from hub.store.state import HubState
 from hub.telemetry.cost import MqttTraffic
 from hub.telemetry.history import MetricsHistory
 
-STATUS_MAX = 256  # bytes
+MAX_STATUS_BYTES = 256  # bytes
 EVENT_RATE = RateLimit(burst=200.0, per_second=0.2)
 """Rate limit for each device's events.
 
 A device that was offline for a month can send its latest events; a faulty one fills 7 % of the
 hub's event log per hour.
 """
-FLEET_BUCKET = ""
+FLEET_RATE_LIMIT_KEY = ""
 """Shared rate limit key, so that a fleet-wide outage cannot fill the event log."""
 Decoded = TypeVar("Decoded")
-KNOWN_LEAVES = frozenset({"report", "status", "event", "telemetry"})
-STALE_REASONS = frozenset({"rolled-back", "conflict"})
+KNOWN_TOPIC_SUFFIXES = frozenset({"report", "status", "event", "telemetry"})
+STALE_REPORT_REASONS = frozenset({"rolled-back", "conflict"})
 TELEMETRY_RATE = RateLimit(burst=1_000.0, per_second=2.0)
 """Allows one sample per second, plus the backlog of a device that was offline."""
-MAX_LISTED_STREAMS = 5
+MAX_LISTED_DOCUMENTS = 5
 MAX_STALE_REPORTS = 5
 """Stale reports after which a restored device should have applied the correction."""
 
@@ -129,7 +129,7 @@ class MessageHandler(Struct, kw_only=True):
         after = state.presence.get(device)
         if before is None or after is None or before.is_online == after.is_online:
             return ()
-        if not all(self.event_limiter.take(key, now) for key in (node, FLEET_BUCKET)):
+        if not all(self.event_limiter.take(key, now) for key in (node, FLEET_RATE_LIMIT_KEY)):
             return ()
         site = state.ledger.site_of(device)
         return (device_events.presence_event(before, after, node, site, now),)
@@ -208,7 +208,11 @@ class MessageHandler(Struct, kw_only=True):
             reported=report.device,
             needs_decision=has_changed
             or state.is_handing_over
-            or any(takeovers.valid_claims(state.ledger, state.slot_owners, report, state.targets))
+            or any(
+                takeovers.valid_takeover_claims(
+                    state.ledger, state.slot_owners, report, state.targets
+                )
+            )
             or manager.affects_rollout(state.rollout_states, previous, report)
             or (came_back and self._is_waited_for(state, report.device)),
             needs_fleet_publish=schemas.reported_schema(report.schemas) != schema,
@@ -224,7 +228,7 @@ class MessageHandler(Struct, kw_only=True):
             return ()
         after = state.reports[before.report.device].report
         site = state.ledger.site_of(after.device)
-        events = device_events.route_events(before.report, after, site, now)
+        events = device_events.route_change_events(before.report, after, site, now)
         return events if events and self.event_limiter.take(after.node, now) else ()
 
     def _record_counter(self, state: HubState, report: Report) -> None:
@@ -253,8 +257,8 @@ class MessageHandler(Struct, kw_only=True):
         rollouts, assigned = state.rollout_states, state.assignments.get(device)
         return (
             bool(state.placement.unplaced)
-            or manager.involves_device(rollouts, assigned)
-            or manager.is_behind(rollouts, assigned)
+            or manager.is_device_in_rollout(rollouts, assigned)
+            or manager.is_device_lagging(rollouts, assigned)
         )
 
     def _handle_refused_report(
@@ -262,17 +266,17 @@ class MessageHandler(Struct, kw_only=True):
     ) -> MessageEffects:
         """Count a refused report, and detect a cloned key or a restored disk."""
         self.counters[f"report: {refused.reason}"] += 1
-        if refused.reason not in STALE_REASONS or refused.kind != "report":
+        if refused.reason not in STALE_REPORT_REASONS or refused.kind != "report":
             return NO_EFFECTS
         report = unknown_devices.parse_unverified_report(message.payload)
         newest = state.reports.get(report.device) if report else None
         if report is None or newest is None:
             return NO_EFFECTS
-        if enrolment.is_restored(report, state.instances.get(report.device, ())):
+        if enrolment.is_from_restored_disk(report, state.instances.get(report.device, ())):
             return self._correct_boot_counter(state, report, newest.report, now)
         counters = self.last_counters.setdefault(report.device, {})
         last = counters.setdefault(report.instance, (report.boot, report.seq))
-        alarm = enrolment.clone_alarm(report, newest.report, last)
+        alarm = enrolment.cloned_key_warning(report, newest.report, last)
         if alarm is None or report.device in state.alarms:
             return NO_EFFECTS
         return _raise_alarm(state, report, alarm, now)
@@ -305,7 +309,7 @@ class MessageHandler(Struct, kw_only=True):
     ) -> MessageEffects:
         device = state.ledger.names[node]
         try:
-            status = _decode(message.payload, STATUS_MAX, NodeStatus)
+            status = _decode(message.payload, MAX_STATUS_BYTES, NodeStatus)
         except WireError:
             return self._refuse("status", "malformed")
         if status.state == "online":
@@ -317,7 +321,9 @@ class MessageHandler(Struct, kw_only=True):
             )
         state.presence[device] = Presence(is_online=False, at=now)
         # A rollout does not wait for offline devices.
-        is_involved = manager.involves_device(state.rollout_states, state.assignments.get(device))
+        is_involved = manager.is_device_in_rollout(
+            state.rollout_states, state.assignments.get(device)
+        )
         return MessageEffects(is_change=True, needs_decision=is_involved)
 
     def _telemetry(
@@ -347,7 +353,7 @@ class MessageHandler(Struct, kw_only=True):
         except WireError:
             return self._refuse("event", "malformed")
         site = state.ledger.site_of(state.ledger.names[node])
-        event = device_events.from_device(device_event, node, site, now)
+        event = device_events.convert_device_event(device_event, node, site, now)
         return MessageEffects(events=(*self._dropped_event(node, now), event))
 
     def _dropped_event(self, node: NodeName, now: float) -> tuple[Event, ...]:
@@ -363,22 +369,22 @@ class MessageHandler(Struct, kw_only=True):
         self, state: HubState, report: Report, now: float
     ) -> tuple[Event, ...]:
         """Return an event, once, if a device has documents that the hub lost."""
-        streams = recovery.lost_streams(state.cache, report)
+        streams = recovery.lost_document_names(state.cache, report)
         if streams == self.missing_streams.get(report.device, ()):
             return ()
         self.missing_streams[report.device] = streams
         if not streams:
             return ()
-        more = f" and {len(streams) - MAX_LISTED_STREAMS} more"
-        listed = ", ".join(streams[:MAX_LISTED_STREAMS])
+        more = f" and {len(streams) - MAX_LISTED_DOCUMENTS} more"
+        listed = ", ".join(streams[:MAX_LISTED_DOCUMENTS])
         text = f"{report.node} has documents that this hub lacks: {listed}"
-        text += more if len(streams) > MAX_LISTED_STREAMS else ""
+        text += more if len(streams) > MAX_LISTED_DOCUMENTS else ""
         return (Event(at=now, kind="behind", subject=report.node, text=text),)
 
     def _refuse(self, leaf: str, reason: str) -> MessageEffects:
         # The sender chooses the topic's last part, so only known parts name a counter.
         prefix = leaf.partition("/")[0]
-        label = prefix if prefix in KNOWN_LEAVES else "message"
+        label = prefix if prefix in KNOWN_TOPIC_SUFFIXES else "message"
         self.counters[f"{label}: {reason}"] += 1
         return NO_EFFECTS
 

@@ -55,7 +55,7 @@ class RecoveryCoordinator:
     def expire(self, state: HubState, now: float) -> None:
         """Stop waiting for the lost documents that no device returned in time."""
         names = device_names(state, state.recovery.asked_devices)
-        distrust_until = now + recovery.DISTRUST_PERIOD
+        distrust_until = now + recovery.IGNORE_DEVICE_SECONDS
         unknown = state.recovery.unknown_devices.expire(distrust_until, now)
         self._queue.publish(*unknown)
         online = [device for device, each in state.presence.items() if each.is_online]
@@ -77,14 +77,16 @@ class RecoveryCoordinator:
         Returns the device's status report if it was postponed and can be processed now.
         """
         tracker = state.recovery
-        tracker.record_returned(state.cache, sender.device, bundles.claimed_versions(envelopes))
-        tracker.quiet_at = now + recovery.QUIET_PERIOD
+        tracker.record_returned(
+            state.cache, sender.device, bundles.unverified_document_versions(envelopes)
+        )
+        tracker.quiet_at = now + recovery.RECOVERY_SETTLE_SECONDS
         self._queue.publish(sender.node)
         if sender.node not in tracker.unknown_devices.waiting:
             self.update_pause(state)
             return None
         is_known = sender.node in state.ledger.names
-        distrust_until = now + recovery.DISTRUST_PERIOD
+        distrust_until = now + recovery.IGNORE_DEVICE_SECONDS
         answered = tracker.unknown_devices.mark_answered(
             sender.node, distrust_until, is_known=is_known
         )

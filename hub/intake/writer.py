@@ -48,7 +48,7 @@ from hub.telemetry.cost import MqttTraffic
 from hub.telemetry.history import MetricsHistory
 
 Clock = Callable[[], float]
-RETRY_PAUSE_FACTOR = 4.0
+COMMIT_RETRY_PAUSE_FACTOR = 4.0
 """The pause after a failed commit, as a multiple of the time to reload the database."""
 
 
@@ -132,7 +132,7 @@ class StateWriter:
     @property
     def adoption_code(self) -> str:
         """Return the one-time code for attaching this hub to a fleet, or "" if there is none."""
-        return self._meta.get(adoption.CODE_KEY, "")
+        return self._meta.get(adoption.META_ADOPTION_CODE, "")
 
     @property
     def sealed_keys(self) -> str:
@@ -167,8 +167,8 @@ class StateWriter:
             if sender is None or not envelopes:
                 self.backlog.counters["documents: not-asked"] += 1
                 return
-            bundle = bundles.accept_recovered(self.state, envelopes, sender.node, now)
-            owners = recovery.recovered_owners(bundle.assignments, self.state.slot_owners)
+            bundle = bundles.accept_recovered_documents(self.state, envelopes, sender.node, now)
+            owners = recovery.recovered_replica_owners(bundle.assignments, self.state.slot_owners)
             self.state.slot_owners.update(owners)
             batch = replace(_batch(None, (), now, bundle.accepted), slot_owners=owners)
             await self.database.commit(batch)
@@ -198,7 +198,7 @@ class StateWriter:
             return
         async with self._writing():
             now = self.clock()
-            document = decision.next_beacon(self.state.ledger, now, self.state.term)
+            document = decision.next_freshness_beacon(self.state.ledger, now, self.state.term)
             signed = decision.sign_document(document, self.identity.key)
             self.state.add_own_document(signed.document, signed.digest, signed.envelope)
             await self.database.commit(WriteBatch(documents=(_stored(signed, now),)))
@@ -255,7 +255,7 @@ class StateWriter:
         async with self._locked():
             if self._failed:
                 at, why = self._failed
-                if 0 <= self.clock() - at < RETRY_PAUSE_FACTOR * self._reload_time:
+                if 0 <= self.clock() - at < COMMIT_RETRY_PAUSE_FACTOR * self._reload_time:
                     raise StoreError(why)
             try:
                 yield
@@ -330,7 +330,7 @@ class StateWriter:
         except (TrustError, ConfigError) as error:
             return self._refuse(Refused(reason="not-authorised", problem=str(error)))
         batch = _adoption_batch(adopted, request.now)
-        meta = {adoption.RESTORED_KEYS: text, adoption.RESTORED_CA: ca}
+        meta = {adoption.META_RESTORED_KEYS: text, adoption.META_RESTORED_CA: ca}
         await self.database.commit(replace(batch, meta={**batch.meta, **meta}))
         self._is_stale = True
         self.replaced.set()
@@ -339,8 +339,10 @@ class StateWriter:
     def _sign(self, decided: SchedulingDecision) -> tuple[SignedDocument, ...]:
         """Sign a scheduling decision's documents, and apply the decision to the state."""
         key = self.identity.key
-        self._pending_events = [*decision_events.for_autoscaling(self.state, decided, self.clock())]
-        self._pending_events += decision_events.for_decision(self.state, decided)
+        self._pending_events = [
+            *decision_events.events_for_autoscaling(self.state, decided, self.clock())
+        ]
+        self._pending_events += decision_events.events_for_scheduling(self.state, decided)
         evidence = self.state.evidence
         signed = tuple(decision.sign_document(each, key) for each in decided.documents)
         decision.apply(self.state, decided, signed)
@@ -353,7 +355,7 @@ class StateWriter:
     ) -> None:
         """Emit the events and queue the work that follow from a commit."""
         accepted = [each.document for each in bundle.accepted] if bundle else []
-        self._emit_all(decision_events.for_accepted(self.state.ledger, accepted))
+        self._emit_all(decision_events.events_for_accepted_documents(self.state.ledger, accepted))
         self._emit_all(self._pending_events)
         self._pending_events = []
         if bundle:
@@ -368,7 +370,7 @@ class StateWriter:
         self.queue.publish(*nodes)
         for plan in (each for each in documents if isinstance(each, Plan)):
             self.queue.publish(*(each.name for each in plan.members))
-        self._emit_all(decision_events.for_signed(documents))
+        self._emit_all(decision_events.events_for_signed_documents(documents))
 
     def _emit_all(self, events: Iterable[PendingEvent]) -> None:
         for event in events:
@@ -427,7 +429,7 @@ def _batch(
     issued: tuple[IssuedCertificate, ...] = (),
 ) -> WriteBatch:
     """Build one database transaction with the accepted documents and scheduling decision."""
-    rows = tuple(records.accepted_row(each, now) for each in accepted)
+    rows = tuple(records.accepted_document_row(each, now) for each in accepted)
     return WriteBatch(
         documents=(*rows, *(_stored(each, now) for each in signed)),
         slot_owners=decided.plan.slot_owners if decided else {},
@@ -443,7 +445,7 @@ def _adoption_response(adopted: AdoptionResult) -> BundleResponse:
 
 
 def _adoption_batch(adopted: AdoptionResult, now: float) -> WriteBatch:
-    chain = tuple(records.accepted_row(each, now) for each in adopted.chain)
+    chain = tuple(records.accepted_document_row(each, now) for each in adopted.chain)
     return WriteBatch(documents=chain, meta=adopted.meta)
 
 

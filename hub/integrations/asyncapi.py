@@ -15,7 +15,7 @@ from edge.api import schemas
 from edge.api.schemas import JsonObject
 from edge.documents.schemas import newest_schema
 from hub.integrations import channels
-from hub.integrations.channels import BINARY, CHANNELS, MqttChannel, MqttRole
+from hub.integrations.channels import BINARY_MEDIA_TYPE, CHANNELS, MqttChannel, MqttRole
 from hub.integrations.examples import example_messages
 
 TOPIC_PARAMETERS = {
@@ -30,7 +30,7 @@ TOPIC_PARAMETERS = {
 
 
 @cache
-def describe() -> JsonObject:
+def asyncapi_document() -> JsonObject:
     """Return the AsyncAPI document."""
     payloads = example_messages()
     signed = {
@@ -93,7 +93,7 @@ def _channel(name: str) -> JsonObject:
 
 def _message(name: str, example: bytes) -> JsonObject:
     channel = CHANNELS[name]
-    is_binary = channel.content_type == BINARY
+    is_binary = channel.content_type == BINARY_MEDIA_TYPE
     payload = example.hex() if is_binary else msgspec.json.decode(example)
     summary = "in hexadecimal digits" if is_binary else channel.description
     return {

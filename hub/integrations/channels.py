@@ -20,7 +20,7 @@ from edge.telemetry import keys
 from edge.telemetry.keys import MAX_SUFFIX, MIN_SUFFIX, MetricSubject
 
 MqttRole = Literal["hub", "device", "dashboard"]
-BINARY = "application/octet-stream"
+BINARY_MEDIA_TYPE = "application/octet-stream"
 SIGNED_TYPES: tuple[type[Document], ...] = (*kinds.STORED_TYPES, documents.Report)
 """The signed document types that are sent over MQTT."""
 
@@ -79,10 +79,10 @@ def _metrics_schema(*subjects: MetricSubject, **more: object) -> JsonObject:
         "properties": {**more, **dict(_metric_properties(*subjects))},
     }
     if "workload" in subjects:
-        published = keys.APP_NAME.pattern
+        published = keys.CUSTOM_METRIC_PATTERN.pattern
         text = "a custom metric that the workload publishes"
         schema["patternProperties"] = {
-            f"^{keys.APP_PREFIX}{published}$": {"type": "number", "description": text}
+            f"^{keys.CUSTOM_METRIC_PREFIX}{published}$": {"type": "number", "description": text}
         }
     return schema
 
@@ -103,7 +103,7 @@ def _bytes(text: str) -> JsonObject:
     return {"type": "string", "format": "binary", "description": text}
 
 
-FRAME = _bytes("a frame: 16 bytes of call ID, one of kind, the rest encrypted")
+REMOTE_CALL_FRAME_SCHEMA = _bytes("a frame: 16 bytes of call ID, one of kind, the rest encrypted")
 _hub_to_all = partial(MqttChannel, "hub", ("device", "dashboard"))
 _hub_to_device = partial(MqttChannel, "hub", ("device",))
 _hub_to_dashboard = partial(MqttChannel, "hub", ("dashboard",))
@@ -216,12 +216,16 @@ CHANNELS: Mapping[str, MqttChannel] = {
         receivers=("device",),
         description="A datagram between neighbours that do not reach each other directly.",
         payload=_bytes("21 bytes in clear, the rest is sealed for the receiver"),
-        content_type=BINARY,
+        content_type=BINARY_MEDIA_TYPE,
         qos=0,
     ),
     "call": _hub_to_device(
-        "Remote calls to a device: logs, exec, cp, port-forward, restart.", FRAME, BINARY
+        "Remote calls to a device: logs, exec, cp, port-forward, restart.",
+        REMOTE_CALL_FRAME_SCHEMA,
+        BINARY_MEDIA_TYPE,
     ),
-    "answer": _device_to_hub("A device's replies to remote calls.", FRAME, BINARY),
+    "answer": _device_to_hub(
+        "A device's replies to remote calls.", REMOTE_CALL_FRAME_SCHEMA, BINARY_MEDIA_TYPE
+    ),
 }
 """Name of the function in `edge.topics` → description of that topic."""

@@ -17,7 +17,7 @@ from edge.model import ReplicaPlace
 from edge.mqtt.messages import NodeStatus, Question, Versions
 from edge.names import FleetName, NodeName, SiteName
 from edge.remote import frames
-from edge.remote.frames import GREETING, CallFrame
+from edge.remote.frames import CLIENT_HELLO_FRAME, CallFrame
 from edge.telemetry import aggregation, messages
 from edge.units import MINUTE
 from hub.fleet.devices import DeviceStatus
@@ -25,29 +25,29 @@ from hub.integrations import home_assistant
 from netmesh import wire
 from netmesh.wire import DatagramHeader
 
-FLEET, SITE, NODE, DEVICE = "shop", "berlin", "till-7", "d-7"
-RELEASE = "0.2.0"
+EXAMPLE_FLEET, EXAMPLE_SITE, EXAMPLE_NODE, EXAMPLE_DEVICE_ID = "shop", "berlin", "till-7", "d-7"
+EXAMPLE_VERSION = "0.2.0"
 EXAMPLE_TIME = 1_767_225_600.0
 """New Year 2026."""
-KEY = sealing.to_text(bytes(32))
-SIGNATURE = Signature(keyid=KEY, sig=sealing.to_text(bytes(64)))
-SYSTEM = {"cpu_percent": 3.1, "mem_used_bytes": 412_876_800, "temp_c": 51.2}
-WORKLOAD = {"cpu_percent": 0.4, "restarts": 0, "app_water_c": 21.5}
-WEB_REPLICA = ReplicaPlace(slot="web/proxy.1", deployment="web", workload="proxy", version=2)
-ALERT = AlertRow(
+EXAMPLE_KEY = sealing.to_text(bytes(32))
+EXAMPLE_SIGNATURE = Signature(keyid=EXAMPLE_KEY, sig=sealing.to_text(bytes(64)))
+EXAMPLE_SYSTEM_METRICS = {"cpu_percent": 3.1, "mem_used_bytes": 412_876_800, "temp_c": 51.2}
+EXAMPLE_WORKLOAD_METRICS = {"cpu_percent": 0.4, "restarts": 0, "app_water_c": 21.5}
+EXAMPLE_REPLICA = ReplicaPlace(slot="web/proxy.1", deployment="web", workload="proxy", version=2)
+EXAMPLE_ALERT = AlertRow(
     id=f"device-gone-{EXAMPLE_TIME:.0f}",
     kind="device-gone",
     text="till-7 is unreachable, and no other device runs web/proxy.1",
     advice="edgectl describe node till-7",
     began_at=EXAMPLE_TIME,
-    subjects=(NODE,),
+    subjects=(EXAMPLE_NODE,),
     count=1,
-    sites=(SITE,),
+    sites=(EXAMPLE_SITE,),
 )
 EXAMPLE_DEVICE = DeviceStatus(
-    name=NodeName(NODE),
-    device=DEVICE,
-    site=SiteName(SITE),
+    name=NodeName(EXAMPLE_NODE),
+    device=EXAMPLE_DEVICE_ID,
+    site=SiteName(EXAMPLE_SITE),
     labels={},
     facts_labels={},
     scheduling="active",
@@ -61,8 +61,8 @@ EXAMPLE_DEVICE = DeviceStatus(
 
 def example_messages() -> Mapping[str, bytes]:
     """Return a message for each channel, by its name in `hub.integrations.channels`."""
-    datagram = DatagramHeader(hint=wire.id_hash(DEVICE), session=bytes(8), count=1)
-    frame = frames.encode(CallFrame(call=bytes(16), kind=GREETING, content=bytes(32)))
+    datagram = DatagramHeader(hint=wire.id_hash(EXAMPLE_DEVICE_ID), session=bytes(8), count=1)
+    frame = frames.encode(CallFrame(call=bytes(16), kind=CLIENT_HELLO_FRAME, content=bytes(32)))
     return {
         **_signed(),
         **_plain(),
@@ -75,44 +75,56 @@ def example_messages() -> Mapping[str, bytes]:
 def _signed() -> Mapping[str, bytes]:
     return {
         "trust": _trust(),
-        "revocation": _bundle(documents.Revocation(fleet=FLEET, version=1, issued_at=EXAMPLE_TIME)),
+        "revocation": _bundle(
+            documents.Revocation(fleet=EXAMPLE_FLEET, version=1, issued_at=EXAMPLE_TIME)
+        ),
         "beacon": _bundle(
-            documents.Beacon(fleet=FLEET, at=EXAMPLE_TIME, generation=1, term=1, seq=12)
+            documents.Beacon(fleet=EXAMPLE_FLEET, at=EXAMPLE_TIME, generation=1, term=1, seq=12)
         ),
         "desired": _bundle(
             documents.Assignment(
-                fleet=FLEET,
-                node=NODE,
-                device=DEVICE,
+                fleet=EXAMPLE_FLEET,
+                node=EXAMPLE_NODE,
+                device=EXAMPLE_DEVICE_ID,
                 generation=1,
                 term=1,
                 seq=12,
-                replicas=(WEB_REPLICA,),
+                replicas=(EXAMPLE_REPLICA,),
             )
         ),
-        "plan": _bundle(documents.Plan(fleet=FLEET, site=SITE, generation=1, term=1, seq=12)),
+        "plan": _bundle(
+            documents.Plan(fleet=EXAMPLE_FLEET, site=EXAMPLE_SITE, generation=1, term=1, seq=12)
+        ),
         "documents": _bundle(
-            documents.Tombstone(fleet=FLEET, name="web", version=2, issued_at=EXAMPLE_TIME)
+            documents.Tombstone(fleet=EXAMPLE_FLEET, name="web", version=2, issued_at=EXAMPLE_TIME)
         ),
         "secrets": _bundle(
             documents.Secret(
-                fleet=FLEET,
+                fleet=EXAMPLE_FLEET,
                 name="web/password",
                 version=1,
-                recipient=DEVICE,
+                recipient=EXAMPLE_DEVICE_ID,
                 box=sealing.to_text(bytes(48)),
                 issued_at=EXAMPLE_TIME,
             )
         ),
         "report": _envelope(
-            documents.Report(fleet=FLEET, node=NODE, device=DEVICE, boot=3, seq=14, instance="a1")
+            documents.Report(
+                fleet=EXAMPLE_FLEET,
+                node=EXAMPLE_NODE,
+                device=EXAMPLE_DEVICE_ID,
+                boot=3,
+                seq=14,
+                instance="a1",
+            )
         ),
     }
 
 
 def _plain() -> Mapping[str, bytes]:
     system, workload = (
-        aggregation.window_from_sample(each, EXAMPLE_TIME, MINUTE) for each in (SYSTEM, WORKLOAD)
+        aggregation.window_from_sample(each, EXAMPLE_TIME, MINUTE)
+        for each in (EXAMPLE_SYSTEM_METRICS, EXAMPLE_WORKLOAD_METRICS)
     )
     return {
         "reads": schemas.encode_notice(schemas.newest_schema()),
@@ -131,24 +143,26 @@ def _plain() -> Mapping[str, bytes]:
         "telemetry_system": messages.encode(system),
         "telemetry_workload": messages.encode(workload),
         "telemetry_past": messages.encode_past("web/proxy", workload),
-        "alert": msgspec.json.encode(ALERT),
+        "alert": msgspec.json.encode(EXAMPLE_ALERT),
         "versions": msgspec.json.encode(
-            Versions(installed_version="0.1.0", latest_version=RELEASE)
+            Versions(installed_version="0.1.0", latest_version=EXAMPLE_VERSION)
         ),
         "home_assistant": msgspec.json.encode(
-            home_assistant.discovery_payload(FleetName(FLEET), EXAMPLE_DEVICE, ["temp_c"], RELEASE)
+            home_assistant.discovery_payload(
+                FleetName(EXAMPLE_FLEET), EXAMPLE_DEVICE, ["temp_c"], EXAMPLE_VERSION
+            )
         ),
     }
 
 
 def _trust() -> bytes:
-    hub = HubSite(key=KEY, url="https://hub:8443", broker="mqtts://hub:8883")
+    hub = HubSite(key=EXAMPLE_KEY, url="https://hub:8443", broker="mqtts://hub:8883")
     return _bundle(
         documents.Trust(
-            fleet=FLEET,
+            fleet=EXAMPLE_FLEET,
             version=1,
             issued_at=EXAMPLE_TIME,
-            root=KeySet(keys=(KEY,)),
+            root=KeySet(keys=(EXAMPLE_KEY,)),
             operators=(),
             hubs=(hub,),
         )
@@ -164,6 +178,6 @@ def _envelope(document: Document) -> bytes:
         Envelope(
             payload_type=documents.type_of(document),
             payload=sealing.to_text(documents.encode(document)),
-            signatures=(SIGNATURE,),
+            signatures=(EXAMPLE_SIGNATURE,),
         )
     )

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 MetricType = Literal["gauge", "counter"]
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-LABEL_MAX = 128
+LABEL_VALUE_MAX_CHARS = 128
 LABEL_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
@@ -46,4 +46,4 @@ class Exposition(Struct):
 
 
 def _escaped(text: str) -> str:
-    return text[:LABEL_MAX].translate(LABEL_ESCAPES)
+    return text[:LABEL_VALUE_MAX_CHARS].translate(LABEL_ESCAPES)

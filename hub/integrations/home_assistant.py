@@ -21,7 +21,7 @@ from hub.fleet.devices import DeviceStatus
 from hub.fleet.retained import RetainedMessage
 
 INTEGRATION_KIND = "home-assistant"
-Object = dict[str, object]
+DiscoveryJson = dict[str, object]
 SENSOR_NAMES: Mapping[str, str] = {
     "cpu_percent": "Processor",
     "load_1m": "Load",
@@ -39,7 +39,7 @@ SENSOR_NAMES: Mapping[str, str] = {
     "disk_written_bytes": "Written to disk",
 }
 """Metric key → sensor name. A metric that is not listed is shown by its key."""
-SENSOR_FORMATS: Mapping[str, tuple[str, Object]] = {
+SENSOR_FORMATS: Mapping[str, tuple[str, DiscoveryJson]] = {
     "%": ("", {"unit_of_measurement": "%", "suggested_display_precision": 1}),
     "°C": ("", {"unit_of_measurement": "°C", "device_class": "temperature"}),
     "bytes": (
@@ -94,14 +94,14 @@ def retained_messages(
 
 def discovery_payload(
     fleet: FleetName, device: DeviceStatus, metric_keys: Iterable[str], release: str
-) -> Object:
+) -> DiscoveryJson:
     """Return a device's discovery payload: its sensors and their state topics.
 
     https://www.home-assistant.io/integrations/mqtt/#device-discovery-payload
     """
     node = device.name
     # Without a command topic, the update entity has no install button.
-    update: Object = {"platform": "update", "name": "edge-node"}
+    update: DiscoveryJson = {"platform": "update", "name": "edge-node"}
     components = {"update": update | {"state_topic": topics.versions(fleet, node)}}
     reported = frozenset(metric_keys)
     for key, metric in METRICS_BY_NAME.items():
@@ -125,7 +125,7 @@ def discovery_payload(
     }
 
 
-def _sensor(fleet: FleetName, node: NodeName, key: MetricDefinition) -> Object:
+def _sensor(fleet: FleetName, node: NodeName, key: MetricDefinition) -> DiscoveryJson:
     """Return a metric's Home Assistant sensor, which keeps its value if a message omits it."""
     scale, options = SENSOR_FORMATS.get(key.name) or SENSOR_FORMATS.get(key.unit, ("", {}))
     value = f"value_json.{key.name}"

@@ -12,7 +12,7 @@ from edge.api.nodes import NodeRow
 from edge.model import ReplicaStatus
 from edge.names import replica_of
 from edge.telemetry import keys
-from edge.telemetry.keys import APP_PREFIX, METRICS_BY_NAME, MetricDefinition
+from edge.telemetry.keys import CUSTOM_METRIC_PREFIX, METRICS_BY_NAME, MetricDefinition
 from hub.integrations.exposition import Exposition, Metric, MetricType
 
 UNITS: Mapping[str, tuple[str, str, float]] = {
@@ -22,7 +22,7 @@ UNITS: Mapping[str, tuple[str, str, float]] = {
     "milliseconds": ("_ms", "_seconds", 0.001),
 }
 """Unit → suffix of the metric key, Prometheus suffix, and conversion factor."""
-WORKLOAD_PUBLISHED = Metric("tutti_workload_published", "custom metric published by a workload")
+WORKLOAD_CUSTOM_METRIC = Metric("tutti_workload_published", "custom metric published by a workload")
 NODE_UP = Metric("tutti_node_up", "whether the device reports to the hub")
 NODE_INFO = Metric("tutti_node_info", "state and release of a device, always 1")
 NODE_LAST_SEEN = Metric("tutti_node_last_seen_timestamp_seconds", "when the device last reported")
@@ -32,7 +32,7 @@ NODE_CERTIFICATE_EXPIRY = Metric(
 )
 REPLICAS_EXPECTED = Metric("tutti_deployment_replicas_expected", "replicas assigned to a device")
 REPLICAS_HEALTHY = Metric("tutti_deployment_replicas_healthy", "replicas healthy at this revision")
-REPLICAS_UNPLACED = Metric("tutti_deployment_replicas_unplaced", "unschedulable replicas")
+REPLICAS_UNSCHEDULABLE = Metric("tutti_deployment_replicas_unplaced", "unschedulable replicas")
 JOB_RUNNING = Metric("tutti_job_running", "whether the job is running")
 JOB_NEXT_RUN = Metric("tutti_job_next_run_timestamp_seconds", "when the job is next due to run")
 JOB_LAST_RUN = Metric("tutti_job_last_run_timestamp_seconds", "when the job's last run ended")
@@ -43,7 +43,7 @@ JOB_LAST_SUCCESS = Metric(
     "when a run last succeeded on this device, 0 for never",
 )
 HUB_INFO = Metric("tutti_hub_info", "release of the hub, always 1")
-HUB_REFUSED = Metric(
+HUB_REJECTIONS_TOTAL = Metric(
     "tutti_hub_refused_total", "rejections since the hub started, by reason", kind="counter"
 )
 
@@ -93,14 +93,14 @@ def add_deployments(out: Exposition, rows: Iterable[DeploymentRow]) -> None:
         labels = {"deployment": row.name}
         out.add(REPLICAS_EXPECTED, row.expected, labels)
         out.add(REPLICAS_HEALTHY, row.healthy, labels)
-        out.add(REPLICAS_UNPLACED, row.unplaced, labels)
+        out.add(REPLICAS_UNSCHEDULABLE, row.unplaced, labels)
 
 
 def add_hub(out: Exposition, version: str, refused: Mapping[str, int]) -> None:
     """Add the hub's version and rejection counters."""
     out.add(HUB_INFO, 1, {"version": version})
     for reason, count in sorted(refused.items()):
-        out.add(HUB_REFUSED, count, {"reason": reason})
+        out.add(HUB_REJECTIONS_TOTAL, count, {"reason": reason})
 
 
 def _add_sample(out: Exposition, full_key: str, value: float, labels: Mapping[str, str]) -> None:
@@ -112,7 +112,11 @@ def _add_sample(out: Exposition, full_key: str, value: float, labels: Mapping[st
         metric, factor = _metric(METRICS_BY_NAME[key], "workload" if workload else "node")
         out.add(metric, value * factor, labels)
     elif workload and keys.is_metric_name(key):
-        out.add(WORKLOAD_PUBLISHED, value, {"name": key.removeprefix(APP_PREFIX), **labels})
+        out.add(
+            WORKLOAD_CUSTOM_METRIC,
+            value,
+            {"name": key.removeprefix(CUSTOM_METRIC_PREFIX), **labels},
+        )
 
 
 @cache

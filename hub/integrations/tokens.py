@@ -26,7 +26,7 @@ def find_integration(token: str, ledger: Ledger, revoked: str = "") -> str:
     return ""
 
 
-def revoked_names(ledger: Ledger, revoked: str) -> tuple[str, ...]:
+def revoked_integration_names(ledger: Ledger, revoked: str) -> tuple[str, ...]:
     """Return the names of the enabled integrations whose bearer token has been revoked."""
     return tuple(
         name
@@ -36,5 +36,5 @@ def revoked_names(ledger: Ledger, revoked: str) -> tuple[str, ...]:
 
 
 def _is_revoked(integration: Integration, ledger: Ledger, revoked: str) -> bool:
-    is_approved = readers.is_approved(ledger, ledger.signed.get(integration.stream, ()))
+    is_approved = readers.may_grant_read_access(ledger, ledger.signed.get(integration.stream, ()))
     return not is_approved or integration.token in revoked.split()

@@ -28,19 +28,22 @@ from msgspec import Struct
 from edge import names
 from edge.errors import ConfigError
 from edge.tls import Validity
-from edge.trust.device_rules import VIEWER_PREFIX
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import DAY
 
-EPOCH = datetime(2020, 1, 1, tzinfo=UTC).timestamp()
+CA_VALID_FROM = datetime(2020, 1, 1, tzinfo=UTC).timestamp()
 YEAR = 365.25 * DAY
 CA_LIFETIME = 30 * YEAR  # outlives devices; a `trust` document brings a new CA
 # An expired list refuses every device, so it is renewed daily and lasts for years.
 CRL_LIFETIME = 10 * YEAR
-EVICTION_LIFETIME = 300.0  # seconds; it is used for a single connection
-EVICTION_BACKDATED = DAY  # the broker's clock may be behind the hub's
-PROBE_PREFIX, PROBE_LIFETIME = "probe.", 600.0  # no device name has a dot; seconds
-SECRET_BYTES = 32  # of a private key of curve P-256
-CLIENT, SERVER = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
+DISCONNECT_CERT_LIFETIME = 300.0  # seconds; it is used for a single connection
+DISCONNECT_CERT_BACKDATING = DAY  # the broker's clock may be behind the hub's
+BROKER_TEST_CN_PREFIX, BROKER_TEST_CERT_LIFETIME = (
+    "probe.",
+    600.0,
+)  # no device name has a dot; seconds
+P256_PRIVATE_KEY_BYTES = 32  # of a private key of curve P-256
+CLIENT_AUTH_OID, SERVER_AUTH_OID = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
 
 PublicKey = ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
@@ -66,7 +69,7 @@ def generate_key() -> bytes:
 
 def private_scalar(ca: Authority) -> bytes:
     """Return the CA's private key as its 32-byte scalar."""
-    return ca.key.private_numbers().private_value.to_bytes(SECRET_BYTES)
+    return ca.key.private_numbers().private_value.to_bytes(P256_PRIVATE_KEY_BYTES)
 
 
 def key_from_scalar(secret: bytes) -> bytes:
@@ -81,7 +84,7 @@ def create(key_pem: bytes, fleet: str, now: float) -> bytes:
     """Return a self-signed CA certificate for a fleet."""
     key = _p256(key_pem)
     subject = _common_name(f"Tutti CA {_valid_name(fleet, 'fleet')}")
-    validity = Validity(not_before=EPOCH, not_after=max(now, EPOCH) + CA_LIFETIME)
+    validity = Validity(not_before=CA_VALID_FROM, not_after=max(now, CA_VALID_FROM) + CA_LIFETIME)
     builder = _builder(subject, subject, key.public_key(), validity)
     constraints = x509.BasicConstraints(ca=True, path_length=0)
     return _pem(
@@ -107,7 +110,7 @@ def issue_server(ca: Authority, hosts: Sequence[str], key_pem: bytes, validity: 
         raise ConfigError("cannot issue a server certificate without a host or address")
     key = _p256(key_pem).public_key()
     names_of_server = x509.SubjectAlternativeName([_general_name(h) for h in hosts])
-    builder = _leaf(ca, "Hub server", key, validity, SERVER)
+    builder = _leaf(ca, "Hub server", key, validity, SERVER_AUTH_OID)
     return _signed(ca, builder.add_extension(names_of_server, critical=False))
 
 
@@ -121,32 +124,34 @@ def issue_hub(ca: Authority, public_key: bytes, validity: Validity) -> bytes:
     return _client(ca, names.HUB_IDENTITY, _ed25519(public_key), validity)
 
 
-def issue_viewer(ca: Authority, name: str, public_key: bytes, validity: Validity) -> bytes:
+def issue_read_only_certificate(
+    ca: Authority, name: str, public_key: bytes, validity: Validity
+) -> bytes:
     """Issue a read-only MQTT client certificate, ``view.<name>``, for a raw Ed25519 key."""
-    cn = VIEWER_PREFIX + _valid_name(name, "dashboard")
+    cn = READ_ONLY_CLIENT_PREFIX + _valid_name(name, "dashboard")
     return _client(ca, cn, _ed25519(public_key), validity)
 
 
-def issue_eviction(ca: Authority, name: str, now: float) -> Credential:
+def issue_disconnect_certificate(ca: Authority, name: str, now: float) -> Credential:
     """Issue a short-lived certificate with the name of a revoked client.
 
     When the hub connects with it, the broker drops the existing connection of that
     name. Discard the certificate right afterwards.
     """
-    prefix = VIEWER_PREFIX if name.startswith(VIEWER_PREFIX) else ""
+    prefix = READ_ONLY_CLIENT_PREFIX if name.startswith(READ_ONLY_CLIENT_PREFIX) else ""
     cn = prefix + _valid_name(name.removeprefix(prefix), "device")
-    return _short_lived(ca, cn, now, EVICTION_LIFETIME)
+    return _short_lived(ca, cn, now, DISCONNECT_CERT_LIFETIME)
 
 
-def issue_probe(ca: Authority, name: str, now: float) -> Credential:
+def issue_broker_test_certificate(ca: Authority, name: str, now: float) -> Credential:
     """Issue a short-lived certificate for ``probe.<name>``, for testing a broker."""
-    cn = PROBE_PREFIX + _valid_name(name.removeprefix(PROBE_PREFIX), "probe")
-    return _short_lived(ca, cn, now, PROBE_LIFETIME)
+    cn = BROKER_TEST_CN_PREFIX + _valid_name(name.removeprefix(BROKER_TEST_CN_PREFIX), "probe")
+    return _short_lived(ca, cn, now, BROKER_TEST_CERT_LIFETIME)
 
 
 def _short_lived(ca: Authority, cn: str, now: float, lifetime: float) -> Credential:
     key = ed25519.Ed25519PrivateKey.generate()
-    validity = Validity(not_before=now - EVICTION_BACKDATED, not_after=now + lifetime)
+    validity = Validity(not_before=now - DISCONNECT_CERT_BACKDATING, not_after=now + lifetime)
     return Credential(
         certificate=_client(ca, cn, key.public_key(), validity), key=_private_pem(key)
     )
@@ -160,8 +165,8 @@ def crl(ca: Authority, revoked: Iterable[int], now: float, *, number: int) -> by
     builder = (
         x509.CertificateRevocationListBuilder()
         .issuer_name(ca.certificate.subject)
-        .last_update(_utc(EPOCH))
-        .next_update(_utc(max(now, EPOCH) + CRL_LIFETIME))
+        .last_update(_utc(CA_VALID_FROM))
+        .next_update(_utc(max(now, CA_VALID_FROM) + CRL_LIFETIME))
         .add_extension(x509.CRLNumber(number), critical=False)
         .add_extension(_issuer_id(ca), critical=False)
     )
@@ -193,7 +198,7 @@ def identify_holder(certificate: bytes, cas: Iterable[bytes]) -> tuple[str, byte
 
 
 def _client(ca: Authority, cn: str, key: PublicKey, validity: Validity) -> bytes:
-    return _signed(ca, _leaf(ca, cn, key, validity, CLIENT))
+    return _signed(ca, _leaf(ca, cn, key, validity, CLIENT_AUTH_OID))
 
 
 def _leaf(
@@ -271,7 +276,7 @@ def _issuer_id(ca: Authority) -> x509.AuthorityKeyIdentifier:
 def _revoked(number: int) -> x509.RevokedCertificate:
     # Nothing reads the date; a fixed one keeps equal lists identical.
     builder = x509.RevokedCertificateBuilder().serial_number(number)
-    return builder.revocation_date(_utc(EPOCH)).build()
+    return builder.revocation_date(_utc(CA_VALID_FROM)).build()
 
 
 def _common_name(cn: str) -> x509.Name:

@@ -2,8 +2,8 @@
 
 - A certificate is reissued for the same key only in the second half of its lifetime, so a device
   that asks repeatedly gets the same one.
-- A client holds at most `CERTIFICATES_MAX` at a time, so the revocation list stays small whatever a
-  stolen device requests.
+- A client holds at most `CERTIFICATES_PER_CLIENT_MAX` at a time, so the revocation list stays
+  small whatever a stolen device requests.
 - A key is in use on two machines if one run of the device's daemon keeps sending new status reports
   after a later run has reported. A late duplicate of an old report is harmless.
 - An unknown daemon run whose report counter is far behind means that the device's disk was
@@ -19,17 +19,17 @@ from msgspec import Struct
 from edge.api.nodes import VoucherRow
 from edge.documents import Report
 from edge.trust import Ledger
-from edge.trust.device_rules import VIEWER_PREFIX
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 
-REUSE_FRACTION = 0.5
+CERT_REUSE_LIFETIME_FRACTION = 0.5
 """Fraction of its lifetime during which a certificate is reused.
 
 Devices renew at two thirds, by a clock that may be wrong.
 """
-CERTIFICATES_MAX = 8
+CERTIFICATES_PER_CLIENT_MAX = 8
 ReportCounter = tuple[int, int]
 """A report's boot and sequence number."""
-INSTANCES_MAX = 16
+DAEMON_INSTANCES_MAX = 16
 """Daemon instances (starts) remembered for each device."""
 
 
@@ -55,7 +55,7 @@ def find_reusable(
 
 def is_at_certificate_limit(issued: Iterable[IssuedCertificate], now: float) -> bool:
     """Return whether a subject has the maximum number of unexpired certificates."""
-    return sum(each.not_after > now for each in issued) >= CERTIFICATES_MAX
+    return sum(each.not_after > now for each in issued) >= CERTIFICATES_PER_CLIENT_MAX
 
 
 def revoked_serials(
@@ -77,17 +77,17 @@ def revoked_serials(
 
 def is_revoked(subject: str, ledger: Ledger) -> bool:
     """Return whether a certificate subject is a revoked device; False for read-only clients."""
-    if subject.startswith(VIEWER_PREFIX):
+    if subject.startswith(READ_ONLY_CLIENT_PREFIX):
         return False
     return ledger.is_revoked(ledger.names.get(subject, ""))
 
 
-def revoked_names(ledger: Ledger) -> tuple[str, ...]:
+def revoked_device_names(ledger: Ledger) -> tuple[str, ...]:
     """Return the names of revoked devices, sorted."""
     return tuple(sorted(name for name in ledger.names if is_revoked(name, ledger)))
 
 
-def clone_alarm(report: Report, newest: Report, last: ReportCounter | None) -> str | None:
+def cloned_key_warning(report: Report, newest: Report, last: ReportCounter | None) -> str | None:
     """Return a warning if a device's outdated status report shows that its key was cloned.
 
     ``last`` is the newest report counter received from the daemon run that sent the report.
@@ -101,7 +101,7 @@ def clone_alarm(report: Report, newest: Report, last: ReportCounter | None) -> s
     )
 
 
-def is_restored(report: Report, instances: Iterable[str]) -> bool:
+def is_from_restored_disk(report: Report, instances: Iterable[str]) -> bool:
     """Return whether an outdated status report comes from a device whose disk was restored.
 
     ``instances`` are the IDs of this device's daemon runs that the hub accepted before.
@@ -109,14 +109,14 @@ def is_restored(report: Report, instances: Iterable[str]) -> bool:
     return report.instance not in instances
 
 
-def add_instance(instances: tuple[str, ...], instance: str) -> tuple[str, ...]:
+def add_daemon_instance(instances: tuple[str, ...], instance: str) -> tuple[str, ...]:
     """Add the ID of a device's daemon run to the known IDs, dropping the oldest if too many."""
     if instance in instances:
         return instances
-    return (*instances, instance)[-INSTANCES_MAX:]
+    return (*instances, instance)[-DAEMON_INSTANCES_MAX:]
 
 
-def voucher_rows(ledger: Ledger) -> tuple[VoucherRow, ...]:
+def join_token_rows(ledger: Ledger) -> tuple[VoucherRow, ...]:
     """Return an API row for each join token, with its number of uses."""
     revoked = frozenset(ledger.revocation.vouchers if ledger.revocation else ())
     return tuple(
@@ -137,4 +137,4 @@ def voucher_rows(ledger: Ledger) -> tuple[VoucherRow, ...]:
 
 def _is_due(issued: IssuedCertificate, now: float) -> bool:
     life = issued.not_after - issued.issued_at
-    return now >= issued.issued_at + REUSE_FRACTION * life
+    return now >= issued.issued_at + CERT_REUSE_LIFETIME_FRACTION * life

@@ -18,7 +18,7 @@ from edge import files, sealing, tls
 from edge.errors import ConfigError
 from edge.sealing import SEED_BYTES, SigningKey
 from edge.tls import Validity
-from edge.trust.device_rules import VIEWER_PREFIX
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.trust.hubkeys import HubKeys
 from edge.units import DAY
 from hub.keys import authority
@@ -26,22 +26,29 @@ from hub.keys.authority import Authority
 from hub.keys.enrolment import IssuedCertificate
 from hub.settings import command_line
 
-KEY, CA_KEY, CA = "hub.key", "ca.key", "ca.pem"
-SERVER_KEY, SERVER, HOSTS = "server.key", "server.pem", "server.hosts"
-FILES = (CA_KEY, CA, SERVER_KEY, SERVER, HOSTS, KEY)
+HUB_KEY_FILE, CA_KEY_FILE, CA_CERT_FILE = "hub.key", "ca.key", "ca.pem"
+SERVER_KEY_FILE, SERVER_CERT_FILE, SERVER_HOSTS_FILE = "server.key", "server.pem", "server.hosts"
+IDENTITY_FILES = (
+    CA_KEY_FILE,
+    CA_CERT_FILE,
+    SERVER_KEY_FILE,
+    SERVER_CERT_FILE,
+    SERVER_HOSTS_FILE,
+    HUB_KEY_FILE,
+)
 """All identity files. The last is written last and marks the set as complete."""
-HOSTS_MAX = 100
+CERTIFICATE_HOSTS_MAX = 100
 """Names and addresses in a server certificate; the oldest are dropped first."""
-FILE_MAX = 16 * 1024  # bytes
-BACKDATED = DAY
+FILE_MAX_BYTES = 16 * 1024  # bytes
+CERT_BACKDATING_SECONDS = DAY
 """Seconds by which certificates are backdated: an external broker's clock may lag."""
-SERVER_LIFETIME = 5 * authority.YEAR
-CLIENT_LIFETIME = 10 * authority.YEAR
+SERVER_CERT_LIFETIME = 5 * authority.YEAR
+CLIENT_CERT_LIFETIME = 10 * authority.YEAR
 """Of the hub's client certificate for the broker.
 
 Its key exists only in memory, so it can only be stolen from the running process.
 """
-RENEW_BEFORE_EXPIRY = SERVER_LIFETIME / 3
+RENEW_BEFORE_EXPIRY = SERVER_CERT_LIFETIME / 3
 """Seconds before its expiry at which the server certificate is reissued."""
 
 
@@ -59,10 +66,10 @@ class HubIdentity:
 
 def exists(folder: Path) -> bool:
     """Return whether ``folder`` holds a completely initialised hub."""
-    return (folder / KEY).exists()
+    return (folder / HUB_KEY_FILE).exists()
 
 
-def prepare(folder: Path, hosts: Sequence[str], now: float) -> None:
+def create_certificates(folder: Path, hosts: Sequence[str], now: float) -> None:
     """Create a new hub's CA and server certificate; `ConfigError` if a hub exists."""
     if exists(folder):
         problem = f"cannot create a hub in {folder}: there is one already"
@@ -71,11 +78,11 @@ def prepare(folder: Path, hosts: Sequence[str], now: float) -> None:
     ca_pem = authority.create(ca_key, "hub", now)
     ca = authority.load(ca_pem, ca_key)
     for name, content in (
-        (CA_KEY, ca_key),
-        (CA, ca_pem),
-        (SERVER_KEY, server_key),
-        (HOSTS, "\n".join(hosts).encode()),
-        (SERVER, _issue_server(ca, hosts, server_key, now)),
+        (CA_KEY_FILE, ca_key),
+        (CA_CERT_FILE, ca_pem),
+        (SERVER_KEY_FILE, server_key),
+        (SERVER_HOSTS_FILE, "\n".join(hosts).encode()),
+        (SERVER_CERT_FILE, _issue_server(ca, hosts, server_key, now)),
     ):
         files.write(folder / name, content)
 
@@ -85,9 +92,9 @@ def new_key() -> SigningKey:
     return SigningKey(os.urandom(SEED_BYTES))
 
 
-def finish(folder: Path, key: SigningKey | None = None) -> HubIdentity:
+def write_signing_key(folder: Path, key: SigningKey | None = None) -> HubIdentity:
     """Write the hub's signing key, the last step of initialising a new hub."""
-    files.write(folder / KEY, sealing.to_text((key or new_key()).seed).encode())
+    files.write(folder / HUB_KEY_FILE, sealing.to_text((key or new_key()).seed).encode())
     return load(folder)
 
 
@@ -110,29 +117,29 @@ def import_keys(folder: Path, hub_keys: HubKeys, ca: str) -> None:
     """
     ca_key = verify_ca_key(hub_keys, ca)
     for name, content in (
-        (CA_KEY, ca_key),
-        (CA, ca.encode()),
-        (HOSTS, b""),  # forces a new server certificate from this CA
-        (KEY, sealing.to_text(hub_keys.sign).encode()),
+        (CA_KEY_FILE, ca_key),
+        (CA_CERT_FILE, ca.encode()),
+        (SERVER_HOSTS_FILE, b""),  # forces a new server certificate from this CA
+        (HUB_KEY_FILE, sealing.to_text(hub_keys.sign).encode()),
     ):
         files.write(folder / name, content)
 
 
 def load(folder: Path) -> HubIdentity:
     """Load the identity from ``folder``; raise `ConfigError` if it is damaged."""
-    ca_pem = _read(folder / CA)
+    ca_pem = _read(folder / CA_CERT_FILE)
     try:
-        seed = sealing.from_text(_read(folder / KEY).decode().strip())
+        seed = sealing.from_text(_read(folder / HUB_KEY_FILE).decode().strip())
         key = SigningKey(seed)
     except ValueError as error:
-        raise ConfigError(_damaged_message(folder / KEY)) from error
+        raise ConfigError(_damaged_message(folder / HUB_KEY_FILE)) from error
     return HubIdentity(
         folder=folder,
         key=key,
-        ca=authority.load(ca_pem, _read(folder / CA_KEY)),
+        ca=authority.load(ca_pem, _read(folder / CA_KEY_FILE)),
         ca_pem=ca_pem,
-        server_key=_read(folder / SERVER_KEY),
-        server=_read(folder / SERVER),
+        server_key=_read(folder / SERVER_KEY_FILE),
+        server=_read(folder / SERVER_CERT_FILE),
     )
 
 
@@ -146,14 +153,14 @@ def renew_server_certificate(
     stays valid as long as possible. Earlier hosts stay in it, because after a move
     devices may still use an old address (`edge-hub pass-on`).
     """
-    path = identity.folder / HOSTS
-    current = (files.read(path, at_most=FILE_MAX) or b"").decode().split()
+    path = identity.folder / SERVER_HOSTS_FILE
+    current = (files.read(path, at_most=FILE_MAX_BYTES) or b"").decode().split()
     due_at = tls.validity(identity.server).not_after - RENEW_BEFORE_EXPIRY
     if set(hosts) <= set(current) and now < due_at:
         return identity
-    all_hosts = tuple(dict.fromkeys((*hosts, *current)))[:HOSTS_MAX]
+    all_hosts = tuple(dict.fromkeys((*hosts, *current)))[:CERTIFICATE_HOSTS_MAX]
     pem = _issue_server(identity.ca, all_hosts, identity.server_key, now)
-    files.write(identity.folder / SERVER, pem)
+    files.write(identity.folder / SERVER_CERT_FILE, pem)
     files.write(path, "\n".join(all_hosts).encode())
     return load(identity.folder)
 
@@ -174,16 +181,20 @@ def server_context(identity: HubIdentity) -> ssl.SSLContext:
 def load_server_certificate(context: ssl.SSLContext, identity: HubIdentity) -> None:
     """Load the current server certificate into a TLS context, even one in use."""
     try:
-        context.load_cert_chain(identity.folder / SERVER, identity.folder / SERVER_KEY)
+        context.load_cert_chain(
+            identity.folder / SERVER_CERT_FILE, identity.folder / SERVER_KEY_FILE
+        )
     except (OSError, ValueError) as error:
-        raise ConfigError(_damaged_message(identity.folder / SERVER)) from error
+        raise ConfigError(_damaged_message(identity.folder / SERVER_CERT_FILE)) from error
 
 
 def broker_context(identity: HubIdentity, now: float) -> ssl.SSLContext:
     """Return the hub's TLS client context for the broker, with a fresh key."""
     seed = os.urandom(SEED_BYTES)
     public = sealing.from_text(SigningKey(seed).public)
-    validity = Validity(not_before=now - BACKDATED, not_after=now + CLIENT_LIFETIME)
+    validity = Validity(
+        not_before=now - CERT_BACKDATING_SECONDS, not_after=now + CLIENT_CERT_LIFETIME
+    )
     certificate = authority.issue_hub(identity.ca, public, validity)
     return tls.device_context(identity.ca_pem, certificate, seed)
 
@@ -192,11 +203,11 @@ def issue(
     identity: HubIdentity, subject: str, key: str, now: float, life: float
 ) -> IssuedCertificate:
     """Issue a client certificate for a raw public key, valid for ``life`` seconds."""
-    window = Validity(not_before=now - BACKDATED, not_after=now + life)
+    window = Validity(not_before=now - CERT_BACKDATING_SECONDS, not_after=now + life)
     public = sealing.from_text(key)
-    if subject.startswith(VIEWER_PREFIX):
-        name = subject.removeprefix(VIEWER_PREFIX)
-        pem = authority.issue_viewer(identity.ca, name, public, window)
+    if subject.startswith(READ_ONLY_CLIENT_PREFIX):
+        name = subject.removeprefix(READ_ONLY_CLIENT_PREFIX)
+        pem = authority.issue_read_only_certificate(identity.ca, name, public, window)
     else:
         pem = authority.issue_client(identity.ca, subject, public, window)
     return IssuedCertificate(
@@ -211,12 +222,12 @@ def issue(
 
 def _issue_server(ca: Authority, hosts: Sequence[str], key: bytes, now: float) -> bytes:
     # Devices boot in 1970 and check against a minimum time that may be years old.
-    validity = Validity(not_before=authority.EPOCH, not_after=now + SERVER_LIFETIME)
+    validity = Validity(not_before=authority.CA_VALID_FROM, not_after=now + SERVER_CERT_LIFETIME)
     return authority.issue_server(ca, hosts, key, validity)
 
 
 def _read(path: Path) -> bytes:
-    content = files.read(path, at_most=FILE_MAX)
+    content = files.read(path, at_most=FILE_MAX_BYTES)
     if content is None:
         problem = f"cannot find {path}; run `{command_line('init', path.parent)}`"
         raise ConfigError(f"{problem}, or restore it from a backup")

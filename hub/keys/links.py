@@ -16,10 +16,10 @@ from edge.trust import Ledger
 from edge.web import pages
 from hub.keys import readers
 
-LINKS_KEY = "links"
+SHARE_LINKS_META_KEY = "links"
 """Key of the stored links in the database's metadata."""
-LINKS_MAX = 200
-WALL_PATHS = frozenset({"/wall", f"{pages.LIVE_PREFIX}/wall"})
+SHARE_LINKS_MAX = 200
+WALL_DISPLAY_PATHS = frozenset({"/wall", f"{pages.LIVE_PREFIX}/wall"})
 
 
 class GuestLink(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,7 +54,7 @@ def digest(secret: str) -> str:
 
 def valid_links(links: Sequence[GuestLink], ledger: Ledger, now: float) -> tuple[GuestLink, ...]:
     """Return the dashboard share links that currently grant access, sorted by name."""
-    keys = readers.unscoped_keys(ledger)
+    keys = readers.fleet_wide_operator_keys(ledger)
     valid = (each for each in links if each.ends_at > now and each.key in keys)
     return tuple(sorted(valid, key=lambda each: each.name))
 
@@ -65,9 +65,9 @@ def find(links: Sequence[GuestLink], secret: str) -> GuestLink | None:
     return next((each for each in links if each.digest == wanted), None)
 
 
-def may_see(link: GuestLink, path: str) -> bool:
+def allows_path(link: GuestLink, path: str) -> bool:
     """Return whether a dashboard share link grants access to the page at a URL path."""
-    return link.shows == "all" or path in WALL_PATHS
+    return link.shows == "all" or path in WALL_DISPLAY_PATHS
 
 
 def home_path(link: GuestLink) -> str:
@@ -75,7 +75,7 @@ def home_path(link: GuestLink) -> str:
     return "/" if link.shows == "all" else "/wall"
 
 
-def rows(links: Sequence[GuestLink], ledger: Ledger) -> tuple[LinkRow, ...]:
+def share_link_rows(links: Sequence[GuestLink], ledger: Ledger) -> tuple[LinkRow, ...]:
     """Return the dashboard share links as rows of an API response."""
     operators = ledger.trust.operators if ledger.trust else ()
     names = {each.key: each.name for each in operators}

@@ -9,15 +9,15 @@ from collections.abc import Collection
 from edge.trust import Ledger, authority
 
 
-def unscoped_keys(ledger: Ledger) -> frozenset[str]:
+def fleet_wide_operator_keys(ledger: Ledger) -> frozenset[str]:
     """Return the public keys of the current operators that have fleet-wide permissions."""
     operators = ledger.trust.operators if ledger.trust else ()
     return frozenset(o.key for o in operators if authority.is_fleet_wide(o.scope))
 
 
-def is_approved(ledger: Ledger, signers: Collection[str]) -> bool:
+def may_grant_read_access(ledger: Ledger, signers: Collection[str]) -> bool:
     """Return whether the operators with these keys may still grant read access to every site."""
-    has_unscoped = not unscoped_keys(ledger).isdisjoint(signers)
+    has_unscoped = not fleet_wide_operator_keys(ledger).isdisjoint(signers)
     return has_unscoped and authority.are_current_operators(ledger, signers)
 
 

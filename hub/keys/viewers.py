@@ -17,17 +17,17 @@ from msgspec import Struct, field
 from edge.api.access import CertificateRow
 from edge.documents import CertificateRequest, Trust
 from edge.trust import Accepted, Ledger, authority
-from edge.trust.device_rules import VIEWER_PREFIX
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from hub.keys import readers
 from hub.keys.enrolment import IssuedCertificate
 
-SIGNERS, REVOKED = "viewer-signers", "revoked-viewers"
+SIGNERS_META_KEY, REVOKED_META_KEY = "viewer-signers", "revoked-viewers"
 """Keys in the database's meta table."""
 
-IssuedBySubject = Mapping[str, Sequence[IssuedCertificate]]
+CertificatesBySubject = Mapping[str, Sequence[IssuedCertificate]]
 
 
-class Viewers(Struct, kw_only=True):
+class ReadOnlyCertificates(Struct, kw_only=True):
     """Records who requested each read-only MQTT certificate, and which ones are revoked."""
 
     signers: dict[str, frozenset[str]] = field(default_factory=dict)
@@ -39,13 +39,13 @@ class Viewers(Struct, kw_only=True):
 
     def load(self, meta: Mapping[str, str]) -> None:
         """Load the requesters and revocations of read-only MQTT certificates from the database."""
-        self.signers.update(_decode_signers(meta.get(SIGNERS, "")))
-        self.revoked = frozenset(meta.get(REVOKED, "").split())
+        self.signers.update(_decode_signers(meta.get(SIGNERS_META_KEY, "")))
+        self.revoked = frozenset(meta.get(REVOKED_META_KEY, "").split())
 
     def record(self, accepted: Accepted) -> None:
         """Record who signed a certificate request, or which operators the fleet now has."""
         match accepted.document:
-            case CertificateRequest(subject=subject, key=key) if is_viewer(subject):
+            case CertificateRequest(subject=subject, key=key) if is_read_only_subject(subject):
                 self.signers[key] = accepted.signers
             case Trust(operators=operators):
                 unscoped = (o for o in operators if authority.is_fleet_wide(o.scope))
@@ -53,11 +53,11 @@ class Viewers(Struct, kw_only=True):
             case _:
                 pass
 
-    def encode_signers(self, issued: IssuedBySubject) -> dict[str, str]:
+    def encode_signers(self, issued: CertificatesBySubject) -> dict[str, str]:
         """Return the database entry that lists which operators requested each certificate."""
-        keys = {each.key for each in certificates(issued)} & self.signers.keys()
+        keys = {each.key for each in read_only_certificates(issued)} & self.signers.keys()
         signers = {key: sorted(self.signers[key]) for key in sorted(keys)}
-        return {SIGNERS: msgspec.json.encode(signers).decode()}
+        return {SIGNERS_META_KEY: msgspec.json.encode(signers).decode()}
 
     def is_revoked(self, certificate: IssuedCertificate, ledger: Ledger) -> bool:
         """Return whether a certificate was revoked, or its requester lost fleet-wide access."""
@@ -65,23 +65,23 @@ class Viewers(Struct, kw_only=True):
             return True
         signers = self.signers.get(certificate.key)
         if signers is None:
-            return not self.ever_unscoped <= readers.unscoped_keys(ledger)
-        return not readers.is_approved(ledger, signers)
+            return not self.ever_unscoped <= readers.fleet_wide_operator_keys(ledger)
+        return not readers.may_grant_read_access(ledger, signers)
 
     def rows(
-        self, issued: IssuedBySubject, ledger: Ledger, now: float
+        self, issued: CertificatesBySubject, ledger: Ledger, now: float
     ) -> tuple[CertificateRow, ...]:
         """Return the unexpired certificates for the API."""
         return tuple(
             CertificateRow(
-                name=each.subject.removeprefix(VIEWER_PREFIX),
+                name=each.subject.removeprefix(READ_ONLY_CLIENT_PREFIX),
                 serial=f"{each.serial:x}",
                 operators=self._operators(each, ledger),
                 issued_at=each.issued_at,
                 ends_at=each.not_after,
                 is_revoked=self.is_revoked(each, ledger),
             )
-            for each in certificates(issued)
+            for each in read_only_certificates(issued)
             if each.not_after > now
         )
 
@@ -90,14 +90,14 @@ class Viewers(Struct, kw_only=True):
         return tuple(sorted(readers.operator_name(ledger, key) for key in keys))
 
 
-def is_viewer(subject: str) -> bool:
+def is_read_only_subject(subject: str) -> bool:
     """Return whether a certificate's subject is a read-only MQTT client and not a device."""
-    return subject.startswith(VIEWER_PREFIX)
+    return subject.startswith(READ_ONLY_CLIENT_PREFIX)
 
 
-def certificates(issued: IssuedBySubject) -> list[IssuedCertificate]:
+def read_only_certificates(issued: CertificatesBySubject) -> list[IssuedCertificate]:
     """Return the read-only MQTT certificates, sorted by subject."""
-    subjects = sorted(filter(is_viewer, issued))
+    subjects = sorted(filter(is_read_only_subject, issued))
     return [each for subject in subjects for each in issued[subject]]
 
 

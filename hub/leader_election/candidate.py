@@ -31,12 +31,12 @@ from hub.store import connect
 from hub.store.database import Database
 from hub.store.follower_state import FollowerState
 from hub.store.records import WriteBatch
-from hub.store.state import LEADER_SINCE_KEY, TERM_KEY, TERM_MAX, HubState
+from hub.store.state import LEADER_SINCE_META_KEY, LEADER_TERM_MAX, LEADER_TERM_META_KEY, HubState
 from netmesh import addresses, netlink
 
 RECONNECT_DELAY = 0.5
 """Seconds between attempts to reach the database."""
-SYNC_INTERVAL = 2.0
+FOLLOWER_SYNC_INTERVAL = 2.0
 NO_LEADER_MESSAGE = "waiting for the leader lock; no hub of this database user holds it"
 LogFunction = Callable[[str], None]
 
@@ -57,9 +57,9 @@ class Leadership:
 
     async def track_hubs(self, writer: StateWriter) -> None:
         """Keep the list of leader and follower hubs current and emit events, until cancelled."""
-        meta = {key: writer.get_meta(key) for key in (TERM_KEY, LEADER_SINCE_KEY)}
+        meta = {key: writer.get_meta(key) for key in (LEADER_TERM_META_KEY, LEADER_SINCE_META_KEY)}
         while True:
-            before, writer.hubs = writer.hubs, roles.hub_rows(self.heartbeat.hubs, meta)
+            before, writer.hubs = writer.hubs, roles.hub_status_rows(self.heartbeat.hubs, meta)
             for address, text in roles.role_changes(before, writer.hubs):
                 writer.emit_event("leadership", address, text)
             await self.heartbeat.wait_for_beat()
@@ -127,9 +127,9 @@ class LeaderCandidate:
 
     async def _follow(self, follower: FollowerState, heartbeat: HubHeartbeat) -> bool:
         """Sync state until this hub gets the lock; return False if stopped first."""
-        read_at = -SYNC_INTERVAL
+        read_at = -FOLLOWER_SYNC_INTERVAL
         while not heartbeat.has_lock and not self.stop.is_set():
-            if time.monotonic() - read_at >= SYNC_INTERVAL:
+            if time.monotonic() - read_at >= FOLLOWER_SYNC_INTERVAL:
                 self.check(await asyncio.to_thread(follower.sync), time.time())
                 read_at, heartbeat.is_eligible = time.monotonic(), True
                 continue
@@ -143,9 +143,9 @@ class LeaderCandidate:
         """Load the remaining state and store a leader term higher than all earlier ones."""
         self._check(store)
         state = follower.load_all()
-        state.term = min(state.term + 1, TERM_MAX)
-        meta = {TERM_KEY: str(state.term), LEADER_SINCE_KEY: str(time.time())}
-        store.commit(WriteBatch(meta={**meta, connect.USAGE_KEY: connect.IN_USE}))
+        state.term = min(state.term + 1, LEADER_TERM_MAX)
+        meta = {LEADER_TERM_META_KEY: str(state.term), LEADER_SINCE_META_KEY: str(time.time())}
+        store.commit(WriteBatch(meta={**meta, connect.DB_STATUS_META_KEY: connect.DB_IN_USE}))
         self._has_led = True
         self._log_once(f"elected leader in term {state.term}")
         return state
@@ -164,9 +164,9 @@ class LeaderCandidate:
 def check_database_owner(store: Database, config: Settings) -> str:
     """Return the hub's key; raise `StoreError` if the database is another hub's."""
     key, meta = identity.load(config.state).key.public, store.meta()
-    if restored_keys := meta.get(adoption.RESTORED_KEYS):  # they may be installed already
+    if restored_keys := meta.get(adoption.META_RESTORED_KEYS):  # they may be installed already
         is_installed = hubkeys.parse(restored_keys).public == key
-        meta |= {connect.OWNER_KEY: key} if is_installed else {}
+        meta |= {connect.OWNER_META_KEY: key} if is_installed else {}
     connect.check_owner(store.engine.name, meta, key)
     return key
 

@@ -55,7 +55,7 @@ class LeaderProxy:
         with (
             accepted,
             suppress(OSError),
-            self._quota.reserve(rate_limits.sender_key(address)) as reservation,
+            self._quota.reserve(rate_limits.rate_limit_key(address)) as reservation,
         ):
             if not reservation.grow(1):
                 return

@@ -16,7 +16,7 @@ from hub.store.records import HubSession
 if TYPE_CHECKING:
     from hub.store.engines.postgres import PostgresEngine
 
-FOLLOWER_INTERVAL, LEADER_INTERVAL = 0.1, 1.0
+FOLLOWER_HEARTBEAT_INTERVAL, LEADER_HEARTBEAT_INTERVAL = 0.1, 1.0
 """Seconds between heartbeats; the follower's bounds how long the lock stays free."""
 DATABASE_TIMEOUT = 30.0
 """Seconds after which an unresponsive database counts as lost."""
@@ -72,7 +72,7 @@ class HubHeartbeat:
                 self._server.abort()
                 raise StoreAway(f"cannot continue: the hub hung for over {LOOP_HANG_TIMEOUT:g} s")
             loop.call_soon_threadsafe(self._publish, hubs)
-            stop.wait(LEADER_INTERVAL if self.has_lock else FOLLOWER_INTERVAL)
+            stop.wait(LEADER_HEARTBEAT_INTERVAL if self.has_lock else FOLLOWER_HEARTBEAT_INTERVAL)
 
     def _publish(self, hubs: tuple[HubSession, ...]) -> None:
         self.hubs, self._loop_alive_at = hubs, time.monotonic()

@@ -11,9 +11,9 @@ from msgspec import Struct
 
 from edge.api.hub import HubRow
 from hub.store.records import HubSession
-from hub.store.state import LEADER_SINCE_KEY, TERM_KEY
+from hub.store.state import LEADER_SINCE_META_KEY, LEADER_TERM_META_KEY
 
-HUNG_TIMEOUT = 10.0
+HUNG_LEADER_TIMEOUT = 10.0
 """Seconds without a heartbeat; longer than a commit on a busy disk."""
 MAX_POLL_GAP = 3.0
 """Seconds. After a longer gap between polls, the database itself may have stalled."""
@@ -36,10 +36,10 @@ class LeaderWatchdog(Struct):
         if leader != self._leader or now - self._polled_at > MAX_POLL_GAP:
             self._leader, self._since = leader, now
         self._polled_at = now
-        return bool(leader and leader.last_seen) and now - self._since >= HUNG_TIMEOUT
+        return bool(leader and leader.last_seen) and now - self._since >= HUNG_LEADER_TIMEOUT
 
 
-def hub_rows(hubs: Sequence[HubSession], meta: Mapping[str, str]) -> tuple[HubRow, ...]:
+def hub_status_rows(hubs: Sequence[HubSession], meta: Mapping[str, str]) -> tuple[HubRow, ...]:
     """Return the hubs as API rows, with the leader first."""
     now = max((each.last_seen for each in hubs), default=0.0)
     ordered = sorted(hubs, key=lambda each: not each.has_lock)
@@ -56,9 +56,12 @@ def role_changes(before: Sequence[HubRow], after: Sequence[HubRow]) -> list[tupl
 
 
 def _row(hub: HubSession, meta: Mapping[str, str], now: float) -> HubRow:
-    if now - hub.last_seen >= HUNG_TIMEOUT:
+    if now - hub.last_seen >= HUNG_LEADER_TIMEOUT:
         return HubRow(address=hub.address, role="silent", since=hub.last_seen)
     if not hub.has_lock:
         return HubRow(address=hub.address, role="follower", since=hub.since)
-    since, term = float(meta.get(LEADER_SINCE_KEY, hub.since)), int(meta.get(TERM_KEY, 1))
+    since, term = (
+        float(meta.get(LEADER_SINCE_META_KEY, hub.since)),
+        int(meta.get(LEADER_TERM_META_KEY, 1)),
+    )
     return HubRow(address=hub.address, role="leader", since=since, term=term)

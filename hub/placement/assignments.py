@@ -27,15 +27,15 @@ from edge.names import NodeName, Slot, deployment_of
 from edge.placement import volumes
 from hub.fleet.devices import DeviceStatus
 from hub.placement import colocation, fencing, moves
-from hub.placement.colocation import TakenOverSlots
+from hub.placement.colocation import TakenOverReplicas
 
-REPLICAS_MAX = 1024  # the limit of `edge.documents.Assignment`
+MAX_REPLICAS_PER_DEVICE = 1024  # the limit of `edge.documents.Assignment`
 
-NO_TAKEOVERS: TakenOverSlots = MappingProxyType({})
-PreviousPlaces = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
+NO_TAKEOVERS: TakenOverReplicas = MappingProxyType({})
+PreviousReplicaPlacements = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
 
 
-class SlotOwner(Struct, frozen=True, kw_only=True, gc=False):
+class ReplicaOwner(Struct, frozen=True, kw_only=True, gc=False):
     """The device that owns a replica; ``term`` is a counter that rises with each new owner."""
 
     node: NodeName
@@ -68,11 +68,11 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     statuses: Mapping[NodeName, DeviceStatus]
     last: Mapping[str, Assignment]
     """Device id → the last assignment signed for it."""
-    slot_owners: Mapping[Slot, SlotOwner]
+    slot_owners: Mapping[Slot, ReplicaOwner]
     """Owners of all numbered replicas, even unscheduled ones: takeover counters never fall."""
     seq_floors: Mapping[str, int] = field(default_factory=dict)
     """Device id → a sequence number already used, if ``last`` was lost."""
-    taken_over: TakenOverSlots = field(default_factory=dict)
+    taken_over: TakenOverReplicas = field(default_factory=dict)
     """Replicas that devices took over, with a higher takeover counter than the hub's."""
     reported_terms: Mapping[Slot, int] = field(default_factory=dict)
     """The highest takeover counter (term) reported for each replica."""
@@ -88,8 +88,8 @@ class AssignmentPlan(Struct, frozen=True, kw_only=True):
     """The per-device replica lists (assignments) to sign, and the replicas whose owner changed."""
 
     assignments: tuple[Assignment, ...] = ()
-    slot_owners: Mapping[Slot, SlotOwner] = field(default_factory=dict)
-    taken_over: Mapping[Slot, SlotOwner] = field(default_factory=dict)
+    slot_owners: Mapping[Slot, ReplicaOwner] = field(default_factory=dict)
+    taken_over: Mapping[Slot, ReplicaOwner] = field(default_factory=dict)
     """Ownership changes from failovers that the devices made themselves."""
     waiting: Mapping[Slot, tuple[NodeName, str]] = field(default_factory=dict)
     """Replicas withheld from their next device: that device, and the reason."""
@@ -102,7 +102,7 @@ class AssignmentPlan(Struct, frozen=True, kw_only=True):
 def plan_assignments(desired: DesiredPlacement, current: CurrentPlacement) -> AssignmentPlan:
     """Return the per-device replica lists (assignments) that changed and must be signed."""
     taken_over = _takeover_owners(current)
-    previous = previous_places(current)
+    previous = previous_replica_placements(current)
     known_owners = {**current.slot_owners, **taken_over}
     places = _revert_causeless_moves(desired, current, previous, known_owners)
     places = _hold_for_rollout(desired, current, previous, places)
@@ -130,18 +130,20 @@ def plan_assignments(desired: DesiredPlacement, current: CurrentPlacement) -> As
     )
 
 
-def stable_places(desired: DesiredPlacement, current: CurrentPlacement) -> dict[Slot, NodeName]:
+def placement_with_fewest_moves(
+    desired: DesiredPlacement, current: CurrentPlacement
+) -> dict[Slot, NodeName]:
     """Return the device for each replica, leaving it where it is unless it must move."""
     owners = {**current.slot_owners, **_takeover_owners(current)}
-    return _revert_causeless_moves(desired, current, previous_places(current), owners)
+    return _revert_causeless_moves(desired, current, previous_replica_placements(current), owners)
 
 
-def previous_places(current: CurrentPlacement) -> PreviousPlaces:
+def previous_replica_placements(current: CurrentPlacement) -> PreviousReplicaPlacements:
     """Return the devices that were assigned or took over each replica; two in a hand-over."""
     return _previous_places(current.last.values(), current.taken_over)
 
 
-def current_owner(
+def current_replica_owner(
     current: CurrentPlacement, slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
 ) -> NodeName:
     """Return the device that owns a replica now, among those that were assigned it."""
@@ -149,10 +151,10 @@ def current_owner(
     return taken[0] if taken else _holder(current.slot_owners, slot, nodes)
 
 
-def owners_by_slot(
+def owners_by_replica(
     last: Iterable[Assignment],
-    owners: Mapping[Slot, SlotOwner],
-    taken: TakenOverSlots = NO_TAKEOVERS,
+    owners: Mapping[Slot, ReplicaOwner],
+    taken: TakenOverReplicas = NO_TAKEOVERS,
 ) -> dict[Slot, NodeName]:
     """Return the device that owns each replica: the one that took it over or was assigned it."""
     assigned = {
@@ -161,8 +163,8 @@ def owners_by_slot(
     return assigned | {slot: node for slot, (node, _) in taken.items()}
 
 
-def former_slots(
-    owners: Mapping[Slot, SlotOwner], assigned: Container[Slot]
+def former_replicas_by_device(
+    owners: Mapping[Slot, ReplicaOwner], assigned: Container[Slot]
 ) -> dict[NodeName, list[Slot]]:
     """Return, by device, the replicas that last ran on it and are now unassigned."""
     former: dict[NodeName, list[Slot]] = {}
@@ -172,14 +174,16 @@ def former_slots(
     return {node: sorted(slots) for node, slots in former.items()}
 
 
-def _takeover_owners(current: CurrentPlacement) -> dict[Slot, SlotOwner]:
+def _takeover_owners(current: CurrentPlacement) -> dict[Slot, ReplicaOwner]:
     return {
-        slot: SlotOwner(node=node, term=place.term)
+        slot: ReplicaOwner(node=node, term=place.term)
         for slot, (node, place) in current.taken_over.items()
     }
 
 
-def _previous_places(last: Iterable[Assignment], taken: TakenOverSlots) -> PreviousPlaces:
+def _previous_places(
+    last: Iterable[Assignment], taken: TakenOverReplicas
+) -> PreviousReplicaPlacements:
     places: dict[Slot, dict[NodeName, ReplicaPlace]] = {}
     for assignment in last:
         for place in assignment.replicas:
@@ -192,8 +196,8 @@ def _previous_places(last: Iterable[Assignment], taken: TakenOverSlots) -> Previ
 def _revert_causeless_moves(
     desired: DesiredPlacement,
     current: CurrentPlacement,
-    previous: PreviousPlaces,
-    owners: Mapping[Slot, SlotOwner],
+    previous: PreviousReplicaPlacements,
+    owners: Mapping[Slot, ReplicaOwner],
 ) -> dict[Slot, NodeName]:
     """Return the device for each replica, undoing moves that no operator action requires."""
     places = dict(desired.places)
@@ -209,13 +213,15 @@ def _revert_causeless_moves(
 
 def _colocated(
     desired: DesiredPlacement,
-    previous: PreviousPlaces,
-    owners: Mapping[Slot, SlotOwner],
+    previous: PreviousReplicaPlacements,
+    owners: Mapping[Slot, ReplicaOwner],
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
     """Return the device for each replica, keeping a co-located group with a member that stays."""
     current = {slot: _holder(owners, slot, nodes) for slot, nodes in previous.items()}
-    return dict(sorted(colocation.keep_together(desired.deployments, places, current).items()))
+    return dict(
+        sorted(colocation.keep_colocated_together(desired.deployments, places, current).items())
+    )
 
 
 def _may_leave(
@@ -225,36 +231,36 @@ def _may_leave(
 
     A replica that the newest revision cannot schedule stays until the rollout is over.
     """
-    spec = moves.spec_for(desired.deployments, slot)
+    spec = moves.workload_spec_for_replica(desired.deployments, slot)
     is_staged = place.deployment in desired.rolling
-    if slot in desired.places and moves.follows_service(spec, slot, node):
+    if slot in desired.places and moves.job_follows_service(spec, slot, node):
         return True
     if moves.is_move_requested(spec, place, desired.places.get(slot)):
         return True
-    if not moves.has_cause_to_leave(spec, place, node, is_staged=is_staged):
+    if not moves.may_leave_device(spec, place, node, is_staged=is_staged):
         return False
     if slot in desired.places:
         return True
-    old_spec = moves.spec_for(desired.previous, slot)
-    return moves.has_cause_to_leave(old_spec, place, node, is_staged=is_staged)
+    old_spec = moves.workload_spec_for_replica(desired.previous, slot)
+    return moves.may_leave_device(old_spec, place, node, is_staged=is_staged)
 
 
 def _hold_for_rollout(
     desired: DesiredPlacement,
     current: CurrentPlacement,
-    previous: PreviousPlaces,
+    previous: PreviousReplicaPlacements,
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
     """Return the device for each replica, not moving those that a rollout has yet to update."""
     result = dict(places)
     for slot in desired.versions.keys() & places.keys():
-        spec = moves.spec_for(desired.deployments, slot)
+        spec = moves.workload_spec_for_replica(desired.deployments, slot)
         nodes = previous.get(slot)
         if spec is None or not nodes or desired.versions[slot] == spec[0].version:
             continue
-        holder = current_owner(current, slot, nodes)
+        holder = current_replica_owner(current, slot, nodes)
         status = current.statuses.get(holder)
-        if status is not None and not moves.must_leave(status):
+        if status is not None and not moves.is_drained_or_revoked(status):
             result[slot] = holder
     return _colocated(desired, previous, current.slot_owners, result)
 
@@ -270,14 +276,14 @@ def _without_renamed(
     removed = {
         slot: old[1]
         for slot in (places if desired.previous else ())
-        if (old := moves.spec_for(desired.previous, slot))
+        if (old := moves.workload_spec_for_replica(desired.previous, slot))
         and old[1].run is None
         and _is_absent(old[1], desired.deployments.get(old[0].name))
     }
     written = {
         (node, new[0].name, source)
         for slot, node in (places.items() if removed else ())
-        if (new := moves.spec_for(desired.deployments, slot))
+        if (new := moves.workload_spec_for_replica(desired.deployments, slot))
         and new[1].run is None
         and _is_absent(new[1], desired.previous.get(new[0].name))
         for source in volumes.writable_sources(new[1])
@@ -298,7 +304,9 @@ def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
 
 def _spec_for(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
     """Return a replica's deployment and workload, at the revision that it should run."""
-    spec = moves.spec_for(desired.deployments, slot) or moves.spec_for(desired.previous, slot)
+    spec = moves.workload_spec_for_replica(
+        desired.deployments, slot
+    ) or moves.workload_spec_for_replica(desired.previous, slot)
     version = desired.versions.get(slot)
     if spec is None or version is None:
         return spec
@@ -306,7 +314,7 @@ def _spec_for(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | Non
 
 
 def _holder(
-    owners: Mapping[Slot, SlotOwner], slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
+    owners: Mapping[Slot, ReplicaOwner], slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
 ) -> NodeName:
     owner = owners.get(slot)
     if owner and owner.node in nodes:
@@ -316,25 +324,25 @@ def _holder(
 
 def _new_owners(
     places: Mapping[Slot, NodeName],
-    previous: Mapping[Slot, SlotOwner],
+    previous: Mapping[Slot, ReplicaOwner],
     reported: Mapping[Slot, int],
-) -> dict[Slot, SlotOwner]:
+) -> dict[Slot, ReplicaOwner]:
     """Return the owning device and ownership counter (term) of each numbered replica."""
-    owners: dict[Slot, SlotOwner] = {}
+    owners: dict[Slot, ReplicaOwner] = {}
     for slot, node in places.items():
         owner = previous.get(slot)
         if "@" in slot:
             continue
         highest = max(owner.term if owner else 0, reported.get(slot, 0))
         stays = owner is not None and owner.node == node
-        owners[slot] = owner if owner and stays else SlotOwner(node=node, term=highest + 1)
+        owners[slot] = owner if owner and stays else ReplicaOwner(node=node, term=highest + 1)
     return owners
 
 
 def _fenced_slots(
     desired: DesiredPlacement,
     current: CurrentPlacement,
-    owners: Mapping[Slot, SlotOwner],
+    owners: Mapping[Slot, ReplicaOwner],
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, tuple[NodeName, str]]:
     """Return the at-most-once replicas that may still run on their old device, with targets."""
@@ -348,13 +356,13 @@ def _fenced_slots(
         is_strict = spec is not None and spec[1].failover == "strict"
         if owner is None or owner.node == node or not is_strict:
             continue
-        if why := fencing.blocking_reason(fences, slot, owner.node, node):
+        if why := fencing.move_blocking_reason(fences, slot, owner.node, node):
             waiting[slot] = (node, why)
     return waiting
 
 
 def _replicas_by_node(
-    desired: DesiredPlacement, places: Mapping[Slot, NodeName], owners: Mapping[Slot, SlotOwner]
+    desired: DesiredPlacement, places: Mapping[Slot, NodeName], owners: Mapping[Slot, ReplicaOwner]
 ) -> dict[NodeName, list[ReplicaPlace]]:
     contents: dict[NodeName, list[ReplicaPlace]] = {}
     for slot, node in places.items():
@@ -376,7 +384,7 @@ def _with_finished_runs(
     place: ReplicaPlace,
     desired: DesiredPlacement,
     current: CurrentPlacement,
-    previous: PreviousPlaces,
+    previous: PreviousReplicaPlacements,
     node: NodeName,
 ) -> ReplicaPlace:
     """Add to a job's assignment the runs that other devices report as finished.
@@ -403,7 +411,7 @@ def _with_finished_runs(
 def _kept_during_drain(
     desired: DesiredPlacement,
     current: CurrentPlacement,
-    previous: PreviousPlaces,
+    previous: PreviousReplicaPlacements,
     places: Mapping[Slot, NodeName],
 ) -> list[tuple[NodeName, ReplicaPlace]]:
     """Return the replicas that drained devices keep until a replacement is healthy."""
@@ -450,7 +458,7 @@ def _within_limit(
     """Cap a device's replicas at the limit of one assignment, preferring existing ones."""
     existing = {each.slot for each in last.replicas} if last else set()
     ordered = sorted(places, key=lambda each: (each.slot not in existing, each.slot))
-    return tuple(sorted(ordered[:REPLICAS_MAX], key=lambda each: each.slot))
+    return tuple(sorted(ordered[:MAX_REPLICAS_PER_DEVICE], key=lambda each: each.slot))
 
 
 def _differs(

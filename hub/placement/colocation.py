@@ -15,11 +15,11 @@ from edge.names import NodeName, Slot, deployment_of
 from edge.placement import colocation
 from hub.placement import moves
 
-TakenOverSlots = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
+TakenOverReplicas = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
 """Replica ID → the device that took it over, and the assignment that it reports."""
 
 
-def keep_together(
+def keep_colocated_together(
     deployments: Mapping[str, Deployment],
     places: Mapping[Slot, NodeName],
     current: Mapping[Slot, NodeName],
@@ -38,8 +38,8 @@ def keep_together(
     return result
 
 
-def extend_takeovers(
-    deployments: Mapping[str, Deployment], taken: TakenOverSlots, terms: Mapping[Slot, int]
+def extend_takeovers_to_groups(
+    deployments: Mapping[str, Deployment], taken: TakenOverReplicas, terms: Mapping[Slot, int]
 ) -> dict[Slot, tuple[NodeName, ReplicaPlace]]:
     """Extend the failover of one replica to all replicas that are co-located with it.
 
@@ -50,7 +50,7 @@ def extend_takeovers(
     for slots in _groups(deployments, taken):
         first = max(slots, key=lambda slot: (taken[slot][1].term, slot))
         node, place = taken[first]
-        spec = moves.spec_for(deployments, first)
+        spec = moves.workload_spec_for_replica(deployments, first)
         if spec is None:
             continue
         ask = colocation.ask(*spec, copy=colocation.replica_number(first))

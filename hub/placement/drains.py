@@ -37,7 +37,7 @@ class DrainInput(Struct, frozen=True, kw_only=True):
     """Device id → when its latest node settings were signed, in epoch seconds."""
 
 
-def slots_left_to_neighbours(inputs: DrainInput, now: float) -> frozenset[Slot]:
+def replicas_moved_by_neighbours(inputs: DrainInput, now: float) -> frozenset[Slot]:
     """Return the replicas on drained devices that neighbours, not the hub, will move."""
     draining = {name for name, each in inputs.statuses.items() if _is_draining(inputs, each, now)}
     if not draining:
@@ -52,8 +52,8 @@ def slots_left_to_neighbours(inputs: DrainInput, now: float) -> frozenset[Slot]:
     # A job waits until it is known which neighbour has its service.
     services = {(deployment_of(s), workload_of(s), slots[s]) for s in taken}
     for slot, name in slots.items():
-        spec = moves.spec_for(inputs.deployments, slot)
-        if spec and moves.follows_service(spec, slot, inputs.statuses[name]):
+        spec = moves.workload_spec_for_replica(inputs.deployments, slot)
+        if spec and moves.job_follows_service(spec, slot, inputs.statuses[name]):
             followed = volumes.followed_services(spec[0].workloads, spec[1])
             if any((spec[0].name, each.name, name) in services for each in followed):
                 taken.add(slot)
@@ -73,7 +73,7 @@ def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
 def _has_successor(
     inputs: DrainInput, loads: Mapping[NodeName, Load], slot: Slot, holder: DeviceStatus
 ) -> bool:
-    spec = moves.spec_for(inputs.deployments, slot)
+    spec = moves.workload_spec_for_replica(inputs.deployments, slot)
     plan = inputs.plans.get(holder.site)
     is_planned = plan is not None and any(neighbour.slot == slot for neighbour in plan.slots)
     if not is_planned or spec is None or not moves.can_fail_over(spec[1], slot):
@@ -81,7 +81,9 @@ def _has_successor(
     needs = schemas.required_schema(spec[0])
     ask = placement.ask(*spec, needs)
     for neighbour in _neighbours(inputs, holder):
-        view = devices.node_view(neighbour, inputs.sealed.get(neighbour.device, frozenset()))
+        view = devices.to_scheduler_node(
+            neighbour, inputs.sealed.get(neighbour.device, frozenset())
+        )
         if placement.reason(ask, view, loads.get(neighbour.name, Load())) is None:
             return True
     return False
@@ -102,7 +104,7 @@ def _neighbours(inputs: DrainInput, holder: DeviceStatus) -> Iterator[DeviceStat
 def _loads(inputs: DrainInput) -> dict[NodeName, Load]:
     loads: dict[NodeName, Load] = {}
     for slot, name in inputs.holders.items():
-        spec = moves.spec_for(inputs.deployments, slot)
+        spec = moves.workload_spec_for_replica(inputs.deployments, slot)
         if spec is not None:
             loads.setdefault(name, Load()).add(slot, spec[1])
     return loads

@@ -33,7 +33,9 @@ class FencingInput(Struct, frozen=True, kw_only=True):
     """Site → the devices whose quorum grants leases at that site."""
 
 
-def blocking_reason(inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName) -> str:
+def move_blocking_reason(
+    inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName
+) -> str:
     """Return why an at-most-once replica may not move to another device yet, or "" if it may."""
     statuses = inputs.statuses
     holder, successor = statuses.get(before), statuses.get(after)
@@ -53,7 +55,7 @@ def _has_released(inputs: FencingInput, slot: Slot, holder: DeviceStatus) -> boo
     if holder.is_revoked or last is None:
         return True
     is_removed = all(each.slot != slot for each in last.replicas)
-    return is_removed and holds_document(holder, last)
+    return is_removed and device_has_document(holder, last)
 
 
 def _has_copy(slot: Slot, status: DeviceStatus) -> bool:
@@ -67,14 +69,16 @@ def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:
     if voters is None or plan is None:
         return ""  # nothing strict runs at a site without voters
     devices = inputs.statuses.values()
-    confirmed = sum(each.device in voters.voters and holds_document(each, plan) for each in devices)
+    confirmed = sum(
+        each.device in voters.voters and device_has_document(each, plan) for each in devices
+    )
     is_listed = any(each.slot == slot for each in plan.slots)
     if not is_listed and 2 * confirmed > len(voters.voters):
         return ""
     return f"waits until most voters of site {site} (its lease quorum) know of the move"
 
 
-def holds_document(status: DeviceStatus, document: Document) -> bool:
+def device_has_document(status: DeviceStatus, document: Document) -> bool:
     """Return whether a device reports having this document, or a newer version of it."""
     held = status.latest.report.held if status.latest else ()
     return any(

@@ -19,7 +19,7 @@ from edge.services import policy
 from edge.settings import PORT_MAX
 from hub.fleet.devices import DeviceStatus
 
-PORTS_MAX = 1000
+MAX_RELAY_PORTS = 1000
 """UDP ports that the relay may use."""
 WorkloadKey = tuple[str, str]
 """A workload's deployment and name."""
@@ -57,7 +57,7 @@ def plan_gateways(
         return {}
     by_site: dict[str, list[Door]] = {}
     first = sites.relay.port
-    port_range = range(first, min(first + PORTS_MAX, PORT_MAX + 1))
+    port_range = range(first, min(first + MAX_RELAY_PORTS, PORT_MAX + 1))
     ports = {k: v for k, v in _ports(sites.last).items() if v in port_range}
     free = sorted(set(port_range) - set(ports.values()), reverse=True)
     calls = _calls_between_sites(sites, deployments, exposed)
@@ -141,7 +141,7 @@ def _choose_gateway(sites: GatewayInput, site: str, remote: str) -> DeviceStatus
 
 def _is_eligible(status: DeviceStatus, numbers: Mapping[str, int]) -> bool:
     """Return whether a device can be a gateway; it must reach the relay directly."""
-    is_supported = status.schema >= schemas.FEATURE_SCHEMAS[schemas.NUMBERED]
+    is_supported = status.schema >= schemas.FEATURE_SCHEMAS[schemas.DEVICE_NUMBER_FEATURE]
     is_direct = status.latest is not None and not status.latest.report.passed_on
     has_number = bool(numbers.get(status.device))
     return is_supported and is_direct and has_number and status.is_reporting

@@ -42,10 +42,14 @@ class PlacementTargets(Struct, frozen=True, kw_only=True):
 
     def spec_for(self, slot: Slot) -> WorkloadSpec | None:
         """Return a replica's deployment and workload, or None if the replica was removed."""
-        return spec_for(self.deployments, slot) or spec_for(self.previous, slot)
+        return workload_spec_for_replica(self.deployments, slot) or workload_spec_for_replica(
+            self.previous, slot
+        )
 
 
-def spec_for(deployments: Mapping[str, Deployment], slot: Slot) -> WorkloadSpec | None:
+def workload_spec_for_replica(
+    deployments: Mapping[str, Deployment], slot: Slot
+) -> WorkloadSpec | None:
     """Return a replica's deployment and workload, or None if the replica was removed."""
     deployment = deployments.get(deployment_of(slot))
     for workload in deployment.workloads if deployment else ():
@@ -59,7 +63,7 @@ def can_fail_over(workload: Workload, slot: str) -> bool:
     return workload.failover != "none" and "@" not in slot
 
 
-def has_cause_to_leave(
+def may_leave_device(
     spec: WorkloadSpec | None,
     place: ReplicaPlace,
     node: DeviceStatus | None,
@@ -70,13 +74,15 @@ def has_cause_to_leave(
 
     ``is_staged`` is true during a rollout.
     """
-    if node is None or must_leave(node) or spec is None:
+    if node is None or is_drained_or_revoked(node) or spec is None:
         return True
     deployment, workload = spec
     is_older = deployment.version > place.version and not is_staged
     if is_older or not slot_kinds.has_slot_kind(workload, place.slot):
         return True
-    return not (slot_kinds.is_allowed_at_site(place.slot, node.site) and is_allowed_on(spec, node))
+    return not (
+        slot_kinds.is_allowed_at_site(place.slot, node.site) and is_allowed_on_device(spec, node)
+    )
 
 
 def is_move_requested(spec: WorkloadSpec | None, place: ReplicaPlace, target: str | None) -> bool:
@@ -87,7 +93,7 @@ def is_move_requested(spec: WorkloadSpec | None, place: ReplicaPlace, target: st
     return locality.requested_move(ask, Slot(place.slot)) == target
 
 
-def follows_service(spec: WorkloadSpec | None, slot: str, node: DeviceStatus | None) -> bool:
+def job_follows_service(spec: WorkloadSpec | None, slot: str, node: DeviceStatus | None) -> bool:
     """Return whether a replica is a job that may move to the service whose volume it shares.
 
     A device that reports no volumes runs a release too old to give up a job for that reason.
@@ -99,12 +105,12 @@ def follows_service(spec: WorkloadSpec | None, slot: str, node: DeviceStatus | N
     return bool(services) and not deployment.together
 
 
-def must_leave(node: DeviceStatus) -> bool:
+def is_drained_or_revoked(node: DeviceStatus) -> bool:
     """Return whether the operator drained or revoked a device."""
     return node.is_revoked or node.scheduling == "drained"
 
 
-def is_allowed_on(spec: WorkloadSpec, node: DeviceStatus) -> bool:
+def is_allowed_on_device(spec: WorkloadSpec, node: DeviceStatus) -> bool:
     """Return whether a device's site and labels allow a workload, as far as known.
 
     The workloads co-located with it must be allowed too.

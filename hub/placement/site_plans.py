@@ -33,15 +33,15 @@ from hub.placement import fencing, gateways, moves
 from hub.placement.gateways import RelayAddress
 from hub.placement.moves import PlacementTargets, WorkloadSpec
 
-SLOTS_MAX = 1024  # the limit of `edge.documents.Plan`
-MEMBER_ENTRIES_PER_SECOND = 10_000.0
+MAX_REPLICAS_PER_PLAN = 1024  # the limit of `edge.documents.Plan`
+MAX_DEVICE_ENTRIES_PER_SECOND = 10_000.0
 """Rate limit on device entries per site, summed over all copies of its plan: about 4 MB.
 
 A site of 60 devices can get a new plan after 0.4 s, one of 250 after 6 s.
 """
-MAX_DELAY_FACTOR = 4
+MAX_PLAN_DELAY_FACTOR = 4
 """Maximum multiple of the plan interval to wait while a device lacks the last plan."""
-RECHECK_INTERVAL = 1.0
+PLAN_DELIVERY_CHECK_INTERVAL = 1.0
 """Seconds between checks whether all of a site's devices have its latest failover plan."""
 
 
@@ -107,14 +107,14 @@ class _Needs(Struct, frozen=True, kw_only=True):
     ports: frozenset[tuple[int, str]]
 
 
-def plan_sites(inputs: SitePlanInput, now: float = 0.0) -> SitePlanUpdate:
+def build_failover_plans(inputs: SitePlanInput, now: float = 0.0) -> SitePlanUpdate:
     """Return the sites' failover plans that changed and must be signed."""
     plans: list[Plan] = []
     problems: list[tuple[str, str]] = []
     postponed: list[float] = []
     movable = _movable(inputs)
     devices = (each.device for each in inputs.statuses.values())
-    numbers = allocate_numbers(devices, inputs.last)
+    numbers = allocate_subnet_numbers(devices, inputs.last)
     sites = _sites(inputs.statuses)
     site_gateways = gateways.plan_gateways(
         _gateway_input(inputs, sites, numbers), inputs.targets.deployments
@@ -141,12 +141,12 @@ def plan_sites(inputs: SitePlanInput, now: float = 0.0) -> SitePlanUpdate:
     )
 
 
-def min_plan_interval(members: int) -> float:
+def min_plan_update_interval(members: int) -> float:
     """Return the minimum seconds between two failover plans for a site of this size."""
-    return members**2 / MEMBER_ENTRIES_PER_SECOND
+    return members**2 / MAX_DEVICE_ENTRIES_PER_SECOND
 
 
-def allocate_numbers(devices: Iterable[str], last: Mapping[str, Plan]) -> dict[str, int]:
+def allocate_subnet_numbers(devices: Iterable[str], last: Mapping[str, Plan]) -> dict[str, int]:
     """Give each device a unique number, from which its containers' addresses derive.
 
     ``last`` are the failover plans of all sites: a device keeps its number while a plan names it.
@@ -220,7 +220,7 @@ def _spec_for(inputs: SitePlanInput, place: ReplicaPlace) -> WorkloadSpec | None
     """Return an assigned replica's deployment and workload, at its own revision if known."""
     before = inputs.targets.previous.get(place.deployment)
     if before is not None and before.version == place.version:
-        return moves.spec_for({before.name: before}, Slot(place.slot))
+        return moves.workload_spec_for_replica({before.name: before}, Slot(place.slot))
     return inputs.targets.spec_for(Slot(place.slot))
 
 
@@ -228,7 +228,7 @@ def _supported_slots(
     movable: list[_Movable], members: Iterable[DeviceStatus]
 ) -> tuple[list[_Movable], str]:
     """Return the replicas that every device's release can fail over, and a warning or ""."""
-    since = schemas.FEATURE_SCHEMAS[schemas.SITE_SLOTS]
+    since = schemas.FEATURE_SCHEMAS[schemas.PER_SITE_REPLICA_FEATURE]
     old = [each.name for each in members if each.schema < since]
     supported = [each for each in movable if not old or "~" not in each.slot.slot]
     if len(supported) == len(movable):
@@ -246,8 +246,10 @@ def _fit_plan(
 ) -> tuple[Plan, str]:
     """Return a site's failover plan, cut to the document size limit, and what was omitted."""
     listed, slots = _listed_members(members), sorted(movable, key=_is_droppable)
-    included = slots[:SLOTS_MAX]
-    is_supported = all(each.schema >= schemas.FEATURE_SCHEMAS[schemas.NUMBERED] for each in members)
+    included = slots[:MAX_REPLICAS_PER_PLAN]
+    is_supported = all(
+        each.schema >= schemas.FEATURE_SCHEMAS[schemas.DEVICE_NUMBER_FEATURE] for each in members
+    )
     is_needed = any(is_reached_via_peers(each.workload) for each in slots)
     if not is_supported or not (is_needed or network.gateways):
         network = SiteNetwork()
@@ -304,16 +306,16 @@ def _postponed_until(
     last: Plan | None, members: list[DeviceStatus], signed_at: float, now: float
 ) -> float:
     """Return when to check a site again, or ``now`` if its failover plan may be signed."""
-    interval = min_plan_interval(len(members))
-    if last is None or not 0 <= now - signed_at < MAX_DELAY_FACTOR * interval:
+    interval = min_plan_update_interval(len(members))
+    if last is None or not 0 <= now - signed_at < MAX_PLAN_DELAY_FACTOR * interval:
         return now  # or the clock was set
     if now < signed_at + interval:
         return signed_at + interval
     listed = {each.device for each in last.members}
     online = (each for each in members if each.is_reporting and each.device in listed)
-    if all(fencing.holds_document(each, last) for each in online):
+    if all(fencing.device_has_document(each, last) for each in online):
         return now
-    return min(now + RECHECK_INTERVAL, signed_at + MAX_DELAY_FACTOR * interval)
+    return min(now + PLAN_DELIVERY_CHECK_INTERVAL, signed_at + MAX_PLAN_DELAY_FACTOR * interval)
 
 
 def _is_urgent(last: Plan | None, new_plan: Plan) -> bool:

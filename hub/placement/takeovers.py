@@ -20,33 +20,35 @@ from edge.placement import slot_kinds
 from edge.trust import Ledger
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.placement import colocation, moves
-from hub.placement.assignments import SlotOwner
-from hub.placement.colocation import TakenOverSlots
+from hub.placement.assignments import ReplicaOwner
+from hub.placement.colocation import TakenOverReplicas
 from hub.placement.moves import PlacementTargets
 
-IDLE_STATES = frozenset({"waiting", "stopping"})
+NOT_RUNNING_REPLICA_STATES = frozenset({"waiting", "stopping"})
 
 
 def find_takeovers(
     ledger: Ledger,
-    owners: Mapping[Slot, SlotOwner],
+    owners: Mapping[Slot, ReplicaOwner],
     reports: Iterable[Report],
     targets: PlacementTargets,
-) -> TakenOverSlots:
+) -> TakenOverReplicas:
     """Return the replicas that devices took over without the hub having recorded it."""
     best: dict[Slot, tuple[tuple[int, str], NodeName, ReplicaPlace]] = {}
     for report in reports:
-        for replica in valid_claims(ledger, owners, report, targets):
+        for replica in valid_takeover_claims(ledger, owners, report, targets):
             slot, rank = Slot(replica.slot), (replica.term, report.device)
             if slot not in best or rank > best[slot][0]:
                 best[slot] = (rank, NodeName(report.node), _place(replica))
     taken = {slot: (node, place) for slot, (_, node, place) in best.items()}
     terms = {slot: replica.term for slot, replica in owners.items()}
-    return dict(sorted(colocation.extend_takeovers(targets.deployments, taken, terms).items()))
+    return dict(
+        sorted(colocation.extend_takeovers_to_groups(targets.deployments, taken, terms).items())
+    )
 
 
-def valid_claims(
-    ledger: Ledger, owners: Mapping[Slot, SlotOwner], report: Report, targets: PlacementTargets
+def valid_takeover_claims(
+    ledger: Ledger, owners: Mapping[Slot, ReplicaOwner], report: Report, targets: PlacementTargets
 ) -> Iterator[ReplicaStatus]:
     """Yield the replicas that a device validly reports having taken over.
 
@@ -56,14 +58,14 @@ def valid_claims(
         owner = owners.get(Slot(replica.slot))
         known_term = owner.term if owner else 0
         is_newer = known_term < replica.term <= known_term + VERSION_JUMP_MAX
-        if not is_newer or replica.state in IDLE_STATES:
+        if not is_newer or replica.state in NOT_RUNNING_REPLICA_STATES:
             continue
         spec = targets.spec_for(Slot(replica.slot))
         if spec is not None and _may_hold(ledger, owner, report, replica.slot, spec[1]):
             yield replica
 
 
-def highest_terms(reports: Iterable[Report]) -> dict[Slot, int]:
+def highest_takeover_counters(reports: Iterable[Report]) -> dict[Slot, int]:
     """Return the highest takeover counter (term) reported for each replica, valid or not.
 
     The hub uses a higher one when it next moves the replica.
@@ -77,7 +79,7 @@ def highest_terms(reports: Iterable[Report]) -> dict[Slot, int]:
 
 
 def _may_hold(
-    ledger: Ledger, owner: SlotOwner | None, report: Report, slot: str, workload: Workload
+    ledger: Ledger, owner: ReplicaOwner | None, report: Report, slot: str, workload: Workload
 ) -> bool:
     if not moves.can_fail_over(workload, slot):
         return False
@@ -92,7 +94,7 @@ def _may_hold(
     return _belongs_to_site(ledger, owner, slot, site)
 
 
-def _belongs_to_site(ledger: Ledger, owner: SlotOwner, slot: str, site: str) -> bool:
+def _belongs_to_site(ledger: Ledger, owner: ReplicaOwner, slot: str, site: str) -> bool:
     """Return whether a replica's device is at a site, or the site's failover plan lists it."""
     plan = ledger.plans.get(site)
     is_planned = plan is not None and any(each.slot == slot for each in plan.slots)

@@ -17,7 +17,7 @@ MAC_BYTES = 16
 INITIATION, RESPONSE, COOKIE, TRANSPORT = 1, 2, 3, 4
 HANDSHAKE_SIZES = {INITIATION: 148, RESPONSE: 92}
 """Handshake message type → its size in bytes; the last 32 bytes are two MACs."""
-FIRST_INDEX, SECOND_INDEX = slice(4, 8), slice(8, 12)
+FIRST_SESSION_INDEX_SLICE, SECOND_SESSION_INDEX_SLICE = slice(4, 8), slice(8, 12)
 """Positions of the session indexes.
 
 A handshake message starts with the sender's, all others with the receiver's; a response
@@ -54,7 +54,7 @@ class PortRouter(Struct, kw_only=True):
         if len(datagram) == HANDSHAKE_SIZES.get(kind):
             return self._route_handshake(datagram, source)
         if kind in {COOKIE, TRANSPORT}:
-            return self._route_reply(datagram[FIRST_INDEX], source)
+            return self._route_reply(datagram[FIRST_SESSION_INDEX_SLICE], source)
         return ()
 
     def check_activity(self) -> bool:
@@ -72,9 +72,9 @@ class PortRouter(Struct, kw_only=True):
         body = datagram[: -2 * MAC_BYTES]
         for receiver, key in enumerate(self.keys):
             if datagram[-2 * MAC_BYTES : -MAC_BYTES] == compute_mac1(body, key):
-                self._record_session(datagram[FIRST_INDEX], 1 - receiver, source)
+                self._record_session(datagram[FIRST_SESSION_INDEX_SLICE], 1 - receiver, source)
                 if datagram[0] == RESPONSE:
-                    return self._route_reply(datagram[SECOND_INDEX], source)
+                    return self._route_reply(datagram[SECOND_SESSION_INDEX_SLICE], source)
                 return self._candidate_addresses(receiver, source)
         return ()
 

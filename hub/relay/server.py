@@ -18,9 +18,9 @@ from hub.relay.routing import PortRouter
 DATAGRAM_MAX = 65535
 DATAGRAMS_PER_READ = 64
 """Datagrams handled on one port before other ports are served."""
-TABLE_MAX = 1 << 20
+MAX_PORT_TABLE_BYTES = 1 << 20
 """Maximum bytes of a port table; a thousand ports need a tenth of this."""
-ACTIVITY_INTERVAL = 5.0
+ACTIVITY_CHECK_INTERVAL = 5.0
 """Seconds between checks which ports are active."""
 PortTable = dict[int, tuple[str, str]]
 
@@ -57,7 +57,7 @@ class UdpRelay:
         """Print the active ports whenever they change, until cancelled."""
         reported: list[int] = []
         while True:
-            await asyncio.sleep(ACTIVITY_INTERVAL)
+            await asyncio.sleep(ACTIVITY_CHECK_INTERVAL)
             for _, router in self._open.values():
                 router.check_activity()
             active = sorted(port for port, (_, e) in self._open.items() if e.is_active)
@@ -91,7 +91,7 @@ def _forward(sock: socket.socket, router: PortRouter) -> None:
 
 async def main() -> None:
     """Apply the port tables from stdin until it closes."""
-    relay, reader = UdpRelay(), asyncio.StreamReader(limit=TABLE_MAX)
+    relay, reader = UdpRelay(), asyncio.StreamReader(limit=MAX_PORT_TABLE_BYTES)
     await asyncio.get_running_loop().connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(reader), sys.stdin
     )

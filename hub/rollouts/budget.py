@@ -19,7 +19,7 @@ from edge.placement import colocation
 from edge.rollout import strategies, waves, windows
 from edge.rollout.shapes import Rollout, Window
 from edge.rollout.waves import lot
-from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutScope, RolloutUnit
+from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope, StoredRolloutProgress
 
 
 class BudgetDecision(Struct, frozen=True, kw_only=True):
@@ -36,7 +36,7 @@ class BudgetDecision(Struct, frozen=True, kw_only=True):
     """When the next replica that is being updated times out."""
 
 
-class WindowState(Struct, frozen=True, kw_only=True):
+class RolloutWindowState(Struct, frozen=True, kw_only=True):
     """The state of a rollout's maintenance window, if any: when it opened or next opens."""
 
     window: Window | None
@@ -44,7 +44,7 @@ class WindowState(Struct, frozen=True, kw_only=True):
     began_at: float | None = None
     opens_at: float | None = None
 
-    def opens_for(self, unit: RolloutUnit) -> float | None:
+    def opens_for(self, unit: RolloutReplica) -> float | None:
         """Return the earliest time, from now on, to update a replica; None for never."""
         if self.window is None or unit.is_new:
             return self.now
@@ -57,7 +57,7 @@ class WindowState(Struct, frozen=True, kw_only=True):
 class _BudgetUsage(Struct, frozen=True, kw_only=True):
     """The replicas that currently count against a rollout's disruption budget."""
 
-    counted: Sequence[RolloutUnit]
+    counted: Sequence[RolloutReplica]
     changing: Mapping[str, float]
     """All replicas being updated, whether or not they count against the budget."""
 
@@ -70,7 +70,7 @@ def max_unavailable(rollout: Rollout, scope: RolloutScope) -> int:
     return waves.allowed(rollout.max_unavailable, count)
 
 
-def select_updates(inputs: RolloutInput, candidates: Iterable[RolloutUnit]) -> BudgetDecision:
+def select_updates(inputs: RolloutInput, candidates: Iterable[RolloutReplica]) -> BudgetDecision:
     """Select the candidate replicas that the disruption budget allows to update now."""
     scope, memory = inputs.scope, inputs.memory
     is_over = memory.verdict == "done"
@@ -100,7 +100,7 @@ def select_updates(inputs: RolloutInput, candidates: Iterable[RolloutUnit]) -> B
     return _decision(inputs, usage, _select(inputs, usage, candidates), withdrawn)
 
 
-def select_rollbacks(inputs: RolloutInput, candidates: Sequence[RolloutUnit]) -> BudgetDecision:
+def select_rollbacks(inputs: RolloutInput, candidates: Sequence[RolloutReplica]) -> BudgetDecision:
     """Select the replicas to roll back now; unhealthy ones roll back at once."""
     scope, memory = inputs.scope, inputs.memory
     changing = {
@@ -129,21 +129,21 @@ def select_rollbacks(inputs: RolloutInput, candidates: Sequence[RolloutUnit]) ->
     return replace(decision, starting=decision.starting | rolled_back)
 
 
-def _is_healthy_at(unit: RolloutUnit, version: int) -> bool:
+def _is_healthy_at(unit: RolloutReplica, version: int) -> bool:
     return unit.running == version and unit.healthy
 
 
-def window_state(rollout: Rollout, now: float) -> WindowState:
+def rollout_window_state(rollout: Rollout, now: float) -> RolloutWindowState:
     """Return the current state of the maintenance window in which a rollout may run."""
     window = rollout.window
     if window is None or windows.malformed(window):
-        return WindowState(window=window, now=now)
+        return RolloutWindowState(window=window, now=now)
     began_at, opens_at = windows.began_at(window, now), windows.opens_next(window, now)
-    return WindowState(window=window, now=now, began_at=began_at, opens_at=opens_at)
+    return RolloutWindowState(window=window, now=now, began_at=began_at, opens_at=opens_at)
 
 
 def _counts_as_unavailable(
-    inputs: RolloutInput, unit: RolloutUnit, since: float | None, *, is_over: bool
+    inputs: RolloutInput, unit: RolloutReplica, since: float | None, *, is_over: bool
 ) -> bool:
     """Return whether a replica counts as unavailable; ``since`` is when its update began."""
     if since is None:
@@ -153,7 +153,7 @@ def _counts_as_unavailable(
 
 
 def _select(
-    inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutUnit]
+    inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutReplica]
 ) -> frozenset[str]:
     """Return the replicas that fit in the disruption budget, in wave and hash order."""
     rollout, scope = inputs.rollout, inputs.scope
@@ -177,13 +177,13 @@ def _select(
 
 
 def _update_groups(
-    scope: RolloutScope, candidates: Iterable[RolloutUnit]
-) -> Iterator[list[RolloutUnit]]:
+    scope: RolloutScope, candidates: Iterable[RolloutReplica]
+) -> Iterator[list[RolloutReplica]]:
     """Yield the replicas in update order, grouping those that are updated together.
 
     A group may exceed the disruption budget; it is then updated when no other replica is.
     """
-    groups: dict[str, list[RolloutUnit]] = {}
+    groups: dict[str, list[RolloutReplica]] = {}
     for unit in sorted(candidates, key=lambda each: _order(scope, each)):
         place = colocation.group_key(unit.slot) if scope.together else unit.slot
         groups.setdefault(place, []).append(unit)
@@ -202,22 +202,22 @@ class _SiteLimiter:
             if unit.slot in usage.changing:
                 self._changing.setdefault(unit.site, set()).add(unit.node)
 
-    def has_room_for(self, unit: RolloutUnit) -> bool:
+    def has_room_for(self, unit: RolloutReplica) -> bool:
         # Two unhealthy units must not wait for each other.
         blockers = self._unavailable if unit.healthy else self._changing
         return not blockers.get(unit.site, set()) - {unit.node}
 
-    def add(self, unit: RolloutUnit) -> None:
+    def add(self, unit: RolloutReplica) -> None:
         if self._is_enabled:
             self._changing.setdefault(unit.site, set()).add(unit.node)
             self._unavailable.setdefault(unit.site, set()).add(unit.node)
 
 
-def _is_exempt(memory: RolloutMemory, unit: RolloutUnit) -> bool:
+def _is_exempt(memory: StoredRolloutProgress, unit: RolloutReplica) -> bool:
     return unit.is_new or unit.slot in memory.ignored_slots
 
 
-def _order(scope: RolloutScope, unit: RolloutUnit) -> tuple[int, bool, int, str, int, str]:
+def _order(scope: RolloutScope, unit: RolloutReplica) -> tuple[int, bool, int, str, int, str]:
     position = lot(scope.deployment, unit.node)
     return (unit.wave, unit.healthy, position, unit.node, unit.rank, unit.slot)
 

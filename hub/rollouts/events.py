@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Mapping
 
 from edge.text_utils import join_some
-from hub.rollouts.health_reports import RolloutEvidence
+from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecords, RolloutState
-from hub.rollouts.models import RolloutMemory
+from hub.rollouts.models import StoredRolloutProgress
 
 RolloutStates = Mapping[str, RolloutState]
 
@@ -21,8 +21,8 @@ def progress_events(before: RolloutRecords, after: RolloutStates) -> Iterator[tu
 
 
 def blocked_events(
-    before: Mapping[str, RolloutEvidence],
-    after: Mapping[str, RolloutEvidence],
+    before: Mapping[str, RolloutHealthReports],
+    after: Mapping[str, RolloutHealthReports],
     rollouts: RolloutStates,
 ) -> Iterator[tuple[str, str]]:
     """Yield (deployment, event text) when devices newly need a manual promote or abort."""
@@ -44,7 +44,7 @@ def _blocked_text(rollout: RolloutState, names: str) -> str:
     return f"{problem}; `edgectl rollout promote {name}` overrides this"
 
 
-def _changes(rollout: RolloutState, before: RolloutMemory) -> Iterator[str]:
+def _changes(rollout: RolloutState, before: StoredRolloutProgress) -> Iterator[str]:
     memory = rollout.step.memory
     if memory.wave > before.wave:
         yield _wave_text(rollout)
@@ -57,7 +57,7 @@ def _wave_text(rollout: RolloutState) -> str:
     return f"revision {rollout.scope.version}: wave {wave} of {waves} started"
 
 
-def _phase_text(rollout: RolloutState, before: RolloutMemory) -> str:
+def _phase_text(rollout: RolloutState, before: StoredRolloutProgress) -> str:
     """Describe the phase that a rollout has entered."""
     memory, scope = rollout.step.memory, rollout.scope
     why = f": {memory.reason}" if memory.reason else ""

@@ -15,9 +15,9 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutScope, RolloutUnit
+from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope, StoredRolloutProgress
 
-OLD_FAILURE_GRACE = 30.0
+OLD_REVISION_FAILURE_GRACE = 30.0
 """Seconds that a replica may fail on the old revision before it counts as having failed
 before. A port or file left by the new revision may take a moment to be freed."""
 
@@ -25,11 +25,11 @@ before. A port or file left by the new revision may take a moment to be freed.""
 class FailureAnalysis(Struct, frozen=True, kw_only=True):
     """A rollout's updated progress record, and the replicas whose failure counts against it."""
 
-    memory: RolloutMemory
-    blamed: tuple[RolloutUnit, ...] = ()
+    memory: StoredRolloutProgress
+    blamed: tuple[RolloutReplica, ...] = ()
 
 
-def initial_memory(scope: RolloutScope, now: float) -> RolloutMemory:
+def initial_rollout_progress(scope: RolloutScope, now: float) -> StoredRolloutProgress:
     """Return the initial progress record for a new rollout, or one whose record was lost."""
     failing = {unit.slot for unit in scope.units if _is_failing_on_old(scope, unit)}
     unseen = [
@@ -38,7 +38,7 @@ def initial_memory(scope: RolloutScope, now: float) -> RolloutMemory:
         if not (unit.proved or unit.is_new or _is_healthy_on_old(scope, unit))
         and unit.slot not in failing
     ]
-    return RolloutMemory(
+    return StoredRolloutProgress(
         since=now,
         progress_at=now,
         failing=tuple(sorted(failing)),
@@ -58,13 +58,13 @@ def analyse_failures(inputs: RolloutInput) -> FailureAnalysis:
 
 
 def _add_failure(
-    analysis: FailureAnalysis, inputs: RolloutInput, unit: RolloutUnit
+    analysis: FailureAnalysis, inputs: RolloutInput, unit: RolloutReplica
 ) -> FailureAnalysis:
     """Return the failure analysis with one more failed replica classified."""
     memory, scope = analysis.memory, inputs.scope
     if memory.verdict == "done":
         harmless = (*memory.harmless, unit.slot)
-        return replace(analysis, memory=update_memory(memory, harmless=harmless))
+        return replace(analysis, memory=update_rollout_progress(memory, harmless=harmless))
     if unit.slot not in memory.unseen or unit.assigned not in {0, scope.version}:
         return replace(analysis, blamed=(*analysis.blamed, unit))
     is_rolled_back = unit.running != scope.version
@@ -72,26 +72,28 @@ def _add_failure(
     is_undecided = not (is_rolled_back and unit.healthy)
     if is_undecided and inputs.now < _undecided_until(inputs, unit, since):
         doubted = {**memory.doubted, unit.slot: since}
-        return replace(analysis, memory=update_memory(memory, doubted=doubted))
+        return replace(analysis, memory=update_rollout_progress(memory, doubted=doubted))
     if is_undecided and is_rolled_back:
         return replace(analysis, memory=_mark_failing_before(memory, unit))
     return replace(analysis, blamed=(*analysis.blamed, unit))
 
 
-def _mark_failing_before(memory: RolloutMemory, unit: RolloutUnit) -> RolloutMemory:
+def _mark_failing_before(
+    memory: StoredRolloutProgress, unit: RolloutReplica
+) -> StoredRolloutProgress:
     """Record that a replica also fails with the previous revision."""
     doubted = {slot: at for slot, at in memory.doubted.items() if slot != unit.slot}
-    return update_memory(memory, failing=(*memory.failing, unit.slot), doubted=doubted)
+    return update_rollout_progress(memory, failing=(*memory.failing, unit.slot), doubted=doubted)
 
 
-def _undecided_until(inputs: RolloutInput, unit: RolloutUnit, since: float) -> float:
+def _undecided_until(inputs: RolloutInput, unit: RolloutReplica, since: float) -> float:
     """Return the deadline for deciding whether the new revision caused a replica's failure."""
     fails_now = unit.running != inputs.scope.version and unit.is_failing
     deadline = inputs.rollout.progress_deadline
-    return since + (min(OLD_FAILURE_GRACE, deadline) if fails_now else deadline)
+    return since + (min(OLD_REVISION_FAILURE_GRACE, deadline) if fails_now else deadline)
 
 
-def _refresh_memory(scope: RolloutScope, memory: RolloutMemory) -> RolloutMemory:
+def _refresh_memory(scope: RolloutScope, memory: StoredRolloutProgress) -> StoredRolloutProgress:
     """Update a rollout's progress record from its replicas' state, dropping stale entries."""
     units = {unit.slot: unit for unit in scope.units}
     unseen, failing = set(memory.unseen), set(memory.failing)
@@ -105,7 +107,7 @@ def _refresh_memory(scope: RolloutScope, memory: RolloutMemory) -> RolloutMemory
         for slot, since in memory.doubted.items()
         if slot in units and units[slot].bad and slot not in failing
     }
-    return update_memory(
+    return update_rollout_progress(
         memory,
         unseen=tuple(sorted((unseen & units.keys()) - healthy - unhealthy)),
         failing=tuple(sorted(((failing & units.keys()) | unhealthy) - healthy)),
@@ -115,13 +117,13 @@ def _refresh_memory(scope: RolloutScope, memory: RolloutMemory) -> RolloutMemory
     )
 
 
-def _is_healthy_on_old(scope: RolloutScope, unit: RolloutUnit) -> bool:
+def _is_healthy_on_old(scope: RolloutScope, unit: RolloutReplica) -> bool:
     """Return whether a replica is healthy on its previous revision."""
     is_on_old = not (scope.has_new_revision(unit) or unit.bad)
     return is_on_old and unit.online and unit.healthy
 
 
-def _is_failing_on_old(scope: RolloutScope, unit: RolloutUnit) -> bool:
+def _is_failing_on_old(scope: RolloutScope, unit: RolloutReplica) -> bool:
     """Return whether a replica is failing on its previous revision."""
     is_on_old = not (scope.has_new_revision(unit) or unit.bad)
     return is_on_old and unit.online and unit.is_failing
@@ -139,6 +141,8 @@ def _late_failures(scope: RolloutScope) -> tuple[str, ...]:
     return tuple(unit.slot for unit in bad) if is_over and not is_marked else ()
 
 
-def update_memory(memory: RolloutMemory, **changes: object) -> RolloutMemory:
+def update_rollout_progress(
+    memory: StoredRolloutProgress, **changes: object
+) -> StoredRolloutProgress:
     """Return a copy of a rollout's progress record with these fields changed."""
     return msgspec.structs.replace(memory, **changes)

@@ -32,7 +32,7 @@ from hub.rollouts.manager import RolloutState
 from hub.rollouts.models import RolloutScope
 
 
-class HealthProof(Struct, frozen=True, kw_only=True):
+class SignedHealthReport(Struct, frozen=True, kw_only=True):
     """A device's signed health report on a revision, with that device's identity at the time."""
 
     device: str
@@ -47,40 +47,40 @@ class HealthProof(Struct, frozen=True, kw_only=True):
         return self.report.schema
 
 
-class RolloutEvidence(Struct, frozen=True, kw_only=True):
+class RolloutHealthReports(Struct, frozen=True, kw_only=True):
     """The signed health reports that justify a revision's rollout waves or its rollback.
 
     They are stored in the database.
     """
 
     version: int
-    waves: Mapping[int, tuple[HealthProof, ...]] = field(default_factory=dict)
+    waves: Mapping[int, tuple[SignedHealthReport, ...]] = field(default_factory=dict)
     """Wave → the reports that justify starting it."""
-    bad: tuple[HealthProof, ...] = ()
+    bad: tuple[SignedHealthReport, ...] = ()
     stranded: tuple[str, ...] = ()
     """Devices that have yet to update or roll back, but lack valid health reports for it."""
 
     @property
-    def proofs(self) -> Iterator[HealthProof]:
+    def proofs(self) -> Iterator[SignedHealthReport]:
         """Yield all health reports selected for this revision."""
         yield from self.bad
         for proofs in self.waves.values():
             yield from proofs
 
 
-class EvidenceSources(Struct, frozen=True, kw_only=True):
+class HealthReportSources(Struct, frozen=True, kw_only=True):
     """The input for selecting a rollout's health reports, with the current selection."""
 
     ledger: Ledger
     cache: DocumentCache
     rollouts: Mapping[str, RolloutState] = field(default_factory=dict)
-    evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
+    evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
     """The health reports selected so far, by deployment."""
     reports: Mapping[str, ReceivedReport] = field(default_factory=dict)
     """The newest report of each device, by its id."""
 
 
-class DeviceEvidence(Struct, frozen=True, kw_only=True):
+class HealthReportsForDevice(Struct, frozen=True, kw_only=True):
     """The signed health reports and rollout commands sent with one device's list of replicas."""
 
     documents: tuple[CachedDocument, ...] = ()
@@ -88,7 +88,7 @@ class DeviceEvidence(Struct, frozen=True, kw_only=True):
     """Digests of the health reports that the device may have been sent before."""
 
 
-def select_evidence(sources: EvidenceSources) -> dict[str, RolloutEvidence]:
+def select_health_reports(sources: HealthReportSources) -> dict[str, RolloutHealthReports]:
     """Select the health reports that justify each rollout's steps, keeping earlier choices."""
     return {
         name: _select(sources, state, sources.evidence.get(name))
@@ -96,13 +96,13 @@ def select_evidence(sources: EvidenceSources) -> dict[str, RolloutEvidence]:
     }
 
 
-def evidence_for_device(
-    sources: EvidenceSources, status: DeviceStatus, assignment: Assignment | None
-) -> DeviceEvidence:
+def health_reports_for_device(
+    sources: HealthReportSources, status: DeviceStatus, assignment: Assignment | None
+) -> HealthReportsForDevice:
     """Return the signed health reports that a device needs to accept an update or rollback."""
     names = _relevant_rollouts(sources, status, assignment)
     if assignment is None or not names:
-        return DeviceEvidence()
+        return HealthReportsForDevice()
     controls = [
         each for name in names for each in status.filter_readable(_control_document(sources, name))
     ]
@@ -113,14 +113,14 @@ def evidence_for_device(
         if proof.device != status.device
     ]
     all_proofs = [each for name in names for each in sources.evidence[name].proofs]
-    return DeviceEvidence(
+    return HealthReportsForDevice(
         documents=(*controls, *_documents(sources, needed)),
         surplus=frozenset(each.digest for each in _documents(sources, all_proofs)),
     )
 
 
 def _relevant_rollouts(
-    sources: EvidenceSources, status: DeviceStatus, assignment: Assignment | None
+    sources: HealthReportSources, status: DeviceStatus, assignment: Assignment | None
 ) -> list[str]:
     """Return the rollouts that affect a device, including replicas it must stop."""
     running = status.latest.report.replicas if status.latest else ()
@@ -129,12 +129,12 @@ def _relevant_rollouts(
 
 
 def _select(
-    sources: EvidenceSources, state: RolloutState, before: RolloutEvidence | None
-) -> RolloutEvidence:
+    sources: HealthReportSources, state: RolloutState, before: RolloutHealthReports | None
+) -> RolloutHealthReports:
     scope, memory = state.scope, state.step.memory
     rollout, name = state.spec.rollout, scope.deployment
     if before is None or before.version != scope.version:
-        before = RolloutEvidence(version=scope.version)
+        before = RolloutHealthReports(version=scope.version)
     waves = {
         wave: _wave_proofs(sources, state, before.waves.get(wave, ()), wave)
         for wave in range(1, memory.wave + 1)
@@ -146,12 +146,12 @@ def _select(
             if not any(devices.filter_readable(bad, schema)):
                 failures = _readable_results(sources, _failure_results(sources, scope), schema)
                 bad += _current_proofs(sources, evidence.pick(name, rollout, 0, failures))
-    selected = RolloutEvidence(version=scope.version, waves=waves, bad=bad)
+    selected = RolloutHealthReports(version=scope.version, waves=waves, bad=bad)
     return replace(selected, stranded=_blocked_devices(sources, state, selected))
 
 
 def _blocked_devices(
-    sources: EvidenceSources, state: RolloutState, selected: RolloutEvidence
+    sources: HealthReportSources, state: RolloutState, selected: RolloutHealthReports
 ) -> tuple[str, ...]:
     """Return the devices that can update or roll back only on a manual promote or abort.
 
@@ -177,7 +177,7 @@ def _blocked_devices(
     return tuple(sorted(stuck))
 
 
-def _device_schema(sources: EvidenceSources, node: str) -> int:
+def _device_schema(sources: HealthReportSources, node: str) -> int:
     """Return a device's document schema version, capped at the newest that the hub knows."""
     enrolled = sources.ledger.member_named(node)
     latest = sources.reports.get(enrolled.member.device) if enrolled else None
@@ -186,7 +186,7 @@ def _device_schema(sources: EvidenceSources, node: str) -> int:
 
 
 def _is_wave_justified(
-    state: RolloutState, selected: RolloutEvidence, wave: int, schema: int
+    state: RolloutState, selected: RolloutHealthReports, wave: int, schema: int
 ) -> bool:
     """Return whether a wave's devices can read enough health reports to start updating."""
     control = state.scope.control
@@ -196,13 +196,13 @@ def _is_wave_justified(
     return _is_enough(state, proofs, wave)
 
 
-def _is_enough(state: RolloutState, proofs: Iterable[HealthProof], wave: int) -> bool:
+def _is_enough(state: RolloutState, proofs: Iterable[SignedHealthReport], wave: int) -> bool:
     results = [Seen(node=each.node, proved=True) for each in proofs]
     name, rollout = state.scope.deployment, state.spec.rollout
     return evidence.is_enough(name, rollout, wave, results)
 
 
-def _failure_results(sources: EvidenceSources, scope: RolloutScope) -> list[Seen]:
+def _failure_results(sources: HealthReportSources, scope: RolloutScope) -> list[Seen]:
     """Return the health results of the devices on which the revision failed.
 
     This includes devices that no longer have a replica in the rollout: the failed replica may not
@@ -217,8 +217,11 @@ def _failure_results(sources: EvidenceSources, scope: RolloutScope) -> list[Seen
 
 
 def _wave_proofs(
-    sources: EvidenceSources, state: RolloutState, before: tuple[HealthProof, ...], wave: int
-) -> tuple[HealthProof, ...]:
+    sources: HealthReportSources,
+    state: RolloutState,
+    before: tuple[SignedHealthReport, ...],
+    wave: int,
+) -> tuple[SignedHealthReport, ...]:
     """Return the health reports that let a wave start: the earlier ones, topped up if needed.
 
     A promoted wave can start before there are enough.
@@ -229,7 +232,9 @@ def _wave_proofs(
         readable = tuple(devices.filter_readable(selected, schema))
         if _is_enough(state, readable, wave):
             continue
-        proved = [each for each in progress.device_results(state.scope.units) if each.proved]
+        proved = [
+            each for each in progress.health_results_by_device(state.scope.units) if each.proved
+        ]
         included = {each.node for each in readable}
         candidates = _readable_results(sources, proved, schema)
         chosen = evidence.pick(name, rollout, wave, candidates)
@@ -238,7 +243,9 @@ def _wave_proofs(
     return selected
 
 
-def _readable_results(sources: EvidenceSources, results: Iterable[Seen], schema: int) -> list[Seen]:
+def _readable_results(
+    sources: HealthReportSources, results: Iterable[Seen], schema: int
+) -> list[Seen]:
     """Return the health results whose reports a device with this schema version can read."""
     by_node = {each.node: each for each in results}
     proofs = devices.filter_readable(_current_proofs(sources, by_node), schema)
@@ -246,31 +253,35 @@ def _readable_results(sources: EvidenceSources, results: Iterable[Seen], schema:
 
 
 def _still_valid(
-    sources: EvidenceSources, proofs: tuple[HealthProof, ...]
-) -> tuple[HealthProof, ...]:
+    sources: HealthReportSources, proofs: tuple[SignedHealthReport, ...]
+) -> tuple[SignedHealthReport, ...]:
     """Return the health reports whose devices are not revoked and still have the same keys."""
     return tuple(each for each in proofs if _is_valid(sources.ledger, each))
 
 
-def _is_valid(ledger: Ledger, proof: HealthProof) -> bool:
+def _is_valid(ledger: Ledger, proof: SignedHealthReport) -> bool:
     enrolled = ledger.members.get(proof.device)
     is_same = enrolled is not None and enrolled.digest == proof.member
     return is_same and not ledger.is_revoked(proof.device)
 
 
-def _current_proofs(sources: EvidenceSources, nodes: Iterable[str]) -> tuple[HealthProof, ...]:
-    proofs: list[HealthProof] = []
+def _current_proofs(
+    sources: HealthReportSources, nodes: Iterable[str]
+) -> tuple[SignedHealthReport, ...]:
+    proofs: list[SignedHealthReport] = []
     for node in nodes:
         enrolled = sources.ledger.member_named(node)
         device = enrolled.member.device if enrolled else ""
         report = sources.cache.get(f"report/{device}")
         if enrolled and report and not sources.ledger.is_revoked(device):
-            proof = HealthProof(device=device, node=node, member=enrolled.digest, report=report)
+            proof = SignedHealthReport(
+                device=device, node=node, member=enrolled.digest, report=report
+            )
             proofs.append(proof)
     return tuple(proofs)
 
 
-def _control_document(sources: EvidenceSources, name: str) -> Iterator[CachedDocument]:
+def _control_document(sources: HealthReportSources, name: str) -> Iterator[CachedDocument]:
     control = sources.rollouts[name].scope.control
     cached = sources.cache.get(f"control/{name}")
     is_for_devices = control is not None and (control.action == "abort" or control.wave)
@@ -279,8 +290,8 @@ def _control_document(sources: EvidenceSources, name: str) -> Iterator[CachedDoc
 
 
 def _needed_proofs(
-    sources: EvidenceSources, name: str, status: DeviceStatus, assignment: Assignment
-) -> Iterable[HealthProof]:
+    sources: HealthReportSources, name: str, status: DeviceStatus, assignment: Assignment
+) -> Iterable[SignedHealthReport]:
     """Return the health reports that a device needs for a pending update or rollback."""
     scope, selected = sources.rollouts[name].scope, sources.evidence[name]
     report = status.latest.report if status.latest else None
@@ -306,7 +317,7 @@ def _slots_on_new_revision(
 
 
 def _documents(
-    sources: EvidenceSources, proofs: Iterable[HealthProof]
+    sources: HealthReportSources, proofs: Iterable[SignedHealthReport]
 ) -> tuple[CachedDocument, ...]:
     """Return health reports after their signers' identity documents, in verification order.
 

@@ -14,7 +14,7 @@ from edge.names import NodeName, Slot, deployment_of
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import PlacementTargets
 from hub.rollouts import state_machine, units
-from hub.rollouts.models import RolloutMemory, RolloutScope, RolloutStep
+from hub.rollouts.models import RolloutScope, RolloutStep, StoredRolloutProgress
 from hub.rollouts.units import RolloutFleetView, RolloutSpec
 
 FINAL_PHASES = frozenset({"done", "failed", "aborted"})
@@ -24,7 +24,7 @@ class RolloutRecord(Struct, frozen=True, kw_only=True):
     """The progress of one revision's rollout, as stored in the database."""
 
     version: int
-    memory: RolloutMemory
+    memory: StoredRolloutProgress
 
 
 RolloutRecords = Mapping[str, RolloutRecord]
@@ -95,7 +95,7 @@ def placement_targets(
     return PlacementTargets(deployments=followed, previous=before, rolling=frozenset(specs))
 
 
-def step_all(
+def advance_all_rollouts(
     specs: Mapping[str, RolloutSpec],
     records: RolloutRecords,
     snapshot: RolloutFleetView,
@@ -110,14 +110,14 @@ def step_all(
             owned[slot] = node
     states: dict[str, RolloutState] = {}
     for name, spec in specs.items():
-        built = units.build_units(spec, snapshot, by_owner[name])
+        built = units.collect_rollout_replicas(spec, snapshot, by_owner[name])
         memory = _memory(records, name, spec.newest.version)
         step = state_machine.step(spec.rollout, memory, built.scope, now)
         states[name] = RolloutState(spec=spec, scope=built.scope, step=step, pinned=built.pinned)
     return states
 
 
-def to_records(states: Mapping[str, RolloutState]) -> dict[str, RolloutRecord]:
+def to_rollout_records(states: Mapping[str, RolloutState]) -> dict[str, RolloutRecord]:
     """Return the progress records to store in the database for these rollouts."""
     return {
         name: RolloutRecord(version=each.scope.version, memory=each.step.memory)
@@ -125,7 +125,7 @@ def to_records(states: Mapping[str, RolloutState]) -> dict[str, RolloutRecord]:
     }
 
 
-def slot_revisions(states: Iterable[RolloutState]) -> dict[Slot, int]:
+def revisions_by_replica(states: Iterable[RolloutState]) -> dict[Slot, int]:
     """Return the revision that each replica in a rollout should run now."""
     return {slot: each for state in states for slot, each in state.versions.items()}
 
@@ -143,14 +143,14 @@ def affects_rollout(
     return _rollout_facts(active, after) != (_rollout_facts(active, before) if before else set())
 
 
-def involves_device(states: Mapping[str, RolloutState], assigned: Assignment | None) -> bool:
+def is_device_in_rollout(states: Mapping[str, RolloutState], assigned: Assignment | None) -> bool:
     """Return whether a device has a replica in a rollout that is in progress."""
     places = assigned.replicas if assigned else ()
     matches = (states.get(each.deployment) for each in places)
     return any(each is not None and each.is_in_progress for each in matches)
 
 
-def is_behind(states: Mapping[str, RolloutState], assigned: Assignment | None) -> bool:
+def is_device_lagging(states: Mapping[str, RolloutState], assigned: Assignment | None) -> bool:
     """Return whether a device has yet to update or roll back, although the rollout is over."""
     for place in assigned.replicas if assigned else ():
         state = states.get(place.deployment)
@@ -180,9 +180,9 @@ def _rollout_facts(names: Collection[str], report: Report) -> set[tuple[object, 
     """Return the parts of a device's report that can affect these deployments' rollouts."""
     replicas = [each for each in report.replicas if each.deployment in names]
     failures = {(each.slot, each.version) for each in report.failures if each.deployment in names}
-    return units.rollout_facts(replicas) | failures
+    return units.rollout_relevant_status(replicas) | failures
 
 
-def _memory(records: RolloutRecords, name: str, version: int) -> RolloutMemory | None:
+def _memory(records: RolloutRecords, name: str, version: int) -> StoredRolloutProgress | None:
     record = records.get(name)
     return record.memory if record and record.version == version else None

@@ -1,8 +1,9 @@
 """Immutable data types of the hub's rollouts: inputs, stored progress and results.
 
 `hub.rollouts.units` builds a unit (a replica on its device) from assignments and device reports,
-and `hub.rollouts.state_machine` advances the rollout. Its progress (`RolloutMemory`) is stored in
-the database with each scheduling decision. A hub that lost it continues from assignments and
+and `hub.rollouts.state_machine` advances the rollout. Its progress (`StoredRolloutProgress`)
+is stored in the database with each scheduling decision.
+A hub that lost it continues from assignments and
 reports: more slowly, but to the same outcome.
 """
 
@@ -28,7 +29,7 @@ ends as ``failed`` or ``aborted``.
 RolloutVerdict = Literal["", "done", "failed", "aborted"]
 
 
-class RolloutUnit(Struct, frozen=True, kw_only=True):
+class RolloutReplica(Struct, frozen=True, kw_only=True):
     """One replica that a rollout updates, on the device where it is scheduled."""
 
     slot: str
@@ -74,7 +75,7 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     deployment: str
     version: int
     fallback: int
-    units: tuple[RolloutUnit, ...]
+    units: tuple[RolloutReplica, ...]
     together: bool = False
     """Whether all replicas on a device are updated together."""
     control: Control | None = None
@@ -85,7 +86,7 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     presence_known_at: float = 0.0
     """When the hub knows which devices are online; no update starts before then."""
 
-    def has_new_revision(self, unit: RolloutUnit) -> bool:
+    def has_new_revision(self, unit: RolloutReplica) -> bool:
         """Return whether a replica runs, or is assigned, the new revision."""
         return self.version in {unit.assigned, unit.running}
 
@@ -96,7 +97,7 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
         return sorted(nodes.union(each.node for each in self.strays))
 
 
-class RolloutMemory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class StoredRolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A rollout's stored progress; times are in seconds since the epoch."""
 
     since: float
@@ -152,7 +153,7 @@ class RolloutInput(Struct, frozen=True, kw_only=True):
 
     rollout: Rollout
     scope: RolloutScope
-    memory: RolloutMemory
+    memory: StoredRolloutProgress
     now: float
 
     @property
@@ -168,7 +169,7 @@ class RolloutInput(Struct, frozen=True, kw_only=True):
 class RolloutStep(Struct, frozen=True, kw_only=True):
     """The result of advancing a rollout: its new progress and the revision for each replica."""
 
-    memory: RolloutMemory
+    memory: StoredRolloutProgress
     versions: Mapping[str, int]
     """Replica → its revision; 0 means that nothing may run there yet."""
     unavailable: int = 0

@@ -13,14 +13,14 @@ from edge.rollout import strategies
 from edge.text_utils import join_some
 from edge.trust import evidence
 from edge.trust.evidence import Seen
-from hub.rollouts.failures import update_memory
-from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutUnit
+from hub.rollouts.failures import update_rollout_progress
+from hub.rollouts.models import RolloutInput, RolloutReplica, StoredRolloutProgress
 
-WindowTimes = Mapping[str, float | None]
+WindowOpeningTimes = Mapping[str, float | None]
 """Replica that is ready to update → when its window opens, or None for never."""
 
 
-def advance(inputs: RolloutInput, *, is_halted: bool) -> RolloutMemory:
+def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> StoredRolloutProgress:
     """Start every rollout wave that may start, and mark the rollout done if it is complete.
 
     A paused rollout never completes, or devices that come back would update at once.
@@ -32,7 +32,7 @@ def advance(inputs: RolloutInput, *, is_halted: bool) -> RolloutMemory:
     is_last = wave >= len(inputs.rollout.waves) - 1
     is_pending = is_halted or memory.doubted or any(_awaited(inputs, wave))
     is_done = is_last and proved and not (is_pending or awaits_promote(inputs))
-    return update_memory(
+    return update_rollout_progress(
         memory,
         wave=wave,
         proved=proved,
@@ -42,8 +42,8 @@ def advance(inputs: RolloutInput, *, is_halted: bool) -> RolloutMemory:
 
 
 def update_deadline(
-    inputs: RolloutInput, windows: WindowTimes, *, is_halted: bool
-) -> tuple[RolloutMemory, float | None]:
+    inputs: RolloutInput, windows: WindowOpeningTimes, *, is_halted: bool
+) -> tuple[StoredRolloutProgress, float | None]:
     """Return a rollout's updated progress record and its progress deadline, if it has one.
 
     The timer restarts whenever a replica starts or passes its health checks, and when there is a
@@ -51,14 +51,14 @@ def update_deadline(
     """
     memory = inputs.memory
     if is_halted or not _is_timed(inputs, windows):
-        return update_memory(memory, is_timed=False), None
+        return update_rollout_progress(memory, is_timed=False), None
     if not memory.is_timed:
-        memory = update_memory(memory, is_timed=True, progress_at=inputs.now)
+        memory = update_rollout_progress(memory, is_timed=True, progress_at=inputs.now)
     started = _start_times(inputs, _active_units(inputs, windows))
     return memory, inputs.deadline_from(max([memory.progress_at, *started]))
 
 
-def _start_times(inputs: RolloutInput, active: Iterable[RolloutUnit]) -> Iterable[float]:
+def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iterable[float]:
     """Return when the replicas that are being updated started.
 
     A replica may wait for the disruption budget that an offline replica holds. It starts when the
@@ -72,7 +72,7 @@ def _start_times(inputs: RolloutInput, active: Iterable[RolloutUnit]) -> Iterabl
     return {**changing, **free_at}.values()
 
 
-def stall_reason(inputs: RolloutInput, windows: WindowTimes) -> str:
+def stall_reason(inputs: RolloutInput, windows: WindowOpeningTimes) -> str:
     """Describe the replicas that missed the rollout's progress deadline."""
     rollout, scope = inputs.rollout, inputs.scope
     active = _active_units(inputs, windows)
@@ -87,7 +87,7 @@ def stall_reason(inputs: RolloutInput, windows: WindowTimes) -> str:
     return f"no replica passed its health checks within {deadline}: {details}"
 
 
-def offline_units(inputs: RolloutInput) -> list[RolloutUnit]:
+def offline_pending_replicas(inputs: RolloutInput) -> list[RolloutReplica]:
     """Return the offline replicas in started waves that have not passed health checks."""
     excused, wave = inputs.memory.ignored_slots, inputs.memory.wave
     return [
@@ -97,7 +97,7 @@ def offline_units(inputs: RolloutInput) -> list[RolloutUnit]:
     ]
 
 
-def is_waiting(inputs: RolloutInput) -> bool:
+def awaits_health_checks(inputs: RolloutInput) -> bool:
     """Return whether a replica on an online device has yet to pass its health checks."""
     return any(_awaited(inputs, inputs.memory.wave))
 
@@ -112,7 +112,7 @@ def awaits_promote(inputs: RolloutInput) -> bool:
 def is_promotable(inputs: RolloutInput) -> bool:
     """Return whether the new (green) replicas are healthy on all online devices."""
     memory = inputs.memory
-    is_pending = memory.verdict or memory.paused or memory.doubted or is_waiting(inputs)
+    is_pending = memory.verdict or memory.paused or memory.doubted or awaits_health_checks(inputs)
     return awaits_promote(inputs) and memory.proved > 0 and not is_pending
 
 
@@ -125,7 +125,7 @@ def _current_wave(inputs: RolloutInput) -> int:
     frontier = min((unit.wave for unit in _awaited(inputs, last)), default=last + 1)
     if wave >= min(frontier, last):
         return wave
-    results = device_results(scope.units)
+    results = health_results_by_device(scope.units)
     while wave < min(frontier, last) and evidence.is_enough(
         scope.deployment, rollout, wave + 1, results
     ):
@@ -133,7 +133,7 @@ def _current_wave(inputs: RolloutInput) -> int:
     return wave
 
 
-def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutUnit]:
+def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:
     """Yield the online replicas, up to a wave, that have not passed their health checks."""
     excused = inputs.memory.ignored_slots
     for unit in inputs.scope.units:
@@ -141,16 +141,18 @@ def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutUnit]:
             yield unit
 
 
-def _is_timed(inputs: RolloutInput, windows: WindowTimes) -> bool:
+def _is_timed(inputs: RolloutInput, windows: WindowOpeningTimes) -> bool:
     """Return whether the progress deadline applies: some replica could make progress."""
     is_over = inputs.memory.verdict or is_promotable(inputs)
     if is_over or not inputs.scope.units:
         return False
     is_closed = any(at != inputs.now for at in windows.values())
-    return bool(_active_units(inputs, windows)) or not (is_closed or offline_units(inputs))
+    return bool(_active_units(inputs, windows)) or not (
+        is_closed or offline_pending_replicas(inputs)
+    )
 
 
-def _active_units(inputs: RolloutInput, windows: WindowTimes) -> list[RolloutUnit]:
+def _active_units(inputs: RolloutInput, windows: WindowOpeningTimes) -> list[RolloutReplica]:
     """Return the replicas that could pass their health checks now."""
     scope, wave = inputs.scope, inputs.memory.wave
     return [
@@ -160,7 +162,7 @@ def _active_units(inputs: RolloutInput, windows: WindowTimes) -> list[RolloutUni
     ]
 
 
-def device_results(units: Iterable[RolloutUnit]) -> tuple[Seen, ...]:
+def health_results_by_device(units: Iterable[RolloutReplica]) -> tuple[Seen, ...]:
     """Return whether the revision passed or failed on each device, as other devices see it."""
     by_node: dict[str, Seen] = {}
     for unit in units:
@@ -171,7 +173,7 @@ def device_results(units: Iterable[RolloutUnit]) -> tuple[Seen, ...]:
     return tuple(by_node.values())
 
 
-def _describe(unit: RolloutUnit, *, is_given: bool) -> str:
+def _describe(unit: RolloutReplica, *, is_given: bool) -> str:
     why = f" ({unit.reason})" if unit.reason else ""
     if not is_given:
         return "waits for its turn"

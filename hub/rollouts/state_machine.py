@@ -26,28 +26,33 @@ from msgspec.structs import replace
 from edge.rollout.shapes import Rollout
 from edge.text_utils import join_some
 from hub.rollouts import failures, progress
-from hub.rollouts.budget import BudgetDecision, select_rollbacks, select_updates, window_state
-from hub.rollouts.failures import OLD_FAILURE_GRACE, update_memory
+from hub.rollouts.budget import (
+    BudgetDecision,
+    rollout_window_state,
+    select_rollbacks,
+    select_updates,
+)
+from hub.rollouts.failures import OLD_REVISION_FAILURE_GRACE, update_rollout_progress
 from hub.rollouts.models import (
     Phase,
     RolloutInput,
-    RolloutMemory,
+    RolloutReplica,
     RolloutScope,
     RolloutStep,
-    RolloutUnit,
+    StoredRolloutProgress,
 )
-from hub.rollouts.progress import WindowTimes
+from hub.rollouts.progress import WindowOpeningTimes
 
 
 def step(
-    rollout: Rollout, memory: RolloutMemory | None, scope: RolloutScope, now: float
+    rollout: Rollout, memory: StoredRolloutProgress | None, scope: RolloutScope, now: float
 ) -> RolloutStep:
     """Advance a rollout to the time ``now``, in seconds since the epoch.
 
     ``memory`` is the progress record from the previous step; None for the first step or if it was
     lost.
     """
-    updated = memory or failures.initial_memory(scope, now)
+    updated = memory or failures.initial_rollout_progress(scope, now)
     inputs = RolloutInput(rollout=rollout, scope=scope, memory=updated, now=now)
     inputs = replace(inputs, memory=_restart_timers(inputs))
     inputs = replace(inputs, memory=_apply_control(inputs))
@@ -57,12 +62,12 @@ def step(
     return _step_rollback(inputs) if updated.is_rollback else _step_forward(inputs)
 
 
-def _restart_timers(inputs: RolloutInput) -> RolloutMemory:
+def _restart_timers(inputs: RolloutInput) -> StoredRolloutProgress:
     """Restart a rollout's running timers if the hub was down."""
     memory, now = inputs.memory, inputs.now
     if not memory.is_rested:
         return memory
-    return update_memory(
+    return update_rollout_progress(
         memory,
         is_rested=not inputs.is_presence_known,
         progress_at=now,
@@ -71,36 +76,38 @@ def _restart_timers(inputs: RolloutInput) -> RolloutMemory:
     )
 
 
-def _apply_control(inputs: RolloutInput) -> RolloutMemory:
+def _apply_control(inputs: RolloutInput) -> StoredRolloutProgress:
     """Apply the operator's latest pause, resume, promote or abort command, if it is new."""
     control, memory = inputs.scope.control, inputs.memory
     if control is None or control.version <= memory.control:
         return memory
-    memory = update_memory(memory, control=control.version)
+    memory = update_rollout_progress(memory, control=control.version)
     if control.action not in {"resume", "promote"}:
         return memory
     harmless = (*memory.harmless, *memory.accused)
-    return update_memory(memory, paused="", accused=(), harmless=harmless, progress_at=inputs.now)
+    return update_rollout_progress(
+        memory, paused="", accused=(), harmless=harmless, progress_at=inputs.now
+    )
 
 
-def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutUnit]) -> RolloutMemory:
+def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutReplica]) -> StoredRolloutProgress:
     """Start a rollback or pause after a failure or an abort."""
     scope, memory = inputs.scope, inputs.memory
     if memory.is_rollback:
         return memory
     if scope.is_aborted:
         reason = "the operator aborted it"
-        return update_memory(memory, verdict="aborted", reason=reason, changing={})
+        return update_rollout_progress(memory, verdict="aborted", reason=reason, changing={})
     if not blamed:
         return memory
     reason = _failure_reason(scope, blamed)
     if inputs.rollout.on_failure == "rollback":
-        return update_memory(memory, verdict="failed", reason=reason, changing={})
+        return update_rollout_progress(memory, verdict="failed", reason=reason, changing={})
     accused = tuple(unit.slot for unit in blamed)
-    return update_memory(memory, paused=reason, accused=accused)
+    return update_rollout_progress(memory, paused=reason, accused=accused)
 
 
-def _failure_reason(scope: RolloutScope, blamed: Sequence[RolloutUnit]) -> str:
+def _failure_reason(scope: RolloutScope, blamed: Sequence[RolloutReplica]) -> str:
     first = min(blamed, key=lambda unit: (unit.node, unit.slot))
     why = f": {first.reason}" if first.reason else ""
     more = f" (and {len(blamed) - 1} more)" if len(blamed) > 1 else ""
@@ -128,7 +135,7 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStep:
     return _with_wake_time(result, inputs, deadline)
 
 
-def _rollback_revision(scope: RolloutScope, unit: RolloutUnit, budget: BudgetDecision) -> int:
+def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: BudgetDecision) -> int:
     """Return the revision that a replica should run during a rollback.
 
     A serving replica keeps running until the disruption budget lets it roll back. An offline one is
@@ -173,14 +180,14 @@ def _stray_deadline(inputs: RolloutInput) -> float | None:
 def _step_forward(inputs: RolloutInput) -> RolloutStep:
     """Advance a rollout that has not failed so far."""
     halted = _pause_reason(inputs)
-    updated = progress.advance(inputs, is_halted=bool(halted))
+    updated = progress.advance_waves(inputs, is_halted=bool(halted))
     inputs = replace(inputs, memory=updated)
     windows = _window_times(inputs)
     is_timed = inputs.is_presence_known and not halted
     updated, deadline = progress.update_deadline(inputs, windows, is_halted=not is_timed)
     if deadline is not None and deadline <= inputs.now:
         halted, deadline = progress.stall_reason(inputs, windows), None
-        updated = update_memory(updated, paused=halted)
+        updated = update_rollout_progress(updated, paused=halted)
     inputs = replace(inputs, memory=updated)
     is_held = bool(halted or inputs.memory.doubted) and updated.verdict != "done"
     ready = [
@@ -191,7 +198,7 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
     budget = select_updates(inputs, ready)
     phase = _phase(inputs, halted, is_moving=bool(ready or budget.changing), windows=windows)
     reason = halted if phase == "paused" else _wait_reason(inputs)
-    updated = update_memory(inputs.memory, reason=reason, new=_new_slots(inputs, budget))
+    updated = update_rollout_progress(inputs.memory, reason=reason, new=_new_slots(inputs, budget))
     inputs = replace(inputs, memory=updated)
     versions = {u.slot: _forward_revision(inputs.scope, u, budget) for u in inputs.scope.units}
     result = _result(inputs, phase, versions, budget)
@@ -206,10 +213,10 @@ def _pause_reason(inputs: RolloutInput) -> str:
     return inputs.memory.paused
 
 
-def _window_times(inputs: RolloutInput) -> WindowTimes:
+def _window_times(inputs: RolloutInput) -> WindowOpeningTimes:
     """Return the replicas that are ready to update, and when their update windows open."""
     scope, wave = inputs.scope, inputs.memory.wave
-    window = window_state(inputs.rollout, inputs.now)
+    window = rollout_window_state(inputs.rollout, inputs.now)
     return {
         unit.slot: window.opens_for(unit)
         for unit in scope.units
@@ -218,7 +225,9 @@ def _window_times(inputs: RolloutInput) -> WindowTimes:
     }
 
 
-def _phase(inputs: RolloutInput, halted: str, *, is_moving: bool, windows: WindowTimes) -> Phase:
+def _phase(
+    inputs: RolloutInput, halted: str, *, is_moving: bool, windows: WindowOpeningTimes
+) -> Phase:
     if inputs.memory.verdict == "done":
         return "done"
     if halted:
@@ -242,7 +251,9 @@ def _wait_reason(inputs: RolloutInput) -> str:
         return "waiting to learn which devices are online"
     if not scope.units:
         return "no device runs this deployment yet"
-    offline = [] if progress.is_waiting(inputs) else progress.offline_units(inputs)
+    offline = (
+        [] if progress.awaits_health_checks(inputs) else progress.offline_pending_replicas(inputs)
+    )
     names = join_some(unit.node for unit in offline)
     if progress.is_promotable(inputs):
         both = f"revision {scope.version} runs beside revision {scope.fallback}"
@@ -255,7 +266,7 @@ def _new_slots(inputs: RolloutInput, budget: BudgetDecision) -> tuple[str, ...]:
     return tuple(dict.fromkeys((*inputs.memory.new, *starting)))
 
 
-def _forward_revision(scope: RolloutScope, unit: RolloutUnit, budget: BudgetDecision) -> int:
+def _forward_revision(scope: RolloutScope, unit: RolloutReplica, budget: BudgetDecision) -> int:
     """Return the new revision if a replica has or now gets it, else its current revision."""
     is_given = scope.has_new_revision(unit) and unit.slot not in budget.withdrawn
     if is_given or unit.slot in budget.starting:
@@ -274,7 +285,7 @@ def _result(
     memory = inputs.memory
     since = memory.since if phase == memory.phase else inputs.now
     return RolloutStep(
-        memory=update_memory(memory, phase=phase, since=since, changing=budget.changing),
+        memory=update_rollout_progress(memory, phase=phase, since=since, changing=budget.changing),
         versions=versions,
         unavailable=budget.unavailable,
         allowed=budget.allowed,
@@ -283,12 +294,12 @@ def _result(
 
 
 def _with_deadlines(
-    result: RolloutStep, inputs: RolloutInput, windows: WindowTimes, deadline: float | None
+    result: RolloutStep, inputs: RolloutInput, windows: WindowOpeningTimes, deadline: float | None
 ) -> RolloutStep:
     """Add the progress deadline and the next wake-up time to a rollout step's result."""
     opens_at = min((at for at in windows.values() if at and at > inputs.now), default=None)
     reported = opens_at if result.memory.phase == "waiting" else deadline
-    undecided = [at + OLD_FAILURE_GRACE for at in inputs.memory.doubted.values()]
+    undecided = [at + OLD_REVISION_FAILURE_GRACE for at in inputs.memory.doubted.values()]
     undecided += [inputs.deadline_from(at) for at in inputs.memory.doubted.values()]
     result = _with_wake_time(result, inputs, opens_at, deadline, *undecided)
     return replace(result, deadline=reported)

@@ -19,13 +19,13 @@ from edge.runs import dependencies
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, moves
 from hub.placement.assignments import CurrentPlacement
-from hub.rollouts.models import RolloutScope, RolloutUnit, StrayReplica
+from hub.rollouts.models import RolloutReplica, RolloutScope, StrayReplica
 
 FAILING_STATES = frozenset({"failed", "backing-off"})
 """States of a replica that was started but is not running."""
 
 
-ReportedSlot = tuple[str, str]
+ReportedReplica = tuple[str, str]
 """A replica, and a device that reports it."""
 
 
@@ -52,7 +52,7 @@ class RolloutFleetView(Struct, frozen=True, kw_only=True):
     presence_known_at: float = 0.0
     """When the hub knows which devices are online."""
     _reports: dict[str, "_Reported"] = field(default_factory=dict)
-    _runs: dict[tuple[str, int], list[ReportedSlot]] = field(default_factory=dict)
+    _runs: dict[tuple[str, int], list[ReportedReplica]] = field(default_factory=dict)
 
     def reported(self, node: str) -> "_Reported":
         """Return the replica statuses and failures that a device reported."""
@@ -60,7 +60,7 @@ class RolloutFleetView(Struct, frozen=True, kw_only=True):
             self._reports[node] = _reported(self.statuses.get(NodeName(node)))
         return self._reports[node]
 
-    def slots_at_revision(self, deployment: str, version: int) -> Iterable[ReportedSlot]:
+    def slots_at_revision(self, deployment: str, version: int) -> Iterable[ReportedReplica]:
         """Return the replicas that are reported at a revision, with their devices."""
         if not self._runs:
             for status in self.statuses.values():
@@ -75,30 +75,30 @@ class _Reported(Struct, frozen=True):
     failures: Mapping[tuple[str, int], Failure]
 
 
-class DeploymentUnits(Struct, frozen=True, kw_only=True):
+class DeploymentRolloutReplicas(Struct, frozen=True, kw_only=True):
     """The replicas that a deployment's rollout updates, and those that keep their revision."""
 
     scope: RolloutScope
     pinned: Mapping[Slot, int] = field(default_factory=dict)
 
 
-def take_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> RolloutFleetView:
+def take_fleet_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> RolloutFleetView:
     """Return a snapshot of the fleet that all rollouts can share."""
     return RolloutFleetView(
         statuses=current.statuses,
-        previous_places=assignments.previous_places(current),
+        previous_places=assignments.previous_replica_placements(current),
         current=current,
         presence_known_at=known_at,
     )
 
 
-def build_units(
+def collect_rollout_replicas(
     spec: RolloutSpec, snapshot: RolloutFleetView, places: Mapping[Slot, NodeName]
-) -> DeploymentUnits:
+) -> DeploymentRolloutReplicas:
     """Return a deployment's replicas for its rollout; ``places`` maps them to devices."""
     newest, control = spec.newest, spec.control
     deployments = {newest.name: newest}
-    units: list[RolloutUnit] = []
+    units: list[RolloutReplica] = []
     pinned: dict[Slot, int] = {}
     workloads = {each.name: each for each in newest.workloads}
     ranks = {
@@ -109,10 +109,10 @@ def build_units(
     wave_of = finder(newest.name, spec.rollout)
     for slot, node in sorted(places.items()):
         status = snapshot.statuses.get(node)
-        workload = moves.spec_for(deployments, slot)
+        workload = moves.workload_spec_for_replica(deployments, slot)
         if status is None:
             continue
-        if workload is not None and moves.is_allowed_on(workload, status):
+        if workload is not None and moves.is_allowed_on_device(workload, status):
             unit = _unit(spec, snapshot, slot, status, wave_of(node))
             units.append(replace(unit, rank=ranks.get(workload_of(slot), 0)))
         else:
@@ -132,7 +132,7 @@ def build_units(
         control=control if is_current else None,
         is_aborted=spec.aborted == newest.version,
     )
-    return DeploymentUnits(scope=scope, pinned=pinned)
+    return DeploymentRolloutReplicas(scope=scope, pinned=pinned)
 
 
 def is_failing(status: ReplicaStatus) -> bool:
@@ -140,7 +140,7 @@ def is_failing(status: ReplicaStatus) -> bool:
     return not status.healthy and (status.state in FAILING_STATES or status.restarts > 0)
 
 
-def rollout_facts(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
+def rollout_relevant_status(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
     """Return the parts of these replica statuses that can affect a rollout."""
     return {
         (each.slot, each.version, each.healthy, each.proved, is_failing(each)) for each in statuses
@@ -149,14 +149,14 @@ def rollout_facts(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
 
 def _unit(
     spec: RolloutSpec, snapshot: RolloutFleetView, slot: Slot, device: DeviceStatus, wave: int
-) -> RolloutUnit:
+) -> RolloutReplica:
     newest, name = spec.newest, device.name
     source, place = _source(snapshot, slot, name)
     reported = snapshot.reported(source)
     status = reported.statuses.get(slot)
     failure = reported.failures.get((slot, newest.version))
     is_proved = status is not None and status.proved and status.version == newest.version
-    return RolloutUnit(
+    return RolloutReplica(
         slot=slot,
         node=name,
         site=device.site,
@@ -176,7 +176,7 @@ def _unit(
 
 
 def _strays(
-    spec: RolloutSpec, snapshot: RolloutFleetView, units: Iterable[RolloutUnit]
+    spec: RolloutSpec, snapshot: RolloutFleetView, units: Iterable[RolloutReplica]
 ) -> tuple[StrayReplica, ...]:
     """Return the replicas that run the newest revision where the rollout does not expect it."""
     newest, unit_keys = spec.newest, {(unit.slot, unit.node) for unit in units}
@@ -199,9 +199,9 @@ def _source(
     nodes = snapshot.previous_places.get(slot, {})
     if node in nodes or not nodes:
         return node, nodes.get(node)
-    holder = assignments.current_owner(snapshot.current, slot, nodes)
+    holder = assignments.current_replica_owner(snapshot.current, slot, nodes)
     status = snapshot.statuses.get(holder)
-    if status is None or moves.must_leave(status):
+    if status is None or moves.is_drained_or_revoked(status):
         return node, None
     return holder, nodes[holder]
 
@@ -214,8 +214,8 @@ def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus) -> bool:
     before = spec.previous
     if before is None:
         return True
-    workload = moves.spec_for({before.name: before}, slot)
-    return workload is not None and moves.is_allowed_on(workload, status)
+    workload = moves.workload_spec_for_replica({before.name: before}, slot)
+    return workload is not None and moves.is_allowed_on_device(workload, status)
 
 
 def _reported(status: DeviceStatus | None) -> _Reported:

@@ -22,14 +22,14 @@ from edge.errors import ConfigError, StoreError
 from hub.keys import identity
 from hub.settings import Settings
 from hub.store import connect, credentials, database_thread, state
-from hub.store.connect import IN_USE, OWNER_KEY, USAGE_KEY
+from hub.store.connect import DB_IN_USE, DB_STATUS_META_KEY, OWNER_META_KEY
 from hub.store.database import Database
 from hub.store.engines import sqlite
 from hub.store.engines.sqlite import BUSY_TIMEOUT_MS
 
 FILES_TABLE = "files"
 CREATE_FILES_TABLE = f"CREATE TABLE {FILES_TABLE} (name TEXT PRIMARY KEY, content BLOB NOT NULL)"
-BACKED_UP_FILES = (*identity.FILES, "hub.toml", "alerts.toml", connect.PGPASS_FILE)
+BACKED_UP_FILES = (*identity.IDENTITY_FILES, "hub.toml", "alerts.toml", connect.PGPASS_FILE)
 """The files in the state folder that are backed up with the database."""
 
 
@@ -40,7 +40,7 @@ def write_backup(database: Path, target: Path, server: str = "") -> None:
     Raises `StoreError` if ``target`` is some other file or cannot be written.
     """
     contents = _read_state_files(database.parent)
-    _check_replaceable(target, contents[identity.KEY])
+    _check_replaceable(target, contents[identity.HUB_KEY_FILE])
     with _translate_errors("write", target), _temp_folder(target.parent) as temp_folder:
         temp_file = temp_folder / target.name
         temp_file.touch(mode=files.PRIVATE_MODE)
@@ -67,7 +67,7 @@ def read_files(source: Path) -> dict[str, bytes]:
         if result != "ok":
             raise sqlite3.DatabaseError(result.splitlines()[-1])
         contents = dict(backup.execute(f"SELECT name, content FROM {FILES_TABLE}"))  # noqa: S608
-        if identity.KEY not in contents:
+        if identity.HUB_KEY_FILE not in contents:
             raise sqlite3.DatabaseError("the backup contains no signing key")
         return contents
 
@@ -104,7 +104,7 @@ def restore_backup(
                 revoked = _revoke_credentials(store, _public_key(contents), revoke_at)
         _sync(copy)
         for name in BACKED_UP_FILES:
-            if name in contents and name != identity.KEY:
+            if name in contents and name != identity.HUB_KEY_FILE:
                 files.write(folder / name, contents[name])
         if server:
             config = Settings(state=folder, database=server)
@@ -114,13 +114,13 @@ def restore_backup(
             sqlite.remove_database(database)  # left over from a half-removed hub
             copy.replace(database)
             files.sync_folder(folder)
-    chown_to_owner(folder)
-    files.write(folder / identity.KEY, contents[identity.KEY])
-    chown_to_owner(folder)
+    chown_to_folder_owner(folder)
+    files.write(folder / identity.HUB_KEY_FILE, contents[identity.HUB_KEY_FILE])
+    chown_to_folder_owner(folder)
     return revoked
 
 
-def chown_to_owner(folder: Path) -> None:
+def chown_to_folder_owner(folder: Path) -> None:
     """When running as root, give the folder's files to the folder's owner.
 
     systemd gives the state folder to the unit's user, but does not look inside a folder
@@ -153,21 +153,21 @@ def _copy_from_server(config: Settings, path: Path, key: str) -> None:
 def _copy_to_server(config: Settings, path: Path, key: str) -> bool:
     """Copy an SQLite file into PostgreSQL; False if this fleet is already there."""
     with closing(connect.open_database(config)) as postgres, closing(Database(path)) as copy:
-        is_empty = not postgres.meta().get(OWNER_KEY)
+        is_empty = not postgres.meta().get(OWNER_META_KEY)
         if is_empty:
             with postgres.engine.exclusive():
-                postgres.copy_from(copy, {OWNER_KEY: key, USAGE_KEY: IN_USE})
+                postgres.copy_from(copy, {OWNER_META_KEY: key, DB_STATUS_META_KEY: DB_IN_USE})
         connect.check_owner(postgres.engine.name, postgres.meta(), key)
     return is_empty
 
 
 def _public_key(contents: Mapping[str, bytes]) -> str:
-    seed = sealing.from_text(contents[identity.KEY].decode().strip())
+    seed = sealing.from_text(contents[identity.HUB_KEY_FILE].decode().strip())
     return sealing.SigningKey(seed).public
 
 
 def _read_state_files(folder: Path) -> Mapping[str, bytes]:
-    pairs = ((n, files.read(folder / n, at_most=identity.FILE_MAX)) for n in BACKED_UP_FILES)
+    pairs = ((n, files.read(folder / n, at_most=identity.FILE_MAX_BYTES)) for n in BACKED_UP_FILES)
     return {name: content for name, content in pairs if content is not None}
 
 
@@ -176,7 +176,7 @@ def _check_replaceable(target: Path, key: bytes) -> None:
     if not target.exists():
         return
     try:
-        is_ours = read_files(target).get(identity.KEY) == key
+        is_ours = read_files(target).get(identity.HUB_KEY_FILE) == key
     except StoreError:
         is_ours = False
     if not is_ours:

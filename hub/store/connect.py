@@ -9,16 +9,16 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from edge.errors import ConfigError, StoreError
-from hub.settings import FILE, Settings
+from hub.settings import SETTINGS_FILE, Settings
 from hub.store.database import Database
 
 if TYPE_CHECKING:
     from hub.store.engines.postgres import PostgresEngine
 
 SQLITE_FILE, PGPASS_FILE = "hub.db", "pgpass"
-OWNER_KEY, USAGE_KEY = "hub", "standing"
+OWNER_META_KEY, DB_STATUS_META_KEY = "hub", "standing"
 """Keys in the meta table: the owning hub's public key, and one of the values below."""
-IN_USE, UNUSED_COPY, MOVED_AWAY = "", "copy", "left"
+DB_IN_USE, DB_UNUSED_COPY, DB_MOVED_AWAY = "", "copy", "left"
 """In use; copied but not yet used by a hub; its fleet moved to another database."""
 
 
@@ -41,16 +41,16 @@ def connect_postgres(settings: Settings, *, writes: bool = True) -> "PostgresEng
 
 def check_owner(name: str, meta: Mapping[str, str], key: str) -> None:
     """Raise `StoreError` unless a shared database belongs to the hub with this key."""
-    if not meta.get(OWNER_KEY):
+    if not meta.get(OWNER_META_KEY):
         problem = "it is empty"
-        advice = f"remove `database` from {FILE} and run `edge-hub move-database`, or"
+        advice = f"remove `database` from {SETTINGS_FILE} and run `edge-hub move-database`, or"
         advice += " fill it with `edge-hub restore`"
-    elif meta[OWNER_KEY] != key:
+    elif meta[OWNER_META_KEY] != key:
         problem = "it belongs to a hub with other keys"
         advice = "use another database, or `edge-hub restore` that hub's backup here"
-    elif meta.get(USAGE_KEY) == MOVED_AWAY:
+    elif meta.get(DB_STATUS_META_KEY) == DB_MOVED_AWAY:
         problem = "its fleet was moved to another database"
-        advice = f"set the new database in {FILE}, or remove this hub"
+        advice = f"set the new database in {SETTINGS_FILE}, or remove this hub"
     else:
         return
     raise StoreError(f"cannot use {name}: {problem}; {advice}")
@@ -58,7 +58,9 @@ def check_owner(name: str, meta: Mapping[str, str], key: str) -> None:
 
 def check_replaceable(name: str, meta: Mapping[str, str], key: str) -> None:
     """Raise `StoreError` if overwriting this database would lose data."""
-    is_spare = meta.get(OWNER_KEY) == key and meta.get(USAGE_KEY, IN_USE) != IN_USE
-    if meta.get(OWNER_KEY) and not is_spare:
+    is_spare = (
+        meta.get(OWNER_META_KEY) == key and meta.get(DB_STATUS_META_KEY, DB_IN_USE) != DB_IN_USE
+    )
+    if meta.get(OWNER_META_KEY) and not is_spare:
         advice = "use an empty database; to add another hub, run `edge-hub restore`"
         raise StoreError(f"cannot fill {name}: it holds a hub already; {advice}")

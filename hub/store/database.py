@@ -28,19 +28,19 @@ from edge.errors import StoreError
 from edge.events.query import EventFilter
 from edge.names import NodeName, Slot
 from hub.keys.enrolment import IssuedCertificate
-from hub.placement.assignments import SlotOwner
-from hub.rollouts.health_reports import RolloutEvidence
+from hub.placement.assignments import ReplicaOwner
+from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord
-from hub.rollouts.models import RolloutMemory
+from hub.rollouts.models import StoredRolloutProgress
 from hub.store import tables
 from hub.store.engines.sqlite import SqliteEngine
 from hub.store.records import DocumentRow, ReportRow, WriteBatch
-from hub.store.tables import CERTIFICATES, DOCUMENTS, EVENTS, META_VALUES, METADATA, REPORTS
+from hub.store.tables import CERTIFICATES, DEVICE_REPORTS, DOCUMENTS, EVENTS, META_VALUES, METADATA
 
 SCHEMA_REVISION = "0004"
 """The latest Alembic revision in ``hub/store/migrations/versions``."""
-MIGRATIONS = Path(__file__).parent / "migrations"
-EVENTS_MAX = 10_000
+MIGRATIONS_FOLDER = Path(__file__).parent / "migrations"
+STORED_EVENTS_MAX = 10_000
 """Events kept; at about 150 bytes each, 1.5 MB."""
 NO_FILTER = EventFilter()
 ROWS_PER_BATCH = 500
@@ -126,7 +126,7 @@ class Database:
 
     def reports(self) -> tuple[ReportRow, ...]:
         """Return the latest status report of each device."""
-        query = sa.select(REPORTS).order_by(REPORTS.c.device)
+        query = sa.select(DEVICE_REPORTS).order_by(DEVICE_REPORTS.c.device)
         return tuple(_report_row(row) for row in self._read(query))
 
     def documents_after(self, number: int) -> dict[int, DocumentRow]:
@@ -144,17 +144,19 @@ class Database:
         The new timestamp may be earlier, because the clocks of two leader hubs may disagree.
         """
         with self.engine.transaction("read") as connection:
-            times = connection.execute(sa.select(REPORTS.c.device, REPORTS.c.at)).all()
+            times = connection.execute(
+                sa.select(DEVICE_REPORTS.c.device, DEVICE_REPORTS.c.at)
+            ).all()
         new = [device for device, at in times if known.get(device) != at]
         batches = (new[n : n + ROWS_PER_BATCH] for n in range(0, len(new), ROWS_PER_BATCH))
-        queries = (sa.select(REPORTS).where(REPORTS.c.device.in_(e)) for e in batches)
+        queries = (sa.select(DEVICE_REPORTS).where(DEVICE_REPORTS.c.device.in_(e)) for e in batches)
         return tuple(_report_row(row) for query in queries for row in self._read(query))
 
-    def slot_owners(self) -> dict[Slot, SlotOwner]:
+    def slot_owners(self) -> dict[Slot, ReplicaOwner]:
         """Return the device that runs, or last ran, each numbered replica (``web/web.2``)."""
-        rows = self._read(sa.select(tables.PLACEMENTS))
+        rows = self._read(sa.select(tables.REPLICA_PLACEMENTS))
         return {
-            Slot(row["slot"]): SlotOwner(node=NodeName(row["node"]), term=row["term"])
+            Slot(row["slot"]): ReplicaOwner(node=NodeName(row["node"]), term=row["term"])
             for row in rows
         }
 
@@ -164,9 +166,9 @@ class Database:
         records = {row["deployment"]: _rollout_record(row) for row in rows}
         return {name: record for name, record in records.items() if record}
 
-    def evidence(self) -> dict[str, RolloutEvidence]:
+    def evidence(self) -> dict[str, RolloutHealthReports]:
         """Return the health reports stored for rollouts; corrupt entries are later rebuilt."""
-        rows = self._read(sa.select(tables.EVIDENCE))
+        rows = self._read(sa.select(tables.ROLLOUT_HEALTH_REPORTS))
         decoded = {row["deployment"]: _evidence(row) for row in rows}
         return {name: each for name, each in decoded.items() if each}
 
@@ -224,7 +226,7 @@ def _migrate(connection: Connection) -> None:
     from alembic.config import Config  # noqa: PLC0415
 
     config = Config()
-    config.set_main_option("script_location", str(MIGRATIONS))
+    config.set_main_option("script_location", str(MIGRATIONS_FOLDER))
     config.attributes["connection"] = connection
     command.upgrade(config, SCHEMA_REVISION)
 
@@ -306,25 +308,25 @@ def _write_records(connection: Connection, batch: WriteBatch) -> None:
         {"deployment": name, "version": each.version, "proofs": msgspec.json.encode(each)}
         for name, each in batch.evidence.items()
     ]
-    _upsert(connection, tables.PLACEMENTS, owners)
+    _upsert(connection, tables.REPLICA_PLACEMENTS, owners)
     _upsert(connection, CERTIFICATES, issued)
-    _upsert(connection, REPORTS, reports)
+    _upsert(connection, DEVICE_REPORTS, reports)
     _upsert(connection, META_VALUES, _meta_rows(batch.meta))
     _upsert(connection, tables.ROLLOUTS, rollouts)
-    _upsert(connection, tables.EVIDENCE, evidence)
+    _upsert(connection, tables.ROLLOUT_HEALTH_REPORTS, evidence)
 
 
 def _rollout_record(row: Mapping[str, Any]) -> RolloutRecord | None:
     try:
-        memory = msgspec.json.decode(row["memory"], type=RolloutMemory)
+        memory = msgspec.json.decode(row["memory"], type=StoredRolloutProgress)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
     return RolloutRecord(version=row["version"], memory=memory)
 
 
-def _evidence(row: Mapping[str, Any]) -> RolloutEvidence | None:
+def _evidence(row: Mapping[str, Any]) -> RolloutHealthReports | None:
     try:
-        evidence = msgspec.json.decode(row["proofs"], type=RolloutEvidence)
+        evidence = msgspec.json.decode(row["proofs"], type=RolloutHealthReports)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
     return evidence if all(each.report.is_intact for each in evidence.proofs) else None
@@ -341,7 +343,7 @@ def _write_events(connection: Connection, events: Sequence[Event]) -> None:
     connection.execute(sa.insert(EVENTS), [*map(_without_nul, rows)])
     # Count rows rather than ids: PostgreSQL also uses up ids for failed writes.
     newest = sa.select(EVENTS.c.id).order_by(EVENTS.c.id.desc())
-    too_old = connection.execute(newest.offset(EVENTS_MAX).limit(1)).scalar()
+    too_old = connection.execute(newest.offset(STORED_EVENTS_MAX).limit(1)).scalar()
     if too_old is not None:
         connection.execute(sa.delete(EVENTS).where(EVENTS.c.id <= too_old))
 

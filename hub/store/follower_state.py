@@ -9,7 +9,7 @@ from msgspec import structs
 
 from hub.store import state
 from hub.store.database import Database
-from hub.store.state import ANCHOR_KEY, DatabaseSnapshot, HubState
+from hub.store.state import TRUST_ANCHOR_META_KEY, DatabaseSnapshot, HubState
 
 
 class FollowerState:
@@ -25,7 +25,7 @@ class FollowerState:
     def sync(self) -> HubState:
         """Return the hub's state, updated with the database rows written since the last call."""
         changes = self._read_changes()  # may replace the state
-        return state.catch_up(self._state, changes)
+        return state.update_state_from_snapshot(self._state, changes)
 
     def load_all(self) -> HubState:
         """Return the hub's complete state; call this only while no other hub is writing."""
@@ -36,14 +36,14 @@ class FollowerState:
             rollouts=self._store.rollouts(),
             evidence=self._store.evidence(),
         )
-        return state.catch_up(self._state, changes)
+        return state.update_state_from_snapshot(self._state, changes)
 
     def _read_changes(self) -> DatabaseSnapshot:
         # Read in this order, so that everything needed for verification is read too.
         reports = self._store.changed_reports(self._reports)
         documents = self._store.documents_after(self._document)
         meta = self._store.meta()
-        if meta.get(ANCHOR_KEY, "") != self._state.ledger.anchor:  # adopted meanwhile
+        if meta.get(TRUST_ANCHOR_META_KEY, "") != self._state.ledger.anchor:  # adopted meanwhile
             self._state = state.load_state(self._state.hub, DatabaseSnapshot(meta=meta))
         self._reports |= {each.device: each.at for each in reports}
         self._document = max(documents, default=self._document)

@@ -12,11 +12,18 @@ from pathlib import Path
 
 from edge import files
 from edge.errors import ConfigError, StoreAway, StoreError
-from edge.settings import FILE_MAX
+from edge.settings import FILE_BYTES_MAX
 from hub import settings
-from hub.settings import FILE, Settings
+from hub.settings import SETTINGS_FILE, Settings
 from hub.store import connect
-from hub.store.connect import IN_USE, MOVED_AWAY, OWNER_KEY, SQLITE_FILE, UNUSED_COPY, USAGE_KEY
+from hub.store.connect import (
+    DB_IN_USE,
+    DB_MOVED_AWAY,
+    DB_STATUS_META_KEY,
+    DB_UNUSED_COPY,
+    OWNER_META_KEY,
+    SQLITE_FILE,
+)
 from hub.store.database import Database
 from hub.store.records import WriteBatch
 
@@ -26,7 +33,7 @@ def move_data(config: Settings, target: str, key: str) -> str:
 
     ``key`` is the hub's public key. Raises `StoreError` if data would be lost.
     """
-    path = config.state / FILE
+    path = config.state / SETTINGS_FILE
     text = _updated_toml(config, target)
     if not config.database and not (config.state / SQLITE_FILE).exists():
         raise StoreError(f"cannot find {config.state / SQLITE_FILE}: restore a backup")
@@ -37,12 +44,12 @@ def move_data(config: Settings, target: str, key: str) -> str:
         _lock_target(new, old, path),
     ):
         if config.database:
-            connect.check_owner(old.engine.name, old.meta() | {USAGE_KEY: IN_USE}, key)
+            connect.check_owner(old.engine.name, old.meta() | {DB_STATUS_META_KEY: DB_IN_USE}, key)
         connect.check_replaceable(new.engine.name, new.meta(), key)
-        new.copy_from(old, {OWNER_KEY: key, USAGE_KEY: UNUSED_COPY})
-        old.commit(WriteBatch(meta={OWNER_KEY: key, USAGE_KEY: MOVED_AWAY}))
+        new.copy_from(old, {OWNER_META_KEY: key, DB_STATUS_META_KEY: DB_UNUSED_COPY})
+        old.commit(WriteBatch(meta={OWNER_META_KEY: key, DB_STATUS_META_KEY: DB_MOVED_AWAY}))
         files.write(path, text)
-        new.commit(WriteBatch(meta={USAGE_KEY: IN_USE}))
+        new.commit(WriteBatch(meta={DB_STATUS_META_KEY: DB_IN_USE}))
         return old.engine.name
 
 
@@ -63,8 +70,8 @@ def _lock_target(new: Database, old: Database, path: Path) -> Iterator[None]:
 
 def _updated_toml(config: Settings, target: str) -> bytes:
     """Return ``hub.toml`` with the new database and all other lines unchanged."""
-    path, state = config.state / FILE, {"state": config.state}
-    content = files.read(path, at_most=FILE_MAX) or b""
+    path, state = config.state / SETTINGS_FILE, {"state": config.state}
+    content = files.read(path, at_most=FILE_BYTES_MAX) or b""
     if settings.load({}, state, content).database != config.database:
         problem = "cannot move a database that is set by a flag or a variable"
         raise ConfigError(f"{problem}: write it into {path} first")

@@ -8,10 +8,10 @@ from edge.api.hub import Event
 from edge.documents import Document
 from edge.names import Slot
 from edge.trust import Accepted
-from hub.fleet.revisions import pinned_revision
+from hub.fleet.revisions import revision_kept_for_rollback
 from hub.keys.enrolment import IssuedCertificate
-from hub.placement.assignments import SlotOwner
-from hub.rollouts.health_reports import RolloutEvidence
+from hub.placement.assignments import ReplicaOwner
+from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord
 
 
@@ -47,7 +47,7 @@ class WriteBatch:
     """The rows that one transaction writes atomically."""
 
     documents: tuple[DocumentRow, ...] = ()
-    slot_owners: Mapping[Slot, SlotOwner] = field(default_factory=dict)
+    slot_owners: Mapping[Slot, ReplicaOwner] = field(default_factory=dict)
     certificates: tuple[IssuedCertificate, ...] = ()
     reports: tuple[ReportRow, ...] = ()
     events: tuple[Event, ...] = ()
@@ -55,7 +55,7 @@ class WriteBatch:
     meta: Mapping[str, str] = field(default_factory=dict)
     rollouts: Mapping[str, RolloutRecord] = field(default_factory=dict)
     """By deployment."""
-    evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
+    evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
     """By deployment."""
 
     def __bool__(self) -> bool:
@@ -75,7 +75,7 @@ class HubSession:
     has_lock: bool
 
 
-def accepted_row(accepted: Accepted, at: float) -> DocumentRow:
+def accepted_document_row(accepted: Accepted, at: float) -> DocumentRow:
     """Return the database row for a signed document that passed verification."""
     return document_row(accepted.document, accepted.digest, accepted.envelope, at)
 
@@ -89,5 +89,5 @@ def document_row(document: Document, digest: str, envelope: bytes, at: float) ->
         digest=digest,
         envelope=envelope,
         at=at,
-        pinned_version=pinned_revision(document),
+        pinned_version=revision_kept_for_rollback(document),
     )

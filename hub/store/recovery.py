@@ -4,8 +4,8 @@ The hub stores a document before it publishes it. If a device reports a document
 or has in an older version, the hub has therefore lost it. Continuing would use stale data and reuse
 sequence numbers, so the hub requests the document and signs nothing meanwhile.
 
-- At most `DEVICES_PER_STREAM` devices are asked for one document, since ten thousand may hold the
-  same one.
+- At most `DEVICES_ASKED_PER_DOCUMENT` devices are asked for one document, since ten thousand
+  may hold the same one.
 - Returned documents are verified as usual. A rejected one is not requested again.
 - Signing resumes shortly after everything has arrived, or on a timeout. An online device that did
   not return what it reported is ignored for a while, so that it cannot pause the hub by inventing
@@ -26,21 +26,21 @@ from edge.mqtt.messages import Question
 from edge.names import NodeName, Slot
 from edge.text_utils import join_some
 from hub.fleet.document_cache import DocumentCache
-from hub.placement.assignments import SlotOwner
+from hub.placement.assignments import ReplicaOwner
 from hub.store.unknown_devices import UnknownDevices
 
 REQUEST_TIMEOUT = 60.0
 """Seconds for a device to return what it listed; a slow uplink needs half of that."""
-QUIET_PERIOD = 10.0
+RECOVERY_SETTLE_SECONDS = 10.0
 """Seconds to wait after the last document arrived or was found missing.
 
 Devices reconnect one by one, and each may hold something that the others did not.
 """
-DISTRUST_PERIOD = 3600.0
+IGNORE_DEVICE_SECONDS = 3600.0
 """Seconds in which a device that returned nothing cannot pause the hub again."""
-DEVICES_PER_STREAM = 3
+DEVICES_ASKED_PER_DOCUMENT = 3
 """Devices asked for the same stream, in case one does not answer."""
-STREAMS_MAX = 256
+DOCUMENTS_PER_REQUEST_MAX = 256
 """Streams per request; the next ones are requested once these have arrived."""
 MAX_REQUESTS = 20_000
 
@@ -102,7 +102,7 @@ class RecoveryTracker(Struct, kw_only=True):
     def requested_streams(self, device: str) -> tuple[str, ...]:
         """Return the names of the lost documents requested from a device, in verification order."""
         streams = (s for s, each in self.requests.items() if device in each.devices)
-        return tuple(kinds.in_verification_order(streams)[:STREAMS_MAX])
+        return tuple(kinds.in_verification_order(streams)[:DOCUMENTS_PER_REQUEST_MAX])
 
     def check_report(self, cache: DocumentCache, report: Report, now: float) -> bool:
         """Request documents that a device reports having and the hub lacks; return whether any."""
@@ -111,7 +111,7 @@ class RecoveryTracker(Struct, kw_only=True):
         lost = [held for held in report.held if self._is_lost(cache, held)]
         for held in lost:
             self._request(held, report.device, now)
-            self.quiet_at = now + QUIET_PERIOD
+            self.quiet_at = now + RECOVERY_SETTLE_SECONDS
         return bool(lost)
 
     def record_returned(
@@ -147,7 +147,7 @@ class RecoveryTracker(Struct, kw_only=True):
         expired = {s: each for s, each in self.requests.items() if now >= each.until}
         devices = {device for each in expired.values() for device in each.devices}
         distrusted = sorted(devices & set(online))
-        self.distrusted.update(dict.fromkeys(distrusted, now + DISTRUST_PERIOD))
+        self.distrusted.update(dict.fromkeys(distrusted, now + IGNORE_DEVICE_SECONDS))
         for stream in expired:
             del self.requests[stream]
         return ExpiredRequests(
@@ -161,7 +161,7 @@ class RecoveryTracker(Struct, kw_only=True):
                 return
             new = DocumentRequest(held=held, devices=(device,), until=now + REQUEST_TIMEOUT)
             self.requests[held.stream] = new
-        elif held == request.held and len(request.devices) < DEVICES_PER_STREAM:
+        elif held == request.held and len(request.devices) < DEVICES_ASKED_PER_DOCUMENT:
             devices = tuple(sorted({*request.devices, device}))
             self.requests[held.stream] = replace(request, devices=devices)
 
@@ -180,7 +180,7 @@ class RecoveryTracker(Struct, kw_only=True):
         return cached is None or held.version > cached.counter[-1]
 
 
-def encode_request(streams: tuple[str, ...], behind: int = 0) -> bytes:
+def encode_document_request(streams: tuple[str, ...], behind: int = 0) -> bytes:
     """Return the MQTT payload that asks a device for lost documents; b"" if none are needed.
 
     It is published on the device's ``wanted`` topic. ``behind`` is the boot counter that a device
@@ -191,22 +191,22 @@ def encode_request(streams: tuple[str, ...], behind: int = 0) -> bytes:
     return msgspec.json.encode(Question(streams=streams, behind=behind))
 
 
-def recovered_owners(
-    assignments: Iterable[Assignment], current: Mapping[Slot, SlotOwner]
-) -> dict[Slot, SlotOwner]:
+def recovered_replica_owners(
+    assignments: Iterable[Assignment], current: Mapping[Slot, ReplicaOwner]
+) -> dict[Slot, ReplicaOwner]:
     """Return new or changed replica-to-device mappings from assignments recovered from devices."""
-    owners: dict[Slot, SlotOwner] = {}
+    owners: dict[Slot, ReplicaOwner] = {}
     for assignment in assignments:
         for place in assignment.replicas:
             slot = Slot(place.slot)
             before = owners.get(slot) or current.get(slot)
             if "@" in slot or (before and before.term >= place.term):
                 continue
-            owners[slot] = SlotOwner(node=NodeName(assignment.node), term=place.term)
+            owners[slot] = ReplicaOwner(node=NodeName(assignment.node), term=place.term)
     return owners
 
 
-def lost_streams(cache: DocumentCache, report: Report) -> tuple[str, ...]:
+def lost_document_names(cache: DocumentCache, report: Report) -> tuple[str, ...]:
     """Return the names of the documents that a device has in a newer or different version.
 
     Devices keep their documents, so such a difference means that the hub lost data.

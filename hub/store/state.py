@@ -21,28 +21,28 @@ from edge.trust.versions import VERSION_JUMP_MAX
 from hub.autoscaling.autoscaler import ScaleStatuses
 from hub.fleet import devices, neighbours
 from hub.fleet.devices import DeviceSignals, DeviceStatus, Presence, ReceivedReport
-from hub.fleet.document_cache import DocumentCache, plan_dependencies
+from hub.fleet.document_cache import DocumentCache, failover_plan_dependencies
 from hub.fleet.neighbours import Connectivity, ForwardedHeartbeat
 from hub.keys import enrolment, viewers
 from hub.keys.enrolment import IssuedCertificate
-from hub.keys.viewers import Viewers
-from hub.placement.assignments import SlotOwner
+from hub.keys.viewers import ReadOnlyCertificates
+from hub.placement.assignments import ReplicaOwner
 from hub.placement.gateways import RelayAddress
 from hub.placement.moves import PlacementTargets
 from hub.rollouts import manager
-from hub.rollouts.health_reports import EvidenceSources, RolloutEvidence
+from hub.rollouts.health_reports import HealthReportSources, RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord, RolloutState
 from hub.rollouts.units import RolloutSpec
 from hub.store.records import DocumentRow, ReportRow
 from hub.store.recovery import RecoveryTracker
 
-FLEET_KEY, ANCHOR_KEY = "fleet", "anchor"
+FLEET_NAME_META_KEY, TRUST_ANCHOR_META_KEY = "fleet", "anchor"
 """Keys in the meta table, set when an operator adopts the hub."""
-TERM_KEY, LEADER_SINCE_KEY = "term", "leads-since"
+LEADER_TERM_META_KEY, LEADER_SINCE_META_KEY = "term", "leads-since"
 """Keys in the meta table, set by each newly elected leader."""
-TERM_MAX = VERSION_JUMP_MAX
+LEADER_TERM_MAX = VERSION_JUMP_MAX
 """A new device rejects higher terms; sequence numbers keep rising regardless."""
-PLAN_HISTORY_MAX = 2_000
+FAILOVER_PLAN_HISTORY_MAX = 2_000
 """Older site plans whose dependencies are remembered.
 
 A device that holds a forgotten plan is sent all dependencies.
@@ -94,7 +94,7 @@ class HubState(Struct, kw_only=True):
     """Device id → the daemon instances (starts) that have reported."""
     assignments: dict[str, Assignment] = field(default_factory=dict)
     """Device id → the last assignment signed for it."""
-    slot_owners: dict[Slot, SlotOwner] = field(default_factory=dict)
+    slot_owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
     seq_floors: dict[str, int] = field(default_factory=dict)
     """Device id, or ``plan/<site>`` → the sequence number of a damaged assignment or
     plan."""
@@ -122,7 +122,7 @@ class HubState(Struct, kw_only=True):
     """Deployment → the stored record of its rollout."""
     rollout_states: Mapping[str, RolloutState] = field(default_factory=dict)
     """Deployment → the state of its rollout after the last decision."""
-    evidence: dict[str, RolloutEvidence] = field(default_factory=dict)
+    evidence: dict[str, RolloutHealthReports] = field(default_factory=dict)
     """Deployment → the health reports that its rollout forwards to devices."""
     scales: ScaleStatuses = field(default_factory=dict)
     """The autoscaled workloads, with their load."""
@@ -130,7 +130,7 @@ class HubState(Struct, kw_only=True):
     """When to decide again even if nothing happens."""
     issued: dict[str, list[IssuedCertificate]] = field(default_factory=dict)
     """Subject → its certificates."""
-    viewers: Viewers = field(default_factory=Viewers)
+    viewers: ReadOnlyCertificates = field(default_factory=ReadOnlyCertificates)
     alarms: dict[str, str] = field(default_factory=dict)
     """Device id → an alarm about its identity, such as a cloned key."""
     heartbeats: dict[str, ForwardedHeartbeat] = field(default_factory=dict)
@@ -159,9 +159,9 @@ class HubState(Struct, kw_only=True):
         )
 
     @property
-    def evidence_sources(self) -> EvidenceSources:
+    def evidence_sources(self) -> HealthReportSources:
         """Return the data from which the health reports that advance a rollout are picked."""
-        return EvidenceSources(
+        return HealthReportSources(
             ledger=self.ledger,
             cache=self.cache,
             rollouts=self.rollout_states,
@@ -188,7 +188,7 @@ class HubState(Struct, kw_only=True):
             statuses=statuses,
             assignments=self.assignments,
             placement=self.placement,
-            sealed=devices.sealed_secrets(self.ledger),
+            sealed=devices.secret_names_by_device(self.ledger),
             alarms=self.alarms,
             connectivity=neighbours.connectivity(statuses, self.heartbeats, now),
             issued=self._without_revoked_viewers(),
@@ -201,7 +201,7 @@ class HubState(Struct, kw_only=True):
         """Return the read-only MQTT certificates that are revoked and have not expired."""
         return [
             each
-            for each in viewers.certificates(self.issued)
+            for each in viewers.read_only_certificates(self.issued)
             if each.not_after > now and self.viewers.is_revoked(each, self.ledger)
         ]
 
@@ -227,7 +227,7 @@ class HubState(Struct, kw_only=True):
         latest_facts = facts or report.facts or (before.facts if before else None)
         self.reports[report.device] = devices.record_report(report, at, latest_facts, before)
         instances = self.instances.get(report.device, ())
-        self.instances[report.device] = enrolment.add_instance(instances, report.instance)
+        self.instances[report.device] = enrolment.add_daemon_instance(instances, report.instance)
 
     def report_row(self, device: str) -> ReportRow | None:
         """Return the database row for a device's latest report."""
@@ -247,14 +247,14 @@ class HubState(Struct, kw_only=True):
         valid = {
             subject: [c for c in issued if not self.viewers.is_revoked(c, self.ledger)]
             for subject, issued in self.issued.items()
-            if viewers.is_viewer(subject)
+            if viewers.is_read_only_subject(subject)
         }
         return self.issued | valid if valid else self.issued
 
     def _index(self, document: Document, digest: str, envelope: bytes) -> None:
         self.cache.put(document, digest, envelope)
         if isinstance(document, Assignment | Plan | Beacon):
-            term = min(document.term, TERM_MAX)
+            term = min(document.term, LEADER_TERM_MAX)
             if term > self.term:
                 self.term, self.stale_terms = term, self.stale_terms | {self.term}
         if isinstance(document, Assignment):
@@ -266,12 +266,12 @@ class HubState(Struct, kw_only=True):
             self._record_dependencies(document, digest)
 
     def _record_dependencies(self, plan: Plan, digest: str) -> None:
-        self.plan_dependencies[digest] = plan_dependencies(self.ledger, self.cache, plan)
-        if len(self.plan_dependencies) > PLAN_HISTORY_MAX + len(self.ledger.plans):
+        self.plan_dependencies[digest] = failover_plan_dependencies(self.ledger, self.cache, plan)
+        if len(self.plan_dependencies) > FAILOVER_PLAN_HISTORY_MAX + len(self.ledger.plans):
             heads = self.ledger.heads
             newest = {heads[old.stream].digest for old in self.ledger.plans.values()}
             older = [old for old in self.plan_dependencies if old not in newest]
-            for old in older[: PLAN_HISTORY_MAX // 2]:
+            for old in older[: FAILOVER_PLAN_HISTORY_MAX // 2]:
                 del self.plan_dependencies[old]
 
 
@@ -281,22 +281,25 @@ class DatabaseSnapshot(Struct, frozen=True, kw_only=True):
     meta: Mapping[str, str]
     documents: Iterable[DocumentRow] = ()
     reports: Iterable[ReportRow] = ()
-    slot_owners: Mapping[Slot, SlotOwner] = field(default_factory=dict)
+    slot_owners: Mapping[Slot, ReplicaOwner] = field(default_factory=dict)
     certificates: Iterable[IssuedCertificate] = ()
     rollouts: Mapping[str, RolloutRecord] = field(default_factory=dict)
-    evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
+    evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
 
 
 def load_state(hub: str, stored: DatabaseSnapshot) -> HubState:
     """Build the hub's state from the database, verifying every document again."""
-    fleet, anchor = stored.meta.get(FLEET_KEY, ""), stored.meta.get(ANCHOR_KEY, "")
+    fleet, anchor = (
+        stored.meta.get(FLEET_NAME_META_KEY, ""),
+        stored.meta.get(TRUST_ANCHOR_META_KEY, ""),
+    )
     ledger = Ledger(fleet=fleet, anchor=anchor, counts_uses=True)
-    return catch_up(HubState(hub=hub, ledger=ledger), stored)
+    return update_state_from_snapshot(HubState(hub=hub, ledger=ledger), stored)
 
 
-def catch_up(state: HubState, snapshot: DatabaseSnapshot) -> HubState:
+def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> HubState:
     """Update the hub's state with the documents and device reports stored since it was built."""
-    state.term = max(state.term, int(snapshot.meta.get(TERM_KEY, 1)))
+    state.term = max(state.term, int(snapshot.meta.get(LEADER_TERM_META_KEY, 1)))
     state.viewers.load(snapshot.meta)
     for stored in snapshot.documents:
         _replay(state, stored)

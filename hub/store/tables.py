@@ -3,11 +3,11 @@
 import sqlalchemy as sa
 
 METADATA = sa.MetaData()
-ROW_ID = sa.BigInteger().with_variant(sa.Integer(), "sqlite")
+ROW_ID_TYPE = sa.BigInteger().with_variant(sa.Integer(), "sqlite")
 DOCUMENTS = sa.Table(
     "documents",
     METADATA,
-    sa.Column("id", ROW_ID, primary_key=True),
+    sa.Column("id", ROW_ID_TYPE, primary_key=True),
     sa.Column("kind", sa.Text),
     sa.Column("stream", sa.Text),
     sa.Column("version", sa.BigInteger),
@@ -16,7 +16,7 @@ DOCUMENTS = sa.Table(
     sa.Column("envelope", sa.LargeBinary),
     sa.Column("at", sa.Double),
 )
-REPORTS = sa.Table(
+DEVICE_REPORTS = sa.Table(
     "reports",
     METADATA,
     sa.Column("device", sa.Text, primary_key=True),
@@ -25,7 +25,7 @@ REPORTS = sa.Table(
     sa.Column("instances", sa.Text),
     sa.Column("at", sa.Double),
 )
-PLACEMENTS = sa.Table(
+REPLICA_PLACEMENTS = sa.Table(
     "placements",
     METADATA,
     sa.Column("slot", sa.Text, primary_key=True),
@@ -49,7 +49,7 @@ ROLLOUTS = sa.Table(
     sa.Column("version", sa.BigInteger),
     sa.Column("memory", sa.LargeBinary),
 )
-EVIDENCE = sa.Table(
+ROLLOUT_HEALTH_REPORTS = sa.Table(
     "evidence",
     METADATA,
     sa.Column("deployment", sa.Text, primary_key=True),
@@ -59,7 +59,7 @@ EVIDENCE = sa.Table(
 EVENTS = sa.Table(
     "events",
     METADATA,
-    sa.Column("id", ROW_ID, primary_key=True),
+    sa.Column("id", ROW_ID_TYPE, primary_key=True),
     sa.Column("at", sa.Double),
     sa.Column("kind", sa.Text),
     sa.Column("subject", sa.Text),

@@ -15,7 +15,7 @@ from edge.errors import WireError
 from edge.mqtt.events import MqttMessage
 
 MAX_UNKNOWN_DEVICES = 1_000
-STREAMS_MAX = 8  # per device: one of each kind, plus its vouchers
+IDENTITY_DOCUMENTS_MAX = 8  # per device: one of each kind, plus its vouchers
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,4 +93,4 @@ def _identity_streams(report: Report) -> tuple[str, ...]:
     listed = [stream for stream in streams if stream in identity or stream.startswith("voucher/")]
     if f"member/{report.device}" not in listed:
         return ()
-    return tuple(kinds.in_verification_order(listed)[:STREAMS_MAX])
+    return tuple(kinds.in_verification_order(listed)[:IDENTITY_DOCUMENTS_MAX])

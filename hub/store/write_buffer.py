@@ -17,9 +17,9 @@ from edge.trust import Refused
 from hub.fleet.rate_limits import RateLimiter
 from hub.store.records import ReportRow, WriteBatch
 
-EVENTS_MAX = 2_000
+BUFFERED_EVENTS_MAX = 2_000
 """Events buffered until the next flush; beyond this, the oldest are dropped."""
-REFUSAL_EVENT_RATE = RateLimit(burst=50.0, per_second=0.1)
+REJECTION_EVENT_RATE_LIMIT = RateLimit(burst=50.0, per_second=0.1)
 """Rate limit on refusal events, per reason."""
 
 
@@ -30,8 +30,10 @@ class WriteBuffer(Struct, kw_only=True):
     """Counts of refusals, by ``<kind>: <reason>``."""
     reports: dict[str, ReportRow] = field(default_factory=dict)
     """Device id → its newest report."""
-    events: deque[Event] = field(default_factory=lambda: deque(maxlen=EVENTS_MAX))
-    refusals: RateLimiter = field(default_factory=lambda: RateLimiter(rate=REFUSAL_EVENT_RATE))
+    events: deque[Event] = field(default_factory=lambda: deque(maxlen=BUFFERED_EVENTS_MAX))
+    refusals: RateLimiter = field(
+        default_factory=lambda: RateLimiter(rate=REJECTION_EVENT_RATE_LIMIT)
+    )
 
     def add_event(
         self, kind: str, subject: str, text: str, now: float, **parts: Unpack[EventFields]
@@ -49,7 +51,7 @@ class WriteBuffer(Struct, kw_only=True):
 
     def take_batch(self) -> WriteBatch:
         """Return the pending database writes; device reports stay buffered until `mark_written`."""
-        events, self.events = self.events, deque(maxlen=EVENTS_MAX)
+        events, self.events = self.events, deque(maxlen=BUFFERED_EVENTS_MAX)
         return WriteBatch(reports=tuple(self.reports.values()), events=tuple(events))
 
     def mark_written(self, reports: Iterable[ReportRow]) -> None:
@@ -60,4 +62,4 @@ class WriteBuffer(Struct, kw_only=True):
 
     def requeue(self, events: Iterable[Event]) -> None:
         """Requeue events that could not be written."""
-        self.events = deque([*events, *self.events], maxlen=EVENTS_MAX)
+        self.events = deque([*events, *self.events], maxlen=BUFFERED_EVENTS_MAX)

@@ -14,16 +14,16 @@ import msgspec
 from edge.api.telemetry import Point
 from edge.telemetry.aggregation import SeriesSummary
 
-POINT_SECONDS = 300.0
+RESOLUTION_SECONDS = 300.0
 BLOCK_SECONDS = 3600
-UNPACKED_MAX = 1024 * 1024
+DECOMPRESSED_MAX_BYTES = 1024 * 1024
 """Bytes of a decompressed block.
 
-A device with the most metrics allowed (`hub.telemetry.history.KEYS_MAX`) needs a tenth
-of this.
+A device with the most metrics allowed (`hub.telemetry.history.METRICS_PER_DEVICE_MAX`) needs a
+tenth of this.
 """
-POINT_WIDTH = 4  # at, low, last, high
-OpenBlock = dict[str, "array[float]"]
+NUMBERS_PER_POINT = 4  # at, low, last, high
+UncompressedBlock = dict[str, "array[float]"]
 DECODE_ERRORS = (msgspec.MsgspecError, zlib.error, struct.error, ValueError)
 
 
@@ -32,42 +32,44 @@ def hour_index(at: float) -> int:
     return int(at // BLOCK_SECONDS)
 
 
-def add_point(rows: OpenBlock, key: str, at: float, span: SeriesSummary) -> None:
+def add_point(rows: UncompressedBlock, key: str, at: float, span: SeriesSummary) -> None:
     """Add a metric value to an uncompressed hour of metrics, keeping time order."""
     row = rows.setdefault(key, array("d"))
-    begins_at = at // POINT_SECONDS * POINT_SECONDS
+    begins_at = at // RESOLUTION_SECONDS * RESOLUTION_SECONDS
     index = len(row)
-    while index and row[index - POINT_WIDTH] > begins_at:
-        index -= POINT_WIDTH
-    if index and row[index - POINT_WIDTH] == begins_at:
-        _, low, _, high = row[index - POINT_WIDTH : index]
+    while index and row[index - NUMBERS_PER_POINT] > begins_at:
+        index -= NUMBERS_PER_POINT
+    if index and row[index - NUMBERS_PER_POINT] == begins_at:
+        _, low, _, high = row[index - NUMBERS_PER_POINT : index]
         merged = (begins_at, min(low, span.low), span.last, max(high, span.high))
-        row[index - POINT_WIDTH : index] = array("d", merged)
+        row[index - NUMBERS_PER_POINT : index] = array("d", merged)
     else:
         row[index:index] = array("d", (begins_at, *span))
 
 
 def points(row: "array[float]") -> Iterator[Point]:
     """Yield the points of one metric, oldest first."""
-    for index in range(0, len(row), POINT_WIDTH):
-        at, low, last, high = row[index : index + POINT_WIDTH]
+    for index in range(0, len(row), NUMBERS_PER_POINT):
+        at, low, last, high = row[index : index + NUMBERS_PER_POINT]
         yield Point(at=at, low=low, last=last, high=high)
 
 
-def pack(rows: OpenBlock) -> bytes:
+def pack(rows: UncompressedBlock) -> bytes:
     """Compress one hour of a device's metrics for storage."""
     columns = {
-        key: b"".join(row[column::POINT_WIDTH].tobytes() for column in range(POINT_WIDTH))
+        key: b"".join(
+            row[column::NUMBERS_PER_POINT].tobytes() for column in range(NUMBERS_PER_POINT)
+        )
         for key, row in rows.items()
     }
     return zlib.compress(msgspec.msgpack.encode(columns), level=1)
 
 
-def unpack(data: bytes) -> OpenBlock:
+def unpack(data: bytes) -> UncompressedBlock:
     """Decompress one hour of a device's metrics; raise `ValueError` if the data is invalid."""
     try:
         decompressor = zlib.decompressobj()
-        body = decompressor.decompress(data, UNPACKED_MAX)
+        body = decompressor.decompress(data, DECOMPRESSED_MAX_BYTES)
         if not decompressor.eof:
             raise ValueError("the compressed data is truncated or too large")
         columns = msgspec.msgpack.decode(body, type=dict[str, bytes])
@@ -80,10 +82,10 @@ def _row(column: bytes) -> "array[float]":
     """Rebuild one metric's array of data points from its four stored columns."""
     values = array("d")
     values.frombytes(column)
-    count, odd = divmod(len(values), POINT_WIDTH)
+    count, odd = divmod(len(values), NUMBERS_PER_POINT)
     if odd:
         raise ValueError("the metrics data ends in an incomplete data point")
     row = array("d", bytes(len(column)))
-    for offset in range(POINT_WIDTH):
-        row[offset::POINT_WIDTH] = values[offset * count : (offset + 1) * count]
+    for offset in range(NUMBERS_PER_POINT):
+        row[offset::NUMBERS_PER_POINT] = values[offset * count : (offset + 1) * count]
     return row

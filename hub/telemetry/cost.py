@@ -14,10 +14,14 @@ from edge.api.cost import CostRow, WorkloadCost
 from edge.api.telemetry import Point
 from hub.telemetry.history import MetricsHistory
 
-MESSAGE_OVERHEAD = 200
+MESSAGE_OVERHEAD_BYTES = 200
 """Bytes of overhead per message, with its acknowledgement; measured at QoS 1."""
-RECEIVED, SENT, WRITTEN = "net_rx_bytes", "net_tx_bytes", "disk_written_bytes"
-COUNTERS = (RECEIVED, SENT, WRITTEN)
+RX_BYTES_METRIC, TX_BYTES_METRIC, DISK_WRITES_METRIC = (
+    "net_rx_bytes",
+    "net_tx_bytes",
+    "disk_written_bytes",
+)
+BYTE_COUNTER_METRICS = (RX_BYTES_METRIC, TX_BYTES_METRIC, DISK_WRITES_METRIC)
 FEATURES: Mapping[str, str] = {
     "report": "reports",
     "status": "reports",
@@ -43,7 +47,7 @@ class MqttTraffic(Struct, kw_only=True):
         """Count a message of ``size`` bytes, including its topic."""
         feature = FEATURES.get(leaf.partition("/")[0])
         if feature:
-            self.nodes.setdefault(node, Counter())[feature] += size + MESSAGE_OVERHEAD
+            self.nodes.setdefault(node, Counter())[feature] += size + MESSAGE_OVERHEAD_BYTES
 
 
 def counter_increase(points: Iterable[Point]) -> float:
@@ -57,10 +61,12 @@ def counter_increase(points: Iterable[Point]) -> float:
     return total
 
 
-def cost_row(history: MetricsHistory, traffic: MqttTraffic, node: str, site: str) -> CostRow:
+def traffic_and_flash_row(
+    history: MetricsHistory, traffic: MqttTraffic, node: str, site: str
+) -> CostRow:
     """Return a device's network traffic and flash writes over the last 24 hours at most."""
     latest = history.latest(node)
-    keys = [key for key in latest if key.rpartition("/")[2] in COUNTERS]
+    keys = [key for key in latest if key.rpartition("/")[2] in BYTE_COUNTER_METRICS]
     day = history.last_day(node, keys)
     costs = {key: counter_increase(points) for key, points in day.items()}
     workloads = sorted({key.rpartition("/")[0] for key in keys} - {""})
@@ -70,15 +76,15 @@ def cost_row(history: MetricsHistory, traffic: MqttTraffic, node: str, site: str
         node=node,
         site=site,
         measured_for=history.last_measured_at(node) - begins_at if own else 0.0,
-        received=costs.get(RECEIVED, 0.0),
-        sent=costs.get(SENT, 0.0),
-        written=costs.get(WRITTEN, 0.0),
+        received=costs.get(RX_BYTES_METRIC, 0.0),
+        sent=costs.get(TX_BYTES_METRIC, 0.0),
+        written=costs.get(DISK_WRITES_METRIC, 0.0),
         workloads=tuple(
             WorkloadCost(
                 workload=each,
-                received=costs.get(f"{each}/{RECEIVED}", 0.0),
-                sent=costs.get(f"{each}/{SENT}", 0.0),
-                written=costs.get(f"{each}/{WRITTEN}", 0.0),
+                received=costs.get(f"{each}/{RX_BYTES_METRIC}", 0.0),
+                sent=costs.get(f"{each}/{TX_BYTES_METRIC}", 0.0),
+                written=costs.get(f"{each}/{DISK_WRITES_METRIC}", 0.0),
             )
             for each in workloads
         ),

@@ -17,12 +17,12 @@ from edge.api.telemetry import Point
 from edge.telemetry.messages import MetricsMessage
 from edge.units import DAY
 from hub.telemetry import block
-from hub.telemetry.block import OpenBlock
+from hub.telemetry.block import UncompressedBlock
 
 RETENTION = DAY
-TRAFFIC_KEYS = ("net_rx_bytes", "net_tx_bytes")
+NETWORK_TRAFFIC_METRICS = ("net_rx_bytes", "net_tx_bytes")
 """The device counters for which a current rate is computed."""
-KEYS_MAX = 256
+METRICS_PER_DEVICE_MAX = 256
 """Metrics per device: its own 30, and those of 20 workloads."""
 
 
@@ -42,7 +42,7 @@ class _Device(Struct):
     """Time of its newest metrics, by the hub's clock."""
     latest: dict[str, float] = {}
     traffic: dict[str, _CounterSample] = {}
-    open: dict[int, OpenBlock] = {}
+    open: dict[int, UncompressedBlock] = {}
     """Uncompressed blocks, by hour index."""
     packed: dict[int, SupportsBytes] = {}
 
@@ -69,7 +69,7 @@ class MetricsHistory:
         accepted = {
             key: span
             for key, span in values.items()
-            if key in device.latest or len(device.latest) < KEYS_MAX
+            if key in device.latest or len(device.latest) < METRICS_PER_DEVICE_MAX
         }
         hour = block.hour_index(measured_at)
         rows = self._open_hour(device, hour)
@@ -78,7 +78,7 @@ class MetricsHistory:
         if measured_at >= device.at:
             device.latest.update({key: span.last for key, span in accepted.items()})
             device.at = measured_at
-            for key in TRAFFIC_KEYS:
+            for key in NETWORK_TRAFFIC_METRICS:
                 if counter := accepted.get(key):
                     before = device.traffic.get(key)
                     device.traffic[key] = _update_counter(before, measured_at, counter.last)
@@ -156,12 +156,12 @@ class MetricsHistory:
         for device in self._devices.values():
             rows = _rows(device.packed[max(device.packed)]) if device.packed else {}
             for key, row in rows.items():
-                *_, last = block.points(row[-block.POINT_WIDTH :])
+                *_, last = block.points(row[-block.NUMBERS_PER_POINT :])
                 device.latest[sys.intern(key)] = last.last
                 device.at = max(device.at, last.at)
 
     @staticmethod
-    def _open_hour(device: _Device, hour: int) -> OpenBlock:
+    def _open_hour(device: _Device, hour: int) -> UncompressedBlock:
         if hour not in device.open:
             for finished in [each for each in device.open if each < hour]:
                 device.packed[finished] = block.pack(device.open.pop(finished))
@@ -177,14 +177,14 @@ def _update_counter(before: _CounterSample | None, at: float, value: float) -> _
     return _CounterSample(at, value, increase / (at - before.at))
 
 
-def _hours(device: _Device) -> Iterator[tuple[int, OpenBlock]]:
+def _hours(device: _Device) -> Iterator[tuple[int, UncompressedBlock]]:
     """Yield the index and the uncompressed metrics of each hour of a device's history."""
     yield from device.open.items()
     for hour, packed in device.packed.items():
         yield hour, _rows(packed)
 
 
-def _rows(packed: SupportsBytes) -> OpenBlock:
+def _rows(packed: SupportsBytes) -> UncompressedBlock:
     """Decompress one hour of metrics; data that is corrupt on disk counts as empty."""
     try:
         return block.unpack(data) if (data := bytes(packed)) else {}

@@ -19,13 +19,13 @@ from edge.errors import StoreError
 from hub.telemetry import block
 from hub.telemetry.history import RETENTION, MetricsHistory
 
-FOLDER = "telemetry"
+TELEMETRY_FOLDER = "telemetry"
 SAVE_INTERVAL = 1800.0
 DEVICES_PER_BATCH = 20
 """Devices compressed before yielding to the event loop: 2 ms."""
-FILE_MAX = 256 * 1024 * 1024
+FILE_MAX_BYTES = 256 * 1024 * 1024
 Clock = Callable[[], float]
-LogLine = Callable[[str], None]
+LogFunction = Callable[[str], None]
 
 
 class _OpenFile:
@@ -50,7 +50,7 @@ class _FileSlice(msgspec.Struct, frozen=True, gc=False):
 
 
 async def save_periodically(
-    history: MetricsHistory, state: Path, clock: Clock, log: LogLine
+    history: MetricsHistory, state: Path, clock: Clock, log: LogFunction
 ) -> None:
     """Save the metrics history to disk periodically, and once more when cancelled."""
     while True:
@@ -60,7 +60,7 @@ async def save_periodically(
             await save(history, state, clock(), log)
 
 
-async def save(history: MetricsHistory, state: Path, now: float, log: LogLine) -> None:
+async def save(history: MetricsHistory, state: Path, now: float, log: LogFunction) -> None:
     """Write the metrics history's changed hourly files, and delete those older than a day."""
     for count, node in enumerate(history.nodes):
         history.compact(node, now)
@@ -68,12 +68,12 @@ async def save(history: MetricsHistory, state: Path, now: float, log: LogLine) -
             await asyncio.sleep(0)
     first = block.hour_index(now - RETENTION)
     try:
-        for hour, path in _hours(state / FOLDER):
+        for hour, path in _hours(state / TELEMETRY_FOLDER):
             if hour < first:
                 files.remove(path)
         history.unsaved_hours = {hour for hour in history.unsaved_hours if hour >= first}
         for hour in sorted(history.unsaved_hours):
-            await _save_hour(history, hour, state / FOLDER / str(hour))
+            await _save_hour(history, hour, state / TELEMETRY_FOLDER / str(hour))
     except (StoreError, OSError) as error:
         log(str(error))
 
@@ -97,12 +97,12 @@ async def _save_hour(history: MetricsHistory, hour: int, path: Path) -> None:
         history.evict_to_disk(node, hour, part)
 
 
-def load(history: MetricsHistory, state: Path, now: float, log: LogLine) -> None:
+def load(history: MetricsHistory, state: Path, now: float, log: LogFunction) -> None:
     """Load the saved history, skipping corrupt and expired files."""
-    for hour, path in _hours(state / FOLDER):
+    for hour, path in _hours(state / TELEMETRY_FOLDER):
         if block.hour_index(now - RETENTION) <= hour <= block.hour_index(now):
             try:
-                data = files.read(path, at_most=FILE_MAX) or b""
+                data = files.read(path, at_most=FILE_MAX_BYTES) or b""
                 blocks = msgspec.msgpack.decode(data, type=dict[str, bytes])
                 for node, part in _parts(path, data, blocks):
                     history.restore(node, hour, part)

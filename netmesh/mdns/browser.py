@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from zeroconf.asyncio import AsyncZeroconf
 
 SERVICE_TYPE = "_tutti-node._tcp.local."
-VERSION = "1"
+DISCOVERY_VERSION = "1"
 ADDRESSES_MAX = 4  # of one device
 QUERIES_PER_ROUND = 16
-INTERVAL_MIN, INTERVAL_MAX = 1.0, 30.0  # seconds between rounds, doubled each time
+QUERY_INTERVAL_MIN, QUERY_INTERVAL_MAX = 1.0, 30.0  # seconds between rounds, doubled each time
 RESOLVE_TIMEOUT_MS = 2000  # zeroconf uses milliseconds
 ADDRESS_POLL_INTERVAL = 1.0  # seconds, while the machine has no address
 MEMORY_MAX = 96 * 1024 * 1024  # bytes; limits what a flood of records can fill
@@ -64,7 +64,7 @@ class _Browser(Struct, kw_only=True):
     port: int
     rng: Random = field(default_factory=Random)
     wanted: tuple[str, ...] = ()
-    pause: float = INTERVAL_MIN
+    pause: float = QUERY_INTERVAL_MIN
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def run(self) -> None:
@@ -75,7 +75,7 @@ class _Browser(Struct, kw_only=True):
             browsing = group.create_task(self._browse())
             while line := await stdin.readline():
                 self.wanted = tuple(line.decode("ascii", "replace").split())
-                self.pause = INTERVAL_MIN
+                self.pause = QUERY_INTERVAL_MIN
                 self.changed.set()
             browsing.cancel()  # unregisters the service
 
@@ -100,7 +100,7 @@ class _Browser(Struct, kw_only=True):
         async with AsyncZeroconf(list(own)) as zeroconf:
             # Keep the name even if another host claims it.
             announcing = await zeroconf.async_register_service(info, cooperating_responders=True)
-            self.pause = INTERVAL_MIN
+            self.pause = QUERY_INTERVAL_MIN
             await asyncio.gather(announcing, self._query_round(zeroconf))
             while own_addresses() == own:
                 await self._query_round(zeroconf)
@@ -113,7 +113,7 @@ class _Browser(Struct, kw_only=True):
         with suppress(TimeoutError):
             async with asyncio.timeout(self.pause):
                 await self.changed.wait()
-        self.pause = min(self.pause * 2, INTERVAL_MAX)
+        self.pause = min(self.pause * 2, QUERY_INTERVAL_MAX)
 
     async def _resolve(self, zeroconf: "AsyncZeroconf", device: str) -> None:
         from zeroconf import Error  # noqa: PLC0415
@@ -131,7 +131,11 @@ class _Browser(Struct, kw_only=True):
                 print(device, address, port, flush=True)  # noqa: T201
 
     def _properties(self, device: str) -> dict[bytes, bytes]:
-        return {b"fleet": self.fleet.encode(), b"device": device.encode(), b"v": VERSION.encode()}
+        return {
+            b"fleet": self.fleet.encode(),
+            b"device": device.encode(),
+            b"v": DISCOVERY_VERSION.encode(),
+        }
 
 
 def _forget(zeroconf: "AsyncZeroconf", device: str) -> None:

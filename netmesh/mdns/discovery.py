@@ -31,15 +31,15 @@ if TYPE_CHECKING:
     from zeroconf import Zeroconf
 
 SERVICE_TYPE = "_tutti-hub._tcp.local."
-VERSION = "1"
-NAMES_MAX = 32  # instances resolved; a hub has one, an attacker may have thousands
+DISCOVERY_VERSION = "1"
+SERVICE_INSTANCES_MAX = 32  # instances resolved; a hub has one, an attacker may have thousands
 ADDRESSES_MAX = 8  # of one instance
 RESULTS_MAX = 64  # addresses in all
 EXTRA_LISTEN_TIME = 1.0  # seconds to wait for more hubs after the first
 RESOLVE_TIMEOUT_MS = 3000  # zeroconf uses milliseconds
 ADDRESS_POLL_INTERVAL = 30.0  # seconds
 START_TIMEOUT = 10.0  # seconds for the subprocess to start on a slow board
-OUTPUT_MAX = 64 * 1024
+SUBPROCESS_OUTPUT_MAX = 64 * 1024
 
 
 class HubAnnouncement(Struct, frozen=True, kw_only=True):
@@ -131,7 +131,7 @@ def candidate_urls(
 ) -> tuple[str, ...]:
     """Return the usable URLs in an mDNS response; none for another fleet."""
     advertised = properties.get(b"fleet"), properties.get(b"v")
-    if advertised != (fleet.encode(), VERSION.encode()) or not port:
+    if advertised != (fleet.encode(), DISCOVERY_VERSION.encode()) or not port:
         return ()
     usable = [address for address in advertised_addresses if addresses.is_usable(address)]
     return tuple(_url(address, port) for address in usable[:ADDRESSES_MAX])
@@ -163,7 +163,7 @@ class _Search(Struct, kw_only=True):
     has_found: asyncio.Event = field(default_factory=asyncio.Event)
 
     def wants(self, name: str) -> bool:
-        return name not in self.names and len(self.names) < NAMES_MAX
+        return name not in self.names and len(self.names) < SERVICE_INSTANCES_MAX
 
     async def resolve(self, zeroconf: "Zeroconf", name: str) -> None:
         from zeroconf import Error  # noqa: PLC0415
@@ -190,7 +190,7 @@ async def _respond(announcement: HubAnnouncement, own: tuple[str, ...]) -> None:
         SERVICE_TYPE,
         f"{name}.{SERVICE_TYPE}",
         port=announcement.port,
-        properties={"fleet": announcement.fleet, "v": VERSION},
+        properties={"fleet": announcement.fleet, "v": DISCOVERY_VERSION},
         server=f"{name}.local.",
         parsed_addresses=list(announcement.addresses or own),
     )
@@ -204,7 +204,7 @@ async def _respond(announcement: HubAnnouncement, own: tuple[str, ...]) -> None:
 async def _output(process: asyncio.subprocess.Process) -> bytes:
     if process.stdout is None:
         return b""
-    printed = await process.stdout.read(OUTPUT_MAX)
+    printed = await process.stdout.read(SUBPROCESS_OUTPUT_MAX)
     await process.wait()
     return printed
 

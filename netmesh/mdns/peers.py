@@ -23,14 +23,14 @@ from netmesh import addresses
 from netmesh.mdns import discovery
 from netmesh.view import Address, MeshView
 
-FIRST_SEARCH_TIME = 330.0  # seconds; longer than a later search and its pause
-SEARCH_TIME, SEARCH_PAUSE_RANGE = 20.0, (180.0, 300.0)  # seconds
-MISSING_AFTER = 2.0  # seconds; known addresses are tried first
+FIRST_SEARCH_DURATION = 330.0  # seconds; longer than a later search and its pause
+SEARCH_DURATION, SEARCH_PAUSE_RANGE = 20.0, (180.0, 300.0)  # seconds
+SEARCH_START_DELAY = 2.0  # seconds; known addresses are tried first
 POLL_INTERVAL = 1.0  # seconds, while a peer is missing
 RESTART_DELAY = 10.0  # seconds before restarting a subprocess that exited
 EXIT_TIMEOUT = 2.0  # seconds for it to unregister and exit
-LINES_MAX = 10_000  # per search; a process that prints more is presumed compromised
-LINE_MAX = 128  # bytes
+BROWSER_LINES_MAX = 10_000  # per search; a process that prints more is presumed compromised
+BROWSER_LINE_BYTES_MAX = 128  # bytes
 PORT_MAX = 65535
 
 
@@ -45,9 +45,9 @@ class SearchSchedule(Struct, kw_only=True):
     def is_due(self, missing: frozenset[str], now: float) -> bool:
         """Return whether to search now for these missing devices."""
         if missing - self.missing:
-            self._start_search(now + FIRST_SEARCH_TIME)
+            self._start_search(now + FIRST_SEARCH_DURATION)
         elif now >= self._again:
-            self._start_search(now + SEARCH_TIME)
+            self._start_search(now + SEARCH_DURATION)
         self.missing = missing
         return bool(missing) and now < self._until
 
@@ -56,7 +56,7 @@ class SearchSchedule(Struct, kw_only=True):
         self._again = until + self.rng.uniform(*SEARCH_PAUSE_RANGE)
 
 
-def missing_devices(view: MeshView, after: float = MISSING_AFTER) -> frozenset[str]:
+def missing_devices(view: MeshView, after: float = SEARCH_START_DELAY) -> frozenset[str]:
     """Return the devices not found at known addresses, except those that left."""
     return frozenset(
         each.device
@@ -110,7 +110,7 @@ class PeerDiscovery(Struct, kw_only=True):
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
                 stderr=asyncio.subprocess.DEVNULL,
-                limit=LINE_MAX,
+                limit=BROWSER_LINE_BYTES_MAX,
                 env={**os.environ, "PYTHONPATH": discovery.import_path()},
             )
         except OSError:  # out of memory or processes: try again later
@@ -134,7 +134,7 @@ class PeerDiscovery(Struct, kw_only=True):
 
     async def _read_results(self, process: asyncio.subprocess.Process) -> None:
         with suppress(ValueError, OSError):  # a line too long, a broken pipe
-            for _ in range(LINES_MAX):
+            for _ in range(BROWSER_LINES_MAX):
                 line = await process.stdout.readline() if process.stdout else b""
                 if not line:
                     return

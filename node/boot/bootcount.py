@@ -21,13 +21,13 @@ BOOT_COUNT_EFIVAR = Path(
     "sys/firmware/efi/efivars/LoaderBootCountPath-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f"
 )
 """Exists if the boot loader counts this boot (systemd's Boot Loader Interface)."""
-BLESS_COMMAND = ("/lib/systemd/systemd-bless-boot", "good")
-STABLE_SECONDS = 30.0
+BLESS_BOOT_COMMAND = ("/lib/systemd/systemd-bless-boot", "good")
+REQUIRED_STABLE_SECONDS = 30.0
 """How long the daemon must stay up. Most crashes happen in the first seconds."""
 POLL_INTERVAL = 5.0
 BOOT_TIMEOUT = 900.0
 """Seconds to wait for a stable boot. Then the unit fails; the next boot tries again."""
-PING_TIMEOUT = 60.0
+PODMAN_PING_TIMEOUT = 60.0
 STATUS_FILES = ("status.json", "enrolment.json")
 
 
@@ -43,7 +43,7 @@ def wait_until_stable(settings: Settings, pause: Callable[[float], None]) -> Non
         pid = daemon_pid(settings.run)
         is_good = pid != 0 and ping_podman(settings.podman)
         stable = stable + POLL_INTERVAL if is_good and pid == last_pid else 0.0
-        if stable >= STABLE_SECONDS:
+        if stable >= REQUIRED_STABLE_SECONDS:
             return
         last_pid, remaining = pid, remaining - POLL_INTERVAL
         pause(POLL_INTERVAL)
@@ -54,7 +54,7 @@ def wait_until_stable(settings: Settings, pause: Callable[[float], None]) -> Non
 def mark_boot_good() -> None:
     """Run systemd-bless-boot; raise `ConfigError` with its output if it fails."""
     try:
-        subprocess.run(BLESS_COMMAND, check=True, capture_output=True, text=True)
+        subprocess.run(BLESS_BOOT_COMMAND, check=True, capture_output=True, text=True)
     except (OSError, subprocess.CalledProcessError) as error:
         output = (getattr(error, "stderr", "") or str(error)).strip()
         raise ConfigError(f"cannot mark this boot as good: {output}") from error
@@ -74,10 +74,10 @@ def daemon_pid(run: Path) -> int:
 
 def ping_podman(podman: str) -> bool:
     """Return whether Podman's service answers a ping."""
-    connection = http.client.HTTPConnection("podman", timeout=PING_TIMEOUT)
+    connection = http.client.HTTPConnection("podman", timeout=PODMAN_PING_TIMEOUT)
     try:
         connection.sock = socket.socket(socket.AF_UNIX)
-        connection.sock.settimeout(PING_TIMEOUT)
+        connection.sock.settimeout(PODMAN_PING_TIMEOUT)
         connection.sock.connect(podman.removeprefix("unix://"))
         connection.request("GET", "/_ping")
         return connection.getresponse().status == http.client.OK

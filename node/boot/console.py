@@ -32,7 +32,7 @@ SIOCGIFADDR = 0x8915  # netdevice(7)
 IFREQ_FORMAT = "256s"
 CLEAR_SCREEN = "\x1b[2J\x1b[H"
 """Escape sequence that clears the screen; a log of the console shows two blank lines."""
-STATE_LABELS = {
+ENROLMENT_STATE_LABELS = {
     "waiting": "waiting",
     "looking": "looking for the hub",
     "refused": "enrolment refused",
@@ -71,21 +71,21 @@ def render_screen(info: Mapping[str, Any], qr_code: str) -> str:
         *((label, info[label]) for label in ("disk", "card")),
         ("address", " ".join(info["addresses"]) or "none yet"),
         ("hub", enrolment["hub"]),
-        ("device", fingerprint(info)),
+        ("device", device_fingerprint(info)),
     )
     # Values cannot start a new line, or a malicious hub could fake a device ID.
     lines = [f"{label:<8}{text_utils.one_line(str(text))}" for label, text in rows if text]
     return "\r\n".join(("", *lines, *qr_code.splitlines(), ""))
 
 
-def fingerprint(info: Mapping[str, Any]) -> str:
+def device_fingerprint(info: Mapping[str, Any]) -> str:
     """Return the device ID, which is the hash of its keys, or "" without keys."""
     return str(info["status"].get("device") or info["note"]["device"] or "")
 
 
 def _format_state(join: Mapping[str, str], status: Mapping[str, Any], running: int) -> str:
     if not status:
-        return STATE_LABELS.get(join["state"] or "starts", join["state"])
+        return ENROLMENT_STATE_LABELS.get(join["state"] or "starts", join["state"])
     ready = "not ready" if status.get("trouble") else "ready"
     if not status.get("ready"):
         ready = "enrolled, awaiting operator approval"
@@ -161,7 +161,7 @@ def main() -> None:
     while True:
         info = collect_status(NODE_RUN_DIR, BOOT_RUN_DIR)
         if info != last:
-            if (device := fingerprint(info)) != qr_device:
+            if (device := device_fingerprint(info)) != qr_device:
                 qr_code, qr_device = render_qr_code(device), device
             write_to_terminals(terminals, render_screen(info, qr_code))
             last = info

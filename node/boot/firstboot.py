@@ -24,11 +24,11 @@ from edge.text_utils import decode_text
 from node.boot import network_config
 from node.device import hardware
 
-CARD_DIR = "run/tutti/card"
+CONFIG_PARTITION_DIR = "run/tutti/card"
 HOSTNAME_FILE = "var/lib/tutti-firstboot/name"
-CARD_STATUS_FILE = "run/tutti/card.json"
+CONFIG_STATUS_FILE = "run/tutti/card.json"
 """The file that reports a problem with the configuration partition to the console."""
-NO_CARD_MESSAGE = "the partition TUTTI cannot be read"
+NO_CONFIG_PARTITION_MESSAGE = "the partition TUTTI cannot be read"
 HOSTNAME_HASH_BYTES = 4
 HOSTNAME_PATTERN = re.compile(r"tutti-[0-9a-f]{8}")
 
@@ -38,23 +38,23 @@ def write_boot_config(root: Path, is_mounted: Callable[[Path], bool] = Path.is_m
 
     ``is_mounted`` distinguishes a mounted configuration partition from its empty mount point.
     """
-    card = root / CARD_DIR
-    network, problem = NetworkFile(), NO_CARD_MESSAGE
+    card = root / CONFIG_PARTITION_DIR
+    network, problem = NetworkFile(), NO_CONFIG_PARTITION_MESSAGE
     with suppress(OSError):  # on a worn-out card, even stat() can fail
         if is_mounted(card):
-            network, problem = read_card(card)
+            network, problem = read_network_settings(card)
     name = network.hostname or default_hostname(root)
-    for path, text in network_config.render_files(network, name).items():
+    for path, text in network_config.render_network_files(network, name).items():
         _write(root / "run" / path, text)
-    _write(root / CARD_STATUS_FILE, json.dumps({"problem": problem}))
+    _write(root / CONFIG_STATUS_FILE, json.dumps({"problem": problem}))
     return name
 
 
-def read_card(card: Path) -> tuple[NetworkFile, str]:
+def read_network_settings(card: Path) -> tuple[NetworkFile, str]:
     """Return the configuration partition's network settings, and an error text or ""."""
     try:
         with (card / "network.toml").open("rb") as file:
-            text = decode_text(file.read(networkfile.FILE_MAX + 1))
+            text = decode_text(file.read(networkfile.FILE_BYTES_MAX + 1))
         return networkfile.parse(text), ""
     except FileNotFoundError:
         return NetworkFile(), ""

@@ -14,22 +14,22 @@ from msgspec import Struct, field
 from edge import files, joinfile
 from edge.errors import ConfigError, Unreachable
 from edge.install import apparmor, oci_hook, packages, runner, steps, system
-from edge.install.steps import FileSpec, RemoveFile, Requirements, StartUnit
+from edge.install.steps import FileSpec, InstallRequirements, RemoveFile, StartUnit
 from edge.services import firewalls
-from edge.settings import FILE_MAX, update_text
+from edge.settings import FILE_BYTES_MAX, update_text
 from edge.text_utils import decode_text
 from node.boot import selftest
 from node.containers.container_spec import FLEET_LABEL
 from node.device import nft
-from node.device.device import is_member, pinned_fleet
-from node.settings import DEFAULT_FILE, Settings
+from node.device.device import has_enrolled, pinned_fleet
+from node.settings import DEFAULT_SETTINGS_FILE, Settings
 
 PROGRAM, UNIT_NAME = "edge-node", "edge-node.service"
 JOIN_FILE = "/etc/tutti/join.toml"
 """Where the unit looks for the join file."""
 UNIT_DIR = Path(__file__).parents[1] / "systemd"
-SELFTEST_STEP = "check that Podman can start a container"
-APPARMOR_STEP = "reload Podman's AppArmor profile; containers keep running"
+SELFTEST_STEP_TEXT = "check that Podman can start a container"
+APPARMOR_STEP_TEXT = "reload Podman's AppArmor profile; containers keep running"
 JOIN_TIMEOUT, POLL_INTERVAL = 60.0, 0.5
 """Seconds to wait for enrolment, and between checks. The daemon keeps trying after."""
 
@@ -56,22 +56,24 @@ def install(options: InstallOptions) -> int:
         system.require_root("install a device")
     system.require_extra("node")
     needs = _requirements(_read_join_file(options), _settings_file(options))
-    pending = steps.plan(needs, system.inspect(needs))
+    pending = steps.plan_install(needs, system.inspect_system(needs))
     starts = tuple(each for each in pending if isinstance(each, StartUnit))
     before = [each for each in pending if each not in starts]
     if options.join is not None and options.join.is_file() and str(options.join) != JOIN_FILE:
         before.append(RemoveFile(str(options.join.absolute())))  # a secret, and already copied
     # Reload on every run: an earlier run may have stopped right after writing the rules.
-    reload = (APPARMOR_STEP,) if apparmor.loaded_podman_profiles() else ()
+    reload = (APPARMOR_STEP_TEXT,) if apparmor.loaded_podman_profiles() else ()
     if options.dry_run:
-        runner.print_plan((*before, *reload, SELFTEST_STEP, *starts), as_json=options.as_json)
+        runner.print_install_steps(
+            (*before, *reload, SELFTEST_STEP_TEXT, *starts), as_json=options.as_json
+        )
         return 0
     runner.perform_steps(before, assume_yes=options.assume_yes)
     if reload:
-        runner.print_progress(APPARMOR_STEP)
-        selftest.reload_profiles()
-    runner.print_progress(SELFTEST_STEP)
-    selftest.check_container()
+        runner.print_progress(APPARMOR_STEP_TEXT)
+        selftest.reload_apparmor_profiles()
+    runner.print_progress(SELFTEST_STEP_TEXT)
+    selftest.run_selftest_container()
     if blocker := firewalls.blocking_firewall(nft.list_ruleset()):
         problem = firewalls.describe_problem(blocker)
         runner.print_progress(f"{problem}; to allow them: {firewalls.fix_command(blocker)}")
@@ -89,7 +91,7 @@ def _read_join_file(options: InstallOptions) -> str:
     state, named = options.settings.state, options.join
     path = named if named is not None and named.exists() else Path(JOIN_FILE)
     if not path.exists():
-        if is_member(state):
+        if has_enrolled(state):
             return ""
         problem = "cannot install: this device is not in a fleet yet"
         detail = f", and there is no join file {named}" if named else ""
@@ -101,7 +103,7 @@ def _read_join_file(options: InstallOptions) -> str:
     except (OSError, ValueError) as error:
         raise ConfigError(f"cannot read the join file {path}: {error}") from error
     fleet = joinfile.parse(text).fleet
-    if not is_member(state):
+    if not has_enrolled(state):
         return text
     if (current := pinned_fleet(state)) != fleet:
         problem = f"cannot join {fleet!r}: this device is in {current!r}"
@@ -112,18 +114,30 @@ def _read_join_file(options: InstallOptions) -> str:
 def _settings_file(options: InstallOptions) -> tuple[FileSpec, ...]:
     if not options.settings_to_save:
         return ()
-    before = decode_text(files.read(DEFAULT_FILE, at_most=FILE_MAX) or b"")
-    return (FileSpec(path=str(DEFAULT_FILE), text=update_text(before, options.settings_to_save)),)
+    before = decode_text(files.read(DEFAULT_SETTINGS_FILE, at_most=FILE_BYTES_MAX) or b"")
+    return (
+        FileSpec(
+            path=str(DEFAULT_SETTINGS_FILE), text=update_text(before, options.settings_to_save)
+        ),
+    )
 
 
-def _requirements(join: str, extra_files: tuple[FileSpec, ...] = ()) -> Requirements:
+def _requirements(join: str, extra_files: tuple[FileSpec, ...] = ()) -> InstallRequirements:
     home = system.environment_path(PROGRAM)
     unit_files = sorted(path for path in UNIT_DIR.rglob("*") if path.is_file())
-    hook_file = FileSpec(path=f"{oci_hook.HOOKS_DIR}/{oci_hook.FILE_NAME}", text=oci_hook.render())
+    hook_file = FileSpec(
+        path=f"{oci_hook.HOOKS_DIR}/{oci_hook.HOOK_FILE_NAME}", text=oci_hook.render_hook_json()
+    )
     secret = (FileSpec(path=JOIN_FILE, text=join, mode=0o600),) if join else ()
-    return Requirements(
+    return InstallRequirements(
         packages=packages.DEVICE_PACKAGES,
-        files=(packages.PODMAN_CONFIG, apparmor.RULES_FILE, hook_file, *extra_files, *secret),
+        files=(
+            packages.PODMAN_CONFIG,
+            apparmor.APPARMOR_RULES_FILE,
+            hook_file,
+            *extra_files,
+            *secret,
+        ),
         units=tuple(
             FileSpec(
                 path=str(path.relative_to(UNIT_DIR)),
@@ -143,7 +157,7 @@ def _wait_for_enrolment(state: Path, status: Path | None) -> str:
     Raises `Unreachable` with the daemon's last log line on timeout.
     """
     deadline = time.monotonic() + JOIN_TIMEOUT
-    while not (has_joined := is_member(state)) or (status and not status.exists()):
+    while not (has_joined := has_enrolled(state)) or (status and not status.exists()):
         if time.monotonic() > deadline:
             if has_joined:
                 break
@@ -157,11 +171,11 @@ def _wait_for_enrolment(state: Path, status: Path | None) -> str:
 def uninstall(options: InstallOptions, *, purge: bool) -> int:
     """Undo `install`; ``purge`` also removes the device's identity and containers."""
     needs = _requirements("-")
-    pending = steps.plan_uninstall(needs, system.inspect(needs))
+    pending = steps.plan_uninstall(needs, system.inspect_system(needs))
     state = options.settings.state
     purge_steps = [f"remove all Tutti containers and {state}"] if purge else []
     if options.dry_run:
-        runner.print_plan((*pending, *purge_steps), as_json=options.as_json)
+        runner.print_install_steps((*pending, *purge_steps), as_json=options.as_json)
         return 0
     system.require_root("uninstall")
     question = f"Remove this device's identity in {state}, and its containers?"

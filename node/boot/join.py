@@ -23,20 +23,20 @@ from node.device.device import Device, open_device
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery
 
-STATUS_FILE = "enrolment.json"
+ENROLMENT_STATUS_FILE = "enrolment.json"
 """Enrolment status for the console, with keys state, text, name, device, fleet, hub."""
 QUARANTINE_DIR = "aside"
-STAGING_DIR = "moving"
+QUARANTINE_STAGING_DIR = "moving"
 """Holds state while it is being moved. If it exists at start, a move was interrupted.
 """
-NAME_TAKEN = "name-taken"
+NAME_TAKEN_REASON = "name-taken"
 """The hub's reason code for a name that another device has (`edge.trust.device_rules`)."""
-RETRY_MIN, RETRY_MAX = 2.0, 60.0
+MIN_RETRY_DELAY, MAX_RETRY_DELAY = 2.0, 60.0
 """Seconds between attempts: exponential backoff, with up to half taken off as jitter.
 """
 
 
-class JoinDependencies(Struct, frozen=True, kw_only=True):
+class EnrolmentIO(Struct, frozen=True, kw_only=True):
     """The I/O that enrolment needs, passed in so that tests can replace it.
 
     ``read`` returns the join file at a path or None, and raises `ConfigError` if it is
@@ -53,12 +53,12 @@ class JoinDependencies(Struct, frozen=True, kw_only=True):
 class UnattendedEnrolment:
     """The retry loop that enrols this device in a fleet."""
 
-    def __init__(self, settings: Settings, path: Path, deps: JoinDependencies) -> None:
+    def __init__(self, settings: Settings, path: Path, deps: EnrolmentIO) -> None:
         """``path`` is the join file, which need not exist yet."""
         self.settings = settings
         self.path = path
         self.deps = deps
-        self.retry_delay = RETRY_MIN
+        self.retry_delay = MIN_RETRY_DELAY
         self.has_enrolled = False
         self.status_fields: dict[str, str] = {}
         self.name_conflicts = 0
@@ -83,7 +83,7 @@ class UnattendedEnrolment:
 
     def _attempt(self) -> Device:
         """Make one enrolment attempt; raise `EdgeError` if it fails."""
-        if (self.settings.state / QUARANTINE_DIR / STAGING_DIR).exists():
+        if (self.settings.state / QUARANTINE_DIR / QUARANTINE_STAGING_DIR).exists():
             quarantine_state(self.settings.state)
         if (device := self._enrolled_device()) is not None:
             return device
@@ -135,7 +135,7 @@ class UnattendedEnrolment:
             url = enrol.enrol(device, join, name, candidates)
         except RequestError as error:
             # The device lost its disk, or shares its serial number with others.
-            self.name_conflicts += error.reason == NAME_TAKEN
+            self.name_conflicts += error.reason == NAME_TAKEN_REASON
             raise
         self.status_fields["hub"] = url
         self.has_enrolled = True
@@ -153,9 +153,9 @@ class UnattendedEnrolment:
         self.deps.log(text)
         systemd.notify("WATCHDOG=1", f"STATUS={state}: {text}")
         with suppress(OSError):  # only the console misses out
-            temporary = self.settings.run / f"{STATUS_FILE}.new"
+            temporary = self.settings.run / f"{ENROLMENT_STATUS_FILE}.new"
             temporary.write_text(json.dumps(status | {"pid": os.getpid()}))
-            temporary.replace(self.settings.run / STATUS_FILE)
+            temporary.replace(self.settings.run / ENROLMENT_STATUS_FILE)
 
     def _name(self) -> str:
         return enrolment_name(self.settings, self.name_conflicts)
@@ -163,7 +163,7 @@ class UnattendedEnrolment:
     def _wait(self) -> None:
         # Jitter, so that a thousand devices do not contact a new hub in the same second.
         self.deps.sleep(self.retry_delay * (1.0 + self.deps.random()) / 2)
-        self.retry_delay = min(2 * self.retry_delay, RETRY_MAX)
+        self.retry_delay = min(2 * self.retry_delay, MAX_RETRY_DELAY)
 
 
 def enrolment_name(settings: Settings, conflicts: int = 0) -> str:
@@ -190,7 +190,7 @@ def quarantine_state(state: Path) -> Path:
     """
     aside = state / QUARANTINE_DIR
     try:
-        moving = aside / STAGING_DIR
+        moving = aside / QUARANTINE_STAGING_DIR
         files.make_folder(moving)
         for path in state.iterdir():
             if path != aside:

@@ -17,11 +17,11 @@ REGISTRIES_FILE = "tutti/registries.conf"
 NODE_SETTINGS_FILE = "tutti/node.toml"
 MATCH_ANY_ETHERNET = ("Type=ether", "Kind=!*")
 """Matches physical interfaces, but no bridge, tunnel or veth pair."""
-PASSPHRASE_ROUNDS = 4096  # PBKDF2 as in WPA2 (IEEE 802.11, annex J.4)
-PASSPHRASE_BYTES = 32
+WPA_PBKDF2_ROUNDS = 4096  # PBKDF2 as in WPA2 (IEEE 802.11, annex J.4)
+WPA_PSK_BYTES = 32
 
 
-def render_files(network: NetworkFile, name: str) -> Mapping[str, str]:
+def render_network_files(network: NetworkFile, name: str) -> Mapping[str, str]:
     """Return file contents by path below /run, for a device called ``name``.
 
     The settings and registries files always exist, because other files refer to them.
@@ -65,6 +65,6 @@ def _wifi(wifi: Wifi) -> str:
     if not wifi.password:
         return f"network={{\n ssid={ssid.hex()}\n key_mgmt=NONE\n}}\n"
     key = hashlib.pbkdf2_hmac(
-        "sha1", wifi.password.encode(), ssid, PASSPHRASE_ROUNDS, PASSPHRASE_BYTES
+        "sha1", wifi.password.encode(), ssid, WPA_PBKDF2_ROUNDS, WPA_PSK_BYTES
     )
     return f"network={{\n ssid={ssid.hex()}\n psk={key.hex()}\n}}\n"

@@ -23,31 +23,31 @@ from node.containers.replica import Replica
 from node.device import hardware
 
 CONTAINER_NAME = "selftest"
-FAKE_FLEET = "edge-node/selftest"
+SELFTEST_FLEET_NAME = "edge-node/selftest"
 """The test container's fleet label. It is invalid, so the daemon ignores the container."""
-NO_INTERFACE, NO_SOCKET, NO_SIGNAL = 71, 72, 73
+EXIT_NO_INTERFACE, EXIT_NO_SOCKET, EXIT_NO_SIGNAL = 71, 72, 73
 TEST_SCRIPT = f"""\
-test -e /sys/class/net/eth0 || exit {NO_INTERFACE}
-(exec 3<>/dev/udp/127.0.0.1/9) || exit {NO_SOCKET}
+test -e /sys/class/net/eth0 || exit {EXIT_NO_INTERFACE}
+(exec 3<>/dev/udp/127.0.0.1/9) || exit {EXIT_NO_SOCKET}
 sleep 60 &
-kill -TERM $! || exit {NO_SIGNAL}
+kill -TERM $! || exit {EXIT_NO_SIGNAL}
 """
 """The test container's bash script. Connecting its UDP socket sends no packet."""
 APPARMOR_HINT = "`journalctl -k -g apparmor` shows what AppArmor denied"
 EXIT_MESSAGES = {
-    NO_INTERFACE: "a container gets no network interface; check that `hooks_dir` in "
+    EXIT_NO_INTERFACE: "a container gets no network interface; check that `hooks_dir` in "
     "containers.conf includes /usr/share/containers/oci/hooks.d",
-    NO_SOCKET: f"a container cannot open a socket; {APPARMOR_HINT}. If it names crun, "
+    EXIT_NO_SOCKET: f"a container cannot open a socket; {APPARMOR_HINT}. If it names crun, "
     'install runc and set `runtime = "runc"` under [engine] in containers.conf',
-    NO_SIGNAL: "a process in a container cannot signal its child, so every stop would "
-    f"end in SIGKILL; {APPARMOR_HINT}. Check that {apparmor.RULES_FILE.path} exists and that no "
-    "other rule denies signals, and reboot to reload Podman's profile",
+    EXIT_NO_SIGNAL: "a process in a container cannot signal its child, so every stop would "
+    f"end in SIGKILL; {APPARMOR_HINT}. Check that {apparmor.APPARMOR_RULES_FILE.path} exists "
+    "and that no other rule denies signals, and reboot to reload Podman's profile",
 }
-OUTPUT_MAX = 300  # characters of the container's log in an error
+MAX_OUTPUT_CHARS = 300  # characters of the container's log in an error
 HIDE_PROFILES_SCRIPT = f'mount --bind /dev/null {apparmor.LOADED_PROFILES_FILE} && exec "$@"'
 
 
-def reload_profiles() -> None:
+def reload_apparmor_profiles() -> None:
     """Make Podman replace its loaded AppArmor profiles, with the current drop-ins.
 
     Podman generates a profile in memory, and only if the kernel does not list it.
@@ -72,13 +72,13 @@ def reload_profiles() -> None:
                 raise ConfigError(f"{problem}; a reboot reloads it too") from error
 
 
-def check_container() -> None:
+def run_selftest_container() -> None:
     """Run the test container and remove it; raise `ConfigError` with a remedy."""
     advice = "then run `edge-node install` again"
     with _workspace() as folder:
         try:
             with system.podman_service(folder / "podman.sock") as url:
-                code = _run(PodmanApi(url), render_spec(folder))
+                code = _run(PodmanApi(url), render_container_spec(folder))
         except (ConfigError, RuntimeFailure, Unreachable) as error:
             problem = f"cannot start a container on this machine: {error}"
             raise ConfigError(f"{problem}; fix that, {advice}") from error
@@ -86,13 +86,13 @@ def check_container() -> None:
             log = "".join(p.read_text(errors="replace") for p in folder.glob("*.log"))
             # Each line is: time, stream, a flag for partial lines, text.
             texts = (line.split(" ", 3)[-1] for line in log.splitlines())
-            output = " ".join(texts)[-OUTPUT_MAX:]
+            output = " ".join(texts)[-MAX_OUTPUT_CHARS:]
             other = f"exit code {code}, output {output!r}; fix the cause"
             problem = EXIT_MESSAGES.get(code, other)
             raise ConfigError(f"the test container failed: {problem}, {advice}")
 
 
-def render_spec(folder: Path) -> dict[str, Any]:
+def render_container_spec(folder: Path) -> dict[str, Any]:
     """Return the Podman spec of a test container with a workload's default settings.
 
     ``folder``/rootfs is used instead of an image.
@@ -110,7 +110,7 @@ def render_spec(folder: Path) -> dict[str, Any]:
         workload=workload,
     )
     host = container_spec.HostConfig(
-        fleet=FAKE_FLEET,
+        fleet=SELFTEST_FLEET_NAME,
         node=CONTAINER_NAME,
         architecture="",
         secrets=str(folder),
@@ -119,7 +119,7 @@ def render_spec(folder: Path) -> dict[str, Any]:
     )
     endpoint = veth.ContainerEndpoint(
         name=CONTAINER_NAME,
-        address=f"{veth.SUBNET}{veth.SELFTEST_HOST}",
+        address=f"{veth.SUBNET}{veth.SELFTEST_HOST_OCTET}",
         slot=replica.slot,
         deployment=replica.deployment,
         workload=WorkloadName(CONTAINER_NAME),
@@ -168,8 +168,8 @@ def main() -> None:
     if not apparmor.loaded_podman_profiles():
         return
     try:
-        reload_profiles()
-        check_container()
+        reload_apparmor_profiles()
+        run_selftest_container()
     except ConfigError as error:
         sys.exit(f"edge-node: warning: {error}")
 

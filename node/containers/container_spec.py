@@ -37,17 +37,17 @@ from node.containers.replica import JobAttempt, Replica
 from node.device import passthrough
 from node.device.passthrough import ResolvedDevices
 
-PREFIX = "tutti"
-FLEET_LABEL = f"{PREFIX}.fleet"
-SLOT_LABEL = f"{PREFIX}.slot"
-DEPLOYMENT_LABEL = f"{PREFIX}.deployment"
-WORKLOAD_LABEL = f"{PREFIX}.workload"
-REVISION_LABEL = f"{PREFIX}.revision"
-TERM_LABEL = f"{PREFIX}.term"
-SPEC_LABEL = f"{PREFIX}.spec"
-DEVICES_LABEL = f"{PREFIX}.devices"
-RUN_LABEL = f"{PREFIX}.run"
-ATTEMPT_LABEL = f"{PREFIX}.attempt"
+TUTTI_PREFIX = "tutti"
+FLEET_LABEL = f"{TUTTI_PREFIX}.fleet"
+REPLICA_ID_LABEL = f"{TUTTI_PREFIX}.slot"
+DEPLOYMENT_LABEL = f"{TUTTI_PREFIX}.deployment"
+WORKLOAD_LABEL = f"{TUTTI_PREFIX}.workload"
+REVISION_LABEL = f"{TUTTI_PREFIX}.revision"
+TAKEOVER_COUNT_LABEL = f"{TUTTI_PREFIX}.term"
+SPEC_DIGEST_LABEL = f"{TUTTI_PREFIX}.spec"
+DEVICES_LABEL = f"{TUTTI_PREFIX}.devices"
+JOB_RUN_LABEL = f"{TUTTI_PREFIX}.run"
+ATTEMPT_LABEL = f"{TUTTI_PREFIX}.attempt"
 
 PODMAN_RESTART_TRIES = 5
 """Crashes that Podman restarts by itself before the daemon's backoff applies."""
@@ -58,13 +58,13 @@ CPU_QUOTA_MIN = 1_000  # microseconds; the kernel refuses less
 TMP_MODE = 0o1777  # world-writable and sticky, like /tmp
 UNLIMITED = 2**64 - 1  # RLIM_INFINITY
 END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
-SHARED_MEMORY = 64 * MIB  # the default of Docker and Podman
+DEFAULT_SHM_BYTES = 64 * MIB  # the default of Docker and Podman
 TELEMETRY_FOLDER = "/run/tutti"
 # With z, SELinux lets containers read them.
-SECRET_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "noexec", "z")
+SECRET_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "noexec", "z")
 JOB_MOUNT_OPTIONS = ("nosuid", "nodev", "z")
 # Without notmpcopyup, Podman copies the masked files into the tmpfs.
-MASK_OPTIONS = ("ro", "nosuid", "nodev", "noexec", "notmpcopyup")
+MASKED_PATH_MOUNT_OPTIONS = ("ro", "nosuid", "nodev", "noexec", "notmpcopyup")
 
 
 class HostConfig(Struct, frozen=True, kw_only=True):
@@ -111,7 +111,7 @@ def container_name(replica: Replica) -> str:
     It is never hexadecimal, which Podman could mistake for an ID prefix.
     """
     part = replica_of(replica.slot).replace("@", "_").replace("~", "__")
-    return f"{PREFIX}-{replica.deployment}_{part}_r{replica.version}"
+    return f"{TUTTI_PREFIX}-{replica.deployment}_{part}_r{replica.version}"
 
 
 def image_id(replica: Replica, architecture: str) -> str:
@@ -125,7 +125,7 @@ def image_ids(replica: Replica, architecture: str) -> tuple[str, ...]:
 
 
 def spec_digest(replica: Replica, host: HostConfig) -> str:
-    """Return the spec hash; a container whose `SPEC_LABEL` differs is replaced."""
+    """Return the spec hash; a container whose `SPEC_DIGEST_LABEL` differs is replaced."""
     shape, is_strict = replacement.container_spec(replica.workload)
     fence = replica.term if is_strict else 0
     identity = [replica.deployment, replica.slot, image_id(replica, host.architecture)]
@@ -144,23 +144,23 @@ def read_labels(labels: Mapping[str, str] | None, fleet: str) -> ContainerLabels
     """Parse a container's labels; return None if incomplete or of another fleet."""
     if not labels or labels.get(FLEET_LABEL) != fleet:
         return None
-    version, term = labels.get(REVISION_LABEL, ""), labels.get(TERM_LABEL, "")
-    if not (version.isdecimal() and term.isdecimal() and labels.get(SLOT_LABEL)):
+    version, term = labels.get(REVISION_LABEL, ""), labels.get(TAKEOVER_COUNT_LABEL, "")
+    if not (version.isdecimal() and term.isdecimal() and labels.get(REPLICA_ID_LABEL)):
         return None
     return ContainerLabels(
-        slot=Slot(labels[SLOT_LABEL]),
+        slot=Slot(labels[REPLICA_ID_LABEL]),
         deployment=DeploymentName(labels.get(DEPLOYMENT_LABEL, "")),
         workload=WorkloadName(labels.get(WORKLOAD_LABEL, "")),
         version=int(version),
         term=int(term),
-        spec=labels.get(SPEC_LABEL, ""),
+        spec=labels.get(SPEC_DIGEST_LABEL, ""),
         devices=labels.get(DEVICES_LABEL, ""),
     )
 
 
 def read_attempt(labels: Mapping[str, str]) -> JobAttempt | None:
     """Return the job attempt that a container was created for, or None."""
-    run, number = labels.get(RUN_LABEL, ""), labels.get(ATTEMPT_LABEL, "")
+    run, number = labels.get(JOB_RUN_LABEL, ""), labels.get(ATTEMPT_LABEL, "")
     if not run or not number.isdecimal():
         return None
     return JobAttempt(run=run, number=int(number))
@@ -190,7 +190,7 @@ def render(
         "mounts": [
             *_bind_mounts(workload),
             *map(_workload_tmpfs, workload.tmpfs),
-            *(_tmpfs_mount(path, MASK_OPTIONS) for path in masks),
+            *(_tmpfs_mount(path, MASKED_PATH_MOUNT_OPTIONS) for path in masks),
             *_secret_mounts(replica, host),
             *_telemetry_mount(replica, host),
             *_file_mounts(replica, host),
@@ -233,20 +233,20 @@ def volume_name(deployment: str, source: str) -> str:
 
     The prefix keeps same-named volumes of different deployments apart.
     """
-    return f"{PREFIX}-{deployment}_{source}"
+    return f"{TUTTI_PREFIX}-{deployment}_{source}"
 
 
 def _labels(replica: Replica, host: HostConfig) -> dict[str, str]:
     attempt = replica.attempt
-    run = {RUN_LABEL: attempt.run, ATTEMPT_LABEL: str(attempt.number)} if attempt else {}
+    run = {JOB_RUN_LABEL: attempt.run, ATTEMPT_LABEL: str(attempt.number)} if attempt else {}
     return run | {
         FLEET_LABEL: host.fleet,
-        SLOT_LABEL: replica.slot,
+        REPLICA_ID_LABEL: replica.slot,
         DEPLOYMENT_LABEL: replica.deployment,
         WORKLOAD_LABEL: replica.workload.name,
         REVISION_LABEL: str(replica.version),
-        TERM_LABEL: str(replica.term),
-        SPEC_LABEL: spec_digest(replica, host),
+        TAKEOVER_COUNT_LABEL: str(replica.term),
+        SPEC_DIGEST_LABEL: spec_digest(replica, host),
     }
 
 
@@ -270,7 +270,7 @@ def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
 
     Databases and browsers need it, and it hides nothing of the image.
     """
-    size = f"size={spec.get('shm_size') or SHARED_MEMORY}"
+    size = f"size={spec.get('shm_size') or DEFAULT_SHM_BYTES}"
     options = ("rw", "nosuid", "nodev", "noexec", "notmpcopyup", "mode=1777", size)
     return _tmpfs_mount("/dev/shm", options)  # noqa: S108 - the container's own
 
@@ -365,7 +365,7 @@ def _bind_mounts(workload: Workload) -> list[dict[str, Any]]:
 def _secret_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
     name = container_name(replica)
     return [
-        _mount(secret_mounts.host_folder(host.secrets, name, folder), folder, SECRET_OPTIONS)
+        _mount(secret_mounts.host_folder(host.secrets, name, folder), folder, SECRET_MOUNT_OPTIONS)
         for folder in secret_mounts.secret_folders(replica.workload.secrets.values())
     ]
 
@@ -381,7 +381,7 @@ def telemetry_folder(replica: Replica, host: HostConfig) -> str:
 def _file_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
     targets = replica.workload.files
     paths = config_mounts.host_paths(host.files, container_name(replica), targets)
-    return [_mount(path, target, SECRET_OPTIONS) for target, path in paths.items()]
+    return [_mount(path, target, SECRET_MOUNT_OPTIONS) for target, path in paths.items()]
 
 
 def _run_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:

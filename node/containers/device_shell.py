@@ -17,9 +17,9 @@ from node.containers.secret_mounts import LOADER_NAME, SHELL_NAME
 
 SHELL_CANDIDATES = ("/bin/bash", "/bin/sh")
 """Bash comes first: dash drops variables with names such as ``discovery.type``."""
-EXECUTABLE = 0o755
-TRACE_TIMEOUT = 30.0  # seconds; it takes milliseconds
-LIBRARY = re.compile(r"^\s*(?:(\S+) => )?(/\S+) \(0x", re.MULTILINE)
+EXECUTABLE_MODE = 0o755
+LDD_TIMEOUT = 30.0  # seconds; it takes milliseconds
+LDD_LINE_PATTERN = re.compile(r"^\s*(?:(\S+) => )?(/\S+) \(0x", re.MULTILINE)
 """A line of ldd(1): a library with its name and path, or the loader with a path."""
 
 
@@ -35,10 +35,10 @@ def install(folder: Path) -> None:
         sources = _sources()
         shutil.rmtree(folder, ignore_errors=True)  # an interrupted copy
         files.make_folder(folder)
-        folder.chmod(EXECUTABLE)
+        folder.chmod(EXECUTABLE_MODE)
         # The shell is written last, so its presence means that the copy is complete.
         for name, source in sources.items():
-            files.write(folder / name, Path(source).read_bytes(), mode=EXECUTABLE)
+            files.write(folder / name, Path(source).read_bytes(), mode=EXECUTABLE_MODE)
     except (OSError, subprocess.TimeoutExpired) as error:
         problem = f"cannot copy the device's shell to {folder}: {error}"
         raise StoreError(problem) from error
@@ -54,7 +54,7 @@ def _sources() -> dict[str, str]:
             capture_output=True,
             text=True,
             check=False,
-            timeout=TRACE_TIMEOUT,
+            timeout=LDD_TIMEOUT,
         )
         sources = parse_ldd_output(traced.stdout)
         if LOADER_NAME in sources:
@@ -68,7 +68,7 @@ def _sources() -> dict[str, str]:
 def parse_ldd_output(trace: str) -> dict[str, str]:
     """Parse the output of ldd(1) into a map of library file name to path on the host."""
     sources = {}
-    for name, path in LIBRARY.findall(trace):
+    for name, path in LDD_LINE_PATTERN.findall(trace):
         # Libraries from /etc/ld.so.preload have no name either (Raspberry Pi OS).
         if re.match(r"ld(64)?[-.]", Path(path).name):
             sources[LOADER_NAME] = path

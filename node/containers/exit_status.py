@@ -22,7 +22,7 @@ KILLED_EXIT_CODE = 137
 """128 + SIGKILL, sent by the kernel or by a user on the device."""
 INIT_BINARY = "podman-init"
 """Podman's name for the tiny init inside a container."""
-INIT_FAILED = 1
+INIT_FAILURE_EXIT_CODE = 1
 # The C library's messages for execve(2) errors.
 EXEC_ERRORS = "No such file or directory|Permission denied|Exec format error"
 EXEC_FAILED_PATTERN = re.compile(f"failed to exec pid1: ({EXEC_ERRORS})")
@@ -31,7 +31,7 @@ LOG_TAIL_LINES = 3
 """Log lines to search for that message."""
 
 
-class ListedProcess(NamedTuple):
+class ContainerProcessInfo(NamedTuple):
     """The process fields of one entry in Podman's container list."""
 
     container: str
@@ -67,7 +67,7 @@ class ExitTracker:
         existing = frozenset(containers)
         self._cache = {name: each for name, each in self._cache.items() if name in existing}
 
-    def last_exit(self, run: ListedProcess) -> LastExit:
+    def last_exit(self, run: ContainerProcessInfo) -> LastExit:
         """Return why the container last exited, whether or not it is running again."""
         cached = self._cache.get(run.container)
         if run.state in STOPPED_STATES:
@@ -81,7 +81,7 @@ class ExitTracker:
         self._cache[run.container] = _CachedExit(pid=run.pid, reason=reason)
         return LastExit(exit_reason=reason)
 
-    def _exit_of_stopped(self, run: ListedProcess, cached: _CachedExit | None) -> LastExit:
+    def _exit_of_stopped(self, run: ContainerProcessInfo, cached: _CachedExit | None) -> LastExit:
         if run.exit_code == 0:
             reason = describe_exit({}, 0)
             self._cache[run.container] = _CachedExit(pid=0, reason=reason)
@@ -96,7 +96,7 @@ class ExitTracker:
             self._cache[run.container] = cached
         return LastExit(exit_reason=cached.reason, restart_pending=_is_restart_pending(inspected))
 
-    def _describe_missed_exit(self, run: ListedProcess, cached: _CachedExit) -> str:
+    def _describe_missed_exit(self, run: ContainerProcessInfo, cached: _CachedExit) -> str:
         """Describe a container exit that happened between two polls, if Podman recorded it."""
         try:
             code = self._last_code(run)
@@ -106,7 +106,7 @@ class ExitTracker:
         except EdgeError:
             return cached.reason  # a missing description must not fail the observation
 
-    def _last_code(self, run: ListedProcess) -> int | None:
+    def _last_code(self, run: ContainerProcessInfo) -> int | None:
         filters = {"container": [run.container], "event": ["died"]}
         query = {
             "stream": "false",
@@ -140,7 +140,7 @@ def may_be_init_failure(inspected: Mapping[str, Any], code: int) -> bool:
 
     Only the container's log can confirm it.
     """
-    return code == INIT_FAILED and str(inspected.get("Path", "")).endswith(INIT_BINARY)
+    return code == INIT_FAILURE_EXIT_CODE and str(inspected.get("Path", "")).endswith(INIT_BINARY)
 
 
 def describe_exit(inspected: Mapping[str, Any], code: int, log: str = "") -> str:

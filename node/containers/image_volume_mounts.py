@@ -19,13 +19,13 @@ from msgspec.structs import replace
 from edge import image_volumes
 from edge.errors import RuntimeFailure
 from node.containers import container_spec, podman_api, stored_volumes, volume_store
-from node.containers.container_spec import FLEET_LABEL, SLOT_LABEL
+from node.containers.container_spec import FLEET_LABEL, REPLICA_ID_LABEL
 from node.containers.podman_api import PodmanApi
 from node.containers.replica import Container, Replica
 from node.containers.stored_volumes import SiblingContainer
 from node.containers.volume_store import VolumeStore
 
-NEVER_STARTED = "0001-"
+NEVER_STARTED_TIME_PREFIX = "0001-"
 """How Podman's start time begins for a container that was never started. Its state does
 not show that: after a power cut, a container that ran is "created" again."""
 
@@ -190,7 +190,7 @@ class ImageVolumeMounts:
 
     def _resolve(self, mount: dict[str, Any], replica: Replica) -> dict[str, Any]:
         """Return a named volume's mount, pointing at the Podman volume that holds its data."""
-        if not stored_volumes.is_generated(mount["Name"]):
+        if not stored_volumes.is_image_volume_name(mount["Name"]):
             return mount
         volume = mount["Name"].partition("_")[2]
         data = self._store.inventory().data_name(replica.deployment, volume)
@@ -225,10 +225,10 @@ class ImageVolumeMounts:
     def _containers(self, slot: str) -> list[str]:
         """Return the IDs of a replica's containers, oldest first."""
         filters = msgspec.json.decode(podman_api.LIST_CONTAINERS.query["filters"])
-        filters["label"] = [f"{FLEET_LABEL}={self._fleet}", f"{SLOT_LABEL}={slot}"]
+        filters["label"] = [f"{FLEET_LABEL}={self._fleet}", f"{REPLICA_ID_LABEL}={slot}"]
         encoded = msgspec.json.encode(filters).decode()
         listed = self._api.get("/containers/json", all="true", filters=encoded) or ()
-        ours = [e for e in listed if e["Labels"].get(SLOT_LABEL) == slot]
+        ours = [e for e in listed if e["Labels"].get(REPLICA_ID_LABEL) == slot]
         return [each["Id"] for each in sorted(ours, key=lambda each: each["Created"])]
 
     def _inspect(self, container: str) -> _Inspected | None:
@@ -243,8 +243,10 @@ class ImageVolumeMounts:
             return None
         volumes = [each for each in details.get("Mounts") or () if each["Type"] == "volume"]
         anonymous = [each for each in volumes if stored_volumes.is_anonymous(each["Name"])]
-        mounts = [e for e in volumes if e in anonymous or stored_volumes.is_generated(e["Name"])]
-        is_unused = details["State"]["StartedAt"].startswith(NEVER_STARTED) and all(
+        mounts = [
+            e for e in volumes if e in anonymous or stored_volumes.is_image_volume_name(e["Name"])
+        ]
+        is_unused = details["State"]["StartedAt"].startswith(NEVER_STARTED_TIME_PREFIX) and all(
             volume_store.has_no_files(each["Source"]) for each in anonymous
         )
         return _Inspected(

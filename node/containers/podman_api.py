@@ -45,7 +45,7 @@ MISSING_PATH_PATTERN = re.compile(r"statfs (/.{0,400}): no such file or director
 """Podman's error for a host path in `volumes` that does not exist."""
 CHARSET_DETECTORS = ("chardet", "charset_normalizer")
 """Optional imports of requests that we do not need; hiding them saves 3 MiB."""
-BAD_REQUEST, NOT_FOUND = 400, 404
+HTTP_BAD_REQUEST, HTTP_NOT_FOUND = 400, 404
 
 
 class PodmanReply(NamedTuple):
@@ -82,7 +82,7 @@ class PodmanCall(NamedTuple):
         return " ".join((self.method, self.path, *(f"{k}={v}" for k, v in shown.items())))
 
 
-HELPER_SUFFIX = "__"
+HELPER_CONTAINER_SUFFIX = "__"
 """Name suffix of temporary helper containers, such as those that copy a volume."""
 LIST_CONTAINERS = PodmanCall(
     "GET", "/containers/json", {"all": "true", "filters": '{"name":["[^_]_?$"]}'}
@@ -113,8 +113,8 @@ class PodmanApi:
         error status. A 404 is an error unless ``missing_is_fine``.
         """
         response = self._exchange(request)
-        is_missing = response.status == NOT_FOUND and missing_is_fine
-        if response.status >= BAD_REQUEST and not is_missing:
+        is_missing = response.status == HTTP_NOT_FOUND and missing_is_fine
+        if response.status >= HTTP_BAD_REQUEST and not is_missing:
             operation = f"{request.method} {request.path}"
             raise RuntimeFailure(f"cannot {operation}: {error_message(response)}")
         return response
@@ -126,17 +126,17 @@ class PodmanApi:
     def exists(self, path: str) -> bool:
         """Return whether the container, image or network at ``path`` exists."""
         reply = self.call(PodmanCall("GET", f"{path}/exists"), missing_is_fine=True)
-        return reply.status != NOT_FOUND
+        return reply.status != HTTP_NOT_FOUND
 
     def delete(self, path: str, **query: str) -> bool:
         """Delete the object at ``path``; return whether it existed."""
         reply = self.call(PodmanCall("DELETE", path, query), missing_is_fine=True)
-        return reply.status != NOT_FOUND
+        return reply.status != HTTP_NOT_FOUND
 
     def inspect(self, container: str) -> dict[str, Any]:
         """Return a container's inspect output, which is empty if it is gone."""
         reply = self.call(PodmanCall("GET", f"/containers/{container}/json"), missing_is_fine=True)
-        return {} if reply.status == NOT_FOUND else dict(reply.json())
+        return {} if reply.status == HTTP_NOT_FOUND else dict(reply.json())
 
     def _exchange(self, request: PodmanCall) -> PodmanReply:
         try:

@@ -35,7 +35,7 @@ from node.containers.actions import ContainerAction, Create, Pull, Reload, Remov
 from node.containers.config import run_files
 from node.containers.config.config_files import ConfigFiles
 from node.containers.container_spec import HostConfig
-from node.containers.exit_status import ExitTracker, ListedProcess
+from node.containers.exit_status import ContainerProcessInfo, ExitTracker
 from node.containers.image_store import ImageStore
 from node.containers.image_volume_mounts import ImageVolumeMounts
 from node.containers.log_rotation import LogRotator
@@ -43,7 +43,13 @@ from node.containers.masked_paths import ContainerMount
 from node.containers.network import veth
 from node.containers.network.ipv6 import Ipv6Network
 from node.containers.network.veth_manager import VethManager
-from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall, PodmanReply, run_in_thread
+from node.containers.podman_api import (
+    HTTP_NOT_FOUND,
+    PodmanApi,
+    PodmanCall,
+    PodmanReply,
+    run_in_thread,
+)
 from node.containers.private_folders import PrivateFolders
 from node.containers.replica import Container, Replica, RuntimeSnapshot
 from node.containers.runtime import ProxyPull
@@ -54,12 +60,12 @@ from node.containers.vm_spec import DISK_LABEL
 from node.containers.volume_store import VolumeStore
 from node.device import devfs
 
-STOP_MARGIN = 30.0
+STOP_TIMEOUT_MARGIN = 30.0
 """Seconds beyond its stop timeout that Podman gets to stop a container."""
-STOP_MAX = 3600.0 + STOP_MARGIN  # `Workload.stop_after` allows an hour
-SIZE_TIMEOUT = 600.0
+MAX_STOP_TIMEOUT = 3600.0 + STOP_TIMEOUT_MARGIN  # `Workload.stop_after` allows an hour
+SIZE_QUERY_TIMEOUT = 600.0
 """Seconds to read a large image's folders from a slow card."""
-WAKE_INTERVAL = 3.0
+PODMAN_WAKE_INTERVAL = 3.0
 """Seconds; Podman's service stays up at least this long after a request."""
 LOG_TIMEOUT = 5.0
 """Seconds to wait for a log, so that a missing log does not delay a rollback."""
@@ -118,7 +124,7 @@ class PodmanRuntime:
         deployment.
         """
         now = asyncio.get_running_loop().time()
-        if now - self._woken_at > WAKE_INTERVAL:
+        if now - self._woken_at > PODMAN_WAKE_INTERVAL:
             self._woken_at = now
             Thread(target=self._ping, name="wake", daemon=True).start()
 
@@ -172,7 +178,9 @@ class PodmanRuntime:
             name = container_spec.container_name(replica)
             await asyncio.to_thread(self._files.write, name, texts)
         if replica.attempt:
-            await asyncio.to_thread(run_files.prepare, self._host.outputs_folder, replica)
+            await asyncio.to_thread(
+                run_files.prepare_job_folders, self._host.outputs_folder, replica
+            )
         masks = self._private.masks_for(replica.workload)
         devices = devfs.resolve_for_workload(replica.workload)
         attachment = self.veths.attach(replica, container_spec.container_name(replica))
@@ -206,7 +214,7 @@ class PodmanRuntime:
         """Stop a container by its own signal and timeout, or by SIGKILL."""
         query = {"timeout": "0"} if is_immediate else {}
         path = f"/containers/{container}/stop"
-        request = PodmanCall("POST", path, query=query, within=STOP_MAX)
+        request = PodmanCall("POST", path, query=query, within=MAX_STOP_TIMEOUT)
         await self._call(request, missing_is_fine=True)
 
     async def remove(self, container: str) -> None:
@@ -271,7 +279,7 @@ class PodmanRuntime:
         Files count with their full length. Podman also scans the image, which is slow.
         """
         path, query = f"/containers/{container}/json", {"size": "true"}
-        answer = await self._call(PodmanCall("GET", path, query, within=SIZE_TIMEOUT))
+        answer = await self._call(PodmanCall("GET", path, query, within=SIZE_QUERY_TIMEOUT))
         return int(answer.json().get("SizeRw") or 0)
 
     async def has_image(self, image_id: str) -> bool:
@@ -361,7 +369,9 @@ class PodmanRuntime:
         labels, name = entry.labels or {}, (entry.names or ("",))[0]
         address, ports = labels.get(veth.ADDRESS_LABEL, ""), labels.get(veth.PORTS_LABEL, "")
         last = self._exits.last_exit(
-            ListedProcess(entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at)
+            ContainerProcessInfo(
+                entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at
+            )
         )
         return Container(
             id=entry.id,
@@ -371,7 +381,7 @@ class PodmanRuntime:
             workload=identity.workload,
             version=identity.version,
             term=identity.term,
-            spec="" if devfs.numbers_changed(identity.devices) else identity.spec,
+            spec="" if devfs.device_numbers_changed(identity.devices) else identity.spec,
             image_id=image_store.with_prefix(entry.image_id),
             disk_id=labels.get(DISK_LABEL, ""),
             state=entry.state,
@@ -451,14 +461,14 @@ class PodmanRuntime:
         """Return a small text file of a container, "" if it has none."""
         request = PodmanCall("GET", f"/containers/{container}/archive", {"path": path})
         answer = self._api.call(request, missing_is_fine=True)
-        return "" if answer.status == NOT_FOUND else user_ids.extract_single_file(answer.body)
+        return "" if answer.status == HTTP_NOT_FOUND else user_ids.extract_single_file(answer.body)
 
     async def _check_finished(self, container: str) -> None:
         session = self._running_commands.get(container)
         if session is None:
             return
         answer = await self._call(PodmanCall("GET", f"/exec/{session}/json"), missing_is_fine=True)
-        if answer.status != NOT_FOUND and answer.json()["Running"]:
+        if answer.status != HTTP_NOT_FOUND and answer.json()["Running"]:
             problem = "cannot run the health command: the previous one is still running"
             raise RuntimeFailure(problem)
 

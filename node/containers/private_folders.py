@@ -18,7 +18,7 @@ from node.settings import Settings
 
 MOUNTINFO = Path("/proc/self/mountinfo")
 SOCKET_SCHEME = "unix://"
-SHARED_FOLDER_DEPTH = 2
+TOP_LEVEL_PATH_PARTS = 2
 """Path parts of a folder such as ``/run``; for a socket there, only it is private."""
 
 
@@ -74,7 +74,7 @@ def from_settings(settings: Settings) -> PrivateFolders:
     folders = [str(each.absolute()) for each in (settings.state, settings.run)]
     if settings.podman.startswith(SOCKET_SCHEME):
         socket = Path(settings.podman.removeprefix(SOCKET_SCHEME))
-        is_shared = len(socket.parent.parts) <= SHARED_FOLDER_DEPTH
+        is_shared = len(socket.parent.parts) <= TOP_LEVEL_PATH_PARTS
         folders.append(str(socket if is_shared else socket.parent))
     return PrivateFolders(folders)
 

@@ -23,8 +23,8 @@ from node.containers import secret_mounts
 from node.containers.replica import Container
 from node.containers.runtime import Runtime
 
-LINE_MAX = 1024  # bytes of a status line; RFC 9112 suggests far more for requests only
-STATUS_AT = slice(9, 12)  # of "HTTP/1.1 200 OK"
+MAX_STATUS_LINE_BYTES = 1024  # bytes of a status line; RFC 9112 suggests far more for requests only
+STATUS_CODE_SLICE = slice(9, 12)  # of "HTTP/1.1 200 OK"
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
@@ -118,7 +118,9 @@ async def _connect(target: DialTarget, within: float) -> Streams:
     failure = OSError()
     for _, address in await dial.resolve(target, within):
         try:
-            return await asyncio.open_connection(str(address[0]), int(address[1]), limit=LINE_MAX)
+            return await asyncio.open_connection(
+                str(address[0]), int(address[1]), limit=MAX_STATUS_LINE_BYTES
+            )
         except OSError as error:
             failure = error
     raise failure
@@ -154,7 +156,7 @@ def _error_text(error: OSError) -> str:
 
 
 def _check_status(line: bytes) -> str:
-    status = line[STATUS_AT]
+    status = line[STATUS_CODE_SLICE]
     if not line.startswith(b"HTTP/1.") or not status.isdigit():
         return "the answer is not HTTP"
     return "" if b"200" <= status < b"400" else f"answered {status.decode()}"

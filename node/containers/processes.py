@@ -54,11 +54,11 @@ def hard_ulimits() -> tuple[tuple[str, int], ...]:
     """Return this host's hard limits for the ulimits that Podman always sets."""
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     count = resource.getrlimit(resource.RLIMIT_NPROC)[1]
-    limit = PROCESSES_MAX if count == resource.RLIM_INFINITY else count
-    return (("nofile", files), ("nproc", min(limit, PROCESSES_MAX)))
+    limit = SMALLEST_PID_MAX if count == resource.RLIM_INFINITY else count
+    return (("nofile", files), ("nproc", min(limit, SMALLEST_PID_MAX)))
 
 
-PROCESSES_MAX = 32_768
+SMALLEST_PID_MAX = 32_768
 """The kernel's smallest pid_max, which also caps Podman's process limit."""
 
 
@@ -125,7 +125,7 @@ def _is_in_container(pid: int, container_id: str) -> bool:
 
 PROC = Path("/proc")
 CONMON_COMMAND = "conmon"
-ID_OPTION, NAME_OPTION = b"-c", b"-n"
+CONMON_ID_OPTION, CONMON_NAME_OPTION = b"-c", b"-n"
 COMMAND_LINE_MAX = 64 * 1024  # bytes; conmon's is about 2 KiB
 
 
@@ -176,7 +176,10 @@ def _read_conmon(folder: Path) -> Conmon | None:
             arguments = file.read(COMMAND_LINE_MAX).split(b"\0")
     except OSError:
         return None
-    container, name = _option_value(arguments, ID_OPTION), _option_value(arguments, NAME_OPTION)
+    container, name = (
+        _option_value(arguments, CONMON_ID_OPTION),
+        _option_value(arguments, CONMON_NAME_OPTION),
+    )
     return Conmon(pid=int(folder.name), container=container, name=name)
 
 

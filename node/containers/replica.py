@@ -15,7 +15,7 @@ from edge.names import DeploymentName, Slot, WorkloadName
 HealthVerdict = Literal["starting", "healthy", "unhealthy"]
 
 STARTABLE_STATES = frozenset({"created", "configured", "initialized", "exited", "stopped"})
-BLUE_KEY_SUFFIX = " elder"
+BLUE_REPLICA_KEY_SUFFIX = " elder"
 """Appended to a replica ID to identify the old (blue) side of a blue-green rollout."""
 TRANSIENT_STATES = frozenset({"stopping", "removing"})
 """States that Podman leaves by itself, unless the container's conmon died."""
@@ -78,7 +78,7 @@ class Replica(Struct, frozen=True, kw_only=True):
     @property
     def key(self) -> str:
         """Return the replica ID, plus a suffix for the old side of a blue-green rollout."""
-        return f"{self.slot}{BLUE_KEY_SUFFIX}" if self.is_blue else self.slot
+        return f"{self.slot}{BLUE_REPLICA_KEY_SUFFIX}" if self.is_blue else self.slot
 
     @property
     def is_strict(self) -> bool:

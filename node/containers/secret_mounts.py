@@ -21,11 +21,11 @@ from edge.model import Workload
 VARIABLE_PREFIX = "$"
 VARIABLES_FOLDER = "/run/tutti-secrets"
 SHELL = "/bin/sh"
-DEVICE_SHELL = "/run/tutti-shell"
+DEVICE_SHELL_FOLDER = "/run/tutti-shell"
 """Where a container has the copy of the device's shell."""
 SHELL_NAME, LOADER_NAME = "sh", "ld.so"
 SHELL_LABEL = "tutti.shell"
-"""Marks a container that has `DEVICE_SHELL`."""
+"""Marks a container that has `DEVICE_SHELL_FOLDER`."""
 ROOT = "/"
 _READ = 'while IFS= read -r l || [ -n "$l" ]; do printf "%s\\n" "$l"; done'
 """cat(1) made of shell builtins: the image may have no other program."""
@@ -59,7 +59,7 @@ def host_file_paths(root: str, container: str, targets: Iterable[str]) -> dict[s
     return {each: _host_path(root, container, container_path(each), mounted) for each in targets}
 
 
-def files_in(
+def secret_files_in_folder(
     root: str, container: str, targets: Collection[str], folder: str
 ) -> list[tuple[str, str]]:
     """Return (container path, host path) for each secret in one mounted folder."""
@@ -68,7 +68,7 @@ def files_in(
     return sorted((container_path(each), path) for each, path in places if path.startswith(prefix))
 
 
-def image_folders(workload: Workload) -> tuple[str, ...]:
+def folders_to_check_in_image(workload: Workload) -> tuple[str, ...]:
     """Return the secret folders to look up in the image, as mounting them could hide its files."""
     mounted = secret_folders(workload.secrets.values())
     return tuple(each for each in mounted if not _is_runtime_folder(each))
@@ -120,8 +120,8 @@ def wrap_command(
         return list(command)
     shell = [SHELL]
     if has_device_shell:
-        loader = [f"{DEVICE_SHELL}/{LOADER_NAME}", "--library-path", DEVICE_SHELL]
-        shell = [*loader, f"{DEVICE_SHELL}/{SHELL_NAME}"]
+        loader = [f"{DEVICE_SHELL_FOLDER}/{LOADER_NAME}", "--library-path", DEVICE_SHELL_FOLDER]
+        shell = [*loader, f"{DEVICE_SHELL_FOLDER}/{SHELL_NAME}"]
     steps = (f"{e}=$({_READ} <{VARIABLES_FOLDER}/{e}) && export {e}" for e in names)
     return [*shell, "-c", f'{" && ".join(steps)} && exec "$@"', "sh", *command]
 

@@ -15,11 +15,16 @@ from typing import Any
 from edge.errors import ConfigError, RuntimeFailure
 from node.containers import container_spec, device_shell, secret_mounts, vault
 from node.containers.container_spec import HostConfig
-from node.containers.podman_api import HELPER_SUFFIX, NOT_FOUND, PodmanApi, PodmanCall
+from node.containers.podman_api import (
+    HELPER_CONTAINER_SUFFIX,
+    HTTP_NOT_FOUND,
+    PodmanApi,
+    PodmanCall,
+)
 from node.containers.replica import Replica
 
-SHELL_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "exec", "z")
-CACHE_MAX = 1024  # paths; a device has a few dozen
+SHELL_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "exec", "z")
+MAX_CACHED_PATHS = 1024  # paths; a device has a few dozen
 
 
 class SecretSetup:
@@ -38,7 +43,7 @@ class SecretSetup:
         if workload.disk or not workload.secrets:
             return spec
         has_variables = bool(secret_mounts.variable_names(workload.secrets.values()))
-        paths = secret_mounts.image_folders(workload)
+        paths = secret_mounts.folders_to_check_in_image(workload)
         paths += (secret_mounts.SHELL,) if has_variables else ()
         existing = self._existing(spec["image"], paths)
         spec = self._with_file_mounts(spec, replica, existing)
@@ -64,7 +69,7 @@ class SecretSetup:
             if folder not in unmountable:
                 mounts.append(mount)
                 continue
-            for path, source in secret_mounts.files_in(root, name, targets, folder):
+            for path, source in secret_mounts.secret_files_in_folder(root, name, targets, folder):
                 vault.create_placeholder(Path(source))
                 mounts.append(mount | {"Source": source, "Destination": path})
         return spec | {"mounts": mounts}
@@ -99,8 +104,8 @@ class SecretSetup:
         mount = {
             "Type": "bind",
             "Source": str(folder),
-            "Destination": secret_mounts.DEVICE_SHELL,
-            "Options": list(SHELL_OPTIONS),
+            "Destination": secret_mounts.DEVICE_SHELL_FOLDER,
+            "Options": list(SHELL_MOUNT_OPTIONS),
         }
         labels = spec["labels"] | {secret_mounts.SHELL_LABEL: "device"}
         return spec | {"mounts": [*spec["mounts"], mount], "labels": labels}
@@ -109,13 +114,13 @@ class SecretSetup:
         """Return those of ``paths`` that exist in an image."""
         with self._lock:
             if any((image, path) not in self._exists for path in paths):
-                if len(self._exists) > CACHE_MAX:
+                if len(self._exists) > MAX_CACHED_PATHS:
                     self._exists.clear()
                 self._exists |= self._inspect(image, paths)
             return frozenset(path for path in paths if self._exists[image, path])
 
     def _inspect(self, image: str, paths: Collection[str]) -> dict[tuple[str, str], bool]:
-        name = f"{container_spec.PREFIX}-inspect-{self._host.node}{HELPER_SUFFIX}"
+        name = f"{container_spec.TUTTI_PREFIX}-inspect-{self._host.node}{HELPER_CONTAINER_SUFFIX}"
         url = f"/containers/{name}"
         self._api.delete(url, force="true")  # a crash may have left one
         body = {
@@ -132,7 +137,7 @@ class SecretSetup:
             for path in paths:
                 request = PodmanCall("HEAD", f"{url}/archive", {"path": path})
                 reply = self._api.call(request, missing_is_fine=True)
-                exists[image, path] = reply.status != NOT_FOUND
+                exists[image, path] = reply.status != HTTP_NOT_FOUND
         finally:
             has_survived = self._api.delete(url, force="true")
         if not has_survived:  # then a 404 above did not refer to the path

@@ -17,14 +17,19 @@ from collections.abc import Collection, Iterable, Mapping
 from msgspec import Struct
 
 from edge import names
-from node.containers.container_spec import PREFIX, REVISION_LABEL, SLOT_LABEL, volume_name
+from node.containers.container_spec import (
+    REPLICA_ID_LABEL,
+    REVISION_LABEL,
+    TUTTI_PREFIX,
+    volume_name,
+)
 from node.containers.replica import Replica
 
-NAME_LABEL = f"{PREFIX}.volume"
-PATH_LABEL = f"{PREFIX}.path"
-DATA_LABEL = f"{PREFIX}.data"
-GENERATION_LABEL = f"{PREFIX}.generation"
-REPLICA_MAX, FOLDER_MAX = 28, 16
+NAME_LABEL = f"{TUTTI_PREFIX}.volume"
+PATH_LABEL = f"{TUTTI_PREFIX}.path"
+DATA_VOLUME_LABEL = f"{TUTTI_PREFIX}.data"
+GENERATION_LABEL = f"{TUTTI_PREFIX}.generation"
+MAX_REPLICA_NAME_CHARS, MAX_FOLDER_NAME_CHARS = 28, 16
 """Characters of a name's readable parts; with hash and generation it stays below 64."""
 
 
@@ -88,10 +93,10 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
     def labels(self) -> dict[str, str]:
         """Return the Podman labels that store this volume's metadata."""
         return {
-            SLOT_LABEL: self.slot,
+            REPLICA_ID_LABEL: self.slot,
             PATH_LABEL: self.path,
             NAME_LABEL: self.name,
-            DATA_LABEL: self.data,
+            DATA_VOLUME_LABEL: self.data,
             GENERATION_LABEL: str(self.generation),
             REVISION_LABEL: str(self.revision),
         }
@@ -128,7 +133,7 @@ class VolumeListing:
         for name in self.podman.keys() - self.image_volumes.keys():
             prefix, _, rest = name.partition("-")
             deployment, _, volume = rest.partition("_")
-            if prefix == PREFIX and names.is_name(deployment) and names.is_name(volume):
+            if prefix == TUTTI_PREFIX and names.is_name(deployment) and names.is_name(volume):
                 volumes.append(StoredVolume(deployment, volume))
         return tuple(sorted(volumes, key=lambda each: (each.deployment, each.volume)))
 
@@ -155,7 +160,7 @@ class VolumeListing:
         return sorted(
             name
             for name, each in self.podman.items()
-            if name != volume.data and (each.labels or {}).get(DATA_LABEL) == volume.data
+            if name != volume.data and (each.labels or {}).get(DATA_VOLUME_LABEL) == volume.data
         )
 
     def next_generation(self, slot: str) -> int:
@@ -212,23 +217,23 @@ def choose_image_volume(
 
 def is_anonymous(podman_volume: str) -> bool:
     """Return whether Podman itself named a volume that one of our containers mounts."""
-    return not podman_volume.startswith(f"{PREFIX}-")
+    return not podman_volume.startswith(f"{TUTTI_PREFIX}-")
 
 
-def is_generated(volume: str) -> bool:
+def is_image_volume_name(volume: str) -> bool:
     """Return whether a volume name looks like one generated for an image's `VOLUME` path."""
     return re.search(r"-[0-9a-f]{8}-[0-9]+$", volume) is not None
 
 
-def belongs_to(volume: str, slot: str) -> bool:
+def is_image_volume_of_replica(volume: str, slot: str) -> bool:
     """Return whether a user-facing volume name was generated for this replica's `VOLUME` path."""
     return volume.rpartition("-")[0].endswith(f"-{_hash(slot)}")
 
 
 def _image_volume_name(slot: str, path: str, generation: int) -> str:
     """Return a volume name such as ``db-1-data-3fa2c1d0-1``; the hash avoids users' names."""
-    replica = _slug(names.replica_of(slot))[:REPLICA_MAX]
-    folder = _slug(path.rpartition("/")[2])[:FOLDER_MAX]
+    replica = _slug(names.replica_of(slot))[:MAX_REPLICA_NAME_CHARS]
+    folder = _slug(path.rpartition("/")[2])[:MAX_FOLDER_NAME_CHARS]
     return _slug(f"{replica}-{folder}-{_hash(slot)}-{generation}")
 
 
@@ -243,10 +248,10 @@ def _hash(slot: str) -> str:
 def _parse(labels: Mapping[str, str]) -> ImageVolume | None:
     try:
         volume = ImageVolume(
-            slot=labels[SLOT_LABEL],
+            slot=labels[REPLICA_ID_LABEL],
             path=labels[PATH_LABEL],
             name=labels[NAME_LABEL],
-            data=labels[DATA_LABEL],
+            data=labels[DATA_VOLUME_LABEL],
             generation=int(labels[GENERATION_LABEL]),
             revision=int(labels[REVISION_LABEL]),
         )

@@ -12,9 +12,11 @@ from typing import NamedTuple
 from edge.errors import ConfigError, RuntimeFailure
 from edge.model import MIB
 
-UID, GID = 2, 3  # fields of passwd(5); the gid of group(5) is its third as well
-FIELDS_MIN = 4  # what passwd(5) and group(5) lines have at least
-FILE_MAX = 1 * MIB  # bytes of /etc/passwd or /etc/group; large user directories use NSS instead
+UID_FIELD, GID_FIELD = 2, 3  # fields of passwd(5); the gid of group(5) is its third as well
+MIN_PASSWD_FIELDS = 4  # what passwd(5) and group(5) lines have at least
+MAX_PASSWD_FILE_BYTES = (
+    1 * MIB
+)  # bytes of /etc/passwd or /etc/group; large user directories use NSS instead
 ID_MAX = 2**32 - 2  # the kernel's largest; one more means "unchanged" to chown(2)
 
 
@@ -38,11 +40,11 @@ def resolve(user: str, passwd: str, group: str) -> UserIds:
     """Resolve ``user`` to a UID and GID; raise `ConfigError` if it is unknown."""
     word, _, group_word = user.partition(":")
     entry = _find(passwd, word or "0")
-    uid = _number(word or "0", entry, UID, user)
+    uid = _number(word or "0", entry, UID_FIELD, user)
     if group_word:
-        gid = _number(group_word, _find(group, group_word), UID, user)
+        gid = _number(group_word, _find(group, group_word), UID_FIELD, user)
     else:
-        gid = int(entry[GID]) if entry and entry[GID].isdecimal() else 0
+        gid = int(entry[GID_FIELD]) if entry and entry[GID_FIELD].isdecimal() else 0
     return UserIds(uid, gid)
 
 
@@ -52,7 +54,7 @@ def extract_single_file(archive: bytes) -> str:
         with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
             for member in tar:
                 file = tar.extractfile(member) if member.isfile() else None
-                if file is not None and member.size <= FILE_MAX:
+                if file is not None and member.size <= MAX_PASSWD_FILE_BYTES:
                     return file.read().decode("utf-8", "replace")
     except tarfile.TarError as error:
         raise RuntimeFailure(f"cannot read a file of an image: {error}") from error
@@ -62,9 +64,11 @@ def extract_single_file(archive: bytes) -> str:
 def _find(text: str, word: str) -> list[str] | None:
     """Return the fields of the first entry with this name or number."""
     lines = [line.split(":") for line in text.splitlines()]
-    valid = [line for line in lines if len(line) >= FIELDS_MIN and line[UID].isdecimal()]
+    valid = [
+        line for line in lines if len(line) >= MIN_PASSWD_FIELDS and line[UID_FIELD].isdecimal()
+    ]
     named = [line for line in valid if line[0] == word]
-    numbered = [line for line in valid if line[UID] == word]
+    numbered = [line for line in valid if line[UID_FIELD] == word]
     return next(iter(named or numbered), None)
 
 

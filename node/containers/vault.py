@@ -28,9 +28,9 @@ from node.containers.user_ids import ROOT, UserIds
 CAPACITY_BYTES = 8 * MIB
 """Bytes all secrets of a device may take; one is 96 KiB at most."""
 FOLDER_MODE = 0o711  # passable for the users of containers, readable by root only
-MOUNTED_MODE = 0o755  # a container may list its own secrets' names
+MOUNTED_FOLDER_MODE = 0o755  # a container may list its own secrets' names
 FILE_MODE = 0o400
-READABLE_MODE = 0o644  # the same as for a manifest's config files
+WORLD_READABLE_MODE = 0o644  # the same as for a manifest's config files
 PRIVATE_MODE = 0o700  # keeps the device's other users away from readable files
 REWRITE_MODE = 0o640  # root writes while the container's group reads
 # Cannot collide: `secret_mounts.host_folder` puts a word before a single "_".
@@ -120,7 +120,7 @@ class Vault:
                 is_alone = secret_mounts.container_path(target) in access.mounted
                 write = _rewrite if is_alone and path.exists() else _write
                 if target in access.readable:
-                    write(path, content, ROOT, READABLE_MODE)
+                    write(path, content, ROOT, WORLD_READABLE_MODE)
                 else:
                     write(path, content, access.owner, FILE_MODE)
             self._drop_others(container, set(map(Path, paths.values())))
@@ -142,7 +142,7 @@ class Vault:
             return
         self._make(folder.parent)
         folder.mkdir(exist_ok=True)
-        folder.chmod(FOLDER_MODE if folder.parent == self.root else MOUNTED_MODE)
+        folder.chmod(FOLDER_MODE if folder.parent == self.root else MOUNTED_FOLDER_MODE)
 
     def _digest(self, container: str) -> Path:
         return self.root / container / DIGEST_FILE

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure
 from node.containers import container_spec
-from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanCall
+from node.containers.podman_api import HELPER_CONTAINER_SUFFIX, PodmanApi, PodmanCall
 from node.containers.stored_volumes import ImageVolume, PodmanVolume, VolumeListing
 
 EMPTY_IMAGE = "localhost/tutti-empty:1"
@@ -119,4 +119,4 @@ def has_no_files(folder: str) -> bool:
 
 
 def _pin_name(volume: ImageVolume) -> str:
-    return f"{container_spec.PREFIX}-pin-{volume.data[:12]}{HELPER_SUFFIX}"
+    return f"{container_spec.TUTTI_PREFIX}-pin-{volume.data[:12]}{HELPER_CONTAINER_SUFFIX}"

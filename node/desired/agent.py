@@ -22,7 +22,12 @@ from edge.trust import Ledger
 from node.containers import container_spec
 from node.containers.replica import Replica
 from node.desired import assigned, desired_replicas
-from node.desired.decide import DesiredState, DesiredStateInput, SiteDecision, decide
+from node.desired.decide import (
+    DesiredState,
+    DesiredStateInput,
+    SiteCoordinationResult,
+    compute_desired_state,
+)
 from node.desired.image_ids import ImageIdCache
 from node.desired.observed import ObservedState
 from node.desired.receiver import DocumentReceiver
@@ -30,9 +35,9 @@ from node.desired.verification import DocumentVerifier
 from node.device.device import Device
 from node.device.journal import Journal
 from node.rollout.bake_time import BakeResults, HealthSample
-from node.rollout.limits import AssignedSlots, DeviceStatus, SignedLimits
+from node.rollout.limits import AssignedReplicas, DeviceStatus, SignedPlacementLimits
 from node.rollout.manager import RolloutManager
-from node.rollout.rollback import RollbackPolicy, only_rollbacks, rollback_targets
+from node.rollout.rollback import RollbackPolicy, apply_only_rollbacks, rollback_targets
 
 
 @dataclass(slots=True, kw_only=True)
@@ -46,7 +51,7 @@ class Agent:
     receiver: DocumentReceiver = field(init=False)
     assigned: dict[str, ReplicaPlace] = field(default_factory=dict)
     revisions: dict[tuple[str, int], documents.Deployment] = field(default_factory=dict)
-    site_decision: SiteDecision = field(default_factory=SiteDecision)
+    site_decision: SiteCoordinationResult = field(default_factory=SiteCoordinationResult)
     """The latest failover decision of the site, which `decide` uses."""
     observed: ObservedState = field(default_factory=ObservedState)
     """The latest observed state of the containers."""
@@ -56,11 +61,11 @@ class Agent:
     _offered: frozenset[str] = frozenset()
     _status_cache: tuple[int, Facts, DeviceStatus] | None = None
     rollouts: RolloutManager = field(init=False)
-    deferred: AssignedSlots = field(default_factory=dict)
+    deferred: AssignedReplicas = field(default_factory=dict)
     """Revision changes that wait for their maintenance window."""
-    disruptive_updates: AssignedSlots = field(default_factory=dict)
+    disruptive_updates: AssignedReplicas = field(default_factory=dict)
     """Revision changes that stop a replica, and so need an update permit."""
-    _awaiting_permit: AssignedSlots = field(default_factory=dict)
+    _awaiting_permit: AssignedReplicas = field(default_factory=dict)
     _desired: tuple[Replica, ...] | None = None
     """The desired replicas, cached until replicas, revisions or secrets change."""
     _standbys: tuple[Mapping[str, int], tuple[Replica, ...]] | None = None
@@ -132,14 +137,16 @@ class Agent:
             rollback_policy=policy,
             site=self.site_decision,
         )
-        decision = decide(inputs)
+        decision = compute_desired_state(inputs)
         self._record_decision(decision)
         try:
             self.rollouts.start_baking(decision.places, self.assigned, policy)
             self.device.store.write_assigned(decision.places.values())
         except StoreError as error:
             self.receiver.record_store_error(error)
-            self._set_assigned(only_rollbacks(decision.places, self.assigned, self.rollouts.bake))
+            self._set_assigned(
+                apply_only_rollbacks(decision.places, self.assigned, self.rollouts.bake)
+            )
             return
         self.deferred = decision.deferred
         self._set_assigned(decision.places)
@@ -216,7 +223,7 @@ class Agent:
         """Build the rollback policy from placement limits, failover state and health results."""
         ownership, gates = self.site_decision.ownership, self.rollouts.gates()
         status = replace(self.device_status(), ownership=ownership, rollout_gates=gates)
-        limits = SignedLimits(
+        limits = SignedPlacementLimits(
             deployments=self.ledger.deployments, device=status, revisions=self.revisions
         )
         return RollbackPolicy(bake=self.rollouts.bake, controls=self.ledger.controls, limits=limits)
@@ -232,13 +239,13 @@ class Agent:
             self._desired = self._replicas(self.assigned.values())
         site = self.site_decision
         replicas = desired_replicas.with_job_progress(self._desired, site.ended, site.notes)
-        return desired_replicas.apply_holds(replicas, site.waits, site.lapsed)
+        return desired_replicas.apply_waits_and_leases(replicas, site.waits, site.lapsed)
 
     def blue_replicas(self) -> tuple[Replica, ...]:
         """Return the old (blue) replicas that still run during blue-green rollouts."""
         site, places = self.site_decision, self._rollback_policy().allowed_blue_slots(self.assigned)
-        replicas = desired_replicas.mark_blue(self._replicas(places))
-        return desired_replicas.apply_holds(replicas, site.waits, site.lapsed)
+        replicas = desired_replicas.mark_as_blue_replicas(self._replicas(places))
+        return desired_replicas.apply_waits_and_leases(replicas, site.waits, site.lapsed)
 
     def replica(self, slot: str) -> Replica | None:
         """Return the assigned replica with this ID, even if it may not start yet."""

@@ -27,20 +27,20 @@ from edge.names import deployment_of, workload_of
 from edge.placement import facts_labels, slot_kinds, volumes
 from edge.trust import Ledger, Refused
 from node.rollout import limits, revision_rules
-from node.rollout.limits import AssignedSlots, DeviceStatus, SignedLimits
+from node.rollout.limits import AssignedReplicas, DeviceStatus, SignedPlacementLimits
 
 
 class ValidatedAssignment(Struct, frozen=True, kw_only=True):
     """The replicas to run, and those that the hub assigned but this device refused."""
 
-    places: AssignedSlots
+    places: AssignedReplicas
     refused: tuple[Refused, ...] = ()
-    deferred: AssignedSlots = field(default_factory=dict)
+    deferred: AssignedReplicas = field(default_factory=dict)
     """Revision changes that wait for their maintenance window."""
 
 
 def apply_assignment(
-    current: AssignedSlots, assignment: Assignment | None, rules: SignedLimits
+    current: AssignedReplicas, assignment: Assignment | None, rules: SignedPlacementLimits
 ) -> ValidatedAssignment:
     """Return the replicas to run after applying the hub's replica list to ``current``.
 
@@ -79,7 +79,7 @@ def apply_assignment(
 
 
 def apply_failover(
-    validated: ValidatedAssignment, before: AssignedSlots, rules: SignedLimits
+    validated: ValidatedAssignment, before: AssignedReplicas, rules: SignedPlacementLimits
 ) -> ValidatedAssignment:
     """Add the replicas that this device took over by failover, and drop those it handed over.
 
@@ -103,12 +103,14 @@ def apply_failover(
     return ValidatedAssignment(places=places, refused=tuple(refused), deferred=deferred)
 
 
-def takeover_candidates(slots: Mapping[str, int], rules: SignedLimits) -> tuple[ReplicaPlace, ...]:
+def takeover_candidates(
+    slots: Mapping[str, int], rules: SignedPlacementLimits
+) -> tuple[ReplicaPlace, ...]:
     """Return other devices' replicas as they would run on this device after a failover."""
     return tuple(_taken_over(slot, term, rules) for slot, term in slots.items())
 
 
-def _taken_over(slot: str, term: int, rules: SignedLimits) -> ReplicaPlace:
+def _taken_over(slot: str, term: int, rules: SignedPlacementLimits) -> ReplicaPlace:
     name = deployment_of(slot)
     newest, status = rules.deployments.get(name), rules.device
     version = 0
@@ -123,7 +125,7 @@ def _taken_over(slot: str, term: int, rules: SignedLimits) -> ReplicaPlace:
 
 
 def _accept_offered(
-    valid: AssignedSlots, offered: AssignedSlots, rules: SignedLimits
+    valid: AssignedReplicas, offered: AssignedReplicas, rules: SignedPlacementLimits
 ) -> ValidatedAssignment:
     """Accept the hub's replicas that meet the signed limits; refused ones keep their revision."""
     accepted: dict[str, ReplicaPlace] = {}
@@ -144,24 +146,26 @@ def _accept_offered(
 
 
 def _check_offer(
-    place: ReplicaPlace, current: ReplicaPlace | None, rules: SignedLimits
+    place: ReplicaPlace, current: ReplicaPlace | None, rules: SignedPlacementLimits
 ) -> Refused | revision_rules.RevisionDecision:
     """Check whether the hub may assign this revision of a replica to this device."""
     newest, status = (rules.deployments.get(place.deployment), rules.device)
     if newest is None:
         problem = f"this device has no signed deployment {place.deployment!r}"
-        return limits.out_of_limits(place, problem)
+        return limits.out_of_limits_refusal(place, problem)
     decision = revision_rules.check_revision(
         place, current, newest, status.rollout_gates, status.name
     )
     if decision.problem:
-        return limits.out_of_limits(place, decision.problem)
+        return limits.out_of_limits_refusal(place, decision.problem)
     if current is not None and current.version == place.version and not rules.deployment_for(place):
         return decision  # its document was lost, so leave it running
     return limits.check_limits(place, rules) or decision
 
 
-def _still_valid(current: AssignedSlots, rules: SignedLimits) -> dict[str, ReplicaPlace]:
+def _still_valid(
+    current: AssignedReplicas, rules: SignedPlacementLimits
+) -> dict[str, ReplicaPlace]:
     """Return the current replicas that are neither deleted nor outside their placement limits."""
     return {
         slot: place
@@ -171,7 +175,7 @@ def _still_valid(current: AssignedSlots, rules: SignedLimits) -> dict[str, Repli
     }
 
 
-def _is_within_limits(place: ReplicaPlace, rules: SignedLimits) -> bool:
+def _is_within_limits(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
     """Return whether a running replica still meets the placement limits the operator signed.
 
     An older revision runs until the hub assigns the newer one, but only while this device meets the
@@ -180,7 +184,7 @@ def _is_within_limits(place: ReplicaPlace, rules: SignedLimits) -> bool:
     return rules.deployment_for(place) is None or limits.check_limits(place, rules) is None
 
 
-def _may_remove(place: ReplicaPlace, rules: SignedLimits) -> bool:
+def _may_remove(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
     """Return whether the hub may move this replica away."""
     newest = rules.deployments[place.deployment]
     is_old = newest.version > place.version
@@ -190,7 +194,7 @@ def _may_remove(place: ReplicaPlace, rules: SignedLimits) -> bool:
 
 
 def _has_lost_service(
-    place: ReplicaPlace, present: Container[tuple[str, str]], rules: SignedLimits
+    place: ReplicaPlace, present: Container[tuple[str, str]], rules: SignedPlacementLimits
 ) -> bool:
     """Return whether a job shares a volume with services of which none is on this device."""
     signed = rules.deployment_for(place)
@@ -201,13 +205,15 @@ def _has_lost_service(
     return bool(services) and not any((signed.name, e.name) in present for e in services)
 
 
-def _is_autoscaled(place: ReplicaPlace, rules: SignedLimits) -> bool:
+def _is_autoscaled(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
     signed = rules.deployment_for(place)
     workload = limits.workload_of(place, signed) if signed else None
     return workload is not None and slot_kinds.is_autoscaled_slot(workload, place.slot)
 
 
-def _is_dropped_by_rollback(place: ReplicaPlace, newest: Deployment, rules: SignedLimits) -> bool:
+def _is_dropped_by_rollback(
+    place: ReplicaPlace, newest: Deployment, rules: SignedPlacementLimits
+) -> bool:
     """Return whether a rollback removes this replica from the device.
 
     The rollback revision may have fewer replicas, or require other sites or labels.
@@ -217,7 +223,7 @@ def _is_dropped_by_rollback(place: ReplicaPlace, newest: Deployment, rules: Sign
     if signed is None or not rules.device.rollout_gates.has_failed(newest):
         return False
     workload = limits.workload_of(back, signed)
-    if workload is None or limits.slot_problem(back, workload, rules.device):
+    if workload is None or limits.replica_id_problem(back, workload, rules.device):
         return True
     return limits.check_eligibility(back, signed, rules.device) is not None
 

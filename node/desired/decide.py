@@ -13,15 +13,15 @@ from edge.documents import Assignment
 from edge.model import ReplicaPlace
 from edge.trust import Refused
 from node.desired import assigned, desired_replicas
-from node.rollout.limits import AssignedSlots, SlotOwnership
-from node.rollout.rollback import RollbackPolicy, blue_slots
+from node.rollout.limits import AssignedReplicas, ReplicaOwnership
+from node.rollout.rollback import RollbackPolicy, blue_replica_placements
 from node.rollout.update_permits import RevisionChange, needs_permit
 
 
-class SiteDecision(Struct, frozen=True, kw_only=True):
+class SiteCoordinationResult(Struct, frozen=True, kw_only=True):
     """What the site's devices agreed: where replicas run, and which must wait or may update."""
 
-    ownership: SlotOwnership = field(default_factory=SlotOwnership)
+    ownership: ReplicaOwnership = field(default_factory=ReplicaOwnership)
     waits: Mapping[str, str] = field(default_factory=dict)
     """Replica ID → why it must not start yet."""
     lapsed: frozenset[str] = frozenset()
@@ -39,13 +39,13 @@ class SiteDecision(Struct, frozen=True, kw_only=True):
 class DesiredStateInput(Struct, frozen=True, kw_only=True):
     """Everything that the desired state is computed from."""
 
-    places: AssignedSlots
+    places: AssignedReplicas
     """The replicas currently assigned."""
-    unreadable: AssignedSlots
+    unreadable: AssignedReplicas
     """Replicas of deployments whose newest document is damaged; they keep running."""
     assignment: Assignment | None
     rollback_policy: RollbackPolicy
-    site: SiteDecision
+    site: SiteCoordinationResult
 
 
 class DesiredState(Struct, frozen=True, kw_only=True):
@@ -56,16 +56,16 @@ class DesiredState(Struct, frozen=True, kw_only=True):
     """Replicas assigned by the hub, before failover is applied."""
     given_up: frozenset[str]
     """Replicas that failover gave this device and that an operator has removed."""
-    deferred: AssignedSlots
+    deferred: AssignedReplicas
     """Revision changes that wait for their maintenance window."""
-    disruptive_updates: AssignedSlots
+    disruptive_updates: AssignedReplicas
     """Revision changes that stop a replica, and so need an update permit."""
-    awaiting_permit: AssignedSlots
+    awaiting_permit: AssignedReplicas
     """The disruptive updates without a permit yet; the old replicas keep running."""
     refused: tuple[Refused, ...]
 
 
-def decide(inputs: DesiredStateInput) -> DesiredState:
+def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
     """Compute the desired state."""
     limits, site = inputs.rollback_policy.limits, inputs.site
     validated = assigned.apply_assignment(inputs.places, inputs.assignment, limits)
@@ -101,7 +101,7 @@ def _needs_permit(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
         current=current,
         newest=limits.deployments.get(place.deployment),
         has_failed=current is not None and bake.has_failed(current.slot, current.version),
-        starts_first=desired_replicas.starts_first(place, limits.revisions),
-        is_running_as_blue=place in blue_slots(inputs.places, bake.state),
+        starts_first=desired_replicas.is_start_first_update(place, limits.revisions),
+        is_running_as_blue=place in blue_replica_placements(inputs.places, bake.state),
     )
     return needs_permit(change)

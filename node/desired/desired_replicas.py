@@ -54,7 +54,7 @@ def build_replicas(
             waits_for=f"waiting for secret {', '.join(missing)}" if missing else "",
             fills_volume=workload.name in seeding,
             ended=0 if workload.name in seeding else place.ended,
-            starts_first=starts_first(place, revisions),
+            starts_first=is_start_first_update(place, revisions),
             has_baked=baked.get(place.slot) == place.version,
             issued_at=deployment.issued_at,
             inputs=_steps_before(workload, deployment),
@@ -89,7 +89,7 @@ def _with_labels(replica: Replica, labels: Mapping[str, str]) -> Replica:
     return replace(replica, workload=substitution.substitute_workload(replica.workload, labels))
 
 
-def mark_blue(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
+def mark_as_blue_replicas(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
     """Mark the replicas as the old (blue) side of a blue-green rollout.
 
     Jobs are dropped, because they would run twice.
@@ -123,7 +123,7 @@ def _with_progress(job: Replica, ended: int, note: str | None) -> Replica:
     return replace(job, ended=max(job.ended, ended), note=note)
 
 
-def apply_holds(
+def apply_waits_and_leases(
     replicas: Iterable[Replica], waits: Mapping[str, str], lapsed: frozenset[str]
 ) -> tuple[Replica, ...]:
     """Record why each replica must wait to start, and drop replicas whose lease has expired."""
@@ -141,7 +141,7 @@ def secret_names(deployment: str, workload: Workload) -> tuple[str, ...]:
     return tuple(f"{deployment}/{short}" for short in sorted(workload.secrets))
 
 
-def starts_first(place: ReplicaPlace, revisions: Revisions) -> bool:
+def is_start_first_update(place: ReplicaPlace, revisions: Revisions) -> bool:
     """Return whether a rollout starts the new replica before stopping the old one."""
     deployment = revisions.get((place.deployment, place.version))
     workload = workload_of(place, deployment) if deployment else None

@@ -18,9 +18,9 @@ from edge.placement import platforms
 from node.containers.replica import Replica
 from node.device import checksum
 
-FILE = "image-ids.json"
-IDS_MAX = 256  # as many images as a device holds; the newest are kept
-FILE_MAX = 64 * 1024  # bytes; a full cache is half of this
+IMAGE_IDS_FILE = "image-ids.json"
+MAX_CACHED_IDS = 256  # as many images as a device holds; the newest are kept
+MAX_CACHE_FILE_BYTES = 64 * 1024  # bytes; a full cache is half of this
 
 
 class ImageIdCache:
@@ -28,10 +28,10 @@ class ImageIdCache:
 
     def __init__(self, folder: Path) -> None:
         """Load the cache; a damaged file counts as empty."""
-        self._path = folder / FILE
+        self._path = folder / IMAGE_IDS_FILE
         self._ids: dict[str, str] = {}
         with suppress(StoreError, msgspec.MsgspecError, UnicodeError):
-            content = checksum.read(self._path, at_most=FILE_MAX)
+            content = checksum.read(self._path, at_most=MAX_CACHE_FILE_BYTES)
             self._ids = msgspec.json.decode(content or b"{}", type=dict[Digest, Digest])
 
     def add(self, manifest: str, image_id: str) -> None:
@@ -40,7 +40,7 @@ class ImageIdCache:
         The entry stays in memory even then.
         """
         others = [each for each in self._ids.items() if each[0] != manifest]
-        self._ids = dict((*others, (manifest, image_id))[-IDS_MAX:])
+        self._ids = dict((*others, (manifest, image_id))[-MAX_CACHED_IDS:])
         checksum.write(self._path, msgspec.json.encode(self._ids))
 
     def resolve(self, image_id: str) -> str:

@@ -25,7 +25,7 @@ def stored_documents(ledger: Ledger, missing: AbstractSet[str]) -> tuple[Held, .
     )
 
 
-def is_own(stream: str, ledger: Ledger) -> bool:
+def concerns_this_device(stream: str, ledger: Ledger) -> bool:
     """Return whether a document is about this device or the whole fleet, not about a neighbour."""
     kind, _, about = stream.partition("/")
     if kind in {"member", "node"}:
@@ -34,10 +34,10 @@ def is_own(stream: str, ledger: Ledger) -> bool:
     return kind != "voucher" or enrolled is None or about == enrolled.member.voucher
 
 
-def is_complete(plan: Plan, ledger: Ledger, missing: AbstractSet[str]) -> bool:
+def has_failover_plan_documents(plan: Plan, ledger: Ledger, missing: AbstractSet[str]) -> bool:
     """Return whether all documents that the site's failover plan depends on are stored."""
     revisions = {deployment_of(each.slot): each.version for each in plan.slots}
-    return all(has_member_documents(each, ledger) for each in plan.members) and all(
+    return all(has_enrolment_records(each, ledger) for each in plan.members) and all(
         _is_known(name, version, ledger, missing) for name, version in revisions.items()
     )
 
@@ -45,13 +45,13 @@ def is_complete(plan: Plan, ledger: Ledger, missing: AbstractSet[str]) -> bool:
 def _is_reported(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> bool:
     kind, _, site = stream.partition("/")
     if kind != "plan":
-        return is_own(stream, ledger)
+        return concerns_this_device(stream, ledger)
     plan = ledger.plans.get(site)
     is_mine = site == ledger.site_of(ledger.me)
-    return plan is not None and is_mine and is_complete(plan, ledger, missing)
+    return plan is not None and is_mine and has_failover_plan_documents(plan, ledger, missing)
 
 
-def has_member_documents(member: SiteMember, ledger: Ledger) -> bool:
+def has_enrolment_records(member: SiteMember, ledger: Ledger) -> bool:
     """Return whether a neighbour's enrolment records are stored; a revoked device needs none."""
     enrolled, node = ledger.members.get(member.device), ledger.nodes.get(member.device)
     if ledger.is_revoked(member.device):

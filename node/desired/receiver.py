@@ -11,7 +11,7 @@ from edge import documents
 from edge.errors import StoreError
 from edge.trust import Accepted, Known, Ledger, Refused
 from node.desired import inventory
-from node.desired.verification import DocumentVerifier, VerifiedBundle
+from node.desired.verification import DocumentVerifier, VerifiedDocuments
 from node.device.device import Device
 
 
@@ -28,7 +28,7 @@ class DocumentReceiver:
 
     def receive(
         self, payload: bytes, revisions: Container[tuple[str, int]]
-    ) -> tuple[VerifiedBundle, bool] | None:
+    ) -> tuple[VerifiedDocuments, bool] | None:
         """Return a message's verified content and whether it held new documents.
 
         Returns None if storing failed. ``revisions`` are those the device has already.
@@ -73,7 +73,7 @@ class DocumentReceiver:
 
     def _emit_accepted(self, accepted: Accepted | Known) -> None:
         kind = documents.kind_of(type(accepted.document))
-        is_own = inventory.is_own(accepted.document.stream, self.device.ledger)
+        is_own = inventory.concerns_this_device(accepted.document.stream, self.device.ledger)
         if kind != "beacon" and is_own:
             number = ".".join(str(each) for each in accepted.document.counter)
             self.emit("accepted", accepted.document.stream, f"{kind} {number}")

@@ -18,7 +18,7 @@ from edge.trust import Ledger
 from netmesh.view import Roster, RosterEntry
 
 
-class MovableSlot(Struct, frozen=True, kw_only=True):
+class MovableReplica(Struct, frozen=True, kw_only=True):
     """A replica that can fail over, with its workload."""
 
     slot: Slot
@@ -46,7 +46,7 @@ def verified_members(ledger: Ledger, plan: Plan | None) -> tuple[SiteMember, ...
     )
 
 
-def build_roster(ledger: Ledger, plan: Plan | None, site: str, port: int) -> Roster:
+def build_mesh_member_list(ledger: Ledger, plan: Plan | None, site: str, port: int) -> Roster:
     """Return the members of a site's mesh; all use the same UDP ``port``."""
     entries: dict[str, RosterEntry] = {}
     for listed in verified_members(ledger, plan):
@@ -61,14 +61,14 @@ def build_roster(ledger: Ledger, plan: Plan | None, site: str, port: int) -> Ros
     return Roster(site=site, members=dict(sorted(entries.items())))
 
 
-def node_views(ledger: Ledger, plan: Plan | None) -> dict[str, NodeView]:
+def devices_for_placement(ledger: Ledger, plan: Plan | None) -> dict[str, NodeView]:
     """Return the site's devices as placement input, by device ID."""
     return {each.device: _view(ledger, each) for each in verified_members(ledger, plan)}
 
 
-def movable_slots(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, MovableSlot]:
+def movable_replicas(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, MovableReplica]:
     """Return those of ``slots`` that can fail over, with their workloads."""
-    result: dict[Slot, MovableSlot] = {}
+    result: dict[Slot, MovableReplica] = {}
     for slot in sorted(set(slots)):
         if SLOT.fullmatch(slot) is None:
             continue
@@ -76,7 +76,7 @@ def movable_slots(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, MovableSlo
         for workload in deployment.workloads if deployment else ():
             if deployment and _can_fail_over(workload, slot):
                 copy = colocation.replica_number(slot)
-                result[Slot(slot)] = MovableSlot(
+                result[Slot(slot)] = MovableReplica(
                     slot=Slot(slot),
                     deployment=deployment.name,
                     version=deployment.version,
@@ -144,9 +144,9 @@ class SiteConfig(Struct, kw_only=True):
     listed: frozenset[str] = frozenset()
     """The devices in the site's failover plan that are not revoked."""
     _revision: int = -1
-    _known: dict[str, MovableSlot | None] = field(default_factory=dict)
+    _known: dict[str, MovableReplica | None] = field(default_factory=dict)
     _asked: frozenset[str] = frozenset()
-    _movable: Mapping[Slot, MovableSlot] = field(default_factory=dict)
+    _movable: Mapping[Slot, MovableReplica] = field(default_factory=dict)
     """The cached result for `_asked`; its identity changes only with its content."""
 
     def refresh(self) -> None:
@@ -156,8 +156,8 @@ class SiteConfig(Struct, kw_only=True):
             return
         plan = ledger.plan
         site = ledger.site_of(ledger.me)
-        self.roster = build_roster(ledger, plan, site, self.port)
-        self.nodes = node_views(ledger, plan)
+        self.roster = build_mesh_member_list(ledger, plan, site, self.port)
+        self.nodes = devices_for_placement(ledger, plan)
         slots = plan.slots if plan else ()
         self.planned = {Slot(each.slot): (each.device, each.term) for each in slots}
         self.versions = {Slot(each.slot): each.version for each in slots}
@@ -167,7 +167,7 @@ class SiteConfig(Struct, kw_only=True):
         self._known, self._asked, self._movable = {}, frozenset(), {}
         self._revision = ledger.revision
 
-    def movable(self, slots: Iterable[str]) -> Mapping[Slot, MovableSlot]:
+    def movable(self, slots: Iterable[str]) -> Mapping[Slot, MovableReplica]:
         """Return those of the given replicas that can fail over, plus their co-located replicas."""
         self.refresh()
         requested = frozenset(slots)
@@ -187,7 +187,7 @@ class SiteConfig(Struct, kw_only=True):
             if entry and not slot_kinds.is_autoscaled_slot(entry.workload, slot):
                 yield slot
 
-    def movable_slot(self, slot: str) -> MovableSlot | None:
+    def movable_slot(self, slot: str) -> MovableReplica | None:
         """Return a replica's workload, or None if the replica cannot fail over."""
         self.refresh()
         self._load((slot,))
@@ -203,5 +203,5 @@ class SiteConfig(Struct, kw_only=True):
 
     def _load(self, slots: Iterable[str]) -> None:
         new = [slot for slot in slots if slot not in self._known]
-        entries = movable_slots(self.ledger, new)
+        entries = movable_replicas(self.ledger, new)
         self._known.update({slot: entries.get(Slot(slot)) for slot in new})

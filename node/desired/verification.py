@@ -30,7 +30,7 @@ TRANSIENT_KINDS: tuple[type[Document], ...] = (Report, Member, Voucher)
 """Document kinds that are trusted only within one message that carries status reports."""
 
 
-class VerifiedBundle(Struct, frozen=True, kw_only=True):
+class VerifiedDocuments(Struct, frozen=True, kw_only=True):
     """The documents of one message, sorted into new, already known and refused."""
 
     accepted: tuple[Accepted, ...] = ()
@@ -52,16 +52,16 @@ class DocumentVerifier(Struct, kw_only=True):
     rejected_revisions: dict[tuple[str, int], str] = field(default_factory=dict)
     """(Deployment, revision) → why that local check rejected it."""
 
-    def receive(self, payload: bytes, now: float) -> VerifiedBundle:
+    def receive(self, payload: bytes, now: float) -> VerifiedDocuments:
         """Verify every signed document in a message; ``now`` is seconds since the epoch."""
         if not payload:
-            return VerifiedBundle()  # a cleared retained topic
+            return VerifiedDocuments()  # a cleared retained topic
         try:
             envelopes = envelope.unbundle(payload)
         except WireError as error:
             malformed = Refused(reason="malformed", problem=str(error))
             self.count_refusal(malformed)
-            return VerifiedBundle(refused=(malformed,))
+            return VerifiedDocuments(refused=(malformed,))
         transient = TRANSIENT_KINDS if REPORT_TYPE_PREFIX in payload else ()
         verdicts = list(self._verify_all(envelopes, now, transient))
         refused = _noteworthy(verdicts)
@@ -71,7 +71,7 @@ class DocumentVerifier(Struct, kw_only=True):
         known = [each for each in verdicts if isinstance(each, Known)]
         older = [each for each in accepted if self._is_rollback_target(each.document)]
         unstored = [each for each in accepted if isinstance(each.document, transient)]
-        return VerifiedBundle(
+        return VerifiedDocuments(
             accepted=tuple(e for e in accepted if e not in (*older, *unstored)),
             rollback_targets=tuple(older),
             known=tuple(each for each in known if not isinstance(each.document, transient)),

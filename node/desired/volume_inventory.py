@@ -22,11 +22,11 @@ from node.containers.replica import Container
 from node.containers.stored_volumes import StoredVolume
 from node.device import checksum
 
-FILE = "volume-users.json"
-FILE_MAX = MIB
+VOLUME_USERS_FILE = "volume-users.json"
+MAX_INVENTORY_FILE_BYTES = MIB
 LIST_TIMEOUT = 5.0
 """Seconds that Podman may delay a report."""
-MAX_AGE = HOUR
+MAX_INVENTORY_AGE = HOUR
 """Seconds after which a volume that was removed by hand is noticed at the latest."""
 
 
@@ -78,12 +78,12 @@ class VolumeInventory:
         on_removed: Callable[[VolumeStatus], None],
     ) -> None:
         """Load the last inventory from the state folder."""
-        self._path = folder / FILE
+        self._path = folder / VOLUME_USERS_FILE
         self._list_volumes, self._on_removed = list_volumes, on_removed
         self._known: tuple[VolumeStatus, ...] | None = None
         self._listed: tuple[object, float] | None = None
         with suppress(StoreError, msgspec.MsgspecError):
-            if content := checksum.read(self._path, at_most=FILE_MAX):
+            if content := checksum.read(self._path, at_most=MAX_INVENTORY_FILE_BYTES):
                 self._known = msgspec.json.decode(content, type=tuple[VolumeStatus, ...])
 
     def invalidate(self) -> None:
@@ -104,7 +104,7 @@ class VolumeInventory:
         ``activity`` is any value that changes whenever containers do.
         """
         listed = self._listed
-        if listed and listed[0] == activity and now - listed[1] < MAX_AGE:
+        if listed and listed[0] == activity and now - listed[1] < MAX_INVENTORY_AGE:
             return self._known
         self._listed = (activity, now)
         try:

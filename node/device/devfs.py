@@ -12,7 +12,7 @@ from pathlib import Path
 from edge.errors import ConfigError
 from edge.model import Workload
 from edge.placement import device_files
-from edge.placement.device_files import UNIVERSAL_PATTERN
+from edge.placement.device_files import ALWAYS_PRESENT_PATTERN
 from edge.virtual_machines import KVM_DEVICE
 from node.device import passthrough
 from node.device.passthrough import DeviceNode, ResolvedDevice
@@ -40,7 +40,7 @@ def list_devices(root: Path) -> DeviceNumbers:
     for path in _folders(str(root)):
         for entry in _entries(path):
             name = _host_path(entry.path, root)
-            if UNIVERSAL_PATTERN.fullmatch(name) or entry.is_dir():
+            if ALWAYS_PRESENT_PATTERN.fullmatch(name) or entry.is_dir():
                 continue
             number = _number(entry)
             if number is None:
@@ -83,10 +83,10 @@ def resolve_devices(entries: Iterable[str]) -> dict[str, ResolvedDevice | None]:
     return {e: resolve_device(device_files.parse_mapping(e).source, root) for e in entries}
 
 
-def numbers_changed(label: str) -> bool:
+def device_numbers_changed(label: str) -> bool:
     """Return whether the major:minor numbers in a container's device label are out of date."""
-    names = passthrough.names_in_label(label)
-    return bool(names) and passthrough.numbers_differ(
+    names = passthrough.device_paths_in_label(label)
+    return bool(names) and passthrough.device_numbers_differ(
         label, passthrough.encode_label(resolve_devices(names))
     )
 

@@ -24,8 +24,8 @@ from node.device.identity import Identity, RandomBytes
 from node.device.store import StateStore
 from node.settings import Settings
 
-ANCHOR_FILE = "anchor"
-ANCHOR_MAX = 1024  # bytes: a fleet's name and a fingerprint
+TRUST_ANCHOR_FILE = "anchor"
+MAX_TRUST_ANCHOR_BYTES = 1024  # bytes: a fleet's name and a fingerprint
 CERTIFICATE_FILE = "certificate.pem"
 KEYS_FILE = "keys.json"
 STATE_FORMAT = 1
@@ -120,7 +120,7 @@ def open_device(
     writing anything, if the folder was written by a newer release.
     """
     folder = settings.state
-    if is_member(folder) and not _anchor(folder)[0]:
+    if has_enrolled(folder) and not _anchor(folder)[0]:
         problem = f"cannot use {folder}: the record of this device's fleet is damaged"
         advice = "restore the file `anchor`, or move the folder aside and enrol again"
         raise Damaged(f"{problem}; {advice}")
@@ -137,9 +137,9 @@ def open_device(
     return Device(identity=keys, store=store, ledger=ledger, clock=clock)
 
 
-def has_fleet(folder: Path) -> bool:
+def is_bound_to_fleet(folder: Path) -> bool:
     """Return whether a join file was ever used with this state folder."""
-    return is_member(folder) or bool(_anchor(folder)[0])
+    return has_enrolled(folder) or bool(_anchor(folder)[0])
 
 
 def pinned_fleet(folder: Path) -> str:
@@ -169,13 +169,13 @@ def _anchor(folder: Path) -> tuple[str, str]:
     this is also where a newer folder format is refused.
     """
     files.check_format(folder, STATE_FORMAT, "edge-node")
-    content = files.read(folder / ANCHOR_FILE, at_most=ANCHOR_MAX) or b""
+    content = files.read(folder / TRUST_ANCHOR_FILE, at_most=MAX_TRUST_ANCHOR_BYTES) or b""
     fleet, _, root = content.decode("ascii", "replace").strip().partition(" ")
     is_valid = names.is_name(fleet) and DIGEST.fullmatch(root)
     return (fleet, root) if is_valid else ("", "")
 
 
-def is_member(folder: Path) -> bool:
+def has_enrolled(folder: Path) -> bool:
     """Return whether the device has enrolled, even if its documents are damaged."""
     has_document = any((folder / "documents").glob("member+*"))
     return has_document or (folder / CERTIFICATE_FILE).exists()
@@ -184,9 +184,9 @@ def is_member(folder: Path) -> bool:
 def _pin_fleet(folder: Path, join: JoinFile) -> None:
     """Bind the state folder to the join file's fleet; after enrolment this cannot change."""
     pinned, offered = _anchor(folder), (join.fleet, join.root)
-    if not is_member(folder):
+    if not has_enrolled(folder):
         if pinned != offered:
-            files.write(folder / ANCHOR_FILE, f"{join.fleet} {join.root}\n".encode())
+            files.write(folder / TRUST_ANCHOR_FILE, f"{join.fleet} {join.root}\n".encode())
         return
     if pinned[0] != join.fleet:
         problem = f"cannot join fleet {join.fleet!r}: this device is in {pinned[0]!r}"

@@ -28,7 +28,7 @@ class FreeSpace(Struct, frozen=True, kw_only=True):
     disk_total: int = 0
 
 
-def pull_blocker(
+def why_pull_is_blocked(
     space: FreeSpace,
     workload: Workload,
     needed: int = DEFAULT_IMAGE_BYTES,
@@ -41,7 +41,7 @@ def pull_blocker(
     its share, but not the device's total.
     """
     image = image or workload.image
-    if disk_problem := disk_shortage(space, image, needed):
+    if disk_problem := disk_shortage_message(space, image, needed):
         return disk_problem
     if workload.resources.memory > space.memory_total:
         return (
@@ -57,7 +57,7 @@ def pull_blocker(
     return ""
 
 
-def disk_shortage(space: FreeSpace, image: Image, needed: int) -> str:
+def disk_shortage_message(space: FreeSpace, image: Image, needed: int) -> str:
     """Return an error message if ``needed`` bytes do not fit on the disk, or ""."""
     if space.disk_free >= DISK_RESERVE + needed:
         return ""

@@ -37,23 +37,23 @@ ARCHITECTURES_32_BIT = {"arm64": "arm/v7", "amd64": "386"}
 """Architecture of a 64-bit kernel → that of a 32-bit userland on it."""
 INT32_MAX = 2**31 - 1
 FILESYSTEM_ROOT = Path("/")
-DEVICES_MAX = 256  # the limit of a report; more than that suggests a faulty driver
-LISTEN, UDP_BOUND = "0A", "07"  # states in /proc/net/tcp and udp (net/tcp_states.h)
+MAX_REPORTED_DEVICES = 256  # the limit of a report; more than that suggests a faulty driver
+TCP_LISTEN_STATE, UDP_BOUND_STATE = "0A", "07"  # states in /proc/net/tcp and udp (net/tcp_states.h)
 SOCKET_TABLES: tuple[tuple[str, Protocol, str], ...] = (
-    ("tcp", "tcp", LISTEN),
-    ("tcp6", "tcp", LISTEN),
-    ("udp", "udp", UDP_BOUND),
-    ("udp6", "udp", UDP_BOUND),
+    ("tcp", "tcp", TCP_LISTEN_STATE),
+    ("tcp6", "tcp", TCP_LISTEN_STATE),
+    ("udp", "udp", UDP_BOUND_STATE),
+    ("udp6", "udp", UDP_BOUND_STATE),
 )
-PORTS_MAX = 1024
+MAX_REPORTED_PORTS = 1024
 DISK_CHANGE_THRESHOLD = 0.1
 """Fraction by which the free disk space must change before it is reported."""
-LOOPBACK_4 = 127  # the first byte of every IPv4 loopback address
-LOOPBACK_6 = "00000000000000000000000001000000"  # as /proc/net writes ::1
+IPV4_LOOPBACK_OCTET = 127  # the first byte of every IPv4 loopback address
+IPV6_LOOPBACK_HEX = "00000000000000000000000001000000"  # as /proc/net writes ::1
 IPV4_BYTES = 4  # bytes of an address
 FIRST_EPHEMERAL_PORT = 32_768
 """Ports from here on belong to UDP clients and automatically bound sockets (ip(7))."""
-NFTABLES_SINCE = 5
+FIRST_PODMAN_WITH_NFTABLES = 5
 """The first major version of Podman whose network backend works without iptables."""
 ProgramLookup = Callable[[str], object]
 """Returns a true value if the named program is installed."""
@@ -77,7 +77,7 @@ def collect_facts(store: Path, own_ports: Iterable[Port] = ()) -> Facts:
     raises `RuntimeFailure` if it is unreadable.
     """
     space = free_space(store)
-    listed = hardware.devices(FILESYSTEM_ROOT)[:DEVICES_MAX]
+    listed = hardware.devices(FILESYSTEM_ROOT)[:MAX_REPORTED_DEVICES]
     others = devfs.list_devices(devfs.host_dev_folder()).keys() - set(listed)
     return Facts(
         architecture=architecture(),
@@ -95,7 +95,7 @@ def collect_facts(store: Path, own_ports: Iterable[Port] = ()) -> Facts:
     )
 
 
-def debounce_disk(before: Facts, now: Facts) -> Facts:
+def ignore_small_disk_change(before: Facts, now: Facts) -> Facts:
     """Return the new device information, keeping the old free disk space if it barely changed.
 
     The hub reschedules whenever this information changes, which mere log growth should not cause.
@@ -139,7 +139,7 @@ def parse_sockets(text: str, state: str) -> set[tuple[int, str]]:
         address, _, port = words[1].rpartition(":")
         number = int(port, 16)
         loopback = _loopback_address(address)
-        is_ephemeral = (loopback or state == UDP_BOUND) and number >= FIRST_EPHEMERAL_PORT
+        is_ephemeral = (loopback or state == UDP_BOUND_STATE) and number >= FIRST_EPHEMERAL_PORT
         if words[3] == state and not is_ephemeral:
             sockets.add((number, loopback))
     return sockets
@@ -160,7 +160,7 @@ def ports_in_use(tables: Path, own_ports: Iterable[Port]) -> tuple[Port, ...]:
     )
     return tuple(
         Port(host=number, container=number, protocol=protocol, address=address)
-        for number, protocol, address in islice(foreign, PORTS_MAX)
+        for number, protocol, address in islice(foreign, MAX_REPORTED_PORTS)
     )
 
 
@@ -169,10 +169,10 @@ def _loopback_address(word: str) -> str:
 
     ``word`` is the kernel's hexadecimal form, in host byte order.
     """
-    if word == LOOPBACK_6:
+    if word == IPV6_LOOPBACK_HEX:
         return "::1"
     packed = int(word, 16).to_bytes(len(word) // 2, sys.byteorder)
-    is_loopback = len(packed) == IPV4_BYTES and packed[0] == LOOPBACK_4
+    is_loopback = len(packed) == IPV4_BYTES and packed[0] == IPV4_LOOPBACK_OCTET
     return ".".join(map(str, packed)) if is_loopback else ""
 
 
@@ -191,7 +191,7 @@ def find_podman_problem(
     version = str((info.get("version") or {}).get("Version") or "")
     major = int(digits) if (digits := version.partition(".")[0]).isdigit() else 0
     is_netavark = host.get("networkBackend") == "netavark"
-    if is_netavark and 0 < major < NFTABLES_SINCE and not is_installed("iptables"):
+    if is_netavark and 0 < major < FIRST_PODMAN_WITH_NFTABLES and not is_installed("iptables"):
         problem = "cannot set up container networking: iptables was not found"
         return f"{problem}; install the package iptables"
     return ""

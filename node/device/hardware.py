@@ -6,17 +6,17 @@ The values are not trustworthy: the owner of a device can forge them.
 from contextlib import suppress
 from pathlib import Path
 
-from edge.placement.device_files import LISTED_PATTERN
+from edge.placement.device_files import COMMON_DEVICE_PATTERN
 
 MODEL_FILES = ("proc/device-tree/model", "sys/class/dmi/id/product_name")
 SERIAL_FILES = ("proc/device-tree/serial-number", "sys/class/dmi/id/product_serial")
-TEXT_MAX = 256
+MAX_SYSFS_TEXT_LENGTH = 256
 DEV = "/dev/"
 CGROUP_CONTROLLERS = ("memory", "cpu", "pids")
 """The cgroup controllers that enforce a workload's resource limits."""
 DEVNAME_PREFIX = "DEVNAME="
 """Starts the uevent line that holds a device's path below /dev."""
-ETHERNET = "1"
+ARPHRD_ETHER = "1"
 """ARPHRD_ETHER (if_arp.h), which wireless interfaces report too."""
 PLACEHOLDER_SERIALS = frozenset(
     {
@@ -55,7 +55,7 @@ def mac_address(root: Path) -> str:
     Bridges, tunnels and container interfaces are skipped.
     """
     for card in sorted((root / "sys/class/net").glob("*")):
-        is_card = (card / "device").exists() and read_text(card / "type") == ETHERNET
+        is_card = (card / "device").exists() and read_text(card / "type") == ARPHRD_ETHER
         if is_card and (address := read_text(card / "address")):
             return address
     return ""
@@ -92,7 +92,7 @@ def devices(root: Path) -> tuple[str, ...]:
     with suppress(OSError):  # no sysfs
         for device in (root / "sys/dev/char").iterdir():
             # Most entries are terminals, which this cheap check rules out.
-            if LISTED_PATTERN.fullmatch(DEV + _kernel_name(device)):
+            if COMMON_DEVICE_PATTERN.fullmatch(DEV + _kernel_name(device)):
                 nodes.add(_device_path(device))
     return tuple(sorted(DEV + node for node in nodes if node))
 
@@ -109,14 +109,14 @@ def _device_path(device: Path) -> str:
     lines = read_text(device / "uevent").splitlines()
     names = (each.removeprefix(DEVNAME_PREFIX) for each in lines if each.startswith(DEVNAME_PREFIX))
     node = next(names, "")
-    return node if LISTED_PATTERN.fullmatch(DEV + node) else ""
+    return node if COMMON_DEVICE_PATTERN.fullmatch(DEV + node) else ""
 
 
 def read_text(path: Path) -> str:
     """Return the start of a small file, or "" if it cannot be read."""
     try:
         with path.open("rb") as file:
-            content = file.read(TEXT_MAX)
+            content = file.read(MAX_SYSFS_TEXT_LENGTH)
     except OSError:
         return ""
     # The device tree ends its strings with a zero byte.

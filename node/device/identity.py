@@ -17,7 +17,7 @@ from edge.names import DeviceId
 from edge.trust.device_rules import device_id
 from node.device import checksum
 
-KEYS_MAX = 4096  # bytes; the file is about 400
+MAX_KEYS_FILE_BYTES = 4096  # bytes; the file is about 400
 RandomBytes = Callable[[int], bytes]
 
 
@@ -57,7 +57,7 @@ def load(path: Path) -> Identity | None:
     be temporary.
     """
     try:
-        content = checksum.read(path, at_most=KEYS_MAX)
+        content = checksum.read(path, at_most=MAX_KEYS_FILE_BYTES)
         if content is None:
             return None
         return _identity(msgspec.json.decode(content, type=_Seeds))

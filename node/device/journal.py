@@ -22,8 +22,8 @@ from edge.units import MIB
 
 MAX_EVENTS = 1_000
 """Events kept; at about 150 bytes each the file stays under 200 KiB."""
-TEXT_MAX = 1_000
-FILE_MAX = 8 * MIB
+MAX_EVENT_TEXT_LENGTH = 1_000
+MAX_JOURNAL_BYTES = 8 * MIB
 DEDUP_WINDOW = 60.0
 """Seconds in which duplicates are dropped, so a faulty hub cannot wear out flash."""
 EVENTS_PER_CHECKPOINT = 50
@@ -34,7 +34,7 @@ MAX_EVENTS_PER_KIND = 60
 It applies per kind, so a flood of one kind does not hide the others.
 """
 
-REPORT_AGE_AFTER = 1.0
+MIN_REPORTED_EVENT_AGE = 1.0
 """Seconds of delay after which an event includes its age, so the hub can sort it."""
 
 
@@ -66,7 +66,12 @@ class Journal:
         if self._is_repeat(kind, subject, text, at) or self._is_flood(kind, at):
             return None
         event = Event(
-            seq=self.last_seq + 1, at=at, kind=kind, subject=subject, text=text[:TEXT_MAX], **parts
+            seq=self.last_seq + 1,
+            at=at,
+            kind=kind,
+            subject=subject,
+            text=text[:MAX_EVENT_TEXT_LENGTH],
+            **parts,
         )
         self.events.append(event)
         self._append(event)
@@ -95,7 +100,7 @@ class Journal:
         files.write(self.path.with_suffix(".sent"), b"%d" % self.sent)
 
     def _is_repeat(self, kind: str, subject: str, text: str, at: float) -> bool:
-        same = (kind, subject, text[:TEXT_MAX])
+        same = (kind, subject, text[:MAX_EVENT_TEXT_LENGTH])
         return any(
             (event.kind, event.subject, event.text) == same and 0 <= at - event.at < DEDUP_WINDOW
             for event in list(self.events)[-20:]
@@ -127,7 +132,7 @@ def to_hub_event(event: Event, now: float, *, with_parts: bool) -> DeviceEvent:
         return DeviceEvent(at=event.at, kind=event.kind, subject=event.subject, text=event.text)
     fields = {name: getattr(event, name) for name in Event.__struct_fields__}
     del fields["seq"]
-    if (ago := round(now - event.at, 1)) >= REPORT_AGE_AFTER:
+    if (ago := round(now - event.at, 1)) >= MIN_REPORTED_EVENT_AGE:
         fields["ago"] = ago
     return DeviceEvent(**fields)
 
@@ -135,7 +140,7 @@ def to_hub_event(event: Event, now: float, *, with_parts: bool) -> DeviceEvent:
 def load(path: Path) -> Journal:
     """Load the event log, skipping lines that a power cut left incomplete."""
     path.parent.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
-    content = files.read(path, at_most=FILE_MAX) or b""
+    content = files.read(path, at_most=MAX_JOURNAL_BYTES) or b""
     if content and not content.endswith(b"\n"):
         with suppress(OSError), path.open("ab") as file:
             file.write(b"\n")  # or the next line is lost with the torn one

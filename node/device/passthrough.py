@@ -72,12 +72,12 @@ def encode_label(resolved: ResolvedDevices) -> str:
     return " ".join(sorted(f"{name}={each.major}:{each.minor}" for name, each in plain.items()))
 
 
-def names_in_label(label: str) -> tuple[str, ...]:
+def device_paths_in_label(label: str) -> tuple[str, ...]:
     """Return the device paths in a label made by `encode_label`."""
     return tuple(each.rpartition("=")[0] for each in label.split())
 
 
-def numbers_differ(old_label: str, new_label: str) -> bool:
+def device_numbers_differ(old_label: str, new_label: str) -> bool:
     """Return whether a path that still exists now has another device number.
 
     A replugged device may become ``ttyACM1`` under the same by-id path. A missing

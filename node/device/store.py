@@ -32,7 +32,7 @@ from edge.trust import Accepted, Head, Known, Ledger, judge
 from edge.units import MIB
 from node.device import checksum
 
-STATE_MAX = 4 * MIB  # bytes of heads.json or share.json; about 10,000 entries
+MAX_STATE_FILE_BYTES = 4 * MIB  # bytes of heads.json or share.json; about 10,000 entries
 BAKE_STATE_FILE = "trials.json"
 
 
@@ -159,7 +159,7 @@ class StateStore:
         """Return the saved list of replicas that this device was last running."""
         path = self.folder / "share.json"
         try:
-            content = checksum.read(path, at_most=STATE_MAX) or b"[]"
+            content = checksum.read(path, at_most=MAX_STATE_FILE_BYTES) or b"[]"
             return msgspec.json.decode(content, type=tuple[model.ReplicaPlace, ...])
         except (StoreError, msgspec.MsgspecError):
             self._set_aside(path)
@@ -175,7 +175,7 @@ class StateStore:
         """Return the saved state of rollout health checks, or b"" if missing or damaged."""
         path = self.folder / BAKE_STATE_FILE
         try:
-            return checksum.read(path, at_most=STATE_MAX) or b""
+            return checksum.read(path, at_most=MAX_STATE_FILE_BYTES) or b""
         except StoreError:
             self.discard_bake_state()
             return b""
@@ -297,7 +297,7 @@ class StateStore:
         """Restore the version counters of lost documents, so older versions stay rejected."""
         path = self.folder / "heads.json"
         try:
-            content = checksum.read(path, at_most=STATE_MAX)
+            content = checksum.read(path, at_most=MAX_STATE_FILE_BYTES)
             if content is None:
                 return
             state = msgspec.json.decode(content, type=_Heads)

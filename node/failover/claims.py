@@ -31,7 +31,7 @@ class _Body(msgspec.Struct, frozen=True, array_like=True):
     ended: Counter = 0
 
 
-class Claim(Struct, frozen=True, kw_only=True):
+class OwnershipClaim(Struct, frozen=True, kw_only=True):
     """A device's announcement to its peers that it runs, or is about to run, a replica."""
 
     slot: Slot
@@ -51,7 +51,7 @@ class Claim(Struct, frozen=True, kw_only=True):
         return self.state != "prepared"
 
 
-def encode(claim: Claim) -> bytes:
+def encode(claim: OwnershipClaim) -> bytes:
     """Encode a device's claim to run a replica as the body of a gossip entry.
 
     The first release cannot read a claim with ``ended`` and would treat the replica as free. Only
@@ -62,7 +62,7 @@ def encode(claim: Claim) -> bytes:
     return msgspec.msgpack.encode((*body, claim.ended) if claim.ended else body)
 
 
-def decode(device: str, slot: str, body: bytes) -> Claim | None:
+def decode(device: str, slot: str, body: bytes) -> OwnershipClaim | None:
     """Decode a peer's claim to run a replica; return None if withdrawn or malformed."""
     if not body or len(body) > MAX_CLAIM_BYTES or SLOT.fullmatch(slot) is None:
         return None
@@ -70,7 +70,7 @@ def decode(device: str, slot: str, body: bytes) -> Claim | None:
         fields = msgspec.msgpack.decode(body, type=_Body)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    return Claim(
+    return OwnershipClaim(
         slot=Slot(slot),
         device=device,
         term=fields.term,
@@ -82,7 +82,7 @@ def decode(device: str, slot: str, body: bytes) -> Claim | None:
     )
 
 
-WITHDRAWN = b""
+WITHDRAWN_CLAIM = b""
 
 
 class ClaimAnnouncer(Struct):
@@ -91,8 +91,8 @@ class ClaimAnnouncer(Struct):
     _sent: dict[Slot, bytes] = field(default_factory=dict)
     _recipients: frozenset[str] = frozenset()
 
-    def updates(self, view: MeshView, current: Mapping[Slot, Claim]) -> dict[Slot, bytes]:
-        """Return the ownership claims to gossip now, by replica ID; `WITHDRAWN` removes one."""
+    def updates(self, view: MeshView, current: Mapping[Slot, OwnershipClaim]) -> dict[Slot, bytes]:
+        """Return the ownership claims to gossip, by replica ID; `WITHDRAWN_CLAIM` removes one."""
         alive = frozenset(each.device for each in view.peers.values() if each.state == "alive")
         has_new_peer = bool(alive - self._recipients)
         gone = sorted(self._sent.keys() - current.keys())
@@ -103,4 +103,6 @@ class ClaimAnnouncer(Struct):
         changed = [slot for slot, body in stable.items() if self._sent.get(slot) != body]
         self._sent, self._recipients = stable, alive
         to_send = [*stable] if has_new_peer else changed
-        return dict.fromkeys(gone, WITHDRAWN) | {slot: encode(current[slot]) for slot in to_send}
+        return dict.fromkeys(gone, WITHDRAWN_CLAIM) | {
+            slot: encode(current[slot]) for slot in to_send
+        }

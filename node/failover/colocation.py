@@ -12,10 +12,10 @@ from msgspec.structs import replace
 from edge.names import Slot
 from edge.placement import colocation
 from netmesh.view import MeshView
-from node.desired.site_config import MovableSlot
+from node.desired.site_config import MovableReplica
 from node.failover import conflicts
 from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
-from node.failover.owners import OwnershipTable, SlotOwner
+from node.failover.owners import OwnershipTable, ReplicaOwner
 from node.failover.state_machine import FailoverMachine
 
 ColocationGroups = Mapping[Slot, tuple[Slot, ...]]
@@ -25,7 +25,7 @@ Value = TypeVar("Value")
 
 def step(failover: FailoverMachine, inputs: FailoverInput, now: float) -> FailoverOutcome:
     """Run the failover state machine once, treating co-located replicas as one replica."""
-    groups = find_groups(inputs.movable)
+    groups = find_colocation_groups(inputs.movable)
     if not groups:
         return failover.step(inputs, now)
     ownership = failover.ownership
@@ -38,11 +38,11 @@ def step(failover: FailoverMachine, inputs: FailoverInput, now: float) -> Failov
         _copy_owner(ownership, first, slots)
     ownership.versions |= versions
     ownership.ended |= ended
-    conflicts.record_revisions(ownership, conflicts.collect_claims(inputs))
+    conflicts.record_claimed_revisions(ownership, conflicts.collect_ownership_claims(inputs))
     return expand_groups(outcome, inputs, groups, ownership)
 
 
-def find_groups(movable: Mapping[Slot, MovableSlot]) -> dict[Slot, tuple[Slot, ...]]:
+def find_colocation_groups(movable: Mapping[Slot, MovableReplica]) -> dict[Slot, tuple[Slot, ...]]:
     """Return the groups of replicas that must share a device, keyed by their first replica."""
     groups: dict[Slot, tuple[Slot, ...]] = {}
     for slot, entry in movable.items():
@@ -65,7 +65,7 @@ def _seed_first_slot(ownership: OwnershipTable, slots: tuple[Slot, ...]) -> None
     newest = max(recorded, key=lambda each: (each.term, each.device))
     is_given_up = any(not each.device for each in recorded)
     if is_given_up:
-        ownership.owners[slots[0]] = SlotOwner(device="", term=newest.term)
+        ownership.owners[slots[0]] = ReplicaOwner(device="", term=newest.term)
     else:
         ownership.owners.setdefault(slots[0], newest)
 

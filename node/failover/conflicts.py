@@ -33,9 +33,9 @@ from msgspec.structs import replace
 
 from edge.model import Rejoin
 from edge.names import Slot
-from node.desired.site_config import MovableSlot
+from node.desired.site_config import MovableReplica
 from node.failover import claims
-from node.failover.claims import Claim
+from node.failover.claims import OwnershipClaim
 from node.failover.models import FailoverEvent, FailoverInput, LocalReplicaState
 from node.failover.owners import OwnershipTable
 
@@ -43,7 +43,7 @@ UPTIME_TOLERANCE = 2.0
 """Seconds by which running times may differ and count as equal; claims lag a little."""
 
 
-class Contender(Struct, frozen=True, kw_only=True):
+class OwnershipContender(Struct, frozen=True, kw_only=True):
     """One of several devices that run the same replica after a network split."""
 
     device: str
@@ -52,7 +52,9 @@ class Contender(Struct, frozen=True, kw_only=True):
     """In seconds; 0.0 while it is not running yet."""
 
 
-def choose_winner(policy: Rejoin, contenders: Iterable[Contender], original: str) -> Contender:
+def choose_winner(
+    policy: Rejoin, contenders: Iterable[OwnershipContender], original: str
+) -> OwnershipContender:
     """Choose which device keeps a duplicated replica; ``original`` is the former owner."""
     ordered = sorted(contenders, key=lambda contender: contender.device)
     if policy == "keep_original":
@@ -65,7 +67,7 @@ def choose_winner(policy: Rejoin, contenders: Iterable[Contender], original: str
     return max(ordered, key=lambda contender: (contender.term, _device_hash(contender.device)))
 
 
-def break_tie(contenders: Iterable[Contender]) -> Contender:
+def break_tie(contenders: Iterable[OwnershipContender]) -> OwnershipContender:
     """Choose by hash which device keeps a replica, if the ``rejoin`` policy leaves a dispute.
 
     That happens when a restored disk has lost the replica's original owner.
@@ -77,30 +79,30 @@ def _device_hash(device: str) -> bytes:
     return hashlib.sha256(device.encode()).digest()
 
 
-RACE_WINDOW = 10.0
+TAKEOVER_RACE_WINDOW = 10.0
 """Seconds after a takeover in which another device may prove to have taken the replica too.
 
 Claims can be lost, and the hub reassigns a revoked device's replicas.
 """
-RAISES_BEFORE_TIE_BREAK = 3
+OUTBIDS_BEFORE_TIE_BREAK = 3
 """How often a device raises its takeover counter in one conflict before a hash decides."""
-RAISES_BEFORE_YIELD = 2 * RAISES_BEFORE_TIE_BREAK
+OUTBIDS_BEFORE_YIELD = 2 * OUTBIDS_BEFORE_TIE_BREAK
 """How often this device raises its takeover counter before it yields a replica.
 
 The other device may not be allowed to yield.
 """
-MAX_RAISES = 4 * RAISES_BEFORE_TIE_BREAK
+MAX_OUTBID_ATTEMPTS = 4 * OUTBIDS_BEFORE_TIE_BREAK
 """How often this device raises its takeover counter against an unproven claim.
 
 Each raise is a disk write, and a lying device could otherwise cause them for ever.
 """
 REACHABLE_STATES = frozenset({"alive", "suspect", "leaving"})
-ClaimsBySlot = Mapping[Slot, tuple[Claim, ...]]
+ClaimsByReplica = Mapping[Slot, tuple[OwnershipClaim, ...]]
 
 
-def collect_claims(snapshot: FailoverInput) -> ClaimsBySlot:
+def collect_ownership_claims(snapshot: FailoverInput) -> ClaimsByReplica:
     """Return the peers' claims to run each replica, by replica ID and sorted by device."""
-    by_slot: dict[Slot, list[Claim]] = {}
+    by_slot: dict[Slot, list[OwnershipClaim]] = {}
     for device, entries in sorted(snapshot.view.gossip.items()):
         if device not in snapshot.view.peers:
             continue
@@ -117,7 +119,7 @@ class ConflictResolver(Struct, kw_only=True):
     me: str
     ownership: OwnershipTable
     snapshot: FailoverInput
-    claimed: ClaimsBySlot
+    claimed: ClaimsByReplica
     now: float
     leased: frozenset[Slot] = frozenset()
     """The ``strict`` replicas whose lease this device holds."""
@@ -137,7 +139,7 @@ class ConflictResolver(Struct, kw_only=True):
                 events += self._follow(slot, holding)
         return events
 
-    def _follow(self, slot: Slot, holding: list[Claim]) -> list[FailoverEvent]:
+    def _follow(self, slot: Slot, holding: list[OwnershipClaim]) -> list[FailoverEvent]:
         """For another device's replica, accept the claim with the highest takeover counter."""
         owner = self.ownership.holder(slot)
         better = [each for each in holding if each.term > self.ownership.term(slot)]
@@ -163,11 +165,11 @@ class ConflictResolver(Struct, kw_only=True):
         if self.snapshot.movable[slot].workload.failover != "strict" or peer is None:
             return False
         is_silent = all(each.device != owner for each in self.claimed[slot])
-        is_reachable = peer.state == "alive" and self.now - peer.since >= RACE_WINDOW
+        is_reachable = peer.state == "alive" and self.now - peer.since >= TAKEOVER_RACE_WINDOW
         is_planned = self.snapshot.planned.get(slot, ("", 0))[0] == owner
         return is_silent and is_reachable and not is_planned
 
-    def _next_term(self, slot: Slot, holding: list[Claim]) -> list[Claim]:
+    def _next_term(self, slot: Slot, holding: list[OwnershipClaim]) -> list[OwnershipClaim]:
         """Return the claim to a replica, if exactly one reachable device claims it.
 
         The claim gets the takeover counter (term) that it would have after a takeover from the
@@ -177,7 +179,9 @@ class ConflictResolver(Struct, kw_only=True):
         term = self.ownership.term(slot) + 1
         return [replace(each, term=term) for each in reachable] if len(reachable) == 1 else []
 
-    def _is_held_by(self, owner: str, holding: list[Claim], better: list[Claim]) -> bool:
+    def _is_held_by(
+        self, owner: str, holding: list[OwnershipClaim], better: list[OwnershipClaim]
+    ) -> bool:
         """Return whether a replica's recorded owner is reachable and still claims to run it."""
         if any(each.device == owner for each in better):
             return False
@@ -185,7 +189,7 @@ class ConflictResolver(Struct, kw_only=True):
             return False
         return self._is_reachable(owner) and any(each.device == owner for each in holding)
 
-    def _defend(self, slot: Slot, holding: list[Claim]) -> list[FailoverEvent]:
+    def _defend(self, slot: Slot, holding: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Resolve a conflict in which other devices also run one of this device's replicas."""
         rivals = [each for each in holding if self._is_reachable(each.device)]
         if not rivals:
@@ -196,7 +200,7 @@ class ConflictResolver(Struct, kw_only=True):
         if movable.workload.failover == "strict":
             return self._yield(slot, max(rivals, key=_by_term), "it holds the lease")
         self._note_race(slot, rivals)
-        mine = Contender(
+        mine = OwnershipContender(
             device=self.me, term=self.ownership.term(slot), running_for=self._own(slot).running_for
         )
         stays = self._surviving_device(slot, mine, rivals, movable)
@@ -207,39 +211,43 @@ class ConflictResolver(Struct, kw_only=True):
             return self._outbid(slot, rivals)
         return self._yield(slot, other, movable.workload.rejoin)
 
-    def _keep(self, slot: Slot, rivals: list[Claim]) -> list[FailoverEvent]:
+    def _keep(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Keep a disputed replica, or yield to a device that is not allowed to give it up."""
-        if self.ownership.raise_count(slot, self.now) >= RAISES_BEFORE_YIELD:
+        if self.ownership.raise_count(slot, self.now) >= OUTBIDS_BEFORE_YIELD:
             events = self._yield(slot, max(rivals, key=_by_term), "it cannot yield")
             if events:
                 return events
         return self._raise(slot, rivals)
 
     def _surviving_device(
-        self, slot: Slot, mine: Contender, rivals: Iterable[Claim], movable: MovableSlot
+        self,
+        slot: Slot,
+        mine: OwnershipContender,
+        rivals: Iterable[OwnershipClaim],
+        movable: MovableReplica,
     ) -> str:
         if self.snapshot.is_leaving or self.snapshot.is_stuck(self.me, slot):
             return max(rivals, key=_by_term).device
         owner = self.ownership.owners[slot]
         others = [
-            Contender(
+            OwnershipContender(
                 device=each.device,
                 term=each.term,
                 running_for=each.running_for if each.state == "running" else 0.0,
             )
             for each in rivals
         ]
-        if self.ownership.raise_count(slot, self.now) >= RAISES_BEFORE_TIE_BREAK:
+        if self.ownership.raise_count(slot, self.now) >= OUTBIDS_BEFORE_TIE_BREAK:
             return break_tie((mine, *others)).device
         policy = movable.workload.rejoin
         return choose_winner(policy, (mine, *others), owner.original or self.me).device
 
-    def _outbid(self, slot: Slot, rivals: list[Claim]) -> list[FailoverEvent]:
+    def _outbid(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Raise a replica's takeover counter above an unproven claim, a limited number of times."""
-        is_exhausted = self.ownership.raise_count(slot, self.now) >= MAX_RAISES
+        is_exhausted = self.ownership.raise_count(slot, self.now) >= MAX_OUTBID_ATTEMPTS
         return [] if is_exhausted else self._raise(slot, rivals)
 
-    def _raise(self, slot: Slot, rivals: list[Claim]) -> list[FailoverEvent]:
+    def _raise(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         highest = max(each.term for each in rivals)
         if highest < self.ownership.term(slot):
             return []
@@ -249,19 +257,19 @@ class ConflictResolver(Struct, kw_only=True):
         text = f"kept here in term {highest + 1}; {names} was also running it"
         return [FailoverEvent(kind="kept", subject=slot, text=text)]
 
-    def _yield(self, slot: Slot, claim: Claim, why: str) -> list[FailoverEvent]:
+    def _yield(self, slot: Slot, claim: OwnershipClaim, why: str) -> list[FailoverEvent]:
         if claim.term <= self.ownership.term(slot) or not self._may_yield(slot, claim):
             return []
         self.ownership.update_owner(slot, claim.device, claim.term)
         text = f"yielded to {self.snapshot.name_of(claim.device)} in term {claim.term} ({why})"
         return [FailoverEvent(kind="yielded", subject=slot, text=text)]
 
-    def _may_yield(self, slot: Slot, claim: Claim) -> bool:
+    def _may_yield(self, slot: Slot, claim: OwnershipClaim) -> bool:
         return not self._own(slot).is_running or (
             claim.is_healthy and not self._is_unproved(slot, claim)
         )
 
-    def _is_unproved(self, slot: Slot, claim: Claim) -> bool:
+    def _is_unproved(self, slot: Slot, claim: OwnershipClaim) -> bool:
         """Return whether a peer's claim, though healthy, is no reason to stop the local copy."""
         if not self._own(slot).is_running or not claim.is_healthy:
             return False
@@ -274,12 +282,12 @@ class ConflictResolver(Struct, kw_only=True):
         is_rival = claim.device in {owner.original, *self.ownership.rivals.get(slot, ())}
         return not (self.snapshot.is_leaving or is_rival or was_lost)
 
-    def _note_race(self, slot: Slot, rivals: Iterable[Claim]) -> None:
+    def _note_race(self, slot: Slot, rivals: Iterable[OwnershipClaim]) -> None:
         """Record the devices that took a replica at the same time as this one."""
         since = self.ownership.since.get(slot, float("-inf"))
         term = self.ownership.term(slot)
         is_given = term == 1 or slot in self.ownership.raised  # not won by takeover
-        if self.now > since + RACE_WINDOW or is_given:
+        if self.now > since + TAKEOVER_RACE_WINDOW or is_given:
             return
         racing = {each.device for each in rivals if each.term >= term}
         if racing:
@@ -299,7 +307,7 @@ class ConflictResolver(Struct, kw_only=True):
         return peer is not None and peer.state in REACHABLE_STATES
 
 
-def record_revisions(ownership: OwnershipTable, claimed: ClaimsBySlot) -> None:
+def record_claimed_revisions(ownership: OwnershipTable, claimed: ClaimsByReplica) -> None:
     """Record the revision and finished job runs that each replica's owner announces."""
     for slot, slot_claims in claimed.items():
         holder = ownership.holder(slot)
@@ -311,7 +319,7 @@ def record_revisions(ownership: OwnershipTable, claimed: ClaimsBySlot) -> None:
 
 
 def is_claimed_by_other(
-    snapshot: FailoverInput, claimed: ClaimsBySlot, slot: Slot, besides: str
+    snapshot: FailoverInput, claimed: ClaimsByReplica, slot: Slot, besides: str
 ) -> bool:
     """Return whether a reachable device other than ``besides`` claims to run a replica."""
     peers = snapshot.view.peers
@@ -330,5 +338,5 @@ def is_drained(snapshot: FailoverInput, device: str) -> bool:
     return node is not None and node.scheduling == "drained"
 
 
-def _by_term(claim: Claim) -> tuple[int, str]:
+def _by_term(claim: OwnershipClaim) -> tuple[int, str]:
     return claim.term, claim.device

@@ -20,36 +20,40 @@ from edge.names import Slot
 from netmesh.view import MeshView, Roster
 from node.containers.processes import started_at
 from node.desired.agent import Agent
-from node.desired.decide import SiteDecision
+from node.desired.decide import SiteCoordinationResult
 from node.desired.site_config import SiteConfig
 from node.failover import colocation, takeover_order
-from node.failover.claims import WITHDRAWN, ClaimAnnouncer
+from node.failover.claims import WITHDRAWN_CLAIM, ClaimAnnouncer
 from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome, LocalReplicaState
-from node.failover.owners import OwnershipTable, SavedState, SlotOwner
+from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.reporting import podman_faults, site_view
 from node.failover.reporting.events import PeerEventTracker
-from node.failover.reporting.site_view import FORWARD_INTERVAL, HeartbeatForwarder, RouteReporter
+from node.failover.reporting.site_view import (
+    HEARTBEAT_FORWARD_INTERVAL,
+    HeartbeatForwarder,
+    RouteReporter,
+)
 from node.failover.state_machine import FailoverMachine
 from node.failover.state_store import STATE_FILE, FailoverStore
-from node.failover.update_permits import MeshSender, PermitExchange, PermitSiteInput
+from node.failover.update_permits import MeshSender, UpdatePermitExchange, UpdatePermitInput
 from node.lease import protocol
 from node.lease.guard import LeaseGuard, wait_until
 from node.lease.manager import AddressedLeaseMessage
-from node.lease.protocol import Lease, LeaseNote, Voter
+from node.lease.protocol import Lease, LeaseJobNote, Voter
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
-from node.rollout.limits import SlotOwnership
+from node.rollout.limits import ReplicaOwnership
 from node.rollout.update_permits import UpdatePermits
 
 InspectContainer = Callable[[str], Awaitable[tuple[str, Path]]]
 """Container → its full ID and its PID file."""
-IDLE_INTERVAL = 5.0
+IDLE_POLL_INTERVAL = 5.0
 """Seconds between iterations when nothing happens; ranks and standbys change slowly."""
 RETRY_DELAY = 1.0
 """Seconds before a failed write is retried."""
-INBOX_MAX = 256
+MAX_QUEUED_MESSAGES = 256
 """Latest messages kept while the disk is failing; neighbours resend the rest."""
-GUARD_UPDATE_THRESHOLD = 0.2
+LEASE_FILE_UPDATE_THRESHOLD = 0.2
 """Seconds by which a lease deadline must move before the guard's file is rewritten."""
 
 
@@ -87,26 +91,30 @@ class FailoverLoop:
     """Set when documents, containers or neighbours may need another iteration."""
     on_takeover_likely: Callable[[], None] = lambda: None
     """Called while a peer whose replicas this device may take over is suspected."""
-    forward_interval: float = FORWARD_INTERVAL
+    forward_interval: float = HEARTBEAT_FORWARD_INTERVAL
     """Seconds between reports that only forward neighbours' heartbeats."""
     is_leaving: bool = False
     outcome: FailoverOutcome = field(default_factory=FailoverOutcome)
     site_config: SiteConfig = field(init=False)
     failover: FailoverMachine = field(init=False)
-    permits: PermitExchange = field(init=False)
-    _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=INBOX_MAX))
+    permits: UpdatePermitExchange = field(init=False)
+    _permit_inbox: deque[PeerMessage] = field(
+        default_factory=lambda: deque(maxlen=MAX_QUEUED_MESSAGES)
+    )
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: RouteReporter = field(init=False)
     _fault_announcer: podman_faults.FaultAnnouncer = field(init=False)
     _unsent: list[AddressedLeaseMessage] = field(default_factory=list)
     """Lease replies and requests that wait for the next iteration."""
-    _inbox: deque[tuple[str, bytes]] = field(default_factory=lambda: deque(maxlen=INBOX_MAX))
+    _inbox: deque[tuple[str, bytes]] = field(
+        default_factory=lambda: deque(maxlen=MAX_QUEUED_MESSAGES)
+    )
     _roster: Roster = field(default_factory=Roster)
     _announcer: ClaimAnnouncer = field(default_factory=ClaimAnnouncer)
     _peer_events: PeerEventTracker = field(default_factory=PeerEventTracker)
     _step_at: float = 0.0
     _sleep: asyncio.Timeout | None = None
-    _owners: dict[Slot, SlotOwner] = field(default_factory=dict)
+    _owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
     _guarded: dict[Slot, tuple[Path, str, float]] = field(default_factory=dict)
     """Replica → the PID file, container and deadline last written for the guard."""
 
@@ -116,12 +124,12 @@ class FailoverLoop:
         self.site_config = SiteConfig(ledger=self.agent.ledger, port=self.port)
         saved = self._load_state()
         me = self.agent.device.identity.device
-        notes = {slot: LeaseNote(*each) for slot, each in saved.notes.items()}
+        notes = {slot: LeaseJobNote(*each) for slot, each in saved.notes.items()}
         voter = Voter(me=me, longest_lease=saved.longest, terms=dict(saved.promised), notes=notes)
         ownership = OwnershipTable(owners=dict(saved.owners))
         self.failover = FailoverMachine(me=me, started_at=now, voter=voter, ownership=ownership)
         permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
-        self.permits = PermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
+        self.permits = UpdatePermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = RouteReporter(interval=self.forward_interval)
         self._fault_announcer = podman_faults.FaultAnnouncer(self.mesh.announce, self.mesh.withdraw)
@@ -211,7 +219,7 @@ class FailoverLoop:
             return now + RETRY_DELAY
         self.outcome = outcome
         holders = map(self.failover.ownership.holder, outcome.standby)
-        if takeover_order.is_any_suspect(holders, view):
+        if takeover_order.is_any_suspected_down(holders, view):
             self.on_takeover_likely()
         self.agent.given_up.clear()
         self._emit(outcome.events)
@@ -230,7 +238,7 @@ class FailoverLoop:
         permits_at = self._step_permits(permit_messages_in, view)
         if not self._update_guard():
             return now + RETRY_DELAY
-        times = (outcome.wake_at, permits_at, now + IDLE_INTERVAL)
+        times = (outcome.wake_at, permits_at, now + IDLE_POLL_INTERVAL)
         return min(each for each in times if each is not None)
 
     async def admit(
@@ -292,8 +300,8 @@ class FailoverLoop:
         return {
             "leaving": self.is_leaving,
             "handed_over": self.has_handed_over,
-            "peers": site_view.peer_rows(view, now),
-            "slots": site_view.slot_rows(owners, self.outcome, names, view, now),
+            "peers": site_view.peer_status_rows(view, now),
+            "slots": site_view.replica_status_rows(owners, self.outcome, names, view, now),
             "switches": dict(sorted(self.permits.waits.items())),
         }
 
@@ -303,16 +311,16 @@ class FailoverLoop:
         self.mesh.leave()
         self.wakeup.set()
 
-    def _site_decision(self) -> SiteDecision:
+    def _site_decision(self) -> SiteCoordinationResult:
         """Return the last failover result in the form that the container reconciler needs."""
         outcome, me = self.outcome, self.failover.me
         owners = self.failover.ownership.owners.items()
-        settled = SlotOwnership(
+        settled = ReplicaOwnership(
             ours={str(slot): term for slot, term in outcome.owned.items()},
             versions={str(slot): each for slot, each in outcome.versions.items()},
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
         )
-        return SiteDecision(
+        return SiteCoordinationResult(
             ownership=settled,
             waits={str(slot): why for slot, why in outcome.waits.items()},
             lapsed=frozenset(outcome.lapsed),
@@ -322,7 +330,7 @@ class FailoverLoop:
             notes={str(slot): each for slot, each in outcome.notes.items()},
         )
 
-    def _apply_to_agent(self, decision: SiteDecision) -> None:
+    def _apply_to_agent(self, decision: SiteCoordinationResult) -> None:
         """Pass the failover result to the device's agent, and trigger reconciliation."""
         self.agent.site_decision = decision
         self.agent.decide()
@@ -346,7 +354,7 @@ class FailoverLoop:
         return FailoverInput(
             view=view,
             movable=movable,
-            nodes=podman_faults.with_faults(config.nodes, view, own_fault),
+            nodes=podman_faults.nodes_with_podman_faults(config.nodes, view, own_fault),
             listed=config.listed,
             planned=config.planned,
             versions=config.versions,
@@ -401,7 +409,7 @@ class FailoverLoop:
     def _announce(self, view: MeshView, outcome: FailoverOutcome) -> None:
         """Gossip which replicas this device claims, when that changes or a peer comes back."""
         for slot, body in self._announcer.updates(view, outcome.claims).items():
-            if body == WITHDRAWN:
+            if body == WITHDRAWN_CLAIM:
                 self.mesh.withdraw(slot)
             else:
                 self.mesh.announce(slot, body)
@@ -409,7 +417,7 @@ class FailoverLoop:
     def _step_permits(self, messages: list[PeerMessage], view: MeshView) -> float | None:
         """Ask neighbours for permission to stop replicas for updates; return when to retry."""
         owners = {s: each.device for s, each in self.failover.ownership.owners.items()}
-        inputs = PermitSiteInput(view=view, site_config=self.site_config, owners=owners)
+        inputs = UpdatePermitInput(view=view, site_config=self.site_config, owners=owners)
         result = self.permits.step(inputs, messages, self.clock())
         decision = replace(self.agent.site_decision, permits=result.permits)
         if result.permits - self.agent.site_decision.permits:
@@ -442,19 +450,19 @@ class FailoverLoop:
                     self.leases.remove(slot)
                     del self._guarded[slot]
                 continue
-            if held.kill_at >= deadline + GUARD_UPDATE_THRESHOLD:
+            if held.kill_at >= deadline + LEASE_FILE_UPDATE_THRESHOLD:
                 self.leases.write(slot, held.kill_at, pidfile, container)
                 self._guarded[slot] = (pidfile, container, held.kill_at)
         if self._guarded:
             self.leases.ensure_running(self.clock())
 
-    def _load_state(self) -> SavedState:
+    def _load_state(self) -> SavedFailoverState:
         try:
             return self.store.read()
         except (StoreError, WireError) as error:
             # The site plan and the neighbours' claims will restore the terms.
             self.agent.emit_event("damaged", STATE_FILE, str(error))
-            return SavedState()
+            return SavedFailoverState()
 
     def _save_state(self) -> bool:
         """Save the replica owners and this device's lease votes; return whether that worked.
@@ -478,7 +486,7 @@ class FailoverLoop:
             owner = self.failover.ownership.owners.get(slot)
             if movable is None or owner is None or owner.device != self.failover.me:
                 continue
-            until = guarded.deadline + protocol.KILL_MARGIN
+            until = guarded.deadline + protocol.KILL_BEFORE_EXPIRY_SECONDS
             restored.append(Lease(slot=slot, term=owner.term, until=until))
             lengths[slot] = movable.workload.lease
             self._guarded[slot] = (guarded.pidfile, guarded.container, guarded.deadline)

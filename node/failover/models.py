@@ -9,8 +9,8 @@ from edge.events.details import DeviceEventFields
 from edge.names import Slot
 from edge.placement import NodeView
 from netmesh.view import MeshView
-from node.desired.site_config import MovableSlot
-from node.failover.claims import Claim
+from node.desired.site_config import MovableReplica
+from node.failover.claims import OwnershipClaim
 from node.lease.protocol import Lease, LeaseMessage
 
 
@@ -34,7 +34,7 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """The input to one run of the failover state machine."""
 
     view: MeshView
-    movable: Mapping[Slot, MovableSlot]
+    movable: Mapping[Slot, MovableReplica]
     """Every failover-enabled replica of this site or assigned to this device."""
     nodes: Mapping[str, NodeView]
     """The site's devices, including this one, as placement sees them, by device id."""
@@ -98,7 +98,7 @@ class FailoverOutcome(Struct, frozen=True, kw_only=True):
     """Other devices' replicas whose images should be pulled in advance."""
     unschedulable: Mapping[Slot, str] = field(default_factory=dict)
     """Replicas with no owner that no device can take, with the reason."""
-    claims: Mapping[Slot, Claim] = field(default_factory=dict)
+    claims: Mapping[Slot, OwnershipClaim] = field(default_factory=dict)
     """The claims to gossip, by replica."""
     messages: tuple[tuple[str, LeaseMessage], ...] = ()
     leases: Mapping[Slot, Lease] = field(default_factory=dict)

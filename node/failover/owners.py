@@ -15,12 +15,12 @@ from edge.names import Counter, Seconds, Short, Slot, SlotName, Text
 from edge.trust.versions import VERSION_JUMP_MAX
 from edge.units import MIB
 
-CONFLICT_WINDOW = 10.0
+OWNERSHIP_CONFLICT_WINDOW = 10.0
 """Maximum seconds between two raises of a takeover counter that count as one conflict."""
 STATE_FILE_MAX = MIB  # bytes; 1,024 slots are about 150 KiB
 
 
-class SlotOwner(
+class ReplicaOwner(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
@@ -31,13 +31,13 @@ class SlotOwner(
     original: Short = ""
 
 
-class SavedState(
+class SavedFailoverState(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
     """The failover state that is stored on disk."""
 
-    owners: dict[Slot, SlotOwner] = {}
+    owners: dict[Slot, ReplicaOwner] = {}
     promised: dict[SlotName, tuple[Counter, Short]] = {}
     """Replica → the highest takeover counter this device voted for, and for which device."""
     notes: dict[SlotName, tuple[Counter, Counter, Text]] = {}
@@ -46,17 +46,17 @@ class SavedState(
     """The longest lease this device has ever promised or known of, in seconds."""
 
 
-def encode(saved: SavedState) -> bytes:
+def encode(saved: SavedFailoverState) -> bytes:
     """Encode the failover state for storage on disk, deterministically."""
     return msgspec.json.encode(saved, order="deterministic")
 
 
-def decode(content: bytes) -> SavedState:
+def decode(content: bytes) -> SavedFailoverState:
     """Decode the stored failover state; raise `WireError` if it is damaged."""
     if len(content) > STATE_FILE_MAX:
         raise WireError(f"cannot read the failover state: larger than {STATE_FILE_MAX} bytes")
     try:
-        return msgspec.json.decode(content, type=SavedState)
+        return msgspec.json.decode(content, type=SavedFailoverState)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError(f"cannot read the failover state: {error}") from error
 
@@ -64,7 +64,7 @@ def decode(content: bytes) -> SavedState:
 class OwnershipTable(Struct):
     """Which device owns each replica; ``since`` is when this device got each of its own."""
 
-    owners: dict[Slot, SlotOwner] = field(default_factory=dict)
+    owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
     since: dict[Slot, float] = field(default_factory=dict)
     rivals: dict[Slot, set[str]] = field(default_factory=dict)
     """Devices that took a replica at the same time as this one."""
@@ -107,7 +107,7 @@ class OwnershipTable(Struct):
             return False
         before = self.owners.get(slot)
         original = before.original if before and before.device == device else ""
-        self.owners[slot] = SlotOwner(device=device, term=term, original=original)
+        self.owners[slot] = ReplicaOwner(device=device, term=term, original=original)
         self._reset_conflict(slot)
         return True
 
@@ -123,7 +123,7 @@ class OwnershipTable(Struct):
         before = self.owners.get(slot)
         original = (before.original or before.device) if before else ""
         term = self.term(slot) + 1
-        self.owners[slot] = SlotOwner(
+        self.owners[slot] = ReplicaOwner(
             device=me, term=term, original="" if original == me else original
         )
         self._reset_conflict(slot)
@@ -142,7 +142,7 @@ class OwnershipTable(Struct):
     def raise_count(self, slot: Slot, now: float) -> int:
         """Return how many times in a row this device raised a replica's takeover counter."""
         count, last = self.raised.get(slot, (0, now))
-        return count if now - last <= CONFLICT_WINDOW else 0
+        return count if now - last <= OWNERSHIP_CONFLICT_WINDOW else 0
 
     def raise_term(self, slot: Slot, term: int) -> None:
         """Set a higher takeover counter (term) for a replica that this device owns."""

@@ -21,7 +21,7 @@ from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
 from node.failover.loop import FailoverLoop
-from node.failover.reporting.site_view import FORWARD_INTERVAL
+from node.failover.reporting.site_view import HEARTBEAT_FORWARD_INTERVAL
 from node.failover.state_store import FailoverStore
 from node.lease.guard import LeaseGuard
 from node.settings import Settings
@@ -29,11 +29,11 @@ from node.uplink import hub_discovery
 from node.uplink.hub_connection import HubConnection
 from node.uplink.neighbours.exchange import DocumentSync
 
-FORWARDS_PER_REPORT = 40
+HEARTBEAT_FORWARDS_PER_REPORT = 40
 """On a metered uplink, heartbeat-forwarding reports allowed per regular report."""
-PROXIED_KEY = "passed-on"
+USES_PROXY_GOSSIP_KEY = "passed-on"
 """Gossip key of devices that reach the broker by proxy, and so cannot be proxies."""
-OUTBOX_MAX = 64
+MAX_QUEUED_DATAGRAMS = 64
 """Datagrams that may queue for the broker: about what one device sends in 5 s."""
 
 
@@ -59,7 +59,7 @@ class FailoverService:
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when the mesh's view of the site changes."""
     _outbox: asyncio.Queue[tuple[str, bytes]] = field(
-        default_factory=lambda: asyncio.Queue(OUTBOX_MAX)
+        default_factory=lambda: asyncio.Queue(MAX_QUEUED_DATAGRAMS)
     )
 
     def __post_init__(self) -> None:
@@ -93,7 +93,8 @@ class FailoverService:
             wakeup=self.wakeups.site,
             on_takeover_likely=self.runtime.wake,
             forward_interval=max(
-                FORWARD_INTERVAL, self.settings.uplink_profile.report_every / FORWARDS_PER_REPORT
+                HEARTBEAT_FORWARD_INTERVAL,
+                self.settings.uplink_profile.report_every / HEARTBEAT_FORWARDS_PER_REPORT,
             ),
         )
         self.exchange = DocumentSync(
@@ -143,7 +144,7 @@ class FailoverService:
             (each.address[0], each.address[1] + 1)
             for device, each in view.peers.items()
             if each.has_hub and each.state == "alive" and each.address
-            if PROXIED_KEY not in view.gossip.get(device, {})
+            if USES_PROXY_GOSSIP_KEY not in view.gossip.get(device, {})
         )
         return tuple(addresses) or hub_discovery.saved_proxy(self.agent.device.store.folder)
 
@@ -202,9 +203,9 @@ class FailoverService:
         if is_passed_on != self._is_proxied:
             self._is_proxied = is_passed_on
             if is_passed_on:
-                self.mesh.announce(PROXIED_KEY, b"1")
+                self.mesh.announce(USES_PROXY_GOSSIP_KEY, b"1")
             else:
-                self.mesh.withdraw(PROXIED_KEY)
+                self.mesh.withdraw(USES_PROXY_GOSSIP_KEY)
 
     def _publish(self, device: str, datagram: bytes) -> None:
         """Queue a datagram to send via the broker; drop it if the queue is full."""

@@ -14,10 +14,10 @@ from edge.names import Slot
 from edge.placement import Load
 from netmesh.view import NEVER, Peer
 from node.failover import claims, conflicts, takeover_order
-from node.failover.claims import Claim, ClaimState
-from node.failover.conflicts import ClaimsBySlot, ConflictResolver, is_drained
+from node.failover.claims import ClaimState, OwnershipClaim
+from node.failover.conflicts import ClaimsByReplica, ConflictResolver, is_drained
 from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome, LocalReplicaState
-from node.failover.owners import OwnershipTable, SavedState, SlotOwner
+from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.reporting.events import takeover_event
 from node.failover.takeover_order import IsolationState, TakeoverRanking
 from node.lease.manager import AddressedLeaseMessage, DesiredLease, LeaseManager
@@ -34,12 +34,12 @@ Gossip follows the first contact within a round trip or two.
 UNKNOWN_PEER_TIMEOUT = 10.0
 """Seconds, from start-up or its first listing in the plan, until a peer that was never
 seen counts as down. A whole site boots within that after a power cut."""
-UNCLAIMED_TIMEOUT = 15.0
+UNCLAIMED_REPLICA_TIMEOUT = 15.0
 """Seconds that a live owner may leave its replica unclaimed before it is taken over.
 
 That happens if two devices yielded to each other, or an assignment never arrived.
 """
-RECLAIM_DELAY = 3.0
+REPLICA_RECLAIM_DELAY = 3.0
 """Seconds for which another device must claim this device's ``strict`` replica.
 
 When a peer returns, its old claims are still around for a moment.
@@ -73,9 +73,9 @@ class FailoverMachine:
         self.leasing = LeaseManager(me=self.me, voter=self.voter)
 
     @property
-    def saved(self) -> SavedState:
+    def saved(self) -> SavedFailoverState:
         """Return the failover state that must survive a power cut."""
-        return SavedState(
+        return SavedFailoverState(
             owners={**self.ownership.owners},
             promised=dict(self.voter.terms),
             notes={
@@ -94,13 +94,13 @@ class FailoverMachine:
         """Release a replica that an operator's order took from this device."""
         owner = self.ownership.owners.get(slot)
         if owner is not None and owner.device == self.me:
-            self.ownership.owners[slot] = SlotOwner(device="", term=owner.term)
+            self.ownership.owners[slot] = ReplicaOwner(device="", term=owner.term)
 
     def step(self, inputs: FailoverInput, now: float) -> FailoverOutcome:
         """Decide which replicas this device runs and claims; ``now`` uses the mesh's clock."""
         self._apply_hub_documents(inputs, now)
-        claimed = conflicts.collect_claims(inputs)
-        conflicts.record_revisions(self.ownership, claimed)
+        claimed = conflicts.collect_ownership_claims(inputs)
+        conflicts.record_claimed_revisions(self.ownership, claimed)
         events = self._apply_claims(inputs, claimed, now)
         rankings = self._rankings(inputs, claimed, now)
         events += self._take_over(inputs, rankings, now)
@@ -150,7 +150,7 @@ class FailoverMachine:
                 self.ownership.since.setdefault(slot, NEVER)
 
     def _apply_claims(
-        self, inputs: FailoverInput, claimed: ClaimsBySlot, now: float
+        self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float
     ) -> list[FailoverEvent]:
         """Update replica owners from neighbours' claims and from denied lease requests."""
         events: list[FailoverEvent] = []
@@ -192,10 +192,10 @@ class FailoverMachine:
             self._reclaimed_since.pop(slot, None)
             return False
         since = self._reclaimed_since.setdefault(slot, now)
-        return now - since >= RECLAIM_DELAY
+        return now - since >= REPLICA_RECLAIM_DELAY
 
     @staticmethod
-    def _claim_of(inputs: FailoverInput, slot: Slot, device: str) -> Claim | None:
+    def _claim_of(inputs: FailoverInput, slot: Slot, device: str) -> OwnershipClaim | None:
         """Return a live device's claim to run a replica, if any."""
         peer = inputs.view.peers.get(device)
         if peer is None or peer.state != "alive":
@@ -214,7 +214,7 @@ class FailoverMachine:
         return claim is not None and claim.is_holding and not is_assigned_here
 
     def _rankings(
-        self, inputs: FailoverInput, claimed: ClaimsBySlot, now: float
+        self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float
     ) -> dict[Slot, TakeoverRanking]:
         """Return, for each replica without an owner, the order in which devices take it over.
 
@@ -269,9 +269,9 @@ class FailoverMachine:
         """Return when this device may take a replica; infinite if it is not eligible."""
         if self.me not in ranking.order:
             return float("inf")
-        delay = takeover_order.HALF_SITE_DELAY if isolation == "half" else 0.0
+        delay = takeover_order.EVEN_SPLIT_TAKEOVER_DELAY if isolation == "half" else 0.0
         rank = ranking.order.index(self.me)
-        return self._orphans[slot] + delay + rank * takeover_order.RANK_DELAY
+        return self._orphans[slot] + delay + rank * takeover_order.TAKEOVER_DELAY_PER_RANK
 
     def _take(self, inputs: FailoverInput, slot: Slot, now: float) -> FailoverEvent:
         before = self.ownership.holder(slot)
@@ -360,7 +360,7 @@ class FailoverMachine:
         if not is_alive or self._has_claim(inputs, slot, device):
             self._unclaimed_since.pop(slot, None)
             return False
-        return now - self._unclaimed_since.setdefault(slot, now) >= UNCLAIMED_TIMEOUT
+        return now - self._unclaimed_since.setdefault(slot, now) >= UNCLAIMED_REPLICA_TIMEOUT
 
     def _unknown_deadline(self, peer: Peer) -> float:
         """Return when a device that was never seen counts as down."""
@@ -405,12 +405,14 @@ class FailoverMachine:
             ranking = takeover_order.rank_candidates(
                 inputs.movable[slot], alive - {device}, inputs.nodes, loads, holders
             )
-            if self.me in ranking.order[: takeover_order.STANDBY_COUNT]:
+            if self.me in ranking.order[: takeover_order.STANDBY_DEVICE_COUNT]:
                 slots.append(slot)
         return tuple(slots)
 
-    def _claims(self, inputs: FailoverInput, waits: Mapping[Slot, str]) -> dict[Slot, Claim]:
-        own_claims: dict[Slot, Claim] = {}
+    def _claims(
+        self, inputs: FailoverInput, waits: Mapping[Slot, str]
+    ) -> dict[Slot, OwnershipClaim]:
+        own_claims: dict[Slot, OwnershipClaim] = {}
         for slot in self._owned_slots(inputs):
             if inputs.is_stuck(self.me, slot):
                 continue  # unclaimed, so the neighbours take it over
@@ -422,7 +424,7 @@ class FailoverMachine:
                 if not local.is_prepared:
                     continue
                 state = "prepared"
-            own_claims[slot] = Claim(
+            own_claims[slot] = OwnershipClaim(
                 slot=slot,
                 device=self.me,
                 term=self.ownership.term(slot),
@@ -441,7 +443,7 @@ class FailoverMachine:
         if not self._is_synced:
             times.append(now + GOSSIP_WAIT / 2)
         if self._orphans:
-            times.append(now + takeover_order.RANK_DELAY / 4)
+            times.append(now + takeover_order.TAKEOVER_DELAY_PER_RANK / 4)
         return min(times, default=None)
 
     def _isolation_events(

@@ -14,12 +14,12 @@ from edge.errors import StoreError
 from edge.units import MIB
 from node.device import checksum
 from node.failover import owners
-from node.failover.owners import SavedState
+from node.failover.owners import SavedFailoverState
 from node.lease.protocol import LeasePromise
 
 STATE_FILE = "failover.json"
-PROMISES_FILE = "promises.json"
-PROMISES_MAX = MIB  # bytes
+LEASE_PROMISES_FILE = "promises.json"
+LEASE_PROMISES_MAX_BYTES = MIB  # bytes
 
 
 class FailoverStore:
@@ -32,15 +32,15 @@ class FailoverStore:
         self._saved = b""
         self._promises: Mapping[str, LeasePromise] = {}
 
-    def read(self) -> SavedState:
+    def read(self) -> SavedFailoverState:
         """Return the saved failover state, or an empty one if there is none yet.
 
         Raises `StoreError` or `WireError` if the file is damaged.
         """
         content = self._load()
-        return owners.decode(content) if content else SavedState()
+        return owners.decode(content) if content else SavedFailoverState()
 
-    def write(self, saved: SavedState) -> None:
+    def write(self, saved: SavedFailoverState) -> None:
         """Save the failover state durably; raise `StoreError` if the write fails."""
         content = owners.encode(saved)
         if content != self._saved:
@@ -50,7 +50,7 @@ class FailoverStore:
     def read_promises(self) -> Mapping[str, LeasePromise] | None:
         """Return this device's lease votes since boot, or None if they are unknown."""
         try:
-            content = (self._run / PROMISES_FILE).read_bytes()[:PROMISES_MAX]
+            content = (self._run / LEASE_PROMISES_FILE).read_bytes()[:LEASE_PROMISES_MAX_BYTES]
             entries = msgspec.json.decode(content, type=dict[str, tuple[str, int, float, int]])
         except (OSError, msgspec.MsgspecError):
             return None
@@ -81,4 +81,4 @@ class FailoverStore:
 
     def _store_promises(self, promises: Mapping[str, LeasePromise]) -> None:
         entries = {slot: (p.device, p.term, p.until, p.round) for slot, p in promises.items()}
-        files.write_volatile(f"{self._run}/{PROMISES_FILE}", msgspec.json.encode(entries))
+        files.write_volatile(f"{self._run}/{LEASE_PROMISES_FILE}", msgspec.json.encode(entries))

@@ -18,16 +18,16 @@ from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import Load, NodeView, colocation
 from edge.placement.takeover_order import sort_candidates
 from netmesh.view import MeshView
-from node.desired.site_config import MovableSlot
+from node.desired.site_config import MovableReplica
 
-RANK_DELAY = 0.6
+TAKEOVER_DELAY_PER_RANK = 0.6
 """Seconds that each candidate in the takeover order waits for the previous one.
 
 A claim crosses a LAN in milliseconds, and under packet loss it arrives at the second attempt.
 """
-HALF_SITE_DELAY = 2.0
+EVEN_SPLIT_TAKEOVER_DELAY = 2.0
 """Extra seconds before exactly half of a site takes over from the other half."""
-STANDBY_COUNT = 2
+STANDBY_DEVICE_COUNT = 2
 """How many devices pull a replica's images in advance."""
 IsolationState = Literal["free", "half", "held"]
 
@@ -49,14 +49,14 @@ def isolation_state(view: MeshView) -> IsolationState:
     return "free" if 2 * reached > site_size else "held"
 
 
-def is_any_suspect(holders: Iterable[str], view: MeshView) -> bool:
+def is_any_suspected_down(holders: Iterable[str], view: MeshView) -> bool:
     """Return whether any of these devices is suspected to be down, so failover may be near."""
     peers = (view.peers.get(each) for each in holders)
     return any(peer is not None and peer.state == "suspect" for peer in peers)
 
 
 def loads_by_device(
-    owners: Mapping[Slot, str], slots: Mapping[Slot, MovableSlot]
+    owners: Mapping[Slot, str], slots: Mapping[Slot, MovableReplica]
 ) -> dict[str, Load]:
     """Return each device's load from replicas that can fail over, by device id."""
     by_device: dict[str, Load] = {}
@@ -66,14 +66,14 @@ def loads_by_device(
     return by_device
 
 
-def add_to_load(load: Load, movable: MovableSlot) -> None:
+def add_to_load(load: Load, movable: MovableReplica) -> None:
     """Add a replica and its co-located replicas to a device's load."""
     for slot, ask in colocation.colocated_slots(movable.placement_request, movable.slot):
         load.add(slot, ask.workload)
 
 
 def rank_candidates(
-    movable: MovableSlot,
+    movable: MovableReplica,
     candidates: Iterable[str],
     nodes: Mapping[str, NodeView],
     device_loads: Mapping[str, Load],

@@ -17,7 +17,7 @@ from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
 from node.rollout.update_permits import WAITING_FOR_PERMIT, LocalReplica, PermitInput, UpdatePermits
 
-PREPARING_REASON = "waiting for its image and secrets"
+PREPARING_WAIT_REASON = "waiting for its image and secrets"
 
 
 class MeshSender(Protocol):
@@ -33,7 +33,7 @@ class MeshSender(Protocol):
         """Send one message to a peer, best effort."""
 
 
-class PermitSiteInput(Struct, frozen=True, kw_only=True):
+class UpdatePermitInput(Struct, frozen=True, kw_only=True):
     """The state of the site, as input for requesting permits to stop replicas for updates."""
 
     view: MeshView
@@ -41,7 +41,7 @@ class PermitSiteInput(Struct, frozen=True, kw_only=True):
     owners: Mapping[Slot, str]
 
 
-class PermitStepResult(Struct, frozen=True, kw_only=True):
+class UpdatePermitResult(Struct, frozen=True, kw_only=True):
     """The result of one round of requesting and granting permits to update replicas."""
 
     permits: frozenset[tuple[str, int]]
@@ -51,7 +51,7 @@ class PermitStepResult(Struct, frozen=True, kw_only=True):
     wake_at: float | None = None
 
 
-class PermitExchange(Struct, kw_only=True):
+class UpdatePermitExchange(Struct, kw_only=True):
     """Asks neighbours for permits to stop replicas, once replacements are ready."""
 
     agent: Agent
@@ -70,12 +70,12 @@ class PermitExchange(Struct, kw_only=True):
 
     def _wait_reason(self, slot: Slot, version: int) -> str:
         if not self.agent.is_update_ready(slot, version):
-            return PREPARING_REASON
+            return PREPARING_WAIT_REASON
         return self.permits.outcome.waits.get(slot, WAITING_FOR_PERMIT)
 
     def step(
-        self, inputs: PermitSiteInput, messages: list[PeerMessage], now: float
-    ) -> PermitStepResult:
+        self, inputs: UpdatePermitInput, messages: list[PeerMessage], now: float
+    ) -> UpdatePermitResult:
         """Request permits to update this device's replicas, and answer neighbours' requests."""
         before, previous_waits = self.permits.outcome, self.waits
         ready = {
@@ -92,13 +92,13 @@ class PermitExchange(Struct, kw_only=True):
                 self.mesh.announce(key, body)
         for device, message in outcome.messages:
             self.mesh.send_message(device, budget_messages.encode_message(message))
-        return PermitStepResult(
+        return UpdatePermitResult(
             permits=frozenset(outcome.granted.items()),
             waits_changed=self.waits != previous_waits,
             wake_at=outcome.wake_at,
         )
 
-    def _permit_input(self, inputs: PermitSiteInput) -> PermitInput:
+    def _permit_input(self, inputs: UpdatePermitInput) -> PermitInput:
         deployments = self.agent.ledger.deployments
         places = self.agent.assigned
         return PermitInput(
@@ -109,7 +109,7 @@ class PermitExchange(Struct, kw_only=True):
             rollouts={name: each.rollout for name, each in deployments.items()},
         )
 
-    def _replica_info(self, slot: str, inputs: PermitSiteInput) -> LocalReplica:
+    def _replica_info(self, slot: str, inputs: UpdatePermitInput) -> LocalReplica:
         place = self.agent.assigned[slot]
         return LocalReplica(
             deployment=place.deployment,

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from edge.runs.mqtt_trigger import MessageSource
 from edge.services.policy import ServiceRecord
-from node.network.nft_table import PROBE_MARK, NftTable
+from node.network.nft_table import TEST_CONNECTION_MARK, NftTable
 
 
 class BrokerAddress(NamedTuple):
@@ -35,5 +35,5 @@ def find_broker(
     for entry, value in table.get("replicas", {}).items():
         if entry.startswith(key):
             address, _, port = value.partition(" . ")
-            return BrokerAddress(address, int(port), PROBE_MARK)
+            return BrokerAddress(address, int(port), TEST_CONNECTION_MARK)
     return f"waiting for {service.name}"

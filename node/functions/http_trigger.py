@@ -17,13 +17,13 @@ from typing import NamedTuple
 
 from edge.model import MESSAGE_MAX
 
-CALLERS_MAX = 32
+MAX_CONCURRENT_REQUESTS = 32
 """Concurrent requests; further ones get a 503 with Retry-After."""
 READ_TIMEOUT = 30.0
 """Seconds of silence after which a connection is closed."""
 SHUTDOWN_POLL_INTERVAL = 86_400.0
 """Seconds; the library's default of 0.5 s would keep an idle device awake."""
-DIGITS_MAX = 12
+MAX_CONTENT_LENGTH_DIGITS = 12
 """The longest Content-Length value that is parsed."""
 RETRY_AFTER = "1"
 ASYNC_QUERY = "later"
@@ -94,7 +94,7 @@ class _Server(ThreadingHTTPServer):
 
     def server_bind(self) -> None:
         """Bind, accepting both IPv4 and IPv6."""
-        self.room = threading.Semaphore(CALLERS_MAX)
+        self.room = threading.Semaphore(MAX_CONCURRENT_REQUESTS)
         if self.address_family == socket.AF_INET6:
             self.socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         if self._mark:
@@ -134,7 +134,7 @@ class _Handler(BaseHTTPRequestHandler):
         length = self.headers.get("Content-Length", "")
         if not (length.isascii() and length.isdecimal()):
             self._answer(FunctionResponse(HTTPStatus.LENGTH_REQUIRED))
-        elif len(length) > DIGITS_MAX or int(length) > MESSAGE_MAX:
+        elif len(length) > MAX_CONTENT_LENGTH_DIGITS or int(length) > MESSAGE_MAX:
             self._answer(FunctionResponse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE))
         elif not self.server.room.acquire(blocking=False):
             self._answer(FunctionResponse(HTTPStatus.SERVICE_UNAVAILABLE))

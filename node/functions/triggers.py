@@ -21,7 +21,7 @@ from node.functions import broker_lookup
 from node.functions.mqtt_trigger import MqttTrigger
 from node.network import permissions
 from node.network.manager import NetworkManager
-from node.network.nft_table import ANY_IPV4, FUNCTION_MARK, FunctionPort
+from node.network.nft_table import ANY_IPV4, FUNCTION_PACKET_MARK, FunctionPort
 from node.runs.scheduler import JobScheduler
 
 RESULT_POLL_INTERVAL = 0.05
@@ -144,7 +144,7 @@ class FunctionTriggers(Struct, kw_only=True):
         slot, workload, listeners = function.slot, function.workload, list[HttpTrigger]()
         try:
             if ports.function_port(workload):
-                listener = await listen(ANY_IPV4, 0, FUNCTION_MARK)
+                listener = await listen(ANY_IPV4, 0, FUNCTION_PACKET_MARK)
                 key = (function.deployment, workload.name)
                 self._listeners[slot] = FunctionPort(
                     slot=slot, workload_key=key, port=listener.port

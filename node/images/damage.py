@@ -18,12 +18,17 @@ import msgspec
 
 from node.images import podman_store
 
-FILE_ENTRY_TYPE = 1  # in tar-split
-CHUNK = 64 * 1024
+TAR_SPLIT_FILE_TYPE = 1  # in tar-split
+READ_CHUNK_BYTES = 64 * 1024
 NICENESS = 19  # the lowest CPU priority
 CRC_BITS = 64
-ONES = (1 << CRC_BITS) - 1
-TERMS = (60, 61, 63, 64)  # the shift of each polynomial term, counted from the lowest bit
+CRC_MASK = (1 << CRC_BITS) - 1
+CRC_POLYNOMIAL_SHIFTS = (
+    60,
+    61,
+    63,
+    64,
+)  # the shift of each polynomial term, counted from the lowest bit
 
 
 class ImageDamage(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,9 +48,9 @@ class _Entry(msgspec.Struct, frozen=True):
     payload: str | None = None
 
 
-def check_image(store: Path, image_id: str) -> ImageDamage:
+def check_image_integrity(store: Path, image_id: str) -> ImageDamage:
     """Check an image for corrupt files; a missing image counts as intact."""
-    layers, images = podman_store.layers(store), podman_store.images(store)
+    layers, images = podman_store.stored_layers(store), podman_store.stored_images(store)
     if image_id not in images:
         return ImageDamage()
     corrupt = {
@@ -83,7 +88,7 @@ def _files(metadata: Path) -> Iterator[_Entry]:
     with gzip.open(metadata) as lines:
         for line in lines:
             entry = msgspec.json.decode(line, type=_Entry)
-            if entry.type == FILE_ENTRY_TYPE:
+            if entry.type == TAR_SPLIT_FILE_TYPE:
                 yield entry
 
 
@@ -94,7 +99,7 @@ def _is_intact(folder: Path, entry: _Entry) -> bool:
             return False
         crc = 0
         with path.open("rb") as file:
-            while part := file.read(CHUNK):
+            while part := file.read(READ_CHUNK_BYTES):
                 crc = crc64(part, crc)
     except PermissionError:
         return True  # the sandboxed daemon may not read every file
@@ -110,22 +115,22 @@ def crc64(data: bytes, before: int = 0) -> int:
     integer, and each step folds half of it into the rest, using
     ``x**64 = x**4 + x**3 + x + 1``, which stays true when both sides are squared.
     """
-    value = int.from_bytes(data, "little") ^ before ^ ONES
+    value = int.from_bytes(data, "little") ^ before ^ CRC_MASK
     left = 8 * len(data)
     while left:
         scale = _scale(left)
-        size = min(left, TERMS[0] * scale)
+        size = min(left, CRC_POLYNOMIAL_SHIFTS[0] * scale)
         low = value & ((1 << size) - 1)
-        for each in TERMS:
+        for each in CRC_POLYNOMIAL_SHIFTS:
             value ^= low << (each * scale)
         value >>= size
         left -= size
-    return value ^ ONES
+    return value ^ CRC_MASK
 
 
 def _scale(left: int) -> int:
     """Return the largest power-of-two step for folding ``left`` bits into the CRC."""
-    widest = (left + CRC_BITS) // (TERMS[0] + TERMS[-1])
+    widest = (left + CRC_BITS) // (CRC_POLYNOMIAL_SHIFTS[0] + CRC_POLYNOMIAL_SHIFTS[-1])
     scale: int = 1 << max(0, widest.bit_length() - 1)
     return scale
 
@@ -135,7 +140,7 @@ def main() -> None:
     with suppress(OSError):  # a unit's filter may forbid it
         os.nice(NICENESS)
     store, image_id = sys.argv[1:]
-    sys.stdout.buffer.write(msgspec.json.encode(check_image(Path(store), image_id)))
+    sys.stdout.buffer.write(msgspec.json.encode(check_image_integrity(Path(store), image_id)))
 
 
 if __name__ == "__main__":

@@ -25,15 +25,15 @@ from node.device import checksum
 from node.device.disk_space import FreeSpace
 from node.images import retention
 from node.images.registry_proxy import partial
-from node.images.retention import ImageRemoval, RetentionInput
+from node.images.retention import ImageRemoval, ImageRetentionInput
 
-FILE = "images.json"
-IMAGES_MAX = 256
+PULLED_IMAGES_FILE = "images.json"
+MAX_RECORDED_IMAGES = 256
 """Images recorded per device; further ones are pulled but never removed."""
-NAME_MAX = 256  # characters
-NAMES_MAX = 8  # names under which one image was fetched
-FILE_MAX = MIB  # bytes; a full one has about 600 KiB
-ImageNames = Annotated[tuple[Short, ...], Meta(max_length=NAMES_MAX)]
+MAX_IMAGE_NAME_CHARS = 256  # characters
+MAX_NAMES_PER_IMAGE = 8  # names under which one image was fetched
+MAX_RECORD_FILE_BYTES = MIB  # bytes; a full one has about 600 KiB
+ImageNames = Annotated[tuple[Short, ...], Meta(max_length=MAX_NAMES_PER_IMAGE)]
 
 
 class PulledImages:
@@ -41,7 +41,7 @@ class PulledImages:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self._path = folder / FILE
+        self._path = folder / PULLED_IMAGES_FILE
         self._images: dict[str, tuple[str, ...]] = {}
 
     def load(self) -> None:
@@ -49,7 +49,7 @@ class PulledImages:
 
         If the file is damaged, the list stays empty and `StoreError` is raised.
         """
-        content = checksum.read(self._path, at_most=FILE_MAX)
+        content = checksum.read(self._path, at_most=MAX_RECORD_FILE_BYTES)
         try:
             stored = msgspec.json.decode(content or b"{}", type=dict[Digest, ImageNames])
         except (msgspec.MsgspecError, UnicodeError) as error:
@@ -67,8 +67,13 @@ class PulledImages:
         ``name`` is a repository, with or without the local tag.
         """
         known = self._images.get(image, ())
-        is_full = image not in self._images and len(self._images) >= IMAGES_MAX
-        if is_full or name in known or len(known) >= NAMES_MAX or len(name) > NAME_MAX:
+        is_full = image not in self._images and len(self._images) >= MAX_RECORDED_IMAGES
+        if (
+            is_full
+            or name in known
+            or len(known) >= MAX_NAMES_PER_IMAGE
+            or len(name) > MAX_IMAGE_NAME_CHARS
+        ):
             return
         self._save({**self._images, image: (*known, name)})
 
@@ -106,7 +111,9 @@ class ImageCollector(Struct, kw_only=True):
             self.pulled.load()
         except StoreError as error:
             self.agent.emit_event(
-                "damaged", FILE, f"{error}; images pulled earlier will not be garbage-collected"
+                "damaged",
+                PULLED_IMAGES_FILE,
+                f"{error}; images pulled earlier will not be garbage-collected",
             )
 
     async def record_pull(self, pull: Pull) -> None:
@@ -116,9 +123,9 @@ class ImageCollector(Struct, kw_only=True):
             return
         try:
             self.pulled.add(image, pull.image.reference)
-            self.pulled.add(image, retention.local_name(pull.image, pull.platform))
+            self.pulled.add(image, retention.local_image_name(pull.image, pull.platform))
         except StoreError as error:  # the pull matters more than its later cleanup
-            self.agent.emit_event("failed", FILE, str(error))
+            self.agent.emit_event("failed", PULLED_IMAGES_FILE, str(error))
 
     async def cancel_pull(self, pull: Pull) -> None:
         """Drop an image from the record after its pull failed.
@@ -137,7 +144,7 @@ class ImageCollector(Struct, kw_only=True):
         that are no longer needed are deleted immediately.
         """
         agent, replicas, used = self.agent, tuple(replicas), frozenset(used)
-        usage = RetentionInput(
+        usage = ImageRetentionInput(
             replicas=replicas,
             places=(*agent.assigned.values(), *agent.rollback_targets()),
             deployments=agent.ledger.deployments,
@@ -150,8 +157,12 @@ class ImageCollector(Struct, kw_only=True):
         retained = replace(
             retention.retained_images(usage, self.architecture, used), disk=largest_pull
         )
-        partial.prune(self.pulled.folder, retention.resumable_images(retained, used, space))
-        removal = retention.choose_removal(self.pulled.images, retained, self._idle, space, now)
+        partial.prune_partial_downloads(
+            self.pulled.folder, retention.resumable_images(retained, used, space)
+        )
+        removal = retention.choose_image_to_remove(
+            self.pulled.images, retained, self._idle, space, now
+        )
         self._idle = removal.idle
         return removal
 
@@ -172,4 +183,4 @@ class ImageCollector(Struct, kw_only=True):
         try:
             self.pulled.drop(image)
         except StoreError as error:
-            self.agent.emit_event("failed", FILE, str(error))
+            self.agent.emit_event("failed", PULLED_IMAGES_FILE, str(error))

@@ -22,12 +22,12 @@ class StorageEntry(msgspec.Struct, frozen=True, rename="kebab"):
     diff_digest: str = ""
 
 
-def layers(store: Path) -> Mapping[str, StorageEntry]:
+def stored_layers(store: Path) -> Mapping[str, StorageEntry]:
     """Return all stored layers, by ID."""
     return _read(store, "*-layers/layers.json")
 
 
-def images(store: Path) -> Mapping[str, StorageEntry]:
+def stored_images(store: Path) -> Mapping[str, StorageEntry]:
     """Return all stored images, by ID without ``sha256:``."""
     return _read(store, "*-images/images.json")
 
@@ -35,7 +35,7 @@ def images(store: Path) -> Mapping[str, StorageEntry]:
 def layer_digests(store: Path) -> frozenset[str]:
     """Return the compressed and uncompressed digests of all stored layers."""
     result: set[str] = set()
-    for each in layers(store).values():
+    for each in stored_layers(store).values():
         result |= {each.compressed_diff_digest, each.diff_digest}
     return frozenset(result - {""})
 

@@ -18,9 +18,12 @@ from node.images.registry_proxy import partial
 from node.images.registry_proxy.messages import ProxyReply, PullError, ServeImage
 from node.images.registry_proxy.process import RegistryProxyProcess
 
-POLICY_FILES = (Path.home() / ".config/containers/policy.json", Path("/etc/containers/policy.json"))
+SIGNATURE_POLICY_FILES = (
+    Path.home() / ".config/containers/policy.json",
+    Path("/etc/containers/policy.json"),
+)
 """Podman's image signature policy files. The first one that exists is used."""
-ACCEPT_ANYTHING = "insecureAcceptAnything"
+ACCEPT_ANYTHING_POLICY = "insecureAcceptAnything"
 
 
 class ImagePuller(Struct, kw_only=True):
@@ -126,7 +129,7 @@ class ImagePuller(Struct, kw_only=True):
         registry, _, repository = reference.partition("/")
         settings = await self.runtime.registries()
         access = pull_route.proxy_access(reference, settings, self.access(reference))
-        if access is None or not load_policy().accepts_unsigned(reference):
+        if access is None or not load_signature_policy().accepts_unsigned(reference):
             return None
         return ServeImage(
             id=f"{PROXY_NAMESPACE}/{os.urandom(16).hex()}",
@@ -149,7 +152,7 @@ class ImagePuller(Struct, kw_only=True):
             return
         self._check_room(pull, answer.needed)
         try:
-            via = ProxyPull(answer.source, retention.local_name(pull.image, pull.platform))
+            via = ProxyPull(answer.source, retention.local_image_name(pull.image, pull.platform))
             await self.runtime.pull(pull.image, pull.platform, via)
         except RuntimeFailure as error:
             failure = self.proxy.pull_error(request.id)
@@ -169,7 +172,7 @@ class ImagePuller(Struct, kw_only=True):
         """Raise before any layer is downloaded if the image would fill the disk."""
         image = pull.platform.image_id
         self.needed.pop(image, None)
-        if problem := disk_space.disk_shortage(self.free_space(), pull.image, needed):
+        if problem := disk_space.disk_shortage_message(self.free_space(), pull.image, needed):
             self.needed[image] = needed
             raise RuntimeFailure(problem)
 
@@ -193,7 +196,7 @@ class SignaturePolicy(msgspec.Struct, frozen=True):
     registry proxy could bypass one. If a rule applies, Podman pulls directly instead.
     """
 
-    default: Rules = (_Rule(ACCEPT_ANYTHING),)
+    default: Rules = (_Rule(ACCEPT_ANYTHING_POLICY),)
     transports: Mapping[str, Mapping[str, Rules]] = {}
 
     def accepts_unsigned(self, reference: str) -> bool:
@@ -202,7 +205,7 @@ class SignaturePolicy(msgspec.Struct, frozen=True):
         That must hold both for the registry's name and for the local proxy's.
         """
         return all(
-            each.type == ACCEPT_ANYTHING
+            each.type == ACCEPT_ANYTHING_POLICY
             for name in (reference, PROXY_HOST)
             for each in self._rules(name)
         )
@@ -215,7 +218,7 @@ class SignaturePolicy(msgspec.Struct, frozen=True):
         return scopes[max(fitting, key=len)] if fitting else self.default
 
 
-def load_policy(files: Iterable[Path] = POLICY_FILES) -> SignaturePolicy:
+def load_signature_policy(files: Iterable[Path] = SIGNATURE_POLICY_FILES) -> SignaturePolicy:
     """Load Podman's image signature policy; a damaged file is left for Podman to report."""
     for file in files:
         try:

@@ -23,14 +23,14 @@ from node.images.damage import ImageDamage
 from node.images.garbage_collection import PulledImages
 from node.images.puller import ImagePuller
 
-COMMAND = (sys.executable, "-Pm", "node.images.damage")
-FILE = "mended.json"
-FILE_MAX = 64 * 1024  # bytes; each image has a hundred
+INTEGRITY_CHECK_COMMAND = (sys.executable, "-Pm", "node.images.damage")
+REPAIR_HISTORY_FILE = "mended.json"
+MAX_HISTORY_FILE_BYTES = 64 * 1024  # bytes; each image has a hundred
 FAILURES_BEFORE_CHECK = 3
 """Consecutive failures before an image is checked; most failures have other causes."""
 REGISTRY_RETRY_INTERVAL = 600.0
 """Seconds until the next check if the registry did not respond."""
-SHA256 = "sha256:"
+SHA256_PREFIX = "sha256:"
 CORRUPTION_SYMPTOMS = (
     "exec format error",
     "exit code 132",  # SIGILL
@@ -65,7 +65,7 @@ class ImageRepairer(Struct, kw_only=True):
     """Records an event: kind, subject, text."""
     clock: Callable[[], float]
     """Returns the wall clock time, which must never go back."""
-    command: Sequence[str] = COMMAND
+    command: Sequence[str] = INTEGRITY_CHECK_COMMAND
     _next_check: dict[str, float] = field(default_factory=dict)
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -102,14 +102,14 @@ class ImageRepairer(Struct, kw_only=True):
     async def _check(self, image: str) -> ImageDamage:
         store = str(await self.runtime.image_folder())
         process = await asyncio.create_subprocess_exec(
-            *self.command, store, image.removeprefix(SHA256), stdout=asyncio.subprocess.PIPE
+            *self.command, store, image.removeprefix(SHA256_PREFIX), stdout=asyncio.subprocess.PIPE
         )
         output, _ = await process.communicate()
         return msgspec.json.decode(output, type=ImageDamage) if output else ImageDamage()
 
     def _check_ours(self, damage: ImageDamage) -> None:
         """Raise if the corrupt layer is in an image that Tutti did not pull."""
-        theirs = [e for e in damage.images if SHA256 + e not in self.pulled.images]
+        theirs = [e for e in damage.images if SHA256_PREFIX + e not in self.pulled.images]
         if theirs:
             command = f"`podman rmi --force {theirs[0][:12]}`"
             problem = "cannot repair the image: another image, which Tutti did not pull, shares"
@@ -117,9 +117,9 @@ class ImageRepairer(Struct, kw_only=True):
 
     def _record_repair(self, image: str) -> None:
         """Save the time of this repair; raise if the last was less than a day ago."""
-        path, now = self.folder / FILE, self.clock()
+        path, now = self.folder / REPAIR_HISTORY_FILE, self.clock()
         try:
-            content = checksum.read(path, at_most=FILE_MAX) or b"{}"
+            content = checksum.read(path, at_most=MAX_HISTORY_FILE_BYTES) or b"{}"
             known = msgspec.json.decode(content, type=dict[str, float])
         except (StoreError, msgspec.MsgspecError):
             known = {}
@@ -139,7 +139,7 @@ class ImageRepairer(Struct, kw_only=True):
 
     async def _remove(self, damage: ImageDamage) -> None:
         """Remove all images with the corrupt layer, and their containers."""
-        images = {SHA256 + image for image in damage.images}
+        images = {SHA256_PREFIX + image for image in damage.images}
         why = "the container's image is damaged"
         for container in (await self.runtime.observe(())).containers:
             if images.isdisjoint((container.image_id, container.disk_id)):

@@ -24,18 +24,18 @@ from node.containers.replica import Replica
 from node.device import disk_space
 from node.device.disk_space import FreeSpace
 
-UNUSED_TTL = HOUR
+UNUSED_IMAGE_TTL = HOUR
 """Seconds that an unneeded image is kept; a replica that moved often returns by then."""
 ROLLBACK_IMAGE_TTL = DAY
 """Seconds to keep the previous revision's image after the new one has proved stable."""
-LOW_DISK_TTL = 60.0
+LOW_DISK_IMAGE_TTL = 60.0
 """Seconds that any unneeded image is kept when the disk is nearly full.
 
 It is not zero, because standby replicas are known only a while after startup.
 """
 LOW_DISK_BYTES = disk_space.DISK_RESERVE + disk_space.UNPACK_FACTOR * disk_space.DEFAULT_IMAGE_BYTES
 """Free bytes below which a typical image could not be pulled safely."""
-TAG_MAX = 128  # characters, by the distribution specification
+MAX_TAG_CHARS = 128  # characters, by the distribution specification
 SHORT_DIGEST_LENGTH = 12  # characters of a digest, as in all of Podman's lists
 
 
@@ -48,7 +48,7 @@ class RetainedImages(Struct, frozen=True, kw_only=True):
     """Bytes needed by the largest pull that did not fit."""
 
 
-class RetentionInput(Struct, frozen=True, kw_only=True):
+class ImageRetentionInput(Struct, frozen=True, kw_only=True):
     """What decides which images to keep: replicas, revisions and rollout health."""
 
     replicas: Collection[Replica] = ()
@@ -85,7 +85,7 @@ def replica_image_ids(replicas: Iterable[Replica], architecture: str) -> set[str
 
 
 def retained_images(
-    inputs: RetentionInput, architecture: str, used: Iterable[str] = ()
+    inputs: ImageRetentionInput, architecture: str, used: Iterable[str] = ()
 ) -> RetainedImages:
     """Return the images to keep; ``used`` are those of all existing containers."""
     deployed = {each.deployment for each in inputs.places}
@@ -115,7 +115,7 @@ def resumable_images(
     return (retained.needed | retained.spare).difference(used)
 
 
-def choose_removal(
+def choose_image_to_remove(
     pulled: Iterable[str],
     retained: RetainedImages,
     idle: Mapping[str, float],
@@ -146,11 +146,11 @@ def _is_full(retained: RetainedImages, space: FreeSpace) -> bool:
 
 def _ttl(image: str, retained: RetainedImages, *, is_full: bool) -> float:
     if is_full:
-        return LOW_DISK_TTL
-    return ROLLBACK_IMAGE_TTL if image in retained.spare else UNUSED_TTL
+        return LOW_DISK_IMAGE_TTL
+    return ROLLBACK_IMAGE_TTL if image in retained.spare else UNUSED_IMAGE_TTL
 
 
-def _has_baked(newest: Deployment, inputs: RetentionInput) -> bool:
+def _has_baked(newest: Deployment, inputs: ImageRetentionInput) -> bool:
     """Return whether all local replicas of the newest revision stayed healthy long enough."""
     slots = {e.slot for e in inputs.places if e.deployment == newest.name}
     return all(inputs.proved.get(slot) == newest.version for slot in slots)
@@ -162,12 +162,14 @@ def _images(deployments: Iterable[Deployment], architecture: str) -> Iterator[st
             yield from platforms.images_to_pull(workload, architecture)
 
 
-def local_name(image: Image, platform: PlatformImage) -> str:
+def local_image_name(image: Image, platform: PlatformImage) -> str:
     """Return the local name for a pulled image: ``registry/web:1.4-2cf24dba5fb0``.
 
     Podman gives no digest for a name, and a plain tag might belong to another user of the image
     store. So the local tag combines the deployment's tag with the start of the digest.
     """
     digest = platform.manifest.partition(":")[2][:SHORT_DIGEST_LENGTH]
-    tag = f"{image.tag[: TAG_MAX - SHORT_DIGEST_LENGTH - 1]}-{digest}" if image.tag else digest
+    tag = (
+        f"{image.tag[: MAX_TAG_CHARS - SHORT_DIGEST_LENGTH - 1]}-{digest}" if image.tag else digest
+    )
     return f"{image.reference}:{tag}"

@@ -24,16 +24,16 @@ GUARD_SCRIPT = Path(__file__).with_name("guard.sh")
 LEASE_FOLDER = "leases"
 HEARTBEAT_FILE = "guard"
 LEASE_SUFFIX = ".lease"
-LINE_MAX = 4096  # bytes; a path and an ID
+MAX_LEASE_LINE_BYTES = 4096  # bytes; a path and an ID
 WAIT_TIMEOUT = 3.0
 """Seconds to wait for the lease watchdog to start, and for quorum members to answer."""
 HEARTBEAT_MAX_AGE = 5.0
 """Seconds until the watchdog counts as hung; it writes a heartbeat at least every 2.5 s."""
-HEARTBEAT_MAX_LEAD = 0.1
+HEARTBEAT_FUTURE_TOLERANCE = 0.1
 """Seconds by which a heartbeat may be later than a `now` read just before."""
 # The shell exits at once, so the guard is reparented and leaves no zombie. It gets a
 # higher priority, because a busy CPU must not lead to two running copies.
-LAUNCHER = 'nice -n -10 "$@" &'
+GUARD_LAUNCH_SCRIPT = 'nice -n -10 "$@" &'
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
@@ -86,7 +86,7 @@ class LeaseGuard:
         heartbeat = self._read_heartbeat()
         if heartbeat is None:
             return False
-        return -HEARTBEAT_MAX_LEAD <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE
+        return -HEARTBEAT_FUTURE_TOLERANCE <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE
 
     def ensure_running(self, now: float) -> None:
         """Start the lease watchdog (guard) if it is not running, and replace one that hangs.
@@ -149,7 +149,7 @@ def _slot(path: Path) -> Slot:
 
 def _read(path: Path) -> GuardedLease | None:
     try:
-        content = files.read(path, at_most=LINE_MAX) or b""
+        content = files.read(path, at_most=MAX_LEASE_LINE_BYTES) or b""
         deadline, pidfile, container = content.decode().split()
         return GuardedLease(deadline=float(deadline), pidfile=Path(pidfile), container=container)
     except (StoreError, ValueError):
@@ -159,7 +159,7 @@ def _read(path: Path) -> GuardedLease | None:
 def _start(argv: Sequence[str]) -> None:
     try:
         started = subprocess.Popen(
-            ("/bin/sh", "-c", LAUNCHER, "sh", *argv),
+            ("/bin/sh", "-c", GUARD_LAUNCH_SCRIPT, "sh", *argv),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,

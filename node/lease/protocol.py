@@ -31,7 +31,7 @@ from msgspec.structs import replace
 
 from edge.names import Counter, Short, Slot
 
-KILL_MARGIN = 1.5
+KILL_BEFORE_EXPIRY_SECONDS = 1.5
 """Seconds between the guard's SIGKILL and the end of the lease.
 
 The guard may sleep for 0.5 s of that, and the rest is for the kernel.
@@ -40,7 +40,7 @@ RENEW_FRACTION = 0.4
 """Renew after this fraction of the time until the kill; the rest allows for retries."""
 RESEND_INTERVAL = 0.5
 """Seconds until an unanswered request is sent again."""
-MINIMAL_QUORUM_SLACK = 3.0
+MINIMAL_QUORUM_MIN_TIME_LEFT = 3.0
 """With at least this many seconds until the kill, a renewal first asks only as many
 voters as it needs, rotating through them."""
 DENIED_RETRY_DELAY = 1.0
@@ -48,17 +48,17 @@ DENIED_RETRY_DELAY = 1.0
 CLOCK_DRIFT_MARGIN = 0.02
 """Seconds to wait after a promise ends before asking, because clocks drift."""
 LEASE_MIN, LEASE_MAX = 3.0, 3600.0
-MESSAGE_MAX = 768  # bytes
-NOTE_MAX = 256
+MAX_MESSAGE_BYTES = 768  # bytes
+MAX_JOB_NOTE_LENGTH = 256
 """Maximum characters in the job run name that a lease records; real ones are shorter."""
 
 DenialReason = Literal[
     "held", "abstaining", "older-term", "older-voters", "no-voter", "not-planned"
 ]
-SlotText = Annotated[str, Meta(max_length=160)]
+ReplicaIdText = Annotated[str, Meta(max_length=160)]
 
 
-class LeaseNote(msgspec.Struct, frozen=True, array_like=True, order=True):
+class LeaseJobNote(msgspec.Struct, frozen=True, array_like=True, order=True):
     """A record of the job run that a lease holder last started; newer records sort higher.
 
     The quorum members store it for the next holder.
@@ -66,32 +66,32 @@ class LeaseNote(msgspec.Struct, frozen=True, array_like=True, order=True):
 
     term: Counter = 0
     serial: Counter = 0
-    text: Annotated[str, Meta(max_length=NOTE_MAX)] = ""
+    text: Annotated[str, Meta(max_length=MAX_JOB_NOTE_LENGTH)] = ""
 
 
-NO_NOTE = LeaseNote()
+NO_JOB_NOTE = LeaseJobNote()
 
 
 class LeaseRequest(msgspec.Struct, frozen=True, array_like=True, tag="r"):
     """Asks a quorum member to vote for a replica's lease; ``round`` is echoed in the reply."""
 
-    slot: SlotText
+    slot: ReplicaIdText
     term: Counter
     lease: Annotated[float, Meta(ge=LEASE_MIN, le=LEASE_MAX)]
     voters: Counter
     """The version of the voter list that the requester uses."""
     round: Counter
-    note: LeaseNote = NO_NOTE
+    note: LeaseJobNote = NO_JOB_NOTE
     """The note to record with the promise."""
 
 
 class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
     """A quorum member's vote for a lease, valid for the requested time from its arrival."""
 
-    slot: SlotText
+    slot: ReplicaIdText
     term: Counter
     round: Counter
-    note: LeaseNote = NO_NOTE
+    note: LeaseJobNote = NO_JOB_NOTE
     """The newest note this voter has; voters on earlier releases have none."""
 
 
@@ -101,7 +101,7 @@ class LeaseDenied(msgspec.Struct, frozen=True, array_like=True, tag="d"):
     ``left`` is the seconds until it could be granted, or 0.0 if that is unknown.
     """
 
-    slot: SlotText
+    slot: ReplicaIdText
     term: Counter
     round: Counter
     why: Short
@@ -115,7 +115,7 @@ class LeaseReleased(msgspec.Struct, frozen=True, array_like=True, tag="x"):
     The round number stops a delayed release from cancelling a newer promise.
     """
 
-    slot: SlotText
+    slot: ReplicaIdText
     term: Counter
     round: Counter
 
@@ -129,7 +129,7 @@ def encode(message: LeaseMessage) -> bytes:
 
 def decode(body: bytes) -> LeaseMessage | None:
     """Decode a peer's lease message; return None if it is not one."""
-    if len(body) > MESSAGE_MAX:
+    if len(body) > MAX_MESSAGE_BYTES:
         return None
     try:
         message: LeaseMessage = msgspec.msgpack.decode(body, type=LeaseMessage)
@@ -164,7 +164,7 @@ class Voter(Struct, kw_only=True):
     """The longest lease ever promised or known of, in seconds; survives reboots."""
     terms: dict[str, tuple[int, str]] = field(default_factory=dict)
     promises: dict[str, LeasePromise] = field(default_factory=dict)
-    notes: dict[str, LeaseNote] = field(default_factory=dict)
+    notes: dict[str, LeaseJobNote] = field(default_factory=dict)
     """The latest note recorded for each replica; survives reboots."""
     abstains_since: float = float("-inf")
     """When this voter lost its memory or adopted a new voter list."""
@@ -191,8 +191,8 @@ class Voter(Struct, kw_only=True):
             remaining = self._denial_duration(message, why, other, now)
             return LeaseDenied(message.slot, term, message.round, why, holder, remaining)
         self._promise(message, device, now)
-        note = max(message.note, self.notes.get(message.slot, NO_NOTE))
-        if note != NO_NOTE:
+        note = max(message.note, self.notes.get(message.slot, NO_JOB_NOTE))
+        if note != NO_JOB_NOTE:
             self.notes[message.slot] = note
         return LeaseGranted(message.slot, message.term, message.round, note)
 
@@ -270,7 +270,7 @@ class Lease(Struct, frozen=True, kw_only=True):
     @property
     def kill_at(self) -> float:
         """Return when the watchdog kills the container unless the lease is renewed."""
-        return self.until - KILL_MARGIN
+        return self.until - KILL_BEFORE_EXPIRY_SECONDS
 
 
 class _Round(Struct, frozen=True, kw_only=True):
@@ -281,7 +281,7 @@ class _Round(Struct, frozen=True, kw_only=True):
     asked_at: float
     granted: frozenset[str] = frozenset()
     denied: Mapping[str, LeaseDenied] = field(default_factory=dict)
-    notes: Mapping[str, LeaseNote] = field(default_factory=dict)
+    notes: Mapping[str, LeaseJobNote] = field(default_factory=dict)
     """The note returned by each voter that granted."""
 
 
@@ -306,17 +306,17 @@ class LeaseHolder(Struct, kw_only=True):
     """The previous round, if it failed; its denials name the conflicting holder."""
     round_to_release: _Round | None = None
     """A failed round whose promises should be released."""
-    note: LeaseNote = NO_NOTE
+    note: LeaseJobNote = NO_JOB_NOTE
     """The note that this holder wants recorded."""
-    newest_note: LeaseNote | None = None
+    newest_note: LeaseJobNote | None = None
     """The newest note among a majority; None before the first lease."""
     _rounds: int = 0
 
     def record_note(self, text: str) -> None:
         """Ask the quorum to record a job run (note); `is_note_recorded` has the result."""
-        last = max(self.newest_note or NO_NOTE, self.note)
+        last = max(self.newest_note or NO_JOB_NOTE, self.note)
         serial = last.serial + 1 if last.term == self.term else 1
-        self.note = LeaseNote(self.term, serial, text)
+        self.note = LeaseJobNote(self.term, serial, text)
         self.restart()
 
     def is_note_recorded(self, text: str) -> bool:
@@ -332,7 +332,7 @@ class LeaseHolder(Struct, kw_only=True):
 
     @property
     def _renewal_after(self) -> float:
-        return (self.lease - KILL_MARGIN) * RENEW_FRACTION
+        return (self.lease - KILL_BEFORE_EXPIRY_SECONDS) * RENEW_FRACTION
 
     def held(self, now: float) -> Lease | None:
         """Return the lease if it is held and its kill deadline has not passed, else None."""
@@ -375,7 +375,11 @@ class LeaseHolder(Struct, kw_only=True):
             return []
         others = sorted(voters - current.granted - {self.me})
         is_first = current.asked_at == current.sent_at
-        if not is_first or self.until - KILL_MARGIN - current.sent_at < MINIMAL_QUORUM_SLACK:
+        if (
+            not is_first
+            or self.until - KILL_BEFORE_EXPIRY_SECONDS - current.sent_at
+            < MINIMAL_QUORUM_MIN_TIME_LEFT
+        ):
             return others
         needed = _quorum(voters) - len(voters & {self.me})
         first = self._rounds * needed % len(others) if others else 0
@@ -449,7 +453,7 @@ class LeaseHolder(Struct, kw_only=True):
     def _collect_notes(self, current: _Round, voters: frozenset[str]) -> None:
         """Merge the quorum's job notes; this device's counts only once a majority has it."""
         notes = [note for voter, note in current.notes.items() if voter in voters]
-        newest = max(notes, default=NO_NOTE)
+        newest = max(notes, default=NO_JOB_NOTE)
         is_ours = newest == self.note
         if not is_ours or notes.count(newest) >= _quorum(voters):
             self.newest_note = newest

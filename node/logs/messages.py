@@ -11,13 +11,13 @@ import msgspec
 
 from edge.errors import WireError
 
-DEVICE_SOURCE = "edge-node"
+DEVICE_LOG_SOURCE_NAME = "edge-node"
 """The source name of the device's own event log."""
-RECORDS_MAX = 256 * 1024
+CHUNK_MAX_BYTES = 256 * 1024
 """Uncompressed bytes of records in one message."""
 COMPRESSION_LEVEL = 1
-LENGTH_BYTES = 4
-MESSAGE_MAX = 2 * RECORDS_MAX
+LENGTH_PREFIX_BYTES = 4
+MESSAGE_MAX_BYTES = 2 * CHUNK_MAX_BYTES
 
 
 class LogChunk(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="piece"):
@@ -55,7 +55,7 @@ def decompress(chunk: LogChunk) -> bytes:
         return b""
     decompressor = zlib.decompressobj()
     try:
-        records = decompressor.decompress(chunk.packed, RECORDS_MAX)
+        records = decompressor.decompress(chunk.packed, CHUNK_MAX_BYTES)
     except zlib.error as error:
         raise WireError(f"cannot unpack a log: {error}") from error
     if not decompressor.eof:
@@ -66,7 +66,7 @@ def decompress(chunk: LogChunk) -> bytes:
 def encode(message: LogMessage) -> bytes:
     """Encode a message with its length prefix."""
     body = _ENCODER.encode(message)
-    return len(body).to_bytes(LENGTH_BYTES, "big") + body
+    return len(body).to_bytes(LENGTH_PREFIX_BYTES, "big") + body
 
 
 class LogStreamDecoder:
@@ -78,13 +78,13 @@ class LogStreamDecoder:
     def feed(self, content: bytes) -> tuple[LogMessage, ...]:
         """Buffer received bytes and return the log messages now complete; may raise `WireError`."""
         decoded, rest = [], self._buffer + content
-        while len(rest) >= LENGTH_BYTES:
-            end = LENGTH_BYTES + int.from_bytes(rest[:LENGTH_BYTES], "big")
-            if end > MESSAGE_MAX:
+        while len(rest) >= LENGTH_PREFIX_BYTES:
+            end = LENGTH_PREFIX_BYTES + int.from_bytes(rest[:LENGTH_PREFIX_BYTES], "big")
+            if end > MESSAGE_MAX_BYTES:
                 raise WireError("cannot read a log: the device sent too much data in one message")
             if len(rest) < end:
                 break
-            decoded.append(_decode(rest[LENGTH_BYTES:end]))
+            decoded.append(_decode(rest[LENGTH_PREFIX_BYTES:end]))
             rest = rest[end:]
         self._buffer = rest
         return tuple(decoded)

@@ -8,7 +8,7 @@ from msgspec import Struct
 from node.logs import records
 
 READ_SIZE = 64 * 1024
-RECORD_MAX = 16 * 1024
+RECORD_MAX_BYTES = 16 * 1024
 """Bytes. conmon reads 8 KiB at a time, so anything longer is left from a power cut."""
 FILE_ID_BYTES = 35
 """Leading bytes that identify a file: the timestamp of its first line."""
@@ -60,7 +60,7 @@ class OpenLogFile(Struct):
             if at:
                 self.offset = start + cut + at
                 return True, count
-            position, rest = start, content[:cut][:RECORD_MAX]
+            position, rest = start, content[:cut][:RECORD_MAX_BYTES]
         self.offset = 0
         return False, count
 
@@ -87,7 +87,7 @@ class OpenLogFile(Struct):
             at_most = min(at_most, self.end - self.offset)
         content = os.pread(self.fd, at_most, self.offset)
         whole = content.rfind(b"\n") + 1
-        if not whole and len(content) > RECORD_MAX:
+        if not whole and len(content) > RECORD_MAX_BYTES:
             whole = len(content)
         self.offset += whole
         return content[:whole]
@@ -102,6 +102,6 @@ class OpenLogFile(Struct):
                 if record is not None and record.at >= at:
                     return offset, record.at
                 offset, is_whole = offset + len(line) + 1, True
-            if len(rest) > RECORD_MAX:
+            if len(rest) > RECORD_MAX_BYTES:
                 offset, rest = offset + len(rest), b""
         return None

@@ -11,9 +11,9 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import NamedTuple
 
-SECONDS_LENGTH = 19  # characters of a timestamp up to the seconds
-ZONE_LENGTH = 6  # characters of the UTC offset
-RECORD_FIELDS = 4
+TIMESTAMP_SECONDS_CHARS = 19  # characters of a timestamp up to the seconds
+UTC_OFFSET_CHARS = 6  # characters of the UTC offset
+RECORD_FIELD_COUNT = 4
 NANOS_PER_SECOND = 1_000_000_000
 
 
@@ -30,8 +30,8 @@ class ContainerLogRecord(NamedTuple):
 
 def parse_record(line: bytes) -> ContainerLogRecord | None:
     """Parse one line of a log file; return None if it is damaged."""
-    parts = line.split(b" ", RECORD_FIELDS - 1)
-    if len(parts) < RECORD_FIELDS or parts[2] not in {b"F", b"P"}:
+    parts = line.split(b" ", RECORD_FIELD_COUNT - 1)
+    if len(parts) < RECORD_FIELD_COUNT or parts[2] not in {b"F", b"P"}:
         return None
     at = parse_timestamp(parts[0])
     if at is None:
@@ -42,8 +42,8 @@ def parse_record(line: bytes) -> ContainerLogRecord | None:
 
 def parse_timestamp(stamp: bytes) -> int | None:
     """Return nanoseconds since the epoch, or None for an invalid timestamp."""
-    whole = _parse_seconds(stamp[:SECONDS_LENGTH], stamp[-ZONE_LENGTH:])
-    fraction = stamp[SECONDS_LENGTH + 1 : -ZONE_LENGTH]
+    whole = _parse_seconds(stamp[:TIMESTAMP_SECONDS_CHARS], stamp[-UTC_OFFSET_CHARS:])
+    fraction = stamp[TIMESTAMP_SECONDS_CHARS + 1 : -UTC_OFFSET_CHARS]
     if whole is None or not fraction.isdigit():
         return None
     return whole * NANOS_PER_SECOND + int(fraction[:9].ljust(9, b"0"))

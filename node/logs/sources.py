@@ -16,12 +16,12 @@ from node.containers.replica import Container
 from node.device.journal import Event, Journal
 from node.logs import records
 from node.logs.log_file import RotatingLogReader
-from node.logs.messages import DEVICE_SOURCE
+from node.logs.messages import DEVICE_LOG_SOURCE_NAME
 from node.logs.records import NANOS_PER_SECOND
 
 PODMAN_LOG_PATH = "userdata/ctr.log"
 """A container's log within Podman's own folder for that container."""
-ID_DIGITS = 12
+SHORT_CONTAINER_ID_LENGTH = 12
 
 
 class EventLogReader:
@@ -107,7 +107,9 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
         if slot:
             matching = [each for each in self.containers() if each.slot == slot]
             return tuple(filter(None, map(self._source, matching)))
-        own = LogSource(name=DEVICE_SOURCE, slot="", open=lambda: EventLogReader(self.journal))
+        own = LogSource(
+            name=DEVICE_LOG_SOURCE_NAME, slot="", open=lambda: EventLogReader(self.journal)
+        )
         return (own, *filter(None, map(self._source, self.containers())))
 
     def _source(self, container: Container) -> LogSource | None:
@@ -117,7 +119,7 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
                 return _file_source(container, container.name, path)
         # An earlier release left the log where Podman keeps the container.
         for path in self.store.glob(f"*-containers/{container.id}/{PODMAN_LOG_PATH}"):
-            return _file_source(container, container.id[:ID_DIGITS], path)
+            return _file_source(container, container.id[:SHORT_CONTAINER_ID_LENGTH], path)
         return None
 
 

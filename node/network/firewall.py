@@ -16,9 +16,9 @@ from node.network.nft_table import NftTable
 
 RULES_FILE = Path(__file__).with_name("table.nft")
 NETLINK_NETFILTER = 12
-NFTABLES_GROUP = 1 << 6  # NFNLGRP_NFTABLES is 7
-NEW_TABLE = 10 << 8  # NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWTABLE
-DELETE_TABLE = NEW_TABLE | 2  # NFT_MSG_DELTABLE
+NFTABLES_NETLINK_GROUP = 1 << 6  # NFNLGRP_NFTABLES is 7
+NEW_TABLE_MESSAGE_TYPE = 10 << 8  # NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWTABLE
+DELETE_TABLE_MESSAGE_TYPE = NEW_TABLE_MESSAGE_TYPE | 2  # NFT_MSG_DELTABLE
 NETLINK_HEADER = struct.Struct("=IHHII")
 TABLE_NAME_BYTES = nft_table.TABLE_NAME.rpartition(" ")[2].encode() + b"\0"
 RECEIVE_BYTES = 64 * KIB
@@ -47,7 +47,7 @@ class Firewall:
             self._was_missing = True
             commands.run_checked("nft", "-f", "-", text=self._rules)
         with suppress(OSError):  # without the monitor, a flush is not repaired
-            self.monitor = open_netlink(NETLINK_NETFILTER, NFTABLES_GROUP)
+            self.monitor = open_netlink(NETLINK_NETFILTER, NFTABLES_NETLINK_GROUP)
 
     def load(self, desired: NftTable) -> None:
         """Write the whole table atomically; raise `RuntimeFailure` on failure.
@@ -143,7 +143,10 @@ def _is_deleted_after(messages: bytes, *, before: bool) -> bool:
         length, kind, *_ = NETLINK_HEADER.unpack_from(messages)
         if length < NETLINK_HEADER.size:
             break
-        if kind in {NEW_TABLE, DELETE_TABLE} and TABLE_NAME_BYTES in messages[:length]:
-            deleted = kind == DELETE_TABLE
+        if (
+            kind in {NEW_TABLE_MESSAGE_TYPE, DELETE_TABLE_MESSAGE_TYPE}
+            and TABLE_NAME_BYTES in messages[:length]
+        ):
+            deleted = kind == DELETE_TABLE_MESSAGE_TYPE
         messages = messages[length + 3 & ~3 :]
     return deleted

@@ -30,7 +30,7 @@ class GatewayRoutes(Struct, frozen=True, kw_only=True):
     """Pairs of a remote gateway's address and a local service that it may call."""
 
 
-def routes(ledger: Ledger) -> GatewayRoutes:
+def gateway_routes(ledger: Ledger) -> GatewayRoutes:
     """Return tunnels and routes to other sites, via the gateways that the hub chose."""
     if ledger.plan is None or not ledger.plan.doors:
         return GatewayRoutes()

@@ -11,7 +11,7 @@ RTMGRP_LINK = 1
 RTM_DELLINK = 17
 
 
-def watch_deletions(on_delete: Callable[[], None]) -> None:
+def watch_interface_deletions(on_delete: Callable[[], None]) -> None:
     """Call ``on_delete`` when an interface is deleted, while the event loop runs.
 
     Without netlink, the next periodic refresh notices the deletion.

@@ -23,18 +23,18 @@ from node.containers.network import veth, veth_manager
 from node.containers.network.network_spec import HOSTS_FILE, RESOLVER_FILE
 from node.containers.network.veth import ContainerEndpoint
 from node.containers.podman_runtime import PodmanRuntime
-from node.containers.replica import BLUE_KEY_SUFFIX
+from node.containers.replica import BLUE_REPLICA_KEY_SUFFIX
 from node.desired.agent import Agent
 from node.device import facts
 from node.network import link_monitor, nft_table
 from node.network.backends import select_backends
 from node.network.dns import etc_files
-from node.network.dns.dnsmasq import DnsmasqPool, ServiceNames, container_args, lan_args
+from node.network.dns.dnsmasq import DnsmasqPool, ServiceNames, container_dns_args, lan_dns_args
 from node.network.firewall import Firewall, conntrack_warning
 from node.network.nft_table import AllowedServices, FunctionPort, NetworkState, NftTable
-from node.network.overlay import Overlay
+from node.network.overlay import OverlayNetwork
 
-RETRY_DELAY = 5.0
+NFTABLES_RETRY_DELAY = 5.0
 """Seconds before nftables is tried again after a failure."""
 PORT_FREE_TIMEOUT, PORT_POLL_INTERVAL = 2.0, 0.1
 """Seconds to wait for a port to become free, and between checks."""
@@ -42,11 +42,11 @@ DRAIN_DELAY = 0.2
 """Seconds between announcing that a container will stop and signalling it."""
 VETH_RECHECK_DELAY = 1.0
 """Seconds before a container with a missing veth pair is checked again."""
-REFRESH_INTERVAL = 60.0
+DNS_FILES_REFRESH_INTERVAL = 60.0
 """Seconds between checks of the device's own hosts and resolv.conf files."""
-WARNING_PREFIX_CHARS = 40
+WARNING_DEDUP_PREFIX_CHARS = 40
 """Warnings that share this many first characters count as the same; numbers follow."""
-DEVICE_HOSTS = Path("/etc/hosts")
+DEVICE_HOSTS_FILE = Path("/etc/hosts")
 RESOLV_CONF_FILES = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 PROC_NET = Path("/proc/net")
 
@@ -85,7 +85,7 @@ class NetworkManager:
         self._function_ports: tuple[FunctionPort, ...] = ()
         self._warning = ""
         self._lock = asyncio.Lock()
-        self._overlay: Overlay | None = None
+        self._overlay: OverlayNetwork | None = None
         self._written: ContainerServices = {}
         self._resolver = DnsmasqPool()
         self._allowed_cache: tuple[int, dict[tuple[str, str], ServiceNames]] = (-1, {})
@@ -98,7 +98,7 @@ class NetworkManager:
         the containers are known, so they keep serving. Without a table, containers use Podman's own
         network.
         """
-        hook_file = hooks / oci_hook.FILE_NAME
+        hook_file = hooks / oci_hook.HOOK_FILE_NAME
         try:
             if not hook_file.exists():
                 raise ConfigError(f"{hook_file} is missing")
@@ -110,9 +110,9 @@ class NetworkManager:
             return
         self._veths.is_ready = True
         self._watch_nftables()
-        link_monitor.watch_deletions(self._wake.set)
+        link_monitor.watch_interface_deletions(self._wake.set)
 
-    def set_overlay(self, site: Overlay) -> None:
+    def set_overlay(self, site: OverlayNetwork) -> None:
         """Start exchanging replica addresses with the other devices."""
         self._overlay = site
 
@@ -189,7 +189,7 @@ class NetworkManager:
         while self._veths.is_ready:
             is_fresh = False
             try:
-                async with asyncio.timeout(REFRESH_INTERVAL):
+                async with asyncio.timeout(DNS_FILES_REFRESH_INTERVAL):
                     await self._wake.wait()
             except TimeoutError:
                 is_fresh = True
@@ -200,11 +200,14 @@ class NetworkManager:
                 self._warn_once(conntrack_warning())
             except (EdgeError, OSError) as error:
                 self._agent.emit_event("failed", "network", str(error))
-                await asyncio.sleep(RETRY_DELAY)
+                await asyncio.sleep(NFTABLES_RETRY_DELAY)
                 self._wake.set()
 
     def _warn_once(self, warning: str) -> None:
-        if warning and warning[:WARNING_PREFIX_CHARS] != self._warning[:WARNING_PREFIX_CHARS]:
+        if (
+            warning
+            and warning[:WARNING_DEDUP_PREFIX_CHARS] != self._warning[:WARNING_DEDUP_PREFIX_CHARS]
+        ):
             self._agent.emit_event("weak", "network", warning)
         self._warning = warning
 
@@ -264,7 +267,7 @@ class NetworkManager:
         """
         endpoints = {each.name: each for each in self._veths.endpoints if each.address}
         observed = self._agent.observed
-        changing = {key.removesuffix(BLUE_KEY_SUFFIX) for key in observed.busy}
+        changing = {key.removesuffix(BLUE_REPLICA_KEY_SUFFIX) for key in observed.busy}
         running = (e for e in observed.containers if e.is_running and e.slot not in changing)
         missing = {
             each.name: each
@@ -286,7 +289,7 @@ class NetworkManager:
         self, endpoints: tuple[ContainerEndpoint, ...], allowed: AllowedServices
     ) -> NetworkState:
         agent, observed = self._agent, self._agent.observed
-        busy = {key.removesuffix(BLUE_KEY_SUFFIX) for key in observed.busy}
+        busy = {key.removesuffix(BLUE_REPLICA_KEY_SUFFIX) for key in observed.busy}
         self._starting = {k: v for k, v in self._starting.items() if k in busy}
         running = sorted(
             (each.name for each in observed.containers if each.is_running), reverse=True
@@ -311,17 +314,17 @@ class NetworkManager:
         """Return the addresses of all existing containers, local and remote."""
         local = (each.address for each in state.published)
         remote = ((each.address, *each.draining) for each in state.remotes)
-        own = (nft_table.LOOPBACK, nft_table.device_address(state))
+        own = (nft_table.LOOPBACK, nft_table.device_overlay_address(state))
         return frozenset((*own, *local, *(each for group in remote for each in group)))
 
     def _add_dns_ports(self, state: NetworkState, services: ContainerServices) -> NetworkState:
         """Start DNS servers for containers and LAN; add their ports to ``state``."""
         configs = {
-            each.name: container_args(services[each.name])
+            each.name: container_dns_args(services[each.name])
             for each in state.published
             if each.address and services.get(each.name)
         }
-        lan = lan_args(state.lan_records) if state.lan_records else ()
+        lan = lan_dns_args(state.lan_records) if state.lan_records else ()
         ports = self._resolver.serve({*configs.values(), *([lan] if lan else [])})
         dns_ports = {name: ports[args] for name, args in configs.items() if args in ports}
         return replace(state, dns_ports=dns_ports, lan_dns_port=ports.get(lan, 0))
@@ -349,7 +352,10 @@ class NetworkManager:
         services: ContainerServices,
         state: NetworkState,
     ) -> None:
-        device, servers = (_read_or_empty(DEVICE_HOSTS), [*map(_read_or_empty, RESOLV_CONF_FILES)])
+        device, servers = (
+            _read_or_empty(DEVICE_HOSTS_FILE),
+            [*map(_read_or_empty, RESOLV_CONF_FILES)],
+        )
         documents = self._agent.ledger.deployments
         for endpoint in endpoints:
             first = veth.GATEWAY_ADDRESS if endpoint.name in state.dns_ports else ""

@@ -20,20 +20,20 @@ TABLE_NAME = "inet tutti"
 LOOPBACK = "127.0.0.1"
 """Listen address of the DNS servers, and of functions while the device has no subnet.
 """
-BUCKET_COUNT, BUCKET_MARK = 20, 0x5475_0000
+LB_BUCKET_COUNT, LB_BUCKET_PACKET_MARK = 20, 0x5475_0000
 """Number of load balancing buckets, and the base of their packet marks.
 
 Connections to a service rotate through the buckets, which its replicas share.
 """
-PROBE_MARK, PROBE_OCTET = 0x5476_0000, 255
+TEST_CONNECTION_MARK, TEST_CONNECTION_OCTET = 0x5476_0000, 255
 """Packet mark of the daemon's test connections for a container, and the last octet of
 the source address that peers see for them."""
-FUNCTION_MARK = 0x5477_0000
+FUNCTION_PACKET_MARK = 0x5477_0000
 """Packet mark that allows a packet to reach a serverless function."""
-ANY_ADDRESS = frozenset({"", "::"})
+WILDCARD_ADDRESSES = frozenset({"", "::"})
 ANY_IPV4 = "0.0.0.0"  # noqa: S104 - compared, not bound
 
-SET_NAMES = (
+NFT_SET_NAMES = (
     *("replicas", "ports", "ports6", "ports_at", "ports6_at", "shared", "shared_to"),
     *("asks", "lan_asks", "elsewhere", "far", "welcome"),
     *("may_call", "itself", "itself6"),
@@ -41,7 +41,7 @@ SET_NAMES = (
     *("functions", "devices_may_start"),
 )
 
-SetEntry = tuple[str, str, str]
+NftSetEntry = tuple[str, str, str]
 """Set or map name, element and value."""
 NftTable = Mapping[str, Mapping[str, str]]
 """Set or map name → element → value ("" in a set)."""
@@ -99,13 +99,13 @@ class NetworkState(Struct, frozen=True, kw_only=True):
 
 def build_table(state: NetworkState) -> NftTable:
     """Return the desired contents of every set and map in Tutti's nftables table."""
-    sets: dict[str, dict[str, str]] = {each: {} for each in SET_NAMES}
+    sets: dict[str, dict[str, str]] = {each: {} for each in NFT_SET_NAMES}
     for name, element, value in _entries(state):
         sets[name].setdefault(element, value)  # the first entry wins
     return sets
 
 
-def _entries(state: NetworkState) -> Iterator[SetEntry]:
+def _entries(state: NetworkState) -> Iterator[NftSetEntry]:
     """Yield the entries of the whole table."""
     remote = {key: _remote_backends(key, state) for key in state.site_ports}
     for endpoint in state.published:
@@ -127,7 +127,7 @@ def _entries(state: NetworkState) -> Iterator[SetEntry]:
 
 def _load_balancing(
     state: NetworkState, remote: Mapping[tuple[str, str], list[str]]
-) -> Iterator[SetEntry]:
+) -> Iterator[NftSetEntry]:
     """Yield the backends of services and of site-wide ingress ports."""
     for service in (*_services(state.allowed), *(each for _, each in state.allowed_inbound)):
         workload = (service.deployment, service.workload)
@@ -149,11 +149,11 @@ def _load_balancing(
                 yield from _buckets("shared_to", key, backends)
 
 
-def _site_entries(state: NetworkState) -> Iterator[SetEntry]:
+def _site_entries(state: NetworkState) -> Iterator[NftSetEntry]:
     """Yield the nftables entries for other sites, connectivity tests and LAN DNS."""
     if state.number:
         prefix = peers.subnet_prefix(state.number)
-        yield "trying", f"{prefix}1", f"{prefix}{PROBE_OCTET}"
+        yield "trying", f"{prefix}1", f"{prefix}{TEST_CONNECTION_OCTET}"
     if state.lan_dns_port:
         yield "lan_asks", "udp", str(state.lan_dns_port)
     for service in state.remote_services:
@@ -171,7 +171,7 @@ def _destination(address: str, served: Serve) -> str:
     return f"{address} . {served.protocol} . {served.port}"
 
 
-def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
+def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[NftSetEntry]:
     """Yield a container's entries for NAT, DNS and network policy."""
     address, ipv6 = endpoint.address, veth.ipv6_address(endpoint.address)
     yield "itself", f"{address} . {address}", ""
@@ -182,13 +182,13 @@ def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iter
         for served in name.service.serves:
             yield "may_call", f"{address} . {_destination(name.address, served)}", ""
     if state.number:
-        overlay_address = f"{peers.subnet_prefix(state.number)}{veth.host_number(address)}"
+        overlay_address = f"{peers.subnet_prefix(state.number)}{veth.host_octet(address)}"
         yield "inbound", overlay_address, address
         yield "outbound", address, overlay_address
         yield from _inbound_entries(endpoint, state)
 
 
-def _inbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
+def _inbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[NftSetEntry]:
     """Yield the ports of a container that other devices may connect to."""
     key = (endpoint.deployment, endpoint.workload)
     for served in state.served.get(key, ()):
@@ -214,7 +214,9 @@ def _remote_backends(key: tuple[str, str], state: NetworkState) -> list[str]:
 def _local_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:
     """Return each local address and port that accepts a serverless function's requests."""
     return sorted(
-        f"{device_address(state)} . {e.port}" for e in state.function_ports if e.workload_key == key
+        f"{device_overlay_address(state)} . {e.port}"
+        for e in state.function_ports
+        if e.workload_key == key
     )
 
 
@@ -229,11 +231,11 @@ def _rotate(backends: Iterable[str], state: NetworkState) -> list[str]:
     That way all backends get traffic, even if there are more backends than load balancing buckets.
     """
     ordered = sorted(filter(None, backends))
-    first = state.number * BUCKET_COUNT % len(ordered) if ordered else 0
+    first = state.number * LB_BUCKET_COUNT % len(ordered) if ordered else 0
     return ordered[first:] + ordered[:first]
 
 
-def device_address(state: NetworkState) -> str:
+def device_overlay_address(state: NetworkState) -> str:
     """Return this device's own address on the overlay network, if it has one.
 
     It is needed because traffic from a tunnel cannot reach loopback addresses.
@@ -275,11 +277,11 @@ def revoked_connections(desired: NftTable, current: NftTable) -> Iterator[tuple[
         yield ("--orig-src", source, "--orig-dst", target, *port_filter)
 
 
-def _published(endpoint: ContainerEndpoint, port: Port) -> Iterator[SetEntry]:
+def _published(endpoint: ContainerEndpoint, port: Port) -> Iterator[NftSetEntry]:
     key = f"{port.protocol} . {port.host}"
     ipv4 = f"{endpoint.address} . {port.container}"
     ipv6 = f"{veth.ipv6_address(endpoint.address)} . {port.container}"
-    if port.address in ANY_ADDRESS or port.address == ANY_IPV4:
+    if port.address in WILDCARD_ADDRESSES or port.address == ANY_IPV4:
         yield "ports", key, ipv4
         if port.address != ANY_IPV4:
             yield "ports6", key, ipv6
@@ -295,10 +297,14 @@ def _services(allowed: AllowedServices) -> Iterable[Service]:
     return {(each.deployment, each.workload): each for each in services}.values()
 
 
-def _buckets(map_name: str, key: str, backends: list[str]) -> Iterator[SetEntry]:
+def _buckets(map_name: str, key: str, backends: list[str]) -> Iterator[NftSetEntry]:
     """Yield nftables map entries that spread load balancing buckets over the backends."""
-    for bucket in range(BUCKET_COUNT if backends else 0):
-        yield (map_name, f"{key} . {BUCKET_MARK + bucket}", backends[bucket % len(backends)])
+    for bucket in range(LB_BUCKET_COUNT if backends else 0):
+        yield (
+            map_name,
+            f"{key} . {LB_BUCKET_PACKET_MARK + bucket}",
+            backends[bucket % len(backends)],
+        )
 
 
 def _diff_commands(

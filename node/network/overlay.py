@@ -17,7 +17,7 @@ from node.containers.network.veth import ContainerEndpoint
 from node.desired.agent import Agent
 from node.device import facts
 from node.network import gateways, peers
-from node.network.dns.lookup import CachedLookup
+from node.network.dns.lookup import CachedDnsLookup
 from node.network.nft_table import NetworkState
 from node.network.wireguard import WireGuardInterface
 
@@ -41,7 +41,7 @@ class GossipPublisher(Protocol):
         """Stop gossiping the value that was announced under ``key``."""
 
 
-class Overlay:
+class OverlayNetwork:
     """Connects this device's containers to those on other devices and sites."""
 
     def __init__(
@@ -74,12 +74,12 @@ class Overlay:
         self._callable_functions: frozenset[tuple[str, str]] = frozenset()
         """Local functions that have callers. Other functions need no tunnel."""
         self._routes = gateways.GatewayRoutes()
-        self._relay = CachedLookup(wake)
+        self._relay = CachedDnsLookup(wake)
 
     async def refresh(self, state: NetworkState) -> NetworkState:
         """Gossip local replica addresses, update tunnels, and add peers to ``state``."""
         ledger, view = self._agent.ledger, self._mesh.view
-        numbers = peers.device_numbers(ledger.plan)
+        numbers = peers.device_subnet_numbers(ledger.plan)
         number = numbers.get(ledger.me, 0)
         state = self._add_local_ports(state)
         self._announce(state, is_known=bool(number))
@@ -118,7 +118,7 @@ class Overlay:
         ledger = self._agent.ledger
         return {
             peers.subnet_prefix(number).rstrip("."): ledger.members[device].member.name
-            for device, number in peers.device_numbers(ledger.plan).items()
+            for device, number in peers.device_subnet_numbers(ledger.plan).items()
             if device in ledger.members
         }
 
@@ -179,7 +179,7 @@ class Overlay:
         self._open_to_devices = frozenset(
             each for each in inbound if each in by_devices or self._is_called_by_devices(*each)
         )
-        self._routes = gateways.routes(self._agent.ledger)
+        self._routes = gateways.gateway_routes(self._agent.ledger)
 
     def _is_called_by_devices(self, deployment: str, workload: str) -> bool:
         deployments = self._agent.ledger.deployments
@@ -214,7 +214,9 @@ def _announcements(state: NetworkState, before: Mapping[str, bytes]) -> dict[str
     running: dict[str, list[ContainerEndpoint]] = {}
     for endpoint in state.published:
         if endpoint.address and (endpoint.deployment, endpoint.workload) in state.served:
-            running.setdefault(f"{peers.ENDPOINT_PREFIX}{endpoint.slot}", []).append(endpoint)
+            running.setdefault(f"{peers.ENDPOINT_GOSSIP_PREFIX}{endpoint.slot}", []).append(
+                endpoint
+            )
     bodies = {}
     for key, copies in running.items():
         first = next((e.address for e in copies if e.name in state.healthy), "")
@@ -222,12 +224,14 @@ def _announcements(state: NetworkState, before: Mapping[str, bytes]) -> dict[str
         draining = {
             endpoint.address
             for endpoint in copies
-            if endpoint.address != first and veth.host_number(endpoint.address) in announced
+            if endpoint.address != first and veth.host_octet(endpoint.address) in announced
         }
         if first or draining:
-            bodies[key] = peers.encode_endpoints(first, sorted(draining)[: peers.MAX_ENDPOINTS - 1])
+            bodies[key] = peers.encode_endpoints(
+                first, sorted(draining)[: peers.MAX_ENDPOINTS_PER_REPLICA - 1]
+            )
     for listener in state.function_ports:
-        key = f"{peers.ENDPOINT_PREFIX}{listener.slot}"
+        key = f"{peers.ENDPOINT_GOSSIP_PREFIX}{listener.slot}"
         bodies[key] = peers.encode_function_port(listener.port) + bodies.get(key, b"")
     return bodies
 

@@ -19,7 +19,7 @@ from edge.trust import Ledger, authority
 from netmesh.view import MeshView
 from node.containers.network import veth
 
-ENDPOINT_PREFIX = "="
+ENDPOINT_GOSSIP_PREFIX = "="
 """Prefix of the gossip key under which a replica's container addresses are announced.
 
 The replica ID without a prefix is the key of a device's claim to run that replica.
@@ -28,11 +28,11 @@ WorkloadKey = tuple[str, str]
 """Deployment name and workload name."""
 LanRecords = Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]]
 """DNS name → addresses, and SRV labels of its ports such as ``_80._tcp``."""
-MAX_ENDPOINTS = 8
+MAX_ENDPOINTS_PER_REPLICA = 8
 """Containers announced per replica. There are at most two unless a stop is slow."""
-DEVICE_OCTET = b"\1"
+DEVICE_ADDRESS_OCTET = b"\1"
 """Last address octet of the device itself. No container has it."""
-ONLINE_STATES = frozenset({"alive", "suspect"})
+ONLINE_MEMBER_STATES = frozenset({"alive", "suspect"})
 
 
 class TunnelPeer(Struct, frozen=True, kw_only=True):
@@ -69,20 +69,20 @@ def encode_endpoints(address: str, draining: Iterable[str] = ()) -> bytes:
     ``address`` accepts new connections ("" for none); ``draining`` only finish old
     ones.
     """
-    return bytes([veth.host_number(address), *sorted(map(veth.host_number, draining))])
+    return bytes([veth.host_octet(address), *sorted(map(veth.host_octet, draining))])
 
 
 def encode_function_port(port: int) -> bytes:
     """Encode a serverless function's listening port as the prefix of a gossip entry."""
-    return DEVICE_OCTET + port.to_bytes(2)
+    return DEVICE_ADDRESS_OCTET + port.to_bytes(2)
 
 
 def strip_function_port(body: bytes) -> bytes:
     """Return a gossip entry's container addresses, without the function port prefix."""
-    return body[len(encode_function_port(0)) :] if body.startswith(DEVICE_OCTET) else body
+    return body[len(encode_function_port(0)) :] if body.startswith(DEVICE_ADDRESS_OCTET) else body
 
 
-def device_numbers(plan: Plan | None) -> dict[str, int]:
+def device_subnet_numbers(plan: Plan | None) -> dict[str, int]:
     """Return each device's overlay subnet number; a number assigned twice is ignored."""
     members = plan.members if plan else ()
     counts = Counter(each.number for each in members)
@@ -137,26 +137,26 @@ def remote_replicas(
         for device, entries in sorted(view.gossip.items())
         if device in numbers and _is_online(view, device)
         for key, body in sorted(entries.items())
-        if key.startswith(ENDPOINT_PREFIX)
-        for slot in [key.removeprefix(ENDPOINT_PREFIX)]
+        if key.startswith(ENDPOINT_GOSSIP_PREFIX)
+        for slot in [key.removeprefix(ENDPOINT_GOSSIP_PREFIX)]
         if (replica := _decode_replica(numbers[device], slot, body, owner(slot) == device))
     )
 
 
 def _is_online(view: MeshView, device: str) -> bool:
     peer = view.peers.get(device)
-    return peer is not None and peer.state in ONLINE_STATES
+    return peer is not None and peer.state in ONLINE_MEMBER_STATES
 
 
 def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteReplica | None:
     parts = SLOT.fullmatch(slot)
-    port = int.from_bytes(body[1:3]) if body.startswith(DEVICE_OCTET) else 0
+    port = int.from_bytes(body[1:3]) if body.startswith(DEVICE_ADDRESS_OCTET) else 0
     body = strip_function_port(body)
     octets = [each for each in body if each]
-    is_valid = (octets or port) and len(body) <= MAX_ENDPOINTS and all(body[1:])
+    is_valid = (octets or port) and len(body) <= MAX_ENDPOINTS_PER_REPLICA and all(body[1:])
     if parts is None or not is_valid:
         return None
-    if not all(veth.FIRST_HOST <= each <= veth.LAST_HOST for each in octets):
+    if not all(veth.FIRST_HOST_OCTET <= each <= veth.LAST_HOST_OCTET for each in octets):
         return None
     addresses = [f"{subnet_prefix(number)}{octet}" if octet else "" for octet in body or b"\0"]
     first, *others = addresses if owns else ("", *filter(None, addresses))

@@ -29,7 +29,7 @@ def egress_policy(agent: Agent, replica: Replica) -> EgressPolicy:
     )
 
 
-def is_image_confined(agent: Agent, image: str) -> bool:
+def is_image_unprivileged(agent: Agent, image: str) -> bool:
     """Return True unless a deployment with access to the host uses this image."""
     return not any(_has_host_access(agent, each) for each in _revisions_using(agent, image))
 

@@ -20,14 +20,14 @@ INTERFACE_PREFIX = "wgt"
 
 The rest of the name is unique per device, because a lab runs several devices on one machine.
 """
-NAME_MAX = 13
+MAX_INTERFACE_NAME_CHARS = 13
 MTU = "1420"
 OVERLAY_NETWORK = "240.0.0.0/7"
 """Container and service addresses. Services without a local replica are at other sites.
 """
 KEEPALIVE_INTERVAL = 25
 """Seconds between keepalives to a relay, so that NAT routers keep the mapping."""
-DUMP_FIELD_COUNT = 7
+WG_DUMP_FIELD_COUNT = 7
 """Number of fields read from a peer's line in ``wg show … dump``."""
 
 
@@ -48,7 +48,7 @@ class WireGuardInterface:
 
     def __init__(self, device: str, key: bytes, port: int) -> None:
         """``key`` is this device's private key, ``port`` the UDP listen port."""
-        self.name = f"{INTERFACE_PREFIX}{device.rpartition('-')[2]}"[:NAME_MAX]
+        self.name = f"{INTERFACE_PREFIX}{device.rpartition('-')[2]}"[:MAX_INTERFACE_NAME_CHARS]
         self._key = key
         self._port = port
         self._applied: tuple[int, tuple[TunnelPeer, ...]] | None = None
@@ -80,7 +80,7 @@ class WireGuardInterface:
         if self._applied is None:
             return ()
         dump = commands.run("wg", "show", self.name, "dump").stdout.decode()
-        return parse_dump(dump, self._applied[1])
+        return parse_wg_dump(dump, self._applied[1])
 
     def _create(self) -> None:
         with suppress(RuntimeFailure):
@@ -110,21 +110,21 @@ class WireGuardInterface:
         return "\n".join(lines) + "\n"
 
 
-def parse_dump(dump: str, links: Iterable[TunnelPeer]) -> tuple[TunnelStats, ...]:
+def parse_wg_dump(dump: str, links: Iterable[TunnelPeer]) -> tuple[TunnelStats, ...]:
     """Parse the output of ``wg show … dump`` for these peers.
 
     The first line describes the interface. Each other line has the public key,
     preshared key, endpoint, allowed IPs, last handshake and byte counts of a peer.
     """
     lines = (line.split("\t") for line in dump.splitlines()[1:])
-    by_key = {fields[0]: fields for fields in lines if len(fields) >= DUMP_FIELD_COUNT}
+    by_key = {fields[0]: fields for fields in lines if len(fields) >= WG_DUMP_FIELD_COUNT}
     stats = []
     for peer in links:
         fields = by_key.get(_wireguard_key(peer.key))
         if fields is None:
             stats.append(TunnelStats(device=peer.device))
             continue
-        handshake, received, sent = map(int, fields[4:DUMP_FIELD_COUNT])
+        handshake, received, sent = map(int, fields[4:WG_DUMP_FIELD_COUNT])
         endpoint = "" if fields[2] == "(none)" else fields[2]
         stats.append(
             TunnelStats(

@@ -22,7 +22,7 @@ from node.images.registry_proxy.process import RegistryProxyProcess
 from node.images.repair import ImageRepairer
 from node.network import permissions
 from node.reconcile.health_checks import HealthChecker
-from node.reconcile.loop import BeforeStart, BeforeStop, Reconciler
+from node.reconcile.loop import PreStartHook, PreStopHook, Reconciler
 from node.reconcile.storage_limits import StorageLimiter
 from node.runs.scheduler import JobScheduler
 from node.settings import Settings
@@ -41,10 +41,10 @@ class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
     """Seconds since boot."""
     wakeup: Wakeup
     report_due: asyncio.Event
-    before_start: BeforeStart
+    before_start: PreStartHook
     record_job_note: Callable[[Slot, str], None]
     """Asks the site's lease quorum to record the progress of an at-most-once job."""
-    before_stop: BeforeStop
+    before_stop: PreStopHook
 
     @property
     def free_space(self) -> FreeSpace:
@@ -61,7 +61,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         runtime=runtime,
         proxy=RegistryProxyProcess(deps.wakeup.request_plan),
         access=lambda image: permissions.registry_access(agent, image),
-        is_confined=lambda image: permissions.is_image_confined(agent, image),
+        is_confined=lambda image: permissions.is_image_unprivileged(agent, image),
         free_space=lambda: deps.free_space,
         folder=settings.state,
     )

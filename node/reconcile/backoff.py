@@ -28,7 +28,7 @@ BACKOFF_RESET_AFTER = 60.0
 """Seconds of running after which earlier failures are forgotten."""
 PODMAN_RESTART_GRACE = 1.0
 """Seconds to wait for Podman's own restart, which was measured at 0.13–0.35 s."""
-LOST_AFTER = 2.0
+PROCESS_LOST_TIMEOUT = 2.0
 """Seconds that Podman may report a dead process as running.
 
 conmon notices an exit in milliseconds, so after this it must be dead too.
@@ -107,14 +107,16 @@ def observe(
     return _observe_exited(record, container, now)
 
 
-def grace_until(record: RestartRecord, container: Container) -> float | None:
+def podman_restart_deadline(record: RestartRecord, container: Container) -> float | None:
     """Return until when Podman may still restart an exited process, or None."""
     if record.is_counted or record.gone_at is None:
         return None
     return record.gone_at + _grace_period(container)
 
 
-def adopt(record: RestartRecord, container: Container, now: float) -> RestartRecord:
+def record_running_container(
+    record: RestartRecord, container: Container, now: float
+) -> RestartRecord:
     """Return the restart history for a container that was already running when first seen."""
     return replace(record, process_key=container.process_key, since=now - MIN_UPTIME)
 
@@ -124,7 +126,7 @@ def record_start(record: RestartRecord, now: float) -> RestartRecord:
     return replace(record, since=now, gone_at=None, is_counted=False, is_started=True)
 
 
-def stable_at(record: RestartRecord) -> float:
+def min_uptime_reached_at(record: RestartRecord) -> float:
     """Return when the container's process will have run long enough to count as started."""
     return record.since + MIN_UPTIME
 
@@ -192,7 +194,7 @@ def _observe_exited(record: RestartRecord, container: Container, now: float) -> 
 
 def _grace_period(container: Container) -> float:
     if container.is_lost:
-        return LOST_AFTER
+        return PROCESS_LOST_TIMEOUT
     return PODMAN_RESTART_GRACE if container.restart_pending else 0.0
 
 

@@ -10,13 +10,13 @@ from msgspec.structs import replace
 from edge.model import ReplicaStatus
 from node.containers.actions import Action, Stop, WipeSecrets
 from node.reconcile import backoff, next_step
-from node.reconcile.next_step import ReplicaInput, ReplicaStep
+from node.reconcile.next_step import ReplicaPlanningInput, ReplicaStep
 from node.rollout.bake_time import HealthSample
 from node.rollout.crash_loops import CRASH_LOOP_THRESHOLD
 from node.runs.job_state import JobState
 
 
-def plan_job(inputs: ReplicaInput, job: JobState) -> ReplicaStep:
+def plan_job(inputs: ReplicaPlanningInput, job: JobState) -> ReplicaStep:
     """Return the next container actions and the status of a job; no actions if none are due."""
     idle = _cleanup_actions(inputs) if job.attempt is None else ()
     step = ReplicaStep(
@@ -34,7 +34,7 @@ def plan_job(inputs: ReplicaInput, job: JobState) -> ReplicaStep:
     return step if job.attempt is None else _start(inputs, step)
 
 
-def _start(inputs: ReplicaInput, step: ReplicaStep) -> ReplicaStep:
+def _start(inputs: ReplicaPlanningInput, step: ReplicaStep) -> ReplicaStep:
     """Return the actions that start a job's due run, or wait for a backoff or a host port."""
     if inputs.now < backoff.retry_at(inputs.record):
         return next_step.backoff_step(inputs)
@@ -61,7 +61,7 @@ def health_sample(status: ReplicaStatus) -> HealthSample:
     )
 
 
-def _stop_actions(inputs: ReplicaInput, job: JobState) -> tuple[Action, ...]:
+def _stop_actions(inputs: ReplicaPlanningInput, job: JobState) -> tuple[Action, ...]:
     """Return the action that stops a job that has exceeded its timeout or storage limit."""
     current, reason = inputs.current, job.stop_reason or inputs.storage_violation
     if current is None or not current.is_running or not reason:
@@ -72,7 +72,7 @@ def _stop_actions(inputs: ReplicaInput, job: JobState) -> tuple[Action, ...]:
     )
 
 
-def _cleanup_actions(inputs: ReplicaInput) -> tuple[Action, ...]:
+def _cleanup_actions(inputs: ReplicaPlanningInput) -> tuple[Action, ...]:
     """Return the actions that remove an idle job's containers, except that of its last run."""
     last = max(inputs.others, key=lambda each: (each.started_at, each.name), default=None)
     actions: list[Action] = []

@@ -49,15 +49,15 @@ from node.rollout.bake_time import HealthSample
 from node.runs.scheduler import JobScheduler
 
 Clock = Callable[[], float]
-BeforeStart = Callable[[Slot, str, str], Awaitable[None]]
+PreStartHook = Callable[[Slot, str, str], Awaitable[None]]
 """Called with the replica, the container and, for a ``strict`` job, its attempt."""
-BeforeStop = Callable[[str], Awaitable[None]]
-Diagnosis = Callable[[Replica], Awaitable[object]]
+PreStopHook = Callable[[str], Awaitable[None]]
+DiagnoseReplica = Callable[[Replica], Awaitable[object]]
 PODMAN_RETRY_INTERVAL = 2.0
 """Seconds between retries while Podman is unreachable."""
 FAILURE_LOG_TIMEOUT = 3.0
 """Seconds to wait for a failed revision's log before rolling back without it."""
-WINDOW_POLL_INTERVAL = 30.0
+MAINTENANCE_POLL_INTERVAL = 30.0
 """Seconds between checks whether a maintenance window has opened."""
 
 
@@ -81,9 +81,9 @@ class Reconciler(Struct, kw_only=True):
     wakeup: Wakeup
     report_due: asyncio.Event
     """Set when there is something new to report."""
-    before_start: BeforeStart
+    before_start: PreStartHook
     """Awaited before each start: a ``strict`` replica needs its lease and guard."""
-    before_stop: BeforeStop | None = None
+    before_stop: PreStopHook | None = None
     """Awaited before each graceful stop, to route traffic elsewhere."""
     statuses: tuple[ReplicaStatus, ...] = ()
     observation_failed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -138,8 +138,8 @@ class Reconciler(Struct, kw_only=True):
         now, containers = self.clock(), self._snapshot.containers
         newer = self.runs.advance(newer, containers, self._flight.uncertain, self._history)
         self.runs.prune(self.agent.active_deployments())
-        newer = start_order.wait_for_needs(self._in_hours(newer), self.statuses)
-        newer = start_order.wait_for_removed(newer, containers)
+        newer = start_order.wait_for_dependencies(self._in_hours(newer), self.statuses)
+        newer = start_order.wait_for_removed_workloads(newer, containers)
         # If blue and green share a container, green's health check wins.
         replicas = (*older, *newer)
         self.storage.watch(storage_limits.container_limits(replicas, containers, self.host))
@@ -197,7 +197,7 @@ class Reconciler(Struct, kw_only=True):
         if (expires_at := self.agent.rollouts.next_blue_expiry()) is not None:
             yield expires_at
         if self.agent.deferred:
-            yield now + WINDOW_POLL_INTERVAL
+            yield now + MAINTENANCE_POLL_INTERVAL
 
     def _collect_image(
         self,
@@ -253,7 +253,9 @@ class Reconciler(Struct, kw_only=True):
                 reason = looping[replica.slot]
                 self._diagnose(group, replica, partial(self._report_crash_loop, reason=reason))
 
-    def _diagnose(self, group: asyncio.TaskGroup, replica: Replica, examine: Diagnosis) -> None:
+    def _diagnose(
+        self, group: asyncio.TaskGroup, replica: Replica, examine: DiagnoseReplica
+    ) -> None:
         """Diagnose a failing replica in a new task, unless a diagnosis is already running."""
 
         async def run() -> None:
@@ -321,7 +323,7 @@ class Reconciler(Struct, kw_only=True):
             if each.slot == replica.slot and each.spec == spec:
                 with suppress(EdgeError, TimeoutError):  # report the failure without a log
                     async with asyncio.timeout(FAILURE_LOG_TIMEOUT):
-                        log = await self.runtime.log(each.id, lines=failures.LINES_MAX)
+                        log = await self.runtime.log(each.id, lines=failures.MAX_LOG_LINES)
                         return failures.last_lines(log)
         return ""
 
@@ -388,13 +390,13 @@ class Reconciler(Struct, kw_only=True):
                 for remark in await self._act(action):
                     self.agent.emit_event("remark", chain.key, remark)
         except (EdgeError, OSError) as error:
-            self._history = outcome.chain_failed(
+            self._history = outcome.record_actions_failed(
                 self._history, chain, str(error), self.clock(), _retry_after(chain, error)
             )
             self.agent.emit_event("failed", chain.key, str(error))
             await self._kill_orphans()
         else:
-            self._history = outcome.chain_succeeded(self._history, chain, self.clock())
+            self._history = outcome.record_actions_succeeded(self._history, chain, self.clock())
         finally:
             self._flight.end(chain.key)
             self.wakeup.request_observation()
@@ -433,7 +435,7 @@ class Reconciler(Struct, kw_only=True):
 
     async def _kill_orphans(self) -> None:
         """Kill containers that Podman has lost, which may still hold ports."""
-        running = processes.find_conmons(f"{container_spec.PREFIX}-")
+        running = processes.find_conmons(f"{container_spec.TUTTI_PREFIX}-")
         try:
             snapshot = await self.runtime.observe(())
         except EdgeError:

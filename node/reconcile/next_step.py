@@ -41,7 +41,7 @@ from node.containers.replica import (
 from node.reconcile import backoff
 from node.reconcile.backoff import RestartRecord
 
-WILDCARDS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - the spellings of "all addresses"
+WILDCARD_ADDRESSES = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - the spellings of "all addresses"
 TRANSITION_POLL_INTERVAL = 0.25
 """Seconds between observations while Podman is restarting or stopping a container.
 
@@ -49,7 +49,7 @@ A restart takes about 0.15 s, and the new process is not watched until it is obs
 """
 
 
-class ReplicaInput(Struct, frozen=True, kw_only=True):
+class ReplicaPlanningInput(Struct, frozen=True, kw_only=True):
     """One replica and its containers, as input for planning its next step."""
 
     replica: Replica
@@ -128,7 +128,7 @@ class ReplicaStep(Struct, frozen=True, kw_only=True):
     needs_image: bool = False
 
 
-def plan_replica(inputs: ReplicaInput) -> ReplicaStep:
+def plan_replica(inputs: ReplicaPlanningInput) -> ReplicaStep:
     """Return the next container actions and the status of a service's replica."""
     if inputs.replica.pause_reason:
         return _paused(inputs)
@@ -140,7 +140,7 @@ def plan_replica(inputs: ReplicaInput) -> ReplicaStep:
     return prerequisite_step(inputs) or port_conflict_step(inputs) or _not_running(inputs)
 
 
-def prerequisite_step(inputs: ReplicaInput) -> ReplicaStep | None:
+def prerequisite_step(inputs: ReplicaPlanningInput) -> ReplicaStep | None:
     """Return the waiting status of a replica that lacks its image or secrets, or else None."""
     if not inputs.image_id:
         reason = f"cannot run here: the image was not signed for {inputs.host.architecture}"
@@ -151,7 +151,7 @@ def prerequisite_step(inputs: ReplicaInput) -> ReplicaStep | None:
     return ReplicaStep(state="pulling", needs_image=True) if needs_image else None
 
 
-def _paused(inputs: ReplicaInput) -> ReplicaStep:
+def _paused(inputs: ReplicaPlanningInput) -> ReplicaStep:
     """Return the actions and status for a paused replica: its container is stopped but kept."""
     containers = (inputs.current, *inputs.others) if inputs.current else inputs.others
     reason = inputs.replica.pause_reason
@@ -162,7 +162,7 @@ def _paused(inputs: ReplicaInput) -> ReplicaStep:
     return ReplicaStep(state="ready", reason=reason, is_healthy=True)
 
 
-def describe_blue(blue: Replica, step: ReplicaStep) -> str:
+def describe_blue_replica(blue: Replica, step: ReplicaStep) -> str:
     """Describe the old replica of a blue-green rollout, for the status of the new one."""
     state = "" if step.is_healthy else f", which is {step.state}"
     reason = f": {step.reason}" if state and step.reason else ""
@@ -176,7 +176,7 @@ def teardown_actions(
     return (*_stops([container], reason), *_removals([container], reason, secret_digests))
 
 
-def _running(inputs: ReplicaInput, current: Container) -> ReplicaStep:
+def _running(inputs: ReplicaPlanningInput, current: Container) -> ReplicaStep:
     ready = backoff.retry_at(inputs.record)
     is_ready = inputs.now >= ready
     is_behind = bool(inputs.record.failed_actions and _reload_actions(inputs))
@@ -200,13 +200,15 @@ def _running(inputs: ReplicaInput, current: Container) -> ReplicaStep:
     )
 
 
-def _is_healthy(inputs: ReplicaInput, current: Container) -> bool:
+def _is_healthy(inputs: ReplicaPlanningInput, current: Container) -> bool:
     if inputs.replica.workload.health is not None:
         return inputs.verdict == "healthy"
-    return _is_tracked(inputs, current) and inputs.now >= backoff.stable_at(inputs.record)
+    return _is_tracked(inputs, current) and inputs.now >= backoff.min_uptime_reached_at(
+        inputs.record
+    )
 
 
-def _is_tracked(inputs: ReplicaInput, current: Container) -> bool:
+def _is_tracked(inputs: ReplicaPlanningInput, current: Container) -> bool:
     """Return whether the restart history refers to this process; False while it is starting."""
     return inputs.record.process_key == current.process_key
 
@@ -215,7 +217,9 @@ def _describe_predecessor(old: Container | None) -> str:
     return f"revision {old.version} serves until this one is healthy" if old else ""
 
 
-def _cleanup_actions(inputs: ReplicaInput, predecessor: Container | None) -> tuple[Action, ...]:
+def _cleanup_actions(
+    inputs: ReplicaPlanningInput, predecessor: Container | None
+) -> tuple[Action, ...]:
     """Return the actions that remove old containers and update secrets or files."""
     others = (each for each in inputs.others if each is not predecessor)
     gone = [teardown_actions(each, "replaced", inputs.secret_digests) for each in others]
@@ -223,7 +227,7 @@ def _cleanup_actions(inputs: ReplicaInput, predecessor: Container | None) -> tup
     return (*tidied, *_secret_actions(inputs), *_reload_actions(inputs))
 
 
-def _reload_actions(inputs: ReplicaInput) -> tuple[Action, ...]:
+def _reload_actions(inputs: ReplicaPlanningInput) -> tuple[Action, ...]:
     """Return the action that updates the container's config files, if they changed."""
     workload, current = inputs.replica.workload, inputs.reusable
     if current is None or not workload.reload:
@@ -243,18 +247,18 @@ def _restart_actions(current: Container, version: int) -> tuple[Action, ...]:
     return (kill, start)
 
 
-def _wake_at(inputs: ReplicaInput, current: Container) -> float | None:
+def _wake_at(inputs: ReplicaPlanningInput, current: Container) -> float | None:
     """Return when a container's uptime will next make it healthy or reset its backoff."""
-    stable_at = backoff.stable_at(inputs.record)
+    stable_at = backoff.min_uptime_reached_at(inputs.record)
     if inputs.replica.workload.health is None and inputs.now < stable_at:
         return stable_at if _is_tracked(inputs, current) else None
     return inputs.record.since + backoff.BACKOFF_RESET_AFTER if inputs.record.failures else None
 
 
-def _not_running(inputs: ReplicaInput) -> ReplicaStep:
+def _not_running(inputs: ReplicaPlanningInput) -> ReplicaStep:
     current = inputs.current
     if current is not None:
-        until = backoff.grace_until(inputs.record, current)
+        until = backoff.podman_restart_deadline(inputs.record, current)
         if until is not None:
             # Podman reports the exit reason a moment later.
             ended = inputs.record.problem or "its process exited"
@@ -271,7 +275,7 @@ def _not_running(inputs: ReplicaInput) -> ReplicaStep:
     )
 
 
-def start_actions(inputs: ReplicaInput) -> tuple[Action, ...]:
+def start_actions(inputs: ReplicaPlanningInput) -> tuple[Action, ...]:
     """Return the actions that lead from the current state to a running container."""
     reason = _start_reason(inputs)
     conflicting = () if inputs.reusable else _conflicting(inputs)
@@ -294,7 +298,7 @@ def start_actions(inputs: ReplicaInput) -> tuple[Action, ...]:
     )
 
 
-def _conflicting(inputs: ReplicaInput) -> tuple[Container, ...]:
+def _conflicting(inputs: ReplicaPlanningInput) -> tuple[Container, ...]:
     """Return the containers to remove before creating one: broken ones, or one of the same name.
 
     A broken container may still hold its ports through Podman's firewall rules.
@@ -304,7 +308,7 @@ def _conflicting(inputs: ReplicaInput) -> tuple[Container, ...]:
 
 
 def _create_actions(
-    inputs: ReplicaInput,
+    inputs: ReplicaPlanningInput,
     conflicting: Iterable[Container],
     replaced: Iterable[Container],
     reason: str,
@@ -316,7 +320,7 @@ def _create_actions(
     return (*(action for actions in gone for action in actions), create)
 
 
-def _start_reason(inputs: ReplicaInput) -> str:
+def _start_reason(inputs: ReplicaPlanningInput) -> str:
     if inputs.record.problem:
         return inputs.record.problem
     if inputs.others:
@@ -324,7 +328,7 @@ def _start_reason(inputs: ReplicaInput) -> str:
     return "not running" if inputs.current else "assigned"
 
 
-def _secret_actions(inputs: ReplicaInput, *, is_new: bool = False) -> tuple[Action, ...]:
+def _secret_actions(inputs: ReplicaPlanningInput, *, is_new: bool = False) -> tuple[Action, ...]:
     wanted = inputs.replica.secrets
     if not inputs.replica.workload.secrets or inputs.replica.waits_for:
         return ()
@@ -353,7 +357,7 @@ def _removals(
     return tuple(actions)
 
 
-def backoff_step(inputs: ReplicaInput) -> ReplicaStep:
+def backoff_step(inputs: ReplicaPlanningInput) -> ReplicaStep:
     """Return the waiting status of a replica whose restart backoff has not ended."""
     seconds = backoff.delay(inputs.record.failures)
     return ReplicaStep(
@@ -363,7 +367,7 @@ def backoff_step(inputs: ReplicaInput) -> ReplicaStep:
     )
 
 
-def port_conflict_step(inputs: ReplicaInput) -> ReplicaStep | None:
+def port_conflict_step(inputs: ReplicaPlanningInput) -> ReplicaStep | None:
     """Return the waiting status of a replica whose host port is in use, or else None.
 
     If the container that holds the port is also being removed, this replica's old containers stop
@@ -388,4 +392,4 @@ def _collides(one: Port, other: Port) -> bool:
     if (one.host, one.protocol) != (other.host, other.protocol):
         return False
     addresses = {one.address, other.address}
-    return len(addresses) == 1 or not addresses.isdisjoint(WILDCARDS)
+    return len(addresses) == 1 or not addresses.isdisjoint(WILDCARD_ADDRESSES)

@@ -5,7 +5,9 @@ from node.reconcile import backoff
 from node.reconcile.planner import ActionChain, RestartHistory
 
 
-def chain_succeeded(history: RestartHistory, chain: ActionChain, now: float) -> RestartHistory:
+def record_actions_succeeded(
+    history: RestartHistory, chain: ActionChain, now: float
+) -> RestartHistory:
     """Return the restart history after a sequence of container actions has succeeded."""
     record = history.get(chain.key)
     has_started = any(isinstance(each, Start) for each in chain.actions)
@@ -14,7 +16,7 @@ def chain_succeeded(history: RestartHistory, chain: ActionChain, now: float) -> 
     return {**history, chain.key: backoff.record_start(record, now)}
 
 
-def chain_failed(
+def record_actions_failed(
     history: RestartHistory, chain: ActionChain, problem: str, now: float, retry_after: float = 0.0
 ) -> RestartHistory:
     """Return the restart history after a container action has failed.

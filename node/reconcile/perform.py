@@ -12,12 +12,12 @@ from node.containers.replica import Replica
 from node.containers.runtime import Runtime
 from node.containers.vault import SecretAccess, Vault
 
-OpenSecrets = Callable[[Replica], Mapping[str, bytes]]
+DecryptSecrets = Callable[[Replica], Mapping[str, bytes]]
 """Returns the plain values of a replica's secrets, by short name."""
 
 
 async def perform(
-    action: Action, runtime: Runtime, vault: Vault, open_secrets: OpenSecrets
+    action: Action, runtime: Runtime, vault: Vault, open_secrets: DecryptSecrets
 ) -> tuple[str, ...]:
     """Perform an action and return its warnings.
 

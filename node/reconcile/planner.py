@@ -28,7 +28,7 @@ from node.containers import container_spec
 from node.containers.actions import Action, Create, Pull, WipeSecrets
 from node.containers.container_spec import HostConfig
 from node.containers.replica import (
-    BLUE_KEY_SUFFIX,
+    BLUE_REPLICA_KEY_SUFFIX,
     Container,
     HealthVerdict,
     Replica,
@@ -38,15 +38,15 @@ from node.device import disk_space
 from node.device.disk_space import FreeSpace
 from node.reconcile import backoff, job_step, next_step, standby
 from node.reconcile.backoff import RestartRecord
-from node.reconcile.next_step import ReplicaInput, ReplicaStep
+from node.reconcile.next_step import ReplicaPlanningInput, ReplicaStep
 from node.runs.job_state import JobState
 
 RestartHistory = Mapping[str, RestartRecord]
 
-SPACE_RETRY_INTERVAL = 30.0
+LOW_SPACE_RETRY_INTERVAL = 30.0
 """Seconds between checks whether disk or memory has been freed for a pull."""
 PULL_KEY_PREFIX = "pull "
-WIPE_KEY_PREFIX = "wipe "
+SECRET_WIPE_KEY_PREFIX = "wipe "  # noqa: S105 - not a secret
 STANDBY_KEY_PREFIX = "spare "
 REMOVAL_SUBJECT = "unwanted"
 TRANSITIONAL_STATES = frozenset({"pulling", "starting", "stopping"})
@@ -176,7 +176,7 @@ class _Planner:
         stateless = (
             e for e in observed.standbys if not standby.has_image_volumes(e, snapshot, host)
         )
-        self.standbys = standby.standby_slots(stateless, newer.keys())
+        self.standbys = standby.replicas_to_precreate(stateless, newer.keys())
         self.current = {each.key: self._current(each) for each in self.replicas}
         staying = {each.id for each in self.current.values() if each}
         self.leaving = frozenset(each.id for each in snapshot.containers if each.id not in staying)
@@ -203,7 +203,7 @@ class _Planner:
             record = backoff.observe(record, current, self.now, unhealthy=unhealthy)
         step = next_step.plan_replica(self._replica_input(replica, current, verdict, record))
         if replica.is_blue:
-            self.blue_notes[replica.slot] = next_step.describe_blue(replica, step)
+            self.blue_notes[replica.slot] = next_step.describe_blue_replica(replica, step)
         return step, record
 
     def pulls(self, replicas: list[Replica]) -> dict[str, _Entry]:
@@ -294,7 +294,7 @@ class _Planner:
         names |= {container_spec.container_name(each) for each in coming}
         for name in sorted(self.observed.secret_digests.keys() - names):
             wipe = WipeSecrets(container=name, reason="its container is gone")
-            key = f"{WIPE_KEY_PREFIX}{name}"
+            key = f"{SECRET_WIPE_KEY_PREFIX}{name}"
             record = self._record(key, REMOVAL_SUBJECT)
             yield self._with_backoff(_Entry(key=key, record=record, actions=(wipe,)))
 
@@ -340,13 +340,13 @@ class _Planner:
         current: Container | None,
         verdict: HealthVerdict | None,
         record: RestartRecord,
-    ) -> ReplicaInput:
+    ) -> ReplicaPlanningInput:
         snapshot, violations = self.observed.snapshot, self.observed.storage_violations
         others = self._others(replica, current)
         if replica.slot in self.blues:  # blue is serving, so no predecessor has to stay
             replica = replace(replica, starts_first=False)
         neighbours = [each for each in snapshot.containers if each.slot != replica.slot]
-        return ReplicaInput(
+        return ReplicaPlanningInput(
             replica=replica,
             host=self.host,
             current=current,
@@ -387,10 +387,10 @@ class _Planner:
         image, platform = platforms.images_to_pull(workload, self.host.architecture)[image_id]
         space = self.observed.free_space
         needed = self.observed.sizes.get(image_id, disk_space.DEFAULT_IMAGE_BYTES)
-        problem = disk_space.pull_blocker(space, workload, needed, image) if space else ""
+        problem = disk_space.why_pull_is_blocked(space, workload, needed, image) if space else ""
         if problem:
             record = replace(record, problem=problem)
-            return _Entry(key=key, record=record, wake_at=self.now + SPACE_RETRY_INTERVAL)
+            return _Entry(key=key, record=record, wake_at=self.now + LOW_SPACE_RETRY_INTERVAL)
         reason = f"{subject.replace(',', ', ')} needs it"
         pull = Pull(image=image, platform=platform, reason=reason)
         return self._with_backoff(_Entry(key=key, record=record, actions=(pull,)))
@@ -450,7 +450,7 @@ class _Planner:
             return record
         before = self.history.get(key)
         if before is None:
-            return backoff.adopt(record, current, self.now)
+            return backoff.record_running_container(record, current, self.now)
         if before.process_key == current.process_key:
             return replace(record, process_key=before.process_key, since=before.since)
         return record
@@ -480,8 +480,8 @@ def _is_run(container: Container) -> bool:
 
 def _counterpart_key(key: str) -> str:
     """Return the key of the same replica's other side in a blue-green rollout."""
-    green = key.removesuffix(BLUE_KEY_SUFFIX)
-    return f"{key}{BLUE_KEY_SUFFIX}" if key == green else green
+    green = key.removesuffix(BLUE_REPLICA_KEY_SUFFIX)
+    return f"{key}{BLUE_REPLICA_KEY_SUFFIX}" if key == green else green
 
 
 def _plan_of(entries: list[_Entry], is_busy: Callable[[str], bool]) -> ReconcilePlan:

@@ -28,7 +28,9 @@ def next_missing_image(replica: Replica, present: AbstractSet[str], host: HostCo
     return next((each for each in wanted if each not in present), None)
 
 
-def standby_slots(standbys: Iterable[Replica], own: AbstractSet[Slot]) -> dict[Slot, Replica]:
+def replicas_to_precreate(
+    standbys: Iterable[Replica], own: AbstractSet[Slot]
+) -> dict[Slot, Replica]:
     """Return the neighbours' replicas whose containers can be created ahead of a failover.
 
     At-most-once (``strict``) replicas are excluded, because their spec includes the takeover

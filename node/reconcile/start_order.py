@@ -14,7 +14,7 @@ from edge.runs import dependencies
 from node.containers.replica import Container, Replica
 
 
-def wait_for_needs(
+def wait_for_dependencies(
     replicas: Iterable[Replica], statuses: Iterable[ReplicaStatus]
 ) -> tuple[Replica, ...]:
     """Mark each replica as waiting if its dependencies (``needs``) are not ready.
@@ -33,7 +33,7 @@ def wait_for_needs(
     return tuple(_waiting(each, ready, jobs) for each in desired)
 
 
-def wait_for_removed(
+def wait_for_removed_workloads(
     replicas: Iterable[Replica], containers: Iterable[Container]
 ) -> tuple[Replica, ...]:
     """Make replicas with writable volumes wait until removed workloads have stopped.

@@ -23,7 +23,7 @@ DISK_POLL_INTERVAL = 10.0
 """Seconds between checks of the free disk space, which are cheap."""
 MEASURE_INTERVAL = 6 * HOUR
 """Seconds between measurements while disk use grows little."""
-COOLDOWN_FACTOR = 100.0
+MEASURE_COOLDOWN_FACTOR = 100.0
 """Pause after a measurement, in multiples of its duration: at most 1 % of a core."""
 
 
@@ -45,9 +45,9 @@ def with_free_space(usage: LayerUsage, free: int) -> LayerUsage:
     return replace(usage, free=free, growth=usage.growth + max(0, usage.free - free))
 
 
-def is_due(usage: LayerUsage, limit: int, now: float) -> bool:
+def is_measurement_due(usage: LayerUsage, limit: int, now: float) -> bool:
     """Return whether a container may have exceeded its limit and must be measured."""
-    if now < usage.at + COOLDOWN_FACTOR * usage.duration:
+    if now < usage.at + MEASURE_COOLDOWN_FACTOR * usage.duration:
         return False
     return usage.size + usage.growth > limit or now >= usage.at + MEASURE_INTERVAL
 
@@ -111,7 +111,7 @@ class StorageLimiter(Struct, kw_only=True):
         free, now = self.free(), self.clock()
         if container in self._counts:
             usage = self._counts[container] = with_free_space(self._counts[container], free)
-            if not is_due(usage, limit, now):
+            if not is_measurement_due(usage, limit, now):
                 return usage.size
         size = await self.runtime.writable_layer_bytes(container)
         took = self.clock() - now

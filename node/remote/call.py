@@ -88,7 +88,7 @@ def find_container(context: CallContext, slot: str) -> Container:
     return max(matches, key=lambda each: (each.is_running, each.version, each.term))
 
 
-def job_subject(context: CallContext, slot: str) -> CallTarget:
+def job_auth_target(context: CallContext, slot: str) -> CallTarget:
     """Return the deployment and workload that an operator must have access to, to run a job."""
     for replica in context.agent.replicas():
         if replica.slot == slot:
@@ -97,7 +97,7 @@ def job_subject(context: CallContext, slot: str) -> CallTarget:
     raise ConfigError(f"cannot run {slot} on {name}: the job is not assigned to that device")
 
 
-def container_subject(context: CallContext, container: Container) -> CallTarget | None:
+def container_auth_target(context: CallContext, container: Container) -> CallTarget | None:
     """Return a container's deployment and workload, for checking an operator's permissions.
 
     Returns None if the container's revision is unknown.
@@ -129,14 +129,14 @@ def volume_users(context: CallContext, volume: VolumeRequest) -> tuple[Replica, 
     )
 
 
-def volume_subject(context: CallContext, volume: VolumeRequest) -> CallTarget:
+def volume_auth_target(context: CallContext, volume: VolumeRequest) -> CallTarget:
     """Return the most privileged workload that uses a volume, for checking permissions."""
     workloads = [each.workload for each in volume_users(context, volume)]
     workloads += [
         each.workload
         for each in assigned_replicas(context)
         if each.deployment == volume.deployment
-        and stored_volumes.belongs_to(volume.volume, each.slot)
+        and stored_volumes.is_image_volume_of_replica(volume.volume, each.slot)
     ]
     subjects = (CallTarget(deployment=volume.deployment, workload=e) for e in (None, *workloads))
     return max(subjects, key=lambda each: each.needs_host_access)

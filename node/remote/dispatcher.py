@@ -26,13 +26,13 @@ from node.remote.stream import CallStream
 
 HANDSHAKE_RATE = RateLimit(burst=64.0, per_second=8.0)
 """Loading a page through `edgectl port-forward` opens a dozen calls at once."""
-PENDING_MAX = 64
+MAX_PENDING_HANDSHAKES = 64
 """Handshakes kept while they await a command; older ones must start again."""
 COMMAND_TIMEOUT = 120.0
 """Seconds for the command to follow; the operator may have to unlock a key."""
-CALLS_MAX = 32
-CALL_ENDED = "cannot continue: the call was ended"
-RESULT_TIMEOUT, CANCEL_TIMEOUT = 60.0, 1.0
+MAX_CONCURRENT_CALLS = 32
+CALL_ENDED_MESSAGE = "cannot continue: the call was ended"
+SEND_RESULT_TIMEOUT, CANCEL_TIMEOUT = 60.0, 1.0
 """Seconds to send a call's result; short when cancelled, so shutdown is not held up."""
 IDLE_TIMEOUT = 150.0
 """Seconds without a frame from edgectl, which sends a keepalive every minute."""
@@ -69,7 +69,7 @@ class CallDispatcher:
     clock: Callable[[], float]
     pending: dict[bytes, PendingCall] = field(default_factory=dict)
     active: dict[bytes, ActiveCall] = field(default_factory=dict)
-    ended: deque[bytes] = field(default_factory=lambda: deque(maxlen=PENDING_MAX))
+    ended: deque[bytes] = field(default_factory=lambda: deque(maxlen=MAX_PENDING_HANDSHAKES))
     """Calls whose result has been sent; late frames for them are ignored."""
     _rate: TokenBucket = field(default_factory=lambda: TokenBucket(HANDSHAKE_RATE))
 
@@ -77,7 +77,7 @@ class CallDispatcher:
         """Handle a frame; an invalid one is counted and otherwise ignored."""
         try:
             frame = frames.decode(payload)
-            if frame.kind == frames.GREETING:
+            if frame.kind == frames.CLIENT_HELLO_FRAME:
                 self._handshake(frame)
             elif frame.call in self.active:
                 self._forward_frame(frame)
@@ -98,7 +98,7 @@ class CallDispatcher:
         ephemeral = EphemeralKey(os.urandom(handshake.KEY_BYTES))
         signer = self.context.agent.device.identity.sign
         content = handshake.encode_introduction(frame.call, operator, ephemeral, signer)
-        while len(self.pending) >= PENDING_MAX:
+        while len(self.pending) >= MAX_PENDING_HANDSHAKES:
             del self.pending[next(iter(self.pending))]
         self.pending[frame.call] = PendingCall(
             operator=operator,
@@ -106,13 +106,13 @@ class CallDispatcher:
             channel=CallChannel(key=ephemeral.shared_key(operator), is_device=True),
             expires_at=now + COMMAND_TIMEOUT,
         )
-        answer = CallFrame(call=frame.call, kind=frames.INTRODUCTION, content=content)
+        answer = CallFrame(call=frame.call, kind=frames.DEVICE_HELLO_FRAME, content=content)
         self.tasks.create_task(self._send(answer))
 
     def _send_unknown(self, call: bytes) -> None:
         """Reply that a remote call is unknown, so that the client does not wait forever."""
         if self._rate.take(self.clock()):
-            answer = CallFrame(call=call, kind=frames.UNKNOWN, content=b"")
+            answer = CallFrame(call=call, kind=frames.UNKNOWN_CALL_FRAME, content=b"")
             self.tasks.create_task(self._send(answer))
 
     def _start_call(self, frame: CallFrame) -> None:
@@ -131,10 +131,12 @@ class CallDispatcher:
         del self.pending[frame.call]
 
         async def publish(part: bytes) -> bool:
-            return await self._send(CallFrame(call=frame.call, kind=frames.SEALED, content=part))
+            return await self._send(
+                CallFrame(call=frame.call, kind=frames.ENCRYPTED_FRAME, content=part)
+            )
 
         active = ActiveCall(stream=CallStream(pending.channel, publish), last_frame_at=self.clock())
-        is_full = len(self.active) >= CALLS_MAX
+        is_full = len(self.active) >= MAX_CONCURRENT_CALLS
         self.active[frame.call] = active
         work = self._run(frame.call, active, pending, b"" if is_full else data)
         active.task = self.tasks.create_task(work)
@@ -158,9 +160,9 @@ class CallDispatcher:
                 watchdog = group.create_task(self._cancel_when_idle(active))
                 result = await self._outcome(active.stream, pending, data)
                 watchdog.cancel()
-            await self._send_result(call_id, result, RESULT_TIMEOUT)
+            await self._send_result(call_id, result, SEND_RESULT_TIMEOUT)
         except asyncio.CancelledError:
-            result = CallEnd(reason="ended", problem=CALL_ENDED)
+            result = CallEnd(reason="ended", problem=CALL_ENDED_MESSAGE)
             await self._send_result(call_id, result, CANCEL_TIMEOUT)
             raise
         finally:
@@ -177,7 +179,9 @@ class CallDispatcher:
 
     async def _outcome(self, stream: CallStream, pending: PendingCall, data: bytes) -> CallEnd:
         if not data:
-            problem = f"cannot serve more than {CALLS_MAX} remote sessions at once; close some"
+            problem = (
+                f"cannot serve more than {MAX_CONCURRENT_CALLS} remote sessions at once; close some"
+            )
             return CallEnd(reason="busy", problem=problem)
         try:
             allowed = permission.verify_command(
@@ -206,14 +210,17 @@ class CallDispatcher:
         container = target = None
         if handler.targets_container:
             container = calls.find_container(context, bodies.slot_of(command.body))
-            target = calls.container_subject(context, container)
+            target = calls.container_auth_target(context, container)
         elif handler.targets_job:
-            target = calls.job_subject(context, bodies.slot_of(command.body))
+            target = calls.job_auth_target(context, bodies.slot_of(command.body))
         what = container.slot if container else context.agent.device.name
         action = command.call
         if handler.volume:
             volume = bodies.decode_body(command.body, handler.volume)
-            target, action = (calls.volume_subject(context, volume), f"{action} ({volume.title})")
+            target, action = (
+                calls.volume_auth_target(context, volume),
+                f"{action} ({volume.title})",
+            )
         try:
             if not handler.filters_by_scope:
                 permission.require_authorised(allowed, target)

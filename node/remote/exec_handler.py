@@ -6,7 +6,7 @@ from edge.errors import ConfigError
 from edge.remote import exec_stream
 from edge.remote.bodies import ExecRequest, TerminalSize
 from node.containers import secret_mounts
-from node.remote.call import RemoteCall, container_subject
+from node.remote.call import RemoteCall, container_auth_target
 from node.remote.podman import exec_session
 from node.remote.podman.exec_session import ExecSession
 from node.remote.stream import CallStream, run_in_background
@@ -35,7 +35,7 @@ def _with_secret_variables(call: RemoteCall, request: ExecRequest) -> ExecReques
 
     They are not passed to Podman, which would store them in its database.
     """
-    signed = container_subject(call.context, call.container)
+    signed = container_auth_target(call.context, call.container)
     if signed is None or signed.workload is None:
         return request
     command = secret_mounts.wrap_command(

@@ -18,7 +18,7 @@ from node.remote.stream import CallStream
 from node.runs.record import JobRun
 
 POLL_INTERVAL = 0.1
-DEFAULT_FAILURE_CODE = 1
+DEFAULT_FAILURE_EXIT_CODE = 1
 """The exit code of a run that has none: it was interrupted or timed out."""
 
 
@@ -64,7 +64,7 @@ async def _send_exit_code(run: JobRun, stream: CallStream) -> None:
     is_done = run.state == "done"
     if not is_done:
         await stream.send(exec_stream.STDERR + f"{run.state}: {run.reason}\n".encode())
-    code = 0 if is_done else max(run.code, DEFAULT_FAILURE_CODE)
+    code = 0 if is_done else max(run.code, DEFAULT_FAILURE_EXIT_CODE)
     await stream.send(exec_stream.encode_exit_code(code))
 
 
@@ -116,5 +116,5 @@ class _Output:
 def _pieces(record: records.ContainerLogRecord) -> Iterator[bytes]:
     kind = exec_stream.STDERR if record.is_error else exec_stream.STDOUT
     text = record.text + (b"\n" if record.is_end else b"")
-    for at in range(0, len(text), exec_stream.CONTENT_MAX):
-        yield kind + text[at : at + exec_stream.CONTENT_MAX]
+    for at in range(0, len(text), exec_stream.CHUNK_CONTENT_MAX):
+        yield kind + text[at : at + exec_stream.CHUNK_CONTENT_MAX]

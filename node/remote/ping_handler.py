@@ -21,7 +21,7 @@ from edge.trust import Ledger
 from node.containers.network import veth_manager
 from node.containers.network.veth import ContainerEndpoint
 from node.network import commands
-from node.network.nft_table import PROBE_MARK, TABLE_NAME, NftTable
+from node.network.nft_table import TABLE_NAME, TEST_CONNECTION_MARK, NftTable
 from node.remote.call import RemoteCall
 from node.remote.stream import CallStream
 
@@ -98,7 +98,7 @@ async def _connect(attempt: ConnectionAttempt) -> ConnectionAttempt:
     started_at, seconds, problem = loop.time(), None, ""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as sock:
         sock.settimeout(0)
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, PROBE_MARK)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, TEST_CONNECTION_MARK)
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT):
                 await loop.sock_connect(sock, (attempt.address, attempt.port))

@@ -8,7 +8,7 @@ from edge.errors import ConfigError
 from edge.remote.bodies import PortForwardRequest
 from edge.remote.channel import CHUNK_MAX
 from edge.services import egress
-from node.remote.call import RemoteCall, container_subject
+from node.remote.call import RemoteCall, container_auth_target
 from node.remote.stream import CallStream, run_in_background
 
 CONNECT_TIMEOUT = 10.0  # seconds
@@ -18,7 +18,7 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     """Proxy bytes until the program in the container closes the connection."""
     request, container = call.decode_body(PortForwardRequest), call.container
     address = await call.context.runtime.address(container.id)
-    if signed := container_subject(call.context, container):
+    if signed := container_auth_target(call.context, container):
         assert signed.workload is not None  # noqa: S101 - None is for volumes
         address = egress.container_address(signed.workload, address)
     if not address:

@@ -9,7 +9,7 @@ from edge.errors import Unreachable
 from edge.remote import channel
 from edge.remote.channel import CallChannel, CallEnd, DataChunk
 
-Publish = Callable[[bytes], Awaitable[bool]]
+PublishFrame = Callable[[bytes], Awaitable[bool]]
 """Sends an encrypted frame to the hub; returns whether it arrived."""
 
 
@@ -28,7 +28,7 @@ async def run_in_background(work: Coroutine[object, object, None]) -> AsyncItera
 class CallStream:
     """The byte stream through which a handler talks to the operator."""
 
-    def __init__(self, sealed: CallChannel, publish: Publish) -> None:
+    def __init__(self, sealed: CallChannel, publish: PublishFrame) -> None:
         """Encrypt with ``sealed`` and send through ``publish``."""
         self._channel = sealed
         self._publish = publish

@@ -33,8 +33,8 @@ from node.rollout import failures
 from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.failures import EMPTY_LOG, FailureLog, failure_key
 
-FAILURES_MAX = 2
-STARTS_MAX = 3
+MAX_CONTAINER_FAILURES = 2
+MAX_DAEMON_STARTS = 3
 
 
 class BakingRevision(
@@ -159,8 +159,8 @@ class BakeTracker(Struct):
             for slot, each in self.state.watched.items()
         }
         self.state = msgspec.structs.replace(self.state, watched=watched)
-        exhausted = [slot for slot, each in watched.items() if each.starts >= STARTS_MAX]
-        reason = f"device or daemon started {STARTS_MAX} times during its bake time"
+        exhausted = [slot for slot, each in watched.items() if each.starts >= MAX_DAEMON_STARTS]
+        reason = f"device or daemon started {MAX_DAEMON_STARTS} times during its bake time"
         failed = (self.mark_failed(slot, reason, at) for slot in exhausted)
         return tuple(each for each in failed if each is not None)
 
@@ -277,7 +277,7 @@ class BakeTracker(Struct):
 
     def failures(self) -> tuple[Failure, ...]:
         """Return the newest revision failures, trimmed to fit into a status report."""
-        return failures.for_report(self.state.bad.values())
+        return failures.failures_to_report(self.state.bad.values())
 
     def _baking_entry(self, slot: str, version: int) -> BakingRevision:
         before = self.state.watched.get(slot)
@@ -375,7 +375,7 @@ def _failure_reason(
     why = f": {sample.reason}" if sample.reason else ""
     if sample.is_unhealthy:
         return f"unhealthy{why}"
-    if sample.failures >= FAILURES_MAX:
+    if sample.failures >= MAX_CONTAINER_FAILURES:
         return f"did not stay up in {sample.failures} attempts{why}"
     begun_at = timer.begun_at
     if begun_at is not None and now >= begun_at + criteria.deadline:

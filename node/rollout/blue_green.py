@@ -28,7 +28,7 @@ from edge.rollout import order, strategies
 
 MIN_CHECKPOINT_INTERVAL = 60.0
 """Seconds between saves of the elapsed time, to limit flash wear."""
-MAX_CHECKPOINTS = 8
+MAX_TIMER_CHECKPOINTS = 8
 """Saves of the elapsed time during one `keep_for` period, however long it is."""
 
 
@@ -70,7 +70,7 @@ class GreenRevision(Struct, frozen=True, kw_only=True):
     """Whether the previous revision was promoted."""
 
 
-def keeps_blue(deployment: Deployment, workload: Workload) -> bool:
+def keeps_old_replica(deployment: Deployment, workload: Workload) -> bool:
     """Return whether an update of this workload keeps the old replica running."""
     rollout = deployment.rollout
     if rollout is None or not deployment.fallback:
@@ -79,7 +79,7 @@ def keeps_blue(deployment: Deployment, workload: Workload) -> bool:
     return has_two_sets and not order.clash(workload, rollout)
 
 
-def choose_blue(green: GreenRevision, current: BlueReplica | None) -> BlueReplica:
+def choose_blue_replica(green: GreenRevision, current: BlueReplica | None) -> BlueReplica:
     """Choose the old (blue) replica to keep running next to a new (green) revision."""
     if current is not None and current.beside == green.version:
         return current
@@ -92,7 +92,7 @@ def choose_blue(green: GreenRevision, current: BlueReplica | None) -> BlueReplic
     return BlueReplica(beside=green.version, version=green.previous)
 
 
-def advance_timer(blue: BlueReplica, keep_for: float, now: float) -> BlueReplica:
+def advance_removal_timer(blue: BlueReplica, keep_for: float, now: float) -> BlueReplica:
     """Advance the timer that removes the old replica `keep_for` seconds after promotion.
 
     ``now`` is CLOCK_BOOTTIME.
@@ -105,7 +105,9 @@ def advance_timer(blue: BlueReplica, keep_for: float, now: float) -> BlueReplica
     total = blue.counted + now - since
     if total >= keep_for:
         return BlueReplica(beside=blue.beside)
-    is_checkpoint_due = now - since >= max(MIN_CHECKPOINT_INTERVAL, keep_for / MAX_CHECKPOINTS)
+    is_checkpoint_due = now - since >= max(
+        MIN_CHECKPOINT_INTERVAL, keep_for / MAX_TIMER_CHECKPOINTS
+    )
     return replace(blue, since=now, counted=total) if is_checkpoint_due else blue
 
 

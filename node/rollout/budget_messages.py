@@ -15,8 +15,8 @@ from edge.names import Counter, Name
 
 GOSSIP_KEY_PREFIX = "switch:"
 """Precedes the deployment's name in a gossip key; replica keys contain a slash."""
-INTENT_MAX = 32  # bytes of a body; a real one has about 10
-MESSAGE_MAX = 128  # bytes; a deployment's name has at most 63
+MAX_UPDATE_INTENT_BYTES = 32  # bytes of a body; a real one has about 10
+MAX_MESSAGE_BYTES = 128  # bytes; a deployment's name has at most 63
 ReplicaCount = Annotated[int, Meta(ge=0, le=1024)]
 
 
@@ -71,7 +71,7 @@ def encode_intent(intent: UpdateIntent) -> bytes:
 
 def decode_intent(body: bytes) -> UpdateIntent | None:
     """Decode a peer's gossiped update state; return None if it is withdrawn or invalid."""
-    if not body or len(body) > INTENT_MAX:
+    if not body or len(body) > MAX_UPDATE_INTENT_BYTES:
         return None
     try:
         fields = msgspec.msgpack.decode(body, type=_Body)
@@ -86,7 +86,7 @@ def encode_message(message: BudgetMessage) -> bytes:
 
 def decode_message(body: bytes) -> BudgetMessage | None:
     """Decode a peer's message; return None if it is invalid."""
-    if len(body) > MESSAGE_MAX:
+    if len(body) > MAX_MESSAGE_BYTES:
         return None
     try:
         message: BudgetMessage = msgspec.msgpack.decode(body, type=BudgetMessage)

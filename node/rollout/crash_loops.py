@@ -36,7 +36,7 @@ class CrashLoopTracker(Struct):
         return {
             slot: sample.reason
             for slot, sample in sorted(by_slot.items())
-            if slot not in self.reported and is_looping(sample)
+            if slot not in self.reported and is_crash_looping(sample)
         }
 
     def add(self, failure: Failure) -> None:
@@ -44,7 +44,7 @@ class CrashLoopTracker(Struct):
         self.reported[failure.slot] = failure
 
 
-def is_looping(sample: HealthSample) -> bool:
+def is_crash_looping(sample: HealthSample) -> bool:
     """Return whether a replica has failed too often in a row to count as starting."""
     return not sample.is_healthy and sample.consecutive_failures >= CRASH_LOOP_THRESHOLD
 

@@ -28,21 +28,21 @@ from edge.rollout.shapes import Limit
 from netmesh.view import NEVER
 from node.rollout.budget_messages import BudgetMessage, BudgetReply, BudgetRequest, UpdateIntent
 
-ANSWER_TTL = 3.0
+BUDGET_REPLY_TTL = 3.0
 """Seconds that a reply is valid, counted from when the request was sent."""
-PROMISE_TTL = 4.0
+NO_STOP_PROMISE_TTL = 4.0
 """Seconds that a promise binds; it outlasts the reply despite delay and clock drift."""
-MIN_ASK_INTERVAL, MAX_ASK_INTERVAL = 0.3, 2.0
+MIN_REQUEST_INTERVAL, MAX_REQUEST_INTERVAL = 0.3, 2.0
 """Seconds between requests, which grow with the time spent waiting."""
-RENEW_BEFORE = 1.5  # seconds before expiry at which a reply is requested again
-SILENCE_GRACE = 3.0
+REPLY_RENEWAL_MARGIN = 1.5  # seconds before expiry at which a reply is requested again
+SILENT_PEER_GRACE_PERIOD = 3.0
 """Seconds after which a silent device with no known replicas counts as having none."""
 STARTUP_GRACE = 10.0
 """Seconds after startup in which a never-seen device is assumed to have a replica.
 
 A site that lost power boots within this time.
 """
-DEFAULT_LIMIT = Limit(count=1)
+DEFAULT_MAX_UNAVAILABLE = Limit(count=1)
 MAX_NAMES_SHOWN = 3  # neighbours named in a reason
 PeerMessage = tuple[str, BudgetMessage]
 """The ID of the sending or receiving device, and the message."""
@@ -85,7 +85,7 @@ class BudgetInput(Struct, frozen=True, kw_only=True):
     """Whether the replica to be stopped is already unhealthy."""
     others: Mapping[str, BudgetPeer] = field(default_factory=dict)
     """By device id."""
-    limit: Limit = DEFAULT_LIMIT
+    limit: Limit = DEFAULT_MAX_UNAVAILABLE
     is_one_per_site: bool = False
     timeout: float = 600.0
     """Seconds after which a stuck device no longer blocks the others."""
@@ -227,7 +227,7 @@ class DisruptionBudget(Struct, kw_only=True):
         is_valid = answer.ticket == self.ticket and answer.round >= self._counts_from.get(device, 0)
         if sent_at is not None and is_valid and is_newer:
             self._answers[device] = _Reply(
-                answer.replicas, answer.taken, sent_at + ANSWER_TTL, answer.round
+                answer.replicas, answer.taken, sent_at + BUDGET_REPLY_TTL, answer.round
             )
             self._silent.pop(device, None)
 
@@ -245,7 +245,7 @@ class DisruptionBudget(Struct, kw_only=True):
         if self.ticket and not self._is_before(other):
             return None
         taken = inputs.down + inputs.is_down
-        until = now + PROMISE_TTL
+        until = now + NO_STOP_PROMISE_TTL
         self._promises[device] = _Promise(ask.ticket, taken, until, self._round)
         # The peer goes first, so it is released from its promise to us.
         self._answers.pop(device, None)
@@ -258,7 +258,7 @@ class DisruptionBudget(Struct, kw_only=True):
             allowed = self._allowed(inputs, inputs.replicas)
             own = f"{inputs.down} other replicas here are not ready"
             return f"waiting: {own}" if inputs.down >= allowed else ""
-        if now < self.started_at + PROMISE_TTL:
+        if now < self.started_at + NO_STOP_PROMISE_TTL:
             return "waiting for neighbours: just started"
         promised = self._promised_to(inputs, now)
         weights = [self._weigh(each, inputs, now) for each in _sorted(inputs)]
@@ -322,7 +322,7 @@ class DisruptionBudget(Struct, kw_only=True):
     def _unanswered(self, other: BudgetPeer, inputs: BudgetInput, now: float) -> _Weight:
         """Return how many replicas count as down for a reachable peer that has not replied."""
         silent_for = now - self._silent.get(other.device, now)
-        count = other.replicas or (1 if silent_for < SILENCE_GRACE else 0)
+        count = other.replicas or (1 if silent_for < SILENT_PEER_GRACE_PERIOD else 0)
         if silent_for >= inputs.timeout:
             return _Weight(other.name, count, 0, "does not answer")
         if self._goes_first(other):
@@ -343,12 +343,12 @@ class DisruptionBudget(Struct, kw_only=True):
         if now < self._asks_at:
             return []
         waited = now - self._asking_since
-        self._asks_at = now + min(MAX_ASK_INTERVAL, max(MIN_ASK_INTERVAL, waited / 4))
+        self._asks_at = now + min(MAX_REQUEST_INTERVAL, max(MIN_REQUEST_INTERVAL, waited / 4))
         asked = [e.device for e in _sorted(inputs) if e.is_reachable and not self._is_fresh(e, now)]
         if not asked:
             return []
         self._round += 1
-        self._sent = {r: t for r, t in self._sent.items() if now < t + ANSWER_TTL}
+        self._sent = {r: t for r, t in self._sent.items() if now < t + BUDGET_REPLY_TTL}
         self._sent[self._round] = now
         for device in asked:
             self._silent.setdefault(device, now)
@@ -357,7 +357,7 @@ class DisruptionBudget(Struct, kw_only=True):
 
     def _is_fresh(self, other: BudgetPeer, now: float) -> bool:
         reply = self._answers.get(other.device)
-        return reply is not None and now < reply.until - RENEW_BEFORE
+        return reply is not None and now < reply.until - REPLY_RENEWAL_MARGIN
 
     def _is_our_turn(self, inputs: BudgetInput, now: float) -> bool:
         """Return whether this device is first in the update queue and the budget has room.
@@ -379,7 +379,7 @@ class DisruptionBudget(Struct, kw_only=True):
 
     def _wake_at(self, now: float) -> float | None:
         times = [each.until for each in self._promises.values()]
-        times.append(self.started_at + PROMISE_TTL)
+        times.append(self.started_at + NO_STOP_PROMISE_TTL)
         if self._asking_since is not None:
             times.append(self._asks_at)
         return min((each for each in times if each > now), default=None)

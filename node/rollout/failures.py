@@ -11,13 +11,13 @@ from msgspec import Struct, structs
 from edge.model import Failure, SealedText
 from edge.text_utils import sanitise_output
 
-MAX_FAILURES_PER_SLOT = 4
-REASON_MAX = 300  # characters
-LINES_MAX = 40
-LOG_MAX = 4096  # bytes of the last lines of a failing container
-LOGS_MAX = 8
+MAX_FAILURES_PER_REPLICA = 4
+MAX_REASON_LENGTH = 300  # characters
+MAX_LOG_LINES = 40
+MAX_LOG_BYTES = 4096  # bytes of the last lines of a failing container
+MAX_FAILURES_WITH_LOGS = 8
 """Failures that keep their log lines, all of which must fit into one report."""
-MAX_REPORTED = 64
+MAX_REPORTED_FAILURES = 64
 """Failures in a report (`edge.documents.Report.failures`)."""
 
 
@@ -48,7 +48,9 @@ def add(
 ) -> FailureHistory:
     """Return the history with one more failure, trimmed to its limits."""
     name = failure_key(failure.slot, failure.version)
-    failure = structs.replace(failure, reason=failure.reason[:REASON_MAX], sealed_log=log.sealed)
+    failure = structs.replace(
+        failure, reason=failure.reason[:MAX_REASON_LENGTH], sealed_log=log.sealed
+    )
     recent = _drop_oldest({**bad, name: failure}, failure.slot)
     logs = trim_logs(recent, {**lines, name: log.plain})
     trimmed = {name: each if name in logs else _without_log(each) for name, each in recent.items()}
@@ -58,29 +60,29 @@ def add(
 def trim_logs(bad: Mapping[str, Failure], lines: Mapping[str, str]) -> dict[str, str]:
     """Return the log lines of the newest failures that have any."""
     with_logs = sorted(name for name in bad if lines.get(name))
-    newest = sorted(with_logs, key=lambda name: -bad[name].at)[:LOGS_MAX]
+    newest = sorted(with_logs, key=lambda name: -bad[name].at)[:MAX_FAILURES_WITH_LOGS]
     return {name: lines[name] for name in newest}
 
 
-def for_report(bad: Iterable[Failure]) -> tuple[Failure, ...]:
+def failures_to_report(bad: Iterable[Failure]) -> tuple[Failure, ...]:
     """Return the newest revision failures, trimmed to fit into a status report."""
-    newest = sorted(bad, key=lambda each: -each.at)[:MAX_REPORTED]
-    with_logs = [each for each in newest if each.sealed_log][:LOGS_MAX]
+    newest = sorted(bad, key=lambda each: -each.at)[:MAX_REPORTED_FAILURES]
+    with_logs = [each for each in newest if each.sealed_log][:MAX_FAILURES_WITH_LOGS]
     trimmed = (each if each in with_logs else _without_log(each) for each in newest)
     return tuple(sorted(trimmed, key=lambda each: (each.slot, each.version)))
 
 
 def last_lines(log: bytes) -> str:
     """Return the end of a log, with terminal control codes removed."""
-    text = log[-LOG_MAX:].decode("utf-8", "replace")
-    tail = "\n".join(map(sanitise_output, text.splitlines()[-LINES_MAX:]))
-    return tail.encode()[-LOG_MAX:].decode("utf-8", "ignore")
+    text = log[-MAX_LOG_BYTES:].decode("utf-8", "replace")
+    tail = "\n".join(map(sanitise_output, text.splitlines()[-MAX_LOG_LINES:]))
+    return tail.encode()[-MAX_LOG_BYTES:].decode("utf-8", "ignore")
 
 
 def _drop_oldest(bad: Mapping[str, Failure], slot: str) -> dict[str, Failure]:
     """Drop a replica's oldest failures if it has more than the limit."""
     revisions = sorted(each.version for each in bad.values() if each.slot == slot)
-    dropped = {failure_key(slot, version) for version in revisions[:-MAX_FAILURES_PER_SLOT]}
+    dropped = {failure_key(slot, version) for version in revisions[:-MAX_FAILURES_PER_REPLICA]}
     return {name: each for name, each in bad.items() if name not in dropped}
 
 

@@ -13,12 +13,12 @@ from edge.documents import Deployment, Report
 from edge.trust import evidence
 from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen
 
-DEPLOYMENTS_MAX = 64
-DEVICES_MAX = 4 * (PROOFS_MAX + BAD_MAX)
+MAX_TRACKED_DEPLOYMENTS = 64
+MAX_TRACKED_DEVICES = 4 * (PROOFS_MAX + BAD_MAX)
 """Per revision: enough for what a hub sends at once, plus earlier batches."""
 
 
-class HealthProofs(Struct):
+class PeerHealthReports(Struct):
     """Whether each device found a revision healthy or failed, by deployment; kept in memory."""
 
     results: dict[tuple[str, int], dict[str, Seen]] = field(default_factory=dict)
@@ -54,13 +54,13 @@ class HealthProofs(Struct):
         self.results = {key: each for key, each in self.results.items() if key in tracked}
 
     def _record(self, key: tuple[str, int], result: Seen) -> bool:
-        if key not in self.results and len(self.results) >= DEPLOYMENTS_MAX:
+        if key not in self.results and len(self.results) >= MAX_TRACKED_DEPLOYMENTS:
             return False
         by_node = self.results.setdefault(key, {})
         before = by_node.get(result.node)
         if before == result or (before and before.bad):
             return False
-        if before is None and len(by_node) >= DEVICES_MAX:
+        if before is None and len(by_node) >= MAX_TRACKED_DEVICES:
             return False
         by_node[result.node] = result
         return True

@@ -19,10 +19,10 @@ from edge.placement import colocation, slot_kinds
 from edge.trust import Refused
 from node.rollout.revision_rules import Revisions, RolloutGates
 
-AssignedSlots = Mapping[str, ReplicaPlace]
+AssignedReplicas = Mapping[str, ReplicaPlace]
 
 
-class SlotOwnership(Struct, frozen=True, kw_only=True):
+class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     """Which device runs each replica that can fail over, as decided by `node.failover`."""
 
     ours: Mapping[str, int] = field(default_factory=dict)
@@ -54,11 +54,11 @@ class DeviceStatus(Struct, frozen=True, kw_only=True):
     is_revoked: bool = False
     planned: frozenset[str] = frozenset()
     """Replicas in the hub's plan for its site."""
-    ownership: SlotOwnership = field(default_factory=SlotOwnership)
+    ownership: ReplicaOwnership = field(default_factory=ReplicaOwnership)
     rollout_gates: RolloutGates = field(default_factory=RolloutGates)
 
 
-class SignedLimits(Struct, frozen=True, kw_only=True):
+class SignedPlacementLimits(Struct, frozen=True, kw_only=True):
     """The signed deployments and this device's status, for checking where replicas may run."""
 
     deployments: Mapping[str, Deployment]
@@ -74,17 +74,17 @@ class SignedLimits(Struct, frozen=True, kw_only=True):
         return self.revisions.get((place.deployment, place.version))
 
 
-def check_limits(place: ReplicaPlace, limits: SignedLimits) -> Refused | None:
+def check_limits(place: ReplicaPlace, limits: SignedPlacementLimits) -> Refused | None:
     """Return a refusal if a replica violates its revision's signed placement rules, else None."""
     signed = limits.deployment_for(place)
     if signed is None:
         about = f"revision {place.version} of deployment {place.deployment!r}"
-        return out_of_limits(place, f"this device has no signed {about}")
+        return out_of_limits_refusal(place, f"this device has no signed {about}")
     workload = workload_of(place, signed)
     if workload is None:
-        return out_of_limits(place, f"the deployment has no workload {place.workload!r}")
-    if problem := slot_problem(place, workload, limits.device):
-        return out_of_limits(place, problem)
+        return out_of_limits_refusal(place, f"the deployment has no workload {place.workload!r}")
+    if problem := replica_id_problem(place, workload, limits.device):
+        return out_of_limits_refusal(place, problem)
     return check_eligibility(place, signed, limits.device)
 
 
@@ -93,7 +93,7 @@ def workload_of(place: ReplicaPlace, deployment: Deployment) -> Workload | None:
     return next((each for each in deployment.workloads if each.name == place.workload), None)
 
 
-def slot_problem(place: ReplicaPlace, workload: Workload, status: DeviceStatus) -> str:
+def replica_id_problem(place: ReplicaPlace, workload: Workload, status: DeviceStatus) -> str:
     """Return why a replica ID is invalid for this workload and device, or "" if it is valid."""
     match = SLOT.fullmatch(place.slot)
     owner = (place.deployment, place.workload)
@@ -120,11 +120,11 @@ def check_eligibility(
         problem = placement.eligible(member, site=SiteName(status.site), labels=dict(status.labels))
         if problem:
             prefix = "" if member is workload else f"{member.name}: "
-            return out_of_limits(place, f"{prefix}{problem}")
+            return out_of_limits_refusal(place, f"{prefix}{problem}")
     return None
 
 
-def out_of_limits(place: ReplicaPlace, problem: str) -> Refused:
+def out_of_limits_refusal(place: ReplicaPlace, problem: str) -> Refused:
     """Return the refusal for an assigned replica that violates the signed placement rules."""
     sentence = f"cannot run {place.slot} as assigned: {problem}"
     return Refused(reason="out-of-limits", problem=sentence, kind="assignment")

@@ -23,8 +23,8 @@ from node.rollout.bake_time import BakeCriteria, BakeTracker, HealthSample
 from node.rollout.blue_green import BlueReplica
 from node.rollout.crash_loops import CrashLoopTracker
 from node.rollout.failures import FailureLog
-from node.rollout.health_reports import HealthProofs
-from node.rollout.limits import AssignedSlots
+from node.rollout.health_reports import PeerHealthReports
+from node.rollout.limits import AssignedReplicas
 from node.rollout.revision_rules import Revisions, RolloutGates
 from node.rollout.rollback import RollbackPolicy
 
@@ -38,7 +38,7 @@ class RolloutManager(Struct, kw_only=True):
     device: Device
     emit_event: EmitEvent
     bake: BakeTracker = field(default_factory=BakeTracker)
-    proofs: HealthProofs = field(default_factory=HealthProofs)
+    proofs: PeerHealthReports = field(default_factory=PeerHealthReports)
     crash_loops: CrashLoopTracker = field(default_factory=CrashLoopTracker)
     _saved: bytes = b""
 
@@ -65,7 +65,7 @@ class RolloutManager(Struct, kw_only=True):
         )
 
     def start_baking(
-        self, places: AssignedSlots, current: AssignedSlots, policy: RollbackPolicy
+        self, places: AssignedReplicas, current: AssignedReplicas, policy: RollbackPolicy
     ) -> None:
         """Start the period for which new revisions must stay healthy, and save that state.
 
@@ -92,11 +92,13 @@ class RolloutManager(Struct, kw_only=True):
         self.bake.mark_started(slot, version)
         self._try_to_save()  # if not saved, only its failures count, not daemon restarts
 
-    def lost_blues(self, places: AssignedSlots, revisions: Revisions) -> frozenset[tuple[str, int]]:
+    def lost_blues(
+        self, places: AssignedReplicas, revisions: Revisions
+    ) -> frozenset[tuple[str, int]]:
         """Return old blue-green replicas whose revision is missing on disk; they keep running."""
         return frozenset(
             (each.slot, each.version)
-            for each in rollback.blue_slots(places, self.bake.state)
+            for each in rollback.blue_replica_placements(places, self.bake.state)
             if (each.deployment, each.version) not in revisions
         )
 
@@ -106,7 +108,9 @@ class RolloutManager(Struct, kw_only=True):
         blues = dict(state.elders)
         for slot, blue in state.elders.items():
             if self._is_promoted(slot, blue):
-                blues[slot] = blue_green.advance_timer(blue, self._keep_for(slot, blue), now)
+                blues[slot] = blue_green.advance_removal_timer(
+                    blue, self._keep_for(slot, blue), now
+                )
         if blues == state.elders:
             return
         self.bake.state = structs.replace(state, elders=blues)
@@ -151,7 +155,7 @@ class RolloutManager(Struct, kw_only=True):
             deployment=deployment_of(slot),
             version=version,
             at=max(0.0, self.device.clock()),
-            reason=reason[: failures.REASON_MAX],
+            reason=reason[: failures.MAX_REASON_LENGTH],
             sealed_log=self.seal_log(slot, log),
         )
         self.crash_loops.add(failure)
@@ -159,9 +163,11 @@ class RolloutManager(Struct, kw_only=True):
 
     def failures(self) -> tuple[Failure, ...]:
         """Return the failed revisions and crash loops for the status report to the hub."""
-        return failures.for_report((*self.bake.failures(), *self.crash_loops.reported.values()))
+        return failures.failures_to_report(
+            (*self.bake.failures(), *self.crash_loops.reported.values())
+        )
 
-    def is_due(self, deferred: AssignedSlots, node: str) -> bool:
+    def is_due(self, deferred: AssignedReplicas, node: str) -> bool:
         """Return whether the maintenance window of any deferred update is open."""
         at = self._time()
         deployments = (self._ledger.deployments.get(each.deployment) for each in deferred.values())

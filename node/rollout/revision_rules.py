@@ -28,7 +28,7 @@ from edge.rollout.shapes import Rollout, Window
 from edge.rollout.waves import wave_of
 from edge.text_utils import pluralise
 from edge.trust import evidence
-from node.rollout.health_reports import HealthProofs
+from node.rollout.health_reports import PeerHealthReports
 
 Revisions = Mapping[tuple[str, int], Deployment]
 """Signed deployments by name and revision: newest, rollback targets and running."""
@@ -37,7 +37,7 @@ Revisions = Mapping[tuple[str, int], Deployment]
 class RolloutGates(Struct, frozen=True, kw_only=True):
     """The state that allows or blocks a change of revision on this device."""
 
-    proofs: HealthProofs = field(default_factory=HealthProofs)
+    proofs: PeerHealthReports = field(default_factory=PeerHealthReports)
     controls: Mapping[str, Control] = field(default_factory=dict)
     """The operator's newest rollout order (promote, abort) for each deployment."""
     failed_revisions: frozenset[tuple[str, int]] = frozenset()
@@ -72,8 +72,8 @@ class RevisionDecision(Struct, frozen=True, kw_only=True):
     """It may run once its maintenance window opens; the old one runs until then."""
 
 
-ALLOWED = RevisionDecision()
-DEFERRED = RevisionDecision(is_deferred=True)
+REVISION_ALLOWED = RevisionDecision()
+REVISION_DEFERRED = RevisionDecision(is_deferred=True)
 
 
 def check_revision(
@@ -89,9 +89,9 @@ def check_revision(
     """
     key = (place.slot, place.version)
     if current is not None and current.version == place.version:
-        return ALLOWED
+        return REVISION_ALLOWED
     if key in gates.failed_slots or (current is None and key in gates.admitted):
-        return ALLOWED
+        return REVISION_ALLOWED
     if place.version == newest.version:
         return _check_update(current, newest, gates, node)
     if newest.fallback and place.version == newest.fallback:
@@ -128,7 +128,7 @@ def _check_update(
 ) -> RevisionDecision:
     rollout = newest.rollout
     if rollout is None or not newest.fallback:
-        return ALLOWED
+        return REVISION_ALLOWED
     about = f"revision {newest.version}"
     if (newest.name, newest.version) in gates.failed_revisions:
         return RevisionDecision(problem=f"{about} already failed on this device")
@@ -138,8 +138,8 @@ def _check_update(
         return RevisionDecision(problem=problem)
     window = rollout.window
     if current is None or window is None or is_window_open(window, gates.at, node):
-        return ALLOWED
-    return DEFERRED
+        return REVISION_ALLOWED
+    return REVISION_DEFERRED
 
 
 def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node: str) -> str:
@@ -164,6 +164,6 @@ def _check_rollback(
     current: ReplicaPlace | None, newest: Deployment, gates: RolloutGates
 ) -> RevisionDecision:
     if current is None or current.version != newest.version or gates.has_failed(newest):
-        return ALLOWED
+        return REVISION_ALLOWED
     problem = f"no device reports that revision {newest.version} failed"
     return RevisionDecision(problem=f"rollback to revision {newest.fallback}, but {problem}")

@@ -13,10 +13,10 @@ from edge.model import ReplicaPlace
 from node.rollout import bake_time, blue_green, limits
 from node.rollout.bake_time import NO_BAKE_TIME, BakeCriteria, BakeState, BakeTracker
 from node.rollout.blue_green import BlueReplica, GreenRevision
-from node.rollout.limits import AssignedSlots, SignedLimits
+from node.rollout.limits import AssignedReplicas, SignedPlacementLimits
 
 
-def blue_slots(places: AssignedSlots, state: BakeState) -> tuple[ReplicaPlace, ...]:
+def blue_replica_placements(places: AssignedReplicas, state: BakeState) -> tuple[ReplicaPlace, ...]:
     """Return the replicas whose old blue-green side still runs, at that old revision."""
     blues = state.elders
     return tuple(
@@ -27,18 +27,18 @@ def blue_slots(places: AssignedSlots, state: BakeState) -> tuple[ReplicaPlace, .
     )
 
 
-def rollback_targets(places: AssignedSlots, state: BakeState) -> tuple[ReplicaPlace, ...]:
+def rollback_targets(places: AssignedReplicas, state: BakeState) -> tuple[ReplicaPlace, ...]:
     """Return each replica at its previous revision, and at its old blue-green revision."""
     previous = (
         structs.replace(each, version=state.before[slot])
         for slot, each in places.items()
         if slot in state.before
     )
-    return (*previous, *blue_slots(places, state))
+    return (*previous, *blue_replica_placements(places, state))
 
 
-def only_rollbacks(
-    places: AssignedSlots, current: AssignedSlots, bake: BakeTracker
+def apply_only_rollbacks(
+    places: AssignedReplicas, current: AssignedReplicas, bake: BakeTracker
 ) -> dict[str, ReplicaPlace]:
     """Return the current replicas, applying only changes that move off a failed revision."""
     return {
@@ -58,9 +58,9 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
 
     bake: BakeTracker
     controls: Mapping[str, Control]
-    limits: SignedLimits
+    limits: SignedPlacementLimits
 
-    def apply(self, places: AssignedSlots, current: AssignedSlots) -> dict[str, ReplicaPlace]:
+    def apply(self, places: AssignedReplicas, current: AssignedReplicas) -> dict[str, ReplicaPlace]:
         """Return the replicas with each failed revision rolled back."""
         result = dict(places)
         for slot, place in places.items():
@@ -81,11 +81,17 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         can_roll_back = self._rollback_target(place) is not None
         return bake_time.bake_criteria(signed, can_roll_back=can_roll_back)
 
-    def allowed_blue_slots(self, places: AssignedSlots) -> tuple[ReplicaPlace, ...]:
+    def allowed_blue_slots(self, places: AssignedReplicas) -> tuple[ReplicaPlace, ...]:
         """Return the old blue-green replicas that still meet their signed placement rules."""
-        return tuple(each for each in blue_slots(places, self.bake.state) if self._is_allowed(each))
+        return tuple(
+            each
+            for each in blue_replica_placements(places, self.bake.state)
+            if self._is_allowed(each)
+        )
 
-    def choose_blues(self, places: AssignedSlots, current: AssignedSlots) -> dict[str, BlueReplica]:
+    def choose_blues(
+        self, places: AssignedReplicas, current: AssignedReplicas
+    ) -> dict[str, BlueReplica]:
         """Return the old (blue) side of each replica that is in a blue-green rollout."""
         blues: dict[str, BlueReplica] = {}
         for slot, place in places.items():
@@ -97,10 +103,10 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
             workload = limits.workload_of(place, signed) if signed else None
             if signed is None or workload is None or signed.version != place.version:
                 continue
-            if blue_green.keeps_blue(signed, workload):
+            if blue_green.keeps_old_replica(signed, workload):
                 previous = current[slot].version if slot in current else 0
                 green = self._green_revision(place, previous, signed.fallback)
-                blues[slot] = blue_green.choose_blue(green, blue)
+                blues[slot] = blue_green.choose_blue_replica(green, blue)
         return blues
 
     def _green_revision(self, place: ReplicaPlace, previous: int, fallback: int) -> GreenRevision:
@@ -137,7 +143,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         failed here too.
         """
         state = self.bake.state
-        yield from (each.version for each in blue_slots({place.slot: place}, state))
+        yield from (each.version for each in blue_replica_placements({place.slot: place}, state))
         yield fallback
         yield state.before.get(place.slot, 0)
 

@@ -30,7 +30,7 @@ from netmesh.view import NEVER, MeshView, Peer, Roster
 from node.rollout import budget_messages
 from node.rollout.budget_messages import BudgetMessage, BudgetReply, BudgetRequest
 from node.rollout.disruption_budget import (
-    DEFAULT_LIMIT,
+    DEFAULT_MAX_UNAVAILABLE,
     BudgetDecision,
     BudgetInput,
     BudgetPeer,
@@ -38,11 +38,11 @@ from node.rollout.disruption_budget import (
     PeerMessage,
 )
 
-DEFAULT_TIMEOUT = 600.0
+DEFAULT_PEER_TIMEOUT = 600.0
 """Seconds to wait for a device if there is no rollout; equal to a rollout's default."""
-GRANT_TTL = 10.0
+UNUSED_PERMIT_TTL = 10.0
 """Seconds after which an unused grant is released."""
-GRANT_RETRY_DELAY = 60.0
+PERMIT_RETRY_DELAY = 60.0
 """Seconds before a released grant is requested again."""
 WAITING_FOR_PERMIT = "waiting for neighbours: asking them"
 REACHABLE_STATES = frozenset({"alive", "suspect"})
@@ -179,9 +179,9 @@ class UpdatePermits(Struct, kw_only=True):
             return None if replica.is_up_to_date or is_late else grant
         if self._wants.get(slot) != grant.version:
             return None
-        if now - grant.at < GRANT_TTL:
+        if now - grant.at < UNUSED_PERMIT_TTL:
             return grant
-        self._not_before[slot] = now + GRANT_RETRY_DELAY
+        self._not_before[slot] = now + PERMIT_RETRY_DELAY
         return None
 
     def _active_deployments(
@@ -232,7 +232,7 @@ class UpdatePermits(Struct, kw_only=True):
             down=len(down - {slot}),
             is_down=slot in down,
             others=_budget_peers(self.me, name, inputs) if needs_others else {},
-            limit=rollout.max_unavailable if rollout else DEFAULT_LIMIT,
+            limit=rollout.max_unavailable if rollout else DEFAULT_MAX_UNAVAILABLE,
             is_one_per_site=rollout is not None and rollout.group_by == "site",
             timeout=timeout,
         )
@@ -253,7 +253,7 @@ def _has_replicas(name: str, inputs: PermitInput) -> bool:
 
 def _timeout(name: str, inputs: PermitInput) -> float:
     rollout = inputs.rollouts.get(name)
-    return rollout.progress_deadline if rollout else DEFAULT_TIMEOUT
+    return rollout.progress_deadline if rollout else DEFAULT_PEER_TIMEOUT
 
 
 def _budget_peers(me: str, name: str, inputs: PermitInput) -> dict[str, BudgetPeer]:

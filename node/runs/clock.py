@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
-NTP_WAIT = 300.0
+MAX_NTP_WAIT_SECONDS = 300.0
 """Seconds after boot after which the clock is trusted even without NTP."""
-TIMEX_BYTES = 512
+TIMEX_STRUCT_BYTES = 512
 """At least the size of `struct timex` on every architecture."""
-NOT_PERMITTED, TIME_ERROR = -1, 5
+ADJTIMEX_NOT_PERMITTED, ADJTIMEX_TIME_ERROR = -1, 5
 """Results of adjtimex(2): the call is not permitted, and the clock is not set."""
 TIMESYNC_FLAG_FILE = Path("/run/systemd/timesync/synchronized")
 """The file that systemd-timesyncd creates once it has set the clock."""
@@ -17,9 +17,9 @@ def is_synchronised(since_boot: float) -> bool:
 
     Many boards boot with the time of the power cut until NTP corrects it.
     """
-    if since_boot >= NTP_WAIT:
+    if since_boot >= MAX_NTP_WAIT_SECONDS:
         return True
-    if adjtimex_status() in {NOT_PERMITTED, TIME_ERROR}:
+    if adjtimex_status() in {ADJTIMEX_NOT_PERMITTED, ADJTIMEX_TIME_ERROR}:
         return TIMESYNC_FLAG_FILE.exists()
     return True
 
@@ -28,5 +28,5 @@ def adjtimex_status() -> int:
     """Return the kernel's clock state; systemd's sandbox may forbid the call."""
     import ctypes  # noqa: PLC0415 - half a megabyte, for jobs soon after a boot
 
-    timex = ctypes.create_string_buffer(TIMEX_BYTES)  # all zero: it changes nothing
+    timex = ctypes.create_string_buffer(TIMEX_STRUCT_BYTES)  # all zero: it changes nothing
     return int(ctypes.CDLL(None).adjtimex(timex))

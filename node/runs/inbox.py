@@ -13,13 +13,13 @@ from edge import files
 from edge.errors import StoreError
 from edge.model import MESSAGE_MAX
 from edge.units import MIB
-from node.runs.record import NUMBER_DIGITS
+from node.runs.record import MAX_MESSAGE_NUMBER_DIGITS
 
-WAITING_MAX, BYTES_MAX = 1_000, 16 * MIB
+MAX_QUEUED_MESSAGES, MAX_QUEUED_BYTES = 1_000, 16 * MIB
 """The limits on queued messages and bytes; beyond them, the sender must wait."""
-FAILED_MAX = 100
-FAILED_FOLDER = "failed"
-TOPIC_MAX = 65_535
+MAX_FAILED_MESSAGES_KEPT = 100
+FAILED_MESSAGES_FOLDER = "failed"
+MAX_TOPIC_BYTES = 65_535
 """Bytes; MQTT's limit."""
 
 
@@ -44,7 +44,7 @@ class FunctionInbox:
     def __init__(self, folder: Path, *, after: int = 0) -> None:
         """Load the queue; message numbers up to ``after`` were already used."""
         self._folder = folder
-        self._failed = folder / FAILED_FOLDER
+        self._failed = folder / FAILED_MESSAGES_FOLDER
         self.is_new = not folder.exists()
         """Whether the function has not subscribed yet since it was deployed."""
         files.remove_temporary(folder)
@@ -62,7 +62,7 @@ class FunctionInbox:
     def is_full(self) -> bool:
         """Return whether the queue accepts no more messages for now."""
         size = sum(self._waiting.values())
-        return len(self._waiting) >= WAITING_MAX or size >= BYTES_MAX
+        return len(self._waiting) >= MAX_QUEUED_MESSAGES or size >= MAX_QUEUED_BYTES
 
     def mark_subscribed(self) -> None:
         """Record that the MQTT topic was subscribed, so reconnects resume the broker's session."""
@@ -89,7 +89,7 @@ class FunctionInbox:
 
     def read(self, number: int) -> QueuedMessage | None:
         """Return a message, None for one that is gone."""
-        limit = TOPIC_MAX + len("\n") + MESSAGE_MAX + 1
+        limit = MAX_TOPIC_BYTES + len("\n") + MESSAGE_MAX + 1
         for folder in (self._folder, self._failed):
             content = files.read(folder / _name(number), at_most=limit)
             if content is not None:
@@ -107,7 +107,7 @@ class FunctionInbox:
         else:
             files.make_folder(self._failed)
             self._path(number).replace(self._failed / _name(number))
-            old = sorted(self._failed.glob("[0-9]*"))[:-FAILED_MAX]
+            old = sorted(self._failed.glob("[0-9]*"))[:-MAX_FAILED_MESSAGES_KEPT]
             for each in old:
                 each.unlink(missing_ok=True)
         del self._waiting[number]
@@ -117,4 +117,4 @@ class FunctionInbox:
 
 
 def _name(number: int) -> str:
-    return f"{number:0{NUMBER_DIGITS}}"
+    return f"{number:0{MAX_MESSAGE_NUMBER_DIGITS}}"

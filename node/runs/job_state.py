@@ -18,9 +18,13 @@ EXIT_POLL_INTERVAL = 0.25
 """Seconds between observations until Podman reports a process's exit."""
 CLOCK_POLL_INTERVAL = 10.0
 """Seconds between checks whether the clock is synchronised."""
-UNITS = ((HOUR, "h"), (MINUTE, "m"))
-STEP_STATUS = {"waiting": "waiting", "due": "waiting", "passed over": "passed over"}
-IdleStatus = tuple[ReplicaState, bool, str]
+DURATION_UNITS = ((HOUR, "h"), (MINUTE, "m"))
+STATUS_BY_WORKFLOW_STEP_STATE = {
+    "waiting": "waiting",
+    "due": "waiting",
+    "passed over": "passed over",
+}
+IdleJobStatus = tuple[ReplicaState, bool, str]
 """State, whether it is healthy, and the reason to show."""
 
 
@@ -45,7 +49,7 @@ class JobState(Struct, frozen=True, kw_only=True):
     """When to reconcile again even without an event, in seconds since boot."""
 
 
-def derive_state(record: JobRecord, job: JobConfig, now: JobObservation) -> JobState:
+def derive_job_state(record: JobRecord, job: JobConfig, now: JobObservation) -> JobState:
     """Derive a job's state from its run history, its settings and its container's state."""
     due_in = _due_in(job, now)
     next_at = round(now.wall + due_in) if due_in is not None and now.has_clock else 0
@@ -55,7 +59,7 @@ def derive_state(record: JobRecord, job: JobConfig, now: JobObservation) -> JobS
 
 def _status(record: JobRecord, job: JobConfig, next_at: float) -> JobStatus:
     """Return the job's machine-readable status."""
-    turn = STEP_STATUS.get(job.step or "", "")
+    turn = STATUS_BY_WORKFLOW_STEP_STATE.get(job.step or "", "")
     last = next((each for each in reversed(record.runs) if not each.is_open), None)
     if last is None:
         return JobStatus(next_at=next_at, turn=turn)
@@ -79,7 +83,7 @@ def _state(
     # A neighbour that takes over must repeat the whole run: it lacks the outputs.
     ended = 0 if job.has_pending_steps else record.ended
     if run is None and job.next_message:
-        wakes.append(state_machine.next_message_at(record, now))
+        wakes.append(state_machine.next_message_run_time(record, now))
     if run is None:
         state, is_healthy, reason = _idle_status(record, job, now, due_in)
         wake_at = min(wakes, default=None)
@@ -98,7 +102,7 @@ def _state(
         return JobState(
             attempt=attempt,
             has_started=True,
-            stop_reason=state_machine.OUTPUT_TOO_LARGE if is_flooding else run.reason,
+            stop_reason=state_machine.OUTPUT_TOO_LARGE_REASON if is_flooding else run.reason,
             is_immediate=is_flooding,
             state="running",
             is_healthy=not job.is_once,
@@ -107,7 +111,7 @@ def _state(
             wake_at=min(wakes, default=None),
         )
     if attempt is None:
-        wakes.append(state_machine.ready_at(run, now.since_boot))
+        wakes.append(state_machine.earliest_start_time(run, now.since_boot))
     pause = f"retrying after {state_machine.retry_delay(run.attempts):.0f} s"
     return JobState(
         attempt=attempt,
@@ -130,7 +134,7 @@ def _due_in(job: JobConfig, now: JobObservation) -> float | None:
 
 def _idle_status(
     record: JobRecord, job: JobConfig, now: JobObservation, due_in: float | None
-) -> IdleStatus:
+) -> IdleJobStatus:
     """Return the status of a job that is neither running nor due to start."""
     if job.run.at and not windows.is_zone(job.run.zone):
         problem = f"time zone {job.run.zone} is not installed on this device"
@@ -153,7 +157,7 @@ def _idle_status(
     return ("failed" if is_current else "ready"), not is_current, " · ".join(parts)
 
 
-def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleStatus | None:
+def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleJobStatus | None:
     """Return the status of a job that is waiting for a precondition, or None."""
     awaits_voters = job.is_strict and job.note is None
     if awaited := job.trouble or ("waiting for the voters (lease quorum)" if awaits_voters else ""):
@@ -186,7 +190,7 @@ def _format_next_run(job: JobConfig, at: float, due_in: float) -> str:
 
 def format_duration(seconds: float) -> str:
     """Format a duration: ``40 s``, ``4 m``, ``2 h``."""
-    for unit, word in UNITS:
+    for unit, word in DURATION_UNITS:
         if seconds >= 2 * unit:
             return f"{seconds / unit:.0f} {word}"
     return f"{seconds:.0f} s"

@@ -14,9 +14,9 @@ from edge.errors import StoreError
 from node.containers.config import run_files
 from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
 
-POLL_INTERVAL = 0.2
+SIZE_POLL_INTERVAL = 0.2
 """Seconds; an SD card writes up to 10 MB in that time."""
-COOLDOWN_FACTOR = 20.0
+SCAN_PAUSE_FACTOR = 20.0
 """Pause after a measurement, in multiples of its duration; many files take long."""
 
 
@@ -75,7 +75,7 @@ class JobOutputs(Struct, kw_only=True):
     async def _keep_counting(self, on_excess: Callable[[], None]) -> None:
         took = 0.0
         while await self._has_any.wait():
-            await asyncio.sleep(max(POLL_INTERVAL, COOLDOWN_FACTOR * took))
+            await asyncio.sleep(max(SIZE_POLL_INTERVAL, SCAN_PAUSE_FACTOR * took))
             began = time.thread_time()
             if self.measure():
                 on_excess()

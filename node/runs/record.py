@@ -12,12 +12,12 @@ from edge.errors import WireError
 from edge.names import Counter, Seconds, Short, Text
 
 RunState = Literal["due", "running", "done", "failed", "interrupted"]
-OPEN_STATES = frozenset({"due", "running"})
-MAX_RUNS = 20
+UNFINISHED_RUN_STATES = frozenset({"due", "running"})
+MAX_RUNS_KEPT = 20
 """Runs kept per job."""
-NUMBER_DIGITS = 12
+MAX_MESSAGE_NUMBER_DIGITS = 12
 """The most digits in a message number."""
-RECORD_MAX = 256 * 1024
+MAX_JOB_RECORD_BYTES = 256 * 1024
 """Bytes; a record has about 4 KiB."""
 
 
@@ -53,7 +53,7 @@ class JobRun(
     @property
     def is_open(self) -> bool:
         """Return whether this run of the job is in progress or due to start."""
-        return self.state in OPEN_STATES
+        return self.state in UNFINISHED_RUN_STATES
 
 
 class JobRecord(
@@ -62,7 +62,7 @@ class JobRecord(
 ):  # fmt: skip
     """The latest runs of one job, oldest first; only the last one can be unfinished."""
 
-    runs: Annotated[tuple[JobRun, ...], Meta(max_length=MAX_RUNS)] = ()
+    runs: Annotated[tuple[JobRun, ...], Meta(max_length=MAX_RUNS_KEPT)] = ()
     handled: Seconds = 0.0
     """The latest scheduled time that was processed, in seconds since the epoch."""
     ended: Counter = 0
@@ -83,7 +83,7 @@ class JobRecord(
     def with_run(self, run: JobRun) -> "JobRecord":
         """Return the record with this run added, replacing any of the same name."""
         others = [each for each in self.runs if each.name != run.name]
-        return msgspec.structs.replace(self, runs=(*others, run)[-MAX_RUNS:])
+        return msgspec.structs.replace(self, runs=(*others, run)[-MAX_RUNS_KEPT:])
 
 
 def encode(record: JobRecord) -> bytes:

@@ -24,9 +24,9 @@ from node.containers.replica import Container, Replica, TriggerMessage
 from node.device import checksum
 from node.runs import clock, record, state_machine, voter_notes
 from node.runs.inbox import FunctionInbox
-from node.runs.job_state import JobState, derive_state
+from node.runs.job_state import JobState, derive_job_state
 from node.runs.outputs import JobOutputs
-from node.runs.record import RECORD_MAX, JobRecord, JobRun
+from node.runs.record import MAX_JOB_RECORD_BYTES, JobRecord, JobRun
 from node.runs.state_machine import JobConfig, JobObservation
 from node.runs.workflow import Workflow
 
@@ -50,10 +50,10 @@ class JobEventEmitter(Protocol):
 
 WRITE_RETRY_INTERVAL = 10.0
 """Seconds between retries after a failed write."""
-DAMAGED_SUFFIX, INBOX_FOLDER = ".damaged", "messages"
+DAMAGED_FILE_SUFFIX, INBOX_FOLDER = ".damaged", "messages"
 BOOT_ID_SUFFIX = ".boot"
 """A file next to a step's record, with the boot ID of its last attempt."""
-BOOT_ID = "/proc/sys/kernel/random/boot_id"
+BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
 
 
 class JobScheduler(Struct, kw_only=True):
@@ -78,7 +78,7 @@ class JobScheduler(Struct, kw_only=True):
     states: dict[str, JobState] = field(default_factory=dict)
     """By slot, as of the last `advance`."""
     outputs: JobOutputs = field(default_factory=JobOutputs)
-    boot: str = field(default_factory=lambda: files.read_small(BOOT_ID))
+    boot: str = field(default_factory=lambda: files.read_small(BOOT_ID_PATH))
     """The kernel's ID of the current boot."""
     _jobs: dict[Slot, JobConfig] = field(default_factory=dict)
     _needed: frozenset[str] = frozenset()
@@ -122,7 +122,7 @@ class JobScheduler(Struct, kw_only=True):
             observed = replace(observed, is_busy=slot in busy, problem=problem)
             self._refused.discard(slot)
             self._advance_job(slot, job, observed)
-            state = derive_state(self._record(slot), job, observed)
+            state = derive_job_state(self._record(slot), job, observed)
             if slot in self._refused:
                 state = replace(state, wake_at=observed.since_boot + WRITE_RETRY_INTERVAL)
             self.states[slot] = state
@@ -143,7 +143,7 @@ class JobScheduler(Struct, kw_only=True):
         """Return the text that the lease quorum stores before an at-most-once job starts."""
         job = self._jobs.get(slot)
         run = self._record(slot).open_run if job and job.is_strict else None
-        return voter_notes.started_note(run.name, run.attempts + 1) if run else ""
+        return voter_notes.encode_attempt_started(run.name, run.attempts + 1) if run else ""
 
     def trigger(self, slot: Slot, message: TriggerMessage | None = None) -> str:
         """Start a job now, optionally with a message; return the run's name.
@@ -174,7 +174,7 @@ class JobScheduler(Struct, kw_only=True):
         if message is None:
             raise ConfigError(f"cannot run {name} again: its message is no longer stored")
         if message.is_too_large:
-            raise ConfigError(f"cannot run {name} again: {state_machine.MESSAGE_TOO_LARGE}")
+            raise ConfigError(f"cannot run {name} again: {state_machine.MESSAGE_TOO_LARGE_REASON}")
         return TriggerMessage(topic=message.topic, payload=message.payload)
 
     def find_run(self, slot: Slot, name: str) -> JobRun | None:
@@ -296,7 +296,7 @@ class JobScheduler(Struct, kw_only=True):
 
     def _advance_job(self, slot: Slot, job: JobConfig, observed: JobObservation) -> None:
         before = self._record(slot)
-        result = state_machine.advance(before, job, observed)
+        result = state_machine.advance_job(before, job, observed)
         if self._waits_for_disk(slot, result.record, observed):
             return
         if result.record != before:
@@ -313,7 +313,7 @@ class JobScheduler(Struct, kw_only=True):
             last = result.record.runs[-1] if result.record.runs else None
             if job.is_strict and last and last.state == "done" and last.attempts:
                 # The job's next owner need not repeat this run.
-                self.record_note(slot, voter_notes.finished_note(last.name, last.attempts))
+                self.record_note(slot, voter_notes.encode_run_finished(last.name, last.attempts))
             self.wake_reconciler()  # later steps may be due now
             self._sweep(job.name.partition("/")[0])
         for event in result.events:
@@ -354,7 +354,7 @@ class JobScheduler(Struct, kw_only=True):
             if job.name.startswith(f"{deployment}/")
             for each in self._record(slot).runs[-1:]
         ]
-        run_files.prune(self.outputs_folder, deployment, runs)
+        run_files.prune_run_outputs(self.outputs_folder, deployment, runs)
 
     def _observe(self, slot: Slot, attempted: list[Container]) -> JobObservation:
         """Return the current time and the container of a job's newest attempt."""
@@ -408,12 +408,12 @@ class JobScheduler(Struct, kw_only=True):
     def _read(self, slot: Slot) -> JobRecord:
         path = self._path(slot)
         try:
-            content = checksum.read(path, at_most=RECORD_MAX)
+            content = checksum.read(path, at_most=MAX_JOB_RECORD_BYTES)
             return record.decode(content) if content else JobRecord()
         except (StoreError, WireError) as error:
             self.emit_event("damaged", slot, f"{error}; recovering its state from its containers")
             with suppress(OSError):  # otherwise it is reported again
-                path.replace(path.with_name(f"{path.name}{DAMAGED_SUFFIX}"))
+                path.replace(path.with_name(f"{path.name}{DAMAGED_FILE_SUFFIX}"))
             return JobRecord()
 
     def _write(self, slot: Slot, changed: JobRecord) -> None:

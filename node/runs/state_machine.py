@@ -28,24 +28,28 @@ from edge.runs import schedule
 from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
 from node.containers.replica import Container, JobAttempt
 from node.runs import voter_notes
-from node.runs.record import NUMBER_DIGITS, JobRecord, JobRun, RunState
+from node.runs.record import MAX_MESSAGE_NUMBER_DIGITS, JobRecord, JobRun, RunState
 from node.runs.workflow import StepState
 
 INITIAL_BACKOFF, MAX_BACKOFF = 10.0, 600.0
-MAX_DOUBLINGS = 10  # past the longest pause; keeps the power small
-LOST_AFTER = 2.0
+MAX_BACKOFF_DOUBLINGS = 10  # past the longest pause; keeps the power small
+EXIT_REPORT_TIMEOUT = 2.0
 """Seconds to wait for Podman to report a process's exit."""
 MAX_CLOCK_SETBACK = 3600.0
 """Seconds that the clock may go back without repeating a scheduled run.
 
 After a larger jump, the old time is considered wrong and the schedule restarts.
 """
-MESSAGE_INTERVAL = 0.5
+PAUSE_BETWEEN_MESSAGE_RUNS = 0.5
 """Seconds between the end of a message's run and the next one."""
 EXITED_STATES = frozenset({"exited", "stopped"})
-INTERRUPTED = "interrupted"
-OUTPUT_TOO_LARGE = f"its output exceeds {MAX_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
-MESSAGE_TOO_LARGE = f"its message has more than {MESSAGE_MAX // 1024} KiB: send a smaller one"
+INTERRUPTED_REASON = "interrupted"
+OUTPUT_TOO_LARGE_REASON = (
+    f"its output exceeds {MAX_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
+)
+MESSAGE_TOO_LARGE_REASON = (
+    f"its message has more than {MESSAGE_MAX // 1024} KiB: send a smaller one"
+)
 
 
 class JobConfig(Struct, frozen=True, kw_only=True):
@@ -117,7 +121,7 @@ class JobTransition(Struct, frozen=True, kw_only=True):
     events: tuple[JobEvent, ...] = ()
 
 
-def advance(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTransition:
+def advance_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTransition:
     """Update a job's run history from the current time and its container's state."""
     if now.is_busy or (job.is_strict and job.note is None):
         return JobTransition(record=record)
@@ -178,23 +182,23 @@ def _message_run_name(job: JobConfig, number: int) -> str:
 def message_number(name: str) -> int:
     """Return the number of the message that triggered a run, or 0."""
     number = name.partition("@m")[2]
-    return int(number) if number.isdecimal() and len(number) <= NUMBER_DIGITS else 0
+    return int(number) if number.isdecimal() and len(number) <= MAX_MESSAGE_NUMBER_DIGITS else 0
 
 
-def next_message_at(record: JobRecord, now: JobObservation) -> float:
+def next_message_run_time(record: JobRecord, now: JobObservation) -> float:
     """Return when a job may process its next queued message, in seconds since boot."""
     last = record.runs[-1] if record.runs else None
     if last is None or last.since > now.since_boot:
         return now.since_boot
-    return last.since + MESSAGE_INTERVAL
+    return last.since + PAUSE_BETWEEN_MESSAGE_RUNS
 
 
 def retry_delay(attempts: int) -> float:
     """Return the backoff in seconds after this many attempts."""
-    return min(INITIAL_BACKOFF * 2.0 ** min(attempts - 1, MAX_DOUBLINGS), MAX_BACKOFF)
+    return min(INITIAL_BACKOFF * 2.0 ** min(attempts - 1, MAX_BACKOFF_DOUBLINGS), MAX_BACKOFF)
 
 
-def ready_at(run: JobRun, since_boot: float) -> float:
+def earliest_start_time(run: JobRun, since_boot: float) -> float:
     """Return when a due run may start, in seconds since boot.
 
     A reboot ends the backoff, because it takes longer than most delays.
@@ -211,7 +215,7 @@ def current_attempt(record: JobRecord, since_boot: float) -> JobAttempt | None:
         return None
     if run.state == "running":
         return JobAttempt(run=run.name, number=run.attempts)
-    is_ready = since_boot >= ready_at(run, since_boot)
+    is_ready = since_boot >= earliest_start_time(run, since_boot)
     return JobAttempt(run=run.name, number=run.attempts + 1) if is_ready else None
 
 
@@ -243,7 +247,7 @@ class _StateMachine(Struct, kw_only=True):
 
     def merge_voter_note(self) -> None:
         """Add to the history an attempt that another device recorded with the lease quorum."""
-        note = voter_notes.parse_note(self.job.note or "")
+        note = voter_notes.parse_last_attempt(self.job.note or "")
         if note is None or not note.run.startswith(f"{self.job.name}@"):
             return
         if message_number(note.run):
@@ -290,15 +294,15 @@ class _StateMachine(Struct, kw_only=True):
             return
         container = self.now.container
         if container is None or container.attempt != JobAttempt(run=run.name, number=run.attempts):
-            self._fail(run, INTERRUPTED)
+            self._fail(run, INTERRUPTED_REASON)
         elif container.is_running:
             is_late = self.now.since_boot >= run.since + self.job.run.timeout
             if self.now.output_bytes > MAX_OUTPUT_BYTES:
-                self.record = self.record.with_run(replace(run, reason=OUTPUT_TOO_LARGE))
+                self.record = self.record.with_run(replace(run, reason=OUTPUT_TOO_LARGE_REASON))
             elif is_late and not run.reason:
                 why = f"not done within {self.job.run.timeout:g} s"
                 self.record = self.record.with_run(replace(run, reason=why))
-        elif not container.is_lost or self.now.gone_for >= LOST_AFTER:
+        elif not container.is_lost or self.now.gone_for >= EXIT_REPORT_TIMEOUT:
             self._end(run, container)
 
     def run_once(self) -> None:
@@ -322,13 +326,13 @@ class _StateMachine(Struct, kw_only=True):
         if not number or self.record.open_run is not None or job.has_pending_steps:
             return
         name = _message_run_name(job, number)
-        is_next = self.now.since_boot >= next_message_at(self.record, self.now)
+        is_next = self.now.since_boot >= next_message_run_time(self.record, self.now)
         if is_next and not self.record.has_run(name):
             run = JobRun(name=name, version=job.version, letter=number)
             self.record = self.record.with_run(run)
             if job.is_message_too_large:
-                self._emit_result(run, "failed", f"failed: {MESSAGE_TOO_LARGE}")
-                self._close(replace(run, state="failed", reason=MESSAGE_TOO_LARGE))
+                self._emit_result(run, "failed", f"failed: {MESSAGE_TOO_LARGE_REASON}")
+                self._close(replace(run, state="failed", reason=MESSAGE_TOO_LARGE_REASON))
 
     def schedule(self) -> None:
         """Create a scheduled run that is due; skip it if another run is still in progress."""
@@ -343,7 +347,7 @@ class _StateMachine(Struct, kw_only=True):
             handled = min(job.issued_at, now.wall)
         due = schedule.check_schedule(job.run, handled, now.wall, job.node)
         if due.missed and not is_new:
-            many = f"{due.missed}" if due.missed < schedule.MISSED_MAX else "many"
+            many = f"{due.missed}" if due.missed < schedule.MISSED_RUNS_MAX else "many"
             self._emit(f"missed {many} of its scheduled runs", outcome="missed")
         if due.missed or due.due_at is not None:
             self.record = replace(self.record, handled=due.handled)
@@ -365,7 +369,7 @@ class _StateMachine(Struct, kw_only=True):
             lasted = max(0, container.exited_at - container.started_at)
             run = replace(run, code=code, took=float(lasted))
             if self.now.output_bytes > MAX_OUTPUT_BYTES and not run.reason:
-                run = replace(run, reason=OUTPUT_TOO_LARGE)
+                run = replace(run, reason=OUTPUT_TOO_LARGE_REASON)
             if code == 0 and not run.reason:
                 self._emit_result(run, "done", f"done in {run.took:.0f} s")
                 self._close(replace(run, state="done"))
@@ -375,14 +379,14 @@ class _StateMachine(Struct, kw_only=True):
         elif container.has_never_run and not container.started_at:
             self._fail(run, self.now.problem or "the job could not be started")
         else:
-            self._fail(run, INTERRUPTED)
+            self._fail(run, INTERRUPTED_REASON)
 
     def _fail(self, run: JobRun, why: str) -> None:
         """Record a failed attempt, and schedule a retry if any are left."""
         has_more = run.attempts <= self.job.run.retries
         again = f"; retrying in {retry_delay(run.attempts):.0f} s" if has_more else ""
         tries = f"attempt {run.attempts} of {self.job.run.retries + 1}"
-        state: RunState = "interrupted" if why == INTERRUPTED else "failed"
+        state: RunState = "interrupted" if why == INTERRUPTED_REASON else "failed"
         outcome = "again" if has_more else state
         self._emit_result(run, outcome, f"failed, {tries}: {why}{again}")
         if has_more:

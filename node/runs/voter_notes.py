@@ -6,10 +6,10 @@ the run has finished.
 
 from typing import NamedTuple
 
-FINISHED_SUFFIX = "!"
+RUN_FINISHED_SUFFIX = "!"
 
 
-class VoterNote(NamedTuple):
+class LastJobAttempt(NamedTuple):
     """The last attempt of a job that any device started, as stored by the lease quorum."""
 
     run: str
@@ -17,19 +17,19 @@ class VoterNote(NamedTuple):
     is_over: bool
 
 
-def started_note(run: str, attempt: int) -> str:
+def encode_attempt_started(run: str, attempt: int) -> str:
     """Return the text that the lease quorum stores before an attempt of a job starts."""
     return f"{run}#{attempt}"
 
 
-def finished_note(run: str, attempts: int) -> str:
+def encode_run_finished(run: str, attempts: int) -> str:
     """Return the text that the lease quorum stores so that no device repeats a finished run."""
-    return f"{started_note(run, attempts)}{FINISHED_SUFFIX}"
+    return f"{encode_attempt_started(run, attempts)}{RUN_FINISHED_SUFFIX}"
 
 
-def parse_note(text: str) -> VoterNote | None:
+def parse_last_attempt(text: str) -> LastJobAttempt | None:
     """Parse the last job attempt that the lease quorum stored; None if empty or invalid."""
-    run, _, number = text.removesuffix(FINISHED_SUFFIX).rpartition("#")
+    run, _, number = text.removesuffix(RUN_FINISHED_SUFFIX).rpartition("#")
     if not run or not (number.isascii() and number.isdecimal()):
         return None
-    return VoterNote(run, int(number[:9]), text.endswith(FINISHED_SUFFIX))
+    return LastJobAttempt(run, int(number[:9]), text.endswith(RUN_FINISHED_SUFFIX))

@@ -14,7 +14,7 @@ from edge.runs.dependencies import Dependency
 from node.runs.record import JobRecord
 
 StepState = Literal["waiting", "due", "open", "done", "failed", "passed over"]
-PENDING_STATES = frozenset({"waiting", "due", "open"})
+PENDING_STEP_STATES = frozenset({"waiting", "due", "open"})
 
 
 class Workflow(Struct, frozen=True, kw_only=True):
@@ -55,7 +55,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
                 follows = any(each.workload == before for each in needs)
                 if other in seen or not follows:
                     continue
-                if self.current_run_id(other) and self.state(other) in PENDING_STATES:
+                if self.current_run_id(other) and self.state(other) in PENDING_STEP_STATES:
                     return True
                 seen.add(other)
                 left.append(other)
@@ -78,7 +78,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
                 return "open"
             return "done" if past.state == "done" else "failed"
         before = [(self.state(each.workload), each.outcome) for each in self.needs.get(name, ())]
-        if not (run and before) or any(state in PENDING_STATES for state, _ in before):
+        if not (run and before) or any(state in PENDING_STEP_STATES for state, _ in before):
             return "waiting"
         is_wanted = all(state == outcome for state, outcome in before)
         is_late = not runs and self._began_in(name, run) < self.version

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from edge.telemetry import aggregation, messages
 from edge.telemetry.aggregation import MetricsWindow
 
-DOWNSAMPLE_TO = 0.5
+DOWNSAMPLE_TARGET_FRACTION = 0.5
 """Fraction of the limit to shrink to when full.
 
 Merging one pair at a time would rewrite the file for every new entry.

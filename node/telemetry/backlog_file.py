@@ -13,16 +13,19 @@ from edge.errors import StoreError
 from edge.telemetry import messages
 from node.telemetry.backlog import BacklogEntry
 
-FILE, FILE_MAX = "telemetry.jsonl", 1024 * 1024
+BACKLOG_FILE, BACKLOG_FILE_MAX_BYTES = "telemetry.jsonl", 1024 * 1024
 
 
 def load(path: Path) -> tuple[BacklogEntry, ...]:
     """Return the backlog of an earlier daemon run; empty if it is unreadable."""
     try:
-        content = files.read(path, at_most=FILE_MAX) or b""
+        content = files.read(path, at_most=BACKLOG_FILE_MAX_BYTES) or b""
     except StoreError:
         return ()
-    parsed = (messages.decode(messages.PAST_LEAF, line, now=0.0) for line in content.split(b"\n"))
+    parsed = (
+        messages.decode(messages.BUFFERED_TOPIC_SUFFIX, line, now=0.0)
+        for line in content.split(b"\n")
+    )
     return tuple(BacklogEntry(each.workload, each.window) for each in parsed if each)
 
 

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 from edge.units import DAY
 
-BURST_DAYS = 0.25
+BUCKET_CAPACITY_DAYS = 0.25
 """Days of budget that can accumulate, so that a month stays within its limit."""
-MESSAGE_OVERHEAD = 230
+MESSAGE_OVERHEAD_BYTES = 230
 """Bytes beyond payload and topic: TCP/IP, TLS and MQTT for the message, the broker's
 reply and its acknowledgement. tests/integration/test_mosquitto.py measures it."""
 
@@ -32,7 +32,7 @@ class BandwidthBudget:
     @property
     def capacity(self) -> float:
         """Return the bucket's size in bytes."""
-        return self.daily * BURST_DAYS
+        return self.daily * BUCKET_CAPACITY_DAYS
 
     def allows(self, size: int, now: float, *, share: float = 1.0) -> bool:
         """Return whether the bandwidth budget allows sending ``size`` bytes now.
@@ -55,4 +55,4 @@ class BandwidthBudget:
 
 def wire_size(topic: str, payload: bytes) -> int:
     """Return the bytes that a message and its acknowledgement take on the wire."""
-    return MESSAGE_OVERHEAD + len(topic) + len(payload)
+    return MESSAGE_OVERHEAD_BYTES + len(topic) + len(payload)

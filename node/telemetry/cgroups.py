@@ -5,10 +5,10 @@ hierarchy (cgroups(7)). If both versions are mounted, each controller is in only
 them, so both are checked.
 """
 
-ROOT = "sys/fs/cgroup"
-UNIFIED = f"{ROOT}/unified"
+CGROUP_ROOT = "sys/fs/cgroup"
+CGROUP_UNIFIED_ROOT = f"{CGROUP_ROOT}/unified"
 """Where systemd mounts cgroup v2 next to v1."""
-NANO, MICRO = 1e9, 1e6
+NANOS_PER_SECOND, MICROS_PER_SECOND = 1e9, 1e6
 
 
 def controller_paths(text: str) -> dict[str, tuple[str, ...]]:
@@ -21,9 +21,11 @@ def controller_paths(text: str) -> dict[str, tuple[str, ...]]:
     for line in text.splitlines():
         _, names, path = line.split(":", 2)
         if not names:
-            paths[""] = (ROOT + path, UNIFIED + path)
+            paths[""] = (CGROUP_ROOT + path, CGROUP_UNIFIED_ROOT + path)
         for name in filter(None, names.split(",")):
-            candidates = dict.fromkeys((f"{ROOT}/{names}{path}", f"{ROOT}/{name}{path}"))
+            candidates = dict.fromkeys(
+                (f"{CGROUP_ROOT}/{names}{path}", f"{CGROUP_ROOT}/{name}{path}")
+            )
             paths[name] = tuple(candidates)
     return paths
 

@@ -8,7 +8,7 @@ from edge.telemetry import aggregation
 from edge.telemetry.aggregation import SeriesSummary
 from node.desired.observed import ObservedState
 from node.telemetry import system
-from node.telemetry.pending import DEVICE_KEY
+from node.telemetry.pending import DEVICE_METRICS_KEY
 from node.telemetry.system import CpuTime
 from node.telemetry.workloads import ReplicaHealthStats, WorkloadSampler
 
@@ -46,7 +46,7 @@ class MetricsCollector:
             restarts={each.slot: each.restarts for each in local.statuses}, probes=self.probes
         )
         workloads = self._workloads.read(local.containers, health, now)
-        values = {DEVICE_KEY: reading.values, **workloads}
+        values = {DEVICE_METRICS_KEY: reading.values, **workloads}
         metrics = {name: aggregation.add_reading({}, each) for name, each in values.items()}
         for name, series in self.published().items():
             metrics.setdefault(name, {}).update(series)

@@ -12,14 +12,14 @@ from msgspec import Struct
 
 from edge.telemetry import keys, messages
 
-REQUEST_MAX = 8 * 1024
-SERIES_MAX = 32
+REQUEST_MAX_BYTES = 8 * 1024
+METRICS_PER_WORKLOAD_MAX = 32
 """Custom metrics per workload; each adds bytes to every message."""
 HEADERS_END = b"\r\n\r\n"
-CONTENT_LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*(\d{1,9})[ \t]*\r\n", re.IGNORECASE)
-METHODS = (b"POST ", b"PUT ")
+CONTENT_LENGTH_PATTERN = re.compile(rb"\r\ncontent-length:[ \t]*(\d{1,9})[ \t]*\r\n", re.IGNORECASE)
+ALLOWED_HTTP_METHODS = (b"POST ", b"PUT ")
 OK_RESPONSE = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
-NAME_RULE = "begin with a letter and use at most 40 of a-z, 0-9 and _"
+METRIC_NAME_HINT = "begin with a letter and use at most 40 of a-z, 0-9 and _"
 
 
 class MetricsRejection(Struct, frozen=True):
@@ -37,22 +37,22 @@ class MetricsRejection(Struct, frozen=True):
         return head.encode() + text
 
 
-TOO_LARGE = MetricsRejection("the request is larger than 8 KiB", "413 Content Too Large")
+REQUEST_TOO_LARGE = MetricsRejection("the request is larger than 8 KiB", "413 Content Too Large")
 
 
 def parse_body(data: bytes) -> bytes | MetricsRejection | None:
     """Return a request's body, or None while it is incomplete."""
     head, separator, rest = data.partition(HEADERS_END)
     if not separator:
-        return TOO_LARGE if len(data) > REQUEST_MAX else None
-    if not head.startswith(METHODS):
+        return REQUEST_TOO_LARGE if len(data) > REQUEST_MAX_BYTES else None
+    if not head.startswith(ALLOWED_HTTP_METHODS):
         return MetricsRejection("send metrics with POST", "405 Method Not Allowed")
-    length = CONTENT_LENGTH.search(head + b"\r\n")
+    length = CONTENT_LENGTH_PATTERN.search(head + b"\r\n")
     if length is None:
         return MetricsRejection("Content-Length is required", "411 Length Required")
     size = int(length[1])
-    if size > REQUEST_MAX:
-        return TOO_LARGE
+    if size > REQUEST_MAX_BYTES:
+        return REQUEST_TOO_LARGE
     return rest[:size] if len(rest) >= size else None
 
 
@@ -62,19 +62,21 @@ def parse_metrics(text: bytes) -> dict[str, float] | MetricsRejection:
         values = msgspec.json.decode(text, type=dict[str, float])
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         return MetricsRejection(f'send numbers, such as {{"water_c": 21.5}}: {error}')
-    if len(values) > SERIES_MAX:
-        return MetricsRejection(f"too many metrics ({len(values)}): send {SERIES_MAX} at most")
+    if len(values) > METRICS_PER_WORKLOAD_MAX:
+        return MetricsRejection(
+            f"too many metrics ({len(values)}): send {METRICS_PER_WORKLOAD_MAX} at most"
+        )
     for name, value in values.items():
         if problem := _problem(name, value):
             return MetricsRejection(problem)
-    return {keys.APP_PREFIX + name: value for name, value in values.items()}
+    return {keys.CUSTOM_METRIC_PREFIX + name: value for name, value in values.items()}
 
 
 def _problem(name: str, value: float) -> str:
-    if not keys.APP_NAME.fullmatch(name):
-        return f"invalid metric name {name[:60]!a}: {NAME_RULE}"
+    if not keys.CUSTOM_METRIC_PATTERN.fullmatch(name):
+        return f"invalid metric name {name[:60]!a}: {METRIC_NAME_HINT}"
     if name.endswith((keys.MIN_SUFFIX, keys.MAX_SUFFIX)):
         return f"invalid metric name {name}: the suffix is reserved for min and max"
-    if not messages.is_number(value, at_most=messages.VALUE_MAX):
+    if not messages.is_number(value, at_most=messages.METRIC_VALUE_MAX):
         return f"invalid value for {name}: it is larger than 2^53"
     return ""

@@ -18,12 +18,12 @@ from msgspec import Struct, field
 from edge.telemetry import aggregation
 from edge.telemetry.aggregation import SeriesSummary
 from node.telemetry import custom_metrics
-from node.telemetry.custom_metrics import SERIES_MAX, MetricsRejection
+from node.telemetry.custom_metrics import METRICS_PER_WORKLOAD_MAX, MetricsRejection
 
-FOLDER, SOCKET = "published", "telemetry.sock"
+SOCKETS_FOLDER, SOCKET_NAME = "published", "telemetry.sock"
 REQUEST_TIMEOUT = 1.0
 """Seconds for a workload to send its whole request."""
-REQUEST_PAUSE = 0.05
+MIN_REQUEST_INTERVAL = 0.05
 """Seconds between two requests of one workload: 20 a second are plenty."""
 LISTEN_BACKLOG = 16  # connections the kernel queues; more are refused
 FOLDER_MODE, SOCKET_MODE = 0o755, 0o666
@@ -86,12 +86,12 @@ class CustomMetricsServer(Struct):
                 async with asyncio.timeout(REQUEST_TIMEOUT):
                     answer = await self._answer(name, connection)
                     await loop.sock_sendall(connection, answer)
-            await asyncio.sleep(REQUEST_PAUSE)
+            await asyncio.sleep(MIN_REQUEST_INTERVAL)
 
     async def _answer(self, name: str, connection: socket.socket) -> bytes:
         loop, data = asyncio.get_running_loop(), b""
         while (body := custom_metrics.parse_body(data)) is None:
-            more = await loop.sock_recv(connection, custom_metrics.REQUEST_MAX)
+            more = await loop.sock_recv(connection, custom_metrics.REQUEST_MAX_BYTES)
             if not more:
                 return b""
             data += more
@@ -102,8 +102,10 @@ class CustomMetricsServer(Struct):
 
     def _record(self, name: str, metrics: Mapping[str, float]) -> bytes:
         before = self._published.get(name, {})
-        if len(before.keys() | metrics.keys()) > SERIES_MAX:
-            return MetricsRejection(f"send at most {SERIES_MAX} different metrics").response
+        if len(before.keys() | metrics.keys()) > METRICS_PER_WORKLOAD_MAX:
+            return MetricsRejection(
+                f"send at most {METRICS_PER_WORKLOAD_MAX} different metrics"
+            ).response
         self._published[name] = aggregation.add_reading(before, metrics)
         return custom_metrics.OK_RESPONSE
 
@@ -113,10 +115,10 @@ def _listen(folder: Path) -> socket.socket:
     descriptor = os.open(folder, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        (folder / SOCKET).unlink(missing_ok=True)
-        listener.bind(f"/proc/self/fd/{descriptor}/{SOCKET}")
+        (folder / SOCKET_NAME).unlink(missing_ok=True)
+        listener.bind(f"/proc/self/fd/{descriptor}/{SOCKET_NAME}")
         folder.chmod(FOLDER_MODE)
-        (folder / SOCKET).chmod(SOCKET_MODE)
+        (folder / SOCKET_NAME).chmod(SOCKET_MODE)
         listener.listen(LISTEN_BACKLOG)
         listener.settimeout(0.0)
     except BaseException:

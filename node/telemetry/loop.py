@@ -28,9 +28,9 @@ BACKLOG_WINDOW = 900.0
 
 A power cut loses at most this much, and flash is written four times an hour.
 """
-BACKLOG_MAX = 64 * 1024
+BACKLOG_MAX_BYTES = 64 * 1024
 """Bytes on disk: 200 entries or more."""
-BACKLOG_DAYS = 0.4
+BACKLOG_MAX_BANDWIDTH_DAYS = 0.4
 """Days of budget that the backlog may use, so that a slow uplink can drain it."""
 BACKLOG_START_DELAY = 30.0
 """Seconds after connecting until the backlog is sent.
@@ -39,11 +39,11 @@ Documents, the report and, on boards without a battery, the time come first.
 """
 BACKLOG_SEND_INTERVAL = 5.0
 """Seconds between backlog messages: a site of 100 devices may reconnect at once."""
-SLEEP_MIN = 0.01
+SLEEP_MIN_SECONDS = 0.01
 """Seconds to sleep when work is already due or almost due."""
-BACKLOG_BUDGET_SHARE = 0.5
+BACKLOG_BANDWIDTH_SHARE = 0.5
 """Fraction of the accumulated budget for the backlog; the rest is for new metrics."""
-SAVE_AFTER_MESSAGES = 50
+MESSAGES_PER_BACKLOG_SAVE = 50
 """Backlog messages sent between rewrites of the file; a power cut repeats some."""
 
 
@@ -91,11 +91,11 @@ class MetricsReporter:
 
     @property
     def _path(self) -> Path:
-        return self.folder / backlog_file.FILE
+        return self.folder / backlog_file.BACKLOG_FILE
 
     @property
     def _backlog_limit(self) -> float:
-        return min(BACKLOG_MAX, BACKLOG_DAYS * self.profile.telemetry_budget)
+        return min(BACKLOG_MAX_BYTES, BACKLOG_MAX_BANDWIDTH_DAYS * self.profile.telemetry_budget)
 
     def _take_sample(self) -> None:
         now = self.clock()
@@ -118,7 +118,11 @@ class MetricsReporter:
     async def _send_current(self) -> bool:
         """Send the metrics that are due; return whether more can be sent."""
         while (workload := self._pending.next_due(self.clock())) is not None:
-            leaf = f"{messages.WORKLOAD_LEAF}/{workload}" if workload else messages.SYSTEM_LEAF
+            leaf = (
+                f"{messages.WORKLOAD_TOPIC_SUFFIX}/{workload}"
+                if workload
+                else messages.SYSTEM_TOPIC_SUFFIX
+            )
             payload = messages.encode(self._pending.windows[workload])
             if not await self._send_within_budget(leaf, payload, share=1.0):
                 return False
@@ -129,14 +133,14 @@ class MetricsReporter:
         entry = backlog.next_to_send(self.buffered)
         if entry is None:
             return
-        leaf, share = messages.PAST_LEAF, BACKLOG_BUDGET_SHARE
+        leaf, share = messages.BUFFERED_TOPIC_SUFFIX, BACKLOG_BANDWIDTH_SHARE
         if not await self._send_within_budget(leaf, entry.encoded, share=share):
             self._backlog_after = self._sample_at
             return
         self._backlog_after = self.clock() + BACKLOG_SEND_INTERVAL
         self.buffered = tuple(each for each in self.buffered if each is not entry)
         self._unsaved += 1
-        if self._unsaved >= SAVE_AFTER_MESSAGES or not self.buffered:
+        if self._unsaved >= MESSAGES_PER_BACKLOG_SAVE or not self.buffered:
             self._save()
 
     async def _send_within_budget(self, leaf: str, payload: bytes, *, share: float) -> bool:
@@ -159,7 +163,7 @@ class MetricsReporter:
         due = self._sample_at
         if self.buffered and self.is_connected():
             due = min(due, self._backlog_due)
-        return max(SLEEP_MIN, due - self.clock())
+        return max(SLEEP_MIN_SECONDS, due - self.clock())
 
     def _buffer(self, seconds: float) -> None:
         """Move unsent metrics that span at least ``seconds`` to the backlog on disk."""
@@ -172,7 +176,7 @@ class MetricsReporter:
             return
         self.buffered = (*self.buffered, *new)
         if backlog.size_on_disk(self.buffered) > self._backlog_limit:
-            target = round(self._backlog_limit * backlog.DOWNSAMPLE_TO)
+            target = round(self._backlog_limit * backlog.DOWNSAMPLE_TARGET_FRACTION)
             self.buffered = backlog.downsample(self.buffered, target)
             self._save()
             return

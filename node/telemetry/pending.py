@@ -11,7 +11,7 @@ from msgspec import Struct, field
 from edge.telemetry import aggregation
 from edge.telemetry.aggregation import MetricsWindow
 
-DEVICE_KEY = ""
+DEVICE_METRICS_KEY = ""
 WORKLOADS_MAX = 256
 """Workloads whose metrics are sent; a device with more has bigger problems."""
 
@@ -35,7 +35,7 @@ class PendingMetrics(Struct, kw_only=True):
     def next_due(self, now: float) -> str | None:
         """Return the workload whose metrics are due to be sent next, or None."""
         waiting = [
-            (name != DEVICE_KEY, self._sent_at.get(name, -math.inf), name)
+            (name != DEVICE_METRICS_KEY, self._sent_at.get(name, -math.inf), name)
             for name in self.windows
             if now >= self._sent_at.get(name, -math.inf) + self.interval
         ]

@@ -14,16 +14,16 @@ from msgspec import Struct
 
 from edge.units import KIB
 
-MILLI = 1000.0
-SECTOR = 512  # bytes, whatever the disk reports (Documentation/block/stat.rst)
+MILLIS_PER_UNIT = 1000.0
+SECTOR_BYTES = 512  # bytes, whatever the disk reports (Documentation/block/stat.rst)
 FS_ROOT = Path("/")
-THERMAL = "sys/class/thermal/thermal_zone0/temp"
-COOLING = "sys/class/thermal"
-PI_THROTTLED = "sys/devices/platform/soc/soc:firmware/get_throttled"
-PI_THROTTLED_NOW = 0xF
+TEMPERATURE_PATH = "sys/class/thermal/thermal_zone0/temp"
+COOLING_DEVICES_PATH = "sys/class/thermal"
+PI_THROTTLED_PATH = "sys/devices/platform/soc/soc:firmware/get_throttled"
+PI_THROTTLED_NOW_MASK = 0xF
 """Raspberry Pi flags for the current state: under-voltage, capped, throttled, hot."""
 CPU_COOLING_TYPES = ("processor", "cpufreq")  # cooling devices that throttle the CPU
-MODEM_PREFIX = "ppp"  # modem interfaces have no device entry in sysfs
+MODEM_INTERFACE_PREFIX = "ppp"  # modem interfaces have no device entry in sysfs
 
 
 class CpuTime(Struct, frozen=True, kw_only=True):
@@ -75,7 +75,7 @@ def parse_written(diskstats: str, disks: Iterable[str]) -> int:
     """Return the bytes that were written to these disks, from /proc/diskstats."""
     wanted = frozenset(disks)
     lines = (line.split() for line in diskstats.splitlines())
-    return sum(int(words[9]) * SECTOR for words in lines if words[2] in wanted)
+    return sum(int(words[9]) * SECTOR_BYTES for words in lines if words[2] in wanted)
 
 
 def sum_traffic(counts: dict[str, tuple[int, int]], physical: Iterable[str]) -> dict[str, int]:
@@ -117,7 +117,7 @@ def _space(disk: Path) -> dict[str, float]:
 
 def _temperature(root: Path) -> dict[str, float]:
     try:
-        return {"temp_c": int((root / THERMAL).read_text()) / MILLI}
+        return {"temp_c": int((root / TEMPERATURE_PATH).read_text()) / MILLIS_PER_UNIT}
     except (OSError, ValueError):
         return {}
 
@@ -130,8 +130,8 @@ def throttling(root: Path) -> dict[str, float]:
 
 def _throttle_flags(root: Path) -> Iterator[bool]:
     with suppress(OSError, ValueError):
-        yield bool(int((root / PI_THROTTLED).read_text(), 16) & PI_THROTTLED_NOW)
-    for device in (root / COOLING).glob("cooling_device*"):
+        yield bool(int((root / PI_THROTTLED_PATH).read_text(), 16) & PI_THROTTLED_NOW_MASK)
+    for device in (root / COOLING_DEVICES_PATH).glob("cooling_device*"):
         with suppress(OSError, ValueError):
             kind = (device / "type").read_text().lower()
             if any(word in kind for word in CPU_COOLING_TYPES):
@@ -146,7 +146,8 @@ def _network(root: Path) -> dict[str, float]:
     physical = [
         name
         for name in counts
-        if name.startswith(MODEM_PREFIX) or (root / "sys/class/net" / name / "device").exists()
+        if name.startswith(MODEM_INTERFACE_PREFIX)
+        or (root / "sys/class/net" / name / "device").exists()
     ]
     return {**sum_traffic(counts, physical)}
 

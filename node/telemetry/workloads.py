@@ -15,7 +15,7 @@ from node.containers.replica import Container
 from node.telemetry import cgroups, system
 
 FS_ROOT = Path("/")
-PROBE_KEY = "probe_ms"
+HEALTH_CHECK_DURATION_METRIC = "probe_ms"
 
 
 class CpuUsage(Struct, frozen=True, kw_only=True):
@@ -53,11 +53,15 @@ class WorkloadSampler(Struct, kw_only=True):
             if container.slot in health.restarts:
                 values["restarts"] = health.restarts[container.slot]
             if container.slot in health.probes:
-                values[PROBE_KEY] = health.probes[container.slot] * system.MILLI
+                values[HEALTH_CHECK_DURATION_METRIC] = (
+                    health.probes[container.slot] * system.MILLIS_PER_UNIT
+                )
             totals = metrics.setdefault(f"{container.deployment}/{container.workload}", {})
             for key, value in values.items():
                 total = totals.get(key, 0.0)
-                totals[key] = max(total, value) if key == PROBE_KEY else total + value
+                totals[key] = (
+                    max(total, value) if key == HEALTH_CHECK_DURATION_METRIC else total + value
+                )
         return metrics
 
     def _read(self, container: Container, before: CpuUsage | None, now: float) -> dict[str, float]:
@@ -79,9 +83,9 @@ class WorkloadSampler(Struct, kw_only=True):
     def _cpu(self, groups: Mapping[str, tuple[str, ...]]) -> float | None:
         """Return the CPU seconds that a container has used since it started."""
         if text := self._file(groups, "cpuacct", "cpuacct.usage"):
-            return int(text) / cgroups.NANO
+            return int(text) / cgroups.NANOS_PER_SECOND
         used = cgroups.parse_field(self._file(groups, "", "cpu.stat"), "usage_usec")
-        return None if used is None else used / cgroups.MICRO
+        return None if used is None else used / cgroups.MICROS_PER_SECOND
 
     def _memory(self, groups: Mapping[str, tuple[str, ...]]) -> dict[str, float]:
         """Return a container's memory use, without inactive file cache."""

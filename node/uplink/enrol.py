@@ -36,12 +36,12 @@ from node.uplink.https import HubApi
 
 INVALID_NAME_CHARACTER = re.compile(r"[^a-z0-9-]")
 SERIAL_FILE = "certificate.serial"
-SERIAL_SKIP = 900
+CERTIFICATE_SERIAL_STEP = 900
 """How far to skip if the hub has seen a higher serial, as after a disk restore.
 
 It stays below what `edge.trust.versions` rejects as a jump.
 """
-MAX_SERIAL_SKIPS = 8
+MAX_SERIAL_RETRIES = 8
 
 
 def apply_minimum_versions(ledger: Ledger, join: JoinFile) -> None:
@@ -137,7 +137,7 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
     _refresh_trust(device, url, learned)
     hub = _verified_hub(device, url)
     member = device.ledger.members[device.identity.device].member
-    for _ in range(MAX_SERIAL_SKIPS):
+    for _ in range(MAX_SERIAL_RETRIES):
         try:
             _renew_with(device, hub, member, _next_serial(device.store.folder))
         except RequestError as error:
@@ -148,7 +148,7 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
                 _record_documents(device, hub.fetch_revocation(), learned)
             if error.reason not in {"rolled-back", "conflict"}:
                 raise
-            _next_serial(device.store.folder, skip=SERIAL_SKIP)
+            _next_serial(device.store.folder, skip=CERTIFICATE_SERIAL_STEP)
         else:
             return
 

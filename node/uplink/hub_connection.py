@@ -36,7 +36,7 @@ from node.uplink import recovery
 BROKER_PORT = 8883
 SETTINGS_RETRY_INTERVAL = 10.0
 """Seconds until the certificate and the hub's address are read again."""
-ROUTE_TIMEOUT = 15.0
+BROKER_ROUTE_TIMEOUT = 15.0
 """Seconds without a connection before another route to the broker is tried."""
 DIRECT_RETRY_INTERVAL = 3600.0
 """Seconds after which a device that uses a hub proxy tries to connect directly."""
@@ -44,7 +44,7 @@ SHUTDOWN_TIMEOUT = 2.0
 """Seconds to wait for the broker at shutdown; the MQTT last will is the fallback."""
 EVENT_BATCH_SIZE = 100
 """Events sent after a reconnect before the next report goes out."""
-SCHEMA_NOTICE_TIMEOUT = 10.0
+HUB_SCHEMA_VERSION_TIMEOUT = 10.0
 """Seconds to wait for a hub's schema notice after its first document.
 
 Later hubs send it first, so one that sends none must be of the first release.
@@ -86,7 +86,7 @@ class HubConnection(Struct, kw_only=True):
     """The hub's last boot number for this device, if a restored disk is behind it."""
     clock_offset: float | None = None
     """Seconds that the hub's clock was ahead of ours at its last beacon."""
-    notice_timeout: float = SCHEMA_NOTICE_TIMEOUT
+    notice_timeout: float = HUB_SCHEMA_VERSION_TIMEOUT
     _renewed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a new certificate allows another connection attempt."""
     _asked: tuple[str, ...] = ()
@@ -209,7 +209,7 @@ class HubConnection(Struct, kw_only=True):
         waited = asyncio.get_running_loop().time() - self._since
         if self.is_connected:
             return self._proxy is not None and waited > DIRECT_RETRY_INTERVAL
-        return waited > ROUTE_TIMEOUT and bool(self._proxy or self.proxies())
+        return waited > BROKER_ROUTE_TIMEOUT and bool(self._proxy or self.proxies())
 
     def _choose_route(self) -> None:
         """Alternate between the direct route and the next neighbour's proxy."""
@@ -273,7 +273,7 @@ class HubConnection(Struct, kw_only=True):
         streams, self._asked = self._asked, ()
         store, heads = self.agent.device.store, self.agent.ledger.heads
         topic = topics.documents(self._fleet, self._name)
-        for bundle in recovery.pack_bundles(streams, heads, store.envelopes):
+        for bundle in recovery.pack_document_batches(streams, heads, store.envelopes):
             if not await self._publish(topic, bundle, retain=False):
                 self._asked = streams
                 return
@@ -329,10 +329,10 @@ class HubConnection(Struct, kw_only=True):
         elif message.topic == topics.soon(fleet):
             self.on_work()
         elif message.topic == topics.wanted(fleet, name):
-            self._asked = recovery.requested_streams(message.payload)
+            self._asked = recovery.requested_document_names(message.payload)
             boot = recovery.hub_boot_number(message.payload)
             self.hub_boot_number = max(self.hub_boot_number, boot)
-            if recovery.has_notice(message.payload):
+            if recovery.has_schema_version(message.payload):
                 self._take_notice(message.payload)
             self.report_due.set()
         elif message.topic == topics.reads(fleet):

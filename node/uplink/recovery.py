@@ -12,16 +12,16 @@ from edge import envelope
 from edge.mqtt.messages import Question
 from edge.trust.versions import VERSION_JUMP_MAX
 
-STREAMS_MAX = 256  # per request
+MAX_REQUESTED_DOCUMENTS = 256  # per request
 MAX_MESSAGE_BYTES = envelope.BUNDLE_MAX - 8 * 1024
-COUNT_MAX = min(envelope.BUNDLE_COUNT_MAX, envelope.BUNDLE_SIGNATURES_MAX // 4)
+MAX_DOCUMENTS_PER_MESSAGE = min(envelope.BUNDLE_COUNT_MAX, envelope.BUNDLE_SIGNATURES_MAX // 4)
 """Documents per message, assuming at most four signatures each on average."""
 SEPARATOR_BYTES = 1
 
 
-def requested_streams(payload: bytes) -> tuple[str, ...]:
+def requested_document_names(payload: bytes) -> tuple[str, ...]:
     """Return the names of the documents that the hub asks for; none if the request is malformed."""
-    return tuple(dict.fromkeys(_read(payload).streams[:STREAMS_MAX]))
+    return tuple(dict.fromkeys(_read(payload).streams[:MAX_REQUESTED_DOCUMENTS]))
 
 
 def hub_boot_number(payload: bytes) -> int:
@@ -34,7 +34,7 @@ def hub_boot_number(payload: bytes) -> int:
     return number if 0 < number < VERSION_JUMP_MAX else 0
 
 
-def has_notice(payload: bytes) -> bool:
+def has_schema_version(payload: bytes) -> bool:
     """Return whether the hub's request also announces which schema versions the hub can read."""
     return _read(payload).schema > 0
 
@@ -46,14 +46,16 @@ def _read(payload: bytes) -> Question:
         return Question(streams=())
 
 
-def pack_bundles(
+def pack_document_batches(
     streams: Iterable[str], stored: Container[str], envelopes: Callable[[str], tuple[bytes, ...]]
 ) -> Iterator[bytes]:
     """Yield the stored versions of the named documents, in order, in message-sized batches."""
     packed: list[bytes] = []
     size = 0
     for document in (e for stream in streams if stream in stored for e in envelopes(stream)):
-        if packed and (size + len(document) > MAX_MESSAGE_BYTES or len(packed) >= COUNT_MAX):
+        if packed and (
+            size + len(document) > MAX_MESSAGE_BYTES or len(packed) >= MAX_DOCUMENTS_PER_MESSAGE
+        ):
             yield envelope.bundle(packed)
             packed, size = [], 0
         packed.append(document)

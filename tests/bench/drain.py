@@ -165,7 +165,8 @@ def _telemetry(link: HubConnection, folder: Path, *, is_full: bool) -> MetricsRe
             for name in WORKLOADS
         ]
         backlog_file.replace(
-            folder / backlog_file.FILE, backlog.downsample(tuple(entries), loop.BACKLOG_MAX)
+            folder / backlog_file.BACKLOG_FILE,
+            backlog.downsample(tuple(entries), loop.BACKLOG_MAX_BYTES),
         )
     return MetricsReporter(
         profile=link.profile,

@@ -20,7 +20,7 @@ from contextlib import contextmanager, suppress
 from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab import processes
 from edge.lab.controller import LabController
-from edge.lab.layout import BROKER, HUB
+from edge.lab.layout import BROKER_MACHINE, HUB_MACHINE
 from edge.lab.network import switch
 from tests.bench import fleet as fleets
 from tests.bench import http_probe, measure, swarm
@@ -128,7 +128,7 @@ def _measure_tutti(fleet: Fleet, args: argparse.Namespace) -> list[float]:
     fleet.edgectl("deploy", _manifest(fleet), "--yes")
     site.settle()
     time.sleep(SETTLED_FOR)
-    for machine in (HUB, BROKER):
+    for machine in (HUB_MACHINE, BROKER_MACHINE):
         site.lab.substrate.cut(machine)
     for node in site.nodes:
         # Each datagram crosses two links.

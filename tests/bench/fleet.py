@@ -100,13 +100,13 @@ class Fleet:
     def pull(self) -> None:
         """Pull the image on every machine, so that no benchmark measures the registry."""
         for node in self.layout.nodes:
-            measure.run((*podman.command(node), "pull", "--quiet", self.image))
+            measure.run((*podman.podman_command(node), "pull", "--quiet", self.image))
 
     def save_image(self) -> Path:
         """Write the image to an archive that ``docker load`` reads."""
         archive = self.folder / "web.tar"
         argv = ("save", "--quiet", "--format", "docker-archive", "-o", str(archive))
-        first = podman.command(self.layout.nodes[0])
+        first = podman.podman_command(self.layout.nodes[0])
         measure.run((*first, "pull", "--quiet", self.image))
         measure.run((*first, *argv, self.image))
         return archive
@@ -158,7 +158,7 @@ def fleet(*argv: str) -> Iterator[Fleet]:
         tempfile.TemporaryDirectory(prefix=FOLDER_PREFIX) as folder,
         labs.lab(Path(folder), *argv) as lab,
     ):
-        layout = state.load(lab.name, Path(folder) / "labs")
+        layout = state.load_lab(lab.name, Path(folder) / "labs")
         assert layout is not None
         measure.progress(f"lab {lab.name} is up")
         yield Fleet(lab=lab, layout=layout)
@@ -167,11 +167,11 @@ def fleet(*argv: str) -> Iterator[Fleet]:
 def inspect(node: LabMachine, selector: str) -> list[dict[str, Any]]:
     """Return `podman inspect` data for the containers that match a filter."""
     ids = measure.run(
-        (*podman.command(node), "ps", "-aq", "--no-trunc", "--filter", selector)
+        (*podman.podman_command(node), "ps", "-aq", "--no-trunc", "--filter", selector)
     ).split()
     if not ids:
         return []
-    return json.loads(measure.run((*podman.command(node), "inspect", *ids)))
+    return json.loads(measure.run((*podman.podman_command(node), "inspect", *ids)))
 
 
 def started_at(containers: list[dict[str, Any]]) -> list[float]:

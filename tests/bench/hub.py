@@ -28,7 +28,7 @@ from edge.telemetry import aggregation, messages
 from edge.telemetry.aggregation import MetricsWindow
 from edge.tls import Validity
 from hub.dashboard import certificate
-from hub.dashboard.guest_access import COOKIE
+from hub.dashboard.guest_access import GUEST_COOKIE_NAME
 from hub.keys import authority
 from hub.telemetry import block, storage
 from node.settings import UPLINK_PROFILES
@@ -111,11 +111,11 @@ def _create_fleet(site: Site, devices: int) -> None:
     now = time.time()
     key = authority.generate_key()
     ca = authority.load(authority.create(key, "walls", now), key)
-    window = Validity(not_before=authority.EPOCH, not_after=now + 3600.0 * HOURS)
+    window = Validity(not_before=authority.CA_VALID_FROM, not_after=now + 3600.0 * HOURS)
     server_certificate = authority.issue_server(ca, [HOST], key, window)
-    (site.state / certificate.CERTIFICATE).write_bytes(server_certificate)
-    (site.state / certificate.KEY).write_bytes(key)
-    write_metrics_history(site.state / storage.FOLDER, devices, now)
+    (site.state / certificate.CERTIFICATE_FILE).write_bytes(server_certificate)
+    (site.state / certificate.PRIVATE_KEY_FILE).write_bytes(key)
+    write_metrics_history(site.state / storage.TELEMETRY_FOLDER, devices, now)
     site.start()
     site.edgectl("hub", "adopt", site.url, "--fingerprint", fingerprint)
 
@@ -130,9 +130,9 @@ def write_metrics_history(folder: Path, devices: int, now: float, workloads=WORK
 
 
 def _hour_block(hour: int, rng: Random, workloads: tuple[str, ...]) -> bytes:
-    rows: block.OpenBlock = {}
+    rows: block.UncompressedBlock = {}
     begins_at = hour * block.BLOCK_SECONDS
-    for at in range(begins_at, begins_at + block.BLOCK_SECONDS, int(block.POINT_SECONDS)):
+    for at in range(begins_at, begins_at + block.BLOCK_SECONDS, int(block.RESOLUTION_SECONDS)):
         for workload in workloads:
             prefix = f"{workload}/" if workload else ""
             for key, span in metrics_window(workload, at, rng).series.items():
@@ -191,7 +191,11 @@ async def _send_metrics(puppet: FakeDevice, rng: Random, sent: Counter[str]) -> 
     await asyncio.sleep(rng.uniform(0.0, LAN_PROFILE.telemetry_every))
     while True:
         for workload in WORKLOADS:
-            leaf = f"{messages.WORKLOAD_LEAF}/{workload}" if workload else messages.SYSTEM_LEAF
+            leaf = (
+                f"{messages.WORKLOAD_TOPIC_SUFFIX}/{workload}"
+                if workload
+                else messages.SYSTEM_TOPIC_SUFFIX
+            )
             window = metrics_window(workload, time.time(), rng)
             await puppet.tell(leaf, messages.encode(window))
             sent[workload] += 1
@@ -228,7 +232,7 @@ class Walls:
     async def _follow(self) -> None:
         port, context = self._link.port, self._context
         reader, writer = await asyncio.open_connection(HOST, port, ssl=context)
-        cookie = f"{COOKIE}={self._link.path.rpartition('/')[2]}"
+        cookie = f"{GUEST_COOKIE_NAME}={self._link.path.rpartition('/')[2]}"
         request = f"GET /live/wall HTTP/1.1\r\nHost: {HOST}\r\nCookie: {cookie}"
         writer.write(f"{request}\r\n\r\n".encode())
         status_line = await reader.readline()

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from edge.ctl.lab.lab_fleet import NODE_PROGRAM, LabFleet
 from edge.lab.controller import LabController
-from edge.lab.layout import BROKER, HUB
+from edge.lab.layout import BROKER_MACHINE, HUB_MACHINE
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
@@ -65,7 +65,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         site = Site(fleet)
         fleet.pull()
         fleet.edgectl("deploy", site.manifest(), "--yes")
-        for machine in (HUB, BROKER):
+        for machine in (HUB_MACHINE, BROKER_MACHINE):
             site.lab.substrate.cut(machine)
         site.wait_converged()
         sent = site.payload(CLEAN_FOR)

@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 from edge.lab.controller import LabController
-from edge.lab.layout import HUB
+from edge.lab.layout import HUB_MACHINE
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
@@ -69,13 +69,15 @@ def broker(fleet: Fleet) -> str:
     settings = fleet.folder / "site.conf"
     settings.write_text(f"listener {PORT}\nallow_anonymous true\nlog_type subscribe\n")
     argv = (shutil.which("mosquitto") or "/usr/sbin/mosquitto", "-c", str(settings))
-    LabController(fleet.layout).start(HUB, "site-broker", argv, {})
+    LabController(fleet.layout).start(HUB_MACHINE, "site-broker", argv, {})
     return f"mqtt://{fleet.layout.hub.address}:{PORT}"
 
 
 def subscribers(fleet: Fleet) -> int:
     """Return the number of function subscriptions in the site broker's log."""
-    return LabController(fleet.layout).log_path(HUB, "site-broker").read_text().count(" on n")
+    return (
+        LabController(fleet.layout).log_path(HUB_MACHINE, "site-broker").read_text().count(" on n")
+    )
 
 
 def _round(fleet: Fleet, url: str, burst: range, turn: int) -> None:

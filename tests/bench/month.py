@@ -27,7 +27,7 @@ from edge.lab.controller import LabController
 from edge.lab.layout import LabMachine
 from edge.units import DAY
 from hub.store.connect import SQLITE_FILE
-from hub.telemetry.cost import MESSAGE_OVERHEAD
+from hub.telemetry.cost import MESSAGE_OVERHEAD_BYTES
 from node.settings import UPLINK_PROFILES
 from tests.bench import fleet as fleets
 from tests.bench import measure, usage
@@ -144,7 +144,7 @@ def _report_size(state: Path) -> int:
     """Return the size of the largest stored report, in bytes as counted by the hub."""
     with closing(sqlite3.connect(state / SQLITE_FILE)) as database:
         ((size,),) = database.execute("select max(length(envelope)) from reports")
-    return int(size) + MESSAGE_OVERHEAD
+    return int(size) + MESSAGE_OVERHEAD_BYTES
 
 
 def _result(args: argparse.Namespace, traffic: Mapping[str, float], report: int) -> Report:

@@ -16,7 +16,7 @@ from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import Response
 
-from hub.api.polling import SLEEP_MAX, LongPoller
+from hub.api.polling import SLEEP_MAX_SECONDS, LongPoller
 from hub.api.routes import Endpoint
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
@@ -63,7 +63,7 @@ class Hub:
     async def change(self) -> None:
         """Toggle a workload's health, and wait until pages may be rendered again."""
         self._toggle_health()
-        await asyncio.sleep(SLEEP_MAX)
+        await asyncio.sleep(SLEEP_MAX_SECONDS)
 
     async def keep_changing(self) -> None:
         """Send state changes until cancelled."""
@@ -147,7 +147,7 @@ async def _walls(hub: Hub, walls: int, seconds: float) -> float:
     tasks = [asyncio.create_task(task) for task in followers]
     tasks.append(asyncio.create_task(hub.keep_changing()))
     try:
-        await asyncio.sleep(SLEEP_MAX)
+        await asyncio.sleep(SLEEP_MAX_SECONDS)
         began = time.process_time()
         await asyncio.sleep(seconds)
         took = time.process_time() - began

@@ -47,11 +47,11 @@ def containers(fleet: Fleet) -> list[dict]:
 def remove(fleet: Fleet, name: str) -> None:
     for node in fleet.layout.nodes:
         argv = ("rm", "--force", "--time", "1", name)
-        measure.run((*podman.command(node), *argv))
+        measure.run((*podman.podman_command(node), *argv))
 
 
 def _begin(node: LabMachine, image: str, name: str) -> "subprocess.Popen[bytes]":
-    command = podman.command(node)
+    command = podman.podman_command(node)
     script = CREATE_AND_START.format(podman=" ".join(command), name=name)
     create = (*command, "create", "--name", name, *OPTIONS, image)
     return subprocess.Popen(("sh", "-c", script, "sh", *create), stdout=subprocess.DEVNULL)

@@ -182,7 +182,9 @@ def _measure_fleet(devices: int, idle_for: float) -> list[Measurement]:
         meter.note("database per device", size / devices, "B")
         _restart(meter, "broker killed", lambda: _kill_broker(meter))
         site.stop()
-        write_metrics_history(site.state / storage.FOLDER, devices, time.time(), ("", "web/web"))
+        write_metrics_history(
+            site.state / storage.TELEMETRY_FOLDER, devices, time.time(), ("", "web/web")
+        )
         _restart(meter, "hub restarted", site.start)
     return [
         Measurement(what=what, who=str(devices), unit=unit, values=tuple(values))

@@ -159,7 +159,11 @@ class Device:
 
     def _send_metrics(self) -> None:
         for workload in ("", *(f"{e.deployment}/{e.workload}" for e in self._replicas)):
-            leaf = f"{messages.WORKLOAD_LEAF}/{workload}" if workload else messages.SYSTEM_LEAF
+            leaf = (
+                f"{messages.WORKLOAD_TOPIC_SUFFIX}/{workload}"
+                if workload
+                else messages.SYSTEM_TOPIC_SUFFIX
+            )
             topic = messages.topic(self._fleet, self._name, leaf)
             self._line.publish(topic, _encoded_metrics(workload, int(time.time())))
         self._later(LAN_PROFILE.telemetry_every, self._send_metrics)

@@ -139,11 +139,11 @@ def swarm(folder: Path, octet: int, machines: int, image: Path) -> Iterator[Swar
     nodes = tuple(NodeSpec(name=f"n{n}", site="swarm") for n in range(1, machines + 1))
     lab = layout.plan_lab(f"s{octet}", f"10.{octet}.1.0/24", nodes, folder)
     _clear(lab)
-    switch.create(lab)
+    switch.create_switch(lab)
     daemons: list[subprocess.Popen[bytes]] = []
     try:
         for machine in lab.nodes:
-            switch.attach(lab, machine)
+            switch.attach_machine(lab, machine)
             daemons.append(_start(lab, machine))
         cluster = Swarm(lab=lab, daemons=tuple(daemons))
         _join(cluster, image)
@@ -235,8 +235,8 @@ def _clear(lab: LabLayout) -> None:
         namespace = processes.namespace_id(machine.namespace_path)
         if namespace is not None:
             processes.kill_matching(processes.in_namespace(namespace))
-            switch.detach(lab, machine)
-    switch.remove(lab)
+            switch.detach_machine(lab, machine)
+    switch.remove_switch(lab)
     power.unmount(lab.folder)
     _remove_cgroups(lab)
 

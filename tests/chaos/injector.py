@@ -18,7 +18,7 @@ from edge.ctl.lab.lab_fleet import NODE_PROGRAM, LabFleet
 from edge.errors import LabError
 from edge.lab import state
 from edge.lab.controller import LabController
-from edge.lab.layout import BROKER, HUB
+from edge.lab.layout import BROKER_MACHINE, HUB_MACHINE
 from tests.support.labs import Lab
 from tests.support.manual_node import faketime
 
@@ -50,7 +50,7 @@ class FaultInjector:
     _open: list[tuple[float, Fault]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        found = state.load(self.lab.name, self.lab.folder / "labs")
+        found = state.load_lab(self.lab.name, self.lab.folder / "labs")
         assert found is not None
         self.fleet = LabFleet(LabController(found), self.log.append)
         self.rng = Random(self.seed)
@@ -73,11 +73,11 @@ class FaultInjector:
     def heal_all(self) -> None:
         """Heal every fault, power on all machines and start stopped programs."""
         self._end_due(float("inf"))
-        for name in (HUB, BROKER, *self.nodes):
+        for name in (HUB_MACHINE, BROKER_MACHINE, *self.nodes):
             with suppress(LabError):
                 self.fleet.boot(name)
         self.fleet.heal(None)
-        for name in (HUB, *self.nodes):
+        for name in (HUB_MACHINE, *self.nodes):
             self.fleet.start(name)
 
     def _begin(self) -> None:
@@ -216,11 +216,11 @@ def clock(storm: FaultInjector, node: str) -> Fault:
 
 def away(storm: FaultInjector, node: str) -> Fault:
     """Cut hub and broker off."""
-    for each in (HUB, BROKER):
+    for each in (HUB_MACHINE, BROKER_MACHINE):
         storm.fleet.substrate.cut(each)
 
     def end() -> None:
-        for each in (HUB, BROKER):
+        for each in (HUB_MACHINE, BROKER_MACHINE):
             storm.fleet.substrate.heal(each)
 
     return Fault(name="away", node=node, end=end)
@@ -239,10 +239,10 @@ def wiped(storm: FaultInjector, node: str) -> Fault:
 
 def hub(storm: FaultInjector, node: str) -> Fault:
     """Kill the hub with -9; its init starts it again after a while."""
-    pid = storm.fleet.substrate.pid_of(HUB, storm.fleet.program_of(HUB))
+    pid = storm.fleet.substrate.pid_of(HUB_MACHINE, storm.fleet.program_of(HUB_MACHINE))
     if pid is not None:
         _kill(pid)
-    return Fault(name="hub", node=node, end=lambda: storm.fleet.start(HUB))
+    return Fault(name="hub", node=node, end=lambda: storm.fleet.start(HUB_MACHINE))
 
 
 KINDS: tuple[Callable[[FaultInjector, str], Fault], ...] = (

@@ -129,7 +129,7 @@ def test_rejects_an_invalid_label(text: str) -> None:
 
 @pytest.mark.parametrize("text", ["*", "role=sensor"])
 def test_every_accepts_a_label_or_a_star(text: str) -> None:
-    assert converters.parse_every(text) == text
+    assert converters.parse_every_selector(text) == text
 
 
 @pytest.mark.parametrize("text", ["Web", "-web", "web_1", "", "w" * 64])
@@ -222,17 +222,17 @@ def test_rejects_an_invalid_tcp_probe(text: str) -> None:
     ],
 )
 def test_parses_a_served_port(text: object, port: Serve) -> None:
-    assert converters.parse_served_port(text) == port
+    assert converters.parse_service_port(text) == port
 
 
 @pytest.mark.parametrize("value", ["", "8080:80", "80-90", "53/sctp", True, 8.5, "٨"])
 def test_rejects_an_invalid_served_port(value: object) -> None:
-    assert '5432 or "53/udp"' in refusal(converters.parse_served_port, value)
+    assert '5432 or "53/udp"' in refusal(converters.parse_service_port, value)
 
 
 @pytest.mark.parametrize("value", [0, 65536, "0/udp", "99999"])
 def test_rejects_a_served_port_out_of_range(value: object) -> None:
-    assert "from 1 to 65535" in refusal(converters.parse_served_port, value)
+    assert "from 1 to 65535" in refusal(converters.parse_service_port, value)
 
 
 @pytest.mark.parametrize(

@@ -83,7 +83,7 @@ def test_an_empty_file_gives_the_defaults():
         ("[[wifi]]\nssid='a'\npsk='long enough'", "wifi.psk: unknown"),
         ("hostname = ", "file: damaged"),
         ("a = " + "[" * 5000, "file: damaged"),
-        ("#" * (networkfile.FILE_MAX + 1), "file: larger than"),
+        ("#" * (networkfile.FILE_BYTES_MAX + 1), "file: larger than"),
     ],
 )
 def test_errors_name_the_field_and_its_value(text, expected):

@@ -234,7 +234,7 @@ def test_memory_is_not_overcommitted(requests: list[Deployment], nodes: list[Nod
         memory = sum(
             one.workload.resources.memory for one in held.values() if one.node == each.name
         )
-        room = each.memory - views.SYSTEM_RESERVE
+        room = each.memory - views.SYSTEM_RESERVED_MEMORY
         assert not each.is_known or memory <= room
 
 

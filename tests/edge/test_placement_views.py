@@ -46,7 +46,7 @@ def test_an_operator_cannot_set_a_fact_label(key: str) -> None:
 def test_free_memory_excludes_the_system_reserve_and_reservations() -> None:
     load = Load()
     load.add(Slot("web/web.1"), WEB)
-    left = 1024 * MIB - views.SYSTEM_RESERVE - 100 * MIB
+    left = 1024 * MIB - views.SYSTEM_RESERVED_MEMORY - 100 * MIB
     assert (views.free_memory(N1, load), load.replicas) == (left, 1)
 
 

@@ -11,12 +11,12 @@ from edge.image import disk
 from edge.image.content import debian, recipe, tools, wheels
 from edge.image.content.parts import BuildOptions
 from edge.image.layout import assemble, fat, gpt
-from edge.image.layout.card import CardContents
+from edge.image.layout.card import ConfigPartitionFiles
 from tests.support import images
 
 ROOT = Path(__file__).parents[2]
 AARCH64 = 0xB7
-ARM64 = recipe.read(ROOT / "firmware-images", "debian-arm64")
+ARM64 = recipe.read_recipe(ROOT / "firmware-images", "debian-arm64")
 
 
 @pytest.mark.long
@@ -50,7 +50,9 @@ def elf_machine(path: Path) -> int:
 def test_disk_has_the_arm64_boot_loader_and_partition_types(tmp_path: Path) -> None:
     parts = images.parts(tmp_path / "parts", "arm64")
     image = tmp_path / "shop.img"
-    assemble.assemble(parts, CardContents(join=images.join_text()), image, images.ignore_progress)
+    assemble.assemble_image(
+        parts, ConfigPartitionFiles(join=images.join_text()), image, images.ignore_progress
+    )
     table = disk.read_partition_table(image)
     names = fat.list_folder(
         fat.partition_volume(image, table[gpt.ESP_NAME], images.EPOCH), "EFI/BOOT"

@@ -54,7 +54,7 @@ failover = "none"
 secrets = { variable = "$PASSWORD", file = "/app/.env" }
 """
 SIGNAL_CHILD = "sleep 600 & kill $!"
-DENY = f"{Path(apparmor.RULES_FILE.path).parent}/deny"
+DENY = f"{Path(apparmor.APPARMOR_RULES_FILE.path).parent}/deny"
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +103,7 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the tutti-node package under test."""
     if given := os.environ.get("TUTTI_PACKAGE"):
         return Path(given)
-    wheel = wheels.build(ROOT, tmp_path_factory.mktemp("dist"))
+    wheel = wheels.build_wheel(ROOT, tmp_path_factory.mktemp("dist"))
     return build.build_deb(NODE_PACKAGE, "amd64", wheel)
 
 
@@ -163,7 +163,7 @@ def test_image_volumes_and_secrets_work_in_the_sandbox(device: Device, tmp_path)
     shutil.copy("/usr/bin/busybox", tmp_path / "app/busybox")
     command = ("/app/busybox", "sleep", "7200")
     settings = images.LabImageConfig(command=command, volumes=("/data",))
-    images.build(device.lab.layout, tmp_path, "bare:1", settings)
+    images.build_and_push(device.lab.layout, tmp_path, "bare:1", settings)
     for name in ("variable", "file"):
         secret = ("secret", "set", f"bare/{name}", "--from-file", "-", "--yes")
         device.lab.edgectl(*secret, given=name)
@@ -227,13 +227,13 @@ def test_install_fails_while_signals_are_denied(device: Device) -> None:
     finally:
         device.run(f"rm {DENY}")
     print(output)
-    assert apparmor.RULES_FILE.path in output.splitlines()[-1]
+    assert apparmor.APPARMOR_RULES_FILE.path in output.splitlines()[-1]
     assert device.run("podman ps -a --format '{{.Names}}'") == "early"
 
 
 def test_install_applies_the_rules_without_the_package(device: Device) -> None:
     """As after pip: `edge-node install` writes the file and reloads the profile."""
-    device.run(f"rm {apparmor.RULES_FILE.path}")
+    device.run(f"rm {apparmor.APPARMOR_RULES_FILE.path}")
     device.shell("early", SIGNAL_CHILD, code=1)
     print(device.run("edge-node install"))
     device.shell("early", SIGNAL_CHILD)
@@ -242,9 +242,9 @@ def test_install_applies_the_rules_without_the_package(device: Device) -> None:
 
 def test_uninstall_and_purge_remove_the_rules(device: Device) -> None:
     """Containers that keep running stay confined, and can still stop cleanly."""
-    device.run(f"edge-node uninstall && test ! -e {apparmor.RULES_FILE.path}")
+    device.run(f"edge-node uninstall && test ! -e {apparmor.APPARMOR_RULES_FILE.path}")
     device.run("dpkg -i --force-confmiss tutti-node.deb")
-    device.run(f"dpkg --remove tutti-node && test -e {apparmor.RULES_FILE.path}")
-    device.run(f"dpkg --purge tutti-node && test ! -e {apparmor.RULES_FILE.path}")
+    device.run(f"dpkg --remove tutti-node && test -e {apparmor.APPARMOR_RULES_FILE.path}")
+    device.run(f"dpkg --purge tutti-node && test ! -e {apparmor.APPARMOR_RULES_FILE.path}")
     device.shell("early", SIGNAL_CHILD)
     device.assert_confined("early")

@@ -11,7 +11,7 @@ from msgspec import Struct, structs
 
 from edge import documents
 from edge.documents import schemas
-from edge.documents.lenient import UNKNOWN
+from edge.documents.lenient import UNKNOWN_ENUM_VALUE
 from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
 
 LINES = Path(__file__).with_name("numbers.txt").read_text().splitlines()
@@ -33,7 +33,7 @@ def inside(kind: object) -> Iterator[type[Struct]]:
 def words(kind: object) -> Iterator[object]:
     """The values that an annotation lists; what stands for others is never sent."""
     if get_origin(kind) is Literal:
-        yield from (each for each in get_args(kind) if each != UNKNOWN)
+        yield from (each for each in get_args(kind) if each != UNKNOWN_ENUM_VALUE)
     for each in get_args(kind):
         yield from words(each)
 

@@ -14,7 +14,7 @@ from tests.support import offline_hub
 BROKER = ExternalBroker(fleet=FleetName("shop"), folder="/etc/b", port=8899, viewers=("tv",))
 
 
-@pytest.mark.parametrize("product", export.RENDERERS)
+@pytest.mark.parametrize("product", export.CONFIG_RENDERERS)
 def test_every_product_gets_the_same_topics_as_the_builtin_broker(product):
     rendered = "".join(export.render_config(product, BROKER).values()).replace("${username}", "%u")
     own = mosquitto_config.render_acl(BROKER.fleet, BROKER.viewers).splitlines()
@@ -22,7 +22,7 @@ def test_every_product_gets_the_same_topics_as_the_builtin_broker(product):
     assert [e for e in (*words, "8899", "/etc/b/") if e not in rendered.lower()] == []
 
 
-@pytest.mark.parametrize("product", export.RENDERERS)
+@pytest.mark.parametrize("product", export.CONFIG_RENDERERS)
 @pytest.mark.parametrize("hosts", [[], ["a", "b"]])
 def test_broker_command_accepts_every_product_with_or_without_hosts(product, hosts):
     """Hosts may also follow a flag."""

@@ -65,4 +65,4 @@ def test_next_decision_delay_follows_the_rollout_within_bounds(
 ) -> None:
     hub_state = state(NOW)
     hub_state.next_decision_at = decides_at
-    assert daemon.next_decision_delay(FakeWriter(hub_state)) == seconds
+    assert daemon.next_scheduling_delay(FakeWriter(hub_state)) == seconds

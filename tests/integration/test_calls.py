@@ -237,7 +237,7 @@ async def test_stalled_copy_does_not_block_podman_or_change_the_volume(ask, box,
 async def test_volume_removal_deletes_only_leftover_helper_containers(ask, box, volume):
     """A foreign container blocks the removal, and a copy does not recreate the volume."""
     rest = ("--network=none", "-v", "tutti-old_data:/v", "localhost/calls:1", "true")
-    box.podman("create", f"--label={helper_containers.LABEL}=f", *rest)
+    box.podman("create", f"--label={helper_containers.HELPER_CONTAINER_LABEL}=f", *rest)
     box.podman("create", "--name=theirs", *rest)
     meant = VolumeRequest(deployment="old", volume="data")
     with pytest.raises(EdgeError, match="being used"):

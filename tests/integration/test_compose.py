@@ -74,7 +74,7 @@ def push_images(lab: Lab) -> None:
     for name, port in IMAGES.items():
         command = ("httpd", "-f", "-p", str(port), "-h", f"/www/{port}")
         settings = images.LabImageConfig(command=command, port=port, stop_signal="SIGKILL")
-        images.push(lab.layout, layers, name, settings)
+        images.push_image(lab.layout, layers, name, settings)
 
 
 def deploy(lab: Lab, *words: str, code: int = 0) -> str:

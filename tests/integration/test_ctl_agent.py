@@ -120,7 +120,7 @@ def test_core_dumps_are_disabled(home):
 def test_a_stale_socket_is_replaced(home):
     """The machine lost power while the agent ran."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as stale:
-        stale.bind(str(home / agent.SOCKET))
+        stale.bind(str(home / agent.SOCKET_NAME))
     agent.add_key("operator", SEEDS, 60.0)
     assert agent.find_key(KEY) is not None
 

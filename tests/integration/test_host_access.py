@@ -145,9 +145,9 @@ def test_lost_call_is_detected(fleet, monkeypatch):
     monkeypatch.setenv("EDGE_HOME", fleet.environment["EDGE_HOME"])
     with open_fleet() as opened:
         out, back = opened.new_hub_client(), opened.new_hub_client()
-        wire = FrameTransport("n1", os.urandom(frames.ID_BYTES), out, back)
+        wire = FrameTransport("n1", os.urandom(frames.CALL_ID_BYTES), out, back)
         fresh = EphemeralKey(os.urandom(handshake.KEY_BYTES))
-        wire.send(frames.GREETING, handshake.encode_greeting(fresh))
+        wire.send(frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(fresh))
         unheard = CallChannel(key=fresh.shared_key(fresh.public), is_device=False)
         with CallStream(unheard, wire) as stream, pytest.raises(CommandExit, match="lost"):
             stream.take(labs.PATIENCE)

@@ -210,7 +210,7 @@ def test_a_hub_behind_a_pooler_is_refused(fleet: HubsLab) -> None:
     )
     words = (programs.find_program("pgbouncer"), str(db.run / "pooler.ini"))
     fleet.machines.start("db", "pooler", (*postgresql.UNSHARE_PREFIX, *words), {})
-    url = postgresql.url(db.state, db.address, POOLER_PORT)
+    url = postgresql.database_url(db.state, db.address, POOLER_PORT)
     wait(lambda: postgres.answers(url), "the pooler")
     fleet.machines.stop_process(hubs[1], "edge-hub")
     output = refusal(fleet, hubs[1], f"edge-hub run --database {url}")
@@ -224,7 +224,7 @@ def test_a_hub_behind_a_pooler_is_refused(fleet: HubsLab) -> None:
 def test_a_hub_with_other_keys_is_refused(fleet: HubsLab) -> None:
     """Covers `init`, `move-database` and `run`."""
     hubs, db = fleet.both(), fleet.machines.lab.machine("db")
-    leading, url = fleet.pid(hubs[0]), postgresql.url(db.state, db.address)
+    leading, url = fleet.pid(hubs[0]), postgresql.database_url(db.state, db.address)
     other = f"--state {fleet.lab.folder}/other --listen :8444"
     output = refusal(fleet, hubs[1], f"edge-hub init {other} --database {url}")
     assert "it holds a hub already" in output

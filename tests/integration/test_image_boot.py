@@ -13,7 +13,7 @@ import pytest
 from edge.image import disk
 from edge.image.content import tools
 from edge.image.layout import assemble, fat, gpt, systemd_boot
-from edge.image.layout.card import CardContents
+from edge.image.layout.card import ConfigPartitionFiles
 from edge.image.layout.fat import FatVolume
 from edge.image.qemu_command import VmHardware
 from edge.image.qemu_guest import QemuGuest
@@ -31,7 +31,9 @@ def image(tmp_path: Path) -> Path:
     """An image with the real boot loader and an invalid kernel."""
     path = tmp_path / "shop.img"
     parts = replace(images.parts(tmp_path / "parts"), loader=LOADER)
-    assemble.assemble(parts, CardContents(join=images.join_text()), path, images.ignore_progress)
+    assemble.assemble_image(
+        parts, ConfigPartitionFiles(join=images.join_text()), path, images.ignore_progress
+    )
     return path
 
 
@@ -61,7 +63,7 @@ def boot(guest: QemuGuest) -> list[str]:
 
 def second_slot(version: int) -> bytes:
     """Return the boot entry that an update writes for slot B."""
-    text = systemd_boot.render_entry("Tutti", "ro").replace("/a/", "/b/")
+    text = systemd_boot.render_boot_entry("Tutti", "ro").replace("/a/", "/b/")
     return text.replace("version 1", f"version {version}").encode()
 
 
@@ -77,9 +79,9 @@ def test_a_new_version_in_the_other_slot_is_tried_first(guest: QemuGuest, image:
     """Future updates rely on the loader in today's images."""
     volume = esp(image)
     fat.write_files(volume, {f"{ENTRIES}/tutti-b+3.conf": second_slot(2), "b/vmlinuz": b"B"})
-    fat.remove(volume, systemd_boot.ENTRY_PATH)
+    fat.remove_file(volume, systemd_boot.BOOT_ENTRY_PATH)
     fat.write_files(
-        volume, {f"{ENTRIES}/tutti-a.conf": systemd_boot.render_entry("Tutti", "ro").encode()}
+        volume, {f"{ENTRIES}/tutti-a.conf": systemd_boot.render_boot_entry("Tutti", "ro").encode()}
     )
     assert boot(guest) == ["tutti-a.conf", "tutti-b+2-1.conf"]
 

@@ -12,7 +12,7 @@ from node.containers.actions import Pull
 from node.device import facts
 from node.device.disk_space import FreeSpace
 from node.images.garbage_collection import ImageCollector, PulledImages
-from node.images.retention import UNUSED_TTL
+from node.images.retention import UNUSED_IMAGE_TTL
 from node.reconcile import perform
 from tests.node.desired.test_agent import agent, folder
 from tests.support.podman_device import SLEEP, Device, replica, words
@@ -131,14 +131,14 @@ async def test_removes_a_pulled_image_after_an_hour_unused(device, push, folder)
         await perform.perform(pull, device.runtime, device.vault, lambda _: {})
     container = await device.running(replica(image))
     second = collection(device, folder)
-    for now in (0.0, 2 * UNUSED_TTL):
+    for now in (0.0, 2 * UNUSED_IMAGE_TTL):
         used = (await device.look()).used
         assert second.next_removal((), used, ROOM, now).image == ""
     await device.runtime.remove(container.id)
     used = (await device.look()).used
-    assert second.next_removal((), used, ROOM, 3 * UNUSED_TTL).image == ""
-    ripe = second.next_removal((), used, ROOM, 4 * UNUSED_TTL)
-    await second.remove(ripe, 4 * UNUSED_TTL)
+    assert second.next_removal((), used, ROOM, 3 * UNUSED_IMAGE_TTL).image == ""
+    ripe = second.next_removal((), used, ROOM, 4 * UNUSED_IMAGE_TTL)
+    await second.remove(ripe, 4 * UNUSED_IMAGE_TTL)
     assert not await device.runtime.has_image(image.platforms[0].image_id)
     assert await device.runtime.has_image(brought.platforms[0].image_id)
     assert collection(device, folder).pulled.images == {}

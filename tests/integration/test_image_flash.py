@@ -77,7 +77,7 @@ def test_flashes_an_image_after_two_confirmations(
     raw = raw_image.read_bytes()
     with Path(device).open("rb") as file:
         assert file.read(len(raw)) == raw
-    table = gpt.parse(tools.run_command("sfdisk", "--json", device))
+    table = gpt.parse_sfdisk_json(tools.run_command("sfdisk", "--json", device))
     assert [each.name for each in table.partitions][1] == "TUTTI"
     again = edgectl(tmp_path, "flash", str(image), device, given="n\n")
     assert again.returncode == 130
@@ -152,7 +152,7 @@ def test_configure_updates_the_join_file_and_checksum(tmp_path: Path, image: Pat
     subprocess.run(["sha256sum", "--check", f"{image.name}.sha256"], cwd=tmp_path, check=True)
     raw = tmp_path / "again.img"
     compression.decompress(image, raw, images.ignore_progress)
-    join = joinfile.parse(disk.read_card(raw, disk.read_partition_table(raw)).join)
+    join = joinfile.parse(disk.read_config_partition(raw, disk.read_partition_table(raw)).join)
     assert join.fleet == "other"
     assert join.hubs == ("https://10.0.0.7:8443",)
 

@@ -89,7 +89,7 @@ def test_installs_a_device(root: Root) -> None:
     assert root.run("stat", "-c", "%a", "/etc/tutti/join.toml") == "600\n"
     assert root.run("cat", "/etc/tutti/node.toml") == 'name = "till-1"\n'
     root.run("test", "!", "-e", JOIN)
-    assert root.run("cat", apparmor.RULES_FILE.path) == apparmor.RULES_FILE.text
+    assert root.run("cat", apparmor.APPARMOR_RULES_FILE.path) == apparmor.APPARMOR_RULES_FILE.text
     assert root.run("podman", "ps", "--all", "--quiet") == ""
     assert "write" not in node(root, "install", "--join", JOIN)
 

@@ -75,7 +75,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabLayout]:
     try:
         yield lab
     finally:
-        LabController(state.recover(NAME, home)).down()
+        LabController(state.recover_layout(NAME, home)).down()
     assert [x for x in Path("/proc").glob("[0-9]*") if mentions_relay(x)] == []
 
 

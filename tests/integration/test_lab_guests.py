@@ -28,7 +28,7 @@ def lab(tmp_path: Path) -> Iterator[LabController]:
             LabController(plan).up()
             yield LabController(plan)
         finally:
-            LabController(state.recover(NAME, tmp_path)).down()
+            LabController(state.recover_layout(NAME, tmp_path)).down()
 
 
 def request_lease(lab: LabController, mac: str) -> str:
@@ -36,7 +36,7 @@ def request_lease(lab: LabController, mac: str) -> str:
     inside = lab.lab.machine("n1").namespace
     switch.ip_batch(
         f"link add name {CLIENT} type veth peer name {CLIENT} netns {inside}",
-        f"link set dev {CLIENT} master {switch.BRIDGE} up",
+        f"link set dev {CLIENT} master {switch.BRIDGE_NAME} up",
         namespace=lab.lab.lan,
     )
     switch.ip_batch(
@@ -54,16 +54,16 @@ def request_lease(lab: LabController, mac: str) -> str:
 
 def test_guest_gets_the_address_of_its_mac(lab: LabController) -> None:
     """`attach` and `detach` are idempotent."""
-    cable = guests.attach(lab.lab, 2)
-    assert guests.attach(lab.lab, 2) == cable
+    cable = guests.attach_guest(lab.lab, 2)
+    assert guests.attach_guest(lab.lab, 2) == cable
     assert switch.link_states(lab.lab)[cable.tap]
     assert request_lease(lab, cable.mac) == f"{cable.address}/24 via {lab.lab.host_address}"
     server = processes.load_record(lab.lab.process_dir / "dhcp")
     assert server is not None
     guests.set_link(lab.lab, 2, up=False)
     assert not switch.link_states(lab.lab)[cable.tap]
-    guests.detach(lab.lab, 2)
-    guests.detach(lab.lab, 2)
+    guests.detach_guest(lab.lab, 2)
+    guests.detach_guest(lab.lab, 2)
     assert cable.tap not in switch.link_states(lab.lab)
     LabController(lab.lab).down()
     assert not processes.is_alive(server)
@@ -73,6 +73,6 @@ def test_attach_rejects_a_stopped_lab_and_too_many_guests(tmp_path: Path) -> Non
     places = layout.parse_nodes(1, None)
     plan = layout.plan_lab("absent", "10.254.21.0/24", places, tmp_path)
     with pytest.raises(LabError, match="absent is not up"):
-        guests.attach(plan, 1)
+        guests.attach_guest(plan, 1)
     with pytest.raises(LabError, match="1 to 24"):
-        guests.plan_port(plan, 100)
+        guests.plan_guest_port(plan, 100)

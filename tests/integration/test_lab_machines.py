@@ -147,7 +147,7 @@ class LabDriver:
         assert network is not None
         belongs = processes.in_namespace(network)
         pids = [int(pid) for pid in names_in(Path("/proc")) if pid.isdigit()]
-        return [pid for pid in pids if belongs(pid) and processes.identify(pid)]
+        return [pid for pid in pids if belongs(pid) and processes.identify_process(pid)]
 
 
 @pytest.fixture(scope="module")
@@ -167,7 +167,7 @@ def lab(home: Path) -> Iterator[LabDriver]:
         tried.podman("n2", *RUN, "--name=web", tried.image("2"))
         yield tried
     finally:
-        LabController(state.recover(NAME, home)).down()
+        LabController(state.recover_layout(NAME, home)).down()
     assert traces(home) == before
 
 
@@ -265,9 +265,9 @@ def test_an_image_is_built_from_a_folder(lab: LabDriver, tmp_path: Path) -> None
     (tmp_path / "bin" / "sh").write_bytes(Path("/bin/busybox").read_bytes())
     (tmp_path / "bin" / "sh").chmod(0o755)
     config = LabImageConfig(command=("/bin/sh", "-c", "echo $WORD"), environment={"WORD": "hi"})
-    reference = images.build(lab.lab, tmp_path, "own/tool:7", config)
+    reference = images.build_and_push(lab.lab, tmp_path, "own/tool:7", config)
     assert lab.podman("n1", "run", "--rm", "--quiet", reference) == "hi"
-    assert images.build(lab.lab, tmp_path, "own/tool:8", config) == reference
+    assert images.build_and_push(lab.lab, tmp_path, "own/tool:8", config) == reference
 
 
 def test_a_cut_machine_is_silent_until_it_is_healed(lab: LabDriver) -> None:
@@ -367,7 +367,7 @@ def test_power_loss_removes_processes_mounts_and_cgroups(lab: LabDriver) -> None
     assert cgroups_of(containers)
     lab.substrate.kill("n1")
     assert lab.get("n2", "n1")[0] == 0
-    assert [pid for pid in pids if processes.identify(pid)] == []
+    assert [pid for pid in pids if processes.identify_process(pid)] == []
     assert power.list_mounts(machine.folder, machine.run) == []
     assert names_in(Path("/run/netns")).isdisjoint({*namespaces, machine.namespace})
     assert cgroups_of(containers) == []
@@ -459,4 +459,4 @@ def test_a_lab_with_a_damaged_record_is_taken_down_by_name(lab: LabDriver) -> No
     for path in lab.lab.process_dir.iterdir():
         path.write_bytes(b"")
     with pytest.raises(LabError, match=f"edgectl lab down --name {NAME}"):
-        state.load(NAME, lab.lab.home)
+        state.load_lab(NAME, lab.lab.home)

@@ -282,7 +282,7 @@ async def revoke(site: BrokerSite, broker, person) -> None:
     """Revoke and evict a device as the hub does."""
     site.revoked.append(person.serial)
     await broker.reload(site.material())
-    evicting = authority.issue_eviction(site.ca, person.name, time.time())
+    evicting = authority.issue_disconnect_certificate(site.ca, person.name, time.time())
     context = tls.identified_context(site.ca_pem, evicting.certificate, evicting.key)
     await mosquitto.evict(HOST, site.port, person.name, tls=context)
 
@@ -321,7 +321,7 @@ async def test_the_will_of_an_evicted_device_is_published(site):
 
 async def test_an_eviction_from_a_broker_that_is_down_is_unreachable(site):
     """The hub tries again when the broker is back."""
-    evicting = authority.issue_eviction(site.ca, "n1", time.time())
+    evicting = authority.issue_disconnect_certificate(site.ca, "n1", time.time())
     context = tls.identified_context(site.ca_pem, evicting.certificate, evicting.key)
     with pytest.raises(Unreachable):
         await mosquitto.evict(HOST, site.port, "n1", tls=context)

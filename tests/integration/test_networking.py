@@ -100,7 +100,7 @@ class Fleet:
         return container_network.run(self.lab, node, container, command)
 
     def asked(self, node: str, workload: str, url: str, within: int = 20) -> str:
-        """Return the response that a replica gets, or `REFUSED` if the connection is refused."""
+        """Return the response that a replica gets, or `CONNECTION_REFUSED`."""
         ask = f"curl --silent --globoff --max-time {within} {url}"
         script = f"{ask} || {{ [ $? != 7 ] || echo {REFUSED}; }}"
         return self.inside(node, f"{workload}@{node}", script).split("\n")[0]

@@ -161,7 +161,7 @@ def test_registry_outage_delays_a_deploy(fleet):
     """Devices report the reason and keep serving the old revision."""
     push_new_image(fleet, "fresh:1", says="fresh")
     daemons = [manual_node.daemon(fleet, node) for node in NODES]
-    layout = state.load(fleet.name, fleet.folder / "labs")
+    layout = state.load_lab(fleet.name, fleet.folder / "labs")
     record = json.loads((fleet.state / "processes" / "registry").read_bytes())
     for pid in daemons:
         os.kill(pid, signal.SIGSTOP)

@@ -18,7 +18,7 @@ from node.containers.podman_runtime import PodmanRuntime
 from node.containers.private_folders import PrivateFolders
 from node.device import facts
 from node.reconcile import perform
-from node.telemetry.endpoint import SOCKET, CustomMetricsServer
+from node.telemetry.endpoint import SOCKET_NAME, CustomMetricsServer
 from node.telemetry.workloads import ReplicaHealthStats, WorkloadSampler
 from tests.support.podman_device import SLEEP, Device, replica, signed, until, words
 from tests.support.replicas import a_replica
@@ -242,7 +242,7 @@ async def test_workload_publishes_custom_metrics_through_its_socket(device, web)
     endpoint.open()
     async with asyncio.TaskGroup() as group:
         serving = group.create_task(endpoint.run())
-        socket = f"/proc/{container.pid}/root/run/tutti/{SOCKET}"
+        socket = f"/proc/{container.pid}/root/run/tutti/{SOCKET_NAME}"
         curl = await asyncio.create_subprocess_exec(
             *("curl", "--silent", "--fail", "--unix-socket", socket),
             *("--data", '{"water_c": 21.5}', "http://tutti/"),

@@ -22,7 +22,7 @@ from node.device import facts
 from node.device.disk_space import DISK_RESERVE, FreeSpace
 from node.images.garbage_collection import ImageCollector, PulledImages
 from node.images.puller import ImagePuller
-from node.images.registry_proxy.process import COMMAND, RegistryProxyProcess
+from node.images.registry_proxy.process import PROXY_COMMAND, RegistryProxyProcess
 from node.images.repair import ImageRepairer
 from tests.node.desired.test_agent import agent, folder
 from tests.support import registry_front
@@ -94,7 +94,7 @@ def pushed(box, log) -> Image:
 @pytest.fixture
 def puller(device, box) -> ImagePuller:
     """The device's image puller, with plain HTTP allowed."""
-    command = ("nsenter", f"--net=/run/netns/{device.box.name}", "--", *COMMAND)
+    command = ("nsenter", f"--net=/run/netns/{device.box.name}", "--", *PROXY_COMMAND)
     return ImagePuller(
         runtime=device.runtime,
         proxy=RegistryProxyProcess(lambda: None, command),
@@ -207,7 +207,7 @@ async def test_registry_behind_a_proxy(device, puller, pushed, log):
         assert len(proxy.asked()) == 2
         words = [f"{key}={value}" for key, value in environment.items()]
         inside = ("nsenter", f"--net=/run/netns/{box.name}", "--", "env", *words)
-        puller.proxy = RegistryProxyProcess(lambda: None, (*inside, *COMMAND))
+        puller.proxy = RegistryProxyProcess(lambda: None, (*inside, *PROXY_COMMAND))
         puller.access = lambda _: access
         await pull_and_run(device, puller, wanted)
         assert set(proxy.asked()[2:]) == {f"CONNECT {host}"}

@@ -89,14 +89,14 @@ class RandomJobDevice(JobDevice):
         for chain in plan.chains:
             for action in chain.actions:
                 if isinstance(action, Create):
-                    run_files.prepare(self.runs.outputs_folder, action.replica)
+                    run_files.prepare_job_folders(self.runs.outputs_folder, action.replica)
                 if isinstance(action, Start):
                     self.runs.mark_started(action.slot, action.version)
                     run = self.runs.history(Slot(action.slot)).runs[-1]
                     self.note(f"started {run.name}")
                     self.program(run.name)
                 self.model.perform(action)
-            self.history = outcome.chain_succeeded(self.history, chain, self.now)
+            self.history = outcome.record_actions_succeeded(self.history, chain, self.now)
         asyncio.run(self.runs.outputs.save())
         for each in list(self.model.containers.values()):
             if each.is_running and self.rng.random() < 0.5:
@@ -171,7 +171,7 @@ def read_all(disk: Path) -> int:
     """Read each record, and the outputs that steps may still need; count these."""
     last: dict[str, record.JobRun] = {}
     for name in STEPS:
-        content = checksum.read(disk / f"web+{name}.1", at_most=record.RECORD_MAX)
+        content = checksum.read(disk / f"web+{name}.1", at_most=record.MAX_JOB_RECORD_BYTES)
         assert content or not (disk / f"web+{name}.1").exists()
         if content and (runs := record.decode(content).runs):
             last[name] = runs[-1]

@@ -19,10 +19,10 @@ from edge import joinfile
 from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab import state
 from edge.lab.controller import LabController
-from edge.lab.layout import HUB
+from edge.lab.layout import HUB_MACHINE
 from node.device.device import CERTIFICATE_FILE, open_device
-from node.failover.state_machine import UNCLAIMED_TIMEOUT, UNKNOWN_PEER_TIMEOUT
-from node.failover.takeover_order import HALF_SITE_DELAY
+from node.failover.state_machine import UNCLAIMED_REPLICA_TIMEOUT, UNKNOWN_PEER_TIMEOUT
+from node.failover.takeover_order import EVEN_SPLIT_TAKEOVER_DELAY
 from node.settings import Settings
 from node.uplink.enrol import enrol
 from tests.support import builders, labs
@@ -32,8 +32,8 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 FIRST_RELEASE = "b0045ad"
 RELEASES = (FIRST_RELEASE, "ce474095")
 SECRET = "correct-horse-battery-staple-7151"
-HUB_FIRST, DEVICES_FIRST = (HUB, "n1", "n2", "n3"), ("n1", "n2", "n3", HUB)
-TAKEN_WITHIN = UNCLAIMED_TIMEOUT + HALF_SITE_DELAY + 5.0
+HUB_FIRST, DEVICES_FIRST = (HUB_MACHINE, "n1", "n2", "n3"), ("n1", "n2", "n3", HUB_MACHINE)
+TAKEN_WITHIN = UNCLAIMED_REPLICA_TIMEOUT + EVEN_SPLIT_TAKEOVER_DELAY + 5.0
 """Seconds until a device takes the work of a neighbour whose claims it cannot read."""
 BOB = builders.operator("bob")
 ADD_WITH_HOST = (
@@ -98,7 +98,7 @@ class Mixed:
     def fleet(self) -> LabFleet:
         """The lab in the hands of today's programs."""
         home = self.lab.folder / "labs"
-        return LabFleet(LabController(state.recover(self.lab.name, home)), print)
+        return LabFleet(LabController(state.recover_layout(self.lab.name, home)), print)
 
     @property
     def hub(self) -> Path:
@@ -204,7 +204,7 @@ def test_a_fleet_goes_over_machine_by_machine(mixed: Mixed, order: tuple[str, ..
             wait(lambda: heard in mixed.told("accepted"), "an event of a new device")
             if mixed.old.name == FIRST_RELEASE:  # later releases support --host
                 said = lab.edgectl(*ADD_WITH_HOST, code=1).stderr
-                assert f"--host: {'the hub' if machine == HUB else machine} would" in said
+                assert f"--host: {'the hub' if machine == HUB_MACHINE else machine} would" in said
         mixed.upgrade(machine)
         assert mixed.healthy() == before
         assert mixed.containers() == running
@@ -255,7 +255,7 @@ def test_the_way_back(mixed: Mixed):
     """The hub needs its backup, and learns from the devices what it lost since."""
     lab, backup = mixed.lab, mixed.lab.folder / "backup"
     mixed.healthy()
-    mixed.stop_process(HUB)
+    mixed.stop_process(HUB_MACHINE)
     shutil.copytree(mixed.hub, backup)
     for machine in HUB_FIRST:
         mixed.upgrade(machine)
@@ -263,10 +263,10 @@ def test_the_way_back(mixed: Mixed):
     lab.edgectl("deploy", lab.manifest("web", changed(2)), "--yes")
     before, running = mixed.healthy(), mixed.containers()
 
-    mixed.stop_process(HUB)
+    mixed.stop_process(HUB_MACHINE)
     shutil.rmtree(mixed.hub)
     shutil.copytree(backup, mixed.hub)
-    mixed.downgrade(HUB)
+    mixed.downgrade(HUB_MACHINE)
     wait(lambda: mixed.healthy() == before, "the hub to know of the second version")
     assert mixed.containers() == running
     lab.edgectl("deploy", lab.manifest("web", changed(3)), "--yes")

@@ -5,7 +5,7 @@ from netmesh import failure_detector
 from netmesh.failure_detector import FailureCheck, LinkEstimate
 
 
-def failure_check(loss: float = failure_detector.LOSS_FLOOR, **unanswered: int) -> FailureCheck:
+def failure_check(loss: float = failure_detector.LOSS_RATE_MIN, **unanswered: int) -> FailureCheck:
     """Return a failure check that began at 0, with these unanswered probes."""
     check = FailureCheck(began_at=0.0, probing_since=0.0, loss=loss, gap=0.06)
     for via, count in unanswered.items():
@@ -16,7 +16,9 @@ def failure_check(loss: float = failure_detector.LOSS_FLOOR, **unanswered: int) 
 @given(st.floats(0.05, 0.75), st.integers(0, 40), st.integers(0, 40))
 def test_a_lossy_network_needs_more_missed_probes(loss, direct, peer):
     here = failure_check(loss, direct=direct, peer=peer).score
-    assert here <= failure_check(failure_detector.LOSS_FLOOR, direct=direct, peer=peer).score + 1e-9
+    assert (
+        here <= failure_check(failure_detector.LOSS_RATE_MIN, direct=direct, peer=peer).score + 1e-9
+    )
     assert here <= failure_check(loss, direct=direct + 1, peer=peer).score
 
 
@@ -30,15 +32,17 @@ def test_missed_probes_without_enough_time_are_not_death():
     """A busy device replies late."""
     hasty = failure_check(direct=100)
     hasty.confirmed_by.update({"a", "b", "c", "d"})
-    assert not failure_detector.is_dead(hasty, failure_detector.SILENCE_MIN - 0.01, 2.0, 0.0)
-    assert not failure_detector.is_dead(hasty, 2.0, failure_detector.PROBING_MIN - 0.01, 0.0)
+    assert not failure_detector.is_dead(hasty, failure_detector.DEAD_TIMEOUT_MIN - 0.01, 2.0, 0.0)
+    assert not failure_detector.is_dead(
+        hasty, 2.0, failure_detector.PROBING_DURATION_MIN - 0.01, 0.0
+    )
 
 
 def test_confirmations_shorten_the_silence_down_to_the_minimum():
     waits = [failure_detector.silence_required(count) for count in range(20)]
     assert waits == sorted(waits, reverse=True)
-    assert waits[0] == failure_detector.SILENCE_MAX
-    assert waits[-1] == failure_detector.SILENCE_MIN
+    assert waits[0] == failure_detector.DEAD_TIMEOUT_MAX
+    assert waits[-1] == failure_detector.DEAD_TIMEOUT_MIN
 
 
 def test_the_estimate_tracks_round_trip_time_and_loss():

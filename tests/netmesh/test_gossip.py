@@ -3,7 +3,7 @@ from hypothesis import strategies as st
 
 from netmesh import gossip, wire
 from netmesh.cipher import PairCipher
-from netmesh.gossip import HEARTBEAT_KEY, KEYS_MAX, GossipStore
+from netmesh.gossip import ENTRIES_PER_DEVICE_MAX, HEARTBEAT_KEY, GossipStore
 from tests.support.builders import Device
 from tests.support.mesh_net import roster
 
@@ -69,7 +69,7 @@ def test_a_devices_entries_are_limited_in_number(count):
         n1.announce(f"a/b.{number}", b"x" if number % 7 else b"")
         n1.announce(f"a/b.{number}", b"")
     n1.announce("a/b.9999", b"last")
-    assert len(n1.feed(N1.id).entries) <= KEYS_MAX
+    assert len(n1.feed(N1.id).entries) <= ENTRIES_PER_DEVICE_MAX
     assert n1.values_of(N1.id) == {"a/b.9999": b"last"}
 
 

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from netmesh import wire
-from netmesh.failure_detector import SILENCE_MAX
+from netmesh.failure_detector import DEAD_TIMEOUT_MAX
 from netmesh.gossip import verify_heartbeat
 from netmesh.membership import Membership
 from netmesh.probing import RESTART_GRACE
@@ -431,7 +431,7 @@ def test_the_same_seed_gives_the_same_run():
 def test_rejects_an_oversized_message_or_unknown_recipient():
     net = settled(count=2)
     other = net.devices["n2"].id
-    fits, not_so = b"x" * wire.BODY_MAX, b"x" * (wire.BODY_MAX + 1)
+    fits, not_so = b"x" * wire.APP_MESSAGE_BYTES_MAX, b"x" * (wire.APP_MESSAGE_BYTES_MAX + 1)
     assert net.machines["n1"].send_message(other, fits, net.now)
     assert net.machines["n1"].send_message(other, not_so, net.now) == []
     assert net.machines["n1"].send_message("d-nobody", b"x", net.now) == []
@@ -442,7 +442,7 @@ def test_detection_is_slowest_with_two_devices():
     net = settled(count=2)
     net.kill("n2")
     took = net.run_until(lambda: net.everybody_sees("n2", "dead"), 5)
-    assert took >= SILENCE_MAX - 0.4
+    assert took >= DEAD_TIMEOUT_MAX - 0.4
 
 
 def recorder(name: str, collected: list[bytes]) -> Callable[[str, SendDatagram], None]:

@@ -49,8 +49,8 @@ def test_rejects_a_datagram_of_wrong_length_or_version():
 
 
 def test_rejects_oversized_fields():
-    for body in (AppMessage(b"x" * (wire.BODY_MAX + 1)), GossipOnly()):
-        long = GossipEntry(ID_HASH, "k" * (wire.KEY_MAX + 1), 1, b"", b"s" * 64)
+    for body in (AppMessage(b"x" * (wire.APP_MESSAGE_BYTES_MAX + 1)), GossipOnly()):
+        long = GossipEntry(ID_HASH, "k" * (wire.GOSSIP_KEY_LENGTH_MAX + 1), 1, b"", b"s" * 64)
         gossip = (long,) if isinstance(body, GossipOnly) else ()
         assert wire.decode(wire.encode(Payload(b"", 0, 0, body, gossip))) is None
 

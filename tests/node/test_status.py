@@ -63,13 +63,13 @@ def test_shows_the_age_of_the_status(fields, expected):
 
 def test_age_is_measured_from_the_write_time():
     """A status written by an older release has no age."""
-    assert status.with_age({"pid": 0, "written_at": 100.0}, 142.0) == {
+    assert status.status_with_age({"pid": 0, "written_at": 100.0}, 142.0) == {
         "pid": 0,
         "written_at": 100.0,
         "age": 42.0,
         "running": False,
     }
-    assert status.with_age({}, 142.0) == {"age": None, "running": False}
+    assert status.status_with_age({}, 142.0) == {"age": None, "running": False}
 
 
 def test_shows_baking_and_failed_revisions_with_log_lines():
@@ -125,5 +125,5 @@ def test_strips_control_codes_from_remote_text():
 
 def test_events_are_plain_dicts(tmp_path):
     journal.load(tmp_path / status.EVENTS_FILE).add("k", "s", "text", a.NOW)
-    (event,) = status.events(tmp_path)
+    (event,) = status.read_events(tmp_path)
     assert (event["kind"], event["text"]) == ("k", "text")

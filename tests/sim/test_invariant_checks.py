@@ -7,7 +7,7 @@ from edge.model import Run
 from edge.sim import fleet
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.results import invariants
-from edge.sim.results.invariants import FENCED_SECONDS
+from edge.sim.results.invariants import FENCED_AFTER_RESUME_SECONDS
 from edge.sim.scenario.generators import fake_workload
 from node.containers.replica import JobAttempt
 
@@ -50,7 +50,7 @@ def test_a_replica_on_a_suspended_machine_does_not_count_as_running() -> None:
 
 
 def test_detects_a_replica_that_outlives_the_fence_after_resume() -> None:
-    slept = run("n1", 1, 0.0, 50.0 + FENCED_SECONDS + 1.0)
+    slept = run("n1", 1, 0.0, 50.0 + FENCED_AFTER_RESUME_SECONDS + 1.0)
     slept.sleeps.append((5.0, 50.0))
     assert split_brains([slept, run("n2", 2, 20.0, None)]) != []
 
@@ -144,10 +144,10 @@ def test_detects_a_colocation_group_split_across_devices() -> None:
         ContainerRun(slot=f"shop/{name}.1", node=node, began_at=0.0, **ran)
         for name, node in (("db", "n1"), ("web", "n2"))
     ]
-    assert invariants.find_split_groups(record, {"shop"}) == [
+    assert invariants.find_colocation_violations(record, {"shop"}) == [
         "shop (.) is on n1, n2, not on one device"
     ]
-    assert invariants.find_split_groups(record, set()) == []
+    assert invariants.find_colocation_violations(record, set()) == []
 
 
 def test_detects_a_duplicate_or_missing_replica_at_the_end() -> None:

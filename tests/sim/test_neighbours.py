@@ -9,7 +9,7 @@ from edge import documents, envelope
 from edge.documents import Trust
 from edge.sim import fleet, network
 from edge.sim.device.node import SimDevice
-from edge.sim.network import GOOD_LAN
+from edge.sim.network import GOOD_LAN_QUALITY
 from edge.sim.results import invariants
 from edge.sim.scenario import generators
 from edge.sim.simulation import Simulation
@@ -21,8 +21,8 @@ BEFORE, AFTER = 0, 1
 
 def world() -> Simulation:
     """Return a site that runs its deployment and has lost the hub and the broker."""
-    quiet = replace(generators.quiet_scenario(3), sites={"a": 3}, duration=LASTS, busy=())
-    simulation = Simulation(replace(quiet, link_quality=GOOD_LAN))
+    quiet = replace(generators.healthy_scenario(3), sites={"a": 3}, duration=LASTS, busy=())
+    simulation = Simulation(replace(quiet, link_quality=GOOD_LAN_QUALITY))
     simulation.run(AWAY_AT)
     simulation.network.cut(network.links_of(network.BROKER, [*simulation.nodes, network.HUB]))
     return simulation
@@ -37,7 +37,7 @@ def shared_heads(node: SimDevice) -> dict[str, tuple[int, ...]]:
 
 
 def trust_with_moved_hub() -> Trust:
-    sealed = envelope.decode(fleet.signed_trust())
+    sealed = envelope.decode(fleet.signed_trust_document())
     first = documents.parse(sealed.payload_type, sealed.body)
     assert isinstance(first, Trust)
     hub = msgspec.structs.replace(first.hubs[0], url="https://moved.example:8443")

@@ -11,5 +11,5 @@ LASTS = 120.0
 
 def test_a_slow_network_causes_no_false_failure_detection() -> None:
     """20 % loss, 50 to 250 ms, one device with stalls of 300 ms."""
-    result = runner.run_quiet_scenario(generators.quiet_scenario(11, LASTS))
+    result = runner.run_healthy_scenario(generators.healthy_scenario(11, LASTS))
     assert result.problems == ()

@@ -32,7 +32,7 @@ class RolloutOperator:
     def stage(self) -> RolloutView:
         """Return the rollout as the API shows it."""
         state, now = self.shop.world.hub.state, self.shop.world.kernel.now
-        shown = rollout_rows.take_snapshot(state, fleet.START_TIME + now)
+        shown = rollout_rows.take_snapshot(state, fleet.SIM_START_UNIX_TIME + now)
         return msgspec.convert(
             rollout_rows.rollout_row(shown, "web"), RolloutView, from_attributes=True
         )
@@ -44,11 +44,11 @@ class RolloutOperator:
     def say(self, action: control.RolloutAction) -> str:
         """Sign an order unless edgectl would reject it; return the reason for rejection."""
         stage = self.stage()
-        is_unproved = control.lacks_health_proofs(stage, self.newest)
-        refused = control.rejection_reason(stage, action, 2, is_unproved=is_unproved)
+        is_unproved = control.too_few_healthy_devices(stage, self.newest)
+        refused = control.rollout_action_rejection(stage, action, 2, is_unproved=is_unproved)
         if not refused:
             self.words += 1
-            wave = control.wave_to_open(stage, action, None, is_unproved=is_unproved)
+            wave = control.last_wave_to_force_start(stage, action, None, is_unproved=is_unproved)
             self.shop.say(action, self.words, target=2, wave=wave)
         return refused
 
@@ -109,9 +109,9 @@ def test_a_device_that_goes_offline_after_resume_gets_a_promote_hint() -> None:
     operator.paused()
     assert operator.say("resume") == ""
     operator.shop.until(lambda: 2 in operator.shop.versions()["n3"])
-    assert rollout_text.offline_hint(operator.stage()) == ()
+    assert rollout_text.offline_devices_hint(operator.stage()) == ()
     operator.shop.world.nodes["n3"].kill()
-    operator.shop.until(lambda: rollout_text.offline_hint(operator.stage()) != ())
+    operator.shop.until(lambda: rollout_text.offline_devices_hint(operator.stage()) != ())
     assert operator.say("promote") == ""
     operator.shop.until(lambda: operator.shop.wave() == 1, within=SOON)
 

@@ -47,7 +47,7 @@ class BrokerSite:
         """Make a CA and a server certificate for this machine's loopback."""
         now = time.time()
         key = authority.generate_key()
-        self.window = Validity(not_before=authority.EPOCH, not_after=now + DAY)
+        self.window = Validity(not_before=authority.CA_VALID_FROM, not_after=now + DAY)
         self.ca_pem = authority.create(key, FLEET, now)
         self.ca: Authority = authority.load(self.ca_pem, key)
         self.folder = folder
@@ -73,7 +73,7 @@ class BrokerSite:
 
     def viewer(self, name: str) -> ClientIdentity:
         """Issue a read-only viewer identity."""
-        return self._person(name, authority.issue_viewer)
+        return self._person(name, authority.issue_read_only_certificate)
 
     def hub(self) -> ClientIdentity:
         """Issue the hub's client identity."""

@@ -38,7 +38,7 @@ def converted(text, files=(), environment=(), **picked):
     request = ConversionRequest(
         file="compose.yaml", name="shop", environment=dict(environment), options=chosen
     )
-    return project.convert(text, request, Folder(dict(files)))
+    return project.convert_project(text, request, Folder(dict(files)))
 
 
 def service(lines, files=(), **asked):

@@ -181,10 +181,10 @@ def _bootstrap(folder: Path, suite: str, include: str, more_script: str = "") ->
 @contextmanager
 def machines(lab: Lab, disk: Disk, *names: str) -> Iterator[tuple[Machine, ...]]:
     """Boot machines from the disk; power them off and delete their data afterwards."""
-    layout = state.recover(lab.name, lab.folder / "labs")
+    layout = state.recover_layout(lab.name, lab.folder / "labs")
     booted = []
     for number, name in enumerate(names, 1):
-        port = guests.attach(layout, number)
+        port = guests.attach_guest(layout, number)
         hardware = VmHardware(
             architecture="amd64",
             serial=name,

@@ -52,8 +52,8 @@ class Shop:
 
         Number 1 uses the same port as `edgectl image run`. ``more`` are extra QEMU arguments.
         """
-        layout = state.recover(self.lab.name, self.lab.folder / "labs")
-        port = guests.attach(layout, number)
+        layout = state.recover_layout(self.lab.name, self.lab.folder / "labs")
+        port = guests.attach_guest(layout, number)
         hardware = VmHardware(
             architecture=ARCHITECTURE,
             serial=f"S{number}",
@@ -104,7 +104,7 @@ class Shop:
             os.kill(pid, signal.SIGCONT)
 
     def _pid(self, process: str) -> int:
-        made = state.recover(self.lab.name, self.lab.folder / "labs")
+        made = state.recover_layout(self.lab.name, self.lab.folder / "labs")
         found = processes.load_record(made.process_dir / process)
         assert found is not None, process
         return found.pid
@@ -169,8 +169,8 @@ def boot_as_documented(lab: Lab) -> Iterator[str]:
     words = run.replace("--lab lab", f"--lab {lab.name}").split()
     with subprocess.Popen(words, **place) as running:
         try:
-            made = state.recover(lab.name, lab.folder / "labs")
-            yield guests.plan_port(made, 1).address
+            made = state.recover_layout(lab.name, lab.folder / "labs")
+            yield guests.plan_guest_port(made, 1).address
         finally:
             running.send_signal(signal.SIGINT)
             try:

@@ -40,7 +40,7 @@ class HubsLab:
     def database(self) -> str:
         """The administrator's database URL."""
         machine = self.machines.lab.machine("db")
-        return postgresql.url(machine.state, machine.address, user=ADMINISTRATOR)
+        return postgresql.database_url(machine.state, machine.address, user=ADMINISTRATOR)
 
     def address(self, machine: str) -> str:
         return self.machines.lab.machine(machine).address
@@ -96,4 +96,4 @@ class HubsLab:
 def hubs_lab(folder: Path) -> Iterator[HubsLab]:
     """Bring it up with two devices, and remove it."""
     with labs.lab(folder, "--nodes", str(len(NODES)), *WORDS) as lab:
-        yield HubsLab(lab, LabController(state.load(lab.name, lab.state.parent)))
+        yield HubsLab(lab, LabController(state.load_lab(lab.name, lab.state.parent)))

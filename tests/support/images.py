@@ -7,7 +7,7 @@ from edge import documents, joinfile, sealing
 from edge.documents import Voucher
 from edge.image.content.parts import Architecture, ImageParts
 from edge.image.layout import assemble, card
-from edge.image.layout.card import CardContents
+from edge.image.layout.card import ConfigPartitionFiles
 from edge.image.layout.gpt import PartitionTable
 from edge.joinfile import JoinFile
 
@@ -63,10 +63,10 @@ def parts(folder: Path, architecture: Architecture = "amd64") -> ImageParts:
 def image(folder: Path, text: str | None = None) -> tuple[Path, PartitionTable]:
     """An assembled raw image, and its partitions."""
     made = folder / "made.img"
-    content = CardContents(
+    content = ConfigPartitionFiles(
         join=join_text() if text is None else text, network=card.NETWORK_TEMPLATE
     )
-    return made, assemble.assemble(parts(folder / "parts"), content, made, ignore_progress)
+    return made, assemble.assemble_image(parts(folder / "parts"), content, made, ignore_progress)
 
 
 def nonzero_blocks(image: Path) -> dict[int, bytes]:

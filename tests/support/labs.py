@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from edge.lab.layout import LabLayout
-from edge.lab.state import load
+from edge.lab.state import load_lab
 from tests.support import programs
 
 ROOT = Path(__file__).parents[2]
@@ -53,7 +53,7 @@ class Lab:
     @property
     def layout(self) -> LabLayout:
         """The lab's internal layout, for operations that no command offers."""
-        found = load(self.name, self.state.parent)
+        found = load_lab(self.name, self.state.parent)
         assert found is not None
         return found
 

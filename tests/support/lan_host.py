@@ -74,7 +74,7 @@ def attach_host(lab: Lab) -> Iterator[LanHost]:
     try:
         switch.ip_batch(
             f"link add name {PORT} type veth peer name eth0 netns {host.namespace}",
-            f"link set dev {PORT} master {switch.BRIDGE} up",
+            f"link set dev {PORT} master {switch.BRIDGE_NAME} up",
             namespace=f"{lab.name}-lan",
         )
         switch.ip_batch(

@@ -74,10 +74,10 @@ def init_hub(folder: Path, **meta: str) -> HubIdentity:
 
     All hubs in one process share a CA, but each has its own key.
     """
-    for name, (content, mode) in _prepared(**(meta or {adoption.CODE_KEY: CODE})).items():
+    for name, (content, mode) in _prepared(**(meta or {adoption.META_ADOPTION_CODE: CODE})).items():
         (folder / name).write_bytes(content)
         (folder / name).chmod(mode)
-    return identity.finish(folder)
+    return identity.write_signing_key(folder)
 
 
 @functools.cache
@@ -85,7 +85,7 @@ def _prepared(**meta: str) -> dict[str, tuple[bytes, int]]:
     """Content and mode of each file; a migrated database takes 0.1 s to make."""
     with TemporaryDirectory() as name:
         folder = Path(name)
-        identity.prepare(folder, HOSTS, NOW)
+        identity.create_certificates(folder, HOSTS, NOW)
         store = Database(folder / "hub.db")
         store.commit(WriteBatch(meta=meta))
         store.close()

@@ -29,13 +29,13 @@ class Server:
 
     def url(self, name: str = "postgres") -> str:
         """Return the administrator's URL for a database."""
-        return postgresql.url(self.folder, HERE, self.port, name, ADMINISTRATOR)
+        return postgresql.database_url(self.folder, HERE, self.port, name, ADMINISTRATOR)
 
     def fresh(self, more: str = "") -> str:
         """Create an empty database; return the URL for its unprivileged owner."""
         name = f"d{secrets.token_hex(6)}"
         execute_sql(self.url(), f"CREATE DATABASE {name} OWNER {USER} {more}")
-        return postgresql.url(self.folder, HERE, self.port, name)
+        return postgresql.database_url(self.folder, HERE, self.port, name)
 
 
 def execute_sql(url: str, *statements: str) -> list[tuple[Any, ...]]:

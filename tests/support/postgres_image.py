@@ -53,7 +53,7 @@ def push(lab: Lab) -> str:
         volumes=(DATA,),
     )
     try:
-        return images.build(lab.layout, root, NAME, settings)
+        return images.build_and_push(lab.layout, root, NAME, settings)
     finally:
         shutil.rmtree(root)
 

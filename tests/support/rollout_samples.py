@@ -3,10 +3,10 @@
 from typing import Any
 
 from edge.api.deployments import ControlRow
-from edge.ctl.hub.rollout_views import RolloutView, UnitView
+from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 
 
-def unit(number: int = 1, **changes: Any) -> UnitView:
+def unit(number: int = 1, **changes: Any) -> RolloutReplicaView:
     """Return ``web.<number>`` on its device, still at version 1; n1 is the canary."""
     parts: dict[str, Any] = {
         "slot": f"web/web.{number}",
@@ -18,21 +18,21 @@ def unit(number: int = 1, **changes: Any) -> UnitView:
         "state": "running",
         "healthy": True,
     }
-    return UnitView(**{**parts, **changes})
+    return RolloutReplicaView(**{**parts, **changes})
 
 
-def proved(number: int = 1, **changes: Any) -> UnitView:
+def proved(number: int = 1, **changes: Any) -> RolloutReplicaView:
     """Return a replica on which revision 2 passed its health checks."""
     return unit(number, **{"version": 2, "wanted": 2, "proved": True, **changes})
 
 
-def bad(number: int = 1, **changes: Any) -> UnitView:
+def bad(number: int = 1, **changes: Any) -> RolloutReplicaView:
     """Return a replica where version 2 failed; it runs version 1 again."""
     parts = {"bad": True, "reason": "exit code 1", "last_lines": ("boot", "no such table")}
     return unit(number, **{**parts, **changes})
 
 
-def rollout_view(*units: UnitView, **changes: Any) -> RolloutView:
+def rollout_view(*units: RolloutReplicaView, **changes: Any) -> RolloutView:
     """Return a rollout in its first wave."""
     parts: dict[str, Any] = {
         "name": "web",

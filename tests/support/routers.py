@@ -55,7 +55,7 @@ def _build(lab: Lab, name: str, number: int, nodes: Sequence[str]) -> None:
         f"link add name {switch} type bridge mcast_snooping 0",
         f"link set dev {switch} up",
         f"link add name out{number} type veth peer name out netns {name}",
-        f"link set dev out{number} master {network_switch.BRIDGE} up",
+        f"link set dev out{number} master {network_switch.BRIDGE_NAME} up",
         f"link add name in{number} type veth peer name in netns {name}",
         f"link set dev in{number} master {switch} up",
         *(f"link set dev {node} master {switch}" for node in nodes),

@@ -12,7 +12,7 @@ from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.sim import fleet
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
-from hub.rollouts.models import RolloutUnit
+from hub.rollouts.models import RolloutReplica
 from tests.support import builders
 
 LIMITS = Rollout(
@@ -57,7 +57,7 @@ class Shop:
             fleet=fleet.FLEET_NAME,
             name="web",
             version=version,
-            issued_at=fleet.START_TIME,
+            issued_at=fleet.SIM_START_UNIX_TIME,
             workloads=tuple(
                 structs.replace(each, env=env) for each in workloads or (self.workload,)
             ),
@@ -73,7 +73,7 @@ class Shop:
             "web",
             version,
             fleet=fleet.FLEET_NAME,
-            issued_at=fleet.START_TIME,
+            issued_at=fleet.SIM_START_UNIX_TIME,
             action=action,
             target=target,
             wave=wave,
@@ -110,7 +110,7 @@ class Shop:
         """Return the rollout's phase at the hub."""
         return self.world.hub.state.rollout_states["web"].step.memory.phase
 
-    def units(self) -> tuple[RolloutUnit, ...]:
+    def units(self) -> tuple[RolloutReplica, ...]:
         """Return the replicas as the hub sees them."""
         return self.world.hub.state.rollout_states["web"].scope.units
 

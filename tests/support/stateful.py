@@ -95,7 +95,7 @@ class Fleet:
         for _ in range(5):
             self._report()
             made = decision.decide(self.state, NOW)
-            self.events += decision_events.for_decision(self.state, made)
+            self.events += decision_events.events_for_scheduling(self.state, made)
             own = [decision.sign_document(each, HUB) for each in made.plan.assignments]
             decision.apply(self.state, made, own)
             if not made.plan.assignments:
@@ -113,7 +113,7 @@ class Fleet:
             )
 
     def _create_volumes(self, node, slot):
-        asked = moves.spec_for(self.state.ledger.deployments, slot)
+        asked = moves.workload_spec_for_replica(self.state.ledger.deployments, slot)
         if asked is None:
             return
         deployment, workload = asked

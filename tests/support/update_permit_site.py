@@ -17,7 +17,7 @@ from edge.names import Slot
 from edge.rollout.shapes import Limit, Rollout, Wave
 from netmesh.view import NEVER, MeshView, Peer, Roster, RosterEntry
 from node.rollout import budget_messages
-from node.rollout.disruption_budget import DEFAULT_LIMIT
+from node.rollout.disruption_budget import DEFAULT_MAX_UNAVAILABLE
 from node.rollout.update_permits import LocalReplica, PermitInput, UpdatePermits
 
 NAME = "web"
@@ -35,7 +35,7 @@ class SiteConditions:
     devices: int = 3
     copies: int = 1
     """Replicas per device."""
-    limit: Limit = DEFAULT_LIMIT
+    limit: Limit = DEFAULT_MAX_UNAVAILABLE
     group_by: str = ""
     patience: float = 1e9
     loss: float = 0.0

@@ -14,7 +14,7 @@ from edge.documents import Control
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.rollout.waves import allowed, wave_of
 from hub.rollouts import state_machine
-from hub.rollouts.models import RolloutMemory, RolloutScope, RolloutStep, RolloutUnit
+from hub.rollouts.models import RolloutReplica, RolloutScope, RolloutStep, StoredRolloutProgress
 from tests.support import builders
 
 NAME, OLD, NEW = "web", 1, 2
@@ -81,7 +81,7 @@ class VirtualDevice:
         self.runs, self.begun_at, self.well_since = version, now, 0.0
         self.proved = False
 
-    def unit(self, now: float) -> RolloutUnit:
+    def unit(self, now: float) -> RolloutReplica:
         """What the hub sees of it."""
         is_well, is_here = bool(self.well_since), now >= self.returns_at
         shown = (self.runs, self.assigned, is_well, self.proved, self.bad, is_here)
@@ -89,8 +89,8 @@ class VirtualDevice:
             self._shown = (shown, self._unit(is_well, is_here))
         return self._shown[1]
 
-    def _unit(self, is_well: bool, is_here: bool) -> RolloutUnit:
-        return RolloutUnit(
+    def _unit(self, is_well: bool, is_here: bool) -> RolloutReplica:
+        return RolloutReplica(
             slot=f"{NAME}/{NAME}@{self.node}",
             node=self.node,
             site=self.site,
@@ -120,7 +120,7 @@ class VirtualFleet:
     leaves: float = 0.0
     """How likely a device goes offline in a tick, for a while."""
     now: float = START
-    memory: RolloutMemory | None = None
+    memory: StoredRolloutProgress | None = None
     control: Control | None = None
     is_aborted: bool = False
     problems: list[str] = field(default_factory=list)
@@ -200,7 +200,9 @@ class VirtualFleet:
         if self.rollout.group_by == "site" and len(set(sites)) < len(sites):
             self.problems.append(f"two of one site hurt at {self.now}")
 
-    def _check(self, before: RolloutMemory | None, stage: RolloutStep, fleet: RolloutScope) -> None:
+    def _check(
+        self, before: StoredRolloutProgress | None, stage: RolloutStep, fleet: RolloutScope
+    ) -> None:
         memory, excused = stage.memory, stage.memory.ignored_slots
         is_promoted = self.control is not None and self.control.action == "promote"
         if before and memory.wave > before.wave and not is_promoted:

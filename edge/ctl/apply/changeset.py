@@ -61,26 +61,30 @@ def compute_changes(
 ) -> ChangeSet:
     """Return the changes that would make the fleet match a folder."""
     fleet = opened.context.fleet
-    fleet_file.check_fleet(folder.fleet, fleet, file=folder.path)
+    fleet_file.check_target_fleet(folder.fleet, fleet, file=folder.path)
     if is_pruned and not folder.fleet.set:
         problem = "cannot tell which deployments belong to this folder"
-        advice = f'write set = "shops" into its {fleet_file.FILE_NAME}, and apply it once'
+        advice = f'write set = "shops" into its {fleet_file.FLEET_FILE_NAME}, and apply it once'
         raise ConfigError(f"{problem}: {advice}")
     lookups = [images.ManifestImages(opened, each) for each in folder.manifests]
     opened.sync_trust()
-    rows = planner.fetch_fleet_state_for_all(
+    rows = planner.fetch_state_for_deployments(
         opened, {e.name: [draft.template for draft in e.workloads] for e in folder.manifests}
     )
     rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
-    nodes = approval_prompt.label_documents(opened, rows, is_yes=is_yes or is_dry)
+    nodes = approval_prompt.device_label_updates(opened, rows, is_yes=is_yes or is_dry)
     new_voters = tuple(voter_changes.plan_voter_changes(opened, rows.voters, rows.nodes, nodes))
     resolved = [each.resolve_workloads(rows.nodes) for each in lookups]
     set_name = folder.fleet.set
     drafts = []
     for parsed, workloads, lookup in zip(folder.manifests, resolved, lookups, strict=True):
-        request = manifests.build_request(parsed, workloads, lookup.declared_volumes, set_name)
+        request = manifests.build_deploy_request(
+            parsed, workloads, lookup.declared_volumes, set_name
+        )
         drafts.append(
-            manifests.draft_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+            manifests.prepare_deploy_from_request(
+                opened, request, rows, is_dry=is_dry, is_yes=is_yes
+            )
         )
     return ChangeSet(
         drafts=tuple(drafts),
@@ -100,7 +104,7 @@ def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
         advice = "if this is the right folder, apply it without --prune first"
         raise ConfigError(f"{problem}: {folder.path} has none of them; {advice}")
     for file in folder.other_yaml:
-        if (name := syntax.to_name(file.partition(".")[0])) in signed - in_folder:
+        if (name := syntax.to_manifest_name(file.partition(".")[0])) in signed - in_folder:
             problem = f"cannot delete {name}: {file} exists but is not a Compose file"
             raise ConfigError(f"{problem}; fix it, or remove it from {folder.path}")
     return tuple(map(opened.tombstone, sorted(signed - in_folder)))
@@ -116,7 +120,7 @@ def ownership_conflict(change: ChangeSet, folder: ManifestFolder) -> str:
     return conflicts and f"{conflicts}; to take them over, apply with --adopt"
 
 
-def setting_changes(change: ChangeSet) -> list[tuple[str, str, str]]:
+def fleet_setting_changes(change: ChangeSet) -> list[tuple[str, str, str]]:
     """Return the changes caused by ``fleet.toml`` as (object, setting, value) rows."""
     rows = [(f"node/{e.name}", "label", tables.format_labels(e.labels)) for e in change.nodes]
     for voter_change in change.voter_changes:
@@ -129,7 +133,7 @@ def format_changes(change: ChangeSet) -> str:
     """Return the changes as a table for the user."""
     if not change.count:
         return f"{pluralise(len(change.drafts), 'manifest')}: nothing to change"
-    rows = setting_changes(change)
+    rows = fleet_setting_changes(change)
     for draft in change.changed_drafts:
         rows.append((draft.plan.name, "update" if draft.before else "create", _details(draft)))
     rows += [(each.name, "delete", "no longer in the folder") for each in change.deletions]
@@ -145,7 +149,7 @@ def _details(draft: DeployDraft) -> str:
     return "; ".join(filter(None, (changed, secrets, *problems)))
 
 
-def confirm(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
+def confirm_changes(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
     """Ask for confirmation on a terminal; without one, deletions require ``--yes``."""
     if is_yes or not change.count:
         return
@@ -163,17 +167,17 @@ def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> N
     Several manifests may need the same device or site document; it is submitted once. If a site's
     lease quorum members (voters) change in several steps, the later steps are submitted separately.
     """
-    time_limit = watch.DEFAULT_TIMEOUT if timeout is None else timeout
+    time_limit = watch.DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
     documents: list[Document] = [*change.nodes]
     for voter_change in change.voter_changes:
-        voter_changes.wait_for_majority(opened, voter_change.site, time_limit)
+        voter_changes.wait_for_voter_majority(opened, voter_change.site, time_limit)
         documents.append(next_voters_document(opened, voter_change.site, voter_change.steps[0]))
     for draft in change.drafts:
         documents += [*draft.secret_changes.documents, *draft.voters]
         documents += [draft.deployment] if draft.plan.is_new_version else []
-    submission.submit_once(opened, (*documents, *change.deletions))
+    submission.submit_without_duplicates(opened, (*documents, *change.deletions))
     for voter_change in change.voter_changes:
-        voter_changes.submit_remaining_steps(opened, voter_change, time_limit)
+        voter_changes.submit_remaining_voter_changes(opened, voter_change, time_limit)
 
 
 def watch_deployments(

@@ -19,7 +19,7 @@ from edge.rollout import strategies
 from edge.rollout.shapes import WHOLE, Rollout, Wave
 from edge.units import MIB
 
-LEADING_KEYS = ("image", "disk", "qemu", "replicas", "every", "failover")
+KEYS_WRITTEN_FIRST = ("image", "disk", "qemu", "replicas", "every", "failover")
 """Keys that are written first; the rest follow in the order of the reference."""
 
 
@@ -88,7 +88,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         "env": workload.env if workload.values else _escaped(workload.env),
     }
     table |= {key: value for key, value in formatted.items() if value}
-    return {key: table[key] for key in (*LEADING_KEYS, *table) if key in table}
+    return {key: table[key] for key in (*KEYS_WRITTEN_FIRST, *table) if key in table}
 
 
 def _escaped(texts: Mapping[str, str]) -> dict[str, str]:
@@ -128,7 +128,9 @@ def _rollout(rollout: Rollout) -> dict[str, Any]:
             table.pop(name, None)
         return table
     if "max_unavailable" in table:
-        table["max_unavailable"] = revision_diff.format_limit(limit) if limit.share else limit.count
+        table["max_unavailable"] = (
+            revision_diff.format_max_unavailable(limit) if limit.share else limit.count
+        )
     return table | {"waves": [*_waves(rollout.waves)]}
 
 

@@ -7,13 +7,13 @@ from msgspec import Struct, field
 from edge.ctl.failover.voters import VOTERS_MAX
 from edge.errors import ManifestError
 from edge.manifest import converters, parser, scalars
-from edge.manifest.fields import Place, TomlTable, convert_at, expect_table
+from edge.manifest.fields import Place, TomlTable, convert_or_raise_at, expect_table
 from edge.names import FACT_PREFIX
 
-FILE_NAME = "fleet.toml"
+FLEET_FILE_NAME = "fleet.toml"
 NODES_MAX = 10_000
 TOP_LEVEL_KEYS = {"fleet": "", "set": "", "images_from": "", "node": "", "site": ""}
-NODE_KEYS = {"labels": "", "site": "a device's site is set by its join token; remove it"}
+NODE_TABLE_KEYS = {"labels": "", "site": "a device's site is set by its join token; remove it"}
 
 
 class FleetFile(Struct, frozen=True, kw_only=True):
@@ -31,11 +31,11 @@ class FleetFile(Struct, frozen=True, kw_only=True):
     """The staging folder whose images are promoted to this one; a relative path."""
 
 
-def parse_fleet_file(text: str, *, file: str = FILE_NAME) -> FleetFile:
+def parse_fleet_file(text: str, *, file: str = FLEET_FILE_NAME) -> FleetFile:
     """Parse ``fleet.toml``; raise `ManifestError` with a line number."""
-    root = parser.load_table(text, file, TOP_LEVEL_KEYS)
+    root = parser.load_toml_table(text, file, TOP_LEVEL_KEYS)
     labels = {
-        convert_at(name, converters.parse_name, at): _labels(expect_table(value, at), at)
+        convert_or_raise_at(name, converters.parse_name, at): _labels(expect_table(value, at), at)
         for name, value, at in root.read_entries("node", NODES_MAX)
     }
     return FleetFile(
@@ -43,7 +43,9 @@ def parse_fleet_file(text: str, *, file: str = FILE_NAME) -> FleetFile:
         set=root.read("set", converters.parse_name, ""),
         labels=labels,
         voters={
-            convert_at(name, converters.parse_name, at): _voters(expect_table(value, at), at)
+            convert_or_raise_at(name, converters.parse_name, at): _voters(
+                expect_table(value, at), at
+            )
             for name, value, at in root.read_entries("site", NODES_MAX)
         },
         images_from=root.read("images_from", scalars.parse_text, ""),
@@ -62,17 +64,17 @@ def _voters(content: dict[str, object], place: Place) -> tuple[str, ...]:
 
 def _labels(content: dict[str, object], place: Place) -> dict[str, str]:
     table, labels = TomlTable(content=content, place=place), {}
-    table.check_keys(NODE_KEYS)
+    table.check_keys(NODE_TABLE_KEYS)
     for key, value, at in table.read_entries("labels"):
-        text = f"{key}={convert_at(value, scalars.parse_text, at)}"
-        convert_at(text, converters.parse_label, at)
+        text = f"{key}={convert_or_raise_at(value, scalars.parse_text, at)}"
+        convert_or_raise_at(text, converters.parse_label, at)
         if key.startswith(FACT_PREFIX):
             raise at.error(f"cannot set {key}: facts are reported by the device")
         labels[key] = text.partition("=")[2]
     return labels
 
 
-def check_fleet(settings: FleetFile, fleet: str, *, file: str) -> None:
+def check_target_fleet(settings: FleetFile, fleet: str, *, file: str) -> None:
     """Raise if the folder's ``fleet.toml`` names another fleet than the selected one."""
     if settings.fleet not in {"", fleet}:
         problem = f"cannot use this folder for fleet {fleet!r}: it is for"

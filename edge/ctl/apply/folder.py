@@ -17,7 +17,7 @@ from edge.manifest import Manifest
 from edge.manifest.fields import combined_error
 
 MANIFESTS_MAX = 1000
-WORKLOAD_HEADER = re.compile(r"^[ \t\[]*workload\b", re.MULTILINE)
+WORKLOAD_HEADER_PATTERN = re.compile(r"^[ \t\[]*workload\b", re.MULTILINE)
 
 
 class ManifestFolder(Struct, frozen=True, kw_only=True):
@@ -31,38 +31,40 @@ class ManifestFolder(Struct, frozen=True, kw_only=True):
     """The names of the YAML files that are not Compose files."""
 
 
-def read_folder(path: Path) -> ManifestFolder:
+def read_manifest_folder(path: Path) -> ManifestFolder:
     """Read a folder of manifests, with image digests from ``images.lock`` if it uses one.
 
     It does so if its ``fleet.toml`` sets ``images_from``.
     """
-    folder, file = read_unpinned(path), path / pins.FILE_NAME
+    folder, file = read_folder_without_lock_file(path), path / pins.LOCK_FILE_NAME
     if not folder.fleet.images_from:
         return folder
     digests = pins.parse_lock_file(_read(file) if file.exists() else "", file=str(file))
-    return replace(folder, manifests=tuple(pins.apply_pins(e, digests) for e in folder.manifests))
+    return replace(
+        folder, manifests=tuple(pins.apply_pinned_digests(e, digests) for e in folder.manifests)
+    )
 
 
-def check_single_deploy(file: Path, fleet: str) -> None:
+def check_file_deployable_alone(file: Path, fleet: str) -> None:
     """Raise if deploying one file would bypass its folder's ``fleet.toml``."""
-    text = _read(file.with_name(fleet_file.FILE_NAME))
-    if WORKLOAD_HEADER.search(text):  # a manifest that happens to have that file name
+    text = _read(file.with_name(fleet_file.FLEET_FILE_NAME))
+    if WORKLOAD_HEADER_PATTERN.search(text):  # a manifest that happens to have that file name
         return
     settings = _fleet(file.parent)
-    fleet_file.check_fleet(settings, fleet, file=str(file))
+    fleet_file.check_target_fleet(settings, fleet, file=str(file))
     if settings.images_from:
         problem = "cannot deploy this file alone: the images of its folder are pinned"
         advice = f"run `edgectl apply {shlex.quote(str(file.parent))}`"
         raise ManifestError(f"{problem}; {advice}", file=str(file))
 
 
-def read_unpinned(path: Path) -> ManifestFolder:
+def read_folder_without_lock_file(path: Path) -> ManifestFolder:
     """Read a folder of manifests, ignoring the image digests in its ``images.lock``.
 
     Raises one `ManifestError` that lists all errors.
     """
     files = sorted(file for file in path.glob("[!.]*") if file.is_file())
-    paths = [e for e in files if e.suffix == ".toml" and e.name != fleet_file.FILE_NAME]
+    paths = [e for e in files if e.suffix == ".toml" and e.name != fleet_file.FLEET_FILE_NAME]
     composed, others = _split_yaml([e for e in files if e.suffix in manifests.YAML_SUFFIXES])
     paths = sorted([*paths, *composed])
     if len(paths) > MANIFESTS_MAX:
@@ -116,14 +118,14 @@ def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
 
 
 def _fleet(path: Path) -> FleetFile:
-    file = path / fleet_file.FILE_NAME
+    file = path / fleet_file.FLEET_FILE_NAME
     if not file.exists():
         return FleetFile()
     return fleet_file.parse_fleet_file(_read(file), file=str(file))
 
 
 def _read(file: Path) -> str:
-    return contexts.read_text(file, manifests.MAX_FILE_BYTES, ManifestError)
+    return contexts.read_text(file, manifests.MAX_PROJECT_FILE_BYTES, ManifestError)
 
 
 def _duplicate_names(parsed: list[Manifest]) -> Iterator[str]:

@@ -11,22 +11,22 @@ from edge import manifest
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.manifest import Manifest, parser, scalars
-from edge.manifest.fields import convert_at
+from edge.manifest.fields import convert_or_raise_at
 from edge.registry import access
 
-FILE_NAME = "images.lock"
-IMAGES_MAX = 5000
+LOCK_FILE_NAME = "images.lock"
+MAX_PINNED_IMAGES = 5000
 ImagePins = Mapping[str, str]
 """``registry/name:tag`` → digest."""
 
 
-def parse_lock_file(text: str, *, file: str = FILE_NAME) -> ImagePins:
+def parse_lock_file(text: str, *, file: str = LOCK_FILE_NAME) -> ImagePins:
     """Parse ``images.lock``; raise `ManifestError` with a line number."""
-    root = parser.load_table(text, file, {"images": ""})
+    root = parser.load_toml_table(text, file, {"images": ""})
     digests = {}
-    for name, value, at in root.read_entries("images", IMAGES_MAX):
-        reference = f"{name}@{convert_at(value, scalars.parse_text, at)}"
-        digests[name] = convert_at(reference, manifest.reference, at).digest
+    for name, value, at in root.read_entries("images", MAX_PINNED_IMAGES):
+        reference = f"{name}@{convert_or_raise_at(value, scalars.parse_text, at)}"
+        digests[name] = convert_or_raise_at(reference, manifest.reference, at).digest
     return digests
 
 
@@ -35,7 +35,9 @@ def format_lock_file(pins: ImagePins) -> str:
     return "\n".join(("# Written by `edgectl pin`.", "[images]", *lines, ""))
 
 
-def pins_from_deployments(wanted: Iterable[Manifest], staged: Iterable[Deployment]) -> ImagePins:
+def pinned_images_of_deployments(
+    wanted: Iterable[Manifest], staged: Iterable[Deployment]
+) -> ImagePins:
     """Return the digest that the staging deployments run for each image tag in the manifests."""
     known: dict[str, set[str]] = {}
     workloads = (each for deployment in staged for each in deployment.workloads)
@@ -53,14 +55,14 @@ def pins_from_deployments(wanted: Iterable[Manifest], staged: Iterable[Deploymen
     return digests_by_tag
 
 
-def apply_pins(parsed: Manifest, pins: ImagePins) -> Manifest:
+def apply_pinned_digests(parsed: Manifest, pins: ImagePins) -> Manifest:
     """Return the manifest with each image tag's digest from ``images.lock``; raise if missing."""
 
     def pin(name: str) -> str:
         if not name or not (tag := _tag(name)):
             return name
         if tag not in pins:
-            problem = f"cannot use {tag}: it is not in {FILE_NAME}; run `edgectl pin` first"
+            problem = f"cannot use {tag}: it is not in {LOCK_FILE_NAME}; run `edgectl pin` first"
             raise manifest.image_error(parsed, name, problem)
         return f"{tag}@{pins[tag]}"
 

@@ -20,18 +20,20 @@ def pin_images(opened: Fleet, path: Path) -> ImagePins:
 
     ``opened`` is the session with the staging fleet.
     """
-    target = folder.read_unpinned(path)
+    target = folder.read_folder_without_lock_file(path)
     if not target.fleet.images_from:
-        advice = f'write images_from = "../staging" into its {fleet_file.FILE_NAME}'
+        advice = f'write images_from = "../staging" into its {fleet_file.FLEET_FILE_NAME}'
         raise ConfigError(f"cannot find the staging folder for {path}: {advice}")
-    source = folder.read_unpinned(path / target.fleet.images_from)
-    fleet_file.check_fleet(source.fleet, opened.context.fleet, file=source.path)
+    source = folder.read_folder_without_lock_file(path / target.fleet.images_from)
+    fleet_file.check_target_fleet(source.fleet, opened.context.fleet, file=source.path)
     opened.sync_trust()
     opened.fetch("deployment/")
     opened.print_warnings()
     staged = [_require_healthy(opened, source, each.name) for each in source.manifests]
-    digests = pins.pins_from_deployments(target.manifests, staged)
-    files.write(path / pins.FILE_NAME, pins.format_lock_file(digests).encode(), mode=LOCK_FILE_MODE)
+    digests = pins.pinned_images_of_deployments(target.manifests, staged)
+    files.write(
+        path / pins.LOCK_FILE_NAME, pins.format_lock_file(digests).encode(), mode=LOCK_FILE_MODE
+    )
     return digests
 
 
@@ -50,7 +52,9 @@ def _require_healthy(opened: Fleet, source: ManifestFolder, name: str) -> Deploy
 
 def _is_healthy(opened: Fleet, deployment: Deployment) -> bool:
     """Return whether the rollout is done and every workload runs healthily."""
-    now, _ = watch.all_at_once_poller(opened.hub, deployment.name, deployment.workloads)("", 0.0)
+    now, _ = watch.all_at_once_rollout_poller(opened.hub, deployment.name, deployment.workloads)(
+        "", 0.0
+    )
     waves = opened.hub.rollout(deployment.name)[0] if watch.has_staged_rollout(deployment) else now
     if now is None or waves is None:
         return False

@@ -7,9 +7,9 @@ from msgspec import Struct
 
 from edge.api.nodes import NodeRow
 from edge.ctl.failover import initial_voters, voter_status, voters
-from edge.ctl.failover.voters import VoterRequest
+from edge.ctl.failover.voters import VoterChangeRequest
 from edge.ctl.fleet import approval
-from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.documents import Node
@@ -41,16 +41,16 @@ def plan_voter_changes(
     """
     if not wanted:
         return
-    opened.fetch(*DEVICE_STREAMS, "voters/")
+    opened.fetch(*DEVICE_DOCUMENT_PREFIXES, "voters/")
     opened.print_warnings()
     ledger, new = opened.ledger, {each.device for each in approvals}
     approved = [e for e in approval.devices(ledger) if e.id in new or ledger.may_run(e.id)]
     reporting = {each.id for each in rows if each.reporting}
     for site, names in sorted(wanted.items()):
         at_site = [each for each in approved if each.site == site]
-        after = voters.resolve_voters(None, VoterRequest(named=names), site, at_site, {})
+        after = voters.resolve_voters(None, VoterChangeRequest(named=names), site, at_site, {})
         current = ledger.voters.get(site)
-        steps = voters.transition_steps(current.voters if current else (), after, reporting)
+        steps = voters.voter_transition_steps(current.voters if current else (), after, reporting)
         if not steps:
             continue
         if not authority.covers_device(opened.own_operator.scope, site, {}):
@@ -62,13 +62,13 @@ def plan_voter_changes(
         yield VoterChange(site=site, before=before, after=names, steps=steps)
 
 
-def wait_for_majority(opened: Fleet, site: str, timeout: float) -> None:
+def wait_for_voter_majority(opened: Fleet, site: str, timeout: float) -> None:
     """Wait until a majority of a site's quorum members has the current list of members.
 
     Only then is it safe to sign the next change to that list.
     """
     deadline, last_reason = time.monotonic() + timeout, ""
-    while why := voter_status.pending_reason(
+    while why := voter_status.voter_change_wait_reason(
         voter_status.site_voter_status(opened.ledger, site, opened.hub.nodes())
     ):
         if time.monotonic() > deadline:
@@ -80,13 +80,15 @@ def wait_for_majority(opened: Fleet, site: str, timeout: float) -> None:
         time.sleep(POLL_INTERVAL)
 
 
-def submit_remaining_steps(opened: Fleet, voter_change: VoterChange, timeout: float) -> None:
+def submit_remaining_voter_changes(
+    opened: Fleet, voter_change: VoterChange, timeout: float
+) -> None:
     """Submit the remaining changes to a site's lease quorum members, one at a time.
 
     Each change waits until a majority of the members has received the previous one.
     """
     for step in voter_change.steps[1:]:
-        wait_for_majority(opened, voter_change.site, timeout)
+        wait_for_voter_majority(opened, voter_change.site, timeout)
         opened.submit(initial_voters.next_voters_document(opened, voter_change.site, step))
     status = voter_status.site_voter_status(opened.ledger, voter_change.site)
     terminal.print_message(voter_status.describe_quorum(status))

@@ -9,18 +9,18 @@ import os
 import sys
 from collections.abc import Sequence
 
-SOCKET = "standby.sock"
-COMMANDS = frozenset({"delete", "deploy", "describe", "diff", "get", "plan", "ps", "why"})
+SOCKET_NAME = "standby.sock"
+FORWARDED_COMMANDS = frozenset({"delete", "deploy", "describe", "diff", "get", "plan", "ps", "why"})
 """Commands that are used often and start no other programs."""
 STARTUP_VARIABLE_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
 """Variables that a process reads at startup; `agent.start` passes them on."""
-NAMESPACES = "cgroup", "mnt", "net", "pid", "user", "uts"
+LINUX_NAMESPACES = "cgroup", "mnt", "net", "pid", "user", "uts"
 PROCESS_LOCAL_PATHS = b"/dev/fd/", b"/proc/self/", b"/proc/thread-self/"
 """Paths to a process's own open files, as a shell's `<(…)` creates them."""
 UCRED_BYTES = 12
 """The size of Linux's ``struct ucred``: pid, uid and gid."""
-ACCEPTED, ACCEPT_TIMEOUT = b"+", 2.0  # seconds; the server may still be loading
-LENGTH_BYTES = 4
+ACCEPTED_REPLY, ACCEPT_TIMEOUT = b"+", 2.0  # seconds; the server may still be loading
+LENGTH_PREFIX_BYTES = 4
 """The size of a request's length prefix."""
 SIGNAL_EXIT_BASE = 128
 """A shell adds the signal number to this for the exit code."""
@@ -40,7 +40,7 @@ def process_fingerprint() -> str:
             sys.getfilesystemencoding(),
             sorted((k, v) for k, v in variables if k.startswith(STARTUP_VARIABLE_PREFIXES)),
             # Importing pathlib would take as long as all of this.
-            [os.readlink(f"/proc/self/ns/{each}") for each in NAMESPACES],  # noqa: PTH115
+            [os.readlink(f"/proc/self/ns/{each}") for each in LINUX_NAMESPACES],  # noqa: PTH115
             os.stat("/").st_ino,  # noqa: PTH116
             (os.getuid(), os.getgid(), os.getgroups()),
             limits,
@@ -54,13 +54,13 @@ def socket_path() -> str:
     getenv = os.environ.get
     config = getenv("XDG_CONFIG_HOME") or f"{getenv('HOME')}/.config"
     folder = getenv("EDGE_HOME") or f"{getenv('XDG_RUNTIME_DIR') or config}/tutti"
-    return f"{folder}/{SOCKET}"
+    return f"{folder}/{SOCKET_NAME}"
 
 
 def run(arguments: Sequence[str]) -> None:
     """Run a command on the server and exit with its code; return if no server accepts it."""
     streams = sys.stdin, sys.stdout, sys.stderr
-    if not arguments or arguments[0] not in COMMANDS or None in streams:
+    if not arguments or arguments[0] not in FORWARDED_COMMANDS or None in streams:
         return
     peer = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     peer.settimeout(ACCEPT_TIMEOUT)
@@ -97,11 +97,11 @@ def _send_request(peer: _socket.socket, arguments: Sequence[str]) -> bool:
     cwd = os.open(".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     descriptors = b"".join(e.to_bytes(4, sys.byteorder) for e in (0, 1, 2, cwd))
     rights = (_socket.SOL_SOCKET, _socket.SCM_RIGHTS, descriptors)
-    peer.sendmsg([len(request).to_bytes(LENGTH_BYTES, "big")], [rights])
+    peer.sendmsg([len(request).to_bytes(LENGTH_PREFIX_BYTES, "big")], [rights])
     os.close(cwd)
     while request:
         request = request[peer.send(request) :]
-    return peer.recv(1) == ACCEPTED
+    return peer.recv(1) == ACCEPTED_REPLY
 
 
 def _has_separate_tty() -> bool:

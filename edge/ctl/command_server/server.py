@@ -25,9 +25,9 @@ from edge.ctl.output.exits import ExitCode
 from edge.errors import ConfigError
 from edge.units import MIB
 
-COMMANDS = ("deploy", "describe", "plan", "show", "why")
+PRELOADED_COMMANDS = ("deploy", "describe", "plan", "show", "why")
 PRELOADED_MODULES = (
-    *(f"edge.ctl.commands.{name}" for name in COMMANDS),
+    *(f"edge.ctl.commands.{name}" for name in PRELOADED_COMMANDS),
     # Modules that a deploy otherwise imports while it waits for the hub.
     "edge.ctl.deploy.submission",
     "edge.ctl.deploy.manifests",
@@ -37,9 +37,9 @@ AGENT_CHECK_INTERVAL = 60.0
 """Seconds between checks that the key agent is still running."""
 REQUEST_TIMEOUT = 5.0  # seconds
 EXIT_TIMEOUT, EXIT_POLL = 2.0, 0.002  # seconds; the agent replies, then exits
-REQUEST_MAX = 4 * MIB
+MAX_REQUEST_BYTES = 4 * MIB
 """Bytes; Linux limits arguments and environment to about 2 MiB."""
-STREAMS = 3
+STDIO_STREAM_COUNT = 3
 
 
 class CommandRequest(Struct, frozen=True, kw_only=True):
@@ -135,7 +135,7 @@ def _handle_connection(peer: socket.socket) -> None:
         peer.settimeout(REQUEST_TIMEOUT)
         request = _receive(peer) if agent.is_same_user(peer) else None
         if request is not None:
-            peer.sendall(client.ACCEPTED)
+            peer.sendall(client.ACCEPTED_REPLY)
             if child := os.fork():
                 peer.sendall(bytes([wait_for_child(peer, child)]))
             else:
@@ -149,9 +149,11 @@ def _handle_connection(peer: socket.socket) -> None:
 
 def _receive(peer: socket.socket) -> tuple[CommandRequest, list[int]] | None:
     """Return a request and its descriptors, or None if the client must run it."""
-    size, descriptors, _, _ = socket.recv_fds(peer, client.LENGTH_BYTES, STREAMS + 1)
+    size, descriptors, _, _ = socket.recv_fds(
+        peer, client.LENGTH_PREFIX_BYTES, STDIO_STREAM_COUNT + 1
+    )
     length = int.from_bytes(size, "big")
-    if len(descriptors) != STREAMS + 1 or length > REQUEST_MAX:
+    if len(descriptors) != STDIO_STREAM_COUNT + 1 or length > MAX_REQUEST_BYTES:
         return None
     data = b""
     while len(data) < length:
@@ -185,9 +187,9 @@ def _run_command(request: CommandRequest, descriptors: list[int]) -> None:
     """Take over the client's streams, directory and environment; run the command and exit."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    for number, descriptor in enumerate(descriptors[:STREAMS]):
+    for number, descriptor in enumerate(descriptors[:STDIO_STREAM_COUNT]):
         os.dup2(descriptor, number)
-    os.fchdir(descriptors[STREAMS])
+    os.fchdir(descriptors[STDIO_STREAM_COUNT])
     for descriptor in descriptors:
         os.close(descriptor)
     os.umask(request.umask)
@@ -195,14 +197,16 @@ def _run_command(request: CommandRequest, descriptors: list[int]) -> None:
     os.environb.update(request.environment)
     time.tzset()
     sys.argv = ["edgectl", *request.arguments]
-    sys.stdin, sys.stdout, sys.stderr = map(_open_stream, range(STREAMS), "rww", request.streams)
+    sys.stdin, sys.stdout, sys.stderr = map(
+        _open_stream, range(STDIO_STREAM_COUNT), "rww", request.streams
+    )
     startup.run_command()
 
 
 def _open_stream(number: int, mode: str, codec: str) -> TextIO:
     """Open a standard stream the way Python does at startup."""
     encoding, errors = codec.split()
-    has_lines = number == STREAMS - 1 or os.isatty(number)
+    has_lines = number == STDIO_STREAM_COUNT - 1 or os.isatty(number)
     stream = open(  # noqa: SIM115 - open until exit
         number,
         mode,

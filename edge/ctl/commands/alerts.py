@@ -12,7 +12,17 @@ from edge.ctl.listing import Listing
 from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 
-FIELDS = ("id", "kind", "text", "advice", "began_at", "ended_at", "subjects", "count", "sites")
+ALERT_JSON_FIELDS = (
+    "id",
+    "kind",
+    "text",
+    "advice",
+    "began_at",
+    "ended_at",
+    "subjects",
+    "count",
+    "sites",
+)
 
 
 @click.command()
@@ -34,7 +44,7 @@ def alerts(opts: GlobalOptions, *, is_all: bool, is_watched: bool) -> None:
 
         view = Listing(
             fetch=fetch,
-            data=lambda row: tables.pick_fields(row, FIELDS),
+            data=lambda row: tables.pick_fields(row, ALERT_JSON_FIELDS),
             table=lambda rows: format_alerts(rows, time.time()) if rows or is_watched else "",
             key=("id",),
         )

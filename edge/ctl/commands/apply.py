@@ -7,12 +7,17 @@ import click
 
 from edge import files
 from edge.ctl.apply import changeset, export, promotion
-from edge.ctl.apply.folder import read_folder
+from edge.ctl.apply.folder import read_manifest_folder
 from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_with_1, exit_if_changed
 from edge.ctl.deploy import data_warnings, evictions, submission
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION, GlobalOptions, with_global_options
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    DURATION_PARAM,
+    GlobalOptions,
+    with_global_options,
+)
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError
@@ -22,7 +27,7 @@ from edge.errors import ConfigError
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @click.option("--prune", is_flag=True, help="Delete deployments not in FOLDER.")
 @click.option("--adopt", is_flag=True, help="Take over deployments of another manifest set.")
-@click.option("--timeout", type=DURATION, help="How long to watch each deployment.")
+@click.option("--timeout", type=DURATION_PARAM, help="How long to watch each deployment.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option(
     "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
@@ -46,7 +51,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     each site's voters (the quorum for leases). With --prune, deployments that were applied from
     this folder's set of manifests but are no longer in FOLDER are deleted.
     """
-    manifest_folder = read_folder(folder)
+    manifest_folder = read_manifest_folder(folder)
     with errors_exit_with_1(exit_code=exit_code), open_fleet(opts.context) as fleet:
         fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version))
         change = changeset.compute_changes(fleet, manifest_folder, is_pruned=prune, is_yes=yes)
@@ -64,7 +69,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
                 terminal.print_message(f"warning: {draft.plan.name}: {warning}")
         for warning in evictions.label_eviction_warnings(fleet, change.nodes):
             terminal.print_message(f"warning: {warning}")
-        changeset.confirm(change, fleet_name, is_yes=yes)
+        changeset.confirm_changes(change, fleet_name, is_yes=yes)
         changeset.submit_changes(fleet, change, timeout)
         changeset.watch_deployments(
             fleet, change.changed_drafts, timeout, allow_unplaced=allow_unplaced

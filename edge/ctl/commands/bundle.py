@@ -21,7 +21,7 @@ from edge.ctl.remote.fanout import FanoutResult
 from edge.errors import EdgeError, Unreachable
 
 CONTENTS_FILE = "CONTENTS.txt"
-DEPLOYMENTS = "deployments.json"
+DEPLOYMENTS_FILE = "deployments.json"
 OMITTED_HUB_FIELDS = ("ca", "box")
 """Fields of the hub's self-description that are long and not useful."""
 
@@ -110,7 +110,7 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         ("hub.json", "the hub's identity and version", hub_info),
         ("nodes.json", "devices: state, hardware, labels, addresses", hub.nodes),
         ("replicas.json", "replicas: placement, state, reasons", hub.replicas),
-        (DEPLOYMENTS, "signed deployments, without env values", signed),
+        (DEPLOYMENTS_FILE, "signed deployments, without env values", signed),
         ("rollouts.json", "rollout status of each deployment", rollouts),
         ("alerts.json", "active and resolved alerts", lambda: hub.alerts_since("", 0)[0]),
         ("events.json", "events of the hub and devices", lambda: hub.events().events),
@@ -141,7 +141,7 @@ def _render(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
     A file that could not be collected is listed in the table of contents with the reason.
     """
     answers = dict(_collect_data(parts))
-    quoted = _manifest_values(answers[DEPLOYMENTS])
+    quoted = _manifest_values(answers[DEPLOYMENTS_FILE])
     lines = []
     for part in parts:
         answer = answers[part.name]
@@ -156,7 +156,9 @@ def _render(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
         data = msgspec.to_builtins(answer, str_keys=True)
         allowed = scrub.select(data, bundle_fields.FILES[part.name], quoted)
         yield part.name, f"{tables.to_json(allowed)}\n"
-    lines.append(f"\nFields that may hold a secret or container output show {scrub.REMOVED}.")
+    lines.append(
+        f"\nFields that may hold a secret or container output show {scrub.REDACTED_PLACEHOLDER}."
+    )
     yield CONTENTS_FILE, "\n".join(lines)
 
 
@@ -165,7 +167,7 @@ def _manifest_values(deployments: object) -> tuple[str, ...]:
     if isinstance(deployments, EdgeError):
         return ()
     data = msgspec.to_builtins(deployments, str_keys=True)
-    return scrub.removed_values(data, bundle_fields.FILES[DEPLOYMENTS])
+    return scrub.removed_values(data, bundle_fields.FILES[DEPLOYMENTS_FILE])
 
 
 def _pack(folder: str, contents: dict[str, str], now: int) -> bytes:

@@ -12,7 +12,7 @@ from edge.ctl.output.exits import not_found
 MONTH = 30 * units.DAY
 PROJECTION_MIN_SECONDS = 10 * units.MINUTE
 """The shortest measurement to extrapolate from: a device's first minutes are not typical."""
-TITLES = ("RECEIVED", "SENT", "TRAFFIC/MONTH", "WRITTEN", "WRITTEN/MONTH")
+COLUMN_TITLES = ("RECEIVED", "SENT", "TRAFFIC/MONTH", "WRITTEN", "WRITTEN/MONTH")
 
 
 @click.command()
@@ -35,7 +35,7 @@ def cost(opts: GlobalOptions, node: str) -> None:
         opts.print_result(rows, _format_device(rows[0], costs, now))
     else:
         lines = [(row.node, row.site, *_cells(row, row.measured_for)) for row in rows]
-        opts.print_table(rows, ("NODE", "SITE", *TITLES), lines)
+        opts.print_table(rows, ("NODE", "SITE", *COLUMN_TITLES), lines)
 
 
 def _format_device(row: CostRow, costs: Costs, now: float) -> str:
@@ -44,7 +44,7 @@ def _format_device(row: CostRow, costs: Costs, now: float) -> str:
     workloads = ((each.workload, *_cells(each, row.measured_for)) for each in row.workloads)
     lines = (total, *workloads)
     measured = units.format_duration(row.measured_for)
-    parts = [f"measured over {measured}", tables.format_table(("", *TITLES), lines)]
+    parts = [f"measured over {measured}", tables.format_table(("", *COLUMN_TITLES), lines)]
     counted_for = now - costs.counted_at
     if row.features:
         features = [

@@ -15,9 +15,9 @@ from edge.ctl.remote.stream import CallStream
 from edge.remote import bodies
 from edge.remote.bodies import CopyInRequest, CopyOutRequest, CopyTarget, CopyVolumeRequest
 
-CONTENTS_SUFFIXES = ("/.", "/./")
+FOLDER_CONTENTS_SUFFIXES = ("/.", "/./")
 """After a folder, these mean its contents, as with `cp` and `docker cp`."""
-REMOTE_PATH = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
+REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
 
 
 @click.command()
@@ -45,7 +45,7 @@ def cp(opts: GlobalOptions, source: str, target: str) -> None:
 
 def _parse_remote(text: str) -> tuple[str, str] | None:
     """Return the workload and the path, or None for a local path."""
-    match = REMOTE_PATH.fullmatch(text)
+    match = REMOTE_PATH_PATTERN.fullmatch(text)
     if match is None or Path(text).exists():
         return None
     if not match[2].startswith("/"):
@@ -56,7 +56,7 @@ def _parse_remote(text: str) -> tuple[str, str] | None:
 
 def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[CallStream, str]:
     """Open the copy's byte stream to the device; also return the remote name for messages."""
-    if name.startswith(volumes.PREFIX) and name.count("/") > 1:  # no workload has two
+    if name.startswith(volumes.VOLUME_PATH_PREFIX) and name.count("/") > 1:  # no workload has two
         volume, node = volumes.parse_reference(name)
         if not node:
             listing = volumes.list_volumes(fleet, (), has_sizes=False)
@@ -87,7 +87,7 @@ def _upload(fleet: Fleet, source_text: str, remote: str, path: str) -> None:
     with stream:
         target = bodies.decode_body(stream.take() or b"", CopyTarget)
         name = source.resolve().name if target.is_folder else PurePosixPath(path).name
-        if source_text.endswith(CONTENTS_SUFFIXES) and target.is_folder:
+        if source_text.endswith(FOLDER_CONTENTS_SUFFIXES) and target.is_folder:
             name = "."
         archive.pack(source, name, stream)
         stream.finish()

@@ -10,17 +10,17 @@ import click
 from edge import files
 from edge.api.links import LinkScope, LinkWish
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import LIFETIME, GlobalOptions, with_global_options
+from edge.ctl.options import LIFETIME_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError, RequestError
 from edge.units import DAY
 
-NOT_FOUND = 404
+HTTP_NOT_FOUND = 404
 DISPLAY_VARIABLES = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
 """Without one of these, only a text browser could start, taking over the terminal."""
 VIEW_BY_KIND: dict[str, LinkScope] = {"wall": "wall", "phone": "all"}
 """The kind of a link → the pages that it shows."""
-DEFAULT_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
+DEFAULT_LINK_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
 
 
 @click.group(invoke_without_command=True)
@@ -34,7 +34,7 @@ DEFAULT_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
 @click.option("--wall", "kind", flag_value="wall", help="Create a wall display link.")
 @click.option("--phone", "kind", flag_value="phone", help="Create a phone link.")
 @click.option("--name", help="Name of the link (default: wall or phone).")
-@click.option("--for", "lasts", type=LIFETIME, help="How long the link is valid.")
+@click.option("--for", "lasts", type=LIFETIME_PARAM, help="How long the link is valid.")
 @with_global_options
 def dashboard(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
@@ -60,7 +60,7 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
         if kind:
-            _new_link(opts, fleet, kind, name or kind, lasts or DEFAULT_LIFETIMES[kind])
+            _new_link(opts, fleet, kind, name or kind, lasts or DEFAULT_LINK_LIFETIMES[kind])
         else:
             _serve(fleet, port, link_file, opens=not no_browser)
 
@@ -123,7 +123,7 @@ def _check_and_unlock(fleet: Fleet) -> None:
     try:
         fleet.hub.page("/")
     except RequestError as error:
-        if error.status != NOT_FOUND:
+        if error.status != HTTP_NOT_FOUND:
             raise
         problem = "cannot open the dashboard: this fleet's hub is too old for it"
         raise ConfigError(f"{problem}; upgrade edge-hub first") from error

@@ -14,7 +14,7 @@ from edge.ctl.fleet import prefetch
 from edge.ctl.hub import paths
 from edge.ctl.options import (
     COMPLETE_DEPLOYMENTS,
-    DURATION,
+    DURATION_PARAM,
     GlobalOptions,
     with_compose_options,
     with_global_options,
@@ -28,7 +28,9 @@ if TYPE_CHECKING:
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option(
-    "--timeout", type=DURATION, help="How long to watch (default: 120s, or the whole rollout)."
+    "--timeout",
+    type=DURATION_PARAM,
+    help="How long to watch (default: 120s, or the whole rollout).",
 )
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option(
@@ -64,14 +66,14 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
         if file.is_file() and file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder
 
-            folder.check_single_deploy(file, fleet.context.fleet)
-        draft = manifests.draft_from_file(fleet, file, compose, is_dry=False, is_yes=yes)
+            folder.check_file_deployable_alone(file, fleet.context.fleet)
+        draft = manifests.prepare_deploy_from_file(fleet, file, compose, is_dry=False, is_yes=yes)
         for note in draft.plan.secrets:
             terminal.print_message(note)
         submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
         submission.confirm_data_location(draft, is_yes=yes, advice="choose one with --on NODE")
-        submission.confirm(draft, is_yes=yes)
-        submission.submit_draft(fleet, draft)
+        submission.confirm_deploy(draft, is_yes=yes)
+        submission.sign_and_submit_deploy(fleet, draft)
         deployment = draft.deployment
         from edge.ctl.deploy import watch
 
@@ -81,14 +83,14 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     if opts.is_json:
         from edge.ctl.output import tables
 
-        rows = [tables.replica_data(row) for row in status.replicas]
+        rows = [tables.replica_to_json(row) for row in status.replicas]
         result = {"name": deployment.name, "version": deployment.version, "replicas": rows}
         terminal.print_data(opts.format_data(result))
 
 
 @click.command()
 @click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
-@click.option("--timeout", type=DURATION, default=120.0, help="How long to watch.")
+@click.option("--timeout", type=DURATION_PARAM, default=120.0, help="How long to watch.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @with_global_options
 def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
@@ -109,7 +111,7 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
             problem = f"cannot delete {name!r}: there is no such deployment"
             raise not_found(f"{problem}; see `edgectl get deployments`")
         effects = drain_status.describe_deletion(before, fleet.hub.replicas(name))
-        for line in (*effects, *network_policy.calls_lost_by_delete(deployments, name)):
+        for line in (*effects, *network_policy.connections_lost_by_delete(deployments, name)):
             terminal.print_message(f"  {line}")
         if not yes and sys.stdin.isatty():
             click.confirm(f"Delete {name}?", abort=True, err=True)

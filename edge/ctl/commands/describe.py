@@ -36,7 +36,7 @@ def node(opts: GlobalOptions, name: str) -> None:
         if not matches:
             raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
         replicas = [row for row in fleet.hub.replicas() if row.node == name]
-    data = {"node": matches[0], "replicas": [tables.replica_data(row) for row in replicas]}
+    data = {"node": matches[0], "replicas": [tables.replica_to_json(row) for row in replicas]}
     opts.print_result(data, _format_node(matches[0], replicas, time.time()))
 
 
@@ -54,7 +54,7 @@ def deployment(opts: GlobalOptions, name: str) -> None:
     data = {
         "deployment": signed,
         "operators": signers,
-        "replicas": [tables.replica_data(row) for row in status.replicas],
+        "replicas": [tables.replica_to_json(row) for row in status.replicas],
         "unplaced": [each.problem for each in status.unplaced],
     }
     opts.print_result(data, _format_deployment(signed, signers, status, time.time()))

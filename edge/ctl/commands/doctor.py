@@ -78,7 +78,7 @@ def _collect(fleet: Fleet) -> DoctorInput:
     hub = fleet.hub
     info = hub.info()
     rows = FleetStatus(nodes=hub.nodes(), replicas=hub.replicas())
-    devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
+    devices = eligibility.load_secret_eligibility(fleet, rows, lambda _: False)
     operator, ends_at = _operator(fleet)
     return DoctorInput(
         now=fleet.now(),
@@ -92,7 +92,7 @@ def _collect(fleet: Fleet) -> DoctorInput:
         broker_problem=_broker_problem(fleet),
         nodes=rows.nodes,
         replicas=rows.replicas,
-        left_behind=device_rows.left_behind(rows.nodes, rows.replicas, fleet.ledger),
+        left_behind=device_rows.left_behind_volumes(rows.nodes, rows.replicas, fleet.ledger),
         detached=left_behind.detached_volumes(
             fleet.ledger.deployments, device_rows.node_views(rows.nodes, fleet.ledger)
         ),
@@ -158,8 +158,10 @@ def _missing_secrets(ledger: Ledger) -> tuple[str, ...]:
         full
         for deployment in ledger.deployments.values()
         for name in recipients.secret_names(deployment)
-        if not sealed.newest_version(
-            sealed.copy_versions(ledger, full := f"{deployment.name}/{name}", deployment.scope)
+        if not sealed.newest_secret_version(
+            sealed.secret_versions_by_recipient(
+                ledger, full := f"{deployment.name}/{name}", deployment.scope
+            )
         )
     )
 
@@ -171,9 +173,11 @@ def _unsealed_secrets(secret_holders: SecretEligibility) -> dict[str, tuple[str,
     for deployment in secret_holders.opened.own_deployments():
         for name in recipients.secret_names(deployment):
             full = f"{deployment.name}/{name}"
-            heads = sealed.copy_versions(ledger, full, deployment.scope)
+            heads = sealed.secret_versions_by_recipient(ledger, full, deployment.scope)
             devices = {each.id: each for each in secret_holders.recipients_of(deployment, name)}
-            lacking = sealed.recipients_without(heads, sealed.newest_version(heads), devices)
+            lacking = sealed.recipients_missing_version(
+                heads, sealed.newest_secret_version(heads), devices
+            )
             excluded = secret_holders.denied_devices(deployment, name, devices.values())
             if lacking or excluded:
                 unsealed[full] = (*(devices[key].name for key in lacking), *excluded)

@@ -9,25 +9,25 @@ from edge.api.hub import Event
 from edge.ctl.commands.show import LABEL_OPTION
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import DURATION, GlobalOptions, with_global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import RequestError, Unreachable
 from edge.events.query import EventFilter, sort_chronologically
 
 POLL_TIMEOUT = 20.0  # seconds of one long poll
 POLL_PAUSE = 1.0  # seconds between polls that fail or return at once
-SERVER_ERROR = 500
-Labels = Sequence[Mapping[str, str]]
+HTTP_SERVER_ERROR = 500
+LabelSelectors = Sequence[Mapping[str, str]]
 
 
 @click.command()
 @click.option("--follow", "-f", is_flag=True, help="Stream new events until Ctrl-C.")
 @click.option("--after", default="", metavar="ID", help="Only events after this id.")
-@click.option("--since", type=DURATION, help="Only recent events: 10m, 2h, 7d.")
+@click.option("--since", type=DURATION_PARAM, help="Only recent events: 10m, 2h, 7d.")
 @LABEL_OPTION
 @with_global_options
 def events(
-    opts: GlobalOptions, after: str, since: float | None, labels: Labels, *, follow: bool
+    opts: GlobalOptions, after: str, since: float | None, labels: LabelSelectors, *, follow: bool
 ) -> None:
     """List events, oldest first; with -o json, one on each line."""
     site = next((each["site"] for each in labels if "site" in each), "")
@@ -62,7 +62,7 @@ def _batches(
             wait = POLL_TIMEOUT if after else 0.0
             batch = fleet.hub.events(after, wait, _filters(query)).events
         except (Unreachable, RequestError) as error:
-            if isinstance(error, RequestError) and error.status < SERVER_ERROR:
+            if isinstance(error, RequestError) and error.status < HTTP_SERVER_ERROR:
                 raise
             if str(error) != last_error:
                 terminal.print_message(f"  {error}; retrying")
@@ -81,7 +81,7 @@ def _filters(query: EventFilter) -> dict[str, str]:
     return {key: value for key, value in params.items() if value}
 
 
-def _nodes(fleet: Fleet, labels: Labels) -> frozenset[str] | None:
+def _nodes(fleet: Fleet, labels: LabelSelectors) -> frozenset[str] | None:
     """Return the devices that the labels select; None for a whole site or fleet."""
     pairs = [pair for each in labels for pair in each.items()]
     if all(key == "site" for key, _ in pairs):

@@ -8,7 +8,7 @@ from edge.ctl.fleet import creation, trust_chain
 from edge.ctl.fleet.creation import NewFleet
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.home import keys
-from edge.ctl.options import LIFETIME, NAME, GlobalOptions, with_global_options
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.documents import Scope
 from edge.errors import EdgeError
@@ -25,13 +25,13 @@ def fleet() -> None:
 @click.option("--operator", default="operator", help="Name of the first operator.")
 @click.option(
     "--expires",
-    type=LIFETIME,
+    type=LIFETIME_PARAM,
     default=trust_chain.OPERATOR_LIFETIME,
     help="Lifetime of the operator's key (default: 365d).",
 )
 @click.option("--hub", help="Also add the hub at this URL to the fleet.")
 @click.option("--fingerprint", help="The hub's fingerprint, from its installation.")
-@click.option("--site", type=NAME, help="Also print a join command for this site.")
+@click.option("--site", type=NAME_PARAM, help="Also print a join command for this site.")
 @click.option(
     "--uses", type=click.IntRange(1), default=1, help="How many devices may join (default: 1)."
 )

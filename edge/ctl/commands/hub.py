@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from edge import documents, tls
 from edge.api.hub import HubWord
-from edge.ctl.commands.operator import root_key
+from edge.ctl.commands.operator import root_key_option
 from edge.ctl.fleet import trust_chain
 from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, Fleet, open_fleet
 from edge.ctl.home import contexts
@@ -27,9 +27,11 @@ from edge.trust.hubkeys import HubKeys
 
 CERTIFICATE_TIMEOUT = 5.0  # seconds
 START_TIMEOUT, POLL_INTERVAL = 60.0, 0.1  # seconds
-NAME_MISMATCH_CODES = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, …_IP_ADDRESS_MISMATCH
-BYTE = "[0-9a-fA-F]{2}"
-FINGERPRINT_PATTERN = re.compile(rf"({BYTE}(?::?{BYTE}){{31}})(?::(.{{1,128}}))?")
+TLS_NAME_MISMATCH_CODES = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, …_IP_ADDRESS_MISMATCH
+HEX_BYTE_PATTERN = "[0-9a-fA-F]{2}"
+FINGERPRINT_PATTERN = re.compile(
+    rf"({HEX_BYTE_PATTERN}(?::?{HEX_BYTE_PATTERN}){{31}})(?::(.{{1,128}}))?"
+)
 
 
 class _Adoption(Struct, frozen=True, kw_only=True):
@@ -57,7 +59,7 @@ def hub() -> None:
 @hub.command()
 @click.argument("url")
 @fingerprint_option
-@root_key
+@root_key_option
 @with_global_options
 def adopt(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None) -> None:
     """Add the hub at URL to the fleet.
@@ -90,7 +92,7 @@ def adopt(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None
 @hub.command()
 @click.argument("url")
 @fingerprint_option
-@root_key
+@root_key_option
 @with_global_options
 def restore(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None) -> None:
     """Restore a lost hub, without a backup, on the new hub at URL.
@@ -202,7 +204,7 @@ def _is_certified(connection: http_client.HubConnection, info: HubWord) -> bool:
     try:
         connection.open()
     except TrustError as error:
-        if getattr(error.__cause__, "verify_code", 0) not in NAME_MISMATCH_CODES:
+        if getattr(error.__cause__, "verify_code", 0) not in TLS_NAME_MISMATCH_CODES:
             raise
         if info.learns_names:
             return False
@@ -278,7 +280,7 @@ def _back_up_keys(fleet: Fleet, hub: HubClient, root_key: Path | None) -> None:
             f"cannot back up the keys of {hub.address}: the hub sent keys that do not match"
         )
     version = fleet.store.next_version("trust")
-    document = trust_chain.with_keys(fleet.trust, keys, version, fleet.now())
+    document = trust_chain.with_hub_key_backup(fleet.trust, keys, version, fleet.now())
     sealed = documents.sign(document, signer)
     fleet.store.reserve(document)
     hub.post((sealed,))

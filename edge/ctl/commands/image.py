@@ -22,33 +22,38 @@ from edge.image import build as image_build
 from edge.image import disk
 from edge.image.content import recipe
 from edge.image.content.parts import BuildOptions
-from edge.image.disk import CardUpdate
+from edge.image.disk import ConfigPartitionUpdate
 from edge.image.layout import card
-from edge.image.layout.card import CardContents
+from edge.image.layout.card import ConfigPartitionFiles
 from edge.joinfile import JOIN_MAX
-from edge.networkfile import FILE_MAX
+from edge.networkfile import FILE_BYTES_MAX
 from edge.text_utils import pluralise
 
-CLONE_RECIPES = Path(edge.__file__).parents[1] / "firmware-images"
-RECIPES = (
-    CLONE_RECIPES if CLONE_RECIPES.is_dir() else Path(edge.__file__).parent / "image" / "recipes"
+SOURCE_TREE_RECIPES = Path(edge.__file__).parents[1] / "firmware-images"
+DEFAULT_RECIPES_FOLDER = (
+    SOURCE_TREE_RECIPES
+    if SOURCE_TREE_RECIPES.is_dir()
+    else Path(edge.__file__).parent / "image" / "recipes"
 )
 """Next to the packages in a git clone; inside a package in an installation."""
-KEY_MAX = 16 * 1024
+MAX_SSH_KEY_BYTES = 16 * 1024
 """Bytes; the longest public key in use has less than a thousand."""
 SSH_KEY_PREFIXES = ("ssh-", "ecdsa-", "sk-")
 MEGABYTE = 1_000_000
-PATH = click.Path(path_type=Path)
+PATH_PARAM = click.Path(path_type=Path)
 RECIPES_OPTION = click.option(
-    "--recipes", type=PATH, default=RECIPES, help="Folder with the image recipes."
+    "--recipes",
+    type=PATH_PARAM,
+    default=DEFAULT_RECIPES_FOLDER,
+    help="Folder with the image recipes.",
 )
 HUB_OPTION = click.option(
     "--hub", "hubs", multiple=True, help="Hub URL; overrides the join file's."
 )
 NETWORK_OPTION = click.option(
-    "--network", type=PATH, help="network.toml: addresses, host name, NTP, registries."
+    "--network", type=PATH_PARAM, help="network.toml: addresses, host name, NTP, registries."
 )
-WIFI_OPTION = click.option("--wifi", type=PATH, help="File with extra [[wifi]] tables.")
+WIFI_OPTION = click.option("--wifi", type=PATH_PARAM, help="File with extra [[wifi]] tables.")
 
 
 @click.group()
@@ -67,7 +72,7 @@ image.add_command(push_disk)
 @with_global_options
 def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
     """List the image recipes."""
-    available = [recipe.read(recipes, name) for name in recipe.list_recipes(recipes)]
+    available = [recipe.read_recipe(recipes, name) for name in recipe.list_recipes(recipes)]
     fields = ("name", "title", "architecture", "suite")
     data = [tables.pick_fields(each, fields) for each in available]
     lines = ((each.name, each.architecture, each.title) for each in available)
@@ -76,14 +81,16 @@ def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
 
 @image.command()
 @click.argument("name", metavar="RECIPE")
-@click.option("--join", type=PATH, required=True, help="Join file to embed.")
+@click.option("--join", type=PATH_PARAM, required=True, help="Join file to embed.")
 @NETWORK_OPTION
 @WIFI_OPTION
 @HUB_OPTION
-@click.option("--ssh-key", type=PATH, help="Enable SSH with this public key.")
+@click.option("--ssh-key", type=PATH_PARAM, help="Enable SSH with this public key.")
 @click.option("--firmware", is_flag=True, help="Include non-free firmware.")
 @RECIPES_OPTION
-@click.option("-o", "--output", type=PATH, required=True, help="Output file, such as x.img[.zst].")
+@click.option(
+    "-o", "--output", type=PATH_PARAM, required=True, help="Output file, such as x.img[.zst]."
+)
 def build(  # noqa: PLR0913 - one parameter for each option
     name: str,
     *,
@@ -101,19 +108,20 @@ def build(  # noqa: PLR0913 - one parameter for each option
     The image contains the join file from `edgectl token create`, so anyone who has it
     can add devices to the fleet.
     """
-    selected = recipe.read(recipes.resolve(), name)
-    settings = CardContents(
+    selected = recipe.read_recipe(recipes.resolve(), name)
+    settings = ConfigPartitionFiles(
         join=card.prepare_join_file(
-            read_optional(join, JOIN_MAX), normalise_hub_urls(hubs), time.time()
+            read_optional_file(join, JOIN_MAX), normalise_hub_urls(hubs), time.time()
         ),
         network=card.prepare_network_file(
-            read_optional(network, FILE_MAX) or card.NETWORK_TEMPLATE, read_optional(wifi, FILE_MAX)
+            read_optional_file(network, FILE_BYTES_MAX) or card.NETWORK_TEMPLATE,
+            read_optional_file(wifi, FILE_BYTES_MAX),
         ),
     )
     extras = BuildOptions(ssh_key=read_ssh_key(ssh_key), has_firmware=firmware)
     image_build.check_output_path(output)
     with progress_bar.show_progress("building") as report:
-        built = image_build.build(selected, extras, settings, output, report)
+        built = image_build.build_image(selected, extras, settings, output, report)
     terminal.print_message(
         f"built {output}: {built.bytes / MEGABYTE:.0f} MB, {describe_join_terms(settings)}"
     )
@@ -121,8 +129,8 @@ def build(  # noqa: PLR0913 - one parameter for each option
 
 
 @image.command()
-@click.argument("file", metavar="IMAGE", type=PATH)
-@click.option("--join", type=PATH, help="New join file.")
+@click.argument("file", metavar="IMAGE", type=PATH_PARAM)
+@click.option("--join", type=PATH_PARAM, help="New join file.")
 @NETWORK_OPTION
 @WIFI_OPTION
 @HUB_OPTION
@@ -135,20 +143,20 @@ def configure(
     """
     if not (join or network or wifi or hubs):
         raise click.UsageError("name what to change: --join, --network, --wifi, --hub")
-    change = CardUpdate(
-        join=read_optional(join, JOIN_MAX) if join else None,
-        network=read_optional(network, FILE_MAX) if network else None,
-        wifi=read_optional(wifi, FILE_MAX),
+    change = ConfigPartitionUpdate(
+        join=read_optional_file(join, JOIN_MAX) if join else None,
+        network=read_optional_file(network, FILE_BYTES_MAX) if network else None,
+        wifi=read_optional_file(wifi, FILE_BYTES_MAX),
         hubs=normalise_hub_urls(hubs),
     )
     with progress_bar.show_progress("configuring") as report:
-        settings = disk.configure(file, change, time.time(), report)
+        settings = disk.configure_image(file, change, time.time(), report)
     if image_build.sidecar_path(file, image_build.CHECKSUM_SUFFIX).exists():
         image_build.write_checksum(file)
     terminal.print_message(f"configured {file}: {describe_join_terms(settings)}")
 
 
-def describe_join_terms(settings: CardContents) -> str:
+def describe_join_terms(settings: ConfigPartitionFiles) -> str:
     """Describe how many devices may join with an image, where and until when."""
     if (voucher := settings.voucher) is None:
         return "without a join file"
@@ -156,7 +164,7 @@ def describe_join_terms(settings: CardContents) -> str:
     return f"for {pluralise(voucher.uses, 'device')} at {voucher.site} until {until}"
 
 
-def read_optional(path: Path | None, at_most: int) -> str:
+def read_optional_file(path: Path | None, at_most: int) -> str:
     """Return the text of a file, or "" if no path was given."""
     return contexts.read_text(path, at_most) if path else ""
 
@@ -172,7 +180,7 @@ def read_ssh_key(path: Path | None) -> str:
     Raises:
         ConfigError: the file contains anything else, such as a private key.
     """
-    text = read_optional(path, KEY_MAX).strip()
+    text = read_optional_file(path, MAX_SSH_KEY_BYTES).strip()
     if path is not None and (not text.startswith(SSH_KEY_PREFIXES) or "\n" in text):
         problem = "it is not one public SSH key; name the file that ends in .pub"
         raise ConfigError(f"cannot use {path}: {problem}")

@@ -12,14 +12,14 @@ from edge.image.build import scale_progress, work_directory
 from edge.image.layout import compression
 from edge.image.target import BlockDevice
 
-PATH = click.Path(path_type=Path)
-UNPACK_SHARE = 0.15
+PATH_PARAM = click.Path(path_type=Path)
+UNPACK_PROGRESS_SHARE = 0.15
 """The share of the progress bar for decompressing the image."""
 
 
 @click.command("flash")
-@click.argument("file", metavar="IMAGE", type=PATH)
-@click.argument("device", type=PATH)
+@click.argument("file", metavar="IMAGE", type=PATH_PARAM)
+@click.argument("device", type=PATH_PARAM)
 @click.option("--yes-erase", metavar="DEVICE", help="Skip prompts; repeat DEVICE.")
 def flash_image(file: Path, device: Path, *, yes_erase: str | None) -> None:
     """Erase DEVICE, such as /dev/sdb, and write IMAGE to it."""
@@ -33,15 +33,15 @@ def flash_image(file: Path, device: Path, *, yes_erase: str | None) -> None:
         raw = file
         if compression.is_compressed(file):
             raw = folder / "raw.img"
-            compression.decompress(file, raw, scale_progress(report, 0.0, UNPACK_SHARE))
+            compression.decompress(file, raw, scale_progress(report, 0.0, UNPACK_PROGRESS_SHARE))
         disk.read_partition_table(raw)
         _check(drive, raw.stat().st_size)
-        flash.flash(raw, device, scale_progress(report, UNPACK_SHARE, 1.0))
+        flash.flash(raw, device, scale_progress(report, UNPACK_PROGRESS_SHARE, 1.0))
     terminal.print_message(f"wrote and verified {file.name} on {drive.path}; you can remove it")
 
 
 def _check(drive: BlockDevice, size: int) -> None:
-    if reason := target.refusal_reason(drive, size):
+    if reason := target.flash_refusal_reason(drive, size):
         raise ImageError(f"cannot write an image to {drive.title}: {reason}")
 
 

@@ -22,9 +22,9 @@ from edge.manifest import Reference
 from edge.registry import access
 from edge.registry.client import RegistryClient
 
-ARCHITECTURES = click.Choice(sorted(qemu_image.TARGETS))
-FILE = click.Path(path_type=Path, exists=True, dir_okay=False)
-QCOW2, BOOTABLE, SECTOR = b"QFI\xfb", b"\x55\xaa", 512
+ARCHITECTURES = click.Choice(sorted(qemu_image.QEMU_TARGETS))
+EXISTING_FILE_PARAM = click.Path(path_type=Path, exists=True, dir_okay=False)
+QCOW2_MAGIC, BOOT_SIGNATURE, SECTOR_BYTES = b"QFI\xfb", b"\x55\xaa", 512
 
 
 @click.command()
@@ -53,11 +53,11 @@ def qemu(opts: GlobalOptions, name: str, *, architectures: tuple[str, ...]) -> N
             qemu_image.unpack_packages(architecture, root)
             files = qemu_image.collect_files(architecture, root) | qemu_image.collect_licences(root)
             layers[architecture] = oci.pack_layer(files, root.with_suffix(".layer"))
-        _show(opts, target, oci.push(registry, target, layers, qemu_image.ENTRYPOINT))
+        _show(opts, target, oci.push_image(registry, target, layers, qemu_image.ENTRYPOINT))
 
 
 @click.command("disk")
-@click.argument("file", type=FILE)
+@click.argument("file", type=EXISTING_FILE_PARAM)
 @click.argument("name", metavar="IMAGE")
 @click.option(
     "--architecture",
@@ -71,13 +71,13 @@ def push_disk(opts: GlobalOptions, file: Path, name: str, *, architecture: str) 
     """Push FILE, a raw or qcow2 virtual machine disk, as IMAGE."""
     target = _target(name)
     with file.open("rb") as disk_file:
-        boot_sector = disk_file.read(SECTOR)
-    if not boot_sector.startswith(QCOW2) and not boot_sector.endswith(BOOTABLE):
+        boot_sector = disk_file.read(SECTOR_BYTES)
+    if not boot_sector.startswith(QCOW2_MAGIC) and not boot_sector.endswith(BOOT_SIGNATURE):
         problem = f"cannot boot {file}: it is neither qcow2 nor a bootable raw disk"
         raise ConfigError(f"{problem}; unpack it, or use `qemu-img convert -O qcow2`")
     with _open_registry(opts, target) as registry, TemporaryDirectory() as folder:
         layer = oci.pack_layer({"disk/disk.img": file}, Path(folder, "layer"))
-        _show(opts, target, oci.push(registry, target, {architecture: layer}))
+        _show(opts, target, oci.push_image(registry, target, {architecture: layer}))
 
 
 def _target(name: str) -> Reference:

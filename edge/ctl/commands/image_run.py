@@ -27,14 +27,14 @@ from edge.text_utils import replace_unprintable
 
 NODES_MAX = 16
 POLL_INTERVAL = 0.2
-FOLDER_SUFFIX = ".run"
+RUN_FOLDER_SUFFIX = ".run"
 ESCAPE_SEQUENCE = re.compile("\x1b\\[[0-9;=?]*[A-Za-z]")
 """Cursor and colour sequences (ECMA-48), which firmware and consoles print."""
-PATH = click.Path(path_type=Path)
+PATH_PARAM = click.Path(path_type=Path)
 
 
 @click.command("run")
-@click.argument("file", metavar="IMAGE", type=PATH)
+@click.argument("file", metavar="IMAGE", type=PATH_PARAM)
 @click.option(
     "--nodes", type=click.IntRange(1, NODES_MAX), default=1, help="Number of devices (default: 1)."
 )
@@ -54,7 +54,7 @@ def run(  # noqa: PLR0913 - one parameter for each option
 
     Without --lab, the devices get their own network, in which this machine is 10.0.2.2.
     """
-    folder = file.with_name(file.name + FOLDER_SUFFIX)
+    folder = file.with_name(file.name + RUN_FOLDER_SUFFIX)
     if fresh:
         shutil.rmtree(folder, ignore_errors=True)
     raw = _raw(file, folder)
@@ -92,10 +92,10 @@ def _raw(file: Path, folder: Path) -> Path:
 def _attach_to_lab(lab_name: str | None, number: int) -> GuestPort | None:
     if lab_name is None:
         return None
-    lab = state.load(lab_name, layout.labs_dir(os.environ))
+    lab = state.load_lab(lab_name, layout.labs_dir(os.environ))
     if lab is None:
         raise LabError(f"cannot find lab {lab_name}: bring it up with `edgectl lab up`")
-    return guests.attach(lab, number)
+    return guests.attach_guest(lab, number)
 
 
 @contextmanager

@@ -13,7 +13,7 @@ from edge.ctl.fleet import mqtt_certificates
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.mqtt_certificates import PUBLIC_FILE_MODE
 from edge.ctl.integrations import prometheus
-from edge.ctl.options import NAME, GlobalOptions, with_global_options
+from edge.ctl.options import NAME_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.documents import Integration
@@ -31,7 +31,7 @@ def integrations() -> None:
 
 @integrations.command()
 @click.argument("kind", type=click.Choice((PROMETHEUS, HOME_ASSISTANT)))
-@click.option("--name", type=NAME, help="Name of the integration (default: its kind).")
+@click.option("--name", type=NAME_PARAM, help="Name of the integration (default: its kind).")
 @click.option(
     "--folder",
     type=click.Path(file_okay=False, path_type=Path),
@@ -107,7 +107,9 @@ def _kind(fleet: Fleet, name: str) -> str | None:
     disabled.
     """
     stream = f"integration/{name}"
-    known = fleet.ledger.integrations.get(name) or mqtt_certificates.hub_copy(fleet, stream)
+    known = fleet.ledger.integrations.get(name) or mqtt_certificates.fetch_unverified_document(
+        fleet, stream
+    )
     if isinstance(known, Integration):
         return known.kind
     if fleet.ledger.head(stream) is None:
@@ -135,12 +137,12 @@ def _write_for_prometheus(fleet: Fleet, folder: Path, token: str) -> None:
     config = prometheus.render_config(fleet.trust.hubs[0].url, mqtt_certificates.CA_FILE)
     files.write(folder / prometheus.TOKEN_FILE, token.encode())
     files.write(folder / prometheus.CONFIG_FILE, config.encode(), mode=PUBLIC_FILE_MODE)
-    for name in (prometheus.RULES, prometheus.DASHBOARD):
+    for name in (prometheus.ALERT_RULES_FILE, prometheus.GRAFANA_DASHBOARD_FILE):
         files.write(folder / name, (ASSETS_FOLDER / name).read_bytes(), mode=PUBLIC_FILE_MODE)
     terminal.print_message(
         f"wrote {folder / prometheus.CONFIG_FILE} and the files that it refers to"
     )
-    terminal.print_message(f"import {folder / prometheus.DASHBOARD} into Grafana")
+    terminal.print_message(f"import {folder / prometheus.GRAFANA_DASHBOARD_FILE} into Grafana")
     terminal.print_message(f"keep {folder / prometheus.TOKEN_FILE} secret: it grants read access")
 
 

@@ -8,7 +8,7 @@ from edge.ctl.command_server import server
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, open_fleet
 from edge.ctl.home import agent, keys
 from edge.ctl.home.keyring import UNLOCK_SECONDS_MAX
-from edge.ctl.options import DURATION, GlobalOptions, with_global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError
 from edge.units import HOUR
@@ -25,7 +25,7 @@ def key() -> None:
 @click.option(
     "--for",
     "hold_for",
-    type=DURATION,
+    type=DURATION_PARAM,
     default=DEFAULT_UNLOCK_SECONDS,
     help="How long to keep it unlocked (default: 8h).",
 )

@@ -8,13 +8,13 @@ import click
 
 from edge.ctl.home import contexts
 from edge.ctl.lab import lab_dashboard
-from edge.ctl.lab.lab_fleet import LabFleet, check_context
+from edge.ctl.lab.lab_fleet import LabFleet, check_context_name_free
 from edge.ctl.options import GlobalOptions, completer, with_global_options
 from edge.ctl.output import terminal
 from edge.errors import LabMissing
 from edge.lab import layout, state
 from edge.lab.controller import LabController
-from edge.lab.faults import HOG_SECONDS
+from edge.lab.faults import CPU_HOG_SECONDS
 from edge.lab.network import switch
 from edge.lab.network.filters import Direction
 from edge.lab.registry import images
@@ -24,13 +24,13 @@ NAME_OPTION = click.option(
     shell_complete=completer("labs"),
     help="Lab name (default: the current context's, or the only lab).",
 )
-EXACT_NAME_OPTION = click.option(
+NAME_OPTION_WITH_DEFAULT = click.option(
     "--name",
-    default=layout.DEFAULT_NAME,
+    default=layout.DEFAULT_LAB_NAME,
     shell_complete=completer("labs"),
     help="Lab name (default: lab); several labs can run at once.",
 )
-MACHINE = click.argument("machine", shell_complete=completer("machines"))
+MACHINE_ARGUMENT = click.argument("machine", shell_complete=completer("machines"))
 
 
 @click.group()
@@ -39,7 +39,7 @@ def lab() -> None:
 
 
 @lab.command()
-@EXACT_NAME_OPTION
+@NAME_OPTION_WITH_DEFAULT
 @click.option("--nodes", type=int, help="Number of devices (default: 3).")
 @click.option("--site", "sites", help="Devices for each site, such as a:3,b:2.")
 @click.option("--subnet", help="A private /24 (default: a free one).")
@@ -73,7 +73,7 @@ def up(  # noqa: PLR0913 - one parameter for each option
     Other commands then use this lab, unless --name selects another. If the lab exists,
     its missing parts are restarted and its layout is kept.
     """
-    existing = state.load(name, _home())
+    existing = state.load_lab(name, _home())
     node_specs = layout.parse_nodes(nodes, sites)
     if existing and nodes is None and sites is None:
         node_specs = existing.node_specs
@@ -83,14 +83,14 @@ def up(  # noqa: PLR0913 - one parameter for each option
     if existing and not (hubs or database or broker):
         servers = existing.servers
     planned = layout.plan_lab(name, subnet, node_specs, _home(), servers)
-    check_context(planned)
+    check_context_name_free(planned)
     fleet = LabFleet(LabController(planned), _log)
     fleet.up(has_dashboard=not no_dashboard)
     _show(opts, fleet)
 
 
 @lab.command()
-@EXACT_NAME_OPTION
+@NAME_OPTION_WITH_DEFAULT
 def down(name: str) -> None:
     """Remove a lab completely, even after a crash.
 
@@ -98,7 +98,7 @@ def down(name: str) -> None:
     it removes the lab called `lab`.
     """
     others = [each for each in state.list_labs(_home()) if each != name]
-    LabFleet(LabController(state.recover(name, _home())), _log).down()
+    LabFleet(LabController(state.recover_layout(name, _home())), _log).down()
     remaining = f"; other labs remain: {', '.join(others)} (see --name)" if others else ""
     _log(f"lab {name} is removed{remaining}")
 
@@ -113,7 +113,7 @@ def status(opts: GlobalOptions, name: str | None) -> None:
 
 @lab.command()
 @NAME_OPTION
-@MACHINE
+@MACHINE_ARGUMENT
 def kill(machine: str, name: str | None) -> None:
     """Cut a lab machine's power.
 
@@ -125,7 +125,7 @@ def kill(machine: str, name: str | None) -> None:
 
 @lab.command()
 @NAME_OPTION
-@MACHINE
+@MACHINE_ARGUMENT
 def boot(machine: str, name: str | None) -> None:
     """Power a machine on again."""
     _fleet(name).boot(machine)
@@ -134,7 +134,7 @@ def boot(machine: str, name: str | None) -> None:
 
 @lab.command()
 @NAME_OPTION
-@MACHINE
+@MACHINE_ARGUMENT
 def start(machine: str, name: str | None) -> None:
     """Restart a machine's daemon if it has exited, as init would."""
     _fleet(name).start(machine)
@@ -142,7 +142,7 @@ def start(machine: str, name: str | None) -> None:
 
 @lab.command()
 @NAME_OPTION
-@MACHINE
+@MACHINE_ARGUMENT
 def cut(machine: str, name: str | None) -> None:
     """Disconnect a machine from the network."""
     _fleet(name).substrate.cut(machine)
@@ -163,7 +163,7 @@ def heal(machine: str, name: str | None) -> None:
 
 @lab.command()
 @NAME_OPTION
-@MACHINE
+@MACHINE_ARGUMENT
 @click.argument("share")
 def loss(machine: str, share: str, name: str | None) -> None:
     """Add packet loss to a machine, such as 20% each way."""
@@ -173,7 +173,7 @@ def loss(machine: str, share: str, name: str | None) -> None:
 
 @lab.command()
 @NAME_OPTION
-@MACHINE
+@MACHINE_ARGUMENT
 @click.argument("direction", type=click.Choice(["in", "out"]))
 def oneway(machine: str, direction: Direction, name: str | None) -> None:
     """Drop a machine's outgoing (out) or incoming (in) packets."""
@@ -184,7 +184,7 @@ def oneway(machine: str, direction: Direction, name: str | None) -> None:
 
 @lab.command()
 @NAME_OPTION
-@MACHINE
+@MACHINE_ARGUMENT
 @click.argument("span")
 def delay(machine: str, span: str, name: str | None) -> None:
     """Add latency to a machine, such as 50ms-250ms.
@@ -200,13 +200,13 @@ def delay(machine: str, span: str, name: str | None) -> None:
 @click.argument("groups", nargs=-1, required=True)
 def partition(groups: tuple[str, ...], name: str | None) -> None:
     """Partition the network into groups, such as n1,n2 n3."""
-    _fleet(name).faults.partition(layout.parse_groups(groups))
+    _fleet(name).faults.partition(layout.parse_partition_groups(groups))
     _log(f"partitioned: {' | '.join(groups)}; machines in no group still reach all")
 
 
 @lab.command()
 @NAME_OPTION
-@MACHINE
+@MACHINE_ARGUMENT
 def freeze(machine: str, name: str | None) -> None:
     """Freeze a machine's daemon (SIGSTOP).
 
@@ -218,7 +218,7 @@ def freeze(machine: str, name: str | None) -> None:
 
 @lab.command()
 @NAME_OPTION
-@MACHINE
+@MACHINE_ARGUMENT
 def thaw(machine: str, name: str | None) -> None:
     """Resume a machine's frozen daemon (SIGCONT)."""
     _fleet(name).thaw(machine)
@@ -227,9 +227,9 @@ def thaw(machine: str, name: str | None) -> None:
 
 @lab.command()
 @NAME_OPTION
-@MACHINE
+@MACHINE_ARGUMENT
 @click.option("--loops", default=2, help="Number of busy processes (default: 2).")
-@click.option("--for", "seconds", default=HOG_SECONDS, help="Seconds (default: 30).")
+@click.option("--for", "seconds", default=CPU_HOG_SECONDS, help="Seconds (default: 30).")
 def hog(machine: str, loops: int, seconds: float, name: str | None) -> None:
     """Generate CPU load on a machine for a while."""
     _fleet(name).faults.hog(machine, loops, seconds)
@@ -238,7 +238,7 @@ def hog(machine: str, loops: int, seconds: float, name: str | None) -> None:
 
 @lab.command("exec", context_settings={"allow_interspersed_args": False})
 @NAME_OPTION
-@MACHINE
+@MACHINE_ARGUMENT
 @click.argument("command", nargs=-1, type=click.UNPROCESSED, required=True)
 def execute(machine: str, command: tuple[str, ...], name: str | None) -> None:
     """Run a command on a lab machine.
@@ -264,7 +264,7 @@ def image(folder: Path, image: str, words: tuple[str, ...], name: str | None) ->
     FOLDER is the image's root file system.
     """
     settings = images.LabImageConfig(command=words) if words else images.LabImageConfig()
-    click.echo(images.build(_fleet(name).lab, folder, image, settings))
+    click.echo(images.build_and_push(_fleet(name).lab, folder, image, settings))
 
 
 def split_name_option(arguments: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]:
@@ -302,7 +302,7 @@ def _fleet(name: str | None) -> LabFleet:
     if name is None:
         opts = click.get_current_context().find_object(GlobalOptions) or GlobalOptions()
         name = state.default_lab(opts.context or contexts.selected_name(contexts.load()), _home())
-    stored = state.load(name, _home())
+    stored = state.load_lab(name, _home())
     if stored is None:
         raise LabMissing(f"cannot find lab {name}: bring it up with `edgectl lab up`")
     return LabFleet(LabController(stored), _log)

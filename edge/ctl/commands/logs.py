@@ -11,15 +11,15 @@ from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import (
     COMPLETE_DEPLOYMENTS,
-    DURATION,
-    SELECTOR,
+    DURATION_PARAM,
+    SELECTOR_PARAM,
     GlobalOptions,
     with_global_options,
 )
 
 DEFAULT_TAIL = 100
 """Lines for each container: a page or two, and few bytes on a metered link."""
-ALL = "all"
+ALL_LINES = "all"
 
 
 class LineCountParam(click.ParamType[int]):
@@ -32,21 +32,21 @@ class LineCountParam(click.ParamType[int]):
     ) -> int:
         """Return the number, or fail with a usage error."""
         text = str(value)
-        if text in {ALL, "-1"}:
+        if text in {ALL_LINES, "-1"}:
             return -1
         if not (text.isascii() and text.isdecimal()):
-            self.fail(f"{text!r} is not a line count; use 100 or {ALL}", param, ctx)
+            self.fail(f"{text!r} is not a line count; use 100 or {ALL_LINES}", param, ctx)
         return int(text[:9])
 
 
 @click.command()
 @click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.option("--follow", "-f", is_flag=True, help="Stream new lines until Ctrl-C.")
-@click.option("--since", type=DURATION, help="Only recent lines: 5m, 24h.")
+@click.option("--since", type=DURATION_PARAM, help="Only recent lines: 5m, 24h.")
 @click.option(
     "--tail",
     type=LineCountParam(),
-    help=f"Lines for each container, or {ALL} (default without --since: {DEFAULT_TAIL}).",
+    help=f"Lines for each container, or {ALL_LINES} (default without --since: {DEFAULT_TAIL}).",
 )
 @click.option("--timestamps", "-t", "has_times", is_flag=True, help="Show times in UTC.")
 @click.option("--raw", "is_raw", is_flag=True, help="Keep control characters.")
@@ -54,7 +54,7 @@ class LineCountParam(click.ParamType[int]):
     "-l",
     "--label",
     "labels",
-    type=SELECTOR,
+    type=SELECTOR_PARAM,
     multiple=True,
     help="Select devices by label, site=… or name=…; repeatable.",
 )
@@ -102,7 +102,7 @@ def logs(
 
         def text(line: LogLine) -> bytes:
             if opts.is_json:
-                return f"{opts.format_line(formatting.line_data(line))}\n".encode()
+                return f"{opts.format_line(formatting.log_line_to_json(line))}\n".encode()
             return line.text + b"\n" if flags["is_raw"] else formatter.format_line(line).encode()
 
         printer = LogPrinter(fleet=fleet, request=request, format_line=text, find_targets=find)

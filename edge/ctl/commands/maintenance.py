@@ -5,15 +5,15 @@ from collections.abc import Mapping
 import click
 
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import LIFETIME, NAME, GlobalOptions, with_global_options
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables
 from edge.ctl.output.exits import not_found
 from edge.documents import Maintenance
 
 
 @click.command()
-@click.argument("site_name", metavar="[SITE", type=NAME, required=False)
-@click.argument("duration", metavar="2h]", type=LIFETIME, required=False)
+@click.argument("site_name", metavar="[SITE", type=NAME_PARAM, required=False)
+@click.argument("duration", metavar="2h]", type=LIFETIME_PARAM, required=False)
 @click.option("--end", "is_ended", is_flag=True, help="End the maintenance now.")
 @with_global_options
 def maintenance(

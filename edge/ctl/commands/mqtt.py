@@ -30,7 +30,7 @@ def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:
     Writes NAME.crt, NAME.key and ca.crt. Run this again before the certificate expires;
     the files are replaced.
     """
-    mqtt_certificates.check_name(name)
+    mqtt_certificates.check_client_name(name)
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
         issued = mqtt_certificates.issue_certificate(fleet, name, folder)
@@ -64,7 +64,7 @@ def revoke(opts: GlobalOptions, name: str) -> None:
 
     An external broker must also load the hub's new revocation list.
     """
-    mqtt_certificates.check_name(name)
+    mqtt_certificates.check_client_name(name)
     with open_fleet(opts.context) as fleet:
         fleet.hub.revoke_certificates(name)
     terminal.print_message(f"revoked the MQTT certificates of {name}")

@@ -76,7 +76,7 @@ def why(opts: GlobalOptions, caller: str, service: str) -> None:
         callers = ping.pick_callers(replicas, ends[0])
         if callers and not findings.count_problems(results) and fleet.is_key_unlocked:
             attempts = ping.ping_service(fleet, callers, ends[1])
-            results = (*results, ping.to_finding(attempts, ends[1]))
+            results = (*results, ping.summarise_ping_results(attempts, ends[1]))
     opts.print_result(results, findings.format_findings(results))
     if findings.count_problems(results):
         raise CommandExit(ExitCode.FAILURE, f"{ends[0]} cannot call {ends[1]}")
@@ -114,9 +114,9 @@ def show_links(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
         terminal.print_message(f"{name}: {why}")
     if result.errors and not result.responses:
         raise CommandExit(ExitCode.FAILURE, "no device answered")
-    rows = links.link_rows(result.responses)
+    rows = links.tunnel_rows(result.responses)
     if rows or opts.is_json:
-        opts.print_result(rows, links.format_links(rows))
+        opts.print_result(rows, links.format_tunnels(rows))
     elif result.responses:
         terminal.print_message("no tunnels: devices create them once a workload with `serves` runs")
 

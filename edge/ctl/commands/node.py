@@ -10,8 +10,8 @@ from edge.ctl.commands.token import next_revocation
 from edge.ctl.deploy import evictions, watch
 from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import MemberDevice
-from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet, open_fleet
-from edge.ctl.options import COMPLETE_NODES, DURATION, GlobalOptions, with_global_options
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
+from edge.ctl.options import COMPLETE_NODES, DURATION_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import drain_status
@@ -22,7 +22,7 @@ from edge.text_utils import join_some
 
 DRAIN_TIMEOUT = 120.0
 LEAVE_DATA_HINT = "use --leave-data to start it elsewhere with empty volumes"
-names = click.argument(
+node_names_argument = click.argument(
     "names", nargs=-1, required=True, metavar="NAME...", shell_complete=COMPLETE_NODES
 )
 
@@ -33,7 +33,7 @@ def node() -> None:
 
 
 @node.command()
-@names
+@node_names_argument
 @with_global_options
 def approve(opts: GlobalOptions, names: tuple[str, ...]) -> None:
     """Approve devices to run workloads and receive secrets."""
@@ -83,7 +83,7 @@ def label(
 
 
 @node.command()
-@names
+@node_names_argument
 @with_global_options
 def cordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
     """Mark devices unschedulable; their replicas keep running."""
@@ -92,7 +92,7 @@ def cordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 
 
 @node.command()
-@names
+@node_names_argument
 @with_global_options
 def uncordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
     """Mark devices schedulable again."""
@@ -101,9 +101,9 @@ def uncordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 
 
 @node.command()
-@names
+@node_names_argument
 @click.option("--wait", is_flag=True, help="Wait until the devices are empty.")
-@click.option("--timeout", type=DURATION, default=DRAIN_TIMEOUT, help="How long to wait.")
+@click.option("--timeout", type=DURATION_PARAM, default=DRAIN_TIMEOUT, help="How long to wait.")
 @click.option(
     "--leave-data",
     is_flag=True,
@@ -126,10 +126,10 @@ def drain(
         rows, node_rows = fleet.hub.replicas(), fleet.hub.nodes()
         deployments = fleet.ledger.deployments
         current = device_rows.current_assignments(rows, deployments.values())
-        views = drain_status.as_drained(
+        views = drain_status.simulate_drain(
             device_rows.node_views(node_rows, fleet.ledger), drained, leave_data=leave_data
         )
-        staying = drain_status.slots_staying(views, current, deployments, drained)
+        staying = drain_status.replicas_staying_after_drain(views, current, deployments, drained)
         if staying and any(row.former_slots is None for row in node_rows):
             problem = (
                 f"cannot drain: this older hub would move {join_some(staying)} without its data"
@@ -138,7 +138,7 @@ def drain(
                 ExitCode.ROLLOUT_FAILED, f"{problem}; upgrade it, or {LEAVE_DATA_HINT}"
             )
         _set_scheduling(fleet, names, "drained", leave_data=leave_data)
-        data = drain_status.volumes_by_slot(views, current)
+        data = drain_status.volumes_by_replica(views, current)
         for line in drain_status.describe_drain(rows, drained, deployments, data, staying):
             terminal.print_message(f"  {line}")
         if wait:
@@ -153,7 +153,7 @@ def drain(
 
 
 @node.command()
-@names
+@node_names_argument
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 @with_global_options
 def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
@@ -199,7 +199,7 @@ def _set_scheduling(
 
 def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[MemberDevice, ...]:
     """Return the named devices from their verified enrolment records; raise if one is unknown."""
-    fleet.refresh(*DEVICE_STREAMS)
+    fleet.refresh(*DEVICE_DOCUMENT_PREFIXES)
     known = {device.name: device for device in approval.devices(fleet.ledger)}
     for name in names:
         if name in known:
@@ -235,7 +235,7 @@ def _device_ids(fleet: Fleet, names: tuple[str, ...]) -> dict[str, str]:
     could also give a good device a bad one's name, so locally verified names take precedence.
     """
     fleet.sync_trust()
-    fleet.fetch(*DEVICE_STREAMS)
+    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
     known = fleet.ledger.names
     rows = {row.name: row.id for row in fleet.hub.nodes() if row.name not in known}
     unverified = {

@@ -11,9 +11,9 @@ from edge import documents
 from edge.api.nodes import NodeRow
 from edge.ctl.commands.token import next_revocation
 from edge.ctl.fleet import approval, leftovers, mqtt_certificates, trust_chain
-from edge.ctl.fleet.fleet import DEVICE_STREAMS, OPERATOR_KEY_FILE, Fleet, open_fleet
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.leftovers import OperatorLeftovers
-from edge.ctl.options import LIFETIME, NAME, GlobalOptions, with_global_options
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.documents import Operator, Scope, Trust
@@ -21,10 +21,12 @@ from edge.errors import ConfigError, EdgeError
 from edge.sealing import SigningKey, can_seal, is_key
 from edge.text_utils import pluralise
 
-root_key = click.option("--root-key", type=click.Path(path_type=Path), help="Path of the root key.")
+root_key_option = click.option(
+    "--root-key", type=click.Path(path_type=Path), help="Path of the root key."
+)
 
 
-CLEANUP_IMPOSSIBLE = (
+CLEANUP_IMPOSSIBLE_MESSAGE = (
     "cannot clean up after an operator with its own removed key: run `edgectl token "
     "revoke` and `edgectl delete` as another operator"
 )
@@ -40,17 +42,19 @@ def operator() -> None:
 @click.option("--key", required=True, help="Signing key from `edgectl key make`.")
 @click.option("--seal", required=True, help="Encryption key from `edgectl key make`.")
 @click.option("--scope", "scope_name", default="", help="Name of the operator's permission scope.")
-@click.option("--site", "sites", type=NAME, multiple=True, help="Limit to this site; repeatable.")
+@click.option(
+    "--site", "sites", type=NAME_PARAM, multiple=True, help="Limit to this site; repeatable."
+)
 @click.option("--label", "labels", multiple=True, help="Limit to key=value; repeatable.")
 @click.option("--host", is_flag=True, help="Allow workloads with host access.")
 @click.option(
     "--expires",
-    type=LIFETIME,
+    type=LIFETIME_PARAM,
     default=trust_chain.OPERATOR_LIFETIME,
     help="Lifetime of the key (default: 365d).",
 )
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@root_key
+@root_key_option
 @with_global_options
 def add(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
@@ -98,7 +102,7 @@ def add(  # noqa: PLR0913 - one parameter for each option
 
 @operator.command()
 @click.argument("name")
-@root_key
+@root_key_option
 @with_global_options
 def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
     """Renew operator NAME for 365 days, with the same key and permissions."""
@@ -121,7 +125,7 @@ def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
     "--revoke-tokens", is_flag=True, help="Revoke the operator's join tokens and devices."
 )
 @click.option("--delete-deployments", is_flag=True, help="Delete its deployments.")
-@root_key
+@root_key_option
 @with_global_options
 def remove(
     opts: GlobalOptions,
@@ -149,7 +153,7 @@ def remove(
         terminal.print_message(f"{name} may no longer sign")
         if signed is None:
             if fleet.trust.hubs and (revoke_tokens or delete_deployments):
-                raise CommandExit(ExitCode.FAILURE, CLEANUP_IMPOSSIBLE)
+                raise CommandExit(ExitCode.FAILURE, CLEANUP_IMPOSSIBLE_MESSAGE)
             return
         for line in certificates:
             terminal.print_message(f"  {line}")
@@ -169,9 +173,9 @@ def _find_leftovers(fleet: Fleet, key: str) -> OperatorLeftovers | None:
     why = "this needs another operator's key"
     if (fleet.folder / OPERATOR_KEY_FILE).exists() and fleet.public_key != key:
         try:
-            fleet.fetch(*DEVICE_STREAMS, "deployment/")
+            fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, "deployment/")
             fleet.print_warnings()
-            return leftovers.signed_by(fleet.ledger, key)
+            return leftovers.find_signed_by_key(fleet.ledger, key)
         except EdgeError as error:
             why = str(error)
     advice = "see `edgectl token list` and `get deployments`"

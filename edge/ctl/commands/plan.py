@@ -78,16 +78,16 @@ def _plan_drafts(
     if file.is_dir():
         from edge.ctl.apply import changeset, folder
 
-        manifest_folder = folder.read_folder(file)
+        manifest_folder = folder.read_manifest_folder(file)
         change = changeset.compute_changes(fleet, manifest_folder, is_dry=True)
         if why := changeset.ownership_conflict(change, manifest_folder):
             terminal.print_message(why)
-        rows = changeset.setting_changes(change)
+        rows = changeset.fleet_setting_changes(change)
         settings = [f"{name}: {what} {how}" for name, what, how in rows]
         return change.drafts, [*settings, *_secret_changes(change.drafts)]
     from edge.ctl.deploy import manifests
 
-    drafts = (manifests.draft_from_file(fleet, file, compose, is_dry=True),)
+    drafts = (manifests.prepare_deploy_from_file(fleet, file, compose, is_dry=True),)
     return drafts, _secret_changes(drafts)
 
 

@@ -35,7 +35,7 @@ def port_forward(opts: GlobalOptions, workload: str, ports: str) -> None:
     local, remote = _parse_ports(ports)
     with open_fleet(opts.context) as fleet, _listen(local) as listener:
         row = targets.pick_replica(call_client.candidate_replicas(fleet, workload), workload)
-        call_client.verified_member(fleet, row.node)
+        call_client.verified_enrolment(fleet, row.node)
         fleet.operator  # noqa: B018 - asks for its passphrase now, not in a thread
         bound = f"{LOOPBACK}:{listener.getsockname()[1]}"
         terminal.print_message(f"forwarding {bound} to port {remote} of {row.slot} on {row.node}")

@@ -20,12 +20,12 @@ from edge.ctl.output.exits import not_found
 from edge.ctl.registry.auth_files import DOCKER_HUB_NAMES
 from edge.ctl.secrets import registry_logins
 from edge.ctl.secrets.distribution import SecretDistributor
-from edge.ctl.secrets.registry_logins import STREAM_PREFIX
+from edge.ctl.secrets.registry_logins import LOGIN_DOCUMENT_PREFIX
 from edge.errors import ConfigError, StoreError, TrustError, Unreachable
 from edge.registry import mirrors
 from edge.registry.access import (
     DOCKER_HUB,
-    SECRET_OWNER,
+    LOGIN_SECRET_PREFIX,
     RegistryAccess,
     login_prefixes,
     registry_of,
@@ -34,12 +34,12 @@ from edge.registry.client import RegistryClient
 from edge.registry.connection import NoTls
 from edge.text_utils import decode_text
 
-CA_MAX = 32 * 1024  # bytes; a secret can hold twice as much
+MAX_CA_CERT_BYTES = 32 * 1024  # bytes; a secret can hold twice as much
 DER_PREFIX = b"0"
 """The first byte of a DER certificate (ASN.1 SEQUENCE), as Windows exports it."""
-PASSWORD_MAX = 16 * 1024  # bytes; tokens of cloud registries have some thousand
-HOST = re.compile(r"(?:[A-Za-z0-9.-]+|\[[0-9a-fA-F:]+\])(?::\d{1,5})?")
-FOLDER = re.compile(r"[a-z0-9]+(?:[._/-]+[a-z0-9]+)*")
+MAX_PASSWORD_BYTES = 16 * 1024  # bytes; tokens of cloud registries have some thousand
+HOST_PATTERN = re.compile(r"(?:[A-Za-z0-9.-]+|\[[0-9a-fA-F:]+\])(?::\d{1,5})?")
+REPOSITORY_PATH_PATTERN = re.compile(r"[a-z0-9]+(?:[._/-]+[a-z0-9]+)*")
 
 
 class RegistryParam(click.ParamType[str]):
@@ -52,7 +52,7 @@ class RegistryParam(click.ParamType[str]):
     ) -> str:
         """Return the host without a scheme, or fail with a usage error."""
         text = str(value).removeprefix("https://").removeprefix("http://").rstrip("/")
-        if not HOST.fullmatch(text):
+        if not HOST_PATTERN.fullmatch(text):
             problem = f"{value!r} is not a registry; use host or host:port"
             self.fail(f"{problem}, as in image names", param, ctx)
         return DOCKER_HUB if text.lower() in DOCKER_HUB_NAMES else text.lower()
@@ -69,7 +69,7 @@ class RegistryPathParam(RegistryParam):
         """Return the registry, with its folder if there is one."""
         text = str(value).removeprefix("https://").removeprefix("http://").rstrip("/")
         host, slash, folder = text.partition("/")
-        if slash and not FOLDER.fullmatch(folder):
+        if slash and not REPOSITORY_PATH_PATTERN.fullmatch(folder):
             self.fail(f"{value!r} has an invalid path after its host", param, ctx)
         return super().convert(host, param, ctx) + slash + folder
 
@@ -123,11 +123,11 @@ def login(  # noqa: PLR0913 - one parameter for each option
         changes["username"] = username or _prompt_username(host)
         changes["password"] = _password(from_stdin=password_stdin)
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
+        distributor = prepare_sealing(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
         access = msgspec.structs.replace(_current_access(fleet, host), **changes)
         _check(host, access, "add {}")
         count = _distribute(fleet, distributor, access)
-        holders = registry_logins.login_holders(fleet, host)
+        holders = registry_logins.devices_with_login(fleet, host)
     if count and not holders:
         terminal.print_message(f"no deployment uses {host} yet; devices get the login on deploy")
 
@@ -150,7 +150,7 @@ def mirror(
     if is_removal == bool(place):
         raise click.UsageError("name the mirror, or --remove")
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
+        distributor = prepare_sealing(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
         before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
         access = msgspec.structs.replace(before, mirror=None)
         if place:
@@ -165,7 +165,7 @@ def mirror(
 def list_registries(opts: GlobalOptions) -> None:
     """List the fleet's registry logins and the devices that have them."""
     with open_fleet(opts.context) as fleet:
-        fleet.refresh("voucher/", "revocation", "member/", STREAM_PREFIX)
+        fleet.refresh("voucher/", "revocation", "member/", LOGIN_DOCUMENT_PREFIX)
         rows = [
             {
                 "registry": name,
@@ -173,7 +173,7 @@ def list_registries(opts: GlobalOptions) -> None:
                 "own_ca": bool(access.ca),
                 "plain_http": access.is_plain,
                 "mirror": access.mirror.registry if access.mirror else "",
-                "nodes": list(registry_logins.login_holders(fleet, name)),
+                "nodes": list(registry_logins.devices_with_login(fleet, name)),
             }
             for name, access in registry_logins.decrypt_logins(fleet).items()
         ]
@@ -204,7 +204,7 @@ def logout(opts: GlobalOptions, *, host: str, yes: bool) -> None:
     Containers keep running.
     """
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
+        distributor = prepare_sealing(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
         before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
         access = RegistryAccess(registry=host, mirror=before.mirror)
         if access == before:
@@ -282,7 +282,7 @@ def _check(host: str, access: RegistryAccess, option: str) -> None:
 
 
 def _certificate(path: Path) -> str:
-    content = files.read(path, at_most=CA_MAX)
+    content = files.read(path, at_most=MAX_CA_CERT_BYTES)
     if content is None:
         raise StoreError(f"cannot read the CA certificate: there is no {path}")
     if content.startswith(DER_PREFIX):
@@ -305,16 +305,16 @@ def _password(*, from_stdin: bool) -> str:
     """Read a password from stdin or a prompt, where other users cannot see it."""
     if from_stdin:
         try:
-            text = decode_text(sys.stdin.buffer.read(PASSWORD_MAX + 1))
+            text = decode_text(sys.stdin.buffer.read(MAX_PASSWORD_BYTES + 1))
         except ValueError as error:
             raise ConfigError(f"cannot read the password: {error}") from error
         typed = text.rstrip("\r\n")
     else:
         _require_terminal("--password-stdin")
         typed = getpass.getpass("Password: ")
-    if not typed or len(typed) > PASSWORD_MAX:
+    if not typed or len(typed) > MAX_PASSWORD_BYTES:
         problem = f"cannot log in with a password of {len(typed)} characters"
-        raise ConfigError(f"{problem}: it must have 1 to {PASSWORD_MAX}")
+        raise ConfigError(f"{problem}: it must have 1 to {MAX_PASSWORD_BYTES}")
     return typed
 
 

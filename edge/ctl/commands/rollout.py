@@ -12,7 +12,12 @@ from edge.ctl.deploy import planner, submission, undo, watch
 from edge.ctl.deploy.planner import DeployDraft, DeployRequest
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION, GlobalOptions, with_global_options
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    DURATION_PARAM,
+    GlobalOptions,
+    with_global_options,
+)
 from edge.ctl.output import live, tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
@@ -36,13 +41,13 @@ def status(opts: GlobalOptions, name: str) -> None:
     """Show the status of the rollout of NAME."""
     with open_fleet(opts.context) as fleet:
         view = _fetch_rollout(fleet, name)
-    lines = (*rollout_text.screen_lines(view, time.time()), *rollout_text.format_failures(view))
+    lines = (*rollout_text.live_view_lines(view, time.time()), *rollout_text.format_failures(view))
     opts.print_result(view, "\n".join(lines))
 
 
 @rollout.command("watch")
 @NAME_ARGUMENT
-@click.option("--timeout", type=DURATION, help="How long to wait (default: forever).")
+@click.option("--timeout", type=DURATION_PARAM, help="How long to wait (default: forever).")
 @with_global_options
 def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None:
     """Watch the rollout of NAME until it ends.
@@ -55,7 +60,7 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
         newest = fleet.require_deployment(name)
         ask: watch.PollFunction[RolloutView] = partial(fleet.hub.rollout, name)
         if not watch.has_staged_rollout(newest):
-            ask = watch.all_at_once_poller(fleet.hub, name, newest.workloads)
+            ask = watch.all_at_once_rollout_poller(fleet.hub, name, newest.workloads)
         last = watch.watch_rollout(
             ask,
             name,
@@ -115,7 +120,7 @@ def abort(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 @rollout.command("undo")
 @NAME_ARGUMENT
 @click.option("--to", type=click.IntRange(1), metavar="N", help="Revision to restore.")
-@click.option("--timeout", type=DURATION, help="How long to wait.")
+@click.option("--timeout", type=DURATION_PARAM, help="How long to wait.")
 @YES_OPTION
 @with_global_options
 def roll_back(
@@ -128,8 +133,8 @@ def roll_back(
     with open_fleet(opts.context) as fleet:
         draft = _draft_rollback(fleet, name, to, is_yes=yes)
         submission.check_schedulable(draft, allow_unplaced=False)
-        submission.confirm(draft, is_yes=yes, is_shown=True)
-        submission.submit_draft(fleet, draft)
+        submission.confirm_deploy(draft, is_yes=yes, is_shown=True)
+        submission.sign_and_submit_deploy(fleet, draft)
         deployed = draft.deployment
         watch.wait_until_deployed(fleet, deployed, timeout, allow_unplaced=False)
     if opts.is_json:
@@ -154,18 +159,20 @@ def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_ye
         fleet.print_warnings()
         view = _fetch_rollout(fleet, name)
         is_kept = control.keeps_old_replicas(view, newest, fleet.now())
-        is_unproved = control.lacks_health_proofs(view, newest)
-        refused = control.rejection_reason(
+        is_unproved = control.too_few_healthy_devices(view, newest)
+        refused = control.rollout_action_rejection(
             view, action, newest.version, is_kept=is_kept, is_unproved=is_unproved
         )
         if refused:
             raise CommandExit(ExitCode.FAILURE, refused)
-        terminal.print_message(control.describe_intent(view, action, is_unproved=is_unproved))
+        terminal.print_message(
+            control.describe_planned_action(view, action, is_unproved=is_unproved)
+        )
         if not is_yes and sys.stdin.isatty():
             click.confirm(f"Sign this {action}?", abort=True, err=True)
         document = _control(fleet, view, action, is_unproved=is_unproved)
         fleet.submit(document)
-    terminal.print_message(control.describe_result(view, action, is_unproved=is_unproved))
+    terminal.print_message(control.describe_action_result(view, action, is_unproved=is_unproved))
     if opts.is_json:
         fields = ("name", "version", "target", "action", "wave")
         terminal.print_data(opts.format_data(tables.pick_fields(document, fields)))
@@ -175,20 +182,20 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
     """Draft the next revision with the content of an earlier one."""
     newest = fleet.require_deployment(name)
     rows = fleet.hub.revisions(name)
-    number = undo.undo_target(newest, rows, to)
+    number = undo.revision_to_restore(newest, rows, to)
     old = old_revisions.fetch_revision(fleet, newest, number, rows)
     terminal.print_message(f"{name}: rolling back from revision {newest.version} to {number}")
     content = DeployRequest(
         name=name,
         workloads=tuple(map(locality.without_moves, old.workloads)),
         together=old.together,
-        apply_rollout=lambda made, fleet, back: undo.reapply_rollout(
+        apply_rollout=lambda made, fleet, back: undo.recompute_rollout_waves(
             msgspec.structs.replace(made, rollout=newest.rollout), fleet, back
         ),
         is_forced=number == newest.version,
     )
     inputs = planner.fetch_fleet_state(fleet, name, old.workloads)
-    return planner.draft_deploy(fleet, content, inputs, is_dry=False, is_yes=is_yes)
+    return planner.prepare_deploy(fleet, content, inputs, is_dry=False, is_yes=is_yes)
 
 
 def _control(
@@ -203,7 +210,7 @@ def _control(
         target=view.version,
         action=action,
         issued_at=fleet.now(),
-        wave=control.wave_to_open(view, action, before, is_unproved=is_unproved),
+        wave=control.last_wave_to_force_start(view, action, before, is_unproved=is_unproved),
         scope=fleet.scope_of(view.name),
     )
 

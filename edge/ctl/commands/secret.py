@@ -22,7 +22,7 @@ from edge.ctl.secrets import (
 )
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.eligibility import FleetStatus
-from edge.ctl.secrets.sealed import MAX_VALUE_BYTES, PlainSecret
+from edge.ctl.secrets.sealed import MAX_SECRET_VALUE_BYTES, PlainSecret
 from edge.errors import StoreError
 from edge.registry import access
 from edge.text_utils import join_some
@@ -52,7 +52,7 @@ def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> Non
     Running replicas get the new value in place.
     """
     owner, short = sealed.split_secret_name(name)
-    content = sealed.check_value(_content(source))
+    content = sealed.check_secret_size(_content(source))
     with open_fleet(opts.context) as fleet:
         distributor = prepare_sealing(fleet, prefix=f"{name}/", yes=yes)
         deployment = fleet.ledger.deployments.get(owner)
@@ -98,7 +98,7 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
         selected = (deployments[deployment],) if deployment else fleet.own_deployments()
         parts = [] if deployment else [distributor.approve_all()]
         parts += [distributor.seal_for_deployment(each) for each in selected]
-        registries = login_recipients.login_prefixes(selected)
+        registries = login_recipients.registry_login_prefixes(selected)
         if deployment:  # otherwise they were fetched with the secrets
             registry_logins.fetch_logins(fleet, registries)
         parts += [registry_logins.share_login(distributor, e, selected) for e in registries]
@@ -135,8 +135,8 @@ def list_secrets(opts: GlobalOptions) -> None:
 def _content(source: str) -> bytes:
     """Read a secret's value, up to one byte over the size limit to detect an oversized one."""
     if source == "-":
-        return sys.stdin.buffer.read(MAX_VALUE_BYTES + 1)
-    content = files.read(Path(source), at_most=MAX_VALUE_BYTES + 1)
+        return sys.stdin.buffer.read(MAX_SECRET_VALUE_BYTES + 1)
+    content = files.read(Path(source), at_most=MAX_SECRET_VALUE_BYTES + 1)
     if content is None:
         raise StoreError(f"cannot read the secret: there is no {source}")
     return content
@@ -150,7 +150,7 @@ def prepare_sealing(fleet: Fleet, *, prefix: str, yes: bool) -> SecretDistributo
     fleet.print_warnings()
     rows = FleetStatus(nodes=fleet.hub.nodes(), replicas=fleet.hub.replicas())
     ask = approval_prompt.make_approval_prompt(rows.nodes, is_yes=yes)
-    return SecretDistributor(holders=eligibility.load_eligibility(fleet, rows, ask))
+    return SecretDistributor(holders=eligibility.load_secret_eligibility(fleet, rows, ask))
 
 
 def _require_delivered(*parts: SecretChanges) -> None:
@@ -191,7 +191,7 @@ def _rows(fleet: Fleet) -> list[dict[str, object]]:
     return [
         {
             "name": name,
-            "version": sealed.newest_version(ledger.secrets.get(name, {})),
+            "version": sealed.newest_secret_version(ledger.secrets.get(name, {})),
             "nodes": _holders(fleet, name),
             "used": name in used,
         }
@@ -203,7 +203,7 @@ def _rows(fleet: Fleet) -> list[dict[str, object]]:
 def _holders(fleet: Fleet, name: str) -> list[str]:
     """Return the devices that have the newest version of a secret."""
     heads = fleet.ledger.secrets.get(name, {})
-    newest = sealed.newest_version(heads)
+    newest = sealed.newest_secret_version(heads)
     members = fleet.ledger.members
     return sorted(
         members[device].member.name

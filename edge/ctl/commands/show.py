@@ -11,9 +11,14 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl import listing
 from edge.ctl.commands import maintenance
 from edge.ctl.fleet import device_verification, prefetch
-from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet, open_fleet
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
 from edge.ctl.listing import Listing
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, SELECTOR, GlobalOptions, with_global_options
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    SELECTOR_PARAM,
+    GlobalOptions,
+    with_global_options,
+)
 from edge.ctl.output import tables, terminal
 from edge.documents import Deployment
 from edge.errors import RequestError
@@ -22,11 +27,11 @@ LABEL_OPTION = click.option(
     "-l",
     "--label",
     "labels",
-    type=SELECTOR,
+    type=SELECTOR_PARAM,
     multiple=True,
     help="Filter devices by label, such as role=sensor; repeatable.",
 )
-Selectors = tuple[Mapping[str, str], ...]
+LabelSelectors = tuple[Mapping[str, str], ...]
 
 
 @click.group()
@@ -38,7 +43,7 @@ def get() -> None:
 @LABEL_OPTION
 @listing.WATCH_OPTION
 @with_global_options
-def nodes(opts: GlobalOptions, *, labels: Selectors, is_watched: bool) -> None:
+def nodes(opts: GlobalOptions, *, labels: LabelSelectors, is_watched: bool) -> None:
     """List devices.
 
     Warns about any device that did not join with a trusted join token.
@@ -90,7 +95,7 @@ def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
 @LABEL_OPTION
 @listing.WATCH_OPTION
 @with_global_options
-def ps(opts: GlobalOptions, deployment: str, *, labels: Selectors, is_watched: bool) -> None:
+def ps(opts: GlobalOptions, deployment: str, *, labels: LabelSelectors, is_watched: bool) -> None:
     """List replicas, of one deployment or of all."""
     with open_fleet(opts.context) as fleet:
 
@@ -105,14 +110,14 @@ def ps(opts: GlobalOptions, deployment: str, *, labels: Selectors, is_watched: b
 
         view = Listing(
             fetch=fetch,
-            data=tables.replica_data,
+            data=tables.replica_to_json,
             table=lambda rows: tables.format_replicas(rows, time.time(), is_wide=opts.is_wide),
             key=("deployment", "replica", "node", "revision"),
         )
         listing.show(opts, view, is_watched=is_watched)
 
 
-def filter_by_labels(rows: Sequence[NodeRow], labels: Selectors) -> Sequence[NodeRow]:
+def filter_by_labels(rows: Sequence[NodeRow], labels: LabelSelectors) -> Sequence[NodeRow]:
     """Return the devices that have all these labels."""
     if not labels:
         return rows
@@ -128,11 +133,15 @@ def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
     Enrolment records are fetched after the device list, so a device that joins meanwhile causes no
     warning.
     """
-    if len(rows) > device_verification.SMALL_FLEET_MAX:
+    if len(rows) > device_verification.SMALL_FLEET_MAX_DEVICES:
         fleet.fetch("revocation")
     to_verify = device_verification.devices_to_verify(rows, fleet.ledger)
     fleet.fetch(
-        *(DEVICE_STREAMS if to_verify is None else device_verification.device_streams(to_verify))
+        *(
+            DEVICE_DOCUMENT_PREFIXES
+            if to_verify is None
+            else device_verification.device_document_names(to_verify)
+        )
     )
     fleet.print_warnings()
     for row in (each for each in rows if to_verify is None or each.id in to_verify):

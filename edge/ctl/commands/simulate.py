@@ -14,21 +14,21 @@ import msgspec
 from edge import manifest
 from edge.ctl.deploy import manifests
 from edge.ctl.failover.voters import MAX_INITIAL_VOTERS
-from edge.ctl.options import DURATION, GlobalOptions, with_global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import playback, terminal
 from edge.ctl.output.playback import WARMUP_SECONDS, SimulationResult
 from edge.errors import ConfigError
 from edge.manifest import Manifest
 from edge.model import Workload
 from edge.sim import fleet
-from edge.sim.network import GOOD_LAN, LinkQuality
+from edge.sim.network import GOOD_LAN_QUALITY, LinkQuality
 from edge.sim.scenario import fault_options, faults
 from edge.sim.scenario.scenario import Scenario
 
 DEFAULT_DURATION = 120.0
 ROLLOUT_WARNING = "warning: rollouts are not simulated; the manifest starts fully deployed"
 DEVICES_MAX = 100
-FAULTS = (
+FAULT_OPTIONS = (
     ("kill", "NODE@TIME", "Cut a device's power."),
     ("boot", "NODE@TIME", "Power a device on, or restart it."),
     ("cut", "A-B@TIME", "Cut a link; A>B: one way; A: all links. Also hub, broker."),
@@ -42,7 +42,7 @@ FAULTS = (
 
 
 def _with_faults(command: click.Command) -> click.Command:
-    for name, metavar, text in reversed(FAULTS):
+    for name, metavar, text in reversed(FAULT_OPTIONS):
         option = click.Option([f"--{name}", name], multiple=True, metavar=metavar, help=text)
         command.params.insert(2, option)
     return command
@@ -57,7 +57,9 @@ def _with_faults(command: click.Command) -> click.Command:
 @click.option("--label", "labels", multiple=True, metavar="NODE:KEY=VALUE", help="Label a device.")
 @click.option("--loss", default="0%", metavar="SHARE", help="Packet loss: 20%.")
 @click.option("--delay", default="", metavar="TIME[-TIME]", help="Latency: 50ms-250ms.")
-@click.option("--for", "lasts", type=DURATION, default=DEFAULT_DURATION, help="Simulated time.")
+@click.option(
+    "--for", "lasts", type=DURATION_PARAM, default=DEFAULT_DURATION, help="Simulated time."
+)
 @click.option("--seed", type=int, default=1, help="Random seed.")
 @with_global_options
 def simulate(opts: GlobalOptions, /, *, file: Path, **values: object) -> None:
@@ -95,7 +97,7 @@ class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def fault_options(self) -> Mapping[str, tuple[str, ...]]:
         """Return the values of each fault and recovery option."""
-        return {name: getattr(self, name) for name, _, _ in FAULTS}
+        return {name: getattr(self, name) for name, _, _ in FAULT_OPTIONS}
 
 
 def build_scenario(parsed: Manifest, settings: SimulateOptions) -> Scenario:
@@ -158,8 +160,8 @@ def _labels(texts: Sequence[str], nodes: Sequence[str]) -> dict[str, dict[str, s
 
 def _network_conditions(settings: SimulateOptions) -> LinkQuality:
     least, sign, most = settings.delay.partition("-")
-    delay = faults.parse_duration(least) if least else GOOD_LAN.delay
-    jitter = faults.parse_duration(most) - delay if sign else GOOD_LAN.jitter
+    delay = faults.parse_duration(least) if least else GOOD_LAN_QUALITY.delay
+    jitter = faults.parse_duration(most) - delay if sign else GOOD_LAN_QUALITY.jitter
     if jitter < 0:
         raise ConfigError(f"cannot delay {settings.delay}: the range is reversed")
     return LinkQuality(loss=faults.parse_percentage(settings.loss), delay=delay, jitter=jitter)

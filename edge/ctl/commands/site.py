@@ -4,9 +4,9 @@ import click
 
 from edge.ctl.failover import initial_voters, voter_status, voters
 from edge.ctl.failover.voter_status import VoterStatus
-from edge.ctl.failover.voters import VoterRequest
+from edge.ctl.failover.voters import VoterChangeRequest
 from edge.ctl.fleet import approval
-from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet, open_fleet
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
 from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
@@ -75,7 +75,7 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
     opts.print_result({"site": site_name, "dns": answers}, text)
 
 
-def _parse_change(changes: dict[str, str | None]) -> VoterRequest | None:
+def _parse_change(changes: dict[str, str | None]) -> VoterChangeRequest | None:
     """Return the requested change to the site's lease quorum, or None to only show it."""
     given = {key: value for key, value in changes.items() if value is not None}
     if not given:
@@ -85,23 +85,25 @@ def _parse_change(changes: dict[str, str | None]) -> VoterRequest | None:
     named = tuple(each for each in given.get("named", "").split(",") if each)
     if not any((named, given.get("add"), given.get("remove"))):
         raise click.UsageError("no device is named; see `edgectl get nodes`")
-    return VoterRequest(named=named, added=given.get("add", ""), removed=given.get("remove", ""))
+    return VoterChangeRequest(
+        named=named, added=given.get("add", ""), removed=given.get("remove", "")
+    )
 
 
 def _fetch_status(fleet: Fleet, site_name: str) -> VoterStatus:
     fleet.sync_trust()
     rows = fleet.hub.nodes()
-    fleet.fetch(*DEVICE_STREAMS, "voters/")
+    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, "voters/")
     fleet.print_warnings()
     status = voter_status.site_voter_status(fleet.ledger, site_name, rows)
-    if not status.version and not voters.site_members(fleet.ledger, site_name):
+    if not status.version and not voters.approved_site_devices(fleet.ledger, site_name):
         problem = f"cannot find site {site_name!r}: no approved device is there"
         raise not_found(f"{problem}; see `edgectl get nodes`")
     return status
 
 
 def _change(
-    fleet: Fleet, status: VoterStatus, change: VoterRequest, *, is_forced: bool
+    fleet: Fleet, status: VoterStatus, change: VoterChangeRequest, *, is_forced: bool
 ) -> VoterStatus:
     """Sign a site's new lease quorum, unless it is unchanged or a change is still pending."""
     document = _document(fleet, status, change)
@@ -109,7 +111,7 @@ def _change(
     if before is not None and set(before.voters) == set(document.voters):
         terminal.print_message(f"site {status.site} has these voters already")
         return status
-    why = voter_status.pending_reason(status)
+    why = voter_status.voter_change_wait_reason(status)
     if why and not is_forced:
         problem = f"cannot change the voters of site {status.site!r} yet: {why}"
         raise CommandExit(ExitCode.FAILURE, f"{problem}; {TOO_EARLY_HINT}")
@@ -121,10 +123,10 @@ def _change(
     return after
 
 
-def _document(fleet: Fleet, status: VoterStatus, change: VoterRequest) -> Voters:
+def _document(fleet: Fleet, status: VoterStatus, change: VoterChangeRequest) -> Voters:
     ledger = fleet.ledger
     names = {each.name: each.id for each in approval.devices(ledger)}
-    members = voters.site_members(ledger, status.site)
+    members = voters.approved_site_devices(ledger, status.site)
     before = ledger.voters.get(status.site)
     selected = voters.resolve_voters(before, change, status.site, members, names)
     return initial_voters.next_voters_document(fleet, status.site, selected)

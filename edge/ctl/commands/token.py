@@ -10,10 +10,10 @@ import click
 from edge import files, joinfile, sealing
 from edge.api.nodes import VoucherRow
 from edge.ctl.fleet import approval, join_command
-from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, DEVICE_STREAMS, Fleet, open_fleet
+from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
 from edge.ctl.home import join_file_output
 from edge.ctl.hub import http_client
-from edge.ctl.options import LIFETIME, NAME, GlobalOptions, with_global_options
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.documents import Node, Revocation, Voucher
@@ -24,12 +24,12 @@ from edge.trust import authority
 from edge.units import DAY, KIB
 
 TOKEN_FIELDS = ("site", "labels", "uses", "used", "opens_at", "closes_at", "approve")
-ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
+TOKEN_ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
 DEFAULT_LIFETIME = DAY
 BACKDATE_SECONDS = 300.0
 """A token is valid this long before its creation: the hub's clock may be behind."""
-SUMS, SUMS_MAX = "SHA256SUMS", 64 * KIB
-INSTALLED_PACKAGES = Path(sys.prefix) / "share" / "packages"
+CHECKSUMS_FILE, MAX_CHECKSUMS_BYTES = "SHA256SUMS", 64 * KIB
+INSTALLED_PACKAGES_FOLDER = Path(sys.prefix) / "share" / "packages"
 """Where edgectl's Debian package installs the checksums of its release."""
 
 
@@ -39,7 +39,7 @@ def token() -> None:
 
 
 @token.command()
-@click.option("--site", type=NAME, help="Site that the devices join.")
+@click.option("--site", type=NAME_PARAM, help="Site that the devices join.")
 @click.option("--label", "labels", multiple=True, help="Label: key=value; repeatable.")
 @click.option(
     "--uses",
@@ -49,13 +49,13 @@ def token() -> None:
 )
 @click.option(
     "--expires",
-    type=LIFETIME,
+    type=LIFETIME_PARAM,
     default=DEFAULT_LIFETIME,
     help="How long the token is valid (default: 24h).",
 )
 @click.option("--approve", is_flag=True, help="Devices run workloads only after `node approve`.")
 @click.option("--hub", "hubs", multiple=True, help="Hub URL for devices; repeatable.")
-@click.option("--replaces", type=NAME, help="Revoke and replace this device.")
+@click.option("--replaces", type=NAME_PARAM, help="Revoke and replace this device.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 @click.option("--file", type=click.Path(path_type=Path), help="New file to write.")
 @click.option(
@@ -99,7 +99,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
     addresses = tuple(str(http_client.parse_address(each, port=DEFAULT_HUB_PORT)) for each in hubs)
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
-        fleet.fetch(*DEVICE_STREAMS)
+        fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
         replaced = _revoke_replaced(fleet, replaces, is_yes=yes) if replaces else None
         if replaced is not None:
             site, uses = site or replaced.site, 1
@@ -110,7 +110,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
         now = fleet.now()
         voucher = Voucher(
             fleet=fleet.context.fleet,
-            id=f"v-{secrets.token_hex(ID_BYTES)}",
+            id=f"v-{secrets.token_hex(TOKEN_ID_BYTES)}",
             key=sealing.SigningKey(seed).public,
             site=site,
             uses=uses,
@@ -196,8 +196,8 @@ def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, 
 
     Raises `ConfigError` before an unusable token is created.
     """
-    path = (folder or INSTALLED_PACKAGES) / SUMS
-    sums = files.read(path, at_most=SUMS_MAX)
+    path = (folder or INSTALLED_PACKAGES_FOLDER) / CHECKSUMS_FILE
+    sums = files.read(path, at_most=MAX_CHECKSUMS_BYTES)
     if sums is None and folder is None:  # installed by pip, as devices may be
         terminal.print_message("this command requires edge-node to be installed on the device")
         return {}

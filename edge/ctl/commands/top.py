@@ -8,7 +8,7 @@ import click
 from edge.api.nodes import ReplicaRow
 from edge.ctl import listing
 from edge.ctl.commands import show
-from edge.ctl.commands.show import LABEL_OPTION, Selectors
+from edge.ctl.commands.show import LABEL_OPTION, LabelSelectors
 from edge.ctl.fleet import usage
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.usage import UsageT, WorkloadUsage
@@ -29,7 +29,7 @@ SORT_CHOICES = tuple({**usage.DEVICE_SORT_KEYS, **usage.WORKLOAD_SORT_KEYS})
 @listing.WATCH_OPTION
 @with_global_options
 def top(
-    opts: GlobalOptions, name: str, order: str | None, *, labels: Selectors, is_watched: bool
+    opts: GlobalOptions, name: str, order: str | None, *, labels: LabelSelectors, is_watched: bool
 ) -> None:
     """Show the resource usage of devices, or of the replicas of NAME.
 
@@ -57,7 +57,7 @@ def top(
         if name:
             workload_view = Listing(
                 fetch=poller(lambda: _workloads(fleet, name)),
-                data=usage.row_data,
+                data=usage.usage_row_to_json,
                 table=lambda rows: usage.workloads_table(rows, fleet.now(), is_wide=opts.is_wide),
                 key=("deployment", "workload", "node"),
             )
@@ -67,7 +67,7 @@ def top(
                 fetch=poller(
                     lambda: map(usage.device_usage, fleet.hub.metrics(usage.DEVICE_METRICS))
                 ),
-                data=usage.row_data,
+                data=usage.usage_row_to_json,
                 table=lambda rows: usage.devices_table(rows, fleet.now(), is_wide=opts.is_wide),
                 key=("node",),
             )

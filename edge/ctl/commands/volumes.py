@@ -5,7 +5,7 @@ import sys
 import click
 
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import DURATION, GlobalOptions, with_global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import call_client, volumes
@@ -60,7 +60,7 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME@NODE")
-@click.option("--timeout", type=DURATION, help="How long to wait for the replica.")
+@click.option("--timeout", type=DURATION_PARAM, help="How long to wait for the replica.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 @with_global_options
 def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool) -> None:
@@ -70,7 +70,7 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
     deleted. This signs a new revision, and exits as `edgectl deploy` does.
     """
     from edge.ctl.deploy import submission, watch
-    from edge.ctl.deploy.reattach import draft_reattach
+    from edge.ctl.deploy.reattach import prepare_volume_reattach
 
     wanted, node = volumes.parse_reference(name)
     if not node:
@@ -78,18 +78,18 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
     with open_fleet(opts.context) as fleet:
         listing = volumes.list_volumes(fleet, [node], has_sizes=False)
         row, hub = volumes.find_volume(listing, wanted), fleet.hub
-        left = volumes.left_behind(listing, hub.nodes(), hub.replicas(), fleet.ledger)
+        left = volumes.left_behind_volumes(listing, hub.nodes(), hub.replicas(), fleet.ledger)
         volume = next((each for each in left if each.name == row.name), None)
         if volume is None:
             problem = f"cannot reattach {row.name}: no replica moved away from it"
             advice = "to use the volume, list it in `volumes` of a manifest"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
-        draft = draft_reattach(fleet, volume)
+        draft = prepare_volume_reattach(fleet, volume)
         terminal.print_message(
             f"{volume.slot} moves from {volume.runs_on} back to {volume.node};"
             f" the data that it wrote on {volume.runs_on} stays there"
         )
         if not yes and sys.stdin.isatty():
             click.confirm("Move it?", abort=True, err=True)
-        submission.submit_draft(fleet, draft)
+        submission.sign_and_submit_deploy(fleet, draft)
         watch.wait_until_deployed(fleet, draft.deployment, timeout, allow_unplaced=False)

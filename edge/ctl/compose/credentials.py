@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 MIN_SECRET_CHARS = 6
 """A shorter value may occur in any text by chance."""
-DISTINCTIVE_CHARS = 16
+MIN_DISTINCTIVE_SECRET_CHARS = 16
 """A value of this length is unlikely to be an ordinary word."""
 WORKING_DIR_VARIABLES = frozenset({"PWD", "OLDPWD"})
 _KEYWORD = re.compile(r"PASS|PWD|TOKEN|SECRET|CREDENTIAL|(?:KEYS?|PSK|SALT|PEPPER|PW)\d*(?:_|$)")
@@ -96,7 +96,7 @@ def contains_credential(text: str) -> bool:
     return any(_is_credential_setting(each["name"], each["value"]) for each in matches)
 
 
-def contains_value(text: str, values: Iterable[str]) -> bool:
+def contains_secret_value(text: str, values: Iterable[str]) -> bool:
     """Return whether a text has one of the secret values in it.
 
     A short value may occur by chance, so it has to be a whole word, or the whole text.
@@ -105,7 +105,7 @@ def contains_value(text: str, values: Iterable[str]) -> bool:
 
 
 def _contains(text: str, value: str) -> bool:
-    if len(value) >= DISTINCTIVE_CHARS:
+    if len(value) >= MIN_DISTINCTIVE_SECRET_CHARS:
         return True
     if len(value) < MIN_SECRET_CHARS:
         return text == value and not (_is_harmless(value) or value.isdecimal())
@@ -118,7 +118,7 @@ def _is_credential_setting(name: str, value: str) -> bool:
     if _is_harmless(value) or _PLACEHOLDER.match(value):
         return False
     if words == "KEY":  # usually the key of a map
-        return len(value) >= DISTINCTIVE_CHARS
+        return len(value) >= MIN_DISTINCTIVE_SECRET_CHARS
     is_variable = name.isupper() and is_credential(name, value)
     return is_variable or _LAST_KEYWORD.search(words) is not None
 

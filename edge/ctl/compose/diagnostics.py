@@ -9,13 +9,13 @@ from edge.ctl.compose.service import keys
 from edge.errors import ManifestError
 from edge.manifest.fields import combined_error
 
-MAX_SCANNED_NODES = 10_000
+MAX_SCANNED_YAML_NODES = 10_000
 NOT_COLOCATED_NOTICE = (
     "the services differ in replicas or failover, so they may run on different"
     " devices: depends_on is ignored and volumes are not shared between devices;"
     " add `x-edge: { together: true }` at the top to keep them on one device"
 )
-IGNORED_VARIABLES = {
+IGNORED_COMPOSE_VARIABLES = {
     "COMPOSE_FILE": "list further files under `include`",
     "COMPOSE_PROFILES": "choose profiles with --profile",
     "COMPOSE_PROJECT_NAME": "write `name: …` at the top",
@@ -30,7 +30,7 @@ def unset_variable_errors(services: Mapping[str, YamlCursor]) -> Iterator[Manife
         for key, field in at.fields().items() if at.is_map else ():
             if key in keys.IGNORED_KEYS or key in keys.PREPROCESSED_KEYS:
                 continue
-            for node in field.walk(MAX_SCANNED_NODES):
+            for node in field.walk(MAX_SCANNED_YAML_NODES):
                 unset = node.node.unset_variables if isinstance(node.node, ScalarNode) else ()
                 yield from (_unset_error(node, e) for e in unset if e.name not in seen)
                 seen |= {variable.name for variable in unset}
@@ -85,6 +85,6 @@ def _format_notice(file: str, line: int, text: str) -> str:
 
 def ignored_variable_notices(values: Mapping[str, str]) -> Iterator[str]:
     """Yield a notice for each ``COMPOSE_*`` variable that is set but ignored."""
-    for name, advice in IGNORED_VARIABLES.items():
+    for name, advice in IGNORED_COMPOSE_VARIABLES.items():
         if values.get(name):
             yield f"ignored: {name}: {advice}"

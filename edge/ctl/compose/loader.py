@@ -24,12 +24,14 @@ GENERIC_FILE_STEMS = ("compose", "docker-compose", "stdin")
 SERVICES_KEY = "services"
 
 
-def convert(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> ConversionResult:
+def convert_and_validate(
+    text: str, file: str, files: ProjectFiles, options: ComposeOptions
+) -> ConversionResult:
     """Convert a Compose file and validate the result; raise `ManifestError`."""
     stem = Path(file).name.partition(".")[0]
     name = Path(file).resolve().parent.name if stem.startswith(GENERIC_FILE_STEMS) else stem
     request = ConversionRequest(file=file, name=name, environment=dict(os.environ), options=options)
-    result = project.convert(text, request, files)
+    result = project.convert_project(text, request, files)
     manifest_text = toml.format_manifest(result.content)
     if (size := len(manifest_text.encode())) > MAX_MANIFEST_BYTES:
         problem = f"cannot use this Compose file: with its env files it converts to {size} bytes"
@@ -42,7 +44,7 @@ def convert(text: str, file: str, files: ProjectFiles, options: ComposeOptions) 
 
 def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> Manifest:
     """Return a Compose file as a manifest with its files, and print the notices."""
-    result = convert(text, file, files, options)
+    result = convert_and_validate(text, file, files, options)
     for item in result.notices:
         terminal.print_message(item)
     folder = Path(file).parent

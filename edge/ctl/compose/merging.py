@@ -9,18 +9,20 @@ from collections.abc import Callable, Mapping
 from msgspec.structs import replace
 
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlCursor, YamlNode
-from edge.ctl.compose.service.environment import key_values, resolve_path
+from edge.ctl.compose.service.environment import read_key_value_pairs, resolve_path
 
 ComposeLoader = Callable[[str, YamlCursor], MapNode]
 """Loads another Compose file by name; the cursor locates the reference to it."""
-REPLACED_KEYS = frozenset({"command", "entrypoint", "test"})
+KEYS_REPLACED_ON_MERGE = frozenset({"command", "entrypoint", "test"})
 """Lists that a merge replaces as a whole instead of appending to them."""
-KEY_VALUE_KEYS = frozenset({"environment", "labels", "annotations", "sysctls", "extra_hosts"})
+KEYS_WITH_NAME_VALUE_LISTS = frozenset(
+    {"environment", "labels", "annotations", "sysctls", "extra_hosts"}
+)
 """Mappings that may also be written as lists of ``name=value``."""
 MOUNT_KEYS = frozenset({"volumes", "devices"})
 """Lists whose entries are identified by their path in the container."""
-SECTIONS = ("services", "volumes", "secrets", "configs", "networks")
-FILES_MAX = 50
+TOP_LEVEL_SECTIONS = ("services", "volumes", "secrets", "configs", "networks")
+MAX_INCLUDE_DEPTH = 50
 
 
 def resolve_extends(
@@ -53,9 +55,9 @@ def merge_nodes(base: YamlNode, override: YamlNode, key: str = "") -> YamlNode:
     if override.tag == "!reset":
         empty = ScalarNode(text="", is_plain=True, file=override.file, line=override.line)
         return replace(empty, tag=override.tag)
-    if override.tag == "!override" or key in REPLACED_KEYS:
+    if override.tag == "!override" or key in KEYS_REPLACED_ON_MERGE:
         return override
-    if key in KEY_VALUE_KEYS:
+    if key in KEYS_WITH_NAME_VALUE_LISTS:
         base, override = _as_mapping(base), _as_mapping(override)
     if isinstance(base, MapNode) and isinstance(override, MapNode):
         entries = dict(base.entries)
@@ -71,7 +73,7 @@ def merge_nodes(base: YamlNode, override: YamlNode, key: str = "") -> YamlNode:
 def _as_mapping(node: YamlNode) -> YamlNode:
     if not isinstance(node, ListNode):
         return node
-    entries = {key: each.node for key, each in key_values(YamlCursor(node=node)).items()}
+    entries = {key: each.node for key, each in read_key_value_pairs(YamlCursor(node=node)).items()}
     return MapNode(entries=entries, file=node.file, line=node.line)
 
 
@@ -111,7 +113,7 @@ def _resolve_includes(root: MapNode, load: ComposeLoader, trail: list[str]) -> M
         other: YamlNode | None = None
         for path in paths.as_list():
             name = resolve_path(path)
-            if name in trail or len(trail) > FILES_MAX:
+            if name in trail or len(trail) > MAX_INCLUDE_DEPTH:
                 raise path.error(f"cannot include {posixpath.basename(name)} twice")
             trail.append(name)
             included_root = _resolve_includes(load(name, path), load, trail)
@@ -126,7 +128,7 @@ def _merge_sections(
 ) -> dict[str, YamlNode]:
     """Add an included file's sections to ``entries``; reject duplicate services."""
     result = dict(entries)
-    for section in SECTIONS:
+    for section in TOP_LEVEL_SECTIONS:
         theirs, ours = other.entries.get(section), result.get(section)
         if not isinstance(theirs, MapNode):
             continue

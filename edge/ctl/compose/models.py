@@ -13,7 +13,7 @@ import msgspec
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.manifest.line_numbers import KeyPath
 
-APPEND = -1
+APPEND_TO_LIST = -1
 """As the last step of `ManifestField.path`: append the value to a list."""
 
 
@@ -141,7 +141,7 @@ class ComposeService(msgspec.Struct, frozen=True, kw_only=True):
         return self.fields[key].as_list() if key in self.fields else ()
 
 
-def build_table(
+def build_workload_table(
     parts: Iterable[ManifestField],
 ) -> tuple[dict[str, object], dict[KeyPath, YamlCursor]]:
     """Assemble translated settings into a manifest's workload table.
@@ -153,7 +153,7 @@ def build_table(
     origins: dict[KeyPath, YamlCursor] = {}
     for part in parts:
         *steps, last = part.path
-        if last == APPEND:
+        if last == APPEND_TO_LIST:
             items = _subtable(table, steps[:-1]).setdefault(str(steps[-1]), [])
             assert isinstance(items, list)  # noqa: S101 - each key has one shape
             origins[(*steps, len(items))] = part.at

@@ -20,9 +20,9 @@ from edge.ctl.compose.models import (
     SecretSource,
     TranslationOutcome,
     VolumeMapping,
-    build_table,
+    build_workload_table,
 )
-from edge.ctl.compose.selection import DEFAULT_OPTIONS, NODE_LABEL, ComposeOptions
+from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
 from edge.ctl.compose.service import (
     configs,
     environment,
@@ -38,12 +38,12 @@ from edge.errors import ManifestError
 from edge.manifest.line_numbers import KeyPath
 
 SERVICES_MAX = 64  # the limit on workloads in a manifest
-MAX_SCANNED_NODES = 10_000  # per key, when searching for references to other services
+MAX_SCANNED_YAML_NODES = 10_000  # per key, when searching for references to other services
 EXTENSION_KEY = "x-edge"
-LEADING_KEYS = ("image", "replicas", "every", "failover", "require")
+KEYS_WRITTEN_FIRST = ("image", "replicas", "every", "failover", "require")
 """The keys that are written first in a workload's table."""
 ENV_FILE = ".env"
-TOP_LEVEL_KEYS = frozenset({"include", "models", "name", "version", *merging.SECTIONS})
+TOP_LEVEL_KEYS = frozenset({"include", "models", "name", "version", *merging.TOP_LEVEL_SECTIONS})
 TRANSLATORS: tuple[Callable[[ComposeService], Iterator[TranslationOutcome]], ...] = (
     process.translate,
     environment.translate,
@@ -65,7 +65,7 @@ class ConversionRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The deployment name to use if the file has no `name`."""
     environment: Mapping[str, str] = {}
     """The process environment, which overrides the ``.env`` file."""
-    options: ComposeOptions = DEFAULT_OPTIONS
+    options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS
 
 
 class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -88,7 +88,7 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
         return error
 
 
-def convert(text: str, request: ConversionRequest, files: ProjectFiles) -> ConversionResult:
+def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) -> ConversionResult:
     """Convert a Compose file; raise one `ManifestError` that lists all errors."""
     folder = posixpath.dirname(request.file)
     values = {**_read_env_file(folder, request, files), **request.environment}
@@ -111,7 +111,7 @@ def convert(text: str, request: ConversionRequest, files: ProjectFiles) -> Conve
         secrets=_section(top, "secrets"),
         configs=_section(top, "configs"),
         referenced_ports=_referenced_ports(services),
-        writable_folders=storage.writable_folders(services),
+        writable_folders=storage.writable_bind_mount_folders(services),
         link_aliases=_link_aliases(services),
         awaited_jobs=_awaited_jobs(services),
         node=request.options.node,
@@ -150,7 +150,7 @@ def _read_env_file(folder: str, request: ConversionRequest, files: ProjectFiles)
 def _name(top: YamlCursor, request: ConversionRequest) -> str:
     """Return the deployment name: the file's `name`, or else the default."""
     explicit = top.get("name")
-    name = syntax.to_name(explicit.text() if explicit is not None else request.name)
+    name = syntax.to_manifest_name(explicit.text() if explicit is not None else request.name)
     if not name:
         problem = "cannot deploy without a name: write `name: …` at the top"
         raise ManifestError(f"{problem}, in Latin letters or digits", file=request.file)
@@ -172,7 +172,7 @@ def _select_services(
     section = top.get("services")
     if section is None:
         raise top.error("cannot find a service: write `services:` at the top")
-    declared = section.fields(max_entries=yaml_parser.MERGED_MAX)
+    declared = section.fields(max_entries=yaml_parser.MAX_MERGED_ENTRIES)
     unknown = sorted(request.options.without - declared.keys())
     if unknown:
         known = ", ".join(sorted(declared))
@@ -200,7 +200,7 @@ def _is_enabled(at: YamlCursor, request: ConversionRequest) -> bool:
 def _workload_names(services: Mapping[str, YamlCursor]) -> dict[str, str]:
     names: dict[str, str] = {}
     for name, at in services.items():
-        workload = syntax.to_name(name)
+        workload = syntax.to_manifest_name(name)
         if not workload or workload in names.values():
             raise at.error(f"cannot name a workload {workload!r}: rename this service")
         names[name] = workload
@@ -209,14 +209,14 @@ def _workload_names(services: Mapping[str, YamlCursor]) -> dict[str, str]:
 
 def _section(top: YamlCursor, key: str) -> dict[str, YamlCursor]:
     at = top.get(key)
-    return {} if at is None else at.fields(max_entries=yaml_parser.MERGED_MAX)
+    return {} if at is None else at.fields(max_entries=yaml_parser.MAX_MERGED_ENTRIES)
 
 
 def _texts(services: Mapping[str, YamlCursor], wanted: Iterable[str]) -> Iterator[str]:
     for at in services.values():
         for key, each in at.fields().items():
             if key in wanted:
-                nodes = (cursor.node for cursor in each.walk(MAX_SCANNED_NODES))
+                nodes = (cursor.node for cursor in each.walk(MAX_SCANNED_YAML_NODES))
                 yield from (node.text for node in nodes if isinstance(node, ScalarNode))
 
 
@@ -262,7 +262,9 @@ def _convert_services(
     for name, at in services.items():
         outcomes[project.workloads[name]], errors = _translate(name, at, project)
         problems += errors
-    outcomes = sealing.seal_credentials(passwords.disambiguate_secrets(outcomes), project)
+    outcomes = sealing.move_credentials_to_secrets(
+        passwords.disambiguate_secrets(outcomes), project
+    )
     tagged = [(name, item) for name, own in outcomes.items() for item in own]
     secrets = [item for _, item in tagged if isinstance(item, SecretSource)]
     tagged += ((project.workloads[name], e) for name, e in storage.nested_mount_notices(services))
@@ -272,8 +274,12 @@ def _convert_services(
     tables: dict[str, dict[str, object]] = {}
     places: dict[KeyPath, YamlCursor] = {}
     for at, (workload, own) in zip(services.values(), outcomes.items(), strict=True):
-        table, origins = build_table(item for item in own if isinstance(item, ManifestField))
-        tables[workload] = {key: table[key] for key in (*LEADING_KEYS, *table) if key in table}
+        table, origins = build_workload_table(
+            item for item in own if isinstance(item, ManifestField)
+        )
+        tables[workload] = {
+            key: table[key] for key in (*KEYS_WRITTEN_FIRST, *table) if key in table
+        }
         places[("workload", workload)] = at
         places |= {("workload", workload, *path): e for path, e in origins.items()}
     head: dict[str, object] = {"name": project.name}

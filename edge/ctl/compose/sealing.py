@@ -13,7 +13,7 @@ from itertools import count
 import msgspec
 
 from edge.ctl.compose import credentials
-from edge.ctl.compose.document.nodes import ENTRIES_MAX, YamlCursor
+from edge.ctl.compose.document.nodes import MAX_COLLECTION_ENTRIES, YamlCursor
 from edge.ctl.compose.models import (
     ComposeNotice,
     ComposeProject,
@@ -21,7 +21,7 @@ from edge.ctl.compose.models import (
     ManifestField,
     SecretSource,
     TranslationOutcome,
-    build_table,
+    build_workload_table,
 )
 from edge.ctl.compose.service import environment, passwords, syntax
 from edge.errors import ManifestError
@@ -29,14 +29,14 @@ from edge.manifest import workloads
 from edge.manifest.fields import Place, Source, TomlTable
 from edge.model import FILE_MAX
 from edge.placement import substitution
-from edge.secret_files import READABLE_PREFIX
+from edge.secret_files import WORLD_READABLE_PREFIX
 from edge.text_utils import join_some
 
 COMMAND_FIELDS = frozenset({"command", "entrypoint", "health"})
 SECRETS_MAX = 64  # `edge.model.Workload.secrets`
-STEM_MAX = 58
+MAX_SECRET_NAME_CHARS = 58
 """The maximum length of a secret's name, leaving room for a numeric suffix."""
-PLAINTEXT_EXPOSURE = "readable by every operator and in the hub's backups"
+PLAINTEXT_WARNING_TEXT = "readable by every operator and in the hub's backups"
 
 
 class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -61,7 +61,7 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
         return str(self.field.path[1])
 
 
-def seal_credentials(
+def move_credentials_to_secrets(
     outcomes: Mapping[str, Sequence[TranslationOutcome]], project: ComposeProject
 ) -> dict[str, list[TranslationOutcome]]:
     """Return each workload's translated settings, with credentials turned into secrets."""
@@ -80,7 +80,7 @@ def seal_credentials(
             result[entry.workload] = _seal_or_warn(own, entry, name, project)
         elif not entry.is_file and credentials.may_be_credential(entry.key, entry.text):
             advice = "if it is secret, pass it as a file under `secrets`"
-            notice = f"{entry.key} stays {PLAINTEXT_EXPOSURE}; {advice}"
+            notice = f"{entry.key} stays {PLAINTEXT_WARNING_TEXT}; {advice}"
             own.append(ComposeNotice(notice, entry.field.at))
     for own in result.values():
         own += [*_command_warnings(own, known, project)]
@@ -158,13 +158,15 @@ def _contains_secret(
     text: str, origin: YamlCursor, known: Mapping[str, str], project: ComposeProject
 ) -> bool:
     """Return whether a text looks like a credential or was interpolated from a secret."""
-    nodes = origin.walk(ENTRIES_MAX)  # a command line may be a list
-    for name in (name for cursor in nodes for name in environment.interpolated_names(cursor)):
+    nodes = origin.walk(MAX_COLLECTION_ENTRIES)  # a command line may be a list
+    for name in (
+        name for cursor in nodes for name in environment.interpolated_variable_names(cursor)
+    ):
         value = project.variables.get(name, "")
         is_secret = value in known or credentials.is_credential(name, value)
         if is_secret and value in text:
             return True
-    return credentials.contains_value(text, known) or credentials.contains_credential(text)
+    return credentials.contains_secret_value(text, known) or credentials.contains_credential(text)
 
 
 def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
@@ -173,9 +175,9 @@ def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
     A file's secret name gets a prefix that makes the file readable by every user in the container,
     like an ordinary config file.
     """
-    prefix = READABLE_PREFIX if entry.is_file else ""
-    stem = syntax.to_name(f"{prefix}{entry.workload}-{posixpath.basename(entry.key)}")
-    stem = stem[:STEM_MAX].rstrip("-")
+    prefix = WORLD_READABLE_PREFIX if entry.is_file else ""
+    stem = syntax.to_manifest_name(f"{prefix}{entry.workload}-{posixpath.basename(entry.key)}")
+    stem = stem[:MAX_SECRET_NAME_CHARS].rstrip("-")
     numbered = (f"{stem}-{number}" if number > 1 else stem for number in count(1))
     return next(name for name in numbered if name not in used)
 
@@ -194,7 +196,7 @@ def _seal_or_warn(
     obstacle = _obstacle(entry, outcomes) or _rejection(entry.workload, sealed, project)
     if not obstacle:
         return sealed
-    warning = f"warning: {entry.key} looks secret but stays {PLAINTEXT_EXPOSURE}: {obstacle}"
+    warning = f"warning: {entry.key} looks secret but stays {PLAINTEXT_WARNING_TEXT}: {obstacle}"
     return [*outcomes, ComposeNotice(warning, at)]
 
 
@@ -205,7 +207,7 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[TranslationOutcome]) -> 
         return "x-edge is taken as written; move the value to `environment` or `volumes`"
     if entry.is_file and substitution.PLACEHOLDER.search(entry.text):
         return f"a secret cannot use @{{label}}; split the credential off and {as_file}"
-    if not entry.is_file and not passwords.is_shell_name(entry.key):
+    if not entry.is_file and not passwords.is_shell_variable_name(entry.key):
         rule = "the name of a secret variable has only letters, digits and _"
         return f"{rule}; use such a name if the program accepts one, or {as_file}"
     if not entry.is_file and entry.text.endswith("\n"):
@@ -220,7 +222,7 @@ def _rejection(
     workload: str, outcomes: Sequence[TranslationOutcome], project: ComposeProject
 ) -> str:
     """Return why the manifest parser rejects a workload, or ""."""
-    table, _ = build_table(_fields(outcomes))
+    table, _ = build_workload_table(_fields(outcomes))
     place = Place(source=Source(text=""))
     try:
         workloads.read_workload(workload, TomlTable(content=table, place=place), project.name)

@@ -12,6 +12,6 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The device to run all services on, "" for any."""
 
 
-DEFAULT_OPTIONS = ComposeOptions()
+DEFAULT_COMPOSE_OPTIONS = ComposeOptions()
 NODE_LABEL = "node"
 """The label that pins workloads to a device; its value is the device's name."""

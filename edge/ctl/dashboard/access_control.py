@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 
 from edge.web import pages
 
-COOKIE = "tutti"
+SESSION_COOKIE_NAME = "tutti"
 LOGIN_PATH = "/enter/"
 """The path prefix of a login link."""
 ALLOWED_HOSTS = frozenset({"127.0.0.1", "localhost"})
@@ -66,7 +66,7 @@ class DashboardAuth:
 
     def has_session(self, request: BrowserRequest) -> bool:
         """Return whether a request has a session cookie that belongs to its user."""
-        presented = pages.cookie_value(request.headers.get("cookie", ""), COOKIE)
+        presented = pages.cookie_value(request.headers.get("cookie", ""), SESSION_COOKIE_NAME)
         return any(
             _is_same(presented, cookie) and request.user == user
             for cookie, user in self.sessions.items()
@@ -83,9 +83,9 @@ def rejection_reason(request: BrowserRequest) -> str:
     return ""
 
 
-def set_cookie(value: str) -> str:
+def format_session_cookie(value: str) -> str:
     """Return the Set-Cookie value for a session that lasts until the browser closes."""
-    return f"{COOKIE}={value}; Path=/; HttpOnly; SameSite=Strict"
+    return f"{SESSION_COOKIE_NAME}={value}; Path=/; HttpOnly; SameSite=Strict"
 
 
 def _is_same(presented: str, secret: str) -> bool:

@@ -17,25 +17,25 @@ from threading import BoundedSemaphore, Lock
 
 from edge.ctl.dashboard import access_control
 from edge.ctl.dashboard.access_control import LOGIN_PATH, BrowserRequest, DashboardAuth
-from edge.ctl.hub.api import NOT_MODIFIED, HubClient
+from edge.ctl.hub.api import HTTP_NOT_MODIFIED, HubClient
 from edge.errors import ConfigError, EdgeError, RequestError
 from edge.web import pages
 
-HOST = "127.0.0.1"
-PORT = 8440
+LISTEN_HOST = "127.0.0.1"
+DEFAULT_PORT = 8440
 """Used if it is free, so that an existing tunnel to it keeps working."""
 SECRET_BYTES = 32
 IDLE_TIMEOUT = 75.0
 """Seconds that a browser connection may be idle."""
 CONNECTIONS_MAX = 64
 """Concurrent connections; any local user can open them."""
-REFRESH_AFTER = 5
+ERROR_PAGE_RELOAD_SECONDS = 5
 """Seconds until a page reloads itself after the hub did not respond."""
-HTML = "text/html; charset=utf-8"
-LINK_NEEDED = "A login link works once. Run <code>edgectl dashboard</code> for another."
-TCP_TABLE = Path("/proc/net/tcp")
+HTML_CONTENT_TYPE = "text/html; charset=utf-8"
+LOGIN_LINK_NEEDED_HTML = "A login link works once. Run <code>edgectl dashboard</code> for another."
+PROC_NET_TCP = Path("/proc/net/tcp")
 LOCAL_COLUMN, REMOTE_COLUMN, UID_COLUMN = 1, 2, 7
-TCP_TABLE_READS = 3
+PROC_NET_TCP_ATTEMPTS = 3
 """How often to read the table: it may lack a line if it changes during a read."""
 
 
@@ -56,7 +56,7 @@ class DashboardServer(ThreadingHTTPServer):
 
         ``allowed_uid`` is the only user who may use a link, or None for any.
         """
-        super().__init__((HOST, port), _ProxyHandler)
+        super().__init__((LISTEN_HOST, port), _ProxyHandler)
         self.hub = hub
         self.auth = DashboardAuth(link=_secret(), allowed_uid=allowed_uid)
         self.lock = Lock()
@@ -67,7 +67,7 @@ class DashboardServer(ThreadingHTTPServer):
     @property
     def link(self) -> str:
         """Return the current one-time login link."""
-        return f"http://{HOST}:{self.server_port}{LOGIN_PATH}{self.auth.link}"
+        return f"http://{LISTEN_HOST}:{self.server_port}{LOGIN_PATH}{self.auth.link}"
 
     def log_in(self, request: BrowserRequest) -> str:
         """Return a new session cookie if the request has the login link, else ""."""
@@ -89,11 +89,11 @@ def listen(
     allowed_uid: int | None,
 ) -> DashboardServer:
     """Start a server on ``port``; None tries the default, then any free port."""
-    for candidate in (PORT, 0) if port is None else (port,):
+    for candidate in (DEFAULT_PORT, 0) if port is None else (port,):
         try:
             return DashboardServer(candidate, hub, on_link, allowed_uid)
         except OSError as error:
-            problem = f"cannot listen on {HOST}, port {candidate}: {error.strerror}"
+            problem = f"cannot listen on {LISTEN_HOST}, port {candidate}: {error.strerror}"
     raise ConfigError(f"{problem}; choose another with --port")
 
 
@@ -125,11 +125,11 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         headers = {name.lower(): value for name, value in self.headers.items()}
         request = BrowserRequest(path=self.path.partition("?")[0], headers=headers, user=self._user)
         if problem := access_control.rejection_reason(request):
-            self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LINK_NEEDED)
+            self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LOGIN_LINK_NEEDED_HTML)
         elif request.path.startswith(LOGIN_PATH):
             self._log_in(request)
         elif not self.server.auth.has_session(request):
-            self._refuse(HTTPStatus.FORBIDDEN, "You are not logged in", LINK_NEEDED)
+            self._refuse(HTTPStatus.FORBIDDEN, "You are not logged in", LOGIN_LINK_NEEDED_HTML)
         elif not pages.is_dashboard_path(request.path):
             self._refuse(HTTPStatus.NOT_FOUND, "Page not found", '<a href="/">To the fleet</a>')
         else:
@@ -145,10 +145,10 @@ class _ProxyHandler(BaseHTTPRequestHandler):
     def _log_in(self, request: BrowserRequest) -> None:
         cookie = self.server.log_in(request)
         if not cookie:
-            self._refuse(HTTPStatus.FORBIDDEN, "This link was already used", LINK_NEEDED)
+            self._refuse(HTTPStatus.FORBIDDEN, "This link was already used", LOGIN_LINK_NEEDED_HTML)
             return
-        headers = (("Set-Cookie", access_control.set_cookie(cookie)),)
-        self._respond(HTTPStatus.OK, HTML, pages.redirect_page("/"), headers)
+        headers = (("Set-Cookie", access_control.format_session_cookie(cookie)),)
+        self._respond(HTTPStatus.OK, HTML_CONTENT_TYPE, pages.redirect_page("/"), headers)
 
     def _proxy(self, request: BrowserRequest) -> None:
         self._hub = self._hub or self.server.hub()
@@ -165,7 +165,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         except EdgeError as error:
             self._report_hub_down(error, is_live=is_live)
             return
-        kind = reply.headers.get("content-type", HTML)
+        kind = reply.headers.get("content-type", HTML_CONTENT_TYPE)
         cached = {"etag": "ETag", "cache-control": "Cache-Control"}
         headers = [(cached[name], each) for name, each in reply.headers.items() if name in cached]
         self._respond(reply.status, kind, reply.body, headers)
@@ -183,17 +183,17 @@ class _ProxyHandler(BaseHTTPRequestHandler):
             self.close_connection = True
             return
         advice = f"{html.escape(str(error))}. Devices keep running; this page will retry."
-        refresh = (("Refresh", str(REFRESH_AFTER)),)
+        refresh = (("Refresh", str(ERROR_PAGE_RELOAD_SECONDS)),)
         body = pages.error_page("The hub is not responding", advice)
-        self._respond(HTTPStatus.BAD_GATEWAY, HTML, body, refresh)
+        self._respond(HTTPStatus.BAD_GATEWAY, HTML_CONTENT_TYPE, body, refresh)
 
     def _refuse(self, status: int, title: str, advice: str) -> None:
-        self._respond(status, HTML, pages.error_page(title, advice))
+        self._respond(status, HTML_CONTENT_TYPE, pages.error_page(title, advice))
 
     def _respond(
         self, status: int, kind: str, body: bytes, more: Iterable[tuple[str, str]] = ()
     ) -> None:
-        length = () if status == NOT_MODIFIED else (("Content-Length", str(len(body))),)
+        length = () if status == HTTP_NOT_MODIFIED else (("Content-Length", str(len(body))),)
         self._send_headers(status, kind, (*more, *length))
         self.wfile.write(body)
 
@@ -216,9 +216,9 @@ def _secret() -> str:
 
 def peer_uid(client: tuple[str, int], server: tuple[str, int]) -> int | None:
     """Return the uid of the local process that connected, or None if unknown."""
-    for _ in range(TCP_TABLE_READS):
+    for _ in range(PROC_NET_TCP_ATTEMPTS):
         try:
-            uid = find_uid(TCP_TABLE.read_text(), client, server)
+            uid = find_uid(PROC_NET_TCP.read_text(), client, server)
         except OSError:
             return None
         if uid is not None:

@@ -5,8 +5,8 @@ from itertools import combinations
 
 from msgspec.structs import replace
 
-from edge.ctl.deploy.impact import ImpactInput
-from edge.ctl.deploy.plan import DeployPlan, SlotChange
+from edge.ctl.deploy.impact import DeployImpactInput
+from edge.ctl.deploy.plan import DeployPlan, PlannedReplicaChange
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, replica_of, workload_of
@@ -15,7 +15,7 @@ from edge.text_utils import join_some
 
 
 def add_data_warnings(
-    plan: DeployPlan, inputs: ImpactInput, default_failover: Collection[str]
+    plan: DeployPlan, inputs: DeployImpactInput, default_failover: Collection[str]
 ) -> DeployPlan:
     """Return the deploy preview with warnings about data that could be lost or exposed.
 
@@ -34,7 +34,7 @@ def add_data_warnings(
     return replace(plan, warnings=warnings)
 
 
-def _implicit_failover(inputs: ImpactInput, names: Collection[str]) -> Iterator[str]:
+def _implicit_failover(inputs: DeployImpactInput, names: Collection[str]) -> Iterator[str]:
     workloads = inputs.after.workloads
     for workload in workloads:
         if workload.name not in names or workload.failover == "none":
@@ -49,7 +49,7 @@ def _implicit_failover(inputs: ImpactInput, names: Collection[str]) -> Iterator[
             )
 
 
-def _moved(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str]:
+def _moved(inputs: DeployImpactInput, changes: Collection[PlannedReplicaChange]) -> Iterator[str]:
     """Warn of replicas that are placed on a different device than their data."""
     placed = [change for change in changes if change.kind in {"new", "moved"}]
     if not placed:
@@ -73,7 +73,7 @@ def _moved(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str
             )
 
 
-def _removed(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str]:
+def _removed(inputs: DeployImpactInput, changes: Collection[PlannedReplicaChange]) -> Iterator[str]:
     """Warn that a renamed or removed workload leaves the data of its `VOLUME` paths behind."""
     remaining, mounted = inputs.new_workloads, _named_volumes(inputs.after.workloads)
     gone = {c.slot: c.before for c in changes if c.before and c.workload not in remaining}
@@ -100,7 +100,7 @@ def _removed(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[s
             )
 
 
-def _unmounted(inputs: ImpactInput) -> Iterator[str]:
+def _unmounted(inputs: DeployImpactInput) -> Iterator[str]:
     """Warn where a workload mounts another named volume at a path that had data."""
     mounted = _named_volumes(inputs.after.workloads)
     targets = {v.target for each in inputs.after.workloads for v in each.volumes}
@@ -114,7 +114,7 @@ def _unmounted(inputs: ImpactInput) -> Iterator[str]:
                 )
 
 
-def _nested(inputs: ImpactInput) -> Iterator[str]:
+def _nested(inputs: DeployImpactInput) -> Iterator[str]:
     """Warn of a volume that is mounted above the path where its image keeps data."""
     for workload in inputs.after.workloads:
         for path in inputs.image_volumes.get(workload.name, ()):
@@ -126,7 +126,7 @@ def _nested(inputs: ImpactInput) -> Iterator[str]:
                     )
 
 
-def _unsealed(inputs: ImpactInput) -> Iterator[str]:
+def _unsealed(inputs: DeployImpactInput) -> Iterator[str]:
     """Warn of variables and files that were secrets, and are now in plain text."""
     sealed = {name: set(each.secrets.values()) for name, each in inputs.old_workloads.items()}
     for workload in inputs.after.workloads:
@@ -138,7 +138,7 @@ def _unsealed(inputs: ImpactInput) -> Iterator[str]:
             )
 
 
-def _split(deployment: Deployment, changes: Collection[SlotChange]) -> Iterator[str]:
+def _split(deployment: Deployment, changes: Collection[PlannedReplicaChange]) -> Iterator[str]:
     """Warn of services that name the same volume and have no device in common."""
     hosts: dict[str, set[str]] = {}
     for change in changes:

@@ -11,23 +11,25 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from edge import units
-from edge.ctl.deploy.impact import ImpactInput, first_few
-from edge.ctl.deploy.plan import DeployPlan, SlotChange
+from edge.ctl.deploy.impact import DeployImpactInput, truncate_device_warnings
+from edge.ctl.deploy.plan import DeployPlan, PlannedReplicaChange
 from edge.model import Image, PlatformImage
 from edge.names import NodeName
 from edge.placement import platforms
 from edge.text_utils import join_some, pluralise
 from node.device.disk_space import DISK_RESERVE, UNPACK_FACTOR
 
-KINDS_WITHOUT_PULL = frozenset({"unchanged", "removed"})
+CHANGE_KINDS_WITHOUT_PULL = frozenset({"unchanged", "removed"})
 LayerSizes = Mapping[str, int]
 """Digest of a layer → its compressed size in bytes."""
-LayersByManifest = Mapping[str, LayerSizes | None]
+LayerSizesByManifest = Mapping[str, LayerSizes | None]
 """Digest of a manifest → its layers, None if the registry did not answer."""
 PlatformImages = list[tuple[Image, PlatformImage]]
 
 
-def images_to_measure(plan: DeployPlan, inputs: ImpactInput) -> tuple[tuple[str, str], ...]:
+def images_needing_layer_sizes(
+    plan: DeployPlan, inputs: DeployImpactInput
+) -> tuple[tuple[str, str], ...]:
     """Return (reference, manifest digest) of each image needed to estimate download sizes."""
     pairs = {
         (image.reference, platform.manifest)
@@ -38,7 +40,9 @@ def images_to_measure(plan: DeployPlan, inputs: ImpactInput) -> tuple[tuple[str,
     return tuple(sorted(pairs))
 
 
-def add_pull_sizes(plan: DeployPlan, inputs: ImpactInput, sizes: LayersByManifest) -> DeployPlan:
+def add_pull_sizes(
+    plan: DeployPlan, inputs: DeployImpactInput, sizes: LayerSizesByManifest
+) -> DeployPlan:
     """Return the deploy preview with each device's download size and any lack of disk space.
 
     If the old image's layers are unknown, all layers of the new image count.
@@ -46,15 +50,17 @@ def add_pull_sizes(plan: DeployPlan, inputs: ImpactInput, sizes: LayersByManifes
     present: dict[str, set[str]] = {}
     changes = tuple(_with_size(inputs, each, sizes, present) for each in plan.changes)
     sized = msgspec.structs.replace(plan, changes=changes)
-    short = first_few(_disk_shortages(sized, inputs))
+    short = truncate_device_warnings(_disk_shortages(sized, inputs))
     return msgspec.structs.replace(
         sized, pulls=tuple(_describe_pulls(sized, inputs)), shortages=(*plan.shortages, *short)
     )
 
 
-def _new_and_old(inputs: ImpactInput, change: SlotChange) -> tuple[PlatformImages, PlatformImages]:
+def _new_and_old(
+    inputs: DeployImpactInput, change: PlannedReplicaChange
+) -> tuple[PlatformImages, PlatformImages]:
     """Return a replica's new images, and the old images that they replace."""
-    if change.kind in KINDS_WITHOUT_PULL or _has_same_images(inputs, change):
+    if change.kind in CHANGE_KINDS_WITHOUT_PULL or _has_same_images(inputs, change):
         return [], []
     current = inputs.current_workload(change) if change.kind == "changed" else None
     new, old = (
@@ -67,7 +73,7 @@ def _new_and_old(inputs: ImpactInput, change: SlotChange) -> tuple[PlatformImage
     return new, old
 
 
-def _has_same_images(inputs: ImpactInput, change: SlotChange) -> bool:
+def _has_same_images(inputs: DeployImpactInput, change: PlannedReplicaChange) -> bool:
     """Return whether the change leaves the workload's images as they are."""
     current = inputs.current_workload(change)
     if change.kind != "changed" or current is None:
@@ -75,7 +81,9 @@ def _has_same_images(inputs: ImpactInput, change: SlotChange) -> bool:
     return current.images == inputs.new_workloads[change.workload].images
 
 
-def _platform(inputs: ImpactInput, change: SlotChange, image: Image) -> PlatformImage | None:
+def _platform(
+    inputs: DeployImpactInput, change: PlannedReplicaChange, image: Image
+) -> PlatformImage | None:
     """Return the image variant that the replica's device would pull, None if unknown."""
     node = inputs.nodes.get(NodeName(change.node))
     if len(image.platforms) == 1:
@@ -84,9 +92,12 @@ def _platform(inputs: ImpactInput, change: SlotChange, image: Image) -> Platform
 
 
 def _with_size(
-    inputs: ImpactInput, change: SlotChange, sizes: LayersByManifest, present: dict[str, set[str]]
-) -> SlotChange:
-    if change.kind in KINDS_WITHOUT_PULL:
+    inputs: DeployImpactInput,
+    change: PlannedReplicaChange,
+    sizes: LayerSizesByManifest,
+    present: dict[str, set[str]],
+) -> PlannedReplicaChange:
+    if change.kind in CHANGE_KINDS_WITHOUT_PULL:
         return change
     if _has_same_images(inputs, change):
         return msgspec.structs.replace(change, pull=0)
@@ -103,7 +114,7 @@ def _with_size(
     return msgspec.structs.replace(change, pull=pull)
 
 
-def _describe_pulls(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+def _describe_pulls(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     """Yield the total download size, and the workloads whose size is unknown."""
     known = _by_node(plan)
     if known:
@@ -113,7 +124,7 @@ def _describe_pulls(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             f"{units.format_mib(sum(known.values()))} on {pluralise(len(known), 'device')}, "
             f"at most {units.format_mib(largest)} on one{note if inputs.rollout else ''}"
         )
-    pulling = [each for each in plan.changes if each.kind not in KINDS_WITHOUT_PULL]
+    pulling = [each for each in plan.changes if each.kind not in CHANGE_KINDS_WITHOUT_PULL]
     if unknown := {each.workload for each in pulling if each.pull is None}:
         yield f"unknown for {join_some(sorted(unknown))}: the registry reported no size"
 
@@ -126,7 +137,7 @@ def _by_node(plan: DeployPlan) -> Mapping[str, int]:
     return totals
 
 
-def _disk_shortages(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+def _disk_shortages(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     for name, pull in sorted(_by_node(plan).items()):
         free = inputs.free_disk.get(NodeName(name), 0)
         needed = DISK_RESERVE + UNPACK_FACTOR * pull

@@ -21,22 +21,24 @@ from edge.model import Image, Workload
 from edge.placement import platforms
 from edge.registry.access import RegistryAccess
 
-CACHE_FOLDER = "manifests"
+REGISTRY_CACHE_FOLDER = "manifests"
 """The folder in edgectl's home that caches registry responses."""
-VolumePaths = Mapping[str, tuple[str, ...]]
+VolumePathsByName = Mapping[str, tuple[str, ...]]
 
 
 def image_resolver(opened: Fleet) -> ImageResolver:
     """Return an image resolver with the fleet's registry settings."""
     context = opened.context
     return ImageResolver(
-        contexts.home_folder() / CACHE_FOLDER, context.insecure_registries, mirrored=context.mirrors
+        contexts.home_folder() / REGISTRY_CACHE_FOLDER,
+        context.insecure_registries,
+        mirrored=context.mirrors,
     )
 
 
 def volumes_by_workload(
-    opened: Fleet, workloads: Collection[Workload], declared: VolumePaths
-) -> VolumePaths:
+    opened: Fleet, workloads: Collection[Workload], declared: VolumePathsByName
+) -> VolumePathsByName:
     """Return workload name → the `VOLUME` paths of its image that get an automatic volume.
 
     ``declared`` maps image IDs to their `VOLUME` paths. Other images are read from the cache; no
@@ -66,7 +68,7 @@ class ManifestImages:
         self._resolver = image_resolver(opened)
         self._wanted: SimpleQueue[frozenset[str]] = SimpleQueue()
         self._lookup_task = self._resolver.resolve_images(self._names, self._wanted.get)
-        self.declared_volumes: VolumePaths = {}
+        self.declared_volumes: VolumePathsByName = {}
         """Image ID → `VOLUME` paths; set by `resolve_workloads`."""
 
     def resolve_workloads(self, nodes: Iterable[NodeRow]) -> tuple[Workload, ...]:
@@ -75,7 +77,7 @@ class ManifestImages:
         Raises `ManifestError` at the line of an image that cannot be used.
         """
         probed = [each for each in nodes if each.facts]
-        old = _architectures(e for e in probed if e.schema < platforms.UNRESOLVED_ID_SCHEMA)
+        old = _architectures(e for e in probed if e.schema < platforms.UNRESOLVED_IMAGE_ID_SCHEMA)
         # If one device runs an old release, devices that join later may too.
         defaults = DEFAULT_ARCHITECTURES if old or not probed else frozenset[str]()
         wanted = _architectures(probed) | defaults
@@ -89,7 +91,7 @@ class ManifestImages:
         for name, image in resolved.items():
             if isinstance(image, ManifestError):
                 raise manifest.image_error(self._manifest, name, image.problem) from image
-            images[name] = indexes.merge_with_signed(image, known, old)
+            images[name] = indexes.merge_with_deployed_image(image, known, old)
         self._check_disks(images, logins)
         workloads = manifest.resolve(self._manifest, images)
         self.declared_volumes = self._read_volumes(workloads, logins)
@@ -97,7 +99,7 @@ class ManifestImages:
 
     def _read_volumes(
         self, workloads: tuple[Workload, ...], logins: Mapping[str, RegistryAccess]
-    ) -> VolumePaths:
+    ) -> VolumePathsByName:
         """Return the `VOLUME` paths of the new images and of those they replace."""
         new = _image_names(workloads)
         old = _image_names(self._deployed)

@@ -15,21 +15,21 @@ import msgspec
 from msgspec import Struct, field
 
 from edge import revision_diff, secret_files, units
-from edge.ctl.deploy.plan import DeployPlan, SlotChange
+from edge.ctl.deploy.plan import DeployPlan, PlannedReplicaChange
 from edge.documents import Deployment, schemas
 from edge.model import Workload
 from edge.names import NodeName, Slot, replica_of
 from edge.placement import Held, NodeView, slot_kinds
-from edge.placement.views import SYSTEM_RESERVE
+from edge.placement.views import SYSTEM_RESERVED_MEMORY
 from edge.rollout import order, strategies, waves
 from edge.rollout.shapes import Rollout
 from edge.secret_files import SECRET_FILES_FEATURE
 from edge.text_utils import join_some
 from edge.virtual_machines import KVM_DEVICE
 
-START_SECONDS = 2.0
+CONTAINER_START_SECONDS = 2.0
 """Estimated seconds to start a container; small boards take one to three."""
-HEALTHY_WITHOUT_PROBE_AFTER = 1.0
+SECONDS_TO_HEALTHY_WITHOUT_PROBE = 1.0
 """Seconds until a replica without a health check counts as healthy."""
 
 
@@ -64,13 +64,13 @@ def estimate_downtime(workload: Workload) -> float:
 def estimate_startup(workload: Workload) -> float:
     """Estimate the seconds until a new replica is healthy."""
     health = workload.health
-    return START_SECONDS + (health.every if health else HEALTHY_WITHOUT_PROBE_AFTER)
+    return CONTAINER_START_SECONDS + (health.every if health else SECONDS_TO_HEALTHY_WITHOUT_PROBE)
 
 
-MAX_SHORTAGES_SHOWN = 5  # further devices are only counted
+MAX_DEVICE_WARNINGS_SHOWN = 5  # further devices are only counted
 
 
-class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
+class DeployImpactInput(Struct, frozen=True, kw_only=True, dict=True):
     """The old and new revision of a deployment, and the state of the fleet."""
 
     before: Deployment | None
@@ -105,7 +105,7 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
         workloads = self.before.workloads if self.before else ()
         return {each.name: each for each in workloads}
 
-    def current_workload(self, change: SlotChange) -> Workload | None:
+    def current_workload(self, change: PlannedReplicaChange) -> Workload | None:
         """Return the workload definition that a replica runs before the deploy."""
         return self.older_workloads.get(change.slot, self.old_workloads.get(change.workload))
 
@@ -115,7 +115,7 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
         return {each.name: each for each in self.after.workloads}
 
 
-def add_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
+def add_rollout_impact(plan: DeployPlan, inputs: DeployImpactInput) -> DeployPlan:
     """Return the deploy preview with rollout waves, update orders, downtime and warnings."""
     changes = tuple(_with_wave_and_order(inputs, each) for each in plan.changes)
     staged = msgspec.structs.replace(plan, changes=changes)
@@ -123,7 +123,7 @@ def add_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
         staged,
         course=tuple(_describe_rollout(staged, inputs)),
         losses=tuple(_describe_downtime(staged, inputs)),
-        shortages=first_few(_memory_shortages(staged, inputs)),
+        shortages=truncate_device_warnings(_memory_shortages(staged, inputs)),
         notes=(
             *staged.notes,
             *_too_old_devices(staged, inputs),
@@ -134,7 +134,7 @@ def add_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
     )
 
 
-def _fresh_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+def _fresh_volumes(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     """Warn if a new replica gets empty `VOLUME` paths because the old one is still running."""
     beside = {each.workload for each in plan.changes if each.order == "start-first"}
     for name in sorted(beside):
@@ -149,7 +149,7 @@ def _fresh_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             )
 
 
-def _unmounted_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+def _unmounted_volumes(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     """Warn if a changed workload no longer mounts a `VOLUME` path of its previous image."""
     changed = {each.workload for each in plan.changes if each.node}
     for name in sorted(changed & inputs.old_image_volumes.keys()):
@@ -162,13 +162,13 @@ def _unmounted_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             )
 
 
-def _devices(inputs: ImpactInput, changes: Iterable[SlotChange]) -> list[NodeView]:
+def _devices(inputs: DeployImpactInput, changes: Iterable[PlannedReplicaChange]) -> list[NodeView]:
     """Return the devices that the changes place replicas on, sorted by name."""
     names = {NodeName(each.node) for each in changes}
     return [inputs.nodes[name] for name in sorted(names & inputs.nodes.keys())]
 
 
-def _too_old_devices(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+def _too_old_devices(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     """Yield a note on devices that are too old to read the new revision."""
     number, name = schemas.required_schema(inputs.after)
     unmoved = _devices(inputs, (each for each in plan.changes if each.node == each.before))
@@ -178,7 +178,7 @@ def _too_old_devices(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
         yield f"{join_some(old)} will stay on the previous revision: {why}"
 
 
-def _hidden_by_secrets(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+def _hidden_by_secrets(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     """Warn of devices whose older edge-node hides a folder when it mounts a secret file in it."""
     for name, workload in sorted(inputs.new_workloads.items()):
         paths = secret_files.paths_needing_feature(workload)
@@ -192,7 +192,7 @@ def _hidden_by_secrets(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             )
 
 
-def _emulated(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+def _emulated(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     """Yield a note where a virtual machine would run without KVM acceleration."""
     for name in sorted(each.name for each in inputs.after.workloads if each.disk):
         views = _devices(inputs, (each for each in plan.changes if each.workload == name))
@@ -201,7 +201,9 @@ def _emulated(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             yield f"{name}: no {KVM_DEVICE} on {join_some(slow)}: it is emulated, and much slower"
 
 
-def _with_wave_and_order(inputs: ImpactInput, change: SlotChange) -> SlotChange:
+def _with_wave_and_order(
+    inputs: DeployImpactInput, change: PlannedReplicaChange
+) -> PlannedReplicaChange:
     is_kept = change.kind == "unchanged" and not _health_check_changed(inputs, change)
     if is_kept or change.kind == "removed":
         return change
@@ -213,13 +215,13 @@ def _with_wave_and_order(inputs: ImpactInput, change: SlotChange) -> SlotChange:
     return msgspec.structs.replace(change, wave=wave, order=order)
 
 
-def _health_check_changed(inputs: ImpactInput, change: SlotChange) -> bool:
+def _health_check_changed(inputs: DeployImpactInput, change: PlannedReplicaChange) -> bool:
     """Return whether a replica keeps its container but gets a different health check."""
     current = inputs.current_workload(change)
     return current is not None and current.health != inputs.new_workloads[change.workload].health
 
 
-def _describe_rollout(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+def _describe_rollout(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     """Yield a summary of the rollout settings, then each wave with its devices."""
     rollout, touched = inputs.rollout, [each for each in plan.changes if each.wave]
     if rollout is None or not touched:
@@ -236,7 +238,8 @@ def _describe_rollout(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
 def _describe_limits(rollout: Rollout) -> str:
     alone = ", never two of one site" if rollout.group_by == "site" else ""
 
-    count = f"at most {revision_diff.format_limit(rollout.max_unavailable)} unavailable{alone}"
+    limit = revision_diff.format_max_unavailable(rollout.max_unavailable)
+    count = f"at most {limit} unavailable{alone}"
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         kept = f"and {units.exact_duration(rollout.keep_for)} after it"
         count = f"old replicas run until promotion {kept}"
@@ -247,7 +250,7 @@ def _describe_limits(rollout: Rollout) -> str:
     return f"{count}; {proof}; starts only while its window is open ({when})"
 
 
-def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+def _describe_downtime(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     changed = Counter(each.workload for each in plan.changes if each.order)
     placed = Counter(each.workload for each in plan.changes if each.node)
     for name, count in sorted(changed.items()):
@@ -278,7 +281,7 @@ def _format_downtime(workload: Workload) -> str:
     return f"{units.format_duration(estimate_downtime(workload))} (an estimate: {parts})"
 
 
-def _extra_memory(inputs: ImpactInput, name: str) -> int:
+def _extra_memory(inputs: DeployImpactInput, name: str) -> int:
     """Return the extra bytes of memory needed while old and new replicas both run.
 
     In a blue-green rollout this is the old replica's, as the new one is permanent.
@@ -306,7 +309,7 @@ def _serving(workload: Workload, placed: int, at_once: int) -> str:
     return f"; {left} of {placed} serve meanwhile"
 
 
-def _memory_shortages(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+def _memory_shortages(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     """Yield the devices that lack the memory to run old and new replica together."""
     promised: Counter[str] = Counter()
     for held in inputs.others.values():
@@ -319,7 +322,7 @@ def _memory_shortages(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
         if change.order != "start-first" or node is None or not node.memory:
             continue
         memory = _extra_memory(inputs, change.workload)
-        room = node.memory - SYSTEM_RESERVE - promised[change.node]
+        room = node.memory - SYSTEM_RESERVED_MEMORY - promised[change.node]
         if memory > max(room, 0):
             yield (
                 f"{change.node} has {units.format_mib(max(room, 0))} of unreserved memory, "
@@ -327,8 +330,8 @@ def _memory_shortages(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             )
 
 
-def first_few(sentences: Iterable[str]) -> tuple[str, ...]:
+def truncate_device_warnings(sentences: Iterable[str]) -> tuple[str, ...]:
     """Return the first few per-device lines, and a count of the remaining devices."""
     lines = list(sentences)
-    more = len(lines) - MAX_SHORTAGES_SHOWN
-    return (*lines[:MAX_SHORTAGES_SHOWN], *([f"and {more} more devices"] if more > 0 else []))
+    more = len(lines) - MAX_DEVICE_WARNINGS_SHOWN
+    return (*lines[:MAX_DEVICE_WARNINGS_SHOWN], *([f"and {more} more devices"] if more > 0 else []))

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from edge import manifest, trust
-from edge.ctl.compose.selection import DEFAULT_OPTIONS, NODE_LABEL, ComposeOptions
+from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
 from edge.ctl.deploy import images, planner, wave_resolution
 from edge.ctl.deploy.images import ManifestImages
 from edge.ctl.deploy.plan import DeployPlan
@@ -32,17 +32,17 @@ from edge.units import MIB
 if TYPE_CHECKING:
     from edge.ctl.compose.project import ConversionResult
 
-MAX_FILE_BYTES = MIB
+MAX_PROJECT_FILE_BYTES = MIB
 """The largest file that is read; the parsers have lower limits of their own."""
-TOO_LARGE_MESSAGE = f"the file is larger than {MAX_FILE_BYTES} bytes"
+FILE_TOO_LARGE_MESSAGE = f"the file is larger than {MAX_PROJECT_FILE_BYTES} bytes"
 MAX_LISTED_FILES = 100
 """A mounted folder with this many files is not configuration, so listing stops."""
-STDIN_NAME = "stdin"
+STDIN_DISPLAY_NAME = "stdin"
 SERVICES_KEY_PATTERN = re.compile(r"^services[ \t]*:", re.MULTILINE)
 YAML_SUFFIXES = frozenset({".yaml", ".yml"})
 
 
-def load_manifest(path: Path, options: ComposeOptions = DEFAULT_OPTIONS) -> Manifest:
+def load_manifest(path: Path, options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS) -> Manifest:
     """Load a manifest or Compose file; the path ``-`` means stdin."""
     text, file = _text(path)
     if is_compose(file, text):
@@ -63,7 +63,7 @@ def convert_compose(path: Path, options: ComposeOptions) -> "ConversionResult":
     from edge.ctl.compose import loader
 
     text, file = _text(path)
-    return loader.convert(text, file, ProjectFolder(file, Path()), options)
+    return loader.convert_and_validate(text, file, ProjectFolder(file, Path()), options)
 
 
 def is_compose(file: str, text: str) -> bool:
@@ -77,11 +77,13 @@ def is_compose(file: str, text: str) -> bool:
 def _text(path: Path) -> tuple[str, str]:
     """Return the text of a file or of stdin, and its name for errors."""
     if str(path) == "-":
-        content = sys.stdin.buffer.read(MAX_FILE_BYTES + 1)
-        if len(content) > MAX_FILE_BYTES:
-            raise ManifestError(f"cannot read it: {TOO_LARGE_MESSAGE}", file=STDIN_NAME)
-        return contexts.decode_text(content, STDIN_NAME, ManifestError), STDIN_NAME
-    return contexts.read_text(path, MAX_FILE_BYTES, ManifestError), str(path)
+        content = sys.stdin.buffer.read(MAX_PROJECT_FILE_BYTES + 1)
+        if len(content) > MAX_PROJECT_FILE_BYTES:
+            raise ManifestError(
+                f"cannot read it: {FILE_TOO_LARGE_MESSAGE}", file=STDIN_DISPLAY_NAME
+            )
+        return contexts.decode_text(content, STDIN_DISPLAY_NAME, ManifestError), STDIN_DISPLAY_NAME
+    return contexts.read_text(path, MAX_PROJECT_FILE_BYTES, ManifestError), str(path)
 
 
 class ProjectFolder:
@@ -95,9 +97,9 @@ class ProjectFolder:
     def read(self, name: str) -> bytes:
         """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
         with self._resolve(name).open("rb") as file:
-            content = file.read(MAX_FILE_BYTES + 1)
-        if len(content) > MAX_FILE_BYTES:
-            raise OSError(EFBIG, f"{TOO_LARGE_MESSAGE}; shorten it, or put it into an image")
+            content = file.read(MAX_PROJECT_FILE_BYTES + 1)
+        if len(content) > MAX_PROJECT_FILE_BYTES:
+            raise OSError(EFBIG, f"{FILE_TOO_LARGE_MESSAGE}; shorten it, or put it into an image")
         return content
 
     def list_sizes(self, name: str) -> Mapping[str, int] | None:
@@ -123,10 +125,10 @@ class ProjectFolder:
         return path
 
 
-def draft_from_file(
+def prepare_deploy_from_file(
     opened: Fleet,
     file: Path,
-    options: ComposeOptions = DEFAULT_OPTIONS,
+    options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS,
     *,
     is_dry: bool,
     is_yes: bool = False,
@@ -144,26 +146,28 @@ def draft_from_file(
         from edge.ctl.secrets import approval_prompt  # rarely needed
 
         rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
-        approvals = approval_prompt.label_documents(opened, rows, is_yes=is_yes or is_dry)
-    request = build_request(parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes)
-    draft = draft_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+        approvals = approval_prompt.device_label_updates(opened, rows, is_yes=is_yes or is_dry)
+    request = build_deploy_request(
+        parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes
+    )
+    draft = prepare_deploy_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft.secret_changes.documents[:0] = approvals
     return draft
 
 
-def draft_from_request(
+def prepare_deploy_from_request(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> DeployDraft:
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
-    draft = planner.draft_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+    draft = planner.prepare_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     return replace(draft, changed_secrets=_changed_secrets(opened, request, is_dry=is_dry))
 
 
-def build_request(
+def build_deploy_request(
     parsed: Manifest,
     workloads: tuple[Workload, ...],
-    declared_volumes: images.VolumePaths,
+    declared_volumes: images.VolumePathsByName,
     set_name: str = "",
 ) -> DeployRequest:
     """Return the deploy request for a manifest whose images are resolved."""
@@ -171,7 +175,7 @@ def build_request(
         name=parsed.name,
         workloads=workloads,
         declared_volumes=declared_volumes,
-        apply_rollout=lambda deployment, devices, fallback: wave_resolution.apply_rollout(
+        apply_rollout=lambda deployment, devices, fallback: wave_resolution.with_rollout_settings(
             deployment, parsed, devices, fallback
         ),
         port_conflict_error=lambda conflict: manifest.port_error(parsed, *conflict),
@@ -198,20 +202,20 @@ def _apply_fallback(
     before, scope = (opened.ledger.deployments.get(request.name), opened.scope_of(request.name))
     # The plan of a first deploy assumes approval, as it does for all other secrets.
     can_approve = is_yes or sys.stdin.isatty() or (is_dry and before is None)
-    devices = eligibility.load_eligibility(opened, rows, lambda _: False)
+    devices = eligibility.load_secret_eligibility(opened, rows, lambda _: False)
     approved = {
         name
         for name, device in devices.members.items()
         if devices.denial_reason(device, scope) is None
         and (can_approve or not devices.needs_approval(device, scope))
     }
-    targets = plaintext.SealingTargets(
+    targets = plaintext.DeviceSecretSupport(
         nodes=devices.placement.nodes,
         current=devices.placement.current,
         outdated=frozenset(r.name for r in rows.nodes if SECRET_FILES_FEATURE not in r.features),
         unapproved=frozenset(row.name for row in rows.nodes) - approved,
     )
-    sealed = plaintext.SealedContent(
+    sealed = plaintext.WorkloadsWithSecrets(
         name=request.name,
         workloads=request.workloads,
         together=request.together,
@@ -255,6 +259,6 @@ def plan_with_pull_sizes(opened: Fleet, draft: DeployDraft) -> DeployPlan:
         return draft.plan
     from edge.ctl.deploy import image_pulls  # only `edgectl plan` needs it
 
-    wanted = image_pulls.images_to_measure(draft.plan, draft.impact_input)
+    wanted = image_pulls.images_needing_layer_sizes(draft.plan, draft.impact_input)
     sizes = images.image_resolver(opened).layer_sizes(wanted, {})
     return image_pulls.add_pull_sizes(draft.plan, draft.impact_input, sizes)

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from edge import revision_diff
-from edge.ctl.deploy.plan import CallChange, ChangeKind, DeployPlan
+from edge.ctl.deploy.plan import DeployPlan, NetworkPolicyChange, ReplicaChangeKind
 from edge.documents import Deployment
 from edge.errors import EdgeError
 from edge.model import Serve
@@ -21,38 +21,42 @@ from edge.text_utils import join_some
 DeploymentsByName = Mapping[str, Deployment]
 ALL_WORKLOADS = "*"
 """As in ``shop/*``: all workloads of a deployment may call its own services."""
-CALL_TEMPLATES: Mapping[ChangeKind, str] = {
+CALL_TEMPLATES: Mapping[ReplicaChangeKind, str] = {
     "unchanged": "network policy: {who} may connect to {service} on {ports}",
     "new": "network policy: {who} may now connect to {service} on {ports}",
     "removed": "network policy: {who} may no longer connect to {service} on {ports}",
 }
 
 
-def add_call_changes(
+def add_network_policy_changes(
     plan: DeployPlan, before: DeploymentsByName, deployment: Deployment
 ) -> DeployPlan:
     """Return the deploy preview with the connections between workloads that it will allow."""
     after = {**before, deployment.name: deployment}
     name = deployment.name
-    notes = (*policy_notes(after, name), *_function_notes(before.get(name), deployment))
-    return msgspec.structs.replace(plan, calls=diff_calls(before, after, name), call_notes=notes)
+    notes = (*network_policy_notes(after, name), *_function_notes(before.get(name), deployment))
+    return msgspec.structs.replace(
+        plan, calls=diff_allowed_connections(before, after, name), call_notes=notes
+    )
 
 
-def diff_calls(
+def diff_allowed_connections(
     before: DeploymentsByName, after: DeploymentsByName, name: str
-) -> tuple[CallChange, ...]:
+) -> tuple[NetworkPolicyChange, ...]:
     """Return the allowed connections that deploying ``name`` adds, keeps and removes."""
     old, new = _allowed_calls(before, name), _allowed_calls(after, name)
     return tuple(
-        CallChange(caller=caller, service=service, ports=ports, kind=kind)
+        NetworkPolicyChange(caller=caller, service=service, ports=ports, kind=kind)
         for caller, service in sorted(old.keys() | new.keys())
         for kind, ports in _compared(old.get((caller, service), ()), new.get((caller, service), ()))
     )
 
 
-def format_calls(calls: tuple[CallChange, ...], name: str) -> tuple[str, ...]:
+def format_allowed_connections(
+    calls: tuple[NetworkPolicyChange, ...], name: str
+) -> tuple[str, ...]:
     """Format allowed connections for the user, grouping the clients of each service."""
-    callers: dict[tuple[ChangeKind, str, str], list[str]] = {}
+    callers: dict[tuple[ReplicaChangeKind, str, str], list[str]] = {}
     for call in calls:
         key = (call.kind, _short(call.service, name), join_some(call.ports))
         callers.setdefault(key, []).append(_short(call.caller, name))
@@ -64,7 +68,7 @@ def format_calls(calls: tuple[CallChange, ...], name: str) -> tuple[str, ...]:
     )
 
 
-def policy_notes(after: DeploymentsByName, name: str) -> tuple[str, ...]:
+def network_policy_notes(after: DeploymentsByName, name: str) -> tuple[str, ...]:
     """Return notes on declared connections that will be blocked or reach another service."""
     closed = (
         explanations.explain_denied(after, caller, service)
@@ -74,12 +78,12 @@ def policy_notes(after: DeploymentsByName, name: str) -> tuple[str, ...]:
     return (*filter(None, closed), *_shadowed_names(after, name))
 
 
-def calls_lost_by_delete(before: DeploymentsByName, name: str) -> tuple[str, ...]:
+def connections_lost_by_delete(before: DeploymentsByName, name: str) -> tuple[str, ...]:
     """Return a line for each connection between workloads that deleting ``name`` breaks."""
     after = {each: before[each] for each in before if each != name}
-    changes = diff_calls(before, after, name)
+    changes = diff_allowed_connections(before, after, name)
     lost = tuple(each for each in changes if deployment_of(each.caller) != name)
-    return format_calls(lost, "")
+    return format_allowed_connections(lost, "")
 
 
 def check_address_conflicts(before: DeploymentsByName, deployment: Deployment) -> None:
@@ -111,8 +115,8 @@ def _allowed_calls(
 
 def _compared(
     old: tuple[Serve, ...], new: tuple[Serve, ...]
-) -> Iterator[tuple[ChangeKind, tuple[str, ...]]]:
-    parts: dict[ChangeKind, list[Serve]] = {
+) -> Iterator[tuple[ReplicaChangeKind, tuple[str, ...]]]:
+    parts: dict[ReplicaChangeKind, list[Serve]] = {
         "unchanged": [each for each in new if each in old],
         "new": [each for each in new if each not in old],
         "removed": [each for each in old if each not in new],

@@ -14,14 +14,14 @@ from msgspec.structs import replace
 
 from edge import placement
 from edge.documents import Deployment
-from edge.manifest.mounts import VARIABLE_PREFIX
+from edge.manifest.mounts import SECRET_VARIABLE_PREFIX
 from edge.model import Workload
 from edge.names import Slot, workload_of
 from edge.placement import Held, NodeView, substitution
 from edge.text_utils import join_some
 
 
-class SealedContent(Struct, frozen=True, kw_only=True):
+class WorkloadsWithSecrets(Struct, frozen=True, kw_only=True):
     """The workloads and secret values of a deploy, before or after the plain-text fallback."""
 
     name: str
@@ -31,7 +31,7 @@ class SealedContent(Struct, frozen=True, kw_only=True):
     optional_secrets: frozenset[str]
 
 
-class SealingTargets(Struct, frozen=True, kw_only=True):
+class DeviceSecretSupport(Struct, frozen=True, kw_only=True):
     """The fleet's devices, and which are too old or not approved to receive secrets."""
 
     nodes: tuple[NodeView, ...]
@@ -43,8 +43,8 @@ class SealingTargets(Struct, frozen=True, kw_only=True):
 
 
 def fall_back_to_plaintext(
-    content: SealedContent, before: Deployment | None, targets: SealingTargets
-) -> tuple[SealedContent, tuple[str, ...]]:
+    content: WorkloadsWithSecrets, before: Deployment | None, targets: DeviceSecretSupport
+) -> tuple[WorkloadsWithSecrets, tuple[str, ...]]:
     """Turn auto-detected secrets back into plain text where devices cannot receive them.
 
     Returns the resulting workloads and secrets, and warnings for the user.
@@ -79,20 +79,22 @@ def _not_yet_sealed(
     return [name for name, target in secrets if name in optional and target not in sealed]
 
 
-def _unsealed(workload: Workload, names: Collection[str], content: SealedContent) -> Workload:
+def _unsealed(
+    workload: Workload, names: Collection[str], content: WorkloadsWithSecrets
+) -> Workload:
     """Return a workload with these secrets as ordinary variables and files."""
     env, files, secrets = dict(workload.env), dict(workload.files), {**workload.secrets}
     for name in names:
         target, text = secrets.pop(name), content.given[name].decode()
-        if target.startswith(VARIABLE_PREFIX):
-            env[target.removeprefix(VARIABLE_PREFIX)] = text.replace("@{", "@@{")
+        if target.startswith(SECRET_VARIABLE_PREFIX):
+            env[target.removeprefix(SECRET_VARIABLE_PREFIX)] = text.replace("@{", "@@{")
         else:
             files[target] = text
     labels = tuple(sorted({*workload.values, *substitution.referenced_labels(env.values())}))
     return replace(workload, env=env, files=files, secrets=secrets, values=labels)
 
 
-def _hosts(plain: SealedContent, targets: SealingTargets) -> dict[str, set[str]]:
+def _hosts(plain: WorkloadsWithSecrets, targets: DeviceSecretSupport) -> dict[str, set[str]]:
     """Return the devices that each workload would run on if it had no encrypted secrets."""
     secrets = {f"{plain.name}/{n}" for each in plain.workloads for n in each.secrets}
     nodes = [
@@ -112,7 +114,7 @@ def _hosts(plain: SealedContent, targets: SealingTargets) -> dict[str, set[str]]
     }
 
 
-def _eligible(workload: Workload, targets: SealingTargets) -> set[str]:
+def _eligible(workload: Workload, targets: DeviceSecretSupport) -> set[str]:
     return {
         node.name
         for node in targets.nodes
@@ -120,7 +122,7 @@ def _eligible(workload: Workload, targets: SealingTargets) -> set[str]:
     }
 
 
-def _obstacle(hosts: set[str], targets: SealingTargets) -> str:
+def _obstacle(hosts: set[str], targets: DeviceSecretSupport) -> str:
     """Return why the devices cannot take the secrets, and the remedy; or ""."""
     if outdated := join_some(sorted(hosts & targets.outdated)):
         problem = f"encrypted secrets need a newer edge-node on {outdated}, and a current hub"
@@ -132,7 +134,10 @@ def _obstacle(hosts: set[str], targets: SealingTargets) -> str:
 
 
 def _risks(
-    workload: Workload, optional: Collection[str], earlier: Workload | None, targets: SealingTargets
+    workload: Workload,
+    optional: Collection[str],
+    earlier: Workload | None,
+    targets: DeviceSecretSupport,
 ) -> Iterator[str]:
     """Yield warnings about a workload's auto-detected credentials that stay encrypted."""
     names = [name for name in workload.secrets if name in optional]
@@ -140,11 +145,11 @@ def _risks(
     if names and outdated:
         problem = f"{_listed(workload, names)} may not work if it runs on {outdated}"
         yield f"{workload.name}: {problem}; upgrade edge-node there, and the hub"
-    signed = {*earlier.files, *(VARIABLE_PREFIX + e for e in earlier.env)} if earlier else ()
+    signed = {*earlier.files, *(SECRET_VARIABLE_PREFIX + e for e in earlier.env)} if earlier else ()
     if exposed := [name for name in names if workload.secrets[name] in signed]:
         problem = f"earlier revisions have {_listed(workload, exposed)} in plain text"
         yield f"{workload.name}: {problem}; change the credentials"
 
 
 def _listed(workload: Workload, names: Collection[str]) -> str:
-    return ", ".join(workload.secrets[name].removeprefix(VARIABLE_PREFIX) for name in names)
+    return ", ".join(workload.secrets[name].removeprefix(SECRET_VARIABLE_PREFIX) for name in names)

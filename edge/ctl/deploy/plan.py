@@ -23,15 +23,15 @@ from edge.revision_diff import SectionDiff
 from edge.rollout import replacement
 
 NO_WORKLOADS: Mapping[Slot, Workload] = MappingProxyType({})
-ChangeKind = Literal["new", "moved", "changed", "unchanged", "removed"]
+ReplicaChangeKind = Literal["new", "moved", "changed", "unchanged", "removed"]
 
 
-class SlotChange(msgspec.Struct, frozen=True, kw_only=True):
+class PlannedReplicaChange(msgspec.Struct, frozen=True, kw_only=True):
     """The planned change of one replica; ``node`` is its new device, "" if it is removed."""
 
     slot: Slot
     workload: str
-    kind: ChangeKind
+    kind: ReplicaChangeKind
     node: str
     before: str = ""
     wave: int = 0
@@ -42,14 +42,14 @@ class SlotChange(msgspec.Struct, frozen=True, kw_only=True):
     """Compressed bytes to download; None if unknown."""
 
 
-class CallChange(msgspec.Struct, frozen=True, kw_only=True):
+class NetworkPolicyChange(msgspec.Struct, frozen=True, kw_only=True):
     """A workload's permission to connect to a service's ports: new, unchanged or removed."""
 
     caller: str
     """``reports/daily``, or ``shop/*`` for all of a deployment."""
     service: str
     ports: tuple[str, ...]
-    kind: ChangeKind
+    kind: ReplicaChangeKind
     """New, unchanged or removed."""
 
 
@@ -60,7 +60,7 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     version: int
     """The revision to be signed, or the current one if nothing changes."""
     is_new_version: bool
-    changes: tuple[SlotChange, ...]
+    changes: tuple[PlannedReplicaChange, ...]
     unplaced: tuple[str, ...] = ()
     """The reason for each slot or ``every`` workload that cannot be scheduled."""
     hopeless: tuple[str, ...] = ()
@@ -77,7 +77,7 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     """How each workload fails over when a device goes down."""
     voters: tuple[str, ...] = ()
     """Notes on sites whose initial voters are signed with this deploy."""
-    calls: tuple[CallChange, ...] = ()
+    calls: tuple[NetworkPolicyChange, ...] = ()
     """The allowed service calls, and how they change."""
     call_notes: tuple[str, ...] = ()
     """Notes on service calls that may not behave as expected."""
@@ -93,7 +93,7 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Devices that may have too little memory or disk space."""
 
 
-def make_plan(
+def make_deploy_plan(
     before: Deployment | None,
     after: Deployment,
     placed: Placement,
@@ -122,7 +122,7 @@ def make_plan(
     )
 
 
-def is_unchanged(before: Deployment | None, after: Deployment) -> bool:
+def is_revision_unchanged(before: Deployment | None, after: Deployment) -> bool:
     """Return whether a new revision would be equivalent to the previous one."""
     if before is None or not wave_resolution.same_rollout_settings(before.rollout, after.rollout):
         return False
@@ -135,7 +135,7 @@ def _changes(
     after: Deployment,
     placed: Placement,
     where: Mapping[Slot, NodeName],
-) -> Iterable[SlotChange]:
+) -> Iterable[PlannedReplicaChange]:
     new = {each.name: each for each in after.workloads}
     unplaced = {each.slot for each in placed.unplaced}
     for slot in sorted(placed.places.keys() | where.keys(), key=slot_order):
@@ -144,7 +144,9 @@ def _changes(
         if not node and slot in unplaced:
             continue  # explained in `unplaced`
         kind = _kind(node, current, is_same=_is_kept(runs.get(slot), new.get(workload)))
-        yield SlotChange(slot=slot, workload=workload, kind=kind, node=node, before=current)
+        yield PlannedReplicaChange(
+            slot=slot, workload=workload, kind=kind, node=node, before=current
+        )
 
 
 def _is_kept(old: Workload | None, new: Workload | None) -> bool:
@@ -154,7 +156,7 @@ def _is_kept(old: Workload | None, new: Workload | None) -> bool:
     return old is new or replacement.keeps_container(old, new)
 
 
-def _kind(node: str, current: str, *, is_same: bool) -> ChangeKind:
+def _kind(node: str, current: str, *, is_same: bool) -> ReplicaChangeKind:
     if not node:
         return "removed"
     if not current:

@@ -5,16 +5,16 @@ from typing import Any
 
 from edge import units
 from edge.ctl.deploy import network_policy
-from edge.ctl.deploy.plan import DeployPlan, SlotChange
+from edge.ctl.deploy.plan import DeployPlan, PlannedReplicaChange
 from edge.ctl.output.tables import pick_fields
 from edge.names import replica_of
 from edge.revision_diff import FieldDiff, SectionDiff
 
 CHANGE_MARKS = {"new": "+", "moved": ">", "changed": "~", "unchanged": "=", "removed": "-"}
-SECTION_MARKS = {"added": "+", "removed": "-", "changed": "~"}
-CHANGE_FIELDS = ("slot", "workload", "kind", "node", "before", "wave", "order", "pull")
-CALL_FIELDS = ("caller", "service", "ports", "kind")
-PLAN_FIELDS = (
+DIFF_SECTION_MARKS = {"added": "+", "removed": "-", "changed": "~"}
+REPLICA_CHANGE_JSON_FIELDS = ("slot", "workload", "kind", "node", "before", "wave", "order", "pull")
+NETWORK_POLICY_JSON_FIELDS = ("caller", "service", "ports", "kind")
+PLAN_JSON_FIELDS = (
     *("name", "version", "is_new_version", "unplaced", "hopeless", "weakenings", "notes"),
     *("warnings", "secrets", "prospects", "voters", "course", "losses", "pulls", "shortages"),
 )
@@ -28,7 +28,9 @@ def format_plan(plan: DeployPlan) -> str:
     lines += [f"  downtime: {each}" for each in plan.losses]
     lines += [f"  download: {each}" for each in plan.pulls]
     lines += [f"  warning: {each}" for each in plan.shortages]
-    lines += [f"  {each}" for each in network_policy.format_calls(plan.calls, plan.name)]
+    lines += [
+        f"  {each}" for each in network_policy.format_allowed_connections(plan.calls, plan.name)
+    ]
     lines += [f"  warning: {each}" for each in plan.weakenings]
     lines += [f"  note: {each}" for each in (*plan.notes, *plan.call_notes)]
     lines += [f"  warning: {each}" for each in plan.warnings]
@@ -37,10 +39,10 @@ def format_plan(plan: DeployPlan) -> str:
 
 
 def plan_to_json(plan: DeployPlan) -> dict[str, Any]:
-    changes = [pick_fields(each, CHANGE_FIELDS) for each in plan.changes]
-    result = pick_fields(plan, PLAN_FIELDS)
+    changes = [pick_fields(each, REPLICA_CHANGE_JSON_FIELDS) for each in plan.changes]
+    result = pick_fields(plan, PLAN_JSON_FIELDS)
     result["notes"] = (*plan.notes, *plan.call_notes)
-    result["calls"] = [pick_fields(each, CALL_FIELDS) for each in plan.calls]
+    result["calls"] = [pick_fields(each, NETWORK_POLICY_JSON_FIELDS) for each in plan.calls]
     return {**result, "changes": changes, "parts": diff_to_json(plan)["parts"]}
 
 
@@ -61,7 +63,7 @@ def _title(plan: DeployPlan) -> str:
 
 def _parts(parts: Iterable[SectionDiff]) -> Iterator[str]:
     for part in parts:
-        yield f"  {SECTION_MARKS[part.kind]} {part.name}"
+        yield f"  {DIFF_SECTION_MARKS[part.kind]} {part.name}"
         yield from (f"      {_field(each)}" for each in part.fields)
 
 
@@ -73,7 +75,7 @@ def _field(field: FieldDiff) -> str:
     return f"~ {field.path}: {field.before} → {field.after}"
 
 
-def _change(change: SlotChange) -> str:
+def _change(change: PlannedReplicaChange) -> str:
     line = (
         f"  {CHANGE_MARKS[change.kind]} {change.kind:9} {replica_of(change.slot):20}"
         f" {_location(change.before, change.node)}"
@@ -82,7 +84,7 @@ def _change(change: SlotChange) -> str:
     return f"{line}  {how}" if how else line
 
 
-def _details(change: SlotChange) -> Iterator[str]:
+def _details(change: PlannedReplicaChange) -> Iterator[str]:
     """Yield the wave, update order and download size of a change, where known."""
     if change.wave:
         yield f"wave {change.wave}"

@@ -19,14 +19,14 @@ from edge.ctl.deploy import (
     port_conflicts,
     wave_resolution,
 )
-from edge.ctl.deploy.impact import ImpactInput
-from edge.ctl.deploy.plan import DeployPlan, is_unchanged, make_plan
+from edge.ctl.deploy.impact import DeployImpactInput
+from edge.ctl.deploy.plan import DeployPlan, is_revision_unchanged, make_deploy_plan
 from edge.ctl.deploy.port_conflicts import BlueGreenPortConflict, SitePortConflict
 from edge.ctl.deploy.wave_resolution import RolloutDevice
 from edge.ctl.failover import initial_voters
-from edge.ctl.failover.prediction import FailoverInput
+from edge.ctl.failover.prediction import FailoverPredictionInput
 from edge.ctl.fleet import device_rows
-from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import approval_prompt, distribution, eligibility, registry_logins
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
@@ -41,7 +41,7 @@ from edge.rollout import strategies
 from edge.services import egress
 from edge.trust import authority, host_access
 
-ApplyRollout = Callable[[Deployment, Sequence[RolloutDevice], int], Deployment]
+RolloutResolver = Callable[[Deployment, Sequence[RolloutDevice], int], Deployment]
 """Takes a revision, its target devices and the revision to roll back to; returns the
 revision with its rollout settings resolved."""
 
@@ -51,14 +51,14 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     workloads: tuple[Workload, ...]
-    apply_rollout: ApplyRollout
+    apply_rollout: RolloutResolver
     together: bool = False
     """Whether all workloads are co-located on one device."""
     set: str = ""
     """The set name of the folder that it comes from; "" keeps the current one."""
     given: Mapping[str, bytes] = {}
     """Secret values from a Compose file, by short name."""
-    declared_volumes: images.VolumePaths = {}
+    declared_volumes: images.VolumePathsByName = {}
     """Image ID → `VOLUME` paths, for the images that were looked up."""
     optional_secrets: frozenset[str] = frozenset()
     """Names in ``given`` that may be signed in plain text if sealing is impossible."""
@@ -81,7 +81,7 @@ class DeployDraft(msgspec.Struct, frozen=True, kw_only=True):
     before: Deployment | None
     plan: DeployPlan
     secret_changes: SecretChanges
-    impact_input: ImpactInput
+    impact_input: DeployImpactInput
     voters: tuple[Voters, ...] = ()
     """The initial voters of sites that get their first ``strict`` replica."""
     is_compose: bool = False
@@ -91,10 +91,10 @@ class DeployDraft(msgspec.Struct, frozen=True, kw_only=True):
 
 def fetch_fleet_state(opened: Fleet, name: str, workloads: Iterable[Workload]) -> FleetStatus:
     """Fetch what a deploy preview needs: trusted keys, deployments, status and any secrets."""
-    return fetch_fleet_state_for_all(opened, {name: workloads})
+    return fetch_state_for_deployments(opened, {name: workloads})
 
 
-def fetch_fleet_state_for_all(
+def fetch_state_for_deployments(
     opened: Fleet, wanted: Mapping[str, Iterable[Workload]]
 ) -> FleetStatus:
     """Fetch the fleet state that is needed to preview deploys of the named deployments."""
@@ -112,7 +112,7 @@ def fetch_fleet_state_for_all(
     return FleetStatus(nodes=opened.hub.nodes(), replicas=opened.hub.replicas())
 
 
-def draft_deploy(
+def prepare_deploy(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool = False
 ) -> DeployDraft:
     """Return the next revision, unsigned, with a preview of its effects.
@@ -164,11 +164,11 @@ def _seal_secrets(
     """
     logins = () if is_dry else registry_logins.logins_for_deployment(opened, deployment)
     if logins:
-        opened.fetch(*DEVICE_STREAMS)
+        opened.fetch(*DEVICE_DOCUMENT_PREFIXES)
     elif not any(workload.secrets for workload in deployment.workloads):
         return SecretChanges()
 
-    holders = eligibility.load_eligibility(opened, *known)
+    holders = eligibility.load_secret_eligibility(opened, *known)
     distributor = SecretDistributor(holders=holders, given=request.given)
     if is_dry:
         return distributor.preview(deployment)
@@ -190,7 +190,7 @@ def _plan(
     before = ledger.deployments.get(deployment.name)
     others = [each for each in ledger.deployments.values() if each is not before]
     known = device_rows.add_labels(device_rows.node_views(rows.nodes, ledger), rows.labels)
-    views = distribution.views_after_submit(known, sealed)
+    views = distribution.devices_after_secret_changes(known, sealed)
     current = device_rows.current_assignments(rows.replicas, ledger.deployments.values())
     counts = replica_counts.count_replicas(row.slot for row in rows.replicas if row.wanted)
     sized = replica_counts.with_replica_counts(deployment, counts)
@@ -198,7 +198,7 @@ def _plan(
     where = device_rows.deployment_assignments(rows.replicas, deployment.name)
     fleet = wave_resolution.rollout_devices(views, placed.places, where)
     deployment, is_new = _revision_to_deploy(opened, request, deployment, rows, fleet)
-    inputs = FailoverInput(
+    inputs = FailoverPredictionInput(
         deployment=deployment,
         nodes=views,
         places=placed.places,
@@ -207,8 +207,10 @@ def _plan(
         ids={NodeName(row.name): row.id for row in rows.nodes},
     )
     failover = initial_voters.plan_failover(opened, inputs, rows.voters)
-    older = old_revisions.running_fallback(opened, before, rows.replicas) if is_new else ()
-    impact_input = ImpactInput(
+    older = (
+        old_revisions.fetch_running_rollback_target(opened, before, rows.replicas) if is_new else ()
+    )
+    impact_input = DeployImpactInput(
         before=before,
         after=deployment,
         nodes={view.name: view for view in views},
@@ -219,9 +221,9 @@ def _plan(
         image_volumes=_image_volumes(opened, request, deployment),
         old_image_volumes=_image_volumes(opened, request, before),
     )
-    plan = make_plan(before, deployment, placed, where, impact_input.older_workloads)
-    plan = impact.add_impact(plan, impact_input)
-    plan = network_policy.add_call_changes(plan, ledger.deployments, deployment)
+    plan = make_deploy_plan(before, deployment, placed, where, impact_input.older_workloads)
+    plan = impact.add_rollout_impact(plan, impact_input)
+    plan = network_policy.add_network_policy_changes(plan, ledger.deployments, deployment)
     plan = data_warnings.add_data_warnings(plan, impact_input, request.default_failover)
     secrets = (*(f"secret {name} was never set" for name in sealed.missing), *sealed.notes)
     plan = replace(plan, voters=failover.voters, prospects=failover.predictions, secrets=secrets)
@@ -257,13 +259,13 @@ def _revision_to_deploy(
 
 def _image_volumes(
     opened: Fleet, request: DeployRequest, deployment: Deployment | None
-) -> images.VolumePaths:
+) -> images.VolumePathsByName:
     workloads = deployment.workloads if deployment else ()
     return images.volumes_by_workload(opened, workloads, request.declared_volumes)
 
 
 def _with_site_conflicts(
-    opened: Fleet, plan: DeployPlan, inputs: FailoverInput, *, is_new: bool
+    opened: Fleet, plan: DeployPlan, inputs: FailoverPredictionInput, *, is_new: bool
 ) -> DeployPlan:
     """Add a note for each site-wide port that another workload also publishes.
 
@@ -283,7 +285,7 @@ def _with_site_conflicts(
 
 def _needs_new_revision(opened: Fleet, before: Deployment, deployment: Deployment) -> bool:
     """Return whether a new revision must be signed, instead of keeping the last one."""
-    if not is_unchanged(before, deployment):
+    if not is_revision_unchanged(before, deployment):
         return True
     # New devices would reject a revision whose signer was removed.
     signers = opened.ledger.signed.get(before.stream, frozenset())
@@ -303,7 +305,7 @@ def _check_scope(opened: Fleet, deployment: Deployment) -> None:
     if (refused := trust.overreach(deployment, [scope])) is not None:
         problem = f"cannot sign {deployment.stream}: {refused.problem}"
         raise TrustError(refused.reason, problem)
-    check_network_scope(deployment, scope)
+    check_network_permissions(deployment, scope)
 
 
 def _scope_selectors(scope: Scope) -> str:
@@ -333,7 +335,7 @@ def _check_conflicts(
         raise request.port_conflict_error(conflict)
 
 
-def check_network_scope(deployment: Deployment, scope: Scope) -> None:
+def check_network_permissions(deployment: Deployment, scope: Scope) -> None:
     """Raise `TrustError` if a deployment's network use exceeds the operator's permissions.
 
     This covers health check addresses, MQTT topics and site-wide ports. Devices enforce these

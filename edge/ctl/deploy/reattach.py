@@ -9,21 +9,21 @@ from msgspec.structs import replace
 from edge import placement
 from edge.ctl.deploy import planner
 from edge.ctl.deploy.planner import DeployDraft, DeployRequest
-from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.names import deployment_of, workload_of
 from edge.placement import Load, locality
 from edge.placement.left_behind import LeftBehindVolume
 
 
-def draft_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDraft:
+def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDraft:
     """Return an unsigned revision that moves a replica back to the device with its volume.
 
     Raises `CommandExit` if the replica would not move.
     """
     name = deployment_of(volume.slot)
     current = opened.ledger.deployments[name]
-    opened.fetch(*DEVICE_STREAMS)  # listing volumes did not fetch their labels
+    opened.fetch(*DEVICE_DOCUMENT_PREFIXES)  # listing volumes did not fetch their labels
     rows = planner.fetch_fleet_state(opened, name, current.workloads)
     problem = f"cannot reattach {volume.name}"
     if any(r.deployment == name and 0 < r.wanted < current.version for r in rows.replicas):
@@ -44,7 +44,7 @@ def draft_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDraft:
         # Without a revision to fall back to, it applies at once instead of in waves.
         apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
     )
-    draft = planner.draft_deploy(opened, request, rows, is_dry=False)
+    draft = planner.prepare_deploy(opened, request, rows, is_dry=False)
     places = {change.slot: change.node for change in draft.plan.changes}
     if places.get(volume.slot) != volume.node:
         why = _refusal(draft, volume)

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 import click
 
 from edge.ctl.deploy import data_warnings, network_policy, plan_text
-from edge.ctl.deploy.plan import SlotChange
+from edge.ctl.deploy.plan import PlannedReplicaChange
 from edge.ctl.deploy.planner import DeployDraft
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
@@ -47,7 +47,7 @@ def confirm_data_location(draft: DeployDraft, *, is_yes: bool, advice: str) -> N
     raise CommandExit(ExitCode.FAILURE, f"{problem}{behind}; {advice}, or confirm with --yes")
 
 
-def _auto_placed_data(draft: DeployDraft) -> list[SlotChange]:
+def _auto_placed_data(draft: DeployDraft) -> list[PlannedReplicaChange]:
     """Return the replicas with volumes for which the hub, not the user, chose the device."""
     if not draft.is_compose or not draft.plan.is_new_version:
         return []
@@ -67,7 +67,7 @@ def _auto_placed_data(draft: DeployDraft) -> list[SlotChange]:
     ]
 
 
-def confirm(draft: DeployDraft, *, is_yes: bool, is_shown: bool = False) -> None:
+def confirm_deploy(draft: DeployDraft, *, is_yes: bool, is_shown: bool = False) -> None:
     """On a terminal, show the deploy preview and ask; otherwise print notes and warnings.
 
     ``is_shown`` always prints the whole preview, for commands that have no manifest.
@@ -93,14 +93,14 @@ def _print_notes(draft: DeployDraft) -> None:
     for line in (
         *(f"warning: {each}" for each in plan.unplaced),
         *(plan_text.format_failover(plan) if plan.is_new_version else ()),
-        *network_policy.format_calls(changed, plan.name),
+        *network_policy.format_allowed_connections(changed, plan.name),
         *(f"note: {each}" for each in plan.call_notes),
         *(f"warning: {each}" for each in (*plan.warnings, *plan.new_weakenings)),
     ):
         terminal.print_message(line)
 
 
-def submit_once(opened: Fleet, documents: Iterable[Document]) -> None:
+def submit_without_duplicates(opened: Fleet, documents: Iterable[Document]) -> None:
     """Submit documents to the hub, keeping only the first for each object.
 
     Duplicates arise because the same document both labels and approves a device.
@@ -112,13 +112,13 @@ def submit_once(opened: Fleet, documents: Iterable[Document]) -> None:
         opened.submit(*by_stream.values())
 
 
-def submit_draft(opened: Fleet, draft: DeployDraft) -> None:
+def sign_and_submit_deploy(opened: Fleet, draft: DeployDraft) -> None:
     """Sign the documents of a prepared deploy, and send them to the hub in one request."""
     documents: list[Document] = [*draft.secret_changes.documents, *draft.voters]
     deployment = draft.deployment
     if draft.plan.is_new_version:
         documents.append(deployment)
-    submit_once(opened, documents)
+    submit_without_duplicates(opened, documents)
     state = "accepted" if draft.plan.is_new_version else "unchanged"
     terminal.print_message(f"{deployment.name}: revision {deployment.version} {state}")
     for name in draft.secret_changes.missing:

@@ -16,7 +16,7 @@ from edge.documents import Deployment
 from edge.rollout.shapes import Rollout, Wave
 
 
-def undo_target(newest: Deployment, rows: Iterable[Revision], requested: int | None) -> int:
+def revision_to_restore(newest: Deployment, rows: Iterable[Revision], requested: int | None) -> int:
     """Return the revision to restore; raise if there is none.
 
     ``rows`` is the hub's unverified list, used only to check what can be requested.
@@ -35,7 +35,7 @@ def undo_target(newest: Deployment, rows: Iterable[Revision], requested: int | N
     return requested
 
 
-def reapply_rollout(
+def recompute_rollout_waves(
     deployment: Deployment, fleet: Sequence[RolloutDevice], fallback: int
 ) -> Deployment:
     """Return a revision with its rollout waves recomputed for the fleet's current devices.

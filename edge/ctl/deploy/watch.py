@@ -25,14 +25,14 @@ from edge.text_utils import join_some
 LONG_POLL_SECONDS = 20.0  # proxies close requests after 30 or 60 s
 REDRAW_INTERVAL = 1.0  # seconds; the time left is shown to the second
 RETRY_INTERVAL = 1.0  # seconds, while the hub does not answer
-DEFAULT_TIMEOUT = 120.0
+DEFAULT_WATCH_TIMEOUT = 120.0
 """Seconds to watch a deploy without a rollout; a rollout has its own deadline."""
 HTTP_NOT_FOUND, HTTP_SERVER_ERROR = 404, 500
 
 T = TypeVar("T")
 PollFunction = Callable[[str, float], tuple[T | None, str]]
 """Takes an ETag and a wait time; returns the changed state or None, and its ETag."""
-StageCallback = Callable[[RolloutView], None]
+RolloutChangeCallback = Callable[[RolloutView], None]
 
 
 class LongPoller(Generic[T]):
@@ -70,7 +70,7 @@ class LongPoller(Generic[T]):
         return state
 
 
-def all_at_once_poller(
+def all_at_once_rollout_poller(
     hub: HubClient, name: str, workloads: Sequence[Workload]
 ) -> PollFunction[RolloutView]:
     """Return a function that long-polls the progress of a deploy without rollout waves."""
@@ -91,8 +91,8 @@ def wait_until_deployed(
     name, version = deployment.name, deployment.version
     ask: PollFunction[RolloutView] = partial(opened.hub.rollout, name)
     if not has_staged_rollout(deployment):
-        ask = all_at_once_poller(opened.hub, name, deployment.workloads)
-        timeout = DEFAULT_TIMEOUT if timeout is None else timeout
+        ask = all_at_once_rollout_poller(opened.hub, name, deployment.workloads)
+        timeout = DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
     last = watch_rollout(ask, name, version, live.create_view(), timeout=timeout)
     status, _ = opened.hub.status(name)
     assert status is not None  # noqa: S101 - only a request with an ETag returns None
@@ -115,7 +115,7 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
     view: LiveView,
     *,
     timeout: float | None = None,
-    on_change: StageCallback = lambda _: None,
+    on_change: RolloutChangeCallback = lambda _: None,
 ) -> RolloutView:
     """Watch until revision ``version`` is done or ready to promote; return that state.
 
@@ -131,7 +131,8 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
             if rollout is None or rollout.version < version:
                 continue
             view.show(
-                rollout_text.screen_lines(rollout, time.time()), rollout_text.log_lines(rollout)
+                rollout_text.live_view_lines(rollout, time.time()),
+                rollout_text.progress_log_lines(rollout),
             )
             if update is not None:
                 on_change(update)
@@ -144,7 +145,7 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
             advice = f"`edgectl rollout watch {name}` resumes watching, {pause_hint}"
         problem = f"stopped watching; revision {version} of {name} continues: {advice}"
         raise CommandExit(ExitCode.INTERRUPTED, problem) from stop
-    lines = rollout_text.log_lines(rollout) if rollout is not None else ()
+    lines = rollout_text.progress_log_lines(rollout) if rollout is not None else ()
     raise _timed_out(f"revision {version} of {name}", timeout or 0.0, lines)
 
 
@@ -182,7 +183,7 @@ def wait_until_drained(
         slots = {row.slot for row in drain_status.remaining_replicas(rows, nodes)} - {*staying}
         if not slots:
             return
-        lines = drain_status.format_replicas(drain_status.rows_for_slots(rows, slots))
+        lines = drain_status.format_replicas(drain_status.status_rows_for_replicas(rows, slots))
         log.show((), lines)
         time.sleep(RETRY_INTERVAL)
     raise _timed_out(f"the drain of {', '.join(sorted(nodes))}", timeout, lines)
@@ -191,7 +192,7 @@ def wait_until_drained(
 def _is_done(rollout: RolloutView, version: int) -> bool:
     """Return whether the rollout succeeded; raise if it ended in any other way."""
     match outcome.classify_rollout(rollout, version):
-        case outcome.RolloutDone() | outcome.RolloutReady() as result:
+        case outcome.RolloutDone() | outcome.RolloutReadyToPromote() as result:
             if result.waiting:
                 names = join_some(result.waiting)
                 terminal.print_message(f"  offline, will update on reconnecting: {names}")

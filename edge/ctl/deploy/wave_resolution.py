@@ -24,7 +24,7 @@ from edge.rollout.shapes import Rollout, Wave
 from edge.rollout.waves import lot
 
 MAX_NODES_PER_WAVE = 1024  # `edge.rollout.shapes.Wave.nodes`
-SITE_KEY = "site"
+SITE_LABEL_KEY = "site"
 
 
 class RolloutDevice(NamedTuple):
@@ -52,7 +52,7 @@ def rollout_devices(
     )
 
 
-def apply_rollout(
+def with_rollout_settings(
     deployment: Deployment, manifest: Manifest, fleet: Sequence[RolloutDevice], fallback: int
 ) -> Deployment:
     """Return the deployment with its rollout settings and rollback target.
@@ -151,7 +151,7 @@ class _WaveBuilder:
 
 
 def _label_value(device: RolloutDevice, key: str) -> str | None:
-    return device.site if key == SITE_KEY else device.labels.get(key)
+    return device.site if key == SITE_LABEL_KEY else device.labels.get(key)
 
 
 def _without_names(rollout: Rollout) -> tuple[Rollout, list[tuple[bool, int]]]:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import msgspec
 
 from edge.ctl.failover import prediction, voter_status, voters
-from edge.ctl.failover.prediction import FailoverInput
+from edge.ctl.failover.prediction import FailoverPredictionInput
 from edge.ctl.fleet.fleet import Fleet
 from edge.documents import Voters
 
@@ -22,7 +22,7 @@ class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def plan_failover(
-    opened: Fleet, inputs: FailoverInput, named: Mapping[str, tuple[str, ...]]
+    opened: Fleet, inputs: FailoverPredictionInput, named: Mapping[str, tuple[str, ...]]
 ) -> FailoverPlan:
     """Predict failover, and choose lease quorum members (voters) for sites that need them.
 
@@ -30,7 +30,7 @@ def plan_failover(
     documents and voter lists must already be fetched. ``named`` has the voter names of sites whose
     voters are set explicitly.
     """
-    sites = prediction.strict_sites(inputs)
+    sites = prediction.sites_with_strict_failover(inputs)
     rest = {*sites} - named.keys()
     ledger = opened.ledger
     initial = voter_status.choose_initial_voters(ledger, opened.own_operator, rest) if rest else {}
@@ -44,7 +44,7 @@ def plan_failover(
 
 def _describe_voters(opened: Fleet, site: str, names: tuple[str, ...]) -> str:
     """Describe a site's new lease quorum members, with advice if their number is not ideal."""
-    devices = len(voters.site_members(opened.ledger, site))
+    devices = len(voters.approved_site_devices(opened.ledger, site))
     summary = f"{', '.join(names)} will be the voters of site {site}"
     return "; ".join((summary, *voters.quorum_notes(len(names), devices)[1:]))
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from edge import placement
-from edge.ctl.failover.voters import majority
+from edge.ctl.failover.voters import quorum_size
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, replica_of, workload_of
@@ -102,13 +102,13 @@ def _predict_takeover(
     return PredictedTakeover(slot=slot, standby=NodeName(standby), reasons=reasons)
 
 
-TWO = 2
-NO_FAILOVER = "cannot fail over"
+DEVICES_IN_PAIR = 2
+NO_FAILOVER_MESSAGE = "cannot fail over"
 MAX_SIMULATED_FAILURES = 50  # per site; simulating 1,000 devices would take minutes
 MAX_SITES_SHOWN = 3  # a thousand similar sites need not print a thousand lines
 
 
-class FailoverInput(msgspec.Struct, frozen=True, kw_only=True):
+class FailoverPredictionInput(msgspec.Struct, frozen=True, kw_only=True):
     """The state of the fleet after a deploy, as needed to predict failover."""
 
     deployment: Deployment
@@ -125,7 +125,7 @@ class FailoverInput(msgspec.Struct, frozen=True, kw_only=True):
     """Deployments whose workloads are co-located on one device."""
 
 
-def describe_failover(inputs: FailoverInput) -> tuple[str, ...]:
+def describe_failover(inputs: FailoverPredictionInput) -> tuple[str, ...]:
     """Describe the failover of each placed workload, sorted by name."""
     sites = _sites(inputs)
     return tuple(
@@ -135,7 +135,7 @@ def describe_failover(inputs: FailoverInput) -> tuple[str, ...]:
     )
 
 
-def strict_sites(inputs: FailoverInput) -> frozenset[str]:
+def sites_with_strict_failover(inputs: FailoverPredictionInput) -> frozenset[str]:
     """Return the sites that will run an at-most-once (``strict``) replica and need a quorum."""
     strict = [w for w in inputs.deployment.workloads if w.failover == "strict"]
     if not strict:
@@ -147,7 +147,7 @@ def strict_sites(inputs: FailoverInput) -> frozenset[str]:
     )
 
 
-def min_connected(site_size: int) -> int:
+def min_devices_for_failover(site_size: int) -> int:
     """Return how many devices of a site must be connected for failover to happen.
 
     Half is enough, after an extra delay; with fewer, a device is probably isolated.
@@ -156,7 +156,7 @@ def min_connected(site_size: int) -> int:
 
 
 def _describe_workload(
-    inputs: FailoverInput, workload: Workload, sites: tuple[SiteSnapshot, ...]
+    inputs: FailoverPredictionInput, workload: Workload, sites: tuple[SiteSnapshot, ...]
 ) -> Iterator[str]:
     name = inputs.deployment.name
     placed = [(site, own) for site in sites if (own := _slots(site, name, workload.name))]
@@ -183,14 +183,14 @@ def _on_site(site: SiteSnapshot, slots: tuple[Slot, ...], workload: Workload) ->
     if workload.failover == "strict":
         return _describe_strict(site, slots)
     moves = _describe_moves(site, slots)
-    if moves.startswith(NO_FAILOVER):
+    if moves.startswith(NO_FAILOVER_MESSAGE):
         return moves
     return f"{moves}; {_describe_split_brain(len(site.nodes), workload.name)}"
 
 
 def _describe_strict(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     """Describe at-most-once (``strict``) failover, which needs a lease from the site's quorum."""
-    voters, count, need = site.voters, len(site.voters), majority(len(site.voters))
+    voters, count, need = site.voters, len(site.voters), quorum_size(len(site.voters))
     if not count:
         return f"does not run: {site.name} has no voters; see `edgectl site voters`"
     if count == 1:
@@ -198,14 +198,14 @@ def _describe_strict(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
             f"stops if {voters[0]}, the only voter, goes down;"
             f" otherwise {_describe_moves(site, slots)}"
         )
-    if count == TWO:
+    if count == DEVICES_IN_PAIR:
         return (
             f"stops without failover if {voters[0]} or {voters[1]} goes down, as it"
             f" needs both voters; add a third voter (a witness) at {site.name}"
         )
-    half = min_connected(len(site.nodes))
+    half = min_devices_for_failover(len(site.nodes))
     moves = _describe_moves(site, slots)
-    needs_half = half > need and not moves.startswith(NO_FAILOVER)
+    needs_half = half > need and not moves.startswith(NO_FAILOVER_MESSAGE)
     also = f"; failover needs {half} of {len(site.nodes)} devices connected"
     return (
         f"{moves}; never runs twice, and needs {need} of {count} voters"
@@ -215,21 +215,21 @@ def _describe_strict(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
 
 def _describe_split_brain(site_size: int, workload: str) -> str:
     """Describe the split-brain risk of a workload with ``failover = "available"``."""
-    if site_size == TWO:
+    if site_size == DEVICES_IN_PAIR:
         return (
             "warning: with only two devices, a network split looks like a failure,"
             f" so both may run {workload} until the split ends"
         )
     return (
-        f"needs {min_connected(site_size)} of {site_size} devices connected, and may run twice"
-        " during a network split"
+        f"needs {min_devices_for_failover(site_size)} of {site_size} devices connected,"
+        " and may run twice during a network split"
     )
 
 
 def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     """Describe where the replicas would fail over to, or why they cannot."""
     if len(site.nodes) == 1:
-        return f"{NO_FAILOVER}: its site has only one device"
+        return f"{NO_FAILOVER_MESSAGE}: its site has only one device"
     holders = sorted({site.running[slot].node for slot in slots})
     simulated = holders[:MAX_SIMULATED_FAILURES]
     by_slot = {each.slot: each for name in simulated for each in predict_takeovers(site, name)}
@@ -237,7 +237,7 @@ def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     moved = [each for each in takeovers if each.standby]
     stuck = [each for each in takeovers if not each.standby]
     if not moved:
-        return f"{NO_FAILOVER}: {_why(stuck[0].reasons)}"
+        return f"{NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
     targets = join_some(f"{replica_of(each.slot)} → {each.standby}" for each in moved)
     moves = f"fails over if a device goes down ({targets})"
     if len(slots) == 1:
@@ -247,10 +247,10 @@ def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     if not stuck:
         return moves
     replicas = join_some(replica_of(each.slot) for each in stuck)
-    return f"{moves}; {replicas} {NO_FAILOVER}: {_why(stuck[0].reasons)}"
+    return f"{moves}; {replicas} {NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
 
 
-def _sites(inputs: FailoverInput) -> tuple[SiteSnapshot, ...]:
+def _sites(inputs: FailoverPredictionInput) -> tuple[SiteSnapshot, ...]:
     """Return each site with its approved devices; only those count in a network split."""
     running: dict[Slot, Held] = dict(inputs.others)
     workloads = {replica.name: replica for replica in inputs.deployment.workloads}

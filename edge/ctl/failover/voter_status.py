@@ -37,10 +37,10 @@ def site_voter_status(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -
     document = ledger.voters.get(site)
     if document is None:
         return VoterStatus(site=site)
-    names = {each.id: each.name for each in voters.site_members(ledger, site)}
+    names = {each.id: each.name for each in voters.approved_site_devices(ledger, site)}
     stream, version = f"voters/{site}", document.version
     held = {row.id for row in rows if row.held.get(stream, 0) >= version}
-    need = voters.majority(len(document.voters))
+    need = voters.quorum_size(len(document.voters))
     return VoterStatus(
         site=site,
         version=version,
@@ -74,7 +74,7 @@ def choose_initial_voters(
     """
     voters_by_site: dict[str, tuple[str, ...]] = {}
     for site in sorted(set(sites) - ledger.voters.keys()):
-        devices = voters.default_voters(voters.site_members(ledger, site))
+        devices = voters.default_voters(voters.approved_site_devices(ledger, site))
         in_scope = authority.covers_device(operator.scope, site, {})
         if devices and in_scope and not ledger.is_hidden(f"voters/{site}"):
             voters_by_site[site] = devices
@@ -95,7 +95,7 @@ def voter_names(
     return by_site
 
 
-def pending_reason(status: VoterStatus) -> str:
+def voter_change_wait_reason(status: VoterStatus) -> str:
     """Return why the next change to a site's lease quorum members must wait, or ""."""
     if len(status.held_by) >= status.majority:
         return ""

@@ -24,7 +24,7 @@ MAX_INITIAL_VOTERS = 5  # more tolerate more failures, but each renewal asks the
 VOTERS_MAX = 15  # the limit of `edge.documents.Voters`
 
 
-class VoterRequest(msgspec.Struct, frozen=True, kw_only=True):
+class VoterChangeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A request to set, add or remove a site's lease quorum members, by device name.
 
     At most one field is set.
@@ -35,7 +35,7 @@ class VoterRequest(msgspec.Struct, frozen=True, kw_only=True):
     removed: str = ""
 
 
-def site_members(ledger: Ledger, site: str) -> tuple[MemberDevice, ...]:
+def approved_site_devices(ledger: Ledger, site: str) -> tuple[MemberDevice, ...]:
     """Return the approved devices of a site, sorted by name."""
     return tuple(d for d in approval.devices(ledger) if d.site == site and ledger.may_run(d.id))
 
@@ -46,14 +46,14 @@ def default_voters(devices: Iterable[MemberDevice]) -> tuple[str, ...]:
     return tuple(each.id for each in ordered[:MAX_INITIAL_VOTERS])
 
 
-def majority(count: int) -> int:
+def quorum_size(count: int) -> int:
     """Return how many of ``count`` quorum members must agree to grant a lease."""
     return count // 2 + 1
 
 
 def resolve_voters(
     before: Voters | None,
-    request: VoterRequest,
+    request: VoterChangeRequest,
     site: str,
     devices: Sequence[MemberDevice],
     names: Mapping[str, str],
@@ -74,7 +74,7 @@ def resolve_voters(
     return wanted
 
 
-def transition_steps(
+def voter_transition_steps(
     before: Sequence[str], after: Sequence[str], online: Collection[str]
 ) -> tuple[tuple[str, ...], ...]:
     """Return the quorum member lists that lead from ``before`` to ``after``, one change each.
@@ -94,7 +94,7 @@ def transition_steps(
 
 def quorum_notes(voters: int, devices: int) -> tuple[str, ...]:
     """Describe how many failures a quorum of ``voters`` out of ``devices`` devices tolerates."""
-    need, lost = majority(voters), voters - majority(voters)
+    need, lost = quorum_size(voters), voters - quorum_size(voters)
     notes = [f"a lease needs {need} of {voters} voters: {lost or 'none'} may fail"]
     if voters == 2:  # noqa: PLR2004 - the most common question
         notes.append(

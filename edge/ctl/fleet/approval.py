@@ -20,7 +20,7 @@ from edge.errors import ConfigError
 from edge.names import LABEL_KEY, is_label
 from edge.trust import Enrolled, Ledger
 
-LABEL_RULE = "write key=value in letters, digits, '.', '_', '-' (and '/' in keys)"
+LABEL_SYNTAX_HINT = "write key=value in letters, digits, '.', '_', '-' (and '/' in keys)"
 
 
 class MemberDevice(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,7 +66,7 @@ def bulk_rejection_reason(
     return None
 
 
-def node_document(device: MemberDevice, version: int, scope: str, now: float) -> Node:
+def build_device_approval(device: MemberDevice, version: int, scope: str, now: float) -> Node:
     """Return the next version of a device's signed labels and approval (`node` document).
 
     ``scope`` is the signing operator's permission scope. Site, labels and scheduling are unchanged.
@@ -115,7 +115,7 @@ def parse_labels(texts: Iterable[str]) -> dict[str, str]:
     for text in texts:
         key, separator, value = text.partition("=")
         if not separator or not is_label(key, value):
-            problem = f"cannot use the label {text!r}: {LABEL_RULE}"
+            problem = f"cannot use the label {text!r}: {LABEL_SYNTAX_HINT}"
             hint = "; fact. labels are set by the device" if "fact." in key else ""
             raise ConfigError(problem + hint)
         if key in labels:

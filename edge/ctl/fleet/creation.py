@@ -72,7 +72,7 @@ def _write_files(folder: Path, settings: NewFleet, now: float) -> Context:
         seal=operator_key.seal,
         expires_at=settings.expires_at,
     )
-    document = trust_chain.initial_document(settings.fleet, root_key.public, operator, now)
+    document = trust_chain.initial_trust_document(settings.fleet, root_key.public, operator, now)
     anchor = root_fingerprint(document.root)
     signer = sealing.SigningKey(keys.decrypt_seeds(root_key, settings.passphrase))
     store = trust_store.load(folder, settings.fleet, anchor)

@@ -77,7 +77,7 @@ def deployment_assignments(rows: Iterable[ReplicaRow], deployment: str) -> Mappi
     }
 
 
-def left_behind(
+def left_behind_volumes(
     node_rows: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
 ) -> tuple[LeftBehindVolume, ...]:
     """Return the volumes whose replica is assigned to another device."""

@@ -14,10 +14,10 @@ from edge.names import Slot
 from edge.placement import Ask, Load, NodeView, reason
 from edge.text_utils import join_some
 
-STEPS_MAX = 20
-FIRST_STEPS = 3
+MAX_HISTORY_STEPS = 20
+KEPT_FIRST_STEPS = 3
 """Steps always kept from the start of a long history: they show the deploy."""
-ASSIGNMENT_KINDS = frozenset({"placed", "takeover"})
+ASSIGNMENT_EVENT_KINDS = frozenset({"placed", "takeover"})
 """Event kinds that assign a replica to a device."""
 DEVICE_EVENT_KINDS = frozenset(
     {"silent", "heard", "dead", "alive", "leaving", "takeover", "placed", "started"}
@@ -157,7 +157,7 @@ def _history(row: ReplicaRow, events: Sequence[Event]) -> Iterator[Event]:
     # The hub duplicates a device's takeover event.
     unique = (e for e in events if e.kind != "takeover" or _is_from_device(e))
     own = [event for event in unique if event.slot == row.slot]
-    given = [(at, e.term) for at, e in enumerate(own) if e.kind in ASSIGNMENT_KINDS]
+    given = [(at, e.term) for at, e in enumerate(own) if e.kind in ASSIGNMENT_EVENT_KINDS]
     # Include the previous holder, to show why it lost the replica.
     terms = sorted({term for _, term in given})[-2:]
     recent = own[min((at for at, term in given if term in terms), default=0) :]
@@ -207,10 +207,10 @@ def _steps(events: Iterable[Event], *, with_slots: bool = False) -> tuple[Decisi
         unique.pop((by, text), None)
         unique[by, text] = DecisionStep(at=happened_at(event), by=by, text=text)
     steps = tuple(unique.values())
-    if len(steps) > STEPS_MAX:  # actions matter less than their causes
+    if len(steps) > MAX_HISTORY_STEPS:  # actions matter less than their causes
         steps = tuple(event for event in steps if not event.text.startswith("action"))
-    first = steps[:FIRST_STEPS]
-    return (*first, *steps[len(first) :][-(STEPS_MAX - FIRST_STEPS) :])
+    first = steps[:KEPT_FIRST_STEPS]
+    return (*first, *steps[len(first) :][-(MAX_HISTORY_STEPS - KEPT_FIRST_STEPS) :])
 
 
 def _event_text(event: Event) -> str:

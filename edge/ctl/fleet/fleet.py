@@ -37,10 +37,10 @@ ROOT_KEY_FILE = "root.key"
 OPERATOR_KEY_FILE = "operator.key"
 DEFAULT_HUB_PORT = 8443  # the hub's own default
 # In dependency order: a document comes after those that it relies on.
-DEVICE_STREAMS = ("voucher/", "revocation", "member/", "node/")
+DEVICE_DOCUMENT_PREFIXES = ("voucher/", "revocation", "member/", "node/")
 EXPECTED_REJECTIONS = frozenset({("member", "revoked"), ("node", "unknown-device")})
 """Rejections that are not reported: a revoked device's documents stay on the hub."""
-PROBLEMS_SHOWN = 5
+MAX_WARNINGS_SHOWN = 5
 UNLOCK_HINT = ", or run `edgectl key unlock` at a terminal first"
 
 
@@ -162,7 +162,9 @@ class Fleet(Struct, kw_only=True):
     def next_node_document(self, device: MemberDevice) -> Node:
         """Return the next version of a device's signed labels and approval, content unchanged."""
         version = self.store.next_version(f"node/{device.id}")
-        return approval.node_document(device, version, self.own_operator.scope.name, self.now())
+        return approval.build_device_approval(
+            device, version, self.own_operator.scope.name, self.now()
+        )
 
     def scope_of(self, name: str) -> str:
         """Return the permission scope to sign a deployment in: the operator's, or its current."""
@@ -274,9 +276,9 @@ class Fleet(Struct, kw_only=True):
 
     def print_warnings(self) -> None:
         """Print the collected `problems` and clear them."""
-        for problem in self.problems[:PROBLEMS_SHOWN]:
+        for problem in self.problems[:MAX_WARNINGS_SHOWN]:
             terminal.print_message(f"warning: {problem}")
-        if (more := len(self.problems) - PROBLEMS_SHOWN) > 0:
+        if (more := len(self.problems) - MAX_WARNINGS_SHOWN) > 0:
             terminal.print_message(f"warning: and {more} more similar warnings")
         self.problems.clear()
 
@@ -326,11 +328,11 @@ class Fleet(Struct, kw_only=True):
             hubs=frozenset(hub.key for hub in self.trust.hubs),
             signer=lambda: self.operator.signer,
             now=self.now,
-            session=self.folder / session.FILE,
+            session=self.folder / session.SESSION_FILE,
             ca=self.trust.ca,
             floor=self.ledger.floor,
             trust=self.trust.version,
-            unseal=lambda stage: log_tails.unseal_logs(stage, self._key_if_unlocked),
+            unseal=lambda stage: log_tails.decrypt_log_tails(stage, self._key_if_unlocked),
         )
 
     def _key_if_unlocked(self) -> OperatorKey | None:

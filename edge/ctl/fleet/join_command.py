@@ -14,7 +14,7 @@ from collections.abc import Mapping
 
 from edge.install.steps import DEFAULT_VENV
 
-CHECKSUM_LINE = re.compile(r"([0-9a-f]{64})  (tutti-node_[\w.+~-]+_([a-z0-9]+)\.deb)")
+CHECKSUM_LINE_PATTERN = re.compile(r"([0-9a-f]{64})  (tutti-node_[\w.+~-]+_([a-z0-9]+)\.deb)")
 """A line of SHA256SUMS: digest, file name and Debian architecture."""
 APT_HELPER = "/usr/lib/apt/apt-helper"
 APT_NO_VERIFY_OPTIONS = (
@@ -26,7 +26,7 @@ APT_NO_VERIFY_OPTIONS = (
 
 def parse_checksums(sums: str) -> Mapping[str, tuple[str, str]]:
     """Parse SHA256SUMS into architecture → the node package's file name and digest."""
-    return {line[3]: (line[2], line[1]) for line in CHECKSUM_LINE.finditer(sums)}
+    return {line[3]: (line[2], line[1]) for line in CHECKSUM_LINE_PATTERN.finditer(sums)}
 
 
 def render(join: str, hub: str, offered: Mapping[str, tuple[str, str]]) -> str:

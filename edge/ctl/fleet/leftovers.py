@@ -47,7 +47,7 @@ class OperatorLeftovers(msgspec.Struct, frozen=True, kw_only=True):
         return (*tokens, *approvals, *deployments)
 
 
-def signed_by(ledger: Ledger, key: str) -> OperatorLeftovers:
+def find_signed_by_key(ledger: Ledger, key: str) -> OperatorLeftovers:
     """Return the documents signed by ``key`` that are still in force."""
     revoked = ledger.revocation.vouchers if ledger.revocation else ()
     tokens = (

@@ -6,16 +6,16 @@ from msgspec import structs
 
 from edge import sealed_text
 from edge.ctl.home.keys import OperatorKey
-from edge.ctl.hub.rollout_views import RolloutView, UnitView
+from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.errors import EdgeError
 from edge.text_utils import sanitise_output
 
-LOCKED_NOTICE = "(its last log lines are encrypted; run `edgectl key unlock` to read them)"
+KEY_LOCKED_NOTICE = "(its last log lines are encrypted; run `edgectl key unlock` to read them)"
 GetUnlockedKey = Callable[[], OperatorKey | None]
 """Returns the operator's key, or None if that would need a passphrase."""
 
 
-def unseal_logs(rollout: RolloutView, unlocked: GetUnlockedKey) -> RolloutView:
+def decrypt_log_tails(rollout: RolloutView, unlocked: GetUnlockedKey) -> RolloutView:
     """Add each replica's last log lines to a rollout's status, or why they cannot be read."""
     if not any(each.log for each in rollout.units):
         return rollout
@@ -23,11 +23,11 @@ def unseal_logs(rollout: RolloutView, unlocked: GetUnlockedKey) -> RolloutView:
     return structs.replace(rollout, units=tuple(_read(each, key) for each in rollout.units))
 
 
-def _read(unit: UnitView, key: OperatorKey | None) -> UnitView:
+def _read(unit: RolloutReplicaView, key: OperatorKey | None) -> RolloutReplicaView:
     if unit.log is None:
         return unit
     if key is None:
-        return structs.replace(unit, last_lines=(LOCKED_NOTICE,))
+        return structs.replace(unit, last_lines=(KEY_LOCKED_NOTICE,))
     try:
         text = sealed_text.unseal(unit.log, key.seal, key.opener)
     except EdgeError as error:

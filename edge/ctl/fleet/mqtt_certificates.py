@@ -12,7 +12,7 @@ from edge.documents import CertificateRequest, Document
 from edge.errors import ConfigError, WireError
 from edge.sealing import SigningKey
 from edge.trust import hubkeys
-from edge.trust.device_rules import VIEWER_PREFIX
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 
 PUBLIC_FILE_MODE = 0o644
 CA_FILE = "ca.crt"
@@ -29,7 +29,7 @@ class IssuedCertificate(Struct, frozen=True, kw_only=True):
     broker: str
 
 
-def check_name(name: str) -> None:
+def check_client_name(name: str) -> None:
     """Raise `ConfigError` unless ``name`` is a valid client name."""
     if not names.is_name(name):
         raise ConfigError(f"cannot name a dashboard {name!r}: use {names.NAME_RULE}")
@@ -37,7 +37,7 @@ def check_name(name: str) -> None:
 
 def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificate:
     """Request a certificate from the hub; write it, its key and the fleet's CA."""
-    subject, seed = VIEWER_PREFIX + name, secrets.token_bytes(sealing.SEED_BYTES)
+    subject, seed = READ_ONLY_CLIENT_PREFIX + name, secrets.token_bytes(sealing.SEED_BYTES)
     stream = f"certificate/{subject}"
     fleet.fetch(stream)
     _warn_of_lost_request(fleet, name, stream)
@@ -61,7 +61,7 @@ def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificat
     )
 
 
-def hub_copy(fleet: Fleet, stream: str) -> Document | None:
+def fetch_unverified_document(fleet: Fleet, stream: str) -> Document | None:
     """Return the hub's newest version of a signed document, unverified and possibly stale."""
     for data in fleet.hub.documents(stream):
         sealed = envelope.decode(data)
@@ -76,7 +76,7 @@ def _warn_of_lost_request(fleet: Fleet, name: str, stream: str) -> None:
     head = fleet.ledger.head(stream)
     if head is None:
         return
-    stored = hub_copy(fleet, stream)
+    stored = fetch_unverified_document(fleet, stream)
     if stored is None or stored.counter < head.counter:
         terminal.print_message(
             f"warning: the hub lost its record of an earlier certificate for {name}, "

@@ -66,7 +66,7 @@ def _next_page(reply: http_client.HttpReply) -> str:
 def _connection(context: str | None) -> tuple[CachedSession, http_client.HubConnection] | None:
     try:
         name, _ = contexts.get(context)
-        saved = session.read(contexts.context_folder(name) / session.FILE, time.time())
+        saved = session.read(contexts.context_folder(name) / session.SESSION_FILE, time.time())
         if saved is None or not saved.ca:
             return None
         tls_context = tls.client_context(saved.ca.encode())

@@ -19,7 +19,7 @@ from edge.units import DAY
 OPERATOR_LIFETIME = 365 * DAY
 
 
-def initial_document(fleet: str, root: str, operator: Operator, now: float) -> Trust:
+def initial_trust_document(fleet: str, root: str, operator: Operator, now: float) -> Trust:
     """Return the fleet's first list of trusted keys: one root key, one operator, no hub."""
     return Trust(
         fleet=fleet, version=1, issued_at=now, root=KeySet(keys=(root,)), operators=(operator,)
@@ -36,7 +36,7 @@ def with_hub(trust: Trust, hub: HubSite, ca: str, version: int, now: float) -> T
     return _next(trust, version, now, hubs=(hub,), ca=ca, generation=generation)
 
 
-def with_keys(trust: Trust, keys: HubKeys, version: int, now: float) -> Trust:
+def with_hub_key_backup(trust: Trust, keys: HubKeys, version: int, now: float) -> Trust:
     """Return the next trusted-key list, with a backup of the hub's keys.
 
     The backup is encrypted for the fleet's root key and appended to the CA certificate.

@@ -175,7 +175,7 @@ def workloads_table(rows: Sequence[WorkloadUsage], now: float, *, is_wide: bool 
     return tables.format_table((*titles, "CPU", "MEMORY", "RESTARTS", "PROBE", "AGE"), lines)
 
 
-def row_data(row: DeviceUsage | WorkloadUsage) -> dict[str, object]:
+def usage_row_to_json(row: DeviceUsage | WorkloadUsage) -> dict[str, object]:
     """Return a row for JSON output; metrics that were not reported are null."""
     return structs.asdict(row)
 
@@ -200,7 +200,7 @@ def _format(value: MetricValue, template: str) -> str:
 
 
 def _percent(value: MetricValue) -> str:
-    return _format(value, "{:.1f} %" if (value or 0) < units.DECIMAL_BELOW else "{:.0f} %")
+    return _format(value, "{:.1f} %" if (value or 0) < units.SHOW_DECIMAL_BELOW else "{:.0f} %")
 
 
 def _size(value: MetricValue) -> str:

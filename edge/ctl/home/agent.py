@@ -20,16 +20,16 @@ from edge.ctl.home.keyring import AgentResponse, HeldKey
 from edge.ctl.home.keys import OperatorKey
 from edge.errors import ConfigError
 
-SOCKET = "agent.sock"
+SOCKET_NAME = "agent.sock"
 RESPONSE_TIMEOUT = 10.0  # seconds; signing takes microseconds, a busy machine more
-PATH_MAX = 107  # sun_path of Linux, without its final zero byte
-BACKLOG = 16
-CREDENTIALS = struct.Struct("3i")  # struct ucred: pid, uid, gid
-INHERITED_VARIABLES = frozenset(
+MAX_SOCKET_PATH_BYTES = 107  # sun_path of Linux, without its final zero byte
+LISTEN_BACKLOG = 16
+UCRED_STRUCT = struct.Struct("3i")  # struct ucred: pid, uid, gid
+INHERITED_ENV_VARIABLES = frozenset(
     {"EDGE_HOME", "HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR"} | {"LANG", "LC_ALL", "LC_CTYPE"}
 )
 """Variables that locate the sockets and choose the encoding of file names."""
-INHERITED_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
+INHERITED_ENV_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
 """Variables that the interpreter and its libraries read at startup."""
 
 
@@ -65,8 +65,8 @@ def socket_path() -> Path:
     """Return the key agent's socket path for this user and edgectl home folder."""
     runtime = os.environ.get("XDG_RUNTIME_DIR")
     if runtime and not os.environ.get("EDGE_HOME"):
-        return Path(runtime) / "tutti" / SOCKET
-    return contexts.home_folder() / SOCKET
+        return Path(runtime) / "tutti" / SOCKET_NAME
+    return contexts.home_folder() / SOCKET_NAME
 
 
 def find_key(public: str) -> OperatorKey | None:
@@ -112,8 +112,8 @@ def is_listening(address: Path) -> bool:
 
 def is_same_user(peer: socket.socket) -> bool:
     """Return whether the socket's peer runs as this user (SO_PEERCRED)."""
-    credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
-    _, uid, _ = CREDENTIALS.unpack(credentials)
+    credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED_STRUCT.size)
+    _, uid, _ = UCRED_STRUCT.unpack(credentials)
     return bool(uid == os.getuid())
 
 
@@ -139,7 +139,7 @@ def _request(address: Path, request: keyring.AnyRequest) -> AgentResponse | None
         try:
             peer.sendall(msgspec.json.encode(request) + b"\n")
             with peer.makefile("rb") as stream:
-                line = stream.readline(keyring.MESSAGE_MAX)
+                line = stream.readline(keyring.MAX_AGENT_MESSAGE_BYTES)
         except OSError:
             return None  # the agent has just exited
     try:
@@ -171,14 +171,14 @@ def start(module: str, address: Path) -> None:
             env={
                 name: value
                 for name, value in os.environ.items()
-                if name in INHERITED_VARIABLES or name.startswith(INHERITED_PREFIXES)
+                if name in INHERITED_ENV_VARIABLES or name.startswith(INHERITED_ENV_PREFIXES)
             },
             check=True,
         )
 
 
 def _listen(address: Path) -> socket.socket:
-    if len(os.fsencode(address)) > PATH_MAX:
+    if len(os.fsencode(address)) > MAX_SOCKET_PATH_BYTES:
         problem = f"cannot start the agent: the path {address} is too long for a socket"
         raise ConfigError(f"{problem}; set EDGE_HOME to a shorter one")
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -189,7 +189,7 @@ def _listen(address: Path) -> socket.socket:
             address.unlink()
         listener.bind(str(address))
         address.chmod(files.PRIVATE_MODE)
-        listener.listen(BACKLOG)
+        listener.listen(LISTEN_BACKLOG)
     except OSError as error:
         listener.close()
         raise ConfigError(f"cannot start the agent at {address}: {error}") from error

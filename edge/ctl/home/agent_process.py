@@ -63,7 +63,7 @@ def _answer(peer: socket.socket, ring: Keyring) -> None:
         return
     peer.settimeout(REQUEST_TIMEOUT)
     with peer.makefile("rb") as stream:
-        line = stream.readline(keyring.MESSAGE_MAX)
+        line = stream.readline(keyring.MAX_AGENT_MESSAGE_BYTES)
     peer.sendall(msgspec.json.encode(ring.handle(line, _now())) + b"\n")
 
 

@@ -22,10 +22,10 @@ from edge.registry.access import RegistryAccess
 from edge.units import MIB
 
 CONTEXTS_FILE = "contexts.json"
-CONTEXTS_MAX = MIB  # bytes; some hundred per context
-FOLDER = "contexts"
+MAX_CONTEXTS_FILE_BYTES = MIB  # bytes; some hundred per context
+CONTEXTS_FOLDER = "contexts"
 CONTEXT_VARIABLE = "EDGE_CONTEXT"
-FORMAT = 1
+STORAGE_FORMAT_VERSION = 1
 """The storage format version of edgectl's home (`edge.files.check_format`)."""
 
 
@@ -63,14 +63,14 @@ def home_folder() -> Path:
 
 def context_folder(name: str, home: Path | None = None) -> Path:
     """Return the folder with a context's keys and trust store."""
-    return (home or home_folder()) / FOLDER / name
+    return (home or home_folder()) / CONTEXTS_FOLDER / name
 
 
 def load(home: Path | None = None) -> Contexts:
     """Return all contexts; raise `StoreError` if the file is damaged or too new."""
-    files.check_format(home or home_folder(), FORMAT, "edgectl")
+    files.check_format(home or home_folder(), STORAGE_FORMAT_VERSION, "edgectl")
     path = (home or home_folder()) / CONTEXTS_FILE
-    content = files.read(path, at_most=CONTEXTS_MAX)
+    content = files.read(path, at_most=MAX_CONTEXTS_FILE_BYTES)
     if content is None:
         return Contexts()
     try:
@@ -192,7 +192,9 @@ def _save(contexts: Contexts, home: Path | None) -> None:
 @contextmanager
 def _editing(home: Path | None) -> Iterator[Contexts]:
     """Hold the lock of the file while it is read, changed and written."""
-    files.check_format(home or home_folder(), FORMAT, "edgectl")  # before there is a lock
+    files.check_format(
+        home or home_folder(), STORAGE_FORMAT_VERSION, "edgectl"
+    )  # before there is a lock
     with locked((home or home_folder()) / f"{CONTEXTS_FILE}.lock"):
         yield load(home)
 

@@ -18,10 +18,10 @@ from edge.errors import TrustError
 from edge.names import KeyText, Short
 from edge.units import DAY
 
-MESSAGE_MAX = 2 * envelope.ENVELOPE_MAX  # a payload in base64, in a request
+MAX_AGENT_MESSAGE_BYTES = 2 * envelope.ENVELOPE_MAX  # a payload in base64, in a request
 UNLOCK_SECONDS_MAX = 7 * DAY  # seconds; a forgotten unlock ends within a week
 DSSE_PREFIX = b"DSSEv1 "
-TYPE_SEARCH_BYTES = 64  # bytes; the payload type follows its length
+PAYLOAD_TYPE_SEARCH_BYTES = 64  # bytes; the payload type follows its length
 
 
 class AgentRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -130,7 +130,7 @@ class Keyring(Struct):
         body = sealing.from_text(request.seeds)
         if len(body) != 2 * sealing.SEED_BYTES:
             return AgentResponse(problem="cannot add the key: expected two seeds")
-        key = keys.from_seeds(request.name, body)
+        key = keys.operator_key_from_seeds(request.name, body)
         self.held[key.public] = (key, now + request.hold_for)
         self.was_used = True
         return AgentResponse(value=key.public)
@@ -138,7 +138,7 @@ class Keyring(Struct):
     def _sign(self, request: SignRequest) -> AgentResponse:
         key = self._key(request.key)
         message = sealing.from_text(request.message)
-        is_ours = envelope.TYPE_PREFIX.encode() in message[:TYPE_SEARCH_BYTES]
+        is_ours = envelope.TYPE_PREFIX.encode() in message[:PAYLOAD_TYPE_SEARCH_BYTES]
         if not (message.startswith(DSSE_PREFIX) and is_ours):
             return AgentResponse(problem="cannot sign: it is not a Tutti document")
         return AgentResponse(value=sealing.to_text(key.signer.sign(message)))

@@ -28,12 +28,12 @@ from edge.model import Value
 from edge.names import KeyText, Short
 from edge.units import GIB, KIB, MIB
 
-KEY_FILE_MAX = 16 * KIB  # bytes; ours have under 600
+MAX_KEY_FILE_BYTES = 16 * KIB  # bytes; ours have under 600
 # libsodium's "moderate": 256 MiB and 0.6 s a guess here.
 KDF_OPERATIONS = 3
 KDF_MEMORY = 256 * MIB
-MEMORY_MAX = 4 * GIB  # a tampered file must not exhaust memory
-OPERATIONS_MAX = 64
+KDF_MEMORY_MAX = 4 * GIB  # a tampered file must not exhaust memory
+KDF_OPERATIONS_MAX = 64
 PASSPHRASE_MIN = 8  # characters; fewer are guessed in hours, argon2id or not
 PASSPHRASE_MAX = 1024
 PASSPHRASE_VARIABLE = "EDGE_PASSPHRASE_FILE"  # noqa: S105 - a name, not a secret
@@ -58,8 +58,8 @@ class KeyFile(Value, frozen=True):
     seal: Annotated[str, Meta(pattern=r"\A([A-Za-z0-9_-]{43})?\Z")] = ""
     """An operator's public sealing key."""
     salt: Short = ""
-    operations: Annotated[int, Meta(ge=0, le=OPERATIONS_MAX)] = 0
-    memory: Annotated[int, Meta(ge=0, le=MEMORY_MAX)] = 0
+    operations: Annotated[int, Meta(ge=0, le=KDF_OPERATIONS_MAX)] = 0
+    memory: Annotated[int, Meta(ge=0, le=KDF_MEMORY_MAX)] = 0
 
     @property
     def is_locked(self) -> bool:
@@ -105,7 +105,7 @@ def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
 
     Raises `KeyMissing` if there is no file; ``kind`` names the key in that error.
     """
-    content = files.read(path, at_most=KEY_FILE_MAX)
+    content = files.read(path, at_most=MAX_KEY_FILE_BYTES)
     if content is None:
         problem = f"cannot sign: there is no key at {path}; run this on the machine"
         raise KeyMissing(f"{problem} that holds the {kind} key, or {MISSING_KEY_HINTS[kind]}")
@@ -145,10 +145,10 @@ def unlock_operator(path: Path, instead: str = "") -> tuple[OperatorKey, bytes]:
     """
     key = _read_kind(path, "operator")
     body = decrypt_seeds(key, _ask_passphrase(key, instead))
-    return from_seeds(key.name, body), body
+    return operator_key_from_seeds(key.name, body), body
 
 
-def from_seeds(name: str, body: bytes) -> OperatorKey:
+def operator_key_from_seeds(name: str, body: bytes) -> OperatorKey:
     """Return the operator key derived from 64 bytes of seeds."""
     signer = sealing.SigningKey(body[: sealing.SEED_BYTES])
     opener = _opening_key(body)

@@ -21,15 +21,15 @@ from edge.model import Value
 from edge.trust import Accepted, Approval, Head, Known, Ledger, Refused, Word
 from edge.units import MIB
 
-TRUST_FILE = "trust.jsonl"
-HEADS_FILE = "heads.json"
-NAMES_FILE = "names.json"
+TRUST_CHAIN_FILE = "trust.jsonl"
+LATEST_VERSIONS_FILE = "heads.json"
+COMPLETION_NAMES_FILE = "names.json"
 LOCK_FILE = "memory.lock"
-TRUST_MAX = 16 * MIB  # bytes; a hundred trust documents of the largest kind
-HEADS_MAX = 256 * MIB  # bytes; some million streams
+MAX_TRUST_CHAIN_BYTES = 16 * MIB  # bytes; a hundred trust documents of the largest kind
+MAX_LATEST_VERSIONS_BYTES = 256 * MIB  # bytes; some million streams
 
 
-class StoredHead(Value, frozen=True):
+class StoredLatestVersion(Value, frozen=True):
     """The version number and digest of the newest version seen of one signed document."""
 
     counter: tuple[int, ...]
@@ -37,10 +37,10 @@ class StoredHead(Value, frozen=True):
     scope: str = ""
 
 
-class HeadsFile(Value, frozen=True):
+class LatestVersionsFile(Value, frozen=True):
     """The content of ``heads.json``: the newest version seen of each signed document."""
 
-    heads: dict[str, StoredHead] = {}  # noqa: RUF012 - msgspec copies it
+    heads: dict[str, StoredLatestVersion] = {}  # noqa: RUF012 - msgspec copies it
     signed: dict[str, int] = {}  # noqa: RUF012
     """Stream → the highest version that this machine has signed."""
     names: dict[str, str] = {}  # noqa: RUF012
@@ -135,7 +135,7 @@ class TrustStore(Struct, kw_only=True):
         after = _updated_names(before, self.ledger, self.served)
         if after != before:
             with suppress(OSError):  # a full disk must not fail the command
-                (self.folder / NAMES_FILE).write_bytes(msgspec.json.encode(after))
+                (self.folder / COMPLETION_NAMES_FILE).write_bytes(msgspec.json.encode(after))
 
     def missing_streams(self, prefix: str) -> tuple[str, ...]:
         """Return the names of documents seen earlier that the hub did not serve this time."""
@@ -146,17 +146,17 @@ class TrustStore(Struct, kw_only=True):
         """Write the trust store durably, keeping newer versions saved by another command."""
         with contexts.locked(self.folder / LOCK_FILE):
             if not self.is_chain_saved:
-                files.write(self.folder / TRUST_FILE, b"\n".join(self.chain))
+                files.write(self.folder / TRUST_CHAIN_FILE, b"\n".join(self.chain))
                 self.is_chain_saved = True
             content = msgspec.json.encode(_merged(self, _read(self.folder)))
-            files.write(self.folder / HEADS_FILE, content)
+            files.write(self.folder / LATEST_VERSIONS_FILE, content)
         self.is_saved = True
 
 
 def load_completion_names(folder: Path) -> CompletionNames:
     """Return the devices and deployments that this machine saw last."""
     try:
-        content = files.read(folder / NAMES_FILE, at_most=HEADS_MAX)
+        content = files.read(folder / COMPLETION_NAMES_FILE, at_most=MAX_LATEST_VERSIONS_BYTES)
         return msgspec.json.decode(content or b"{}", type=CompletionNames)
     except (msgspec.MsgspecError, StoreError):
         return CompletionNames()
@@ -165,17 +165,17 @@ def load_completion_names(folder: Path) -> CompletionNames:
 def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
     """Load a context's trust store; raise `StoreError` if it is damaged."""
     ledger = Ledger(fleet=fleet, anchor=anchor)
-    content = files.read(folder / TRUST_FILE, at_most=TRUST_MAX)
+    content = files.read(folder / TRUST_CHAIN_FILE, at_most=MAX_TRUST_CHAIN_BYTES)
     chain = content.split(b"\n") if content else []  # one envelope on each line
     for data in chain:
         verdict = trust.judge(data, ledger, None)
         if not isinstance(verdict, Accepted):
-            raise _damaged(folder / TRUST_FILE, "a signed document in the file is invalid")
+            raise _damaged(folder / TRUST_CHAIN_FILE, "a signed document in the file is invalid")
         ledger.record(verdict)
     stored = _read(folder)
     head, seen = ledger.head("trust"), stored.heads.get("trust")
     if seen is not None and (head is None or head.counter < seen.counter):
-        raise _damaged(folder / TRUST_FILE, "it is older than what this machine saw")
+        raise _damaged(folder / TRUST_CHAIN_FILE, "it is older than what this machine saw")
     for stream, each in stored.heads.items():
         if stream != "trust":
             ledger.heads[stream] = Head(counter=each.counter, digest=each.digest, scope=each.scope)
@@ -209,29 +209,35 @@ def _updated_names(
     return CompletionNames(nodes=tuple(sorted(nodes)), deployments=tuple(sorted(deployments)))
 
 
-def _read(folder: Path) -> HeadsFile:
-    content = files.read(folder / HEADS_FILE, at_most=HEADS_MAX)
+def _read(folder: Path) -> LatestVersionsFile:
+    content = files.read(folder / LATEST_VERSIONS_FILE, at_most=MAX_LATEST_VERSIONS_BYTES)
     try:
-        return msgspec.json.decode(content, type=HeadsFile) if content else HeadsFile()
+        return (
+            msgspec.json.decode(content, type=LatestVersionsFile)
+            if content
+            else LatestVersionsFile()
+        )
     except msgspec.MsgspecError as error:
-        raise _damaged(folder / HEADS_FILE, str(error)) from error
+        raise _damaged(folder / LATEST_VERSIONS_FILE, str(error)) from error
 
 
 def _damaged(path: Path, why: str) -> StoreError:
     return StoreError(f"cannot use {path}: {why}; restore it from a backup")
 
 
-def _merged(store: TrustStore, stored: HeadsFile) -> HeadsFile:
+def _merged(store: TrustStore, stored: LatestVersionsFile) -> LatestVersionsFile:
     """Merge the trust store with its file: newer versions and a name's first owner win."""
     heads = dict(stored.heads)
     for stream, head in store.ledger.heads.items():
         before = heads.get(stream)
         if before is None or before.counter < head.counter:
-            heads[stream] = StoredHead(counter=head.counter, digest=head.digest, scope=head.scope)
+            heads[stream] = StoredLatestVersion(
+                counter=head.counter, digest=head.digest, scope=head.scope
+            )
     signed = dict(stored.signed)
     for stream, number in store.signed.items():
         signed[stream] = max(number, signed.get(stream, 0))
-    return HeadsFile(
+    return LatestVersionsFile(
         heads=heads,
         signed=signed,
         names=_all_names(store.ledger, stored),
@@ -240,13 +246,13 @@ def _merged(store: TrustStore, stored: HeadsFile) -> HeadsFile:
     )
 
 
-def _all_names(ledger: Ledger, stored: HeadsFile) -> dict[str, str]:
+def _all_names(ledger: Ledger, stored: LatestVersionsFile) -> dict[str, str]:
     """Return the first owner of each device name; a revoked device loses its claim."""
     first = {n: d for n, d in stored.names.items() if not ledger.is_revoked(d)}
     return {**stored.names, **ledger.names, **first}
 
 
-def _all_approvals(ledger: Ledger, stored: HeadsFile) -> dict[str, Approval]:
+def _all_approvals(ledger: Ledger, stored: LatestVersionsFile) -> dict[str, Approval]:
     """Return the approvals seen here, merged with those that other commands saved."""
     approvals = {}
     for device, seen in ledger.approvals.items():

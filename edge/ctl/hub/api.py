@@ -51,11 +51,11 @@ from edge.ctl.hub.session import CachedSession
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.sealing import Signer
 
-OK, NOT_MODIFIED, UNAUTHORISED, NOT_FOUND = 200, 304, 401, 404
+HTTP_OK, HTTP_NOT_MODIFIED, HTTP_UNAUTHORISED, HTTP_NOT_FOUND = 200, 304, 401, 404
 HUB_ERROR_PREFIX = "the hub returned an error: "
 SUCCESS_RESULTS = frozenset({"accepted", "known"})
-SESSION_MARGIN = 30.0  # seconds; a token this close to expiry is not used
-BUNDLE_BUDGET = envelope.BUNDLE_MAX - 1024  # bytes; the rest is the frame
+SESSION_EXPIRY_MARGIN = 30.0  # seconds; a token this close to expiry is not used
+MAX_BATCH_PAYLOAD_BYTES = envelope.BUNDLE_MAX - 1024  # bytes; the rest is the frame
 RECENT_EVENTS_MAX = 100
 NO_FILTERS: Mapping[str, str] = MappingProxyType({})
 STREAM_IDLE_TIMEOUT = 60.0
@@ -124,12 +124,12 @@ class HubClient:
     def hubs(self) -> tuple[HubRow, ...]:
         """Return the leading hub and its standbys; empty for an older, single hub."""
         reply = self._get_unchecked("/v1/hubs")
-        return () if reply.status == NOT_FOUND else _decode(reply, Hubs).hubs
+        return () if reply.status == HTTP_NOT_FOUND else _decode(reply, Hubs).hubs
 
     def packages(self) -> tuple[str, ...]:
         """Return the device packages that the hub serves; an older hub has none."""
         reply = self._connection.get("/v1/packages")
-        return () if reply.status == NOT_FOUND else _decode(reply, Packages).packages
+        return () if reply.status == HTTP_NOT_FOUND else _decode(reply, Packages).packages
 
     def clock(self) -> float | None:
         """Return the hub's time from its Date header, or None if there is none."""
@@ -276,7 +276,7 @@ class HubClient:
         try:
             return self._long_poll("/v1/alerts", Alerts, etag, wait)
         except RequestError as error:
-            if error.status != NOT_FOUND:
+            if error.status != HTTP_NOT_FOUND:
                 raise
             raise _too_old("alerts") from error
 
@@ -291,7 +291,7 @@ class HubClient:
         after = ""
         for _ in range(PAGES_MAX):
             reply = self._get_unchecked(f"/v1/telemetry?{query}&after={quote(after, safe='')}")
-            if reply.status == NOT_FOUND:
+            if reply.status == HTTP_NOT_FOUND:
                 raise _too_old("metrics")
             page = _decode(reply, Figures)
             rows += page.nodes
@@ -313,7 +313,7 @@ class HubClient:
         self.counters()  # renews the session
         path, signed = "/v1/broker/checks", self._auth_header()
         reply = self._connection.send("POST", path, None, signed, BROKER_CHECKS_TIMEOUT)
-        if reply.status == NOT_FOUND:
+        if reply.status == HTTP_NOT_FOUND:
             raise _too_old("broker checks")
         return _decode(reply, BrokerChecks).checks
 
@@ -324,7 +324,7 @@ class HubClient:
         """
         reply = self._get_unchecked(path, {"If-None-Match": tag} if tag else {})
         is_page = reply.headers.get("content-type", "").startswith("text/html")
-        return reply if is_page or reply.status == NOT_MODIFIED else _require_ok(reply)
+        return reply if is_page or reply.status == HTTP_NOT_MODIFIED else _require_ok(reply)
 
     def live(self, path: str) -> Iterator[bytes]:
         """Return the endless event stream of a live dashboard page."""
@@ -332,7 +332,7 @@ class HubClient:
         reply, chunks = self._connection.stream(
             path, self._auth_header(), idle_timeout=STREAM_IDLE_TIMEOUT
         )
-        if reply.status == UNAUTHORISED:
+        if reply.status == HTTP_UNAUTHORISED:
             self._token = self._log_in()
             signed = self._auth_header()
             reply, chunks = self._connection.stream(path, signed, idle_timeout=STREAM_IDLE_TIMEOUT)
@@ -354,7 +354,7 @@ class HubClient:
     def certificates(self) -> tuple[CertificateRow, ...]:
         """Return the read-only MQTT certificates that have not expired."""
         reply = self._get_unchecked("/v1/certificates")
-        if reply.status == NOT_FOUND:
+        if reply.status == HTTP_NOT_FOUND:
             raise _too_old("MQTT certificates")
         return _decode(reply, Certificates).certificates
 
@@ -366,7 +366,7 @@ class HubClient:
     def revoked_integrations(self) -> tuple[str, ...]:
         """Return the enabled integrations whose token the hub refuses."""
         reply = self._get_unchecked("/v1/integrations/revoked")
-        is_older_hub = reply.status == NOT_FOUND
+        is_older_hub = reply.status == HTTP_NOT_FOUND
         return () if is_older_hub else _decode(reply, RevokedIntegrations).names
 
     def close(self) -> None:
@@ -391,7 +391,7 @@ class HubClient:
         headers = {"If-None-Match": etag} if etag else {}
         query = f"{'&' if '?' in path else '?'}wait={wait:g}" if wait else ""
         reply = self._get(f"{path}{query}", headers, wait)
-        if reply.status == NOT_MODIFIED:
+        if reply.status == HTTP_NOT_MODIFIED:
             return None, etag
         return _decode(reply, model), reply.headers.get("etag", "")
 
@@ -400,7 +400,7 @@ class HubClient:
     ) -> HttpReply:
         """Send an authenticated GET; raise `RequestError` if it is rejected."""
         reply = self._get_unchecked(path, headers, wait)
-        return reply if reply.status == NOT_MODIFIED else _require_ok(reply)
+        return reply if reply.status == HTTP_NOT_MODIFIED else _require_ok(reply)
 
     def _get_unchecked(
         self, path: str, headers: dict[str, str] | None = None, wait: float = 0.0
@@ -414,7 +414,7 @@ class HubClient:
         """Send a request with the session header; log in again once if it has expired."""
         self._token = self._token or self._cached_token() or self._log_in()
         reply = request(self._auth_header())
-        if reply.status == UNAUTHORISED:
+        if reply.status == HTTP_UNAUTHORISED:
             self._token = self._log_in()
             reply = request(self._auth_header())
         return reply
@@ -443,7 +443,7 @@ class HubClient:
         )
         sealed = documents.sign(answer, self._credentials.signer())
         token = _decode(self._connection.post("/v1/sessions", sealed), Token)
-        expires_at = self._credentials.now() + token.expires_in - SESSION_MARGIN
+        expires_at = self._credentials.now() + token.expires_in - SESSION_EXPIRY_MARGIN
         cached = CachedSession(
             hub=self.address,
             token=token.token,
@@ -461,7 +461,7 @@ def _batches(sealed: Iterable[bytes]) -> Iterator[list[bytes]]:
     batch: list[bytes] = []
     size = 0
     for document in sealed:
-        is_full = size + len(document) > BUNDLE_BUDGET
+        is_full = size + len(document) > MAX_BATCH_PAYLOAD_BYTES
         if batch and (is_full or len(batch) == envelope.BUNDLE_COUNT_MAX):
             yield batch
             batch, size = [], 0
@@ -487,7 +487,7 @@ def _results(reply: HttpReply) -> tuple[Result, ...]:
 
 
 def _require_ok(reply: HttpReply) -> HttpReply:
-    if reply.status == OK:
+    if reply.status == HTTP_OK:
         return reply
     try:
         failure = msgspec.json.decode(reply.body, type=Error).error

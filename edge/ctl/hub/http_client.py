@@ -23,7 +23,7 @@ from edge.errors import ConfigError, Unreachable
 from edge.web import addresses, client, proxies
 
 CONNECT_TIMEOUT = 5.0  # seconds
-LEADER_TIMEOUT = 20.0
+HUB_LEADER_TIMEOUT = 20.0
 """Seconds for one of several hubs to respond; clients wait while there is no leader."""
 RESPONSE_TIMEOUT = 30.0  # seconds; extended by long polls and by data received
 BODY_MAX = 128 * 1024 * 1024  # bytes; 10,000 replicas have about 4 million
@@ -37,7 +37,7 @@ PREFETCH_MAX_AGE = 5.0
 passphrase meanwhile. They go stale, and the hub closes an unused connection after 10 s.
 """
 PREFETCH_MAX = 16  # requests
-READ_MAX = 64 * 1024  # bytes per read of a streaming response
+MAX_READ_BYTES = 64 * 1024  # bytes per read of a streaming response
 
 
 class ServerAddress(msgspec.Struct, frozen=True, kw_only=True):
@@ -203,7 +203,7 @@ class HubConnection:
     def _read_chunks(self, response: http.client.HTTPResponse) -> Iterator[bytes]:
         try:
             with client.as_unreachable(f"lost the connection to {self.at}"):
-                while chunk := response.read1(READ_MAX):
+                while chunk := response.read1(MAX_READ_BYTES):
                     yield chunk
         finally:
             self.close()
@@ -262,7 +262,7 @@ class HubConnection:
     def _connect_tls(self, context: ssl.SSLContext, address: str) -> socket.socket:
         with socket.create_connection((address, self.at.port), CONNECT_TIMEOUT) as plain:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            plain.settimeout(LEADER_TIMEOUT)
+            plain.settimeout(HUB_LEADER_TIMEOUT)
             return context.wrap_socket(plain, server_hostname=self.at.host)
 
     def _read_reply(self, response: http.client.HTTPResponse) -> HttpReply:

@@ -3,7 +3,7 @@
 from edge.api.deployments import RolloutRow, UnitRow
 
 
-class UnitView(UnitRow, frozen=True, kw_only=True):
+class RolloutReplicaView(UnitRow, frozen=True, kw_only=True):
     """One replica in a rollout, with the log lines that this operator can decrypt."""
 
     last_lines: tuple[str, ...] = ()
@@ -13,4 +13,4 @@ class UnitView(UnitRow, frozen=True, kw_only=True):
 class RolloutView(RolloutRow, frozen=True, kw_only=True):
     """The status of a rollout, with its replicas' decrypted log lines."""
 
-    units: tuple[UnitView, ...] = ()
+    units: tuple[RolloutReplicaView, ...] = ()

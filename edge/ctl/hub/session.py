@@ -7,8 +7,8 @@ from msgspec import Struct
 
 from edge import files
 
-FILE = "session.json"
-FILE_MAX = 1024 * 1024  # bytes; nearly all of it is the CA certificate
+SESSION_FILE = "session.json"
+MAX_SESSION_FILE_BYTES = 1024 * 1024  # bytes; nearly all of it is the CA certificate
 
 
 class CachedSession(Struct, frozen=True, kw_only=True):
@@ -27,7 +27,7 @@ class CachedSession(Struct, frozen=True, kw_only=True):
 
 def read(path: Path, now: float) -> CachedSession | None:
     """Return the cached session, or None if there is none or it has expired."""
-    content = files.read(path, at_most=FILE_MAX)
+    content = files.read(path, at_most=MAX_SESSION_FILE_BYTES)
     try:
         cached = msgspec.json.decode(content or b"{}", type=CachedSession)
     except (msgspec.MsgspecError, RecursionError):

@@ -3,9 +3,13 @@
 import json
 from urllib.parse import urlsplit
 
-TOKEN_FILE, RULES, DASHBOARD = "tutti.token", "tutti-rules.yml", "tutti-dashboard.json"
+TOKEN_FILE, ALERT_RULES_FILE, GRAFANA_DASHBOARD_FILE = (
+    "tutti.token",
+    "tutti-rules.yml",
+    "tutti-dashboard.json",
+)
 CONFIG_FILE = "tutti-prometheus.yml"
-TEMPLATE = """\
+CONFIG_TEMPLATE = """\
 # Run it as it is, or copy the job and the rules into the configuration you have.
 global:
   scrape_interval: 30s
@@ -28,11 +32,11 @@ def render_config(url: str, ca: str) -> str:
     """Return the Prometheus configuration that scrapes a hub, with relative file paths."""
     parts = urlsplit(url)
     values = {
-        "rules": RULES,
+        "rules": ALERT_RULES_FILE,
         "target": parts.netloc if parts.port else f"{parts.netloc}:443",
         "token": TOKEN_FILE,
         "ca": ca,
     }
     # A JSON string is a valid YAML string, whatever it contains.
     quoted = {name: json.dumps(text) for name, text in values.items()}
-    return TEMPLATE.format(**quoted)
+    return CONFIG_TEMPLATE.format(**quoted)

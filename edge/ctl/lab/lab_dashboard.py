@@ -11,12 +11,12 @@ from edge.errors import LabError
 from edge.lab import processes
 from edge.lab.layout import LabLayout
 
-LINK_TIMEOUT = 60.0
+LOGIN_LINK_TIMEOUT = 60.0
 """Seconds to wait for the first link; an idle machine needs about one."""
 POLL_INTERVAL = 0.05
 STOP_TIMEOUT = 2.0
-LINK_MAX = 1024  # bytes
-ROOT = Path(__file__).parents[3]
+MAX_LOGIN_LINK_BYTES = 1024  # bytes
+SOURCE_ROOT = Path(__file__).parents[3]
 
 
 def start(lab: LabLayout) -> None:
@@ -25,12 +25,12 @@ def start(lab: LabLayout) -> None:
         return
     files.remove(_link_file(lab))
     arguments = ("--context", lab.name, "dashboard", "--no-browser")
-    process = processes.start(
+    process = processes.start_detached(
         (sys.executable, "-Pm", "edge.ctl.main", *arguments, "--link-file", str(_link_file(lab))),
         environ={
             "EDGE_HOME": str(contexts.home_folder().absolute()),
             "HOME": os.environ.get("HOME", "/"),
-            "PYTHONPATH": str(ROOT),
+            "PYTHONPATH": str(SOURCE_ROOT),
         },
         log=_log_file(lab),
     )
@@ -39,7 +39,7 @@ def start(lab: LabLayout) -> None:
 
 def wait_for_link(lab: LabLayout) -> str:
     """Wait for the dashboard to write an unused one-time login link, and return it."""
-    deadline = time.monotonic() + LINK_TIMEOUT
+    deadline = time.monotonic() + LOGIN_LINK_TIMEOUT
     while not (url := current_link(lab)):
         if time.monotonic() > deadline or processes.load_record(_pid_file(lab)) is None:
             raise LabError(f"cannot start the dashboard: see {_log_file(lab)}")
@@ -51,7 +51,7 @@ def current_link(lab: LabLayout) -> str:
     """Return an unused login link, or "" if the server is not running."""
     if processes.load_record(_pid_file(lab)) is None:
         return ""
-    return (files.read(_link_file(lab), at_most=LINK_MAX) or b"").decode().strip()
+    return (files.read(_link_file(lab), at_most=MAX_LOGIN_LINK_BYTES) or b"").decode().strip()
 
 
 def stop(lab: LabLayout) -> None:

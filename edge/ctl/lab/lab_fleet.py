@@ -30,7 +30,7 @@ from edge.errors import ConfigError, LabError
 from edge.lab import podman, programs
 from edge.lab.controller import LabController
 from edge.lab.faults import FaultInjector
-from edge.lab.layout import BROKER, DATABASE, HUB, LabLayout, LabMachine
+from edge.lab.layout import BROKER_MACHINE, DATABASE_MACHINE, HUB_MACHINE, LabLayout, LabMachine
 from edge.lab.servers import postgresql
 from node.device.device import CERTIFICATE_FILE
 
@@ -40,14 +40,14 @@ ENROL_TIMEOUT = 90.0
 LISTEN_TIMEOUT = 90.0
 """Seconds for a server to listen; a hub takes one, a cluster of brokers ten."""
 POLL_INTERVAL = 0.2
-EXECUTABLE = 0o755
-ROOT = Path(__file__).parents[3]
+EXECUTABLE_MODE = 0o755
+SOURCE_ROOT = Path(__file__).parents[3]
 HUB_PROGRAM, NODE_PROGRAM = "edge-hub", "edge-node"
 DATABASE_PROGRAM, BROKER_PROGRAM = "postgres", "ejabberd"
-JOIN_LIFETIME = "24h"
+JOIN_TOKEN_LIFETIME = "24h"  # noqa: S105 - not a secret
 MIRRORED_REGISTRIES = ("docker.io", "ghcr.io")
 """Registries that the lab's registry mirrors, each in a folder of its name."""
-SPARE_USES = 10
+SPARE_JOIN_TOKEN_USES = 10
 """Extra uses of a join token, so that a device can be wiped and enrol again."""
 
 BROKER_SCRIPT = """#!/bin/sh
@@ -72,13 +72,13 @@ export PYTHONPATH={root} EDGE_HUB_STATE={state}
 exec {python} -Pm hub.cli "$@"
 """
 
-LogStep = Callable[[str], None]
+StepLogger = Callable[[str], None]
 
 
 class LabFleet:
     """Starts, stops and inspects the programs of one lab."""
 
-    def __init__(self, substrate: LabController, log: LogStep) -> None:
+    def __init__(self, substrate: LabController, log: StepLogger) -> None:
         """Start nothing yet; ``log`` is called with a message for each step."""
         self.substrate = substrate
         self.faults = FaultInjector(substrate)
@@ -93,7 +93,7 @@ class LabFleet:
     @property
     def hub_url(self) -> str:
         """Return the URL of the lab's hub."""
-        return f"https://{self.lab.server_host(HUB)}:{HUB_PORT}"
+        return f"https://{self.lab.server_host(HUB_MACHINE)}:{HUB_PORT}"
 
     def up(self, *, has_dashboard: bool = True) -> None:
         """Start everything that is not running; raise `LabError` on failure."""
@@ -101,11 +101,11 @@ class LabFleet:
         self._check_servers()
         self.substrate.up()
         self._write_scripts()
-        for each in self.lab.machines_of_kind(DATABASE):
+        for each in self.lab.machines_of_kind(DATABASE_MACHINE):
             self.start(each.name)
         if not (self.lab.hub.state / "hub.toml").exists():
             self._init_fleet()
-        self.start(HUB)
+        self.start(HUB_MACHINE)
         self._adopt()
         self._start_others()
         if has_dashboard:
@@ -134,25 +134,29 @@ class LabFleet:
             self._copy_join_file(self.lab.machine(name))
         self._log(f"{name}: {program} run")
         self.substrate.start(name, program, argv, environment)
-        if name == DATABASE:
+        if name == DATABASE_MACHINE:
             self._wait(name, postgresql.PORT)
 
     def program(self, name: str) -> tuple[tuple[str, ...], dict[str, str]]:
         """Return the command line and environment of a machine's daemon."""
         machine = self.lab.machine(name)
-        if name == DATABASE:
+        if name == DATABASE_MACHINE:
             return postgresql.server_command(machine.state, machine.address), {}
         if self.program_of(name) == BROKER_PROGRAM:
             return self._cluster_member(machine)
         hub_argv = (sys.executable, "-Pm", "hub.cli", "run", "--state", str(machine.state))
-        argv = hub_argv if name.startswith(HUB) else self._node_argv(machine)
+        argv = hub_argv if name.startswith(HUB_MACHINE) else self._node_argv(machine)
         return argv, self._environment(machine)
 
     def program_of(self, name: str) -> str:
         """Return the name of a machine's daemon; the hub supervises a non-clustered broker."""
         self.lab.machine(name)
         broker = BROKER_PROGRAM if self._has_cluster else ""
-        servers = {HUB: HUB_PROGRAM, BROKER: broker, DATABASE: DATABASE_PROGRAM}
+        servers = {
+            HUB_MACHINE: HUB_PROGRAM,
+            BROKER_MACHINE: broker,
+            DATABASE_MACHINE: DATABASE_PROGRAM,
+        }
         return servers.get(name.rstrip("0123456789"), NODE_PROGRAM)
 
     def freeze(self, name: str) -> None:
@@ -232,20 +236,20 @@ class LabFleet:
         changed = msgspec.structs.replace(context, insecure_registries=(self.lab.registry,))
         contexts.update(self.context, changed)
         shared = [
-            f"--database={postgresql.url(each.state, each.address)}"
-            for each in self.lab.machines_of_kind(DATABASE)
+            f"--database={postgresql.database_url(each.state, each.address)}"
+            for each in self.lab.machines_of_kind(DATABASE_MACHINE)
         ]
         self._hub(
             *("init", "--state", str(self.lab.hub.state), "--root", context.anchor),
             *("--url", self.hub_url, "--listen", self.lab.hub.address),
-            *("--broker", f"mqtts://{self.lab.server_host(BROKER)}:{BROKER_PORT}"),
+            *("--broker", f"mqtts://{self.lab.server_host(BROKER_MACHINE)}:{BROKER_PORT}"),
             *(() if self._has_cluster else ("--mosquitto", str(self._broker_script))),
             *shared,
         )
 
     @property
     def _has_cluster(self) -> bool:
-        return len(self.lab.machines_of_kind(BROKER)) > 1
+        return len(self.lab.machines_of_kind(BROKER_MACHINE)) > 1
 
     @property
     def _rules(self) -> Path:
@@ -254,7 +258,7 @@ class LabFleet:
 
     def _check_servers(self) -> None:
         """Raise if a required program is missing, before anything is created."""
-        if DATABASE in self.lab.servers:
+        if DATABASE_MACHINE in self.lab.servers:
             postgresql.program_command(DATABASE_PROGRAM)
         if self._has_cluster:
             from edge.lab.servers import ejabberd
@@ -264,12 +268,12 @@ class LabFleet:
     def _start_others(self) -> None:
         """Set up and start the additional hubs and the broker cluster, as an operator would."""
         first = ("--state", str(self.lab.hub.state))
-        brokers = self.lab.machines_of_kind(BROKER) if self._has_cluster else ()
+        brokers = self.lab.machines_of_kind(BROKER_MACHINE) if self._has_cluster else ()
         if brokers and not self._rules.exists():
             self._hub("broker", str(self._rules), "--for", BROKER_PROGRAM, *first)
         for machine in brokers:
             self.start(machine.name)
-        for machine in self.lab.machines_of_kind(HUB)[1:]:
+        for machine in self.lab.machines_of_kind(HUB_MACHINE)[1:]:
             if not (machine.state / "hub.key").exists():
                 backup, own = str(machine.run / "hub.backup"), str(machine.state)
                 self._hub("backup", backup, *first)
@@ -282,15 +286,15 @@ class LabFleet:
     def _cluster_member(self, own: LabMachine) -> tuple[tuple[str, ...], dict[str, str]]:
         from edge.lab.servers import ejabberd
 
-        peers = tuple(each.address for each in self.lab.machines_of_kind(BROKER))
+        peers = tuple(each.address for each in self.lab.machines_of_kind(BROKER_MACHINE))
         member = ejabberd.ClusterMember(folder=own.state, address=own.address, peers=peers)
-        prepared = ejabberd.prepare(self._rules, member)
+        prepared = ejabberd.prepare_member(self._rules, member)
         return prepared.argv, dict(prepared.environment)
 
     def _adopt(self) -> None:
         if contexts.get(self.context)[1].hub:
             return
-        self._wait(HUB, HUB_PORT)
+        self._wait(HUB_MACHINE, HUB_PORT)
         self._log("edgectl hub adopt")
         from hub.keys import identity  # imported late: other commands do not need it
 
@@ -300,8 +304,8 @@ class LabFleet:
             self._edgectl("registry", "mirror", name, f"{self.lab.registry}/{name}")
         for site in sorted({node.site for node in self.lab.nodes}):
             count = sum(node.site == site for node in self.lab.nodes)
-            arguments = ("token", "create", "--site", site, "--expires", JOIN_LIFETIME)
-            uses = str(count + SPARE_USES)
+            arguments = ("token", "create", "--site", site, "--expires", JOIN_TOKEN_LIFETIME)
+            uses = str(count + SPARE_JOIN_TOKEN_USES)
             token = self._edgectl(*arguments, "--uses", uses)
             files.write(self._token(site), token.encode())
 
@@ -343,13 +347,13 @@ class LabFleet:
 
     def _write_scripts(self) -> None:
         broker = BROKER_SCRIPT.format(namespace=self.lab.broker.namespace_path)
-        files.write(self._broker_script, broker.encode(), mode=EXECUTABLE)
-        root, python = shlex.quote(str(ROOT)), shlex.quote(sys.executable)
-        for hub in self.lab.machines_of_kind(HUB):
+        files.write(self._broker_script, broker.encode(), mode=EXECUTABLE_MODE)
+        root, python = shlex.quote(str(SOURCE_ROOT)), shlex.quote(sys.executable)
+        for hub in self.lab.machines_of_kind(HUB_MACHINE):
             script = HUB_SCRIPT.format(root=root, python=python, state=hub.state)
             self._write(hub, HUB_PROGRAM, script)
         for node in self.lab.nodes:
-            command = " ".join(podman.command(node))
+            command = " ".join(podman.podman_command(node))
             self._write(node, "podman", PODMAN_SCRIPT.format(command=command))
             script = NODE_SCRIPT.format(
                 root=root, python=python, state=node.state, run=_run_folder(node)
@@ -357,13 +361,13 @@ class LabFleet:
             self._write(node, NODE_PROGRAM, script)
 
     def _write(self, node: LabMachine, name: str, script: str) -> None:
-        files.write(node.etc / "bin" / name, script.encode(), mode=EXECUTABLE)
+        files.write(node.etc / "bin" / name, script.encode(), mode=EXECUTABLE_MODE)
 
     def _environment(self, machine: LabMachine) -> dict[str, str]:
         return {
             "HOME": str(machine.folder),
             "PATH": programs.SEARCH_PATH,
-            "PYTHONPATH": str(ROOT),
+            "PYTHONPATH": str(SOURCE_ROOT),
             "PYTHONUNBUFFERED": "1",
             # Sites must meet at the leader, not at any address behind the hubs' name.
             **({"EDGE_HUB_RELAY": machine.address} if self.lab.servers else {}),
@@ -406,14 +410,14 @@ def _join_file(machine: LabMachine) -> Path:
     return machine.etc / "join.toml"
 
 
-def check_context(lab: LabLayout) -> None:
+def check_context_name_free(lab: LabLayout) -> None:
     """Reject a lab name that is already the context of a real fleet."""
     context = contexts.load().contexts.get(lab.name)
     if (
         context
         and context.hub
         and str(lab.subnet).rpartition(".")[0] not in context.hub
-        and urlsplit(context.hub).hostname != lab.server_host(HUB)
+        and urlsplit(context.hub).hostname != lab.server_host(HUB_MACHINE)
     ):
         problem = f"cannot bring up lab {lab.name}: another context has that name"
         raise ConfigError(f"{problem}; use --name")

@@ -8,12 +8,12 @@ from edge import names
 from edge.ctl.logs.lines import LogLine
 from edge.ctl.output import tables
 from edge.text_utils import sanitise_output
-from node.logs.messages import DEVICE_SOURCE
+from node.logs.messages import DEVICE_LOG_SOURCE_NAME
 from node.logs.records import NANOS_PER_SECOND
 
-COLOURS = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
+ANSI_COLOUR_CODES = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
 """ECMA-48 colour codes; red is left out because it would suggest an error."""
-SEPARATOR = " | "
+PREFIX_SEPARATOR = " | "
 
 
 class LogFormatter(Struct, kw_only=True):
@@ -32,15 +32,15 @@ class LogFormatter(Struct, kw_only=True):
             text = f"{format_timestamp(line.at)} {text}"
         if not self.has_names:
             return text
-        name = f"{line.slot or DEVICE_SOURCE} {line.node}"
+        name = f"{line.slot or DEVICE_LOG_SOURCE_NAME} {line.node}"
         self.width = max(self.width, len(name))
-        return f"{self._coloured(name)}{SEPARATOR}{text}"
+        return f"{self._coloured(name)}{PREFIX_SEPARATOR}{text}"
 
     def _coloured(self, name: str) -> str:
         padded = name.ljust(self.width)
         if not self.has_colours:
             return padded
-        colour = COLOURS[zlib.crc32(name.encode()) % len(COLOURS)]
+        colour = ANSI_COLOUR_CODES[zlib.crc32(name.encode()) % len(ANSI_COLOUR_CODES)]
         return f"\x1b[{colour}m{padded}\x1b[0m"
 
 
@@ -51,7 +51,7 @@ def format_timestamp(at: int) -> str:
     return f"{day}T{clock}.{thousandths:03}Z"
 
 
-def line_data(line: LogLine) -> dict[str, object]:
+def log_line_to_json(line: LogLine) -> dict[str, object]:
     """Return a line for JSON output, with its text unfiltered."""
     return {
         "at": line.at / NANOS_PER_SECOND,

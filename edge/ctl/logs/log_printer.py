@@ -21,12 +21,12 @@ from edge.remote.bodies import DeviceLogsRequest, ReplicaLogsRequest
 
 QUEUE_MAX = 64
 """Updates queued for a slow terminal; beyond that, the devices are slowed down."""
-TICK = 0.05
+FLUSH_INTERVAL = 0.05
 """Seconds between checks for buffered lines that are due."""
 POLL_TIMEOUT = 20.0
 """Seconds of one long poll."""
 RETRY_DELAY = 5.0
-WATCH_DELAY = 1.0
+REPLICA_WATCH_DELAY = 1.0
 """Seconds before watching replicas, so that the hub serves the first lines first."""
 ReplicaRows = tuple[ReplicaRow, ...]
 
@@ -50,7 +50,7 @@ class LogPrinter(Struct, kw_only=True):
         started = time.monotonic()
         # Fetch device keys and prompt for the passphrase before any thread starts.
         for target in targets:
-            call_client.verified_member(self.fleet, target.node)
+            call_client.verified_enrolment(self.fleet, target.node)
         _ = self.fleet.operator
         is_alone = len(targets) == 1 and bool(targets[0].slot)
         merger = LogMerger(
@@ -83,7 +83,7 @@ class LogPrinter(Struct, kw_only=True):
 
     def _watch(self) -> None:
         """Queue the replica list whenever it changes, as replicas move or are added."""
-        self._has_begun.wait(WATCH_DELAY)
+        self._has_begun.wait(REPLICA_WATCH_DELAY)
         hub, etag = self.fleet.new_hub_client(), ""
         while True:
             try:
@@ -97,7 +97,7 @@ class LogPrinter(Struct, kw_only=True):
     def _drain_updates(self, merger: LogMerger) -> None:
         """Wait briefly for an update, then handle all that are queued."""
         with suppress(Empty):
-            update = self._updates.get(timeout=TICK)
+            update = self._updates.get(timeout=FLUSH_INTERVAL)
             self._has_begun.set()
             for _ in range(QUEUE_MAX):
                 if isinstance(update, LogUpdate):
@@ -126,7 +126,7 @@ class LogPrinter(Struct, kw_only=True):
         with suppress(EdgeError):  # no replica is left, or the hub is down: retry later
             for target in self.find_targets(rows):
                 if target not in self._readers:
-                    call_client.verified_member(self.fleet, target.node)
+                    call_client.verified_enrolment(self.fleet, target.node)
                     since = time.monotonic() - started_at
                     self._start_reader(
                         target, structs.replace(self.request, lines=None, since=since)

@@ -15,7 +15,7 @@ from node.logs.messages import LogChunk, LogMessage, LogStreamDecoder
 
 RETRY_DELAYS = (0.2, 1.0, 2.0, 5.0)
 """Seconds between attempts to reconnect to an unreachable device."""
-GAP_NOTICE = "lines are missing here: they were rotated away before they were read"
+MISSING_LINES_NOTICE = "lines are missing here: they were rotated away before they were read"
 
 
 class LogStream(Protocol):
@@ -100,7 +100,7 @@ class LogReader:
             self._emit(clock=message.now)
             return
         if message.has_gap:
-            self._emit(notice=f"{message.slot or self._target.node}: {GAP_NOTICE}")
+            self._emit(notice=f"{message.slot or self._target.node}: {MISSING_LINES_NOTICE}")
         if lines := self._lines.add(message):
             self._emit(lines=tuple(lines))
 

@@ -7,7 +7,7 @@ from edge.ctl.logs.lines import LogTarget
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import targets
 
-STREAMS_MAX = 64
+MAX_LOG_STREAMS = 64
 """The most logs read at once; each takes two connections to the hub."""
 BUILTIN_SELECTORS = ("site", "name")
 """Device attributes that can be selected like labels."""
@@ -34,8 +34,8 @@ def find_targets(
         matches = _named(name, replicas, nodes)
     else:
         matches = [LogTarget(node) for node in sorted(selected)]
-    if len(matches) > STREAMS_MAX:
-        problem = f"cannot read {len(matches)} logs at once: the limit is {STREAMS_MAX}"
+    if len(matches) > MAX_LOG_STREAMS:
+        problem = f"cannot read {len(matches)} logs at once: the limit is {MAX_LOG_STREAMS}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name a replica, or select devices with -l")
     return tuple(matches)
 

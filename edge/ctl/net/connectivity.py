@@ -118,7 +118,7 @@ def _check_reach(
     ``is_open``. While any device of a site is too old for that, the name resolves only on the
     caller's own device.
     """
-    since = schemas.FEATURE_SCHEMAS[schemas.NUMBERED]
+    since = schemas.FEATURE_SCHEMAS[schemas.DEVICE_NUMBER_FEATURE]
     old = {row.site for row in nodes if 0 < row.schema < since}
     healthy = [row for row in called if row.healthy]
     near = {_area(row, old) for row in healthy}

@@ -39,7 +39,7 @@ class _TunnelReport(Struct, frozen=True, kw_only=True):
     tunnels: tuple[_Tunnel, ...] = ()
 
 
-def link_rows(responses: Mapping[str, object]) -> tuple[TunnelRow, ...]:
+def tunnel_rows(responses: Mapping[str, object]) -> tuple[TunnelRow, ...]:
     """Return the tunnel ends of the devices that responded, sorted by name."""
     return tuple(
         TunnelRow(**msgspec.structs.asdict(tunnel) | {"node": node, "peer": tunnel.node})
@@ -60,7 +60,7 @@ def _read(answer: object) -> _TunnelReport:
         return _TunnelReport()
 
 
-def format_links(links: Iterable[TunnelRow]) -> str:
+def format_tunnels(links: Iterable[TunnelRow]) -> str:
     """Format the table of `edgectl net links`."""
     size = units.format_size
     rows = (

@@ -25,8 +25,8 @@ RESPONSE_TIMEOUT = 15.0
 """Seconds to wait for a device's response."""
 RESPONSE_MAX = units.MIB
 """Bytes; a hundred replicas need about a hundredth of it."""
-REFUSED = "refused"
-NO_TARGETS = "nothing to test: no reachable healthy replica, or only UDP ports"
+CONNECTION_REFUSED = "refused"
+NO_TARGETS_MESSAGE = "nothing to test: no reachable healthy replica, or only UDP ports"
 
 
 class PingResult(Struct, frozen=True, kw_only=True):
@@ -59,7 +59,7 @@ def ping_service(
     """Test a service from each replica; may prompt for the passphrase."""
     _ = fleet.operator  # unlock now: threads cannot prompt
     for row in calling_rows:
-        call_client.verified_member(fleet, row.node)
+        call_client.verified_enrolment(fleet, row.node)
     with ThreadPoolExecutor(CONCURRENCY, "ping") as pool:
         results = pool.map(lambda row: _ping_from(fleet, row, service), calling_rows)
         return tuple(each for several in results for each in several)
@@ -72,7 +72,7 @@ def _ping_from(fleet: Fleet, row: ReplicaRow, service: str) -> tuple[PingResult,
     except (EdgeError, TimeoutError) as error:
         return (replace(own, problem=str(error) or "the device did not respond"),)
     if not tried:
-        return (replace(own, problem=NO_TARGETS),)
+        return (replace(own, problem=NO_TARGETS_MESSAGE),)
     return tuple(
         replace(
             own,
@@ -110,7 +110,7 @@ def format_results(results: Iterable[PingResult]) -> str:
     return tables.format_table(("FROM", "TO", "ADDRESS", "RESULT"), rows)
 
 
-def to_finding(results: Sequence[PingResult], service: str) -> Finding:
+def summarise_ping_results(results: Sequence[PingResult], service: str) -> Finding:
     """Summarise the connection attempts as one finding of `edgectl net why`."""
     bad = [each for each in results if each.seconds is None and each.address]
     untried = [each for each in results if not each.address]
@@ -122,7 +122,7 @@ def to_finding(results: Sequence[PingResult], service: str) -> Finding:
         return passed("connection", f"connected within {_format_latency(slowest)}")
     text = join_some(f"{e.replica} on {e.node} to {e.to_node}: {e.problem}" for e in bad)
     advice = f"edgectl logs {service}"
-    if all(each.problem != REFUSED for each in bad):
+    if all(each.problem != CONNECTION_REFUSED for each in bad):
         advice = f"edgectl net links {bad[0].node}"
     return problem("connection", text, advice)
 

@@ -15,7 +15,7 @@ from edge.text_utils import LIST_ITEMS_SHOWN, closest_match, join_some
 
 DeploymentsByName = Mapping[str, Deployment]
 """Deployments by name."""
-ALL_WORKLOADS = "/*"
+ALL_WORKLOADS_SUFFIX = "/*"
 """As in ``shop/*``: every workload of a deployment may call its services."""
 SERVES_HINT = "add `serves = [ … ]` to a workload's manifest to make it a service"
 
@@ -84,7 +84,9 @@ def _row(
         healthy=len({row.slot for row in healthy}),
         replicas=len({row.slot for row in copies}),
         nodes=tuple(sorted({row.node for row in healthy})),
-        callers=(service.deployment + ALL_WORKLOADS, *sorted(callers)) if service.serves else (),
+        callers=(service.deployment + ALL_WORKLOADS_SUFFIX, *sorted(callers))
+        if service.serves
+        else (),
         lan=lan,
     )
 
@@ -135,5 +137,5 @@ def _caller_texts(row: ServiceRow, limit: int) -> Iterator[str]:
 
 def _format_caller(caller: str) -> str:
     """Format a caller: ``shop/*`` becomes ``all of shop``."""
-    whole = caller.removesuffix(ALL_WORKLOADS)
+    whole = caller.removesuffix(ALL_WORKLOADS_SUFFIX)
     return caller if whole == caller else f"all of {whole}"

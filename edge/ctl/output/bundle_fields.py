@@ -7,17 +7,17 @@ secret nor anything a container printed; list free text as `MESSAGE`.
 from collections.abc import Mapping
 
 from edge.ctl.output.scrub import (
-    EntriesRule,
-    MessageRule,
+    MappingRedactionRule,
     Rule,
+    TextRedactionRule,
     keep,
     keep_keys,
     keep_origin,
     keep_program,
 )
 
-MESSAGE = MessageRule()
-PLAIN_MAPPING = EntriesRule(keep)
+MESSAGE = TextRedactionRule()
+PLAIN_MAPPING_RULE = MappingRedactionRule(keep)
 """Labels, counters and other mappings from a name to one plain value."""
 
 
@@ -26,23 +26,23 @@ def _fields(kept: str = "", /, **others: Rule) -> Mapping[str, Rule]:
     return dict.fromkeys(kept.split(), keep) | others
 
 
-PORT = _fields("host container protocol address")
-JOB = _fields("next_at run outcome ended_at took done_at turn")
-IMAGE = _fields("reference digest tag", platforms=_fields("architecture manifest image_id"))
-WORKLOAD = _fields(
+PORT_FIELDS = _fields("host container protocol address")
+JOB_FIELDS = _fields("next_at run outcome ended_at took done_at turn")
+IMAGE_FIELDS = _fields("reference digest tag", platforms=_fields("architecture manifest image_id"))
+WORKLOAD_FIELDS = _fields(
     """name replicas every failover rejoin lease sites user working_folder network
     devices init stop_signal stop_after takers shm_size groups hostname telemetry
     aliases calls accepts reload values publish reach needs""",
-    image=IMAGE,
-    disk=IMAGE,
-    require=PLAIN_MAPPING,
-    prefer=PLAIN_MAPPING,
+    image=IMAGE_FIELDS,
+    disk=IMAGE_FIELDS,
+    require=PLAIN_MAPPING_RULE,
+    prefer=PLAIN_MAPPING_RULE,
     command=keep_program,
     entrypoint=keep_program,
     env=keep_keys,
     secrets=keep_keys,
     files=keep_keys,
-    ports=PORT,
+    ports=PORT_FIELDS,
     volumes=_fields("source target read_only size"),
     resources=_fields("memory cpus pids ephemeral_storage"),
     security=_fields("capabilities privileges seccomp read_only"),
@@ -50,18 +50,18 @@ WORKLOAD = _fields(
         "tcp every timeout start_period fail_after", http=keep_origin, command=keep_program
     ),
     tmpfs=_fields("target size mode exec"),
-    ulimits=EntriesRule(_fields("soft hard")),
-    sysctls=PLAIN_MAPPING,
-    hosts=PLAIN_MAPPING,
+    ulimits=MappingRedactionRule(_fields("soft hard")),
+    sysctls=PLAIN_MAPPING_RULE,
+    hosts=PLAIN_MAPPING_RULE,
     log=_fields("keep size"),
     serves=_fields("port protocol"),
     run=_fields("at zone spread late called http retries timeout http_private", topic=keep_origin),
     hours=_fields("opens lasts zone"),
     scale=_fields("max cpu"),
 )
-DEPLOYMENT = _fields(
+DEPLOYMENT_FIELDS = _fields(
     "type fleet name version issued_at parent scope fallback set together",
-    workloads=WORKLOAD,
+    workloads=WORKLOAD_FIELDS,
     rollout=_fields(
         "strategy group_by healthy_for progress_deadline on_failure order keep_for",
         waves=_fields("nodes share"),
@@ -69,31 +69,31 @@ DEPLOYMENT = _fields(
         window=_fields("opens lasts zone spread"),
     ),
 )
-NODE = _fields(
+NODE_FIELDS = _fields(
     """name id site state address last_seen scheduling approved reporting sealed voucher
     member node_version joined_at schema version device_marks unlimited firewall
     features former_slots""",
     volumes=_fields("deployment volume slot from_image replaced"),
-    labels=PLAIN_MAPPING,
-    revisions=PLAIN_MAPPING,
-    held=PLAIN_MAPPING,
+    labels=PLAIN_MAPPING_RULE,
+    revisions=PLAIN_MAPPING_RULE,
+    held=PLAIN_MAPPING_RULE,
     alarm=MESSAGE,
     reason=MESSAGE,
     trouble=MESSAGE,
     facts=_fields(
         """architecture memory cpus disk disk_total model serial cameras devices
         device_marks unlimited firewall""",
-        ports=PORT,
+        ports=PORT_FIELDS,
         trouble=MESSAGE,
     ),
 )
-REPLICA = _fields(
+REPLICA_FIELDS = _fields(
     """deployment workload replica revision node site state healthy address since slot
     term restarts device wanted scale data_left_on""",
     reason=MESSAGE,
-    job=JOB,
+    job=JOB_FIELDS,
 )
-ROLLOUT = _fields(
+ROLLOUT_FIELDS = _fields(
     """name version fallback strategy phase wave waves since deadline unavailable
     allowed stranded""",
     reason=MESSAGE,
@@ -104,25 +104,27 @@ ROLLOUT = _fields(
         log=keep_keys,
     ),
 )
-ALERT = _fields("id kind began_at ended_at subjects count sites", text=MESSAGE, advice=MESSAGE)
-EVENT = _fields(
+ALERT_FIELDS = _fields(
+    "id kind began_at ended_at subjects count sites", text=MESSAGE, advice=MESSAGE
+)
+EVENT_FIELDS = _fields(
     """id seq at kind subject happened_at site node peer deployment slot version term
     operator dead_after taken_after served_after run outcome attempt code took""",
     text=MESSAGE,
     cause=MESSAGE,
 )
-STATUS = _fields(
+DEVICE_STATUS_FIELDS = _fields(
     """name device fleet site scheduling ready trust generation pid firewall
     written_at""",
-    labels=PLAIN_MAPPING,
-    refusals=PLAIN_MAPPING,
+    labels=PLAIN_MAPPING_RULE,
+    refusals=PLAIN_MAPPING_RULE,
     hub=MESSAGE,
     trouble=MESSAGE,
     replicas=_fields(
         """slot deployment workload version state term healthy since restarts proved
         ended""",
         reason=MESSAGE,
-        job=JOB,
+        job=JOB_FIELDS,
     ),
     trials=_fields("slot version healthy_for"),
     bad=_fields("slot deployment version at", reason=MESSAGE),
@@ -130,23 +132,23 @@ STATUS = _fields(
         "leaving handed_over",
         peers=_fields("name device state for heard path address has_hub", reason=MESSAGE),
         slots=_fields("slot holder mine term lease_left", waits=MESSAGE, homeless=MESSAGE),
-        switches=EntriesRule(MESSAGE),
+        switches=MappingRedactionRule(MESSAGE),
     ),
 )
-PROGRAM = _fields("name package path executable version")
-PODMAN_INFO = _fields(
+PROGRAM_INFO_FIELDS = _fields("name package path executable version")
+PODMAN_INFO_FIELDS = _fields(
     host=_fields(
         """arch buildahVersion cgroupManager cgroupVersion cgroupControllers cpus
         databaseBackend eventLogger freeLocks hostname kernel linkmode logDriver memFree
         memTotal networkBackend os serviceIsRemote swapFree swapTotal uptime variant""",
-        conmon=PROGRAM,
-        ociRuntime=PROGRAM,
-        slirp4netns=PROGRAM,
-        pasta=PROGRAM,
-        networkBackendInfo=_fields("backend package path version", dns=PROGRAM),
-        cpuUtilization=PLAIN_MAPPING,
+        conmon=PROGRAM_INFO_FIELDS,
+        ociRuntime=PROGRAM_INFO_FIELDS,
+        slirp4netns=PROGRAM_INFO_FIELDS,
+        pasta=PROGRAM_INFO_FIELDS,
+        networkBackendInfo=_fields("backend package path version", dns=PROGRAM_INFO_FIELDS),
+        cpuUtilization=PLAIN_MAPPING_RULE,
         distribution=_fields("distribution version codename variant"),
-        idMappings=EntriesRule(_fields("container_id host_id size")),
+        idMappings=MappingRedactionRule(_fields("container_id host_id size")),
         remoteSocket=_fields("path exists"),
         security=_fields(
             """apparmorEnabled capabilities rootless seccompEnabled seccompProfilePath
@@ -156,24 +158,24 @@ PODMAN_INFO = _fields(
     store=_fields(
         """configFile graphDriverName graphRoot graphRootAllocated graphRootUsed
         imageCopyTmpDir runRoot transientStore volumePath""",
-        containerStore=PLAIN_MAPPING,
-        imageStore=PLAIN_MAPPING,
-        graphStatus=PLAIN_MAPPING,
+        containerStore=PLAIN_MAPPING_RULE,
+        imageStore=PLAIN_MAPPING_RULE,
+        graphStatus=PLAIN_MAPPING_RULE,
         graphOptions=keep_keys,
     ),
     registries=keep_keys,
     plugins=_fields("volume network log authorization"),
     version=_fields("APIVersion Version GoVersion GitCommit BuiltTime Built OsArch Os"),
 )
-DEVICE = _fields(
-    status=STATUS,
+DEVICE_REPORT_FIELDS = _fields(
+    status=DEVICE_STATUS_FIELDS,
     podman=_fields(
-        info=PODMAN_INFO,
+        info=PODMAN_INFO_FIELDS,
         containers=_fields("Names Image State ExitCode Created StartedAt ExitedAt"),
         trouble=MESSAGE,
     ),
     tunnels=_fields("node endpoint heard_ago received sent"),
-    events=EVENT,
+    events=EVENT_FIELDS,
 )
 FILES: Mapping[str, Rule] = {
     "edgectl.json": _fields("edgectl python system fleet trust", hub=keep_origin),
@@ -181,13 +183,13 @@ FILES: Mapping[str, Rule] = {
     "hub.json": _fields(
         "fleet key version adopted asks_for schema learns_names broker", url=keep_origin
     ),
-    "nodes.json": NODE,
-    "replicas.json": REPLICA,
-    "deployments.json": EntriesRule(DEPLOYMENT),
-    "rollouts.json": EntriesRule(ROLLOUT),
-    "alerts.json": _fields(alerts=ALERT, ended=ALERT),
-    "events.json": EVENT,
-    "refusals.json": PLAIN_MAPPING,
-    "devices.json": EntriesRule(DEVICE),
+    "nodes.json": NODE_FIELDS,
+    "replicas.json": REPLICA_FIELDS,
+    "deployments.json": MappingRedactionRule(DEPLOYMENT_FIELDS),
+    "rollouts.json": MappingRedactionRule(ROLLOUT_FIELDS),
+    "alerts.json": _fields(alerts=ALERT_FIELDS, ended=ALERT_FIELDS),
+    "events.json": EVENT_FIELDS,
+    "refusals.json": PLAIN_MAPPING_RULE,
+    "devices.json": MappingRedactionRule(DEVICE_REPORT_FIELDS),
 }
 """File name in the bundle → the fields that it may contain."""

@@ -26,7 +26,7 @@ class ExitCode(enum.IntEnum):
     """The shell's convention for SIGINT: 128 + 2."""
 
 
-DESCRIPTIONS = {
+EXIT_CODE_DESCRIPTIONS = {
     ExitCode.OK: "success",
     ExitCode.FAILURE: "failure",
     ExitCode.USAGE: "usage error",
@@ -39,7 +39,7 @@ DESCRIPTIONS = {
     ExitCode.INTERRUPTED: "interrupted (submitted changes continue)",
 }
 # HTTP 401 and 403 reject a caller, 404 a name, 409 a version that was used already.
-BY_HTTP_STATUS = {
+EXIT_CODE_BY_HTTP_STATUS = {
     401: ExitCode.NOT_ALLOWED,
     403: ExitCode.NOT_ALLOWED,
     404: ExitCode.NOT_FOUND,
@@ -62,7 +62,7 @@ def exit_code_for(error: EdgeError) -> ExitCode:
         case CommandExit():
             return error.code
         case RequestError():
-            return BY_HTTP_STATUS.get(error.status, ExitCode.FAILURE)
+            return EXIT_CODE_BY_HTTP_STATUS.get(error.status, ExitCode.FAILURE)
         case TrustError() | KeyMissing():
             return ExitCode.NOT_ALLOWED
         case Unreachable():
@@ -90,5 +90,5 @@ def hint_if_unreachable() -> Iterator[None]:
 
 def help_epilog() -> str:
     """Return the line of `edgectl --help` that lists the exit codes."""
-    codes = ", ".join(f"{code.value} {text}" for code, text in DESCRIPTIONS.items())
+    codes = ", ".join(f"{code.value} {text}" for code, text in EXIT_CODE_DESCRIPTIONS.items())
     return f"Exit codes: {codes}."

@@ -5,16 +5,16 @@ from typing import Literal
 
 from msgspec import Struct
 
-Level = Literal["ok", "warning", "problem"]
-MARKS: dict[Level, str] = {"ok": "✓", "warning": "!", "problem": "✗"}
-SUBJECT_WIDTH = 12
+FindingLevel = Literal["ok", "warning", "problem"]
+MARKS: dict[FindingLevel, str] = {"ok": "✓", "warning": "!", "problem": "✗"}
+SUBJECT_COLUMN_WIDTH = 12
 """Characters of the longest subject."""
 
 
 class Finding(Struct, frozen=True, kw_only=True):
     """The result of one check; ``advice`` is empty if no action is needed."""
 
-    level: Level
+    level: FindingLevel
     subject: str
     text: str
     advice: str = ""
@@ -46,5 +46,5 @@ def format_findings(findings: Iterable[Finding]) -> str:
 
 
 def _line(finding: Finding) -> str:
-    advice = f"\n  {'':{SUBJECT_WIDTH}} → {finding.advice}" if finding.advice else ""
-    return f"{MARKS[finding.level]} {finding.subject:{SUBJECT_WIDTH}} {finding.text}{advice}"
+    advice = f"\n  {'':{SUBJECT_COLUMN_WIDTH}} → {finding.advice}" if finding.advice else ""
+    return f"{MARKS[finding.level]} {finding.subject:{SUBJECT_COLUMN_WIDTH}} {finding.text}{advice}"

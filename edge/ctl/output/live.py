@@ -11,8 +11,8 @@ from typing import Protocol, TextIO
 from edge.ctl.output import terminal
 from edge.text_utils import replace_unprintable
 
-UP, CLEAR = "\x1b[{}F", "\x1b[J"
-MARGIN = 1  # lines of the screen left for the prompt
+ANSI_CURSOR_UP, ANSI_CLEAR_BELOW = "\x1b[{}F", "\x1b[J"
+PROMPT_MARGIN_LINES = 1  # lines of the screen left for the prompt
 ELLIPSIS = "…"
 
 
@@ -61,10 +61,10 @@ class TerminalView:
         columns, rows = self._size()
         lines = [
             _truncate(replace_unprintable(line), columns)
-            for line in fit_lines(frame, rows - MARGIN)
+            for line in fit_lines(frame, rows - PROMPT_MARGIN_LINES)
         ]
-        up = UP.format(self._drawn) if self._drawn else ""
-        self._out.write(f"{up}{CLEAR}" + "".join(f"{line}\n" for line in lines))
+        up = ANSI_CURSOR_UP.format(self._drawn) if self._drawn else ""
+        self._out.write(f"{up}{ANSI_CLEAR_BELOW}" + "".join(f"{line}\n" for line in lines))
         self._out.flush()
         self._drawn = len(lines)
 

@@ -18,9 +18,9 @@ WARMUP_SECONDS = 30.0
 """The simulated time of the timeline's second 0."""
 PROGRESS_INTERVAL = 10.0
 """Simulated seconds between progress updates."""
-HIDDEN_KINDS = frozenset({"alive", "moved"})
+HIDDEN_EVENT_KINDS = frozenset({"alive", "moved"})
 """Events that every device reports about every other; shown only in JSON."""
-GAP_MIN = 0.05
+MIN_REPORTED_OUTAGE = 0.05
 """Seconds; shorter outages are not reported."""
 
 
@@ -90,7 +90,7 @@ def run_simulation(
 
 def format_result(result: SimulationResult) -> str:
     """Format the timeline, followed by a table of replicas."""
-    lines = [_line(each) for each in result.timeline if each.kind not in HIDDEN_KINDS]
+    lines = [_line(each) for each in result.timeline if each.kind not in HIDDEN_EVENT_KINDS]
     titles = ("REPLICA", "FINAL NODE", "DOWNTIME", "TAKEOVERS", "RAN TWICE")
     rows = (_row(each) for each in result.replicas)
     unmatched = [f"{each}: no device matches; see --label" for each in result.unmatched]
@@ -118,7 +118,11 @@ def _entry(line: TraceEntry) -> TimelineEntry:
 
 
 def _replica(summary: ReplicaSummary) -> ReplicaOutcome:
-    gaps = ((a - WARMUP_SECONDS, b - WARMUP_SECONDS) for a, b in summary.gaps if b - a >= GAP_MIN)
+    gaps = (
+        (a - WARMUP_SECONDS, b - WARMUP_SECONDS)
+        for a, b in summary.gaps
+        if b - a >= MIN_REPORTED_OUTAGE
+    )
     return ReplicaOutcome(
         replica=summary.slot,
         nodes=summary.nodes,

@@ -10,9 +10,9 @@ from edge.ctl.output import terminal
 from edge.text_utils import replace_unprintable
 
 ProgressCallback = Callable[[str, float], None]
-STEPS = 1000
+BAR_RESOLUTION = 1000
 """The resolution of the bar; finer than any terminal is wide."""
-WIDTH = 24
+BAR_WIDTH = 24
 STEP_TEXT_MAX = 40
 """Characters shown of the current step; package names can be longer."""
 
@@ -24,15 +24,15 @@ def show_progress(label: str) -> Iterator[ProgressCallback]:
         yield _line_reporter()
         return
     with click.progressbar(
-        length=STEPS,
+        length=BAR_RESOLUTION,
         label=label,
         file=sys.stderr,
-        width=WIDTH,
+        width=BAR_WIDTH,
         item_show_func=lambda what: replace_unprintable(what or "")[:STEP_TEXT_MAX],
     ) as bar:
 
         def report(what: str, share: float) -> None:
-            bar.update(max(0, round(share * STEPS) - bar.pos), what)
+            bar.update(max(0, round(share * BAR_RESOLUTION) - bar.pos), what)
 
         yield report
 

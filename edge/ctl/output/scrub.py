@@ -11,51 +11,56 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-REMOVED = "[removed]"
-QUOTED_MIN = 8
+REDACTED_PLACEHOLDER = "[removed]"
+MIN_REDACTED_LENGTH = 8
 """Shorter values are not searched for in messages: they would match ordinary words."""
 _NAMED = r"pass(?:word|wd|phrase)?|pwd|secret|token|api[_-]?key|credential|private[_-]?key"
-SECRET_NAME = re.compile(rf"(?:^|[\W_])(?:{_NAMED})(?:$|[\W_\d])", re.IGNORECASE)
-SECRET_OPTION = re.compile(rf"--?[\w-]*(?:{_NAMED})[\w-]*", re.IGNORECASE)
-PROGRAM = re.compile(r"[\w./+-]+")
-ORIGIN = re.compile(r"(\w+://)(?:\S*@)?([\w.:\[\]-]*)(.*)", re.DOTALL)
-PATTERNS = (
+SECRET_NAME_PATTERN = re.compile(rf"(?:^|[\W_])(?:{_NAMED})(?:$|[\W_\d])", re.IGNORECASE)
+SECRET_OPTION_PATTERN = re.compile(rf"--?[\w-]*(?:{_NAMED})[\w-]*", re.IGNORECASE)
+PROGRAM_NAME_PATTERN = re.compile(r"[\w./+-]+")
+URL_ORIGIN_PATTERN = re.compile(r"(\w+://)(?:\S*@)?([\w.:\[\]-]*)(.*)", re.DOTALL)
+SECRET_PATTERNS = (
     (
         re.compile(
             r"-----BEGIN [^-]*(?:PRIVATE|SEALED)[^-]*-----.*?(?:-----END[^-]*-----|\Z)", re.DOTALL
         ),
-        REMOVED,
+        REDACTED_PLACEHOLDER,
     ),
-    (re.compile(r"(://)\S+@(?!sha256:)"), rf"\1{REMOVED}@"),
+    (re.compile(r"(://)\S+@(?!sha256:)"), rf"\1{REDACTED_PLACEHOLDER}@"),
     # A webhook's path is its password. A registry's (/v2/) names an image.
-    (re.compile(r"(https?://[^/\s]*/)(?!v2/)[^\s\"'`]+"), rf"\1{REMOVED}"),
-    (re.compile(r"(://[^\s?]*\?)[^\s\"'`]+"), rf"\1{REMOVED}"),
-    (re.compile(r"\b(bearer|basic)\s+[\w.~+/=-]+", re.IGNORECASE), rf"\1 {REMOVED}"),
+    (re.compile(r"(https?://[^/\s]*/)(?!v2/)[^\s\"'`]+"), rf"\1{REDACTED_PLACEHOLDER}"),
+    (re.compile(r"(://[^\s?]*\?)[^\s\"'`]+"), rf"\1{REDACTED_PLACEHOLDER}"),
+    (re.compile(r"\b(bearer|basic)\s+[\w.~+/=-]+", re.IGNORECASE), rf"\1 {REDACTED_PLACEHOLDER}"),
     (
         re.compile(
             rf"""([\w-]*(?:{_NAMED})[\w-]*["']?\s*[=:]\s*)("[^"]*"|'[^']*'|[^\s,;&]+)""",
             re.IGNORECASE,
         ),
-        rf"\1{REMOVED}",
+        rf"\1{REDACTED_PLACEHOLDER}",
     ),
-    (re.compile(rf"({SECRET_OPTION.pattern}\s+)[^\s-]\S*", re.IGNORECASE), rf"\1{REMOVED}"),
-    (re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]*"), REMOVED),
-    (re.compile(r"\b(?:whsec_|gh[a-z]_|glpat-|xox[a-z]-|AKIA)[\w+/=-]+"), REMOVED),
+    (
+        re.compile(rf"({SECRET_OPTION_PATTERN.pattern}\s+)[^\s-]\S*", re.IGNORECASE),
+        rf"\1{REDACTED_PLACEHOLDER}",
+    ),
+    (re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]*"), REDACTED_PLACEHOLDER),
+    (re.compile(r"\b(?:whsec_|gh[a-z]_|glpat-|xox[a-z]-|AKIA)[\w+/=-]+"), REDACTED_PLACEHOLDER),
 )
 """Patterns that look like a secret anywhere, each with its replacement."""
 
 
-class EntriesRule(Struct, frozen=True):
+class MappingRedactionRule(Struct, frozen=True):
     """A redaction rule for a mapping with any keys; ``rule`` covers each value."""
 
     rule: "Rule"
 
 
-class MessageRule(Struct, frozen=True):
+class TextRedactionRule(Struct, frozen=True):
     """A redaction rule for free text, which may quote values removed elsewhere."""
 
 
-Rule: TypeAlias = Mapping[str, "Rule"] | EntriesRule | MessageRule | Callable[[object], object]
+Rule: TypeAlias = (
+    Mapping[str, "Rule"] | MappingRedactionRule | TextRedactionRule | Callable[[object], object]
+)
 """What is kept of a value. A mapping lists the fields of an object, or of each object
 in a list."""
 
@@ -63,8 +68,8 @@ in a list."""
 def redact(message: str, quoted: Sequence[str] = ()) -> str:
     """Remove the ``quoted`` values and anything that looks like a secret from text."""
     for value in quoted:
-        message = message.replace(value, REMOVED)
-    for pattern, replacement in PATTERNS:
+        message = message.replace(value, REDACTED_PLACEHOLDER)
+    for pattern, replacement in SECRET_PATTERNS:
         message = pattern.sub(replacement, message)
     return message
 
@@ -79,7 +84,7 @@ def select(data: object, rule: Rule, quoted: Sequence[str] = ()) -> object:
         return rule(data)
     if isinstance(data, list | tuple):
         return [select(item, rule, quoted) for item in data]
-    if isinstance(rule, MessageRule):
+    if isinstance(rule, TextRedactionRule):
         return redact(data, quoted) if isinstance(data, str) else remove(data)
     if not isinstance(data, Mapping):
         return remove(data)
@@ -89,10 +94,10 @@ def select(data: object, rule: Rule, quoted: Sequence[str] = ()) -> object:
     }
 
 
-def _rule_for(parent: Mapping[str, Rule] | EntriesRule, key: str, value: object) -> Rule:
-    if not isinstance(parent, EntriesRule):
+def _rule_for(parent: Mapping[str, Rule] | MappingRedactionRule, key: str, value: object) -> Rule:
+    if not isinstance(parent, MappingRedactionRule):
         return parent.get(key, remove)
-    return remove if isinstance(value, str) and SECRET_NAME.search(key) else parent.rule
+    return remove if isinstance(value, str) and SECRET_NAME_PATTERN.search(key) else parent.rule
 
 
 def keep(data: object) -> object:
@@ -107,33 +112,33 @@ def keep(data: object) -> object:
 def remove(data: object) -> object:
     """Redaction rule: hide the value, and show only whether one was set."""
     if isinstance(data, list | tuple):
-        return [REMOVED] * len(data)
-    return REMOVED if data else data
+        return [REDACTED_PLACEHOLDER] * len(data)
+    return REDACTED_PLACEHOLDER if data else data
 
 
 def keep_keys(data: object) -> object:
     """Redaction rule: keep only a mapping's keys, such as environment variable names."""
     if not isinstance(data, Mapping):
         return remove(data)
-    return {redact(str(key)): REMOVED for key in data}
+    return {redact(str(key)): REDACTED_PLACEHOLDER for key in data}
 
 
 def keep_program(data: object) -> object:
     """Redaction rule: keep only a command's program, as any argument may be a password."""
     match data:
-        case [str(program), *arguments] if PROGRAM.fullmatch(program):
-            return [redact(program), *[REMOVED] * len(arguments)]
+        case [str(program), *arguments] if PROGRAM_NAME_PATTERN.fullmatch(program):
+            return [redact(program), *[REDACTED_PLACEHOLDER] * len(arguments)]
         case _:
             return remove(data)
 
 
 def keep_origin(data: object) -> object:
     """Redaction rule: keep only the scheme, host and port of a URL."""
-    match = ORIGIN.fullmatch(data) if isinstance(data, str) else None
+    match = URL_ORIGIN_PATTERN.fullmatch(data) if isinstance(data, str) else None
     if match is None:
         return remove(data)
     scheme, host, rest = match.groups()
-    return scheme + host + (rest if rest in {"", "/"} else f"/{REMOVED}")
+    return scheme + host + (rest if rest in {"", "/"} else f"/{REDACTED_PLACEHOLDER}")
 
 
 def removed_values(data: object, rule: Rule) -> tuple[str, ...]:
@@ -143,7 +148,7 @@ def removed_values(data: object, rule: Rule) -> tuple[str, ...]:
     variable, is not secret.
     """
     kept = "\n".join(_lines(select(data, rule)))
-    lines = {line for line in _lines(data) if len(line) >= QUOTED_MIN}
+    lines = {line for line in _lines(data) if len(line) >= MIN_REDACTED_LENGTH}
     removed = (line for line in lines if line not in kept)
     return tuple(sorted(removed, key=lambda line: (-len(line), line)))
 

@@ -69,7 +69,7 @@ def pick_fields(row: object, fields: Iterable[str]) -> dict[str, Any]:
     return {field: getattr(row, field) for field in fields}
 
 
-def replica_data(row: ReplicaRow) -> dict[str, Any]:
+def replica_to_json(row: ReplicaRow) -> dict[str, Any]:
     """Return a replica's row for `edgectl ps -o json`; only jobs get extra fields."""
     return pick_fields(row, PS_FIELDS if row.job is None else JOB_FIELDS)
 

@@ -18,7 +18,7 @@ from edge.registry.access import DOCKER_HUB, RegistryAccess
 
 DOCKER_HUB_LEGACY_KEY = "https://index.docker.io/v1/"
 DOCKER_HUB_NAMES = frozenset({DOCKER_HUB, "index.docker.io", "registry-1.docker.io"})
-TOKEN_USER = "<token>"  # noqa: S105 - the user name that marks an identity token
+IDENTITY_TOKEN_USER = "<token>"  # noqa: S105 - the user name that marks an identity token
 
 
 class _Entry(msgspec.Struct, frozen=True):
@@ -81,7 +81,7 @@ def parse_helper_output(output: bytes) -> RegistryAccess | None:
         login = msgspec.json.decode(output, type=_HelperOutput)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    if login.username == TOKEN_USER:
+    if login.username == IDENTITY_TOKEN_USER:
         return RegistryAccess(identity_token=login.secret)
     return RegistryAccess(username=login.username, password=login.secret)
 

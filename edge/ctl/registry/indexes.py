@@ -18,17 +18,17 @@ from edge.placement import platforms
 
 DEFAULT_ARCHITECTURES = frozenset({"amd64", "arm64", "arm/v7"})
 """The architectures to resolve while those of the fleet are unknown."""
-INDEX_TYPES = frozenset(
+INDEX_MEDIA_TYPES = frozenset(
     {
         "application/vnd.oci.image.index.v1+json",
         "application/vnd.docker.distribution.manifest.list.v2+json",
     }
 )
-PREFERRED_VARIANTS = {"arm64": ("v8", "")}
+PREFERRED_CPU_VARIANTS = {"arm64": ("v8", "")}
 """Podman's variant preference by architecture; elsewhere it prefers no variant."""
-LOWEST_RANK = 9
+LOWEST_PLATFORM_RANK = 9
 """The rank of an entry that Podman picks only if there is no other."""
-PORT_MAX, SERVED_MAX = 65535, 128
+PORT_MAX, MAX_SERVICE_PORTS = 65535, 128
 """The highest port number, and how many ports a workload may serve."""
 DIGEST_PATTERN = re.compile(r"sha256:[0-9a-f]{64}")
 T = TypeVar("T", bound=msgspec.Struct)
@@ -97,7 +97,7 @@ def with_exposed_ports(known: Iterable[Serve], names: Iterable[str]) -> tuple[Se
             port = Serve(port=int(number))
             port = replace(port, protocol="udp") if protocol == "udp" else port
             ports[port] = None
-    return tuple(ports)[:SERVED_MAX]
+    return tuple(ports)[:MAX_SERVICE_PORTS]
 
 
 def volume_paths(body: bytes) -> tuple[str, ...]:
@@ -134,7 +134,9 @@ def needed_architectures(available: Collection[str], wanted: Collection[str]) ->
     return frozenset(_best_match(each, available) for each in wanted) - {""}
 
 
-def merge_with_signed(image: Image, known: Iterable[Image], old: Collection[str] = ()) -> Image:
+def merge_with_deployed_image(
+    image: Image, known: Iterable[Image], old: Collection[str] = ()
+) -> Image:
     """Merge a freshly resolved image with the already deployed image of the same digest.
 
     This avoids needless changes: the deployed list of platforms is kept while it suits every
@@ -161,9 +163,11 @@ def _best_match(architecture: str, available: Collection[str]) -> str:
 def _rank(entry: OciDescriptor | None) -> int:
     """Return Podman's preference among entries of one architecture; 0 is the best."""
     if entry is None or entry.platform is None:
-        return LOWEST_RANK
+        return LOWEST_PLATFORM_RANK
     platform = entry.platform
     if platform.architecture == "arm":
         return 0
-    preferred = PREFERRED_VARIANTS.get(platform.architecture, ("",))
-    return preferred.index(platform.variant) if platform.variant in preferred else LOWEST_RANK
+    preferred = PREFERRED_CPU_VARIANTS.get(platform.architecture, ("",))
+    return (
+        preferred.index(platform.variant) if platform.variant in preferred else LOWEST_PLATFORM_RANK
+    )

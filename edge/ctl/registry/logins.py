@@ -15,8 +15,8 @@ from edge.errors import ConfigError
 from edge.registry.access import ANONYMOUS, RegistryAccess
 from edge.units import MIB
 
-MAX_FILE_BYTES = MIB
-HELPER_TIMEOUT = 60.0  # seconds; it may prompt the user to unlock a keyring
+MAX_AUTH_FILE_BYTES = MIB
+CREDENTIAL_HELPER_TIMEOUT = 60.0  # seconds; it may prompt the user to unlock a keyring
 
 
 class LocalLogins:
@@ -51,7 +51,9 @@ class LocalLogins:
         for path in auth_files.ca_folders(self._environment, self._home):
             folder = Path(path) / registry
             if folder.is_dir():
-                contents = (files.read(e, at_most=MAX_FILE_BYTES) for e in folder.glob("*.crt"))
+                contents = (
+                    files.read(e, at_most=MAX_AUTH_FILE_BYTES) for e in folder.glob("*.crt")
+                )
                 return b"\n".join(each or b"" for each in contents).decode("ascii", "replace")
         return ""
 
@@ -61,7 +63,7 @@ class LocalLogins:
         parsed: list[AuthFile] = []
         for path in paths:
             try:
-                text = files.read(Path(path), at_most=MAX_FILE_BYTES)
+                text = files.read(Path(path), at_most=MAX_AUTH_FILE_BYTES)
                 parsed.append(auth_files.parse_auth_file(text or b"", path))
             except ConfigError as error:
                 terminal.print_message(f"warning: {error}; continuing without it")
@@ -87,7 +89,7 @@ class LocalLogins:
                 input=server.encode(),
                 stdout=subprocess.PIPE,
                 stderr=subprocess.DEVNULL,
-                timeout=HELPER_TIMEOUT,
+                timeout=CREDENTIAL_HELPER_TIMEOUT,
                 env=dict(self._environment),
                 check=False,
             )
@@ -101,4 +103,4 @@ class LocalLogins:
 def _reason(error: Exception) -> str:
     if isinstance(error, OSError):
         return error.strerror or str(error)
-    return f"no answer in {HELPER_TIMEOUT:.0f} s"
+    return f"no answer in {CREDENTIAL_HELPER_TIMEOUT:.0f} s"

@@ -35,13 +35,13 @@ from edge.registry.connection import NoTls
 from edge.registry.mirrors import PullSource
 from edge.units import MIB
 
-NESTED_MAX = 3  # depth of nested indexes; more than two has never been seen
-ENTRIES_MAX = 256  # across all indexes of an image
-AccessFinder = Callable[[str, str], RegistryAccess]
+MAX_INDEX_NESTING = 3  # depth of nested indexes; more than two has never been seen
+MAX_INDEX_ENTRIES = 256  # across all indexes of an image
+RegistryLoginFinder = Callable[[str, str], RegistryAccess]
 """Returns the access settings for a registry and repository."""
 T = TypeVar("T")
 MAX_LAYER_SCAN_BYTES = 64 * MIB  # a typical base layer is half this size
-DISK_PATH_PATTERN = re.compile(r"(\.?/)?disk/[^./][^/]*")
+VM_DISK_PATH_PATTERN = re.compile(r"(\.?/)?disk/[^./][^/]*")
 
 
 class RegistryAccessError(ManifestError):
@@ -56,7 +56,7 @@ class RegistryAccessError(ManifestError):
 class ImageLookup:
     """Queries registries sequentially, with one persistent connection to each."""
 
-    def __init__(self, find_access: AccessFinder, cache: ManifestCache) -> None:
+    def __init__(self, find_access: RegistryLoginFinder, cache: ManifestCache) -> None:
         """No connection is opened until the first query."""
         self._find_access = find_access
         self._cache = cache
@@ -217,13 +217,13 @@ class _Repository:
             # CVE-2021-41190: readers would disagree about what it is.
             raise _UnusableImageError("its manifest is both an index and an image")
         entries: list[OciDescriptor] = []
-        for entry in (listing.manifests or ())[:ENTRIES_MAX]:
-            if entry.media_type not in indexes.INDEX_TYPES:
+        for entry in (listing.manifests or ())[:MAX_INDEX_ENTRIES]:
+            if entry.media_type not in indexes.INDEX_MEDIA_TYPES:
                 entries.append(entry)
-            elif depth < NESTED_MAX:
+            elif depth < MAX_INDEX_NESTING:
                 inner = indexes.decode_response(self.manifest(entry.digest), OciManifest)
                 entries += self._entries(inner, depth + 1)
-        return entries[:ENTRIES_MAX]
+        return entries[:MAX_INDEX_ENTRIES]
 
     def _platform(self, name: str, entry: OciDescriptor) -> PlatformImage:
         config = indexes.decode_response(self.manifest(entry.digest), OciManifest).config
@@ -252,7 +252,7 @@ class _Repository:
         """Return whether no layer contains a VM disk, reading as little as possible."""
         for layer in reversed(indexes.decode_response(self.manifest(digest), OciManifest).layers):
             with self._client.blob(self.repository, layer.digest) as blob:
-                if may_contain_disk(blob.read):
+                if layer_may_contain_vm_disk(blob.read):
                     return False
         return True
 
@@ -316,7 +316,9 @@ class _LimitedReader(io.BytesIO):
         return part
 
 
-def may_contain_disk(read: Callable[[int], bytes], at_most: int = MAX_LAYER_SCAN_BYTES) -> bool:
+def layer_may_contain_vm_disk(
+    read: Callable[[int], bytes], at_most: int = MAX_LAYER_SCAN_BYTES
+) -> bool:
     """Return whether an image layer may contain a virtual machine disk (a file in /disk).
 
     The result is False only if the whole layer was read. The disk is usually the first file, so
@@ -325,6 +327,6 @@ def may_contain_disk(read: Callable[[int], bytes], at_most: int = MAX_LAYER_SCAN
     """
     try:
         with tarfile.open(fileobj=_LimitedReader(read, at_most), mode="r|*") as layer:
-            return any(DISK_PATH_PATTERN.fullmatch(e.name) and not e.isdir() for e in layer)
+            return any(VM_DISK_PATH_PATTERN.fullmatch(e.name) and not e.isdir() for e in layer)
     except (tarfile.TarError, EOFError):  # too long, or packed with zstd
         return True

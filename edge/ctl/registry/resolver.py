@@ -26,7 +26,7 @@ from edge.registry import access, mirrors
 from edge.registry.access import ANONYMOUS, RegistryAccess
 
 LOOKUP_TIMEOUT = 300.0  # seconds for all images of a manifest; a slow link takes ten
-VOLUMES_TIMEOUT = 30.0  # seconds for image configs; a deploy continues without
+IMAGE_CONFIG_TIMEOUT = 30.0  # seconds for image configs; a deploy continues without
 LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 """Only loopback: the network could give any other local address to another host."""
 ResolvedImages = dict[str, Image | ManifestError]
@@ -149,7 +149,7 @@ class ImageResolver:
 
         if missing:
             with suppress(TemporaryError):
-                self._start(fleet, read_missing).result(VOLUMES_TIMEOUT)
+                self._start(fleet, read_missing).result(IMAGE_CONFIG_TIMEOUT)
         return dict(paths)
 
     def lacks_disk(self, image: Image, fleet: Mapping[str, RegistryAccess]) -> bool:

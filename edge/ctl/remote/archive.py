@@ -17,7 +17,7 @@ from typing import IO, Protocol, cast
 from edge.errors import ConfigError, WireError
 
 BLOCK_SIZE = 16 * 1024
-UNNAMED_ROOT = "…"
+UNNAMED_TOP_FOLDER = "…"
 """A placeholder for an archive's top folder if it has no name."""
 
 
@@ -95,9 +95,9 @@ def _rooted_members(archive: tarfile.TarFile) -> Iterator[TarInfo]:
         if is_bare is None:
             is_bare = member.name.strip("/") in {"", "."}
         if is_bare:
-            member.name = f"{UNNAMED_ROOT}/{member.name.lstrip('/')}"
+            member.name = f"{UNNAMED_TOP_FOLDER}/{member.name.lstrip('/')}"
             if member.islnk():
-                member.linkname = f"{UNNAMED_ROOT}/{member.linkname.lstrip('/')}"
+                member.linkname = f"{UNNAMED_TOP_FOLDER}/{member.linkname.lstrip('/')}"
         yield member
 
 

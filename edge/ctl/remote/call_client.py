@@ -10,7 +10,7 @@ import time
 import msgspec
 
 from edge.api.nodes import ReplicaRow
-from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote.stream import CallStream, FrameTransport
 from edge.documents import Command, Member
@@ -29,12 +29,12 @@ def call(fleet: Fleet, node: str, name: str, body: Value) -> CallStream:
     ``name`` is a key in `node.remote.handlers`, and ``body`` is the request, of a type from
     `edge.remote.bodies`. Several calls may run at once, each in its own thread.
     """
-    member = verified_member(fleet, node)
-    call_id, ephemeral = (os.urandom(frames.ID_BYTES), EphemeralKey(os.urandom(KEY_BYTES)))
+    member = verified_enrolment(fleet, node)
+    call_id, ephemeral = (os.urandom(frames.CALL_ID_BYTES), EphemeralKey(os.urandom(KEY_BYTES)))
     transport = FrameTransport(
         node, call_id, out=fleet.new_hub_client(), back=fleet.new_hub_client()
     )
-    transport.send(frames.GREETING, handshake.encode_greeting(ephemeral))
+    transport.send(frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(ephemeral))
     answer = _await_handshake(transport)
     device_key = handshake.verify_introduction(call_id, ephemeral, answer, member.keys.sign)
     command = Command(
@@ -47,7 +47,7 @@ def call(fleet: Fleet, node: str, name: str, body: Value) -> CallStream:
         body=msgspec.json.encode(body).decode(),
     )
     channel = CallChannel(key=ephemeral.shared_key(device_key), is_device=False)
-    transport.send(frames.SEALED, channel.seal(fleet.sign(command)))
+    transport.send(frames.ENCRYPTED_FRAME, channel.seal(fleet.sign(command)))
     return CallStream(channel, transport)
 
 
@@ -56,12 +56,12 @@ def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
     return fleet.hub.replicas(text.partition("/")[0]) or fleet.hub.replicas()
 
 
-def verified_member(fleet: Fleet, node: str) -> Member:
+def verified_enrolment(fleet: Fleet, node: str) -> Member:
     """Return a device's verified enrolment record; raise if it is unknown or revoked."""
     if fleet.ledger.member_named(node) is None:
         known = fleet.ledger.names.get(node)
         if known is None:
-            fleet.fetch(*DEVICE_STREAMS)
+            fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
         else:
             fleet.fetch("voucher/", "revocation", f"member/{known}")
         fleet.print_warnings()
@@ -77,7 +77,7 @@ def _await_handshake(transport: FrameTransport) -> bytes:
     deadline = time.monotonic() + HANDSHAKE_TIMEOUT
     while (left := deadline - time.monotonic()) > 0:
         for frame in transport.receive(left):
-            if frame.kind == frames.INTRODUCTION:
+            if frame.kind == frames.DEVICE_HELLO_FRAME:
                 return frame.content
     problem = f"cannot connect to {transport.node}: it does not answer"
     raise CommandExit(

@@ -19,7 +19,7 @@ from edge.remote.bodies import TerminalSize
 from edge.text_utils import REPLACEMENT_CHARACTER
 
 READ_SIZE = 8 * 1024  # bytes; a paste, or a part of a file
-ALLOWED_CONTROLS = frozenset("\n\t")
+ALLOWED_CONTROL_CHARS = frozenset("\n\t")
 
 
 class OutputSanitizer:
@@ -44,7 +44,8 @@ class OutputSanitizer:
     def _replace_controls(self, text: str) -> bytes:
         text = text.replace("\r\n", "\n")
         shown = (
-            e if e.isprintable() or e in ALLOWED_CONTROLS else REPLACEMENT_CHARACTER for e in text
+            e if e.isprintable() or e in ALLOWED_CONTROL_CHARS else REPLACEMENT_CHARACTER
+            for e in text
         )
         return "".join(shown).encode()
 

@@ -17,7 +17,7 @@ from edge.units import MIB
 DEVICES_MAX = 20
 """Devices queried when none is named, to keep the report readable."""
 CONCURRENCY = 5
-TIMEOUT = 60.0
+RESPONSE_TIMEOUT = 60.0
 """Seconds for all devices together; the rest then count as unreachable."""
 EVENTS_PER_DEVICE = 200
 RESPONSE_MAX = 2 * MIB
@@ -46,7 +46,7 @@ def describe_devices(fleet: Fleet, named: Collection[str]) -> FanoutResult:
         names = names[:DEVICES_MAX]
         skipped["the others"] = f"{more} were not queried; name the devices that you need"
     request = DescribeRequest(events=EVENTS_PER_DEVICE)
-    result = call_devices(fleet, names, "describe", request, TIMEOUT)
+    result = call_devices(fleet, names, "describe", request, RESPONSE_TIMEOUT)
     return FanoutResult(responses=result.responses, errors={**skipped, **result.errors})
 
 
@@ -62,7 +62,7 @@ def call_devices(
     futures: dict[Future[object], str] = {}
     for name in names:
         try:
-            call_client.verified_member(fleet, name)
+            call_client.verified_enrolment(fleet, name)
         except EdgeError as error:
             errors[name] = str(error)
         else:
@@ -82,8 +82,8 @@ def call_devices(
 def _call_device(fleet: Fleet, name: str, call: str, body: Value) -> object:
     try:
         with call_client.call(fleet, name, call, body) as stream:
-            return msgspec.json.decode(stream.read_all(RESPONSE_MAX, TIMEOUT))
+            return msgspec.json.decode(stream.read_all(RESPONSE_MAX, RESPONSE_TIMEOUT))
     except TimeoutError as error:
-        raise WireError(f"the response stalled for {TIMEOUT:g} s") from error
+        raise WireError(f"the response stalled for {RESPONSE_TIMEOUT:g} s") from error
     except (msgspec.MsgspecError, RecursionError) as error:
         raise WireError(f"cannot parse the response: {error}") from error

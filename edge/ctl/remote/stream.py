@@ -21,14 +21,14 @@ from edge.remote.frames import CallFrame
 from edge.units import MIB
 
 POLL_TIMEOUT = 20.0  # seconds of one long poll
-FIRST_KEEPALIVE, KEEPALIVE_INTERVAL = 5.0, 45.0
+FIRST_KEEPALIVE_DELAY, KEEPALIVE_INTERVAL = 5.0, 45.0
 """Seconds between keepalives.
 
 A device ends a call after 150 s without one, and replies to one for an unknown call.
 """
 CLOSE_TIMEOUT = 2.0
 """Seconds to wait for the device to confirm that the call is closed."""
-PERMISSION_REASONS = frozenset({"out-of-scope", "not-authorised", "expired-key"})
+PERMISSION_DENIED_REASONS = frozenset({"out-of-scope", "not-authorised", "expired-key"})
 
 
 class FrameTransport:
@@ -71,7 +71,7 @@ class CallStream:
         self._failure: EdgeError | None = None
         self._send_lock = threading.Lock()  # numbered frames must be sent in order
         self._changed = threading.Condition()  # acquire only after the send lock
-        self._keepalive_at = time.monotonic() + FIRST_KEEPALIVE
+        self._keepalive_at = time.monotonic() + FIRST_KEEPALIVE_DELAY
         self._receiver = threading.Thread(target=self._receive, name="call", daemon=True)
         self._receiver.start()
 
@@ -154,7 +154,7 @@ class CallStream:
             with self._changed:
                 frame = encode()
             if frame:
-                self._transport.send(frames.SEALED, frame)
+                self._transport.send(frames.ENCRYPTED_FRAME, frame)
             return bool(frame)
 
     def _raise_error(self) -> None:
@@ -162,7 +162,7 @@ class CallStream:
         if self._failure is not None:
             raise self._failure
         if self._end is not None and self._end.reason:
-            is_refusal = self._end.reason in PERMISSION_REASONS
+            is_refusal = self._end.reason in PERMISSION_DENIED_REASONS
             code = ExitCode.NOT_ALLOWED if is_refusal else ExitCode.FAILURE
             raise CommandExit(code, f"{self._transport.node}: {self._end.problem}")
 
@@ -185,10 +185,10 @@ class CallStream:
                 self._changed.notify_all()
 
     def _handle_frame(self, frame: CallFrame) -> None:
-        if frame.kind == frames.UNKNOWN:
+        if frame.kind == frames.UNKNOWN_CALL_FRAME:
             problem = f"{self._transport.node} lost the connection; try again"
             self._failure = CommandExit(ExitCode.UNREACHABLE, problem)
-        if frame.kind != frames.SEALED:
+        if frame.kind != frames.ENCRYPTED_FRAME:
             return
         with self._changed:
             message = self._channel.receive(frame.content)

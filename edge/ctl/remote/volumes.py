@@ -19,12 +19,12 @@ from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeListing, 
 from edge.text_utils import join_some
 from edge.trust import Ledger, authority
 
-PREFIX = "volume/"
+VOLUME_PATH_PREFIX = "volume/"
 """Distinguishes a volume from a workload in an argument that accepts both."""
-LEFT_BEHIND = "left-behind"
-NAME = names.NAME.pattern
-VOLUME_REFERENCE = re.compile(
-    rf"(?:{PREFIX})?(?P<of>{NAME})/(?P<volume>{NAME})(?:@(?P<node>{NAME}))?"
+LEFT_BEHIND_STATE = "left-behind"
+NAME_PATTERN = names.NAME.pattern
+VOLUME_REFERENCE_PATTERN = re.compile(
+    rf"(?:{VOLUME_PATH_PREFIX})?(?P<of>{NAME_PATTERN})/(?P<volume>{NAME_PATTERN})(?:@(?P<node>{NAME_PATTERN}))?"
 )
 
 
@@ -57,7 +57,7 @@ class FleetVolumes(Struct, frozen=True, kw_only=True):
 
 def parse_reference(text: str) -> tuple[VolumeRequest, str]:
     """Parse ``shop/data@n1`` into volume and device; the device is optional."""
-    match = VOLUME_REFERENCE.fullmatch(text)
+    match = VOLUME_REFERENCE_PATTERN.fullmatch(text)
     if match is None:
         problem = f"cannot parse the volume name {text!r}"
         raise CommandExit(ExitCode.USAGE, f"{problem}: write DEPLOYMENT/VOLUME@NODE")
@@ -90,16 +90,16 @@ def with_left_behind(
     listing: FleetVolumes, nodes: Sequence[NodeRow], replicas: Sequence[ReplicaRow], ledger: Ledger
 ) -> FleetVolumes:
     """Mark as ``left-behind`` each unused volume whose replica moved to another device."""
-    left = {each.name for each in left_behind(listing, nodes, replicas, ledger)}
+    left = {each.name for each in left_behind_volumes(listing, nodes, replicas, ledger)}
     left.update(detached_volumes(ledger.deployments, device_rows.node_views(nodes, ledger)))
     rows = (
-        replace(row, state=LEFT_BEHIND) if row.state == "unused" and row.name in left else row
+        replace(row, state=LEFT_BEHIND_STATE) if row.state == "unused" and row.name in left else row
         for row in listing.volumes
     )
     return replace(listing, volumes=tuple(rows))
 
 
-def left_behind(
+def left_behind_volumes(
     listing: FleetVolumes, nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
 ) -> tuple[LeftBehindVolume, ...]:
     """Return the volumes whose replica moved to another device.
@@ -114,7 +114,7 @@ def left_behind(
         replace(node, volumes=tuple(by_node.get(node.name, ()))) if node.volumes is None else node
         for node in nodes
     )
-    return device_rows.left_behind(complete, replicas, ledger)
+    return device_rows.left_behind_volumes(complete, replicas, ledger)
 
 
 def build_listing(

@@ -12,12 +12,12 @@ from collections.abc import Mapping, Sequence
 from edge import units
 from edge.api.deployments import FailureRow, Status
 from edge.api.nodes import ReplicaRow
-from edge.ctl.hub.rollout_views import RolloutView, UnitView
+from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.model import WELL, Workload
 from edge.names import workload_of
 from edge.runs import dependencies
 
-RESTARTS_MAX = 6
+MAX_RESTARTS_BEFORE_FAILURE = 6
 """Restarts after which a replica counts as failed even without a failure report.
 
 A current device reports after three; the margin lets it collect the last log lines.
@@ -55,16 +55,16 @@ def _awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
 
 def _unit(
     row: ReplicaRow, version: int, failing: Mapping[tuple[str, str], FailureRow], *, is_job: bool
-) -> UnitView:
+) -> RolloutReplicaView:
     """Return a replica's rollout progress; without a health check, running counts as healthy."""
     is_up = row.revision == version and row.state in WELL and row.healthy
     is_current = row.revision == row.wanted == version and row.node != ""
     failure = None if row.healthy else failing.get((row.slot, row.node))
-    is_crash_looping = row.restarts >= RESTARTS_MAX and not row.healthy
+    is_crash_looping = row.restarts >= MAX_RESTARTS_BEFORE_FAILURE and not row.healthy
     # For a job, the failure report with its log lines follows the state shortly.
     is_refused = row.state == "failed" and not is_job
     reason = (failure.reason if failure else "") or row.reason
-    return UnitView(
+    return RolloutReplicaView(
         slot=row.slot,
         node=row.node,
         site=row.site,

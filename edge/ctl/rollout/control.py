@@ -33,7 +33,7 @@ FINISHED_PHASES: Mapping[str, tuple[str, str]] = {
 """Phase → why no command applies any more, and what to do instead."""
 
 
-def rejection_reason(
+def rollout_action_rejection(
     rollout: RolloutView,
     action: RolloutAction,
     newest: int,
@@ -69,7 +69,7 @@ def keeps_old_replicas(rollout: RolloutView, newest: Deployment, now: float) -> 
     return has_two_sets and now < (rollout.since or 0.0) + settings.keep_for
 
 
-def lacks_health_proofs(rollout: RolloutView, newest: Deployment) -> bool:
+def too_few_healthy_devices(rollout: RolloutView, newest: Deployment) -> bool:
     """Return whether a paused rollout has too few healthy devices left to start its next wave.
 
     Offline devices count only while nothing has failed.
@@ -85,7 +85,7 @@ def lacks_health_proofs(rollout: RolloutView, newest: Deployment) -> bool:
     return not evidence.is_enough(newest.name, newest.rollout, rollout.wave, remaining)
 
 
-def describe_intent(
+def describe_planned_action(
     rollout: RolloutView, action: RolloutAction, *, is_unproved: bool = False
 ) -> str:
     """Describe what a pause, resume, promote or abort will do, for the confirmation prompt."""
@@ -98,9 +98,8 @@ def describe_intent(
             same = f"with wave {rollout.wave} of {rollout.waves}"
             return f"{subject} will continue {forced if is_unproved else same}"
         case "promote" if rollout.stranded:
-            return (
-                f"{subject} will reach {format_stranded(rollout)} without waiting for health checks"
-            )
+            devices = format_blocked_devices(rollout)
+            return f"{subject} will reach {devices} without waiting for health checks"
         case "promote" if rollout.phase == "promotable":
             old = f"revision {rollout.fallback} is kept for a while, then removed"
             return f"{subject} will go live; {old}"
@@ -111,7 +110,7 @@ def describe_intent(
             return f"{subject} will be aborted: {_format_updated(rollout)} {back}"
 
 
-def describe_result(
+def describe_action_result(
     rollout: RolloutView, action: RolloutAction, *, is_unproved: bool = False
 ) -> str:
     """Describe the effect of a pause, resume, promote or abort that the hub has accepted."""
@@ -122,7 +121,7 @@ def describe_result(
         case "resume" if not is_unproved:
             return f"{subject} resumed"
         case "promote" if rollout.stranded:
-            return f"{subject} released to {format_stranded(rollout)}"
+            return f"{subject} released to {format_blocked_devices(rollout)}"
         case "resume" | "promote":
             return f"{subject} continues {_next(rollout)}"
         case "abort":
@@ -130,7 +129,7 @@ def describe_result(
             return f"{subject} rolls back to revision {rollout.fallback}; {watch}"
 
 
-def wave_to_open(
+def last_wave_to_force_start(
     rollout: RolloutView,
     action: RolloutAction,
     before: Control | None,
@@ -152,7 +151,7 @@ def wave_to_open(
     return max(carried, (rollout.wave if stays_in_wave else _next_wave(rollout)) - 1)
 
 
-def format_stranded(rollout: RolloutView) -> str:
+def format_blocked_devices(rollout: RolloutView) -> str:
     """List a few devices whose update is blocked because no other device can confirm health."""
     return join_some(rollout.stranded)
 

@@ -23,7 +23,7 @@ DRAIN_BEHAVIOUR: Mapping[Failover, str] = {
     "none": "stops here and is rescheduled by the hub",
 }
 NO_DATA: Mapping[str, Sequence[str]] = MappingProxyType({})
-PER_DEVICE_BEHAVIOUR = "stops here: it runs on every device that is not drained"
+PER_DEVICE_DRAIN_MESSAGE = "stops here: it runs on every device that is not drained"
 
 
 def describe_drain(
@@ -53,7 +53,7 @@ def describe_drain(
     return tuple(notes)
 
 
-def as_drained(
+def simulate_drain(
     nodes: Iterable[NodeView], names: frozenset[str], *, leave_data: bool
 ) -> tuple[NodeView, ...]:
     """Return the fleet as it will be once these devices are drained."""
@@ -66,7 +66,7 @@ def as_drained(
     return tuple(result)
 
 
-def volumes_by_slot(
+def volumes_by_replica(
     nodes: Iterable[NodeView], current: Mapping[Slot, Held]
 ) -> dict[str, tuple[str, ...]]:
     """Return the volumes of each replica that could move away from ``nodes``."""
@@ -78,7 +78,7 @@ def volumes_by_slot(
     }
 
 
-def slots_staying(
+def replicas_staying_after_drain(
     nodes: Iterable[NodeView],
     current: Mapping[Slot, Held],
     deployments: Mapping[str, Deployment],
@@ -121,7 +121,9 @@ def remaining_replicas(rows: Iterable[ReplicaRow], names: frozenset[str]) -> tup
     return tuple(r for r in rows if r.node in names and (r.wanted or r.state != "unknown"))
 
 
-def rows_for_slots(rows: Iterable[ReplicaRow], slots: Iterable[str]) -> tuple[ReplicaRow, ...]:
+def status_rows_for_replicas(
+    rows: Iterable[ReplicaRow], slots: Iterable[str]
+) -> tuple[ReplicaRow, ...]:
     """Return the status rows for these replica IDs on any device, including replacements."""
     wanted = set(slots)
     return tuple(row for row in rows if row.slot in wanted)
@@ -166,7 +168,7 @@ def _line(row: ReplicaRow) -> str:
 
 def _drain_behaviour(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> str:
     if "@" in row.slot:
-        return PER_DEVICE_BEHAVIOUR
+        return PER_DEVICE_DRAIN_MESSAGE
     deployment = deployments.get(row.deployment)
     for workload in deployment.workloads if deployment else ():
         if workload.name == row.workload:

@@ -31,14 +31,14 @@ def fetch_revision(
     """
     between = sorted(row.version for row in rows if number <= row.version < newest.version)
     documents = (opened.hub.revision(newest.name, each) for each in reversed(between))
-    revision = verify_chain(newest, documents, opened.ledger, opened.now())
+    revision = verify_revision_chain(newest, documents, opened.ledger, opened.now())
     if not isinstance(revision, Deployment) or revision.version != number:
         problem = f"cannot trust revision {number} of {newest.name}"
         raise TrustError("wrong-version", f"{problem}: the hub returned a different revision")
     return revision
 
 
-def running_fallback(
+def fetch_running_rollback_target(
     opened: Fleet, newest: Deployment | None, rows: Iterable[ReplicaRow]
 ) -> tuple[Deployment, ...]:
     """Return the revision to roll back to, if some replicas still run it.
@@ -94,7 +94,7 @@ def verify_ancestor(
     return document
 
 
-def verify_chain(
+def verify_revision_chain(
     newest: Deployment, documents: Iterable[bytes], ledger: Ledger, now: float
 ) -> RevisionDocument:
     """Verify a chain of older revisions, given newest first, and return the oldest.

@@ -11,7 +11,7 @@
 
 import msgspec
 
-from edge.ctl.hub.rollout_views import RolloutView, UnitView
+from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.names import Slot, replica_of
 
 ROLLED_BACK_PHASES = frozenset({"failed", "aborted"})
@@ -30,7 +30,7 @@ class RolloutDone(msgspec.Struct, frozen=True, kw_only=True):
     """A remaining problem, such as a device that rolled back on its own."""
 
 
-class RolloutReady(msgspec.Struct, frozen=True, kw_only=True):
+class RolloutReadyToPromote(msgspec.Struct, frozen=True, kw_only=True):
     """A blue-green rollout is ready to be promoted; ``waiting`` lists the offline devices."""
 
     waiting: tuple[str, ...] = ()
@@ -57,7 +57,7 @@ class RolloutSuperseded(msgspec.Struct, frozen=True, kw_only=True):
 RolloutOutcome = (
     RolloutInProgress
     | RolloutDone
-    | RolloutReady
+    | RolloutReadyToPromote
     | RolloutFailed
     | RolloutStalled
     | RolloutSuperseded
@@ -76,7 +76,7 @@ def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
     if rollout.phase in {"done", "promotable"}:
         waiting = tuple(sorted(offline))
         done = RolloutDone(waiting=waiting, remark=rollout.reason)
-        return done if rollout.phase == "done" else RolloutReady(waiting=waiting)
+        return done if rollout.phase == "done" else RolloutReadyToPromote(waiting=waiting)
     if rollout.phase in ROLLED_BACK_PHASES:
         return RolloutFailed(problem=_failure_message(rollout))
     if rollout.phase == "paused":
@@ -102,7 +102,7 @@ def is_paused_by_operator(rollout: RolloutView) -> bool:
     return command.action == "pause" and command.target == rollout.version
 
 
-def failed_replicas(rollout: RolloutView) -> tuple[UnitView, ...]:
+def failed_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
     """Return the replicas on which the new revision failed."""
     return tuple(each for each in rollout.units if each.bad)
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 
 from edge import units
 from edge.api.deployments import Revision
-from edge.ctl.hub.rollout_views import RolloutView, UnitView
+from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.output import tables
 from edge.ctl.rollout import control
 from edge.ctl.rollout.outcome import failed_replicas, is_paused_by_operator
@@ -30,7 +30,7 @@ PHASE_LABELS: Mapping[str, str] = {
     "aborted": "aborted, rolled back",
 }
 ROLLBACK_PHASES = frozenset({"going-back", "failed", "aborted"})
-IMAGES_DOC = "docs/images.md"
+IMAGES_DOC_PATH = "docs/images.md"
 """The manual page with tested settings for popular images."""
 
 _REFUSED = r"(?:operation not permitted|permission denied)"
@@ -38,7 +38,7 @@ _SWITCHES_USER = (
     r"chown|chgrp|chmod|find:|gosu|su-exec|setpriv|s6-\w*setuidgid|usermod|groupmod|"
     r"initgroups|set(?:e|res)?[ug]id|setgroups|set groups|switching to"
 )
-LOG_HINTS = (
+HINTS_BY_LOG_PATTERN = (
     (
         re.compile(rf"(?:{_SWITCHES_USER}).*{_REFUSED}", re.IGNORECASE),
         "the image's entrypoint tries to switch user: set that user in `user`",
@@ -96,18 +96,18 @@ def format_countdown(rollout: RolloutView, now: float) -> str:
     return ", ".join(parts)
 
 
-def stranded_hint(rollout: RolloutView) -> tuple[str, ...]:
+def blocked_devices_hint(rollout: RolloutView) -> tuple[str, ...]:
     """Return a hint if devices cannot update because no other device can confirm health."""
     if not rollout.stranded:
         return ()
     action = "abort" if rollout.phase in ROLLBACK_PHASES else "promote"
-    names = control.format_stranded(rollout)
+    names = control.format_blocked_devices(rollout)
     return (
         f"no healthy device is left to unblock {names}: `edgectl rollout {action} {rollout.name}`",
     )
 
 
-def offline_hint(rollout: RolloutView) -> tuple[str, ...]:
+def offline_devices_hint(rollout: RolloutView) -> tuple[str, ...]:
     """Return a hint if all devices that could health-check the new revision are offline."""
     if rollout.phase != "rolling" or rollout.wave >= rollout.waves or rollout.stranded:
         return ()
@@ -133,20 +133,20 @@ def format_replicas(rollout: RolloutView) -> tuple[str, ...]:
     return tuple(line for rank, _, _, line in shown if rank in ranks.values())
 
 
-def log_lines(rollout: RolloutView) -> tuple[str, ...]:
+def progress_log_lines(rollout: RolloutView) -> tuple[str, ...]:
     """Return rollout progress as lines for a log; the caller prints only the new ones."""
     head = ": ".join(part for part in (format_summary(rollout), phase_reason(rollout)) if part)
     return (head, *_details(rollout))
 
 
-def screen_lines(rollout: RolloutView, now: float) -> tuple[str, ...]:
+def live_view_lines(rollout: RolloutView, now: float) -> tuple[str, ...]:
     """Return all lines of the live view, which is redrawn continuously."""
     notes = [part for part in (phase_reason(rollout), format_countdown(rollout, now)) if part]
     return (format_summary(rollout), *_indented((*notes, *_details(rollout))))
 
 
 def _details(rollout: RolloutView) -> tuple[str, ...]:
-    hints = (*stranded_hint(rollout), *offline_hint(rollout))
+    hints = (*blocked_devices_hint(rollout), *offline_devices_hint(rollout))
     return (*hints, *format_waves(rollout), *format_replicas(rollout))
 
 
@@ -202,7 +202,7 @@ def _wave(rollout: RolloutView, number: int) -> str:
     return ", ".join((line, *(f"{counts[key]} {key}" for key in shown if counts[key])))
 
 
-def _replica_state(rollout: RolloutView, unit: UnitView) -> str:
+def _replica_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
     """Return a replica's progress state, checking the most important first."""
     if unit.bad:
         return "failed"
@@ -217,7 +217,7 @@ def _replica_state(rollout: RolloutView, unit: UnitView) -> str:
     return "updating" if is_new or unit.wanted == rollout.version else "waits"
 
 
-def _format_replica(rollout: RolloutView, unit: UnitView) -> str:
+def _format_replica(rollout: RolloutView, unit: RolloutReplicaView) -> str:
     why = f" ({unit.reason})" if unit.reason else ""
     at = f"revision {unit.version}" if unit.version else "no revision"
     match _replica_state(rollout, unit):
@@ -240,7 +240,7 @@ def _format_replica(rollout: RolloutView, unit: UnitView) -> str:
             return f"{_label(unit)}: {unit.state or 'starting'}{why}"
 
 
-def _label(unit: UnitView) -> str:
+def _label(unit: RolloutReplicaView) -> str:
     place = f" on {unit.node}" if unit.node else ""
     return f"{replica_of(Slot(unit.slot))}{place}"
 
@@ -257,7 +257,7 @@ def hints_from_log(lines: Iterable[str]) -> tuple[str, ...]:
     """
     log = tuple(lines)
     return tuple(
-        f"{hint} ({IMAGES_DOC})"
-        for pattern, hint in LOG_HINTS
+        f"{hint} ({IMAGES_DOC_PATH})"
+        for pattern, hint in HINTS_BY_LOG_PATTERN
         if any(pattern.search(line) for line in log)
     )

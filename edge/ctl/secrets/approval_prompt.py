@@ -13,7 +13,7 @@ import click
 from edge.api.nodes import NodeRow
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.approval import MemberDevice
-from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
@@ -48,14 +48,14 @@ def describe_device(device: MemberDevice, joined_at: float) -> str:
     return f"{device.name} at {device.site}: {device.id}, joined{when} with {token}"
 
 
-def label_documents(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> tuple[Node, ...]:
+def device_label_updates(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> tuple[Node, ...]:
     """Return a label update for each device that lacks one of its requested labels.
 
     A device's first signed labels also approve the device, so the user must confirm them.
     """
     if not rows.labels:
         return ()
-    opened.fetch(*DEVICE_STREAMS)
+    opened.fetch(*DEVICE_DOCUMENT_PREFIXES)
     known = {each.name: each for each in approval.devices(opened.ledger)}
     if unknown := sorted(rows.labels.keys() - known.keys()):
         raise not_found(f"cannot label {join_some(unknown)}: there is no such device")

@@ -14,7 +14,7 @@ from msgspec import Struct, field
 from edge import trust
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.approval import MemberDevice
-from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.secrets import recipients, sealed
 from edge.ctl.secrets.eligibility import REASON_UNAPPROVED, SecretEligibility
 from edge.ctl.secrets.sealed import PlainSecret
@@ -60,15 +60,17 @@ class SecretDistributor(Struct, kw_only=True):
 
     def seal_for_deployment(self, deployment: Deployment) -> SecretChanges:
         """Return the device approvals and encrypted secret copies that a deployment still needs."""
-        changes = SecretChanges(notes=list(recipients.fact_selector_problems(deployment)))
+        changes = SecretChanges(notes=list(recipients.self_reported_label_errors(deployment)))
         existing = self._existing(changes, deployment)
         self.holders.prompt_for_recipients(deployment, existing)
         for name in existing:
             full = f"{deployment.name}/{name}"
             devices = self._recipients(changes, deployment, name)
-            heads = sealed.copy_versions(self._opened.ledger, full, deployment.scope)
+            heads = sealed.secret_versions_by_recipient(self._opened.ledger, full, deployment.scope)
             keys = self.recipient_keys(devices, deployment.scope)
-            lacking = sealed.recipients_without(heads, sealed.newest_version(heads), keys)
+            lacking = sealed.recipients_missing_version(
+                heads, sealed.newest_secret_version(heads), keys
+            )
             self._approve(changes, devices, deployment.scope)
             if (new := self._new_value(full, deployment.scope, keys)) is not None:
                 self._seal(changes, new, keys)
@@ -79,15 +81,17 @@ class SecretDistributor(Struct, kw_only=True):
 
     def preview(self, deployment: Deployment) -> SecretChanges:
         """Predict which secrets a deploy would encrypt for which devices, without decrypting."""
-        changes = SecretChanges(notes=list(recipients.fact_selector_problems(deployment)))
+        changes = SecretChanges(notes=list(recipients.self_reported_label_errors(deployment)))
         existing, new = self._existing(changes, deployment), set()
         for name in recipients.secret_names(deployment):
             devices = self._recipients(changes, deployment, name)
             if name in existing:
                 new |= {d.name for d in devices if self.holders.needs_approval(d, deployment.scope)}
             full = f"{deployment.name}/{name}"
-            copies = sealed.copy_versions(self._opened.ledger, full, deployment.scope)
-            if name in self.given and not sealed.newest_version(copies):
+            copies = sealed.secret_versions_by_recipient(
+                self._opened.ledger, full, deployment.scope
+            )
+            if name in self.given and not sealed.newest_secret_version(copies):
                 changes.notes.append(f"sets secret {full}")
         changes.to_approve = frozenset(new)
         changes.notes += [f"asks you to approve {name}" for name in sorted(new)]
@@ -110,8 +114,8 @@ class SecretDistributor(Struct, kw_only=True):
         changes = SecretChanges()
         known = tuple(devices)
         keys = self.recipient_keys(known, value.scope)
-        heads = sealed.copy_versions(self._opened.ledger, value.name, value.scope)
-        lacking = sealed.recipients_without(heads, value.version, keys)
+        heads = sealed.secret_versions_by_recipient(self._opened.ledger, value.name, value.scope)
+        lacking = sealed.recipients_missing_version(heads, value.version, keys)
         self._approve(changes, known, value.scope)
         if lacking:
             self._seal(changes, value, {each: keys[each] for each in lacking}, title)
@@ -128,7 +132,7 @@ class SecretDistributor(Struct, kw_only=True):
     def recipient_keys(self, devices: Iterable[MemberDevice], scope: str) -> dict[str, str]:
         """Return the public encryption keys of these devices and of the permitted operators."""
         keys = {each.id: each.enrolled.member.keys.seal for each in devices}
-        return keys | sealed.operator_keys(self._opened.trust, scope, self._opened.now())
+        return keys | sealed.operator_encryption_keys(self._opened.trust, scope, self._opened.now())
 
     @property
     def _opened(self) -> Fleet:
@@ -139,13 +143,13 @@ class SecretDistributor(Struct, kw_only=True):
         existing, ledger = [], self._opened.ledger
         for name in recipients.secret_names(deployment):
             full = f"{deployment.name}/{name}"
-            copies = sealed.copy_versions(ledger, full, deployment.scope)
-            if sealed.newest_version(copies) or name in self.given:
+            copies = sealed.secret_versions_by_recipient(ledger, full, deployment.scope)
+            if sealed.newest_secret_version(copies) or name in self.given:
                 existing.append(name)
                 continue
             changes.missing.append(full)
-            if sealed.newest_version(ledger.secrets.get(full, {})):
-                changes.notes.append(sealed.other_scope_message(full, deployment.scope))
+            if sealed.newest_secret_version(ledger.secrets.get(full, {})):
+                changes.notes.append(sealed.secret_in_other_scope_message(full, deployment.scope))
         return tuple(existing)
 
     def _recipients(
@@ -165,7 +169,7 @@ class SecretDistributor(Struct, kw_only=True):
             self.approved.add(device.id)
             version = self._opened.store.next_version(f"node/{device.id}")
             now, limit = self._opened.now(), self.holders.approval_scope(device)
-            changes.documents.append(approval.node_document(device, version, limit, now))
+            changes.documents.append(approval.build_device_approval(device, version, limit, now))
             changes.notes.append(f"approved {device.name} ({device.id})")
 
     def _seal(
@@ -173,7 +177,9 @@ class SecretDistributor(Struct, kw_only=True):
     ) -> None:
         signer, now = self._opened.operator.signer, self._opened.now()
         changes.documents += sealed.seal_secret(value, keys, signer, now)
-        count = sum(not recipient.startswith(sealed.OPERATOR_PREFIX) for recipient in keys)
+        count = sum(
+            not recipient.startswith(sealed.OPERATOR_RECIPIENT_PREFIX) for recipient in keys
+        )
         changes.notes.append(f"sealed {title or value.name} for {pluralise(count, 'device')}")
 
     def _new_value(self, name: str, scope: str, keys: Iterable[str]) -> PlainSecret | None:
@@ -182,7 +188,9 @@ class SecretDistributor(Struct, kw_only=True):
         if content is None:
             return None
         opened = self._opened
-        if sealed.newest_version(sealed.copy_versions(opened.ledger, name, scope)):
+        if sealed.newest_secret_version(
+            sealed.secret_versions_by_recipient(opened.ledger, name, scope)
+        ):
             with suppress(TrustError):  # if it cannot be decrypted, set it again
                 if self._value(name, scope).content == content:
                     return None
@@ -192,14 +200,16 @@ class SecretDistributor(Struct, kw_only=True):
             fleet=opened.context.fleet,
             name=name,
             version=version,
-            content=sealed.check_value(content),
+            content=sealed.check_secret_size(content),
             scope=scope,
         )
 
     def _value(self, name: str, scope: str) -> PlainSecret:
         """Return a secret's newest value, by decrypting this operator's own copy."""
         opened = self._opened
-        version = sealed.newest_version(sealed.copy_versions(opened.ledger, name, scope))
+        version = sealed.newest_secret_version(
+            sealed.secret_versions_by_recipient(opened.ledger, name, scope)
+        )
         box = opened.boxes.get(name)
         if box is None or box.version < version or box.scope != scope:
             problem = f"cannot open secret {name}: its newest version was not sealed"
@@ -213,10 +223,12 @@ class SecretDistributor(Struct, kw_only=True):
 
 def fetch_devices_and_secrets(opened: Fleet, *, secrets: str = "") -> None:
     """Fetch device documents, and the secrets whose names start with ``secrets``."""
-    opened.fetch(*DEVICE_STREAMS, f"secret/{secrets}")
+    opened.fetch(*DEVICE_DOCUMENT_PREFIXES, f"secret/{secrets}")
 
 
-def views_after_submit(views: Iterable[NodeView], changes: SecretChanges) -> tuple[NodeView, ...]:
+def devices_after_secret_changes(
+    views: Iterable[NodeView], changes: SecretChanges
+) -> tuple[NodeView, ...]:
     """Return the devices as the hub will see them once the secret changes are submitted.
 
     A secret that was never set counts as delivered, because the user only has to set it.

@@ -22,7 +22,9 @@ from edge.documents import Deployment
 from edge.trust import authority
 
 REASON_UNAPPROVED = "it is not approved"
-REASON_NOT_MEMBER = "its join token is no longer trusted: revoke it, and let it join again"
+REASON_UNTRUSTED_JOIN_TOKEN = (
+    "its join token is no longer trusted: revoke it, and let it join again"  # noqa: S105 - not a secret
+)
 
 ApprovalPrompt = Callable[[Sequence[MemberDevice]], bool]
 """Shows new devices to the user; returns whether the user approves them."""
@@ -127,7 +129,7 @@ class SecretEligibility(Struct, kw_only=True):
         devices = self.members.values()
         holding = {device.name for device in holders}
         needing = self._consumers(deployment, name)
-        needing |= recipients.per_device_consumers(deployment, name, devices)
+        needing |= recipients.per_device_workload_recipients(deployment, name, devices)
         needing |= self._denied_without_substitute(deployment, name, holding)
         denied = needing - holding
         known = {
@@ -135,7 +137,9 @@ class SecretEligibility(Struct, kw_only=True):
             or "the device was not selected"
             for node in sorted(denied)
         }
-        return known | dict.fromkeys(self._non_members(deployment, name), REASON_NOT_MEMBER)
+        return known | dict.fromkeys(
+            self._non_members(deployment, name), REASON_UNTRUSTED_JOIN_TOKEN
+        )
 
     def _denied_without_substitute(
         self, deployment: Deployment, name: str, holding: set[str]
@@ -228,7 +232,7 @@ class SecretEligibility(Struct, kw_only=True):
 
     def _consumers(self, deployment: Deployment, name: str) -> set[str]:
         running = self._running(deployment)
-        return recipients.current_consumers(deployment, name, self.members, running)
+        return recipients.devices_using_secret(deployment, name, self.members, running)
 
     def _running(self, deployment: Deployment) -> set[tuple[str, str]]:
         """Return (workload, device) for each replica of the deployment."""
@@ -239,7 +243,9 @@ def _approve_advice(device: MemberDevice) -> str:
     return f"if it is yours, run `edgectl node approve {device.name}`"
 
 
-def load_eligibility(opened: Fleet, rows: FleetStatus, prompt: ApprovalPrompt) -> SecretEligibility:
+def load_secret_eligibility(
+    opened: Fleet, rows: FleetStatus, prompt: ApprovalPrompt
+) -> SecretEligibility:
     """Return the rules for which devices may get secrets, from the newest signed approvals."""
     ledger = opened.ledger
     candidates = RecipientCandidates(

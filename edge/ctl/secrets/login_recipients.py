@@ -11,14 +11,14 @@ from collections.abc import Iterable
 import msgspec
 
 from edge.ctl.fleet.approval import MemberDevice
-from edge.ctl.secrets.recipients import is_eligible
+from edge.ctl.secrets.recipients import may_run_workload
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import FACT_PREFIX
 from edge.registry import access
 
 
-def login_prefixes(deployments: Iterable[Deployment]) -> tuple[str, ...]:
+def registry_login_prefixes(deployments: Iterable[Deployment]) -> tuple[str, ...]:
     """Return the registries and repository prefixes whose login could apply to the images."""
     workloads = (workload for each in deployments for workload in each.workloads)
     names = (image.reference for workload in workloads for image in workload.images)
@@ -36,7 +36,7 @@ def devices_needing_login(
         if any(name in access.login_prefixes(image.reference) for image in workload.images)
     ]
     return tuple(
-        device for device in devices if any(is_eligible(each, device) for each in workloads)
+        device for device in devices if any(may_run_workload(each, device) for each in workloads)
     )
 
 

@@ -42,7 +42,7 @@ def choose_recipients(
     return tuple(sorted(names))
 
 
-def current_consumers(
+def devices_using_secret(
     deployment: Deployment,
     name: str,
     devices: Mapping[str, MemberDevice],
@@ -58,28 +58,28 @@ def current_consumers(
         for workload, node in running
         if workload in consumers
         and node in devices
-        and is_eligible(consumers[workload], devices[node])
+        and may_run_workload(consumers[workload], devices[node])
     }
 
 
-def per_device_consumers(
+def per_device_workload_recipients(
     deployment: Deployment, name: str, devices: Iterable[MemberDevice]
 ) -> set[str]:
     """Return the devices that need a secret for a workload that runs on every matching device."""
     consumers = [e for e in _consumers(deployment, name) if slot_kinds.is_per_device(e)]
-    return {d.name for d in devices if any(is_eligible(workload, d) for workload in consumers)}
+    return {d.name for d in devices if any(may_run_workload(workload, d) for workload in consumers)}
 
 
 def _consumers(deployment: Deployment, name: str) -> list[Workload]:
     return [each for each in deployment.workloads if name in each.secrets]
 
 
-def is_eligible(workload: Workload, device: MemberDevice) -> bool:
+def may_run_workload(workload: Workload, device: MemberDevice) -> bool:
     """Return whether a device's operator-signed site and labels match a workload's selectors."""
     return placement.eligible(workload, site=device.site, labels=device.labels) is None
 
 
-def fact_selector_problems(deployment: Deployment) -> tuple[str, ...]:
+def self_reported_label_errors(deployment: Deployment) -> tuple[str, ...]:
     """Return an error for each workload with secrets that requires a device-reported label."""
     return tuple(
         f"{workload.name}: cannot hold secrets, because it requires {key}; "

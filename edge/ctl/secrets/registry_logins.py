@@ -21,11 +21,11 @@ from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment
 from edge.errors import EdgeError, RequestError, TemporaryError, TrustError, WireError
 from edge.registry import access
-from edge.registry.access import SECRET_OWNER, RegistryAccess
+from edge.registry.access import LOGIN_SECRET_PREFIX, RegistryAccess
 from edge.registry.client import RegistryClient
 
-STREAM_PREFIX = f"secret/{SECRET_OWNER}/"
-CHECK_TIMEOUT = 15.0  # seconds for one registry
+LOGIN_DOCUMENT_PREFIX = f"secret/{LOGIN_SECRET_PREFIX}/"
+LOGIN_CHECK_TIMEOUT = 15.0  # seconds for one registry
 
 
 def fetch_logins(opened: Fleet, images: Iterable[str]) -> None:
@@ -74,7 +74,7 @@ def rejected_logins(opened: Fleet) -> dict[str, str]:
     reasons: dict[str, str] = {}
     for name, task in checks.items():
         with suppress(TemporaryError):
-            if why := task.result(CHECK_TIMEOUT):
+            if why := task.result(LOGIN_CHECK_TIMEOUT):
                 reasons[name] = why
     return reasons
 
@@ -101,7 +101,7 @@ def registries_in_secrets(opened: Fleet, secrets: Iterable[str]) -> tuple[str, .
 
 def logins_for_deployment(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
     """Return the registries and prefixes of a deployment's images that have a login."""
-    prefixes = login_recipients.login_prefixes([deployment])
+    prefixes = login_recipients.registry_login_prefixes([deployment])
     return tuple(each for each in prefixes if access.secret_name(each) in opened.boxes)
 
 
@@ -114,8 +114,8 @@ def share_login(
     if box is None or opened.own_operator.scope.name not in {"", box.scope}:
         return SecretChanges()
     devices = _devices(distributor, registry, deployments)
-    heads = sealed.copy_versions(opened.ledger, name, box.scope)
-    if not sealed.recipients_without(
+    heads = sealed.secret_versions_by_recipient(opened.ledger, name, box.scope)
+    if not sealed.recipients_missing_version(
         heads, box.version, distributor.recipient_keys(devices, box.scope)
     ):
         return SecretChanges()
@@ -156,16 +156,16 @@ def replace_login(
         fleet=opened.context.fleet,
         name=name,
         version=max(versions),
-        content=sealed.check_value(access.encode(login)),
+        content=sealed.check_secret_size(access.encode(login)),
         scope=scope,
     )
     return distributor.share_value(value, devices, _title(login))
 
 
-def login_holders(opened: Fleet, registry: str) -> tuple[str, ...]:
+def devices_with_login(opened: Fleet, registry: str) -> tuple[str, ...]:
     """Return the names of the devices that hold the newest login of a registry."""
     heads = opened.ledger.secrets.get(access.secret_name(registry), {})
-    newest, members = sealed.newest_version(heads), opened.ledger.members
+    newest, members = sealed.newest_secret_version(heads), opened.ledger.members
     holders = (each for each, version in heads.items() if each in members and version >= newest)
     return tuple(sorted(members[each].member.name for each in holders))
 

@@ -18,8 +18,8 @@ from edge.sealing import Signer
 from edge.trust import Ledger, readers
 from edge.units import KIB
 
-MAX_VALUE_BYTES = 64 * KIB
-OPERATOR_PREFIX = "operator:"
+MAX_SECRET_VALUE_BYTES = 64 * KIB
+OPERATOR_RECIPIENT_PREFIX = "operator:"
 
 
 class PlainSecret(Struct, frozen=True, kw_only=True):
@@ -47,19 +47,21 @@ def split_secret_name(name: str) -> tuple[str, str]:
     return deployment, short
 
 
-def check_value(content: bytes) -> bytes:
+def check_secret_size(content: bytes) -> bytes:
     """Return the value; raise `ConfigError` when it is empty or too large."""
     if not content:
         raise ConfigError("cannot set an empty secret; `edgectl delete` stops its use")
-    if len(content) > MAX_VALUE_BYTES:
+    if len(content) > MAX_SECRET_VALUE_BYTES:
         problem = f"cannot set a secret of {len(content)} bytes"
-        raise ConfigError(f"{problem}: at most {MAX_VALUE_BYTES}")
+        raise ConfigError(f"{problem}: at most {MAX_SECRET_VALUE_BYTES}")
     return content
 
 
-def operator_keys(trust: Trust, scope: str, now: float) -> dict[str, str]:
+def operator_encryption_keys(trust: Trust, scope: str, now: float) -> dict[str, str]:
     """Return the public encryption keys of the operators with access to a permission scope."""
-    return {f"{OPERATOR_PREFIX}{each.key}": each.seal for each in readers(trust, scope, now)}
+    return {
+        f"{OPERATOR_RECIPIENT_PREFIX}{each.key}": each.seal for each in readers(trust, scope, now)
+    }
 
 
 def seal_secret(
@@ -72,7 +74,7 @@ def seal_secret(
     return tuple(_seal(value, each, recipients[each], signer, now) for each in sorted(recipients))
 
 
-def copy_versions(ledger: Ledger, name: str, scope: str) -> dict[str, int]:
+def secret_versions_by_recipient(ledger: Ledger, name: str, scope: str) -> dict[str, int]:
     """Return the version of a secret that each recipient has, within one permission scope.
 
     A secret may be set before its deployment exists. An operator who later takes that deployment
@@ -86,14 +88,14 @@ def copy_versions(ledger: Ledger, name: str, scope: str) -> dict[str, int]:
     }
 
 
-def other_scope_message(name: str, scope: str) -> str:
+def secret_in_other_scope_message(name: str, scope: str) -> str:
     """Return the message for a secret that was set in a different permission scope."""
     whose = f"scope {scope!r}" if scope else "the whole fleet"
     problem = f"{name} was set before its deployment belonged to {whose}"
     return f"{problem}; set it again if this deployment should have it"
 
 
-def recipients_without(
+def recipients_missing_version(
     heads: Mapping[str, int], version: int, recipients: Iterable[str]
 ) -> tuple[str, ...]:
     """Return the sorted recipients that have no copy of this version of a secret.
@@ -103,9 +105,11 @@ def recipients_without(
     return tuple(sorted(each for each in recipients if heads.get(each, 0) < version))
 
 
-def newest_version(heads: Mapping[str, int]) -> int:
+def newest_secret_version(heads: Mapping[str, int]) -> int:
     """Return the newest version of a secret that any operator has, 0 if it was never set."""
-    return max((n for key, n in heads.items() if key.startswith(OPERATOR_PREFIX)), default=0)
+    return max(
+        (n for key, n in heads.items() if key.startswith(OPERATOR_RECIPIENT_PREFIX)), default=0
+    )
 
 
 def _seal(value: PlainSecret, recipient: str, key: str, signer: Signer, now: float) -> Secret:

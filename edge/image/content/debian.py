@@ -11,7 +11,7 @@ from pathlib import Path
 
 from edge.image.content import payload, recipe, sbom, tools
 from edge.image.content.parts import BuildOptions, ImageParts
-from edge.image.content.recipe import Recipe
+from edge.image.content.recipe import ImageRecipe
 
 ProgressCallback = Callable[[str, float], None]
 """Called with the current activity and the overall progress from 0 to 1."""
@@ -25,14 +25,14 @@ TAR2SQFS_COMMAND = (
     *("tar2sqfs", "--quiet", "--force", "--no-skip", "--compressor=zstd"),
     *(f"--comp-extra={ZSTD_LEVEL}", f"--block-size={SQUASHFS_BLOCK_BYTES}"),
 )
-PROGRESS_FETCHED, PROGRESS_INSTALLED = 0.15, 0.75
+PROGRESS_AFTER_DOWNLOAD, PROGRESS_AFTER_INSTALL = 0.15, 0.75
 """Overall progress before and after the packages are installed."""
-PROGRESS_PER_LINE = 0.0013
+PROGRESS_PER_OUTPUT_LINE = 0.0013
 """Progress per line of dpkg output. There are two lines for each of 230 packages."""
 
 
-def build_parts(
-    spec: Recipe, options: BuildOptions, folder: Path, report: ProgressCallback
+def build_image_parts(
+    spec: ImageRecipe, options: BuildOptions, folder: Path, report: ProgressCallback
 ) -> ImageParts:
     """Build the root file system, boot files and SBOM in the empty directory ``folder``.
 
@@ -40,21 +40,23 @@ def build_parts(
         ImageError: a tool is missing or failed; includes its last output.
     """
     report("building edge-node", 0.0)
-    payload.create(spec, options, folder / "payload")
+    payload.create_payload(spec, options, folder / "payload")
     _install(spec, options, folder, report)
     return _collect_parts(spec, folder, report)
 
 
-def _install(spec: Recipe, options: BuildOptions, folder: Path, report: ProgressCallback) -> None:
-    progress = PROGRESS_FETCHED
+def _install(
+    spec: ImageRecipe, options: BuildOptions, folder: Path, report: ProgressCallback
+) -> None:
+    progress = PROGRESS_AFTER_DOWNLOAD
 
     def on_line(line: str) -> None:
         nonlocal progress
         if line.startswith(("Setting up ", "Unpacking ")):
-            progress = min(progress + PROGRESS_PER_LINE, PROGRESS_INSTALLED)
+            progress = min(progress + PROGRESS_PER_OUTPUT_LINE, PROGRESS_AFTER_INSTALL)
             report(line.partition(" (")[0].lower(), progress)
 
-    report("fetching packages", PROGRESS_FETCHED / 2)
+    report("fetching packages", PROGRESS_AFTER_DOWNLOAD / 2)
     # Our hook builds the initrd once. The kernel package would build it twice, the
     # first time before all of its contents are installed.
     epoch = str(payload.source_date_epoch(spec.common))
@@ -62,7 +64,7 @@ def _install(spec: Recipe, options: BuildOptions, folder: Path, report: Progress
     tools.stream_command(*mmdebstrap_command(spec, options, folder), on_line=on_line, env=extra)
 
 
-def mmdebstrap_command(spec: Recipe, options: BuildOptions, folder: Path) -> list[str]:
+def mmdebstrap_command(spec: ImageRecipe, options: BuildOptions, folder: Path) -> list[str]:
     """Return the command that writes root.tar and the boot files to ``folder``."""
     hooks = spec.common / "hooks"
     components = "main,non-free-firmware" if options.has_firmware else "main"
@@ -92,8 +94,8 @@ def _quoted(path: Path) -> str:
     return shlex.quote(str(path))
 
 
-def _collect_parts(spec: Recipe, folder: Path, report: ProgressCallback) -> ImageParts:
-    report("compressing the root file system", PROGRESS_INSTALLED)
+def _collect_parts(spec: ImageRecipe, folder: Path, report: ProgressCallback) -> ImageParts:
+    report("compressing the root file system", PROGRESS_AFTER_INSTALL)
     root, out = folder / "root.squashfs", folder / BOOT_FILES_DIR
     epoch = payload.source_date_epoch(spec.common)
     tar = folder / "root.tar"

@@ -12,16 +12,16 @@ import edge
 from edge.errors import ImageError
 from edge.image.content import tools, wheels
 from edge.image.content.parts import BuildOptions
-from edge.image.content.recipe import Recipe
+from edge.image.content.recipe import ImageRecipe
 from edge.install import apparmor, oci_hook
 
-FALLBACK_EPOCH = 1_735_689_600
+FALLBACK_SOURCE_DATE_EPOCH = 1_735_689_600
 """File timestamp (2025-01-01) that keeps builds reproducible without git history."""
 UNIT_DIR = "usr/lib/systemd/system"
 CONFIG_DIR_PATTERN = re.compile(r"^ConfigurationDirectory=(.*)$", re.MULTILINE)
 
 
-def create(recipe: Recipe, options: BuildOptions, folder: Path) -> None:
+def create_payload(recipe: ImageRecipe, options: BuildOptions, folder: Path) -> None:
     """Collect the files that Tutti adds to Debian in the new directory ``folder``.
 
     Raises:
@@ -31,9 +31,9 @@ def create(recipe: Recipe, options: BuildOptions, folder: Path) -> None:
     copy_system_files(source, recipe.common, folder)
     lock = recipe.common / "requirements.lock"
     wheels.create_venv(source, lock, recipe.architecture, folder)
-    hook_file = folder / oci_hook.HOOKS_DIR[1:] / oci_hook.FILE_NAME
+    hook_file = folder / oci_hook.HOOKS_DIR[1:] / oci_hook.HOOK_FILE_NAME
     hook_file.parent.mkdir(parents=True)
-    hook_file.write_text(oci_hook.render(f"/{wheels.VENV_DIR}/{wheels.SITE_PACKAGES}"))
+    hook_file.write_text(oci_hook.render_hook_json(f"/{wheels.VENV_DIR}/{wheels.SITE_PACKAGES}"))
     configure_ssh(folder, options)
     normalise_metadata(folder, source_date_epoch(recipe.common))
 
@@ -56,7 +56,7 @@ def source_date_epoch(common: Path) -> int:
         output = tools.run_command("git", "-C", common, "log", "-1", "--format=%ct")
         return int(output)
     except (ImageError, ValueError):
-        return FALLBACK_EPOCH
+        return FALLBACK_SOURCE_DATE_EPOCH
 
 
 def copy_system_files(source: Path, common: Path, payload: Path) -> None:
@@ -67,9 +67,9 @@ def copy_system_files(source: Path, common: Path, payload: Path) -> None:
     """
     shutil.copytree(common / "tree", payload, symlinks=True)
     # Has no effect unless a recipe adds the package apparmor.
-    rules = payload / apparmor.RULES_FILE.path[1:]
+    rules = payload / apparmor.APPARMOR_RULES_FILE.path[1:]
     rules.parent.mkdir(parents=True, exist_ok=True)
-    rules.write_text(apparmor.RULES_FILE.text)
+    rules.write_text(apparmor.APPARMOR_RULES_FILE.text)
     shutil.copytree(source / "node" / "systemd", payload / UNIT_DIR, dirs_exist_ok=True)
     for unit in filter(Path.is_file, (payload / UNIT_DIR).rglob("*")):
         for names in CONFIG_DIR_PATTERN.findall(unit.read_text()):

@@ -13,14 +13,14 @@ from pathlib import Path
 
 from edge.install.extras import TUTTI_PACKAGES
 
-MODULE_NAME = re.compile(rf"({'|'.join(TUTTI_PACKAGES)})(\.\w+)+")
+MODULE_NAME_PATTERN = re.compile(rf"({'|'.join(TUTTI_PACKAGES)})(\.\w+)+")
 """A dotted name in a string, as passed to ``python -m`` or `import_module`."""
 PUBLIC_MODULES = ("joinfile.py", "staging/*.py")
 """Public modules in `edge` (docs/compatibility.md) that are kept even if unused.
 `edge.manifest` is not among them: it needs tomli, which only edgectl's package has."""
 
 
-def prune(site: Path, package: str) -> None:
+def prune_unused_modules(site: Path, package: str) -> None:
     """Delete the unused modules from ``site``, a site-packages directory.
 
     A data file is kept if the Python package around it is kept.
@@ -56,7 +56,7 @@ def _referenced_names(site: Path, path: Path) -> Iterator[str]:
                 yield from (alias.name for alias in names)
             case ast.ImportFrom(module=module, names=names):
                 yield from (f"{module}.{alias.name}" for alias in names)
-            case ast.Constant(value=str(text)) if MODULE_NAME.fullmatch(text):
+            case ast.Constant(value=str(text)) if MODULE_NAME_PATTERN.fullmatch(text):
                 stem = site.joinpath(*text.split("."))
                 if stem.is_dir() or stem.with_suffix(".py").is_file():
                     yield text

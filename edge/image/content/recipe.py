@@ -14,9 +14,9 @@ from edge.errors import ImageError
 from edge.image.content.parts import Architecture, BuildOptions
 from edge.units import KIB
 
-FILE_MAX = 64 * KIB
+MAX_RECIPE_FILE_BYTES = 64 * KIB
 """Size limit of a recipe's files in bytes. Real ones are under 3,000."""
-FIELD_TYPES = {
+RECIPE_FIELD_TYPES = {
     "title": str,
     "suite": str,
     "architecture": str,
@@ -31,7 +31,7 @@ BASE_KERNEL_CMDLINE = "root=PARTLABEL=tutti-root-a rootfstype=squashfs ro quiet 
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Recipe:
+class ImageRecipe:
     """The contents of ``recipe.toml``; ``common`` is the folder all recipes share.
 
     ``packages`` are Debian package names, ``firmware`` those from non-free-firmware
@@ -52,7 +52,7 @@ def list_recipes(folder: Path) -> list[str]:
     return sorted(each.parent.name for each in folder.glob("*/recipe.toml"))
 
 
-def read(folder: Path, name: str) -> Recipe:
+def read_recipe(folder: Path, name: str) -> ImageRecipe:
     """Read the recipe ``name`` from ``folder``.
 
     Raises:
@@ -70,13 +70,13 @@ def read(folder: Path, name: str) -> Recipe:
         raise ImageError(f"cannot use the recipe {path}: {problem}")
     lists = {key: tuple(table[key]) for key in ("packages", "firmware")}
     common = path.parent.parent / "common"
-    return Recipe(name=path.parent.name, common=common, **{**table, **lists})
+    return ImageRecipe(name=path.parent.name, common=common, **{**table, **lists})
 
 
 def _validate(table: dict[str, Any]) -> str:
-    if unknown := sorted(table.keys() - FIELD_TYPES.keys()):
-        return f"unknown field {unknown[0]!r}; expected one of {', '.join(FIELD_TYPES)}"
-    for field, kind in FIELD_TYPES.items():
+    if unknown := sorted(table.keys() - RECIPE_FIELD_TYPES.keys()):
+        return f"unknown field {unknown[0]!r}; expected one of {', '.join(RECIPE_FIELD_TYPES)}"
+    for field, kind in RECIPE_FIELD_TYPES.items():
         if not isinstance(table.get(field), kind):
             return f"{field} must be a {'list' if kind is list else 'string'}"
     if not all(isinstance(p, str) for p in [*table["packages"], *table["firmware"]]):
@@ -86,9 +86,9 @@ def _validate(table: dict[str, Any]) -> str:
     return ""
 
 
-def debian_packages(recipe: Recipe, build_options: BuildOptions) -> tuple[str, ...]:
+def debian_packages(recipe: ImageRecipe, build_options: BuildOptions) -> tuple[str, ...]:
     """Return the names of the Debian packages to install, sorted."""
-    selected = {*read_list(recipe.common / "packages"), *recipe.packages}
+    selected = {*read_list_file(recipe.common / "packages"), *recipe.packages}
     if build_options.has_firmware:
         selected.update(recipe.firmware)
     if build_options.ssh_key:
@@ -96,19 +96,19 @@ def debian_packages(recipe: Recipe, build_options: BuildOptions) -> tuple[str, .
     return tuple(sorted(selected))
 
 
-def dpkg_path_filters(recipe: Recipe) -> tuple[str, ...]:
+def dpkg_path_filters(recipe: ImageRecipe) -> tuple[str, ...]:
     """Return the dpkg options that exclude files from the image, in the order they apply."""
     return tuple(
         f"path-include={line[1:]}" if line.startswith("!") else f"path-exclude={line}"
-        for line in read_list(recipe.common / "exclude")
+        for line in read_list_file(recipe.common / "exclude")
     )
 
 
-def kernel_cmdline(recipe: Recipe) -> str:
+def kernel_cmdline(recipe: ImageRecipe) -> str:
     return f"{BASE_KERNEL_CMDLINE} {recipe.options}"
 
 
-def read_list(path: Path) -> list[str]:
+def read_list_file(path: Path) -> list[str]:
     """Return the lines of a list file, without comments and blank lines."""
     stripped = (line.strip() for line in _read_text(path).splitlines())
     return [line for line in stripped if line and not line.startswith("#")]
@@ -117,10 +117,10 @@ def read_list(path: Path) -> list[str]:
 def _read_text(path: Path) -> str:
     try:
         with path.open("rb") as file:
-            data = file.read(FILE_MAX + 1)
+            data = file.read(MAX_RECIPE_FILE_BYTES + 1)
         text = data.decode()
     except (OSError, UnicodeDecodeError) as error:
         raise ImageError(f"cannot read {path}: {error}") from error
-    if len(data) > FILE_MAX:
-        raise ImageError(f"cannot read {path}: longer than {FILE_MAX} bytes")
+    if len(data) > MAX_RECIPE_FILE_BYTES:
+        raise ImageError(f"cannot read {path}: longer than {MAX_RECIPE_FILE_BYTES} bytes")
     return text

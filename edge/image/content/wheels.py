@@ -28,7 +28,7 @@ SITE_PACKAGES = f"lib/python{PYTHON_VERSION}/site-packages"
 VENV_DIR = "opt/tutti"
 WHEEL_DATA_DIR = ".data/"
 """The part of a wheel that goes outside site-packages: here, the documentation."""
-SCRIPT_TEMPLATE = """\
+ENTRY_POINT_SCRIPT_TEMPLATE = """\
 #!{home}/bin/python
 import sys
 
@@ -41,7 +41,7 @@ home = /usr/bin
 include-system-site-packages = false
 version = {PYTHON_VERSION}
 """
-WHEEL_MAX = 32 * MIB
+MAX_UNPACKED_WHEEL_BYTES = 32 * MIB
 """Size limit in bytes of Tutti's unpacked wheel, which has about three million."""
 
 
@@ -56,14 +56,14 @@ def create_venv(source: Path, lock: Path, architecture: Architecture, root: Path
     target.mkdir(parents=True)
     install_dependencies(lock, architecture, PYTHON_VERSION, target)
     install_tutti(source, target)
-    pruning.prune(target, "node")
+    pruning.prune_unused_modules(target, "node")
     (home / "pyvenv.cfg").write_text(PYVENV_CFG)
     (home / "bin").mkdir()
     (home / "bin" / "python").symlink_to(f"/usr/bin/python{PYTHON_VERSION}")
-    write_script(home / "bin" / "edge-node", f"/{VENV_DIR}", target)
+    write_entry_point_script(home / "bin" / "edge-node", f"/{VENV_DIR}", target)
 
 
-def write_script(script: Path, home: str, site: Path) -> None:
+def write_entry_point_script(script: Path, home: str, site: Path) -> None:
     """Write the launcher script for an entry point of pyproject.toml, as pip would.
 
     ``site`` is the site-packages directory with Tutti's wheel. ``home`` is the path of the virtual
@@ -74,7 +74,9 @@ def write_script(script: Path, home: str, site: Path) -> None:
     """
     for distribution in metadata.distributions(name="tutti-edge", path=[str(site)]):
         for entry in distribution.entry_points.select(group="console_scripts", name=script.name):
-            text = SCRIPT_TEMPLATE.format(home=home, module=entry.module, function=entry.attr)
+            text = ENTRY_POINT_SCRIPT_TEMPLATE.format(
+                home=home, module=entry.module, function=entry.attr
+            )
             script.write_text(text)
             script.chmod(0o755)
             return
@@ -103,7 +105,7 @@ def install_tutti(source: Path, target: Path) -> None:
     """
     if (source / "pyproject.toml").is_file():
         with tempfile.TemporaryDirectory() as folder:
-            unpack(build(source, Path(folder)), target)
+            unpack_wheel(build_wheel(source, Path(folder)), target)
         return
     patterns = (*TUTTI_PACKAGES, "tutti_edge-*.dist-info")
     roots = (path for name in patterns for path in source.glob(name))
@@ -115,7 +117,7 @@ def install_tutti(source: Path, target: Path) -> None:
     _remove_install_records(target)
 
 
-def build(source: Path, folder: Path) -> Path:
+def build_wheel(source: Path, folder: Path) -> Path:
     """Build the repository's wheel into ``folder`` and return its path."""
     _uv("build", "--wheel", "--no-build-isolation", f"--out-dir={folder}", str(source))
     return next(iter(folder.glob("*.whl")))
@@ -143,14 +145,14 @@ def _remove_install_records(target: Path) -> None:
         (target / "bin").rmdir()
 
 
-def unpack(wheel: Path, target: Path) -> None:
+def unpack_wheel(wheel: Path, target: Path) -> None:
     """Unpack Tutti's wheel into ``target``, without the documentation.
 
     Raises:
-        ImageError: the unpacked wheel would exceed `WHEEL_MAX`.
+        ImageError: the unpacked wheel would exceed `MAX_UNPACKED_WHEEL_BYTES`.
     """
     with zipfile.ZipFile(wheel) as archive:
         members = [each for each in archive.infolist() if WHEEL_DATA_DIR not in each.filename]
-        if sum(each.file_size for each in members) > WHEEL_MAX:
-            raise ImageError(f"cannot use {wheel}: larger than {WHEEL_MAX} bytes")
+        if sum(each.file_size for each in members) > MAX_UNPACKED_WHEEL_BYTES:
+            raise ImageError(f"cannot use {wheel}: larger than {MAX_UNPACKED_WHEEL_BYTES} bytes")
         archive.extractall(target, members)

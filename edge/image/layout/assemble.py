@@ -11,7 +11,7 @@ from edge.errors import ImageError
 from edge.image.content import tools
 from edge.image.content.parts import ImageParts
 from edge.image.layout import fat, gpt, systemd_boot
-from edge.image.layout.card import CardContents
+from edge.image.layout.card import ConfigPartitionFiles
 from edge.image.layout.gpt import PartitionTable
 from edge.units import MIB
 
@@ -20,8 +20,8 @@ ProgressCallback = Callable[[str, float], None]
 SQUASHFS_MAGIC = b"hsqs"
 
 
-def assemble(
-    parts: ImageParts, card: CardContents, image: Path, report: ProgressCallback
+def assemble_image(
+    parts: ImageParts, card: ConfigPartitionFiles, image: Path, report: ProgressCallback
 ) -> PartitionTable:
     """Write a raw image to the new file ``image``; return its partitions.
 
@@ -39,18 +39,20 @@ def assemble(
     tools.run_command("sfdisk", "--quiet", image, data=gpt.sfdisk_script(table).encode())
     report("writing the boot partition", 0.1)
     _write_esp(parts, image, table)
-    write_card(card, image, table, parts.epoch)
+    write_config_partition(card, image, table, parts.epoch)
     report("writing the root file system", 0.4)
     with parts.root.open("rb") as root, image.open("r+b") as target:
-        target.seek(table[gpt.ROOT_A_NAME].start)
+        target.seek(table[gpt.ROOT_A_PARTITION_NAME].start)
         shutil.copyfileobj(root, target, MIB)
     report("", 1.0)
     return table
 
 
-def write_card(card: CardContents, image: Path, table: PartitionTable, epoch: int) -> None:
+def write_config_partition(
+    card: ConfigPartitionFiles, image: Path, table: PartitionTable, epoch: int
+) -> None:
     """Reformat the image's configuration partition (TUTTI) and write its files."""
-    partition = table[gpt.CARD_NAME]
+    partition = table[gpt.CONFIG_PARTITION_NAME]
     volume = fat.partition_volume(image, partition, epoch)
     fat.format_volume(volume, 16, gpt.volume_id(partition.guid))
     fat.write_files(volume, card.files)
@@ -62,8 +64,10 @@ def _write_esp(parts: ImageParts, image: Path, table: PartitionTable) -> None:
     fat.format_volume(volume, 32, gpt.volume_id(partition.guid))
     files: dict[str, bytes | Path] = {
         systemd_boot.LOADER_PATHS[parts.architecture]: parts.loader,
-        systemd_boot.CONFIG_PATH: systemd_boot.LOADER_CONFIG.encode(),
-        systemd_boot.ENTRY_PATH: systemd_boot.render_entry(parts.title, parts.options).encode(),
+        systemd_boot.LOADER_CONFIG_PATH: systemd_boot.LOADER_CONFIG.encode(),
+        systemd_boot.BOOT_ENTRY_PATH: systemd_boot.render_boot_entry(
+            parts.title, parts.options
+        ).encode(),
         systemd_boot.KERNEL_PATH: parts.kernel,
         systemd_boot.INITRD_PATH: parts.initrd,
         **dict(parts.extra),

@@ -43,7 +43,7 @@ fingerprint on its screen and its serial console.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CardContents:
+class ConfigPartitionFiles:
     """The validated files of an image's configuration partition; "" means missing."""
 
     join: str = ""

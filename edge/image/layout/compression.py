@@ -18,12 +18,12 @@ from edge.image.layout.assemble import ProgressCallback
 ZSTD_SUFFIX = ".zst"
 ZSTD_LEVEL = "-9"
 """The highest level that takes seconds per gigabyte. 19 saves 4 % but takes minutes."""
-POLL_INTERVAL = 0.1
+PROGRESS_POLL_INTERVAL = 0.1
 """Seconds between checks of how far zstd has read."""
 ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
-TEMP_NAME_BYTES = 6
-PUBLIC_MODE = 0o644
-PRIVATE_MODE = 0o600
+TEMP_NAME_RANDOM_BYTES = 6
+PUBLIC_FILE_MODE = 0o644
+PRIVATE_FILE_MODE = 0o600
 
 
 def is_compressed(path: Path) -> bool:
@@ -57,7 +57,7 @@ def decompress(compressed: Path, image: Path, report: ProgressCallback) -> None:
 
 
 @contextmanager
-def atomic_output(target: Path, mode: int = PRIVATE_MODE) -> Iterator[Path]:
+def atomic_output(target: Path, mode: int = PRIVATE_FILE_MODE) -> Iterator[Path]:
     """Yield a temporary path that replaces ``target`` when the block succeeds.
 
     The file is synced before the rename, and removed after a failure or Ctrl-C. It is
@@ -66,7 +66,7 @@ def atomic_output(target: Path, mode: int = PRIVATE_MODE) -> Iterator[Path]:
     Raises:
         ImageError: the folder does not exist or is not writable.
     """
-    token = secrets.token_hex(TEMP_NAME_BYTES)
+    token = secrets.token_hex(TEMP_NAME_RANDOM_BYTES)
     temporary = target.with_name(f".{target.name}.{token}{files.TEMPORARY_SUFFIX}")
     try:
         yield temporary
@@ -105,7 +105,7 @@ def _run(argv: tuple[str, ...], source: Path, activity: str, report: ProgressCal
 
 def _is_running(process: subprocess.Popen[bytes]) -> bool:
     try:
-        process.wait(POLL_INTERVAL)
+        process.wait(PROGRESS_POLL_INTERVAL)
     except subprocess.TimeoutExpired:
         return True
     return False

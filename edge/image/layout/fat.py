@@ -21,7 +21,7 @@ SECTORS_PER_CLUSTER = 4
 By default mkfs.vfat derives it from the size of the whole image, which gives a FAT32 too few
 clusters.
 """
-FILE_MAX = MIB
+MAX_READ_FILE_BYTES = MIB
 """Size limit in bytes for reading. Only settings files are read."""
 DISK_FULL_MESSAGES = ("disk full", "no free cluster")
 
@@ -80,12 +80,12 @@ def write_files(volume: FatVolume, files: Mapping[str, bytes | Path]) -> None:
         _mtools(volume, "mcopy", "-D", "o", "-", f"::/{name}", data=content)
 
 
-def remove(volume: FatVolume, name: str) -> None:
+def remove_file(volume: FatVolume, name: str) -> None:
     """Remove a file from a FAT volume, if the file exists."""
     _mtools(volume, "mdel", f"::/{name}", ignore_error="not found")
 
 
-def read(volume: FatVolume, name: str) -> bytes | None:
+def read_file(volume: FatVolume, name: str) -> bytes | None:
     """Return the content of a file, or None if it does not exist.
 
     Raises:
@@ -96,7 +96,7 @@ def read(volume: FatVolume, name: str) -> bytes | None:
     if path.name.lower() not in existing:
         return None
     content = _mtools(volume, "mtype", f"::/{name}")
-    if len(content) > FILE_MAX:
+    if len(content) > MAX_READ_FILE_BYTES:
         raise ImageError(f"cannot read {name} of {volume.label}: the file is too large")
     return content
 

@@ -14,7 +14,7 @@ from edge.errors import ImageError
 from edge.units import MIB
 
 SECTOR_BYTES = 512
-FIRST_OFFSET = MIB
+FIRST_PARTITION_OFFSET = MIB
 """Offset of the first partition, and the alignment of all partitions."""
 BACKUP_TABLE_BYTES = MIB
 """Space for the backup partition table at the end of an image."""
@@ -23,15 +23,15 @@ ESP_SIZE = 160 * MIB
 
 That is twice what two kernels with 16 MiB initrds and the Raspberry Pi firmware need.
 """
-CARD_SIZE = 64 * MIB
+CONFIG_PARTITION_SIZE = 64 * MIB
 """Size of the configuration partition: the smallest that every OS handles as FAT."""
-MIN_SLOT_SIZE = 384 * MIB
+MIN_ROOT_PARTITION_SIZE = 384 * MIB
 """Minimum size of a root partition: 2.5 times today's content, to fit future versions."""
-SLOT_SIZE_STEP = 64 * MIB
-ESP_NAME, CARD_NAME = "TUTTI-ESP", "TUTTI"
-ROOT_A_NAME, ROOT_B_NAME = "tutti-root-a", "tutti-root-b"
-ESP_TYPE = "C12A7328-F81F-11D2-BA4B-00A0C93EC93B"
-DATA_TYPE = "EBD0A0A2-B9E5-4433-87C0-68B6B72699C7"
+ROOT_PARTITION_SIZE_STEP = 64 * MIB
+ESP_NAME, CONFIG_PARTITION_NAME = "TUTTI-ESP", "TUTTI"
+ROOT_A_PARTITION_NAME, ROOT_B_PARTITION_NAME = "tutti-root-a", "tutti-root-b"
+ESP_TYPE_GUID = "C12A7328-F81F-11D2-BA4B-00A0C93EC93B"
+BASIC_DATA_TYPE_GUID = "EBD0A0A2-B9E5-4433-87C0-68B6B72699C7"
 """The "basic data" type, which any computer shows as a drive."""
 ROOT_TYPES: Mapping[str, str] = {
     "amd64": "4F68BCE3-E8CD-4DB1-96E7-FBCAF984B709",
@@ -65,14 +65,14 @@ class PartitionTable:
 
 def plan_partitions(architecture: str, root_bytes: int, digest: str) -> PartitionTable:
     """Return the partition table for a root file system of this size and SHA-256."""
-    kind, slot = ROOT_TYPES[architecture], slot_size(root_bytes)
+    kind, slot = ROOT_TYPES[architecture], root_partition_size(root_bytes)
     layout = (
-        (ESP_NAME, ESP_TYPE, ESP_SIZE),
-        (CARD_NAME, DATA_TYPE, CARD_SIZE),
-        (ROOT_A_NAME, kind, slot),
-        (ROOT_B_NAME, kind, slot),
+        (ESP_NAME, ESP_TYPE_GUID, ESP_SIZE),
+        (CONFIG_PARTITION_NAME, BASIC_DATA_TYPE_GUID, CONFIG_PARTITION_SIZE),
+        (ROOT_A_PARTITION_NAME, kind, slot),
+        (ROOT_B_PARTITION_NAME, kind, slot),
     )
-    partitions, start = [], FIRST_OFFSET
+    partitions, start = [], FIRST_PARTITION_OFFSET
     for name, type_guid, size in layout:
         guid = derive_guid(digest, name)
         partitions.append(Partition(name=name, kind=type_guid, start=start, size=size, guid=guid))
@@ -84,10 +84,10 @@ def plan_partitions(architecture: str, root_bytes: int, digest: str) -> Partitio
     )
 
 
-def slot_size(root_bytes: int) -> int:
+def root_partition_size(root_bytes: int) -> int:
     """Return the size in bytes of each of the two root partitions (A/B slots)."""
-    steps = -(-root_bytes // SLOT_SIZE_STEP)
-    return max(MIN_SLOT_SIZE, steps * SLOT_SIZE_STEP)
+    steps = -(-root_bytes // ROOT_PARTITION_SIZE_STEP)
+    return max(MIN_ROOT_PARTITION_SIZE, steps * ROOT_PARTITION_SIZE_STEP)
 
 
 def derive_guid(digest: str, name: str) -> str:
@@ -115,7 +115,7 @@ def sfdisk_script(table: PartitionTable) -> str:
     return "\n".join(("label: gpt", f"label-id: {table.guid}", *lines)) + "\n"
 
 
-def parse(output: bytes) -> PartitionTable:
+def parse_sfdisk_json(output: bytes) -> PartitionTable:
     """Parse the output of ``sfdisk --json``.
 
     Raises:
@@ -144,4 +144,4 @@ def parse(output: bytes) -> PartitionTable:
 def detect_architecture(table: PartitionTable) -> str:
     """Return an image's architecture from its root partition type, or ""."""
     kinds = {kind: name for name, kind in ROOT_TYPES.items()}
-    return kinds.get(table[ROOT_A_NAME].kind.upper(), "")
+    return kinds.get(table[ROOT_A_PARTITION_NAME].kind.upper(), "")

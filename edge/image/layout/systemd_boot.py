@@ -12,15 +12,15 @@ LOADER_PATHS: Mapping[str, str] = {
     "arm64": "EFI/BOOT/BOOTAA64.EFI",
 }
 """The fallback paths at which UEFI firmware looks for a boot loader."""
-CONFIG_PATH = "loader/loader.conf"
-ENTRY_PATH = "loader/entries/tutti-a+3.conf"
+LOADER_CONFIG_PATH = "loader/loader.conf"
+BOOT_ENTRY_PATH = "loader/entries/tutti-a+3.conf"
 KERNEL_PATH = "a/vmlinuz"
 INITRD_PATH = "a/initrd.img"
 LOADER_CONFIG = "timeout 0\neditor no\ndefault tutti-*\n"
 """The text of loader.conf. It forbids editing the kernel command line at boot."""
 
 
-def render_entry(title: str, options: str) -> str:
+def render_boot_entry(title: str, options: str) -> str:
     """Render the systemd-boot entry for the first of the two A/B root partitions."""
     lines = (
         f"title {title}",

@@ -17,7 +17,7 @@ from msgspec import Struct
 from edge.errors import ImageError
 from edge.manifest import Reference
 from edge.registry import access
-from edge.registry.client import INDEX_TYPES, MANIFEST_TYPES, RawManifest, RegistryClient
+from edge.registry.client import INDEX_MEDIA_TYPES, MANIFEST_TYPES, RawManifest, RegistryClient
 from edge.units import KIB
 
 CONFIG_MEDIA_TYPE = "application/vnd.oci.image.config.v1+json"
@@ -80,7 +80,7 @@ def read_layer(path: Path) -> OciLayer:
     return OciLayer(path=path, digest=f"sha256:{digest}", diff_id=f"sha256:{content}")
 
 
-def push(
+def push_image(
     registry: RegistryClient, name: Reference, layers: Mapping[str, OciLayer], entrypoint: str = ""
 ) -> str:
     """Push a multi-architecture image with one layer per architecture; return its digest."""
@@ -92,7 +92,7 @@ def push(
         image = push_blobs(registry, repository, [layer], {**platform, "config": start})
         registry.put_manifest(repository, sha256_digest(image.body), image)
         entries.append(_descriptor(image.media_type, image.body) | {"platform": platform})
-    index = _manifest(INDEX_TYPES[0], manifests=entries)
+    index = _manifest(INDEX_MEDIA_TYPES[0], manifests=entries)
     registry.put_manifest(repository, name.tag, index)
     return sha256_digest(index.body)
 

@@ -17,7 +17,7 @@ SCRIPTS_DIR = Path(__file__).parent / "scripts"
 ENTRYPOINT = "/tutti/start"
 COMMON_PACKAGES = ("busybox-static", "qemu-utils", "socat")
 COMMON_FILES = ("bin/busybox", "usr/bin/qemu-img", "usr/bin/socat")
-FETCH_TIMEOUT = 3600.0  # seconds, for 60 MB
+PACKAGE_DOWNLOAD_TIMEOUT = 3600.0  # seconds, for 60 MB
 # From elf(5), for 64-bit little-endian files.
 ELF_MAGIC = b"\x7fELF\x02\x01"
 ELF_HEADER = struct.Struct("<40xQ12xH")  # offset and number of sections
@@ -34,7 +34,7 @@ class QemuTarget(Struct, frozen=True, kw_only=True):
     files: tuple[str, ...]
 
 
-TARGETS = {
+QEMU_TARGETS = {
     "amd64": QemuTarget(
         name="x86_64",
         packages=("qemu-system-x86", "ovmf"),
@@ -58,13 +58,13 @@ TARGETS = {
 
 def unpack_packages(architecture: str, root: Path) -> None:
     """Download the Debian packages and unpack them into the new folder ``root``."""
-    packages = (*COMMON_PACKAGES, *TARGETS[architecture].packages)
+    packages = (*COMMON_PACKAGES, *QEMU_TARGETS[architecture].packages)
     tools.run_command(
         *("mmdebstrap", "--variant=extract", "--mode=chrootless", "--skip=check/qemu"),
         f"--architectures={architecture}",
         f"--include={','.join(packages)}",
         *(DEBIAN_SUITE, root),
-        timeout=FETCH_TIMEOUT,
+        timeout=PACKAGE_DOWNLOAD_TIMEOUT,
     )
 
 
@@ -73,7 +73,7 @@ def collect_files(architecture: str, root: Path) -> dict[str, Path]:
 
     Most source files are below ``root``, where the Debian packages were unpacked.
     """
-    target = TARGETS[architecture]
+    target = QEMU_TARGETS[architecture]
     folder = f"lib/{target.name}-linux-gnu"
     paths = {target.loader: _find(root, f"{folder}/{Path(target.loader).name}")}
     pending = [*COMMON_FILES, *target.files, f"usr/bin/qemu-system-{target.name}"]

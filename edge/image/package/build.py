@@ -31,7 +31,7 @@ DEVICE_PACKAGES_DIR = "share/packages"
 """Where the hub finds the device packages, and edgectl their digests."""
 CHECKSUMS_FILE = "SHA256SUMS"
 
-AddFiles = Callable[[Path], None]
+AddFilesCallback = Callable[[Path], None]
 """Adds further files to a package's Python environment."""
 
 
@@ -78,7 +78,10 @@ def _build_debs(wheel: Path) -> None:
 
 
 def build_deb(
-    package: DebianPackage, arch: Architecture, wheel: Path, add_files: AddFiles = lambda _: None
+    package: DebianPackage,
+    arch: Architecture,
+    wheel: Path,
+    add_files: AddFilesCallback = lambda _: None,
 ) -> Path:
     """Build a Debian package next to Tutti's ``wheel`` and return its path.
 
@@ -121,14 +124,16 @@ def _create_venv(package: DebianPackage, arch: Architecture, wheel: Path, home: 
 
 def add_program(package: DebianPackage, wheel: Path, home: Path) -> None:
     """Add Tutti's modules, the Python symlink and the launcher to a package's venv."""
-    wheels.unpack(wheel, home / SITE_PACKAGES)
+    wheels.unpack_wheel(wheel, home / SITE_PACKAGES)
     # edgectl needs everything: it runs hubs and devices in labs, and builds images.
     if package is not EDGECTL_PACKAGE:
-        pruning.prune(home / SITE_PACKAGES, package.source)
+        pruning.prune_unused_modules(home / SITE_PACKAGES, package.source)
     (home / "pyvenv.cfg").write_text(PYVENV_CFG)
     (home / "bin").mkdir()
     (home / "bin" / "python").symlink_to("/usr/bin/python3")
-    wheels.write_script(home / "bin" / package.program, package.venv, home / SITE_PACKAGES)
+    wheels.write_entry_point_script(
+        home / "bin" / package.program, package.venv, home / SITE_PACKAGES
+    )
 
 
 def add_system_files(package: DebianPackage, root: Path) -> None:
@@ -144,10 +149,10 @@ def add_system_files(package: DebianPackage, root: Path) -> None:
             path.write_text(steps.relocate_unit(unit.read_text(), package.venv))
     if package is NODE_PACKAGE:
         hook = steps.FileSpec(
-            path=f"{oci_hook.HOOKS_DIR}/{oci_hook.FILE_NAME}",
-            text=oci_hook.render(f"{package.venv}/{SITE_PACKAGES}"),
+            path=f"{oci_hook.HOOKS_DIR}/{oci_hook.HOOK_FILE_NAME}",
+            text=oci_hook.render_hook_json(f"{package.venv}/{SITE_PACKAGES}"),
         )
-        for file in (packages.PODMAN_CONFIG, apparmor.RULES_FILE, hook):
+        for file in (packages.PODMAN_CONFIG, apparmor.APPARMOR_RULES_FILE, hook):
             path = root / file.path[1:]
             path.parent.mkdir(parents=True)
             path.write_text(file.text)

@@ -12,7 +12,7 @@ from pathlib import Path
 from edge.lab import processes
 from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.network import delay_proxy, switch
-from edge.lab.network.switch import BRIDGE
+from edge.lab.network.switch import BRIDGE_NAME
 from edge.lab.state import NETNS_DIR
 
 STOP_TIMEOUT = 1.0
@@ -20,12 +20,12 @@ STOP_TIMEOUT = 1.0
 
 def set_delay(lab: LabLayout, machine: LabMachine, least: float, most: float) -> None:
     """Delay every frame in both directions by ``least`` to ``most`` seconds."""
-    if switch.raw_port(machine) in switch.link_states(lab):
+    if switch.delayed_port_name(machine) in switch.link_states(lab):
         processes.stop_recorded(_record(lab, machine), within=STOP_TIMEOUT)
     else:
         _splice(lab, machine)
     args = (*_interfaces(machine), str(least), str(most))
-    process = processes.start(
+    process = processes.start_detached(
         (sys.executable, "-Pm", delay_proxy.__name__, *args),
         environ={"PYTHONPATH": str(Path(__file__).parents[3]), "LANG": "C.UTF-8"},
         log=lab.logs / f"{machine.name}.relay.log",
@@ -37,7 +37,7 @@ def set_delay(lab: LabLayout, machine: LabMachine, least: float, most: float) ->
 def remove_delay(lab: LabLayout, machine: LabMachine) -> None:
     """Restore the machine's direct link, if it has a delay."""
     processes.stop_recorded(_record(lab, machine), within=STOP_TIMEOUT)
-    raw = switch.raw_port(machine)
+    raw = switch.delayed_port_name(machine)
     if raw not in switch.link_states(lab):
         return
     state = _link_state(lab, machine)
@@ -45,7 +45,7 @@ def remove_delay(lab: LabLayout, machine: LabMachine) -> None:
         f"link delete dev {machine.port}",
         f"link set dev {raw} down",
         f"link set dev {raw} name {machine.port}",
-        f"link set dev {machine.port} master {BRIDGE} {state}",
+        f"link set dev {machine.port} master {BRIDGE_NAME} {state}",
         namespace=lab.lan,
     )
 
@@ -68,7 +68,7 @@ def _splice(lab: LabLayout, machine: LabMachine) -> None:
         f"link set dev {port} nomaster",
         f"link set dev {port} name {raw}",
         f"link add name {port} type veth peer name {proxy_end}",
-        f"link set dev {port} master {BRIDGE} {state}",
+        f"link set dev {port} master {BRIDGE_NAME} {state}",
         f"link set dev {proxy_end} up",
         f"link set dev {raw} {state}",
         namespace=lab.lan,
@@ -81,7 +81,7 @@ def _link_state(lab: LabLayout, machine: LabMachine) -> str:
 
 
 def _interfaces(machine: LabMachine) -> tuple[str, str]:
-    return switch.raw_port(machine), f"{machine.port}.relay"
+    return switch.delayed_port_name(machine), f"{machine.port}.relay"
 
 
 def _record(lab: LabLayout, machine: LabMachine) -> Path:

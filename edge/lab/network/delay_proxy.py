@@ -23,7 +23,7 @@ ETH_P_ALL = 0x0003  # linux/if_ether.h
 SOL_PACKET = 263  # linux/socket.h
 PACKET_VNET_HDR = 15  # linux/if_packet.h
 PACKET_IGNORE_OUTGOING = 23
-FRAME_MAX = 70_000  # bytes: 64 KiB in segments, and the headers
+MAX_FRAME_BYTES = 70_000  # bytes: 64 KiB in segments, and the headers
 RECEIVE_BUFFER_BYTES = 4 * MIB
 POLL_INTERVAL = 1.0
 
@@ -59,7 +59,7 @@ class DelayProxy:
         """Queue all frames waiting on a socket. Its interface going down raises one error."""
         while True:
             try:
-                frame = source.recv(FRAME_MAX)
+                frame = source.recv(MAX_FRAME_BYTES)
             except OSError:
                 return
             due = time.monotonic() + self._random.uniform(self._least, self._most)

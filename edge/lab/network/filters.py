@@ -16,14 +16,14 @@ from edge.lab import programs
 from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.state import NETNS_DIR
 
-LOSS_STEPS = 10_000  # loss is set in hundredths of a per cent
-LOSS_RULE = re.compile(r'iifname "(\w+)" (?:numgen random mod \d+ < (\d+) )?drop')
+LOSS_RESOLUTION = 10_000  # loss is set in hundredths of a per cent
+LOSS_RULE_PATTERN = re.compile(r'iifname "(\w+)" (?:numgen random mod \d+ < (\d+) )?drop')
 CHAIN_TEMPLATE = "{ type filter hook %s priority 0; policy accept; }"
 PARTITION_TABLE = "partition"
 
 Direction = Literal["in", "out"]
 # The netfilter hook and the interface match for each direction.
-DIRECTION_HOOKS = {"out": ("prerouting", "iifname"), "in": ("postrouting", "oifname")}
+NFT_HOOKS_BY_DIRECTION = {"out": ("prerouting", "iifname"), "in": ("postrouting", "oifname")}
 
 
 def set_loss(lab: LabLayout, machine: LabMachine, percent: float) -> None:
@@ -31,9 +31,9 @@ def set_loss(lab: LabLayout, machine: LabMachine, percent: float) -> None:
     table = f"loss_{machine.port}"
     rules = _delete_table(table)
     if percent > 0:
-        steps = round(percent * LOSS_STEPS / 100)
+        steps = round(percent * LOSS_RESOLUTION / 100)
         # nft refuses a condition that is always true.
-        chance = f"numgen random mod {LOSS_STEPS} < {steps}" if steps < LOSS_STEPS else ""
+        chance = f"numgen random mod {LOSS_RESOLUTION} < {steps}" if steps < LOSS_RESOLUTION else ""
         rules += [*_drop(table, machine, "out", chance), *_drop(table, machine, "in", chance)]
     _nft(lab, rules)
 
@@ -42,19 +42,19 @@ def loss_percentages(lab: LabLayout) -> dict[str, float]:
     """Return the packet loss in per cent of each machine that has any."""
     rules = (rule for table, rule in _ruleset_lines(lab) if table.startswith("loss_"))
     return {
-        port: int(steps or LOSS_STEPS) * 100 / LOSS_STEPS
+        port: int(steps or LOSS_RESOLUTION) * 100 / LOSS_RESOLUTION
         for rule in rules
-        for port, steps in LOSS_RULE.findall(rule)
+        for port, steps in LOSS_RULE_PATTERN.findall(rule)
     }
 
 
-def set_one_way(lab: LabLayout, machine: LabMachine, direction: Direction) -> None:
+def block_direction(lab: LabLayout, machine: LabMachine, direction: Direction) -> None:
     """Drop all frames that the machine sends (``out``) or receives (``in``)."""
     table = f"oneway_{machine.port}"
     _nft(lab, [*_delete_table(table), *_drop(table, machine, direction)])
 
 
-def end_one_way(lab: LabLayout, machine: LabMachine) -> None:
+def unblock_directions(lab: LabLayout, machine: LabMachine) -> None:
     _nft(lab, _delete_table(f"oneway_{machine.port}"))
 
 
@@ -111,7 +111,7 @@ def _delete_table(table: str) -> list[str]:
 
 
 def _drop(table: str, machine: LabMachine, direction: Direction, condition: str = "") -> list[str]:
-    hook, side = DIRECTION_HOOKS[direction]
+    hook, side = NFT_HOOKS_BY_DIRECTION[direction]
     return [
         f"add table bridge {table}",
         f"add chain bridge {table} {direction} {CHAIN_TEMPLATE % hook}",

@@ -16,7 +16,7 @@ from edge.lab.layout import FIRST_GUEST_OCTET, MAX_GUESTS, SWITCH_OCTET, LabLayo
 from edge.lab.network import switch
 from edge.lab.state import NETNS_DIR
 
-LEASE_SECONDS = 3600  # a renewal always gives the same address
+DHCP_LEASE_SECONDS = 3600  # a renewal always gives the same address
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,7 +34,7 @@ class GuestPort:
         return ("nsenter", f"--net={self.namespace}")
 
 
-def plan_port(lab: LabLayout, number: int) -> GuestPort:
+def plan_guest_port(lab: LabLayout, number: int) -> GuestPort:
     """Return the port of guest ``number``, counted from 1, without creating it.
 
     Raises:
@@ -51,28 +51,28 @@ def plan_port(lab: LabLayout, number: int) -> GuestPort:
     )
 
 
-def attach(lab: LabLayout, number: int) -> GuestPort:
+def attach_guest(lab: LabLayout, number: int) -> GuestPort:
     """Create a guest's port and start the DHCP server, unless they exist.
 
     Raises:
         LabError: the lab is not up, or the number is out of range.
     """
-    port = plan_port(lab, number)
+    port = plan_guest_port(lab, number)
     if not port.namespace.exists():
         raise LabError(f"cannot attach a guest: lab {lab.name} is not up")
     _start_dhcp(lab)
     if port.tap not in switch.link_states(lab):
         switch.ip_batch(
             f"tuntap add dev {port.tap} mode tap",
-            f"link set dev {port.tap} master {switch.BRIDGE} up",
+            f"link set dev {port.tap} master {switch.BRIDGE_NAME} up",
             namespace=lab.lan,
         )
     return port
 
 
-def detach(lab: LabLayout, number: int) -> None:
+def detach_guest(lab: LabLayout, number: int) -> None:
     """Remove a virtual machine's TAP device from the lab's bridge, if it exists."""
-    port = plan_port(lab, number)
+    port = plan_guest_port(lab, number)
     if port.tap in switch.link_states(lab):
         programs.run_command("ip", "-n", lab.lan, "link", "delete", "dev", port.tap)
 
@@ -80,23 +80,23 @@ def detach(lab: LabLayout, number: int) -> None:
 def set_link(lab: LabLayout, number: int, *, up: bool) -> None:
     """Set a guest's switch port up or down."""
     state = "up" if up else "down"
-    tap = plan_port(lab, number).tap
+    tap = plan_guest_port(lab, number).tap
     programs.run_command("ip", "-n", lab.lan, "link", "set", "dev", tap, state)
 
 
 def render_dhcp_config(lab: LabLayout, folder: Path) -> str:
     """Render udhcpd's configuration: static leases and the lab's gateway."""
-    planned = [plan_port(lab, number) for number in range(1, MAX_GUESTS + 1)]
+    planned = [plan_guest_port(lab, number) for number in range(1, MAX_GUESTS + 1)]
     lines = (
         f"start {planned[0].address}",
         f"end {planned[-1].address}",
         f"max_leases {MAX_GUESTS}",
-        f"interface {switch.BRIDGE}",
+        f"interface {switch.BRIDGE_NAME}",
         f"lease_file {folder / 'dhcp.leases'}",
         f"pidfile {folder / 'dhcp.pid'}",
         f"option subnet {lab.subnet.netmask}",
         f"option router {lab.host_address}",
-        f"option lease {LEASE_SECONDS}",
+        f"option lease {DHCP_LEASE_SECONDS}",
         *(f"static_lease {each.mac} {each.address}" for each in planned),
     )
     return "\n".join(lines) + "\n"
@@ -109,11 +109,11 @@ def _start_dhcp(lab: LabLayout) -> None:
         return
     # The DHCP server needs an address on the bridge to reply from.
     address = f"{lab.subnet[SWITCH_OCTET]}/{lab.subnet.prefixlen}"
-    switch.ip_batch(f"address replace {address} dev {switch.BRIDGE}", namespace=lab.lan)
+    switch.ip_batch(f"address replace {address} dev {switch.BRIDGE_NAME}", namespace=lab.lan)
     config = lab.run / "dhcp.conf"
     files.write(config, render_dhcp_config(lab, lab.run).encode())
     (lab.run / "dhcp.leases").touch()
-    process = processes.start(
+    process = processes.start_detached(
         ("busybox", "udhcpd", "-f", "-S", str(config)),
         environ={},
         log=lab.logs / "dhcp.log",

@@ -9,7 +9,7 @@ import os
 from pathlib import Path
 
 from edge.errors import LabError
-from edge.lab.layout import BROKER, HUB, LabLayout
+from edge.lab.layout import BROKER_MACHINE, HUB_MACHINE, LabLayout
 
 HOSTS_FILE = Path("/etc/hosts")
 
@@ -18,14 +18,14 @@ def add_entries(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
     """Add /etc/hosts entries: one host name for all hubs, and one for all brokers."""
     lines = [
         f"{each.address} {lab.server_host(kind)}".encode()
-        for kind in (HUB, BROKER)
+        for kind in (HUB_MACHINE, BROKER_MACHINE)
         for each in lab.machines_of_kind(kind)
         if each.address != lab.server_host(kind)
     ]
     set_entries(lab, lines, path)
 
 
-def remove(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
+def remove_entries(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
     """Remove this lab's entries from /etc/hosts, and keep all others."""
     set_entries(lab, [], path)
 

@@ -17,15 +17,15 @@ from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.processes import NetnsId
 from edge.lab.state import NETNS_DIR
 
-BRIDGE = "lan"
-HOST_PORT = "host"
+BRIDGE_NAME = "lan"
+HOST_BRIDGE_PORT = "host"
 HOST_NETNS = Path("/proc/self/ns/net")
-MIN_ROUTE_PREFIX = 8  # wider routes are VPN catch-alls, which ours overrides
+MIN_ROUTE_PREFIX_LENGTH = 8  # wider routes are VPN catch-alls, which ours overrides
 MACHINE_INTERFACE = "eth0"
-RAW_SUFFIX = ".raw"  # added to a port's name while a delay proxy replaces it
+DELAYED_PORT_SUFFIX = ".raw"  # added to a port's name while a delay proxy replaces it
 
 
-def create(lab: LabLayout) -> None:
+def create_switch(lab: LabLayout) -> None:
     """Create the switch and the host's veth pair, unless both exist.
 
     Raises:
@@ -34,24 +34,24 @@ def create(lab: LabLayout) -> None:
     if (NETNS_DIR / lab.lan).exists() and _has_host_link(lab):
         return
     _refuse_overlap(lab)
-    remove(lab)
+    remove_switch(lab)
     programs.run_command("ip", "netns", "add", lab.lan)
     ip_batch(
         f"link add name {lab.lan} address {lab.host_mac} type veth"
-        f" peer name {HOST_PORT} netns {lab.lan}",
+        f" peer name {HOST_BRIDGE_PORT} netns {lab.lan}",
         f"address add {lab.host_address}/{lab.subnet.prefixlen} dev {lab.lan}",
         f"link set dev {lab.lan} up",
     )
     ip_batch(
         "link set dev lo up",
-        f"link add name {BRIDGE} type bridge mcast_snooping 0",
-        f"link set dev {BRIDGE} up",
-        f"link set dev {HOST_PORT} master {BRIDGE} up",
+        f"link add name {BRIDGE_NAME} type bridge mcast_snooping 0",
+        f"link set dev {BRIDGE_NAME} up",
+        f"link set dev {HOST_BRIDGE_PORT} master {BRIDGE_NAME} up",
         namespace=lab.lan,
     )
 
 
-def remove(lab: LabLayout) -> None:
+def remove_switch(lab: LabLayout) -> None:
     """Remove the switch and all its veth pairs, if it exists."""
     # Delete the veth pair first: the kernel cleans up a deleted namespace only later.
     if _has_host_link(lab):
@@ -62,13 +62,13 @@ def remove(lab: LabLayout) -> None:
     remove_namespace(lab.lan)
 
 
-def attach(lab: LabLayout, machine: LabMachine) -> None:
+def attach_machine(lab: LabLayout, machine: LabMachine) -> None:
     """Create a machine's namespace and its veth pair to the switch."""
     programs.run_command("ip", "netns", "add", machine.namespace)
     ip_batch(
         f"link add name {machine.port} type veth peer name {MACHINE_INTERFACE}"
         f" address {machine.mac} netns {machine.namespace}",
-        f"link set dev {machine.port} master {BRIDGE} up",
+        f"link set dev {machine.port} master {BRIDGE_NAME} up",
         namespace=lab.lan,
     )
     prefix = lab.subnet.prefixlen
@@ -81,9 +81,9 @@ def attach(lab: LabLayout, machine: LabMachine) -> None:
     )
 
 
-def detach(lab: LabLayout, machine: LabMachine) -> None:
+def detach_machine(lab: LabLayout, machine: LabMachine) -> None:
     """Remove a machine's veth pair and namespace, if they exist."""
-    for name in link_states(lab).keys() & {machine.port, raw_port(machine)}:
+    for name in link_states(lab).keys() & {machine.port, delayed_port_name(machine)}:
         programs.run_command("ip", "-n", lab.lan, "link", "delete", "dev", name)
     remove_namespace(machine.namespace)
 
@@ -92,13 +92,13 @@ def set_link(lab: LabLayout, machine: LabMachine, *, up: bool) -> None:
     """Set a machine's switch port up or down. The machine sees the carrier change."""
     state = "up" if up else "down"
     programs.run_command("ip", "-n", lab.lan, "link", "set", "dev", machine.port, state)
-    if (raw := raw_port(machine)) in link_states(lab):
+    if (raw := delayed_port_name(machine)) in link_states(lab):
         programs.run_command("ip", "-n", lab.lan, "link", "set", "dev", raw, state)
 
 
 def port_states(lab: LabLayout) -> dict[str, bool]:
     """Return whether each of the switch's machine ports is up."""
-    skip = ("lo", BRIDGE, HOST_PORT)
+    skip = ("lo", BRIDGE_NAME, HOST_BRIDGE_PORT)
     return {
         name: up for name, up in link_states(lab).items() if name not in skip and "." not in name
     }
@@ -112,9 +112,9 @@ def link_states(lab: LabLayout) -> dict[str, bool]:
     return {link["ifname"]: "UP" in link["flags"] for link in listing}
 
 
-def raw_port(machine: LabMachine) -> str:
+def delayed_port_name(machine: LabMachine) -> str:
     """Return the name that a machine's bridge port has while latency is injected."""
-    return f"{machine.port}{RAW_SUFFIX}"
+    return f"{machine.port}{DELAYED_PORT_SUFFIX}"
 
 
 def ip_batch(*lines: str, namespace: str | None = None) -> None:
@@ -160,7 +160,7 @@ def host_routes() -> list[tuple[str, IPv4Network]]:
         for route in json.loads(output)
         if route["dst"] != "default"
     )
-    return [each for each in pairs if each[1].prefixlen >= MIN_ROUTE_PREFIX]
+    return [each for each in pairs if each[1].prefixlen >= MIN_ROUTE_PREFIX_LENGTH]
 
 
 def _refuse_overlap(lab: LabLayout) -> None:

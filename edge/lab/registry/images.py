@@ -21,12 +21,12 @@ from edge.lab.layout import LabLayout
 from edge.registry.access import RegistryAccess
 from edge.registry.client import RegistryClient
 
-NAME_COMPONENT = r"[a-z0-9]+(?:[._-][a-z0-9]+)*"
-REPOSITORY_PATTERN = re.compile(rf"{NAME_COMPONENT}(?:/{NAME_COMPONENT})*")
+NAME_COMPONENT_PATTERN = r"[a-z0-9]+(?:[._-][a-z0-9]+)*"
+REPOSITORY_PATTERN = re.compile(rf"{NAME_COMPONENT_PATTERN}(?:/{NAME_COMPONENT_PATTERN})*")
 TAG_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,127}")
 DEFAULT_TAG = "latest"
 # Maps `uname -m` to the Go architecture names that registries use.
-ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm"}
+OCI_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm"}
 # Sorted names, numeric owners and no timestamps make the archive reproducible.
 TAR_COMMAND = (
     *("tar", "--create", "--sort=name", "--mtime=@0", "--numeric-owner"),
@@ -54,7 +54,7 @@ class LabImageConfig:
     volumes: tuple[str, ...] = ()
 
 
-def build(lab: LabLayout, folder: Path, name: str, settings: LabImageConfig) -> str:
+def build_and_push(lab: LabLayout, folder: Path, name: str, settings: LabImageConfig) -> str:
     """Build ``folder`` into the image ``name`` (``web`` or ``web:1``) and push it.
 
     Returns the reference with the manifest's digest: ``10.90.0.1:5000/web@sha256:…``.
@@ -63,7 +63,7 @@ def build(lab: LabLayout, folder: Path, name: str, settings: LabImageConfig) -> 
         LabError: the name or folder is invalid, or the registry is unreachable.
     """
     with workspace(lab) as scratch:
-        return push(lab, (build_layer(folder, scratch / "layer"),), name, settings)
+        return push_image(lab, (build_layer(folder, scratch / "layer"),), name, settings)
 
 
 def build_layer(folder: Path, path: Path) -> OciLayer:
@@ -82,7 +82,9 @@ def build_layer(folder: Path, path: Path) -> OciLayer:
         raise LabError(f"cannot build an image from {folder}: {error}") from error
 
 
-def push(lab: LabLayout, layers: tuple[OciLayer, ...], name: str, settings: LabImageConfig) -> str:
+def push_image(
+    lab: LabLayout, layers: tuple[OciLayer, ...], name: str, settings: LabImageConfig
+) -> str:
     """Push an image of these layers, lowest first; return its reference."""
     repository, tag = _parse_name(name)
     try:
@@ -116,7 +118,7 @@ def _config(settings: LabImageConfig) -> dict[str, object]:
     ports: dict[str, object] = {f"{settings.port}/tcp": {}} if settings.port else {}
     volumes: dict[str, object] = {path: {} for path in settings.volumes}
     return {
-        "architecture": ARCHITECTURES.get(machine, machine),
+        "architecture": OCI_ARCHITECTURES.get(machine, machine),
         "os": "linux",
         "config": {
             "Cmd": list(settings.command),

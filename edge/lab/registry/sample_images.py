@@ -15,7 +15,7 @@ from edge.lab import programs
 from edge.lab.layout import LabLayout
 from edge.lab.registry import images
 
-PORT = 80
+HTTP_PORT = 80
 USER_ID = 1000
 BUSYBOX_APPLETS = ("sh", "cat", "hostname", "httpd", "kill", "nc", "sleep", "wget")
 EXECUTABLE_MODE = 0o755
@@ -32,12 +32,12 @@ trap 'kill "$server" 2>/dev/null; exit 0' TERM INT
 server=$!
 wait "$server"
 """
-HEALTHY_SERVER = "httpd -f -p 80 -h /www"
+HEALTHY_SERVER_COMMAND = "httpd -f -p 80 -h /www"
 # httpd cannot return an error for a plain path, so a script writes the response.
-UNHEALTHY_SERVER = "nc -ll -p 80 -e /answer"
+UNHEALTHY_SERVER_COMMAND = "nc -ll -p 80 -e /answer"
 
 # httpd runs this for / because there is no index.html.
-INDEX_SCRIPT = """\
+INDEX_CGI_SCRIPT = """\
 #!/bin/sh
 read -r version < /etc/version
 read -r host < /proc/sys/kernel/hostname
@@ -61,15 +61,17 @@ exec /www/cgi-bin/index.cgi
 """
 
 
-def push(lab: LabLayout) -> None:
+def push_sample_images(lab: LabLayout) -> None:
     """Build the sample web server images and push them to the lab's registry."""
     with images.workspace(lab) as scratch:
         lower = images.build_layer(_base(scratch / "base"), scratch / "base.layer")
         for tag, user in (("1", ""), ("2", ""), ("bad", ""), ("user", str(USER_ID))):
             root = _version(scratch / tag, tag)
             upper = images.build_layer(root, scratch / f"{tag}.layer")
-            settings = images.LabImageConfig(environment={"PATH": "/bin"}, user=user, port=PORT)
-            images.push(lab, (lower, upper), f"web:{tag}", settings)
+            settings = images.LabImageConfig(
+                environment={"PATH": "/bin"}, user=user, port=HTTP_PORT
+            )
+            images.push_image(lab, (lower, upper), f"web:{tag}", settings)
 
 
 def _base(root: Path) -> Path:
@@ -92,9 +94,9 @@ def _version(root: Path, tag: str) -> Path:
     version = "1" if tag == "user" else tag
     is_unhealthy = tag == "bad"
     _file(root / "etc" / "version", f"{version}\n")
-    _file(root / "www" / "cgi-bin" / "index.cgi", INDEX_SCRIPT, EXECUTABLE_MODE)
+    _file(root / "www" / "cgi-bin" / "index.cgi", INDEX_CGI_SCRIPT, EXECUTABLE_MODE)
     _file(root / "www" / "healthz", "ok\n")
-    server = UNHEALTHY_SERVER if is_unhealthy else HEALTHY_SERVER
+    server = UNHEALTHY_SERVER_COMMAND if is_unhealthy else HEALTHY_SERVER_COMMAND
     _file(root / "init", INIT_SCRIPT.format(server=server), EXECUTABLE_MODE)
     if is_unhealthy:
         _file(root / "answer", UNHEALTHY_SCRIPT, EXECUTABLE_MODE)

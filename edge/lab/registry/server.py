@@ -11,12 +11,12 @@ from edge.errors import LabError
 from edge.lab import processes, programs
 from edge.lab.layout import REGISTRY_PORT, LabLayout, LabMachine
 
-PROGRAM = "docker-registry"
+REGISTRY_PROGRAM = "docker-registry"
 START_TIMEOUT = 10.0
 POLL_INTERVAL = 0.02
 REQUEST_TIMEOUT = 2.0
 STOP_TIMEOUT = 3.0
-CONNECT_SCRIPT = "import socket, sys; socket.create_connection(sys.argv[1:], 3)"
+CONNECTION_TEST_SCRIPT = "import socket, sys; socket.create_connection(sys.argv[1:], 3)"
 
 
 def start(lab: LabLayout) -> None:
@@ -25,8 +25,10 @@ def start(lab: LabLayout) -> None:
         return
     config = _config(lab)
     files.write(config, _render_config(lab).encode())
-    process = processes.start(
-        (PROGRAM, "serve", str(config)), environ={"HOME": str(lab.registry_folder)}, log=_log(lab)
+    process = processes.start_detached(
+        (REGISTRY_PROGRAM, "serve", str(config)),
+        environ={"HOME": str(lab.registry_folder)},
+        log=_log(lab),
     )
     processes.save_record(_record(lab), process)
 
@@ -47,7 +49,7 @@ def check_reachable(lab: LabLayout, machine: LabMachine) -> None:
     """
     enter = ("nsenter", f"--net={machine.namespace_path}", sys.executable, "-I", "-c")
     try:
-        programs.run_command(*enter, CONNECT_SCRIPT, lab.host_address, str(REGISTRY_PORT))
+        programs.run_command(*enter, CONNECTION_TEST_SCRIPT, lab.host_address, str(REGISTRY_PORT))
     except LabError as error:
         problem = f"cannot reach the registry at {lab.registry} from {machine.name}"
         advice = f"allow incoming traffic in the host's firewall on {lab.lan}"
@@ -70,7 +72,7 @@ def is_ready(lab: LabLayout) -> bool:
 def stop(lab: LabLayout) -> None:
     """Stop the registry, even if its process record was lost."""
     processes.stop_recorded(_record(lab), within=STOP_TIMEOUT)
-    processes.kill_matching(processes.with_arguments(PROGRAM, str(_config(lab))))
+    processes.kill_matching(processes.with_arguments(REGISTRY_PROGRAM, str(_config(lab))))
 
 
 def _render_config(lab: LabLayout) -> str:

@@ -24,7 +24,7 @@ from hub.broker.products import ejabberd
 
 MQTT_PORT, PEER_PORT = 8883, 5210
 LIB_DIR = Path("/usr/lib")
-LOW_RESOURCE_ARGS = (
+ERLANG_LOW_RESOURCE_ARGS = (
     *("+S", "1", "+SDcpu", "1", "+SDio", "2", "+Q", "65536"),
     *("+sbwt", "none", "+sbwtdcpu", "none", "+sbwtdio", "none"),
 )
@@ -97,7 +97,7 @@ def check_installed() -> None:
     _find_installation()
 
 
-def prepare(config_dir: Path, member: ClusterMember) -> ProcessSpec:
+def prepare_member(config_dir: Path, member: ClusterMember) -> ProcessSpec:
     """Write a member's configuration and return the command that starts it.
 
     ``config_dir`` is the output of ``edge-hub broker --for ejabberd``, and is read at
@@ -114,7 +114,7 @@ def prepare(config_dir: Path, member: ClusterMember) -> ProcessSpec:
     cookie = hashlib.sha256((config_dir / KEY_FILE).read_bytes()).hexdigest()
     files.write(folder / ".erlang.cookie", cookie.encode())
     return ProcessSpec(
-        argv=(erl, *LOW_RESOURCE_ARGS, *_erl_args(member, folder)),
+        argv=(erl, *ERLANG_LOW_RESOURCE_ARGS, *_erl_args(member, folder)),
         environment={
             "PATH": programs.SEARCH_PATH,
             "HOME": str(folder),

@@ -21,7 +21,11 @@ UNSHARE_PREFIX = ("unshare", "--user", "--map-user=65534", "--map-group=65534", 
 
 The IPC namespace ensures that a killed server leaves no shared memory behind.
 """
-SETTINGS = ("unix_socket_directories=", "shared_buffers=16MB", "dynamic_shared_memory_type=mmap")
+SERVER_SETTINGS = (
+    "unix_socket_directories=",
+    "shared_buffers=16MB",
+    "dynamic_shared_memory_type=mmap",
+)
 
 
 def program_command(name: str) -> tuple[str, ...]:
@@ -38,10 +42,12 @@ def server_command(folder: Path, address: str, port: int = PORT) -> tuple[str, .
         _create_database(folder)
     files.remove(folder / DATA_DIR / "postmaster.pid")  # stale after a power loss
     args = ("-D", str(folder / DATA_DIR), "-h", address, "-p", str(port))
-    return (*program_command("postgres"), *args, *(f"--{each}" for each in SETTINGS))
+    return (*program_command("postgres"), *args, *(f"--{each}" for each in SERVER_SETTINGS))
 
 
-def url(folder: Path, address: str, port: int = PORT, name: str = USER, user: str = USER) -> str:
+def database_url(
+    folder: Path, address: str, port: int = PORT, name: str = USER, user: str = USER
+) -> str:
     """Return the PostgreSQL URL for a hub's ``database`` setting.
 
     The hub's database user and the administrator have the same password.
@@ -62,7 +68,7 @@ def _create_database(folder: Path) -> None:
     )
     programs.run_command(
         *(*program_command("postgres"), "--single", "-F", "-D", str(staging)),
-        *("--exit_on_error=on", *(f"--{each}" for each in SETTINGS), "postgres"),
+        *("--exit_on_error=on", *(f"--{each}" for each in SERVER_SETTINGS), "postgres"),
         text=f"CREATE USER {USER} PASSWORD '{password}'\nCREATE DATABASE {USER} OWNER {USER}\n",
         within=INIT_TIMEOUT,
     )

@@ -27,16 +27,16 @@ from node.device.identity import Identity
 from node.device.wallclock import ClockJumpDetector
 from node.uplink.neighbours.exchange import DocumentSync
 
-WAKE_DELAY = 0.002
+MAIN_LOOP_WAKE_DELAY = 0.002
 """Seconds from a wake-up to the next pass of the main loop."""
-REPORT_DELAY = 0.02
-REPORT_INTERVAL = 600.0
+STATUS_REPORT_DELAY = 0.02
+STATUS_REPORT_INTERVAL = 600.0
 FSYNC_SECONDS = (0.002, 0.03)
 """Minimum and maximum seconds for a durable write on a good SD card."""
 SLOW_FSYNC_SECONDS = (0.1, 1.5)
 """Minimum and maximum seconds for a durable write while the SD card collects garbage."""
 SLOW_FSYNC_CHANCE = 0.03
-CATCH_UP_INTERVAL = 10.0
+FULL_DISK_RETRY_INTERVAL = 10.0
 """Seconds before a write to a full disk is retried."""
 
 
@@ -85,8 +85,8 @@ class SimDaemon:
         )
         self._run_pass()
         context.broker.join(self.uplink.session)
-        self.later(CATCH_UP_INTERVAL, self._catch_up)
-        self.later(REPORT_INTERVAL, self._report_periodically)
+        self.later(FULL_DISK_RETRY_INTERVAL, self._catch_up)
+        self.later(STATUS_REPORT_INTERVAL, self._report_periodically)
 
     def terminate(self) -> None:
         """End the process, as after a crash or power loss."""
@@ -103,7 +103,7 @@ class SimDaemon:
         """Schedule one iteration of the daemon's main loop."""
         if not self._is_due:
             self._is_due = True
-            self.later(WAKE_DELAY, self._run_pass)
+            self.later(MAIN_LOOP_WAKE_DELAY, self._run_pass)
 
     def later(self, seconds: float, action: Callable[[], None]) -> None:
         """Run ``action`` after ``seconds``, if this process is still alive then."""
@@ -129,7 +129,7 @@ class SimDaemon:
         """Schedule a status report to the hub."""
         if not self._is_reporting:
             self._is_reporting = True
-            self.later(REPORT_DELAY, self._report)
+            self.later(STATUS_REPORT_DELAY, self._report)
 
     @property
     def now(self) -> float:
@@ -201,16 +201,16 @@ class SimDaemon:
         if self.agent.retry_after_store_error():
             self.wake()
             self.context.broker.reconnect(self.uplink.session)
-        self.later(CATCH_UP_INTERVAL, self._catch_up)
+        self.later(FULL_DISK_RETRY_INTERVAL, self._catch_up)
 
     def _report_periodically(self) -> None:
         self.report_soon()
-        self.later(REPORT_INTERVAL, self._report_periodically)
+        self.later(STATUS_REPORT_INTERVAL, self._report_periodically)
 
     def _report(self) -> None:
         self._is_reporting = False
         if not self.uplink.report(self.reconciler.statuses, self.site.neighbours()):
-            self.later(CATCH_UP_INTERVAL, self.report_soon)
+            self.later(FULL_DISK_RETRY_INTERVAL, self.report_soon)
 
     def _forward(self, device: str, datagram: bytes) -> None:
         self.uplink.forward(device, datagram)

@@ -21,7 +21,7 @@ from netmesh.membership import (
 from netmesh.transport import SendByBroker, SendDatagram
 from netmesh.view import Address, MeshView, Roster
 
-VIEW_MAX_AGE = 1.0
+MEMBERSHIP_VIEW_MAX_AGE = 1.0
 """Seconds after which an unchanged membership view is rebuilt, as in `netmesh.mesh`."""
 NEVER = float("inf")
 CLOCK_TOLERANCE = 1e-6
@@ -74,7 +74,7 @@ class SimMesh:
     @property
     def view(self) -> MeshView:
         """Return the site's devices and their state, as known through gossip."""
-        if self._view is None or self.now - self._view.at >= VIEW_MAX_AGE:
+        if self._view is None or self.now - self._view.at >= MEMBERSHIP_VIEW_MAX_AGE:
             self._view = self.membership.view(self.now)
         return self._view
 

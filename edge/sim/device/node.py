@@ -169,7 +169,7 @@ class SimDevice:
 
     def wall(self) -> float:
         """Return the device's wall clock time."""
-        return max(0.0, fleet.START_TIME + self.environment.kernel.now + self.clock_offset)
+        return max(0.0, fleet.SIM_START_UNIX_TIME + self.environment.kernel.now + self.clock_offset)
 
     def log(self, kind: str, text: str, slot: str = "") -> None:
         """Add a line to the timeline."""
@@ -219,9 +219,9 @@ class SimDevice:
         """Write the documents of an enrolled device to the disk."""
         site = self.spec.site
         ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=self.spec.id)
-        member = fleet.signed_member(self.name, site)[1]
-        for data in (fleet.signed_trust(), fleet.signed_voucher(site), member):
-            verdict = judge(data, ledger, fleet.START_TIME)
+        member = fleet.signed_enrolment_record(self.name, site)[1]
+        for data in (fleet.signed_trust_document(), fleet.signed_join_token(site), member):
+            verdict = judge(data, ledger, fleet.SIM_START_UNIX_TIME)
             assert isinstance(verdict, Accepted), verdict  # noqa: S101 - made here
             ledger.record(verdict)
             self.disk.save_documents([verdict], ledger)

@@ -22,7 +22,7 @@ from node.reconcile import health, outcome, planner
 from node.reconcile.health import ProbeState
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
 
-VOTE_POLL_INTERVAL = 0.02
+QUORUM_POLL_INTERVAL = 0.02
 """Seconds between checks whether a quorum of devices has recorded a job attempt."""
 
 
@@ -132,14 +132,14 @@ class SimReconciler:
         try:
             if index < len(chain.actions):
                 if not self._is_recorded(chain.actions[index]):
-                    self.later(VOTE_POLL_INTERVAL, partial(self._perform, chain, index))
+                    self.later(QUORUM_POLL_INTERVAL, partial(self._perform, chain, index))
                     return
                 proceed = partial(self._perform, chain, index + 1)
                 self._begin(chain.actions[index], proceed)
                 return
-            self._history = outcome.chain_succeeded(self._history, chain, now)
+            self._history = outcome.record_actions_succeeded(self._history, chain, now)
         except EdgeError as error:
-            self._history = outcome.chain_failed(self._history, chain, str(error), now)
+            self._history = outcome.record_actions_failed(self._history, chain, str(error), now)
             self.agent.emit_event("failed", chain.key, str(error))
         self._busy.discard(chain.key)
         self.wake()

@@ -23,18 +23,18 @@ from node.containers.config import config_mounts
 from node.containers.container_spec import HostConfig
 from node.containers.replica import Container, JobAttempt
 
-START_SECONDS = (0.2, 0.8)
+CONTAINER_START_SECONDS = (0.2, 0.8)
 """Range of seconds for a container start: 0.17 to 0.4 as measured, plus a margin."""
-READY_SECONDS = (0.05, 0.3)
+CONTAINER_READY_SECONDS = (0.05, 0.3)
 """Range of seconds from a container's start to its first response."""
-STOP_SECONDS = (0.05, 0.6)
+CONTAINER_STOP_SECONDS = (0.05, 0.6)
 """Range of seconds that a container takes to exit after SIGTERM."""
 SLOW_STOP_SECONDS = (2.0, 10.0)
 """Range of seconds to stop a container that ignores SIGTERM and waits for SIGKILL."""
 SLOW_STOP_CHANCE = 0.1
 KILL_SECONDS = (0.0, 0.1)
 """Range of seconds from SIGKILL to the exit of a container whose lease expired."""
-GUARD_INTERVAL = 0.5
+LEASE_CHECK_INTERVAL = 0.5
 """Seconds between two checks for containers whose lease has expired."""
 JOB_SECONDS = (0.5, 20.0)
 """Range of seconds that a job run takes."""
@@ -114,7 +114,7 @@ class SimRuntime:
                 container, now = self.created[action.container], self.kernel.now
                 term = max(container.term, terms.get(container.slot, 0))
                 begin = partial(self._started, container, term, now)
-                self._later(self.rng.uniform(*START_SECONDS), begin, done)
+                self._later(self.rng.uniform(*CONTAINER_START_SECONDS), begin, done)
                 return
             case actions.Stop() if action.container in self.running:
                 self.running[action.container].was_stopped = True
@@ -160,9 +160,9 @@ class SimRuntime:
                 return
             if self.slept_at is None:
                 self._kill_expired()
-            self.kernel.after(GUARD_INTERVAL, check)
+            self.kernel.after(LEASE_CHECK_INTERVAL, check)
 
-        self.kernel.after(self.rng.random() * GUARD_INTERVAL, check)
+        self.kernel.after(self.rng.random() * LEASE_CHECK_INTERVAL, check)
 
     def power_cut(self) -> None:
         """Stop all containers as a power loss does; containers and images stay on disk."""
@@ -189,7 +189,7 @@ class SimRuntime:
         if at_once:
             return self.rng.uniform(*KILL_SECONDS)
         is_slow = self.rng.random() < SLOW_STOP_CHANCE
-        return self.rng.uniform(*(SLOW_STOP_SECONDS if is_slow else STOP_SECONDS))
+        return self.rng.uniform(*(SLOW_STOP_SECONDS if is_slow else CONTAINER_STOP_SECONDS))
 
     def _kill_expired(self) -> None:
         for container, run in sorted(self.running.items()):
@@ -244,7 +244,7 @@ class SimRuntime:
             version=container.version,
             is_strict=container.id in self.strict,
             began_at=self.kernel.now,
-            ready_at=self.kernel.now + self.rng.uniform(*READY_SECONDS),
+            ready_at=self.kernel.now + self.rng.uniform(*CONTAINER_READY_SECONDS),
             attempt=container.attempt,
         )
         if begun_at < self.woke_at:  # the machine was suspended during the start
@@ -272,7 +272,7 @@ class SimRuntime:
 
     @property
     def _wall(self) -> int:
-        return int(fleet.START_TIME + self.kernel.now)
+        return int(fleet.SIM_START_UNIX_TIME + self.kernel.now)
 
     def _on_ready(self, run: ContainerRun) -> None:
         if run.is_running:

@@ -22,16 +22,16 @@ from edge.model import Workload
 from edge.names import deployment_of
 from edge.placement import colocation, slot_kinds
 from edge.runs import dependencies
-from edge.sim.device.runtime import GUARD_INTERVAL, KILL_SECONDS, NEVER, ContainerRun
+from edge.sim.device.runtime import KILL_SECONDS, LEASE_CHECK_INTERVAL, NEVER, ContainerRun
 
-FENCED_SECONDS = GUARD_INTERVAL + KILL_SECONDS[1] + 0.01
+FENCED_AFTER_RESUME_SECONDS = LEASE_CHECK_INTERVAL + KILL_SECONDS[1] + 0.01
 """Time after a resume within which the guard must kill containers without a lease."""
 FencedSpan = tuple[float, float, bool]
 """Start, end, and whether the copy may be fenced in that period."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class StrictOverlap:
+class SplitBrain:
     """A split brain: two copies of an at-most-once (``strict``) replica ran at once."""
 
     slot: str
@@ -47,7 +47,7 @@ class StrictOverlap:
         return f"strict {self.slot} ran on {first} and on {second} {period}"
 
 
-def find_split_brain(history: Iterable[ContainerRun], now: float) -> list[StrictOverlap]:
+def find_split_brain(history: Iterable[ContainerRun], now: float) -> list[SplitBrain]:
     """Return every period in which two copies of an at-most-once replica ran together.
 
     A copy that is fenced, just after its machine resumed from suspend, does not count.
@@ -157,7 +157,9 @@ def find_unstarted_jobs(history: Iterable[ContainerRun], jobs: Iterable[str]) ->
     return [f"{each} never began" for each in jobs if each not in begun]
 
 
-def find_split_groups(history: Iterable[ContainerRun], colocated: Iterable[str]) -> list[str]:
+def find_colocation_violations(
+    history: Iterable[ContainerRun], colocated: Iterable[str]
+) -> list[str]:
     """Report ``colocated`` deployments whose workloads run on several devices."""
     nodes: dict[tuple[str, str], set[str]] = {}
     names = set(colocated)
@@ -172,15 +174,13 @@ def find_split_groups(history: Iterable[ContainerRun], colocated: Iterable[str])
     ]
 
 
-def _overlap(one: ContainerRun, other: ContainerRun, now: float) -> StrictOverlap | None:
+def _overlap(one: ContainerRun, other: ContainerRun, now: float) -> SplitBrain | None:
     for a in _spans(one, now):
         for b in _spans(other, now):
             at, end = max(a[0], b[0]), min(a[1], b[1])
             is_fenced = (a[2] and one.term < other.term) or (b[2] and other.term < one.term)
             if end > at and not is_fenced:
-                return StrictOverlap(
-                    slot=one.slot, first=one, second=other, at=at, seconds=end - at
-                )
+                return SplitBrain(slot=one.slot, first=one, second=other, at=at, seconds=end - at)
     return None
 
 
@@ -200,7 +200,7 @@ def _awake(begin: float, end: float, woke: float | None) -> Iterator[FencedSpan]
         if end > begin:
             yield (begin, end, False)
         return
-    middle = min(woke + FENCED_SECONDS, end)
+    middle = min(woke + FENCED_AFTER_RESUME_SECONDS, end)
     if middle > begin:
         yield (begin, middle, True)
     if end > middle:

@@ -7,10 +7,10 @@ from edge.sim.results import invariants
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 
-FALSE_ALARM_KINDS = frozenset({"dead", "takeover"})
+FALSE_FAILOVER_EVENT_KINDS = frozenset({"dead", "takeover"})
 """Event kinds that must not occur while all devices are healthy."""
 
-MAX_EXTENSIONS, EXTENSION_SECONDS = 3, 10.0
+MAX_SETTLE_EXTENSIONS, SETTLE_EXTENSION_SECONDS = 3, 10.0
 """How often, and by how long, a simulation that has not settled is extended.
 
 A lease may have been lost on a bad network, or a container may be between two runs.
@@ -36,17 +36,17 @@ class SimResult:
 def run_scenario(scenario: Scenario) -> SimResult:
     """Run a scenario until it has settled, and check the invariants."""
     simulation = Simulation(scenario).run()
-    for _ in range(MAX_EXTENSIONS):
+    for _ in range(MAX_SETTLE_EXTENSIONS):
         if not _unsettled(simulation):
             break
-        simulation.run(simulation.kernel.now + EXTENSION_SECONDS)
+        simulation.run(simulation.kernel.now + SETTLE_EXTENSION_SECONDS)
     return _result(simulation, check_invariants(simulation))
 
 
-def run_quiet_scenario(scenario: Scenario) -> SimResult:
+def run_healthy_scenario(scenario: Scenario) -> SimResult:
     """Run a scenario with healthy devices, and also report false failovers."""
     simulation = Simulation(scenario).run()
-    return _result(simulation, check_invariants(simulation) + false_alarms(simulation))
+    return _result(simulation, check_invariants(simulation) + find_false_failovers(simulation))
 
 
 def _unsettled(simulation: Simulation) -> list[str]:
@@ -54,7 +54,7 @@ def _unsettled(simulation: Simulation) -> list[str]:
     runs = simulation.container_runs
     problems = invariants.find_wrong_copy_counts(runs, simulation.slots, is_down=frozenset())
     problems += invariants.find_unstarted_jobs(runs, simulation.jobs)
-    return problems + invariants.find_split_groups(runs, simulation.scenario.together)
+    return problems + invariants.find_colocation_violations(runs, simulation.scenario.together)
 
 
 def check_invariants(simulation: Simulation) -> list[str]:
@@ -69,12 +69,12 @@ def check_invariants(simulation: Simulation) -> list[str]:
     return problems + _unsettled(simulation)
 
 
-def false_alarms(simulation: Simulation) -> list[str]:
+def find_false_failovers(simulation: Simulation) -> list[str]:
     """Report healthy devices that were declared dead, or whose replicas failed over."""
     return [
         f"{each.node} at {each.at:.1f} s: {each.kind} {each.slot or ''} {each.text}"
         for each in simulation.trace.lines
-        if each.kind in FALSE_ALARM_KINDS
+        if each.kind in FALSE_FAILOVER_EVENT_KINDS
     ]
 
 
@@ -88,7 +88,7 @@ def _result(simulation: Simulation, problems: list[str]) -> SimResult:
     )
 
 
-def format_entry(line: TraceEntry) -> str:
+def format_trace_entry(line: TraceEntry) -> str:
     """Format a timeline entry as one line."""
     term = f" (term {line.term})" if line.term else ""
     subject = f"{line.slot}{term} " if line.slot else ""

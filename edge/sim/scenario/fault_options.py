@@ -13,7 +13,7 @@ from edge.sim.scenario import faults
 from edge.sim.scenario.faults import FaultKind, SimFault
 
 DEVICE_FAULT_KINDS: tuple[FaultKind, ...] = ("kill", "crash", "pause", "suspend", "leave")
-RESTART_DELAY = 1.0
+DAEMON_RESTART_DELAY = 1.0
 """Seconds until systemd restarts a crashed daemon."""
 ALL_LINKS = "all"
 
@@ -77,7 +77,7 @@ def _ongoing(parsed: Sequence[SimFault], at: float) -> list[tuple[int, SimFault]
 
 def _with_restart(fault: SimFault) -> SimFault:
     if fault.kind == "crash" and fault.until is None:
-        return replace(fault, until=fault.at + RESTART_DELAY)
+        return replace(fault, until=fault.at + DAEMON_RESTART_DELAY)
     return fault
 
 

@@ -6,16 +6,16 @@ from random import Random
 
 from edge.model import Rejoin, Run, Workload
 from edge.sim import fleet
-from edge.sim.network import GOOD_LAN, LinkQuality
+from edge.sim.network import GOOD_LAN_QUALITY, LinkQuality
 from edge.sim.scenario import faults
 from edge.sim.scenario.faults import RandomFaultConfig
 from edge.sim.scenario.scenario import Scenario
 from edge.units import HOUR
 
-GENERAL_SECONDS = 200.0
-STRICT_SECONDS = 360.0
-JOBS_SECONDS = 300.0
-QUIET_SECONDS = HOUR
+GENERAL_SCENARIO_SECONDS = 200.0
+STRICT_SCENARIO_SECONDS = 360.0
+JOBS_SCENARIO_SECONDS = 300.0
+HEALTHY_SCENARIO_SECONDS = HOUR
 BAD_NETWORK = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
 """The worst network that must not cause a false failover: 20 % loss, 50 to 250 ms."""
 
@@ -32,21 +32,23 @@ def general_scenario(seed: int) -> Scenario:
     policy: Rejoin = rng.choice(["keep_original", "keep_taker", "keep_longest"])
     web = fake_workload("web", "available", rng.randint(1, 3), rejoin=policy)
     fixed = fake_workload("fixed", "none", 1)
-    quality = rng.choice([GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.05), BAD_NETWORK])
+    quality = rng.choice([GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK])
     rec = fake_workload("rec", "strict", 1, lease=_lease(quality, rng))
     names = tuple(each.name for each in fleet.device_specs(sites))
-    config = RandomFaultConfig(nodes=names, duration=GENERAL_SECONDS, has_voters=len(sites) == 1)
+    config = RandomFaultConfig(
+        nodes=names, duration=GENERAL_SCENARIO_SECONDS, has_voters=len(sites) == 1
+    )
     return Scenario(
         seed=seed,
         sites=sites,
         deployments={"web": (web, fixed), "rec": (rec,)},
-        duration=GENERAL_SECONDS,
+        duration=GENERAL_SCENARIO_SECONDS,
         link_quality=quality,
         faults=faults.random_faults(config, rng),
     )
 
 
-def sites_scenario(seed: int) -> Scenario:
+def multi_site_scenario(seed: int) -> Scenario:
     """Return two or three sites with per-site workloads and random faults.
 
     Some of the workloads are co-located on one device.
@@ -54,7 +56,7 @@ def sites_scenario(seed: int) -> Scenario:
     rng = _rng(seed, "sites")
     sizes = rng.choice([{"a": 2, "b": 2}, {"a": 3, "b": 2}, {"a": 3, "b": 1, "c": 2}])
     policy: Rejoin = rng.choice(["keep_original", "keep_taker", "keep_longest"])
-    quality = rng.choice([GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.05), BAD_NETWORK])
+    quality = rng.choice([GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK])
     broker = fake_workload("broker", "available", rejoin=policy, every="site")
     till = fake_workload("till", "strict", lease=_lease(quality, rng), every="site")
     fixed = fake_workload("fixed", "none", sites=("a",), every="site")
@@ -63,7 +65,7 @@ def sites_scenario(seed: int) -> Scenario:
     api = fake_workload("api", "available", 2, rejoin=policy)
     near = [fake_workload(each, "available", every="site") for each in ("log", "view")]
     names = tuple(each.name for each in fleet.device_specs(sizes))
-    config = RandomFaultConfig(nodes=names, duration=GENERAL_SECONDS, has_voters=False)
+    config = RandomFaultConfig(nodes=names, duration=GENERAL_SCENARIO_SECONDS, has_voters=False)
     return Scenario(
         seed=seed,
         sites=sizes,
@@ -75,7 +77,7 @@ def sites_scenario(seed: int) -> Scenario:
             "near": tuple(near),
         },
         together=frozenset({"shop", "near"}),
-        duration=GENERAL_SECONDS,
+        duration=GENERAL_SCENARIO_SECONDS,
         link_quality=quality,
         faults=faults.random_faults(config, rng),
     )
@@ -88,18 +90,20 @@ def strict_scenario(seed: int) -> Scenario:
     """
     rng = _rng(seed, "strict")
     count = (2, 3, 5)[seed % 3]
-    quality = rng.choice([GOOD_LAN, GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.1), BAD_NETWORK])
+    quality = rng.choice(
+        [GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.1), BAD_NETWORK]
+    )
     rec = fake_workload("rec", "strict", 1, lease=_lease(quality, rng))
     scenario = Scenario(
         seed=seed,
         sites={"a": count},
         deployments={"rec": (rec,)},
-        duration=STRICT_SECONDS,
+        duration=STRICT_SCENARIO_SECONDS,
         link_quality=quality,
     )
     names = tuple(f"n{each + 1}" for each in range(count))
     config = RandomFaultConfig(
-        nodes=names, duration=STRICT_SECONDS, max_faults=30, weights=faults.STRICT_WEIGHTS
+        nodes=names, duration=STRICT_SCENARIO_SECONDS, max_faults=30, weights=faults.STRICT_WEIGHTS
     )
     return replace(scenario, faults=faults.random_faults(config, rng))
 
@@ -115,7 +119,7 @@ def jobs_scenario(seed: int) -> Scenario:
         fake_workload("backup", "none", 1, run=minutely),
         fake_workload("count", "available", 1, run=once),
     )
-    quality = rng.choice([GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.05), BAD_NETWORK])
+    quality = rng.choice([GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK])
     lease = _lease(quality, rng)
     pay = (
         fake_workload("pay", "strict", 1, lease=lease, run=once),
@@ -125,21 +129,21 @@ def jobs_scenario(seed: int) -> Scenario:
     evening = _workflow(rng.choice([minutely, once]), rng)
     names = tuple(f"n{each + 1}" for each in range(count))
     config = RandomFaultConfig(
-        nodes=names, duration=JOBS_SECONDS, max_faults=20, weights=faults.JOBS_WEIGHTS
+        nodes=names, duration=JOBS_SCENARIO_SECONDS, max_faults=20, weights=faults.JOBS_WEIGHTS
     )
     return Scenario(
         seed=seed,
         sites={"a": count},
         deployments={"night": night, "pay": pay, "till": (close,), "evening": evening},
         together=frozenset({"evening"}),
-        duration=JOBS_SECONDS,
+        duration=JOBS_SCENARIO_SECONDS,
         job_failure_rate=0.3,
         link_quality=quality,
         faults=faults.random_faults(config, rng),
     )
 
 
-def quiet_scenario(seed: int, lasts: float = QUIET_SECONDS) -> Scenario:
+def healthy_scenario(seed: int, lasts: float = HEALTHY_SCENARIO_SECONDS) -> Scenario:
     """Return a scenario with five healthy devices on a bad network, one with a busy CPU."""
     web = fake_workload("web", "available", 3)
     rec = fake_workload("rec", "strict", 1)
@@ -155,10 +159,10 @@ def quiet_scenario(seed: int, lasts: float = QUIET_SECONDS) -> Scenario:
 
 GENERATORS: Mapping[str, Callable[[int], Scenario]] = {
     "general": general_scenario,
-    "sites": sites_scenario,
+    "sites": multi_site_scenario,
     "strict": strict_scenario,
     "jobs": jobs_scenario,
-    "quiet": quiet_scenario,
+    "quiet": healthy_scenario,
 }
 
 

@@ -20,12 +20,12 @@ from hub.alerts.notifications.receivers import AlertReceiver, Email, Webhook
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 
-OUTBOX_KEY = "alerts-outbox"
+OUTBOX_META_KEY = "alerts-outbox"
 """Key of the outbox in the database's metadata."""
 POLL_INTERVAL = 5.0
 """Seconds between checks of the outbox and of ``alerts.toml``."""
 
-LogLine = Callable[[str], None]
+LogFunction = Callable[[str], None]
 
 
 class ReceiverBackoff(Struct, frozen=True):
@@ -40,7 +40,7 @@ class AlertNotifier(Struct, kw_only=True):
 
     writer: StateWriter
     folder: Path
-    log: LogLine
+    log: LogFunction
     queue: Outbox = field(default_factory=Outbox)
     receivers: Mapping[str, AlertReceiver] = field(default_factory=dict)
     backoffs: dict[str, ReceiverBackoff] = field(default_factory=dict)
@@ -52,9 +52,11 @@ class AlertNotifier(Struct, kw_only=True):
     def load(self) -> None:
         """Load the stored outbox; start with an empty one if it is corrupt."""
         try:
-            self.queue = msgspec.json.decode(self.writer.get_meta(OUTBOX_KEY) or "{}", type=Outbox)
+            self.queue = msgspec.json.decode(
+                self.writer.get_meta(OUTBOX_META_KEY) or "{}", type=Outbox
+            )
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.writer.emit_event("damaged", OUTBOX_KEY, "cannot read pending notifications")
+            self.writer.emit_event("damaged", OUTBOX_META_KEY, "cannot read pending notifications")
 
     def enqueue(self, rows: tuple[AlertRow, ...]) -> dict[str, str]:
         """Queue notifications; return the metadata to commit with the alerts."""
@@ -76,9 +78,9 @@ class AlertNotifier(Struct, kw_only=True):
 
     def reload_receivers(self) -> None:
         """Reload ``alerts.toml`` if it changed; report an invalid file and skip it."""
-        path = self.folder / receivers.FILE
+        path = self.folder / receivers.ALERTS_CONFIG_FILE
         try:
-            content = files.read(path, at_most=receivers.FILE_MAX) or b""
+            content = files.read(path, at_most=receivers.CONFIG_MAX_BYTES) or b""
             if content == self.content:
                 return
             self.content = content
@@ -86,7 +88,7 @@ class AlertNotifier(Struct, kw_only=True):
         except ConfigError as error:
             if str(error) != self.problem:
                 self.problem = str(error)
-                self.writer.emit_event("untold", receivers.FILE, self.problem)
+                self.writer.emit_event("untold", receivers.ALERTS_CONFIG_FILE, self.problem)
                 self.log(self.problem)
             return
         self.problem = ""
@@ -124,7 +126,7 @@ class AlertNotifier(Struct, kw_only=True):
         return True
 
     def _serialise(self) -> dict[str, str]:
-        return {OUTBOX_KEY: msgspec.json.encode(self.queue).decode()}
+        return {OUTBOX_META_KEY: msgspec.json.encode(self.queue).decode()}
 
 
 def send(receiver: AlertReceiver, notification: AlertNotification, fleet: str, now: float) -> None:
@@ -140,8 +142,8 @@ def send(receiver: AlertReceiver, notification: AlertNotification, fleet: str, n
 
 def send_test_alert(folder: Path, fleet: str, now: float) -> dict[str, str]:
     """Send a test alert to all receivers; return each one's error, or ""."""
-    path = folder / receivers.FILE
-    content = files.read(path, at_most=receivers.FILE_MAX) or b""
+    path = folder / receivers.ALERTS_CONFIG_FILE
+    content = files.read(path, at_most=receivers.CONFIG_MAX_BYTES) or b""
     text = "this is a test alert; nothing is wrong"
     row = AlertRow(id=f"trial-{now:.0f}", kind="trial", text=text, began_at=now)
     errors: dict[str, str] = {}

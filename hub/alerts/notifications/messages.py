@@ -18,7 +18,7 @@ from edge.text_utils import join_some, one_line
 from hub.alerts.notifications.outbox import AlertNotification
 from hub.alerts.notifications.receivers import Email
 
-SUBJECT_MAX = 120
+EMAIL_SUBJECT_MAX_CHARS = 120
 LISTED_NAMES_MAX = 20
 
 
@@ -54,7 +54,7 @@ def build_email(notification: AlertNotification, fleet: str, receiver: Email) ->
     first = f"<{row.id}.{fleet}.began@tutti>"
     is_over = notification.transition == "ended"
     subject = f"{'Ended' if is_over else 'Alert'} in {fleet}: {row.text}"
-    message["Subject"] = one_line(subject, SUBJECT_MAX)
+    message["Subject"] = one_line(subject, EMAIL_SUBJECT_MAX_CHARS)
     message["From"], message["To"] = receiver.sender, ", ".join(receiver.to)
     message["Date"] = format_datetime(_utc(notification.at))
     message["Message-ID"] = f"<{row.id}.{fleet}.{notification.transition}@tutti>"

@@ -16,7 +16,7 @@ from edge.units import DAY, HOUR
 
 NOTIFICATIONS_MAX = 200
 """Enough for a worst-case day (see `hub.alerts.lifecycle`); older ones are dropped."""
-MAX_AGE = 2 * DAY
+NOTIFICATION_MAX_AGE = 2 * DAY
 """Seconds after which a notification is too old to send."""
 RETRY_DELAY_MIN, RETRY_DELAY_MAX = 5.0, HOUR
 """Seconds before the first retry, and the longest time between retries."""
@@ -73,7 +73,7 @@ def set_receivers(outbox: Outbox, receivers: Iterable[str]) -> Outbox:
 def next_notification(outbox: Outbox, receiver: str, now: float) -> AlertNotification | None:
     """Return a receiver's next notification, or None."""
     after = outbox.told.get(receiver, outbox.number)
-    waiting = (e for e in outbox.notices if e.number > after and now - e.at < MAX_AGE)
+    waiting = (e for e in outbox.notices if e.number > after and now - e.at < NOTIFICATION_MAX_AGE)
     return next(waiting, None)
 
 

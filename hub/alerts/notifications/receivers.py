@@ -30,9 +30,9 @@ from edge.errors import ConfigError
 from edge.names import Name
 from edge.text_utils import decode_text, explain_toml_error
 
-FILE = "alerts.toml"
-FILE_MAX = 64 * 1024  # bytes
-SECRET_PREFIX = "whsec_"  # noqa: S105 - as in the standardwebhooks.com specification
+ALERTS_CONFIG_FILE = "alerts.toml"
+CONFIG_MAX_BYTES = 64 * 1024  # bytes
+WEBHOOK_SECRET_PREFIX = "whsec_"  # noqa: S105 - as in the standardwebhooks.com specification
 SECRET_MIN_BYTES = 24  # from the same specification
 DEFAULT_PORTS = {"http": 80, "https": 443, "smtp": 587, "smtps": 465}
 
@@ -48,7 +48,7 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     @property
     def key(self) -> bytes:
         """Return the signing key, or b"" if there is none."""
-        return base64.b64decode(self.secret.removeprefix(SECRET_PREFIX))
+        return base64.b64decode(self.secret.removeprefix(WEBHOOK_SECRET_PREFIX))
 
 
 class Email(
@@ -106,7 +106,7 @@ def _problems(receiver: AlertReceiver) -> Iterator[str]:
         case Webhook():
             yield from _url_problems("url", receiver.url, ("https", "http"))
             if receiver.secret and not _is_secret(receiver.secret):
-                yield f"invalid secret; use {SECRET_PREFIX} and 24 bytes as base64"
+                yield f"invalid secret; use {WEBHOOK_SECRET_PREFIX} and 24 bytes as base64"
         case Email():
             yield from _url_problems("server", receiver.server, ("smtps", "smtp"))
             if receiver.password and not receiver.user:
@@ -130,10 +130,10 @@ def _url_problems(key: str, url: str, schemes: tuple[str, ...]) -> Iterator[str]
 
 def _is_secret(text: str) -> bool:
     try:
-        key = base64.b64decode(text.removeprefix(SECRET_PREFIX), validate=True)
+        key = base64.b64decode(text.removeprefix(WEBHOOK_SECRET_PREFIX), validate=True)
     except (binascii.Error, ValueError):
         return False
-    return text.startswith(SECRET_PREFIX) and len(key) >= SECRET_MIN_BYTES
+    return text.startswith(WEBHOOK_SECRET_PREFIX) and len(key) >= SECRET_MIN_BYTES
 
 
 def _is_mailbox(text: str) -> bool:

@@ -18,7 +18,7 @@ from hub.api.connections import proxy_protocol
 from hub.fleet import rate_limits
 from hub.fleet.rate_limits import ConnectionLimits, Quota
 
-READ_MAX = 32 * 1024
+READ_MAX_BYTES = 32 * 1024
 """Bytes that asyncio reads from a connection at once: two TLS records."""
 ACCEPT_RETRY_DELAY = 1.0
 """Seconds to wait when the process has run out of file descriptors."""
@@ -54,7 +54,7 @@ class TlsListener:
         """
         # Every connection allocates this buffer at once. asyncio's 256 KiB would take a
         # gigabyte for 4,000 idle connections, and there is no other way to set it.
-        asyncio.sslproto.SSLProtocol.max_size = READ_MAX
+        asyncio.sslproto.SSLProtocol.max_size = READ_MAX_BYTES
         with listening:
             async with asyncio.TaskGroup() as tasks:
                 await accept(listening, tasks, partial(self._handle, make_protocol))
@@ -69,7 +69,7 @@ class TlsListener:
         except (OSError, ValueError):
             connection.close()
             return
-        with self._quotas.reserve(rate_limits.sender_key(address)) as quota:
+        with self._quotas.reserve(rate_limits.rate_limit_key(address)) as quota:
             if not quota.grow(1):
                 self._counters["connection: too-many"] += 1
                 connection.close()
@@ -112,7 +112,7 @@ async def _read_proxy_header(connection: socket.socket) -> str:
     if connection.recv(1, socket.MSG_PEEK) != proxy_protocol.HEADER_START[:1]:
         return ""
     while not header.endswith(proxy_protocol.HEADER_END) and (
-        more := await loop.sock_recv(connection, proxy_protocol.LINE_MAX - len(header))
+        more := await loop.sock_recv(connection, proxy_protocol.HEADER_MAX_BYTES - len(header))
     ):
         header += more
     address = proxy_protocol.parse_client_address(header)

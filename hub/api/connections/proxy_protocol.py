@@ -8,8 +8,8 @@ connection can still wait for the next leader.
 from ipaddress import IPv6Address, ip_address
 
 HEADER_START, HEADER_END, ACK = b"PROXY", b"\r\n", b"+"
-LINE_MAX = 107
-HEADER_FIELDS = 6
+HEADER_MAX_BYTES = 107
+HEADER_FIELD_COUNT = 6
 
 
 def encode_header(client: tuple[str, int], server: tuple[str, int]) -> bytes:
@@ -23,7 +23,11 @@ def encode_header(client: tuple[str, int], server: tuple[str, int]) -> bytes:
 def parse_client_address(header: bytes) -> str:
     """Return the client address in a header; raise `ValueError` if it is invalid."""
     fields = header.split(b" ")
-    if len(fields) != HEADER_FIELDS or fields[0] != HEADER_START or not header.endswith(HEADER_END):
+    if (
+        len(fields) != HEADER_FIELD_COUNT
+        or fields[0] != HEADER_START
+        or not header.endswith(HEADER_END)
+    ):
         raise ValueError("invalid PROXY protocol header")
     return normalise_address(fields[2].decode())
 

@@ -23,19 +23,22 @@ from edge.mqtt.connection import LastWill, MqttSettings
 from edge.names import FleetName, NodeName
 from edge.units import KIB
 from hub.broker.checks import probe_clients
-from hub.broker.checks.probe_clients import ABSENCE_TIMEOUT, ProbeClient, ProbeInbox
+from hub.broker.checks.probe_clients import BLOCKED_MESSAGE_TIMEOUT, ProbeClient, ProbeInbox
 from hub.broker.publisher import MessageSink
-from hub.keys.authority import PROBE_PREFIX
+from hub.keys.authority import BROKER_TEST_CN_PREFIX
 
-PROBE_A, PROBE_B = NodeName(f"{PROBE_PREFIX}a"), NodeName(f"{PROBE_PREFIX}b")
-ANONYMOUS = NodeName(f"{PROBE_PREFIX}c")
+TEST_CLIENT_A, TEST_CLIENT_B = (
+    NodeName(f"{BROKER_TEST_CN_PREFIX}a"),
+    NodeName(f"{BROKER_TEST_CN_PREFIX}b"),
+)
+ANONYMOUS_TEST_CLIENT = NodeName(f"{BROKER_TEST_CN_PREFIX}c")
 """The name of the test client that connects without a certificate."""
 LARGE_MESSAGE_BYTES = 1023 * KIB  # with its topic, the largest packet that devices accept
-MESSAGES_MIN, RETAINED_MAX, QUEUED_MAX = 50, 1200, 6000
+MIN_TEST_MESSAGES, MAX_RETAINED_TEST_MESSAGES, MAX_QUEUED_TEST_MESSAGES = 50, 1200, 6000
 """Limits on test messages: two per device, up to just above the brokers' usual limits."""
-PUBLISH_BATCH = 10  # half of the hub's in-flight limit
+PUBLISH_BATCH_SIZE = 10  # half of the hub's in-flight limit
 SESSION_EXPIRY = 120  # seconds
-TOKEN_BYTES = 16
+TEST_PAYLOAD_BYTES = 16
 CLUSTER_SYNC_DELAY = 1.0
 """Seconds for a cluster to propagate a change to all its machines."""
 RECONNECT_DELAY = 1.0
@@ -67,7 +70,9 @@ class CheckSuite(Struct, kw_only=True):
             "device-login": self._device_login,
             "no-certificate": lambda: self._on_every_address(self._rejects_anonymous),
             "own-topics": lambda: self._on_every_address(self._device_receives),
-            "other-topics": lambda: self._on_every_address(partial(self._hides_topics, PROBE_B)),
+            "other-topics": lambda: self._on_every_address(
+                partial(self._hides_topics, TEST_CLIENT_B)
+            ),
             "report": lambda: self._on_every_address(self._hub_receives),
             "forged-report": lambda: self._on_every_address(self._drops_forgery),
             "second-connection": lambda: self._closes_first_connection(0),
@@ -84,7 +89,7 @@ class CheckSuite(Struct, kw_only=True):
         failures: dict[str, str] = {}
         for index, address in enumerate(self.addresses):
             try:
-                async with self._connect(PROBE_A, index=index):
+                async with self._connect(TEST_CLIENT_A, index=index):
                     pass
             except EdgeError as error:
                 failures[address] = f"at {address}, {error}"
@@ -94,37 +99,37 @@ class CheckSuite(Struct, kw_only=True):
 
     async def _rejects_anonymous(self, index: int) -> bool:
         with suppress(Unreachable):
-            async with self._connect(ANONYMOUS, index=index):
+            async with self._connect(ANONYMOUS_TEST_CLIENT, index=index):
                 return False
         return True
 
     async def _device_receives(self, index: int) -> bool:
-        topic = topics.desired(self.fleet, PROBE_A)
-        async with self._connect(PROBE_A, topic, index=index) as client:
+        topic = topics.desired(self.fleet, TEST_CLIENT_A)
+        async with self._connect(TEST_CLIENT_A, topic, index=index) as client:
             return await self._reaches(client, topic)
 
     async def _hub_receives(self, index: int) -> bool:
-        async with self._connect(PROBE_A, index=index) as client:
-            await client.publish(topics.report(self.fleet, PROBE_A), token := self._token())
+        async with self._connect(TEST_CLIENT_A, index=index) as client:
+            await client.publish(topics.report(self.fleet, TEST_CLIENT_A), token := self._token())
             return bool(await self.inbox.count(token))
 
     async def _hides_topics(self, owner: NodeName, index: int) -> bool:
-        own, other = topics.desired(self.fleet, PROBE_A), topics.desired(self.fleet, owner)
-        async with self._connect(PROBE_A, own, other, index=index) as client:
+        own, other = topics.desired(self.fleet, TEST_CLIENT_A), topics.desired(self.fleet, owner)
+        async with self._connect(TEST_CLIENT_A, own, other, index=index) as client:
             await self.hub.publish(other, token := self._token())
             if not await self._reaches(client, own) and not await client.wait_closed(0):
                 raise Unreachable("a device receives no messages at all")
-            return not await client.inbox.count(token, within=ABSENCE_TIMEOUT)
+            return not await client.inbox.count(token, within=BLOCKED_MESSAGE_TIMEOUT)
 
     async def _drops_forgery(self, index: int) -> bool:
-        async with self._connect(PROBE_B, index=index) as other:
-            await other.publish(topics.report(self.fleet, PROBE_A), token := self._token())
+        async with self._connect(TEST_CLIENT_B, index=index) as other:
+            await other.publish(topics.report(self.fleet, TEST_CLIENT_A), token := self._token())
         if not await self._hub_receives(index):
             raise Unreachable("the hub receives no messages at all")
-        return not await self.inbox.count(token, within=ABSENCE_TIMEOUT)
+        return not await self.inbox.count(token, within=BLOCKED_MESSAGE_TIMEOUT)
 
     async def _closes_first_connection(self, index: int) -> CheckOutcome:
-        async with self._connect(PROBE_A) as first, self._connect(PROBE_A, index=index):
+        async with self._connect(TEST_CLIENT_A) as first, self._connect(TEST_CLIENT_A, index=index):
             return await first.wait_closed(), ""
 
     async def _second_machine(self) -> CheckOutcome:
@@ -133,30 +138,30 @@ class CheckSuite(Struct, kw_only=True):
         return await self._closes_first_connection(-1)
 
     async def _client_id(self) -> CheckOutcome:
-        async with self._connect(PROBE_A) as client:
+        async with self._connect(TEST_CLIENT_A) as client:
             with suppress(Unreachable):
-                async with self._connect(PROBE_B, client_id=PROBE_A):
+                async with self._connect(TEST_CLIENT_B, client_id=TEST_CLIENT_A):
                     pass
-            return not await client.wait_closed(ABSENCE_TIMEOUT), ""
+            return not await client.wait_closed(BLOCKED_MESSAGE_TIMEOUT), ""
 
     async def _case_sensitivity(self) -> CheckOutcome:
         """Check whether the broker treats user names as case-sensitive.
 
         This uses a test client's name: logging in as ``hub`` might disconnect the hub.
         """
-        if await self._hides_topics(NodeName(PROBE_A.upper()), 0):
+        if await self._hides_topics(NodeName(TEST_CLIENT_A.upper()), 0):
             return True, ""
-        if not await self._hides_topics(PROBE_B, 0):
+        if not await self._hides_topics(TEST_CLIENT_B, 0):
             raise Unreachable("the broker lets every device read every topic")
         if "hub" in self.devices:
             return False, ""
         return True, "the broker ignores case, but no device may be named hub"
 
     async def _large_message(self) -> CheckOutcome:
-        topic = topics.mesh(self.fleet, PROBE_A, PROBE_B)
+        topic = topics.mesh(self.fleet, TEST_CLIENT_A, TEST_CLIENT_B)
         async with (
-            self._connect(PROBE_A, topic) as client,
-            self._connect(PROBE_B, index=-1) as other,
+            self._connect(TEST_CLIENT_A, topic) as client,
+            self._connect(TEST_CLIENT_B, index=-1) as other,
         ):
             await other.publish(topic, token := self._token())
             if not await client.inbox.count(token):
@@ -166,21 +171,21 @@ class CheckSuite(Struct, kw_only=True):
             return bool(sent and await client.inbox.count(large)), ""
 
     async def _last_will(self) -> CheckOutcome:
-        topic = topics.event(self.fleet, PROBE_A)
+        topic = topics.event(self.fleet, TEST_CLIENT_A)
         will = LastWill(topic=topic, payload=self._token(), retain=False)
-        async with self._connect(PROBE_A, index=-1, will=will) as client:
+        async with self._connect(TEST_CLIENT_A, index=-1, will=will) as client:
             client.connection.end("closed to test the last will")
         return bool(await self.inbox.count(will.payload)), ""
 
     async def _retained(self) -> CheckOutcome:
-        tokens = self._tokens(RETAINED_MAX)
-        wildcard = topics.mesh(self.fleet, PROBE_A, NodeName("+"))
+        tokens = self._tokens(MAX_RETAINED_TEST_MESSAGES)
+        wildcard = topics.mesh(self.fleet, TEST_CLIENT_A, NodeName("+"))
         messages = {wildcard.replace("+", str(n)): each for n, each in enumerate(tokens)}
         counts: list[int] = []
         try:
             await self._publish(list(messages.items()), retain=True)
             for index in range(len(self.addresses)):
-                async with self._connect(PROBE_A, wildcard, index=index) as client:
+                async with self._connect(TEST_CLIENT_A, wildcard, index=index) as client:
                     counts.append(await client.inbox.count(*tokens, within=CLUSTER_SYNC_DELAY))
         finally:
             await self._publish([(each, b"") for each in messages], retain=True)
@@ -190,12 +195,15 @@ class CheckSuite(Struct, kw_only=True):
         return max(counts) == len(tokens), detail
 
     async def _queue(self) -> CheckOutcome:
-        tokens, topic = self._tokens(QUEUED_MAX), topics.desired(self.fleet, PROBE_A)
-        async with self._connect(PROBE_A, topic, session_for=SESSION_EXPIRY):
+        tokens, topic = (
+            self._tokens(MAX_QUEUED_TEST_MESSAGES),
+            topics.desired(self.fleet, TEST_CLIENT_A),
+        )
+        async with self._connect(TEST_CLIENT_A, topic, session_for=SESSION_EXPIRY):
             pass
         await self._publish([(topic, each) for each in tokens], retain=False)
         # This connection requests no session, so the old session ends with it.
-        async with self._connect(PROBE_A, index=-1, clean_start=False) as client:
+        async with self._connect(TEST_CLIENT_A, index=-1, clean_start=False) as client:
             count = await client.inbox.count(*tokens)
         return count == len(tokens), f"{count} of {len(tokens)} arrived"
 
@@ -212,8 +220,8 @@ class CheckSuite(Struct, kw_only=True):
         return False
 
     async def _publish(self, messages: list[tuple[str, bytes]], *, retain: bool) -> None:
-        for start in range(0, len(messages), PUBLISH_BATCH):
-            batch = messages[start : start + PUBLISH_BATCH]
+        for start in range(0, len(messages), PUBLISH_BATCH_SIZE):
+            batch = messages[start : start + PUBLISH_BATCH_SIZE]
             await asyncio.gather(*(self.hub.publish(*e, retain=retain) for e in batch))
 
     @asynccontextmanager
@@ -221,18 +229,20 @@ class CheckSuite(Struct, kw_only=True):
         self, name: str, *filters: str, index: int = 0, **changes: object
     ) -> AsyncIterator[ProbeClient]:
         login, address = self.logins[name], self.addresses[index]
-        if name != ANONYMOUS and self.last_address.get(name, address) != address:
+        if name != ANONYMOUS_TEST_CLIENT and self.last_address.get(name, address) != address:
             await asyncio.sleep(RECONNECT_DELAY)
         self.last_address[name] = address
         login = replace(login, through=(address, login.port), **changes)
-        async with probe_clients.connect_probe(login, self.inbox.expected, *filters) as client:
+        async with probe_clients.connect_test_client(
+            login, self.inbox.expected, *filters
+        ) as client:
             yield client
 
-    def _token(self, size: int = TOKEN_BYTES) -> bytes:
+    def _token(self, size: int = TEST_PAYLOAD_BYTES) -> bytes:
         """Return a random payload that no earlier check can have left behind."""
         self.inbox.expected.add(token := os.urandom(size))
         return token
 
     def _tokens(self, limit: int) -> list[bytes]:
-        count = min(max(2 * len(self.devices), MESSAGES_MIN), limit)
+        count = min(max(2 * len(self.devices), MIN_TEST_MESSAGES), limit)
         return [self._token() for _ in range(count)]

@@ -6,9 +6,9 @@ from msgspec import Struct
 
 from edge.api.broker import BrokerCheck
 
-RULES_ADVICE = "install the rules from `edge-hub broker FOLDER --for PRODUCT`"
-ONLY_RULES_ADVICE = (
-    f"{RULES_ADVICE}, and no others: acl_file (Mosquitto, VerneMQ), no_match = deny (EMQX), "
+INSTALL_ACL_ADVICE = "install the rules from `edge-hub broker FOLDER --for PRODUCT`"
+EXCLUSIVE_ACL_ADVICE = (
+    f"{INSTALL_ACL_ADVICE}, and no others: acl_file (Mosquitto, VerneMQ), no_match = deny (EMQX), "
     "access_subscribe and access_publish (ejabberd)"
 )
 LOGIN_ADVICE = (
@@ -43,22 +43,22 @@ MESSAGES: Mapping[str, CheckMessages] = {
     "own-topics": CheckMessages(
         "a device receives the hub's messages",
         "a device does not receive the hub's messages",
-        f"{RULES_ADVICE}; {CLUSTER_ADVICE}",
+        f"{INSTALL_ACL_ADVICE}; {CLUSTER_ADVICE}",
     ),
     "other-topics": CheckMessages(
         "a device cannot read another device's topics",
         "a device can read another device's topics",
-        ONLY_RULES_ADVICE,
+        EXCLUSIVE_ACL_ADVICE,
     ),
     "report": CheckMessages(
         "a device's report reaches the hub",
         "a device's report does not reach the hub",
-        f"{RULES_ADVICE}; {CLUSTER_ADVICE}",
+        f"{INSTALL_ACL_ADVICE}; {CLUSTER_ADVICE}",
     ),
     "forged-report": CheckMessages(
         "a device cannot publish as another device",
         "a device can publish as another device",
-        ONLY_RULES_ADVICE,
+        EXCLUSIVE_ACL_ADVICE,
     ),
     "second-connection": CheckMessages(
         "a second connection of a client closes the first",
@@ -89,7 +89,7 @@ MESSAGES: Mapping[str, CheckMessages] = {
     "last-will": CheckMessages(
         "the hub is notified when a device's connection breaks",
         "no last will arrives, so lost devices count as online",
-        f"allow last wills, and {RULES_ADVICE}",
+        f"allow last wills, and {INSTALL_ACL_ADVICE}",
     ),
     "retained": CheckMessages(
         "retained messages are kept",

@@ -12,7 +12,7 @@ from edge.mqtt.connection import MqttConnection, MqttSettings, ReceivedPacket
 from edge.mqtt.dial import DialTarget
 
 RECEIVE_TIMEOUT = 5.0  # seconds to wait for an expected message
-ABSENCE_TIMEOUT = 0.3
+BLOCKED_MESSAGE_TIMEOUT = 0.3
 """Seconds to wait for a message that must not arrive, once a later one has arrived."""
 
 
@@ -56,7 +56,7 @@ class ProbeClient(Struct, frozen=True):
 
 
 @asynccontextmanager
-async def connect_probe(
+async def connect_test_client(
     settings: MqttSettings, expected: set[bytes], *topics: str
 ) -> AsyncIterator[ProbeClient]:
     """Connect a test client and subscribe; raise `Unreachable` or `TrustError`."""

@@ -14,11 +14,16 @@ from edge.mqtt.connection import MqttSettings
 from edge.mqtt.events import Disconnected, MqttEvent, MqttMessage
 from edge.names import FleetName
 from hub.broker.checks import messages
-from hub.broker.checks.conformance import ANONYMOUS, PROBE_A, PROBE_B, CheckSuite
+from hub.broker.checks.conformance import (
+    ANONYMOUS_TEST_CLIENT,
+    TEST_CLIENT_A,
+    TEST_CLIENT_B,
+    CheckSuite,
+)
 from hub.broker.checks.probe_clients import RECEIVE_TIMEOUT, ProbeInbox
 from hub.intake.writer import StateWriter
 from hub.keys import authority
-from hub.keys.authority import PROBE_PREFIX
+from hub.keys.authority import BROKER_TEST_CN_PREFIX
 
 MAX_BROKER_ADDRESSES = 8
 
@@ -37,7 +42,7 @@ class CheckRunner(Struct):
         """Inspect an MQTT event; return whether it was a message from a check's test client."""
         if isinstance(event, Disconnected):
             self.disconnect_reason = event.reason
-        prefix = f"{topics.root(self._fleet)}/nodes/{PROBE_PREFIX}"
+        prefix = f"{topics.root(self._fleet)}/nodes/{BROKER_TEST_CN_PREFIX}"
         if not isinstance(event, MqttMessage) or not event.topic.startswith(prefix):
             return False
         self.inbox.put(event.payload)
@@ -72,7 +77,10 @@ class CheckRunner(Struct):
             devices=frozenset(members),
             hub=self.broker,
             inbox=self.inbox,
-            logins={name: self._login(name) for name in (PROBE_A, PROBE_B, ANONYMOUS)},
+            logins={
+                name: self._login(name)
+                for name in (TEST_CLIENT_A, TEST_CLIENT_B, ANONYMOUS_TEST_CLIENT)
+            },
             addresses=await self._resolve_addresses(),
         )
         for name, check in suite.checks.items():
@@ -88,10 +96,10 @@ class CheckRunner(Struct):
 
     def _login(self, name: str) -> MqttSettings:
         hub_keys = self.writer.identity
-        if name == ANONYMOUS:
+        if name == ANONYMOUS_TEST_CLIENT:
             context = tls.client_context(hub_keys.ca_pem)
         else:
-            login = authority.issue_probe(hub_keys.ca, name, self.writer.clock())
+            login = authority.issue_broker_test_certificate(hub_keys.ca, name, self.writer.clock())
             context = tls.identified_context(hub_keys.ca_pem, login.certificate, login.key)
         return MqttSettings(
             host=self.settings.host,

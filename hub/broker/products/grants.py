@@ -7,8 +7,12 @@ from msgspec import Struct
 
 from edge import topics
 from edge.names import HUB_IDENTITY, FleetName
-from edge.trust.device_rules import VIEWER_PREFIX
-from hub.broker.mosquitto_config import DEVICE_READ_TOPICS, DEVICE_WRITE_TOPICS, VIEWER_READ_TOPICS
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
+from hub.broker.mosquitto_config import (
+    DASHBOARD_READ_TOPICS,
+    DEVICE_READ_TOPICS,
+    DEVICE_WRITE_TOPICS,
+)
 
 USERNAME_PLACEHOLDER = "%u"
 """Stands for the client's user name in a topic."""
@@ -45,9 +49,12 @@ def list_grants(
         )
 
     discovery = f"{topics.HOME_ASSISTANT}/#"
-    viewer_topics = (*under(*VIEWER_READ_TOPICS), discovery)
+    viewer_topics = (*under(*DASHBOARD_READ_TOPICS), discovery)
     return (
         TopicGrant(user=HUB_IDENTITY, reads=under("#"), writes=(*under("#"), discovery)),
-        *(TopicGrant(user=VIEWER_PREFIX + each, reads=viewer_topics) for each in broker.viewers),
+        *(
+            TopicGrant(user=READ_ONLY_CLIENT_PREFIX + each, reads=viewer_topics)
+            for each in broker.viewers
+        ),
         TopicGrant(user="", reads=under(*DEVICE_READ_TOPICS), writes=under(*DEVICE_WRITE_TOPICS)),
     )

@@ -49,7 +49,7 @@ REPLICA_BADGES: dict[str, Badge] = {
 """`edge.model.ReplicaState` → badge, for replicas on online devices."""
 
 
-def worst(badges: Iterable[Badge]) -> Badge:
+def worst_badge(badges: Iterable[Badge]) -> Badge:
     """Return the most severe badge, or "ok" if there are none."""
     return min(badges, key=WORST_FIRST.index, default="ok")
 

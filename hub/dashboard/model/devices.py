@@ -15,8 +15,8 @@ from hub.dashboard.model.replicas import ReplicaSummary
 from hub.fleet.devices import DeviceStatus
 from hub.store.state import FleetView
 
-DIGITS = re.compile(r"(\d+)")
-NAMES_MAX = 65_536
+DIGITS_PATTERN = re.compile(r"(\d+)")
+SORT_KEY_CACHE_SIZE = 65_536
 """Sort keys to cache: all names are sorted again for every snapshot."""
 STATE_REASONS = {
     "pending": "awaiting approval",
@@ -105,10 +105,10 @@ def device_states(view: FleetView) -> dict[str, str]:
     }
 
 
-@lru_cache(maxsize=NAMES_MAX)
+@lru_cache(maxsize=SORT_KEY_CACHE_SIZE)
 def natural_sort_key(name: str) -> tuple[str | int, ...]:
     """Return a sort key that puts ``till-10`` after ``till-2``."""
-    parts = DIGITS.split(name)
+    parts = DIGITS_PATTERN.split(name)
     return tuple(int(each) if i % 2 else each for i, each in enumerate(parts))
 
 

@@ -74,7 +74,7 @@ def summarise_jobs(
     return tuple(job for _, each in sorted(deployments.items()) for job in _summaries(each, places))
 
 
-def workflows(jobs: Iterable[JobSummary]) -> list[list[JobSummary]]:
+def group_into_workflows(jobs: Iterable[JobSummary]) -> list[list[JobSummary]]:
     """Group one deployment's jobs into workflows: two or more jobs linked by dependencies."""
     by_first: dict[str, list[JobSummary]] = {}
     for job in jobs:

@@ -22,7 +22,7 @@ REPLICA_LABELS: dict[Badge, str] = {
     "down": "down",
 }
 """Replica badge → label, healthiest first."""
-HEALTHIEST_FIRST = tuple(REPLICA_LABELS)
+BADGES_HEALTHIEST_FIRST = tuple(REPLICA_LABELS)
 
 
 class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
@@ -71,7 +71,7 @@ def summarise_replicas(
 
 
 def _rank(replica: ReplicaSummary) -> tuple[int, int]:
-    return HEALTHIEST_FIRST.index(replica.badge), -replica.row.term
+    return BADGES_HEALTHIEST_FIRST.index(replica.badge), -replica.row.term
 
 
 def _badge(row: ReplicaRow, states: Mapping[str, str]) -> Badge:

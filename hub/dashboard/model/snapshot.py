@@ -19,7 +19,7 @@ from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.failures import DeviceFailure
 from hub.dashboard.model.jobs import JobSummary
 from hub.dashboard.model.replicas import ReplicaSummary
-from hub.fleet.devices import presence_known_at
+from hub.fleet.devices import online_status_known_at
 from hub.keys import enrolment
 from hub.store.state import HubState
 from hub.telemetry.history import MetricsHistory
@@ -85,7 +85,7 @@ def take_snapshot(state: HubState, extras: SnapshotExtras, now: float) -> Dashbo
         fleet=state.ledger.fleet,
         taken_at=now,
         extras=extras,
-        known_at=presence_known_at(state.ledger, state.signals),
+        known_at=online_status_known_at(state.ledger, state.signals),
         listens_since=state.subscribed_since,
         recovering=state.recovery.summary,
         devices=devices.summarise_devices(view.fleet, states, slots),
@@ -95,7 +95,7 @@ def take_snapshot(state: HubState, extras: SnapshotExtras, now: float) -> Dashbo
         ),
         jobs=jobs.summarise_jobs(state.ledger.deployments, slots.values()),
         failures=failures.find_failures(extras.events),
-        tokens=enrolment.voucher_rows(state.ledger),
+        tokens=enrolment.join_token_rows(state.ledger),
         maintenance=state.ledger.quiet(now),
         active_relay_ports=state.active_relay_ports,
         rollouts=view,

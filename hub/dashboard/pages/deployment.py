@@ -19,7 +19,7 @@ from hub.dashboard.parts.differences import DiffRow
 from hub.dashboard.parts.times import TimeFormatter, format_duration
 from hub.dashboard.parts.waves import WaveView
 
-HEADLINES = {
+ROLLOUT_HEADLINES = {
     "idle": "{new} is rolling out to all devices at once.",
     "rolling": "{new} is in wave {wave} of {waves}.",
     "waiting": "{new} is waiting for its rollout window.{opens}",
@@ -30,7 +30,7 @@ HEADLINES = {
     "aborted": "{new} was aborted. All replicas run revision {old}.",
     "done": "{new} is deployed.",
 }
-ACTIVE_PHASES = frozenset({"rolling", "waiting", "paused", "promotable"})
+ACTIVE_ROLLOUT_PHASES = frozenset({"rolling", "waiting", "paused", "promotable"})
 
 
 class PendingReplica(Struct, frozen=True, kw_only=True):
@@ -72,7 +72,7 @@ def build_page(
         return None
     fleet = snapshot.rollouts.fleet
     newest, history = fleet.ledger.deployments[name], fleet.cache.history
-    limits = newest.rollout or rollout_rows.ALL_AT_ONCE
+    limits = newest.rollout or rollout_rows.ALL_AT_ONCE_ROLLOUT
     is_staged = bool(newest.rollout and newest.fallback)
     revisions = rollout_rows.revision_rows(history, name)
     before = newest.fallback or max(
@@ -92,7 +92,7 @@ def build_page(
         tab=f"wave {row.wave} of {row.waves}" if row.phase == "rolling" else row.phase,
         waves=waves.rollout_waves(row, limits) if is_staged else (),
         limits=tuple(_limits(row, clock)) if is_staged else (),
-        workflows=jobs.workflows(own_jobs),
+        workflows=jobs.group_into_workflows(own_jobs),
         jobs=placed[:PAGE_SIZE],
         more_jobs=len(placed[PAGE_SIZE:]),
         pending=pending[:PAGE_SIZE],
@@ -113,7 +113,7 @@ def _title(
         phase = "idle" if behind else "done"
     updated, left = waves.update_counts(row)
     opens = f" It opens at {clock.short_time(row.deadline)}." if row.deadline else ""
-    return HEADLINES[phase].format(
+    return ROLLOUT_HEADLINES[phase].format(
         new=f"Revision {row.version} of {row.name}",
         old=row.fallback,
         wave=row.wave,
@@ -187,13 +187,13 @@ def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
     if row.phase == "paused":
         text = f"{_replicas_verb(left, 'gets', 'get')} revision {new} as planned."
         yield action("Resume", "continue the rollout", text)
-    if row.phase in ACTIVE_PHASES and (row.wave < row.waves or row.phase == "promotable"):
+    if row.phase in ACTIVE_ROLLOUT_PHASES and (row.wave < row.waves or row.phase == "promotable"):
         following = sum(each.wave == row.wave + 1 for each in row.units)
         text = f"Starts wave {row.wave + 1} now: {following} more update without waiting."
         if row.phase == "promotable":
             text = f"Switches to revision {new} and stops revision {old}."
         yield action("Promote", f"do not wait for wave {row.wave}", text)
-    if row.phase in ACTIVE_PHASES:
+    if row.phase in ACTIVE_ROLLOUT_PHASES:
         text = f"{_replicas_verb(updated, 'rolls', 'roll')} back to revision {old}."
         yield action("Abort", f"roll back to revision {old}", f"{text} This cannot be undone.")
 

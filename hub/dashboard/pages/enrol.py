@@ -13,7 +13,7 @@ from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.pages.node import format_fingerprint
 from hub.dashboard.parts.times import TimeFormatter
 
-WAITING_MAX = 100
+PENDING_DEVICES_SHOWN_MAX = 100
 
 
 class PendingDevice(Struct, frozen=True, kw_only=True):
@@ -27,7 +27,7 @@ class PendingDevice(Struct, frozen=True, kw_only=True):
     is_chosen: bool
 
 
-class TokenLine(Struct, frozen=True, kw_only=True):
+class JoinTokenLine(Struct, frozen=True, kw_only=True):
     """A join token that is still valid or expired today."""
 
     site: str
@@ -46,7 +46,7 @@ class EnrolPage(Struct, frozen=True, kw_only=True):
     sites: Sequence[tuple[str, Sequence[PendingDevice]]]
     more: int
     command: str
-    tokens: Sequence[TokenLine]
+    tokens: Sequence[JoinTokenLine]
 
 
 def build_page(
@@ -54,7 +54,7 @@ def build_page(
 ) -> EnrolPage:
     """Build the device enrolment page; devices named in the URL are preselected."""
     waiting = snapshot.pending_devices
-    shown = waiting[:WAITING_MAX]
+    shown = waiting[:PENDING_DEVICES_SHOWN_MAX]
     chosen = [e.name for e in shown if e.name in filters.devices]
     names = chosen or [each.name for each in shown]
     count = len(waiting)
@@ -103,13 +103,13 @@ def _pending_device(
     )
 
 
-def _token(token: VoucherRow, clock: TimeFormatter) -> TokenLine:
+def _token(token: VoucherRow, clock: TimeFormatter) -> JoinTokenLine:
     labels = join_some(f"{key}={value}" for key, value in sorted(token.labels.items()))
     is_full, is_over = token.used >= token.uses, token.closes_at <= clock.now
     status = "Used up." if is_full else f"Expires {clock.exact_time(token.closes_at)[:-3]}."
     status = f"Expired at {clock.short_time(token.closes_at)}." if is_over else status
     status += " Requires approval." if token.approve else ""
-    return TokenLine(
+    return JoinTokenLine(
         site=token.site,
         used=f"{token.used} of {token.uses} used",
         share=min(100.0 * token.used / max(token.uses, 1), 100.0),

@@ -7,12 +7,12 @@ from msgspec import Struct
 
 from edge.api.hub import Event
 from edge.units import DAY
-from hub.dashboard.model.badges import Badge, worst
+from hub.dashboard.model.badges import Badge, worst_badge
 from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
 from hub.dashboard.parts import event_log
 from hub.dashboard.parts.times import TimeFormatter
 
-GROUP_GAP = 60.0
+EVENT_GROUP_MAX_GAP = 60.0
 """Maximum seconds between two events of one group."""
 FILTER_LABELS: dict[Badge, str] = {
     "down": "down",
@@ -75,7 +75,7 @@ def build_page(events: Sequence[Event], filters: PageFilters, clock: TimeFormatt
     """Build the page from the events that match the filters."""
     matching = [each for each in events if _matches(each, filters)]
     until = [each for each in matching if not filters.before or each.id < filters.before]
-    grouped = list(groups(until))
+    grouped = list(group_events(until))
     shown = grouped[:PAGE_SIZE]
     days = []
     for _, same_day in groupby(shown, key=lambda each: clock.short_date(each.first.at)):
@@ -90,19 +90,19 @@ def build_page(events: Sequence[Event], filters: PageFilters, clock: TimeFormatt
     )
 
 
-def groups(events: Sequence[Event]) -> Iterator[EventGroup]:
+def group_events(events: Sequence[Event]) -> Iterator[EventGroup]:
     """Group related events; yield the newest group first."""
     latest: dict[str, list[Event]] = {}
     ordered: list[list[Event]] = []
     for event in events:
         topic = _topic(event)
         group = latest.get(topic)
-        if group is None or event.at - group[-1].at > GROUP_GAP:
+        if group is None or event.at - group[-1].at > EVENT_GROUP_MAX_GAP:
             group = latest[topic] = []
             ordered.append(group)
         group.append(event)
     for group in reversed(ordered):
-        yield EventGroup(events=group, badge=worst(map(event_log.badge, group)))
+        yield EventGroup(events=group, badge=worst_badge(map(event_log.badge, group)))
 
 
 def _topic(event: Event) -> str:

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 PAGE_SIZE = 100
 """Rows of a list on one page."""
-TEXT_MAX, WORDS_MAX, FIELDS_MAX = 200, 8, 32
-NUMBER = re.compile(r"0|[1-9][0-9]{0,14}")
+SEARCH_TEXT_MAX, SEARCH_WORDS_MAX, QUERY_FIELDS_MAX = 200, 8, 32
+NUMBER_PATTERN = re.compile(r"0|[1-9][0-9]{0,14}")
 OLD_BADGE_NAMES = {"look": "warning", "silent": "offline", "alone": "isolated", "rest": "inactive"}
 """Values of ``state`` in earlier releases, which bookmarks may still have → their badge."""
 
@@ -41,7 +41,7 @@ class PageFilters(Struct, frozen=True, kw_only=True):
     @property
     def search_terms(self) -> tuple[str, ...]:
         """Return the lower-case words that every result must contain."""
-        return tuple(self.text.lower().split()[:WORDS_MAX])
+        return tuple(self.text.lower().split()[:SEARCH_WORDS_MAX])
 
     @property
     def is_filtered(self) -> bool:
@@ -83,18 +83,18 @@ class PageFilters(Struct, frozen=True, kw_only=True):
 
 def _number(fields: Mapping[str, Sequence[str]], name: str) -> int | None:
     """Return a numeric query parameter, or None if it is absent or invalid."""
-    match = NUMBER.fullmatch(fields.get(name, [""])[-1])
+    match = NUMBER_PATTERN.fullmatch(fields.get(name, [""])[-1])
     return int(match[0]) if match else None
 
 
 def parse(query: str) -> PageFilters:
     """Parse the filters from a URL's query string."""
     try:
-        fields = parse_qs(query, max_num_fields=FIELDS_MAX)
+        fields = parse_qs(query, max_num_fields=QUERY_FIELDS_MAX)
     except ValueError:
         return PageFilters()
     return PageFilters(
-        text=fields.get("q", [""])[-1][:TEXT_MAX].strip(),
+        text=fields.get("q", [""])[-1][:SEARCH_TEXT_MAX].strip(),
         badges=tuple(dict.fromkeys(OLD_BADGE_NAMES.get(e, e) for e in fields.get("state", []))),
         is_list=fields.get("view", [""])[-1] == "list",
         page=_number(fields, "page") or 1,

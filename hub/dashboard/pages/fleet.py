@@ -18,12 +18,12 @@ from hub.dashboard.parts.headline import FleetHeadline
 from hub.dashboard.parts.recoveries import AutoRecovery
 from hub.dashboard.parts.times import TimeFormatter
 
-BADGES_MAX = 24
+BADGES_PER_SITE_MAX = 24
 """Devices per site that get a badge each; larger sites show counts."""
-WIDE_TILE_DEVICES = 11
-SITES_MAX = 300
+WIDE_TILE_DEVICE_THRESHOLD = 11
+SITES_SHOWN_MAX = 300
 """Sites shown in full; with more, only those that have a problem are shown."""
-ATTENTION_MAX = 30
+PROBLEMS_SHOWN_MAX = 30
 TILE_STYLES: dict[Badge, tuple[str, str]] = {
     "down": ("tint-down", "down"),
     "warning": ("tint-warning", "degraded"),
@@ -50,7 +50,7 @@ class SiteTile(Struct, frozen=True, kw_only=True):
     @property
     def is_wide(self) -> bool:
         """Return whether the tile spans two columns."""
-        return len(self.badges) >= WIDE_TILE_DEVICES or not self.badges
+        return len(self.badges) >= WIDE_TILE_DEVICE_THRESHOLD or not self.badges
 
 
 class FleetPage(Struct, frozen=True, kw_only=True):
@@ -86,7 +86,7 @@ def build_page(
     shown = (each for each in devices if each.site in sites)
     tiles = site_tiles(shown, snapshot.maintenance)
     drawn = tiles
-    if len(tiles) > SITES_MAX:
+    if len(tiles) > SITES_SHOWN_MAX:
         drawn = [each for each in tiles if each.badge != "ok" or filters.is_filtered]
     items = attention.merge_alerts(attention.find_problems(snapshot), snapshot)
     site_count = len({each.site for each in devices})
@@ -94,13 +94,13 @@ def build_page(
     count_text = f"{all_sites}, {pluralise(len(devices), 'device')}"
     return FleetPage(
         headline=headline.fleet_headline(snapshot),
-        attention=items[:ATTENTION_MAX],
-        more_attention=len(items[ATTENTION_MAX:]),
+        attention=items[:PROBLEMS_SHOWN_MAX],
+        more_attention=len(items[PROBLEMS_SHOWN_MAX:]),
         recoveries=recoveries.todays_recoveries(snapshot.failures, snapshot.extras.events, clock),
         count_text=f"{len(sites)} of {all_sites}" if filters.is_filtered else count_text,
         facets=_facets(devices, filters),
-        tiles=drawn[:SITES_MAX],
-        more_sites=len(tiles) - len(drawn[:SITES_MAX]),
+        tiles=drawn[:SITES_SHOWN_MAX],
+        more_sites=len(tiles) - len(drawn[:SITES_SHOWN_MAX]),
         rows=filters.page_slice(sorted(matching, key=lambda e: WORST_FIRST.index(e.badge))),
         row_count=len(matching),
         jobs=snapshot.jobs[:PAGE_SIZE],
@@ -146,7 +146,7 @@ def _tile(site: str, devices: Sequence[DeviceSummary]) -> SiteTile:
         tint=tint,
         badge=badge,
         state=state if tint else str(len(badges)),
-        badges=badges if len(badges) <= BADGES_MAX else (),
+        badges=badges if len(badges) <= BADGES_PER_SITE_MAX else (),
         counts=counts,
     )
 

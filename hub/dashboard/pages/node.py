@@ -21,8 +21,8 @@ from hub.dashboard.parts.event_log import DeviceLogEntry
 from hub.dashboard.parts.recoveries import format_seconds
 from hub.dashboard.parts.times import TimeFormatter
 
-EVENTS_MAX = 8
-TITLES = {
+EVENTS_SHOWN_MAX = 8
+DEVICE_STATE_HEADLINES = {
     "ready": "is online",
     "down": "has replicas that are down",
     "dead": "is dead",
@@ -81,12 +81,12 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
     drawn = charts.device_charts(snapshot.extras.metrics, name, clock.now)
     return NodePage(
         device=device,
-        title=f"{name} {TITLES.get(device.state, f'is {device.state}')}.",
+        title=f"{name} {DEVICE_STATE_HEADLINES.get(device.state, f'is {device.state}')}.",
         text=tuple(_replica_counts(device)),
         reason=as_sentence(device.reason),
         attention=attention.site_notices(snapshot, device.site, {name}),
         replicas=tuple(_replicas(device, _downtimes(snapshot, device), clock)),
-        events=event_log.device_log(snapshot.extras.events, name, EVENTS_MAX),
+        events=event_log.device_log(snapshot.extras.events, name, EVENTS_SHOWN_MAX),
         charts=drawn if any("L" in each.line for each in drawn) else (),
         steps=tuple(_steps(device, row)),
         facts=tuple(_facts(row, clock)),

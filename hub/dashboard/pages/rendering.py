@@ -14,7 +14,7 @@ from msgspec import Struct, field
 
 from edge.text_utils import replace_unprintable
 
-OK, NOT_FOUND = 200, 404
+HTTP_OK, HTTP_NOT_FOUND = 200, 404
 
 
 class RenderedPage(Struct, frozen=True, kw_only=True):
@@ -23,10 +23,10 @@ class RenderedPage(Struct, frozen=True, kw_only=True):
     page: str
     parts: Mapping[str, str] = field(default_factory=dict)
     """Element ID → that element's HTML."""
-    status: int = OK
+    status: int = HTTP_OK
 
 
-def render(template: str, values: Mapping[str, Any], status: int = OK) -> RenderedPage:
+def render(template: str, values: Mapping[str, Any], status: int = HTTP_OK) -> RenderedPage:
     """Return a template filled with values."""
     parts: dict[str, str] = {}
 

@@ -14,15 +14,15 @@ from hub.dashboard.model.replicas import REPLICA_LABELS
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages import deployment, enrol, events, filters, fleet, node, site
 from hub.dashboard.pages.filters import PageFilters
-from hub.dashboard.pages.rendering import NOT_FOUND, OK, RenderedPage, render
+from hub.dashboard.pages.rendering import HTTP_NOT_FOUND, HTTP_OK, RenderedPage, render
 from hub.dashboard.parts import headline
 from hub.dashboard.parts.times import TimeFormatter
 
-LIVE_PREFIX = "/live"
+LIVE_UPDATES_PATH_PREFIX = "/live"
 """Path prefix of a page's stream of live updates."""
-WALL_ROLLOUTS_MAX = 3
+WALL_DISPLAY_ROLLOUTS_MAX = 3
 """Rollouts that fit on the wall display."""
-UNKNOWN_NAME_MAX = 80
+NOT_FOUND_NAME_MAX_CHARS = 80
 """Characters of an unknown name that the "not found" page shows."""
 BADGE_LABELS = {**DEVICE_FILTER_LABELS, **REPLICA_LABELS}
 
@@ -94,7 +94,7 @@ def _events(request: PageRequest, _name: str) -> RenderedPage:
     recent = request.snapshot.extras.events
     page = events.build_page(recent, request.filters, request.clock)
     title = f"Events · {request.snapshot.fleet}"
-    stream = f"{LIVE_PREFIX}/events{request.filters.query_after(page.newest)}"
+    stream = f"{LIVE_UPDATES_PATH_PREFIX}/events{request.filters.query_after(page.newest)}"
     values = {"title": title, "page": page, "stream": stream, "kinds": events.FILTER_LABELS}
     return _in_layout(request, "events.html", "Events", **values)
 
@@ -107,14 +107,16 @@ def _enrol(request: PageRequest, _name: str) -> RenderedPage:
 
 def _wall(request: PageRequest, _name: str) -> RenderedPage:
     page = fleet.build_page(request.snapshot, PageFilters(), request.clock)
-    changing = [e for e in request.snapshot.deployments if e.badge != "ok"][:WALL_ROLLOUTS_MAX]
+    changing = [e for e in request.snapshot.deployments if e.badge != "ok"][
+        :WALL_DISPLAY_ROLLOUTS_MAX
+    ]
     values = {"title": f"Wall · {request.snapshot.fleet}", "page": page, "changing": changing}
     return _in_layout(request, "wall.html", "Wall", is_wall=True, **values)
 
 
 def _missing(request: PageRequest, name: str, known: Iterable[str], kind: str) -> RenderedPage:
     """Render the "not found" page, with the closest existing name."""
-    name = one_line(name, at_most=UNKNOWN_NAME_MAX)
+    name = one_line(name, at_most=NOT_FOUND_NAME_MAX_CHARS)
     suggestion = closest_match(name, known)
     values = {"name": name, "suggestion": suggestion, "kind": kind, "title": f"{name} not found"}
     return _in_layout(request, "not_found.html", "", stream="", **values)
@@ -135,10 +137,10 @@ def _in_layout(request: PageRequest, template: str, here: str, **values: object)
         "path": request.path,
         "here": here,
         "menu": _menu(snapshot),
-        "notices": headline.notices(snapshot, request.clock.now),
-        "stream": f"{LIVE_PREFIX}{request.path}{request.filters.query_string()}",
+        "notices": headline.incomplete_data_banners(snapshot, request.clock.now),
+        "stream": f"{LIVE_UPDATES_PATH_PREFIX}{request.path}{request.filters.query_string()}",
     }
-    return render(template, {**layout, **values}, OK if here else NOT_FOUND)
+    return render(template, {**layout, **values}, HTTP_OK if here else HTTP_NOT_FOUND)
 
 
 def _menu(snapshot: DashboardSnapshot) -> tuple[MenuEntry, ...]:

@@ -21,11 +21,11 @@ from hub.dashboard.parts.timeline import FailoverTimeline
 from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
-OUTLOOK_DEVICES_MAX = 24
+FAILOVER_CHECK_DEVICES_MAX = 24
 """The largest site for which the failure of each device is simulated."""
 
 
-class FailoverOutlook(Struct, frozen=True, kw_only=True):
+class FailoverReadiness(Struct, frozen=True, kw_only=True):
     """Whether the site's replicas could fail over if one more device went down."""
 
     badge: Badge
@@ -45,7 +45,7 @@ class SitePage(Struct, frozen=True, kw_only=True):
     mesh: MeshDiagram | None
     timeline: FailoverTimeline | None
     """The timeline of the newest device failure; shown for a day."""
-    outlook: FailoverOutlook | None
+    outlook: FailoverReadiness | None
     services: Sequence[SiteService]
     tunnels: Sequence[SiteTunnel]
     online_text: str
@@ -125,7 +125,7 @@ def _text(devices: Sequence[DeviceSummary]) -> str:
 
 def _outlook(
     snapshot: DashboardSnapshot, site: str, devices: Sequence[DeviceSummary]
-) -> FailoverOutlook | None:
+) -> FailoverReadiness | None:
     view = snapshot.rollouts.fleet
     online = [
         device
@@ -133,7 +133,7 @@ def _outlook(
         if (device := view.statuses[NodeName(each.name)]).is_reporting
         and each.state not in {"dead", "pending", "revoked", "leaving"}
     ]
-    if not online or len(online) > OUTLOOK_DEVICES_MAX:
+    if not online or len(online) > FAILOVER_CHECK_DEVICES_MAX:
         return None
     inputs = TakeoverInput(
         deployments=view.ledger.deployments, assignments=view.assignments, sealed=view.sealed
@@ -141,20 +141,22 @@ def _outlook(
     moving = {each.name: _movable_slots(each, inputs) for each in online}
     if not any(moving.values()):
         text = "No replica at this site is set to fail over."
-        return FailoverOutlook(badge="inactive", text=text)
+        return FailoverReadiness(badge="inactive", text=text)
     problem = next(_failover_problems(online, moving, inputs), "")
     voters = _voters(snapshot, site, {each.device: each.name for each in online})
     if problem:
-        return FailoverOutlook(badge="warning", text=problem, voters=voters)
+        return FailoverReadiness(badge="warning", text=problem, voters=voters)
     text = "Every movable replica can fail over."
-    return FailoverOutlook(badge="ok", text=text, voters=voters)
+    return FailoverReadiness(badge="ok", text=text, voters=voters)
 
 
 def _movable_slots(device: DeviceStatus, inputs: TakeoverInput) -> list[Slot]:
     """Return the IDs of the replicas that would fail over if this device went down."""
     assignment = inputs.assignments.get(device.device)
     slots = [Slot(each.slot) for each in assignment.replicas] if assignment else []
-    workloads = ((slot, moves.spec_for(inputs.deployments, slot)) for slot in slots)
+    workloads = (
+        (slot, moves.workload_spec_for_replica(inputs.deployments, slot)) for slot in slots
+    )
     return [slot for slot, owner in workloads if owner and moves.can_fail_over(owner[1], slot)]
 
 

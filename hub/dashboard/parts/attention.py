@@ -25,10 +25,10 @@ from hub.dashboard.model.replicas import ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts.times import TimeFormatter
 
-SIMULTANEOUS_WITHIN = 2.0
+SIMULTANEOUS_OFFLINE_WINDOW = 2.0
 """Seconds within which a site's devices count as having gone offline together."""
 OFFLINE_TEXT = "The device is unreachable. It keeps its last configuration."
-COVERED_ALERT_KINDS = frozenset({"device-gone", "work-unplaced"})
+REDUNDANT_ALERT_KINDS = frozenset({"device-gone", "work-unplaced"})
 """Alert kinds that the snapshot already shows, sooner and with their impact."""
 DEPLOYMENT_ALERT_KINDS = frozenset({"rollout-stuck", "secret-unsealed"})
 """Alert kinds whose subject is a deployment or secret, not a device."""
@@ -178,7 +178,7 @@ def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
     offline = (each for each in devices if each.state == "offline")
     for site, group in group_by_site(offline):
         times = [each.since for each in group]
-        at_once = " at once" if max(times) - min(times) < SIMULTANEOUS_WITHIN else ""
+        at_once = " at once" if max(times) - min(times) < SIMULTANEOUS_OFFLINE_WINDOW else ""
         subject, href = _subject_and_link(site, group)
         title = f"{subject} {is_or_are(len(group))} offline"
         if len(group) == 1:
@@ -303,7 +303,7 @@ def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionIt
 
 
 def _alerts(snapshot: DashboardSnapshot) -> Iterator[AlertRow]:
-    return (each for each in snapshot.extras.alerts if each.kind not in COVERED_ALERT_KINDS)
+    return (each for each in snapshot.extras.alerts if each.kind not in REDUNDANT_ALERT_KINDS)
 
 
 def _devices(alert: AlertRow) -> set[str]:

@@ -11,12 +11,12 @@ from edge.units import DAY, KIB, MIB
 from hub.telemetry.history import MetricsHistory
 
 WIDTH, HEIGHT = 288, 40
-CPU, MEMORY, TEMPERATURE = "cpu_percent", "mem_used_bytes", "temp_c"
-RECEIVED, SENT = "net_rx_bytes", "net_tx_bytes"
-GAP_SECONDS, GAP_STEPS = 900.0, 3
+CPU_METRIC, MEMORY_METRIC, TEMPERATURE_METRIC = "cpu_percent", "mem_used_bytes", "temp_c"
+RX_BYTES_METRIC, TX_BYTES_METRIC = "net_rx_bytes", "net_tx_bytes"
+LINE_BREAK_SECONDS, LINE_BREAK_INTERVALS = 900.0, 3
 """A line breaks after this many seconds, and typical intervals, without a value."""
-PERCENT = 100.0
-TEMPERATURE_MAX = 100.0
+PERCENT_AXIS_MAX = 100.0
+TEMPERATURE_AXIS_MAX = 100.0
 """Degrees at the top of the temperature chart; boards throttle well below it."""
 
 
@@ -35,14 +35,18 @@ def device_charts(history: MetricsHistory | None, node: str, now: float) -> tupl
     """Return a chart for each metric that the device has reported."""
     if history is None:
         return ()
-    series = history.last_day(node, (CPU, MEMORY, TEMPERATURE, RECEIVED, SENT))
+    series = history.last_day(
+        node, (CPU_METRIC, MEMORY_METRIC, TEMPERATURE_METRIC, RX_BYTES_METRIC, TX_BYTES_METRIC)
+    )
     day = {key: [e for e in row if now - e.at <= DAY] for key, row in series.items()}
-    traffic = _sum(_rates(day[RECEIVED]), _rates(day[SENT]))
+    traffic = _sum(_rates(day[RX_BYTES_METRIC]), _rates(day[TX_BYTES_METRIC]))
     memory = history.latest(node).get("mem_total_bytes", 0.0)
     drawn = (
-        _chart("CPU", day[CPU], now, "{:.0f} %".format, PERCENT),
-        _chart("Memory", day[MEMORY], now, lambda used: f"{used / MIB:,.0f} MiB", memory),
-        _chart("Temperature", day[TEMPERATURE], now, "{:.0f} °C".format, TEMPERATURE_MAX),
+        _chart("CPU", day[CPU_METRIC], now, "{:.0f} %".format, PERCENT_AXIS_MAX),
+        _chart("Memory", day[MEMORY_METRIC], now, lambda used: f"{used / MIB:,.0f} MiB", memory),
+        _chart(
+            "Temperature", day[TEMPERATURE_METRIC], now, "{:.0f} °C".format, TEMPERATURE_AXIS_MAX
+        ),
         _chart("Network", traffic, now, _speed),
     )
     return tuple(each for each in drawn if each is not None)
@@ -84,7 +88,11 @@ def _chart(
 def _segments(samples: Sequence[Point]) -> Iterator[Sequence[Point]]:
     """Yield the runs of samples that have no gap."""
     steps = [after.at - before.at for before, after in pairwise(samples)]
-    gap = max(GAP_SECONDS, GAP_STEPS * median(steps)) if steps else GAP_SECONDS
+    gap = (
+        max(LINE_BREAK_SECONDS, LINE_BREAK_INTERVALS * median(steps))
+        if steps
+        else LINE_BREAK_SECONDS
+    )
     begin = 0
     for i, (before, after) in enumerate(pairwise(samples), start=1):
         if after.at - before.at > gap:

@@ -8,7 +8,7 @@ from edge.model import Workload
 from edge.revision_diff import FieldDiff
 from edge.text_utils import one_line
 
-VALUE_MAX = 120
+VALUE_MAX_CHARS = 120
 CONTEXT_CHARS = 20
 """Characters of a long value that are shown before the first changed one."""
 
@@ -48,10 +48,10 @@ def _shortened_row(workload: str, field: FieldDiff) -> DiffRow:
     old, new = field.before, field.after
     pairs = enumerate(zip(old, new, strict=False))
     common = next((at for at, (a, b) in pairs if a != b), min(len(old), len(new)))
-    start = common - CONTEXT_CHARS if common > VALUE_MAX // 2 else 0
+    start = common - CONTEXT_CHARS if common > VALUE_MAX_CHARS // 2 else 0
     prefix = "…" if start else ""
     before, after = (
-        one_line(f"{prefix}{value[start:]}" if value else "", at_most=VALUE_MAX)
+        one_line(f"{prefix}{value[start:]}" if value else "", at_most=VALUE_MAX_CHARS)
         for value in (old, new)
     )
     return DiffRow(workload=workload, field=field.path, before=before, after=after)

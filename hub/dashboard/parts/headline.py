@@ -61,7 +61,7 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
     return FleetHeadline(title=title, text=text, tab="healthy")
 
 
-def notices(snapshot: DashboardSnapshot, now: float) -> tuple[HubNotice, ...]:
+def incomplete_data_banners(snapshot: DashboardSnapshot, now: float) -> tuple[HubNotice, ...]:
     """Return the warning banners to show after a hub restart or restore, while data is missing."""
     banners = []
     if snapshot.recovering:

@@ -13,14 +13,14 @@ from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.failures import DeviceFailure
 from hub.fleet.devices import DeviceStatus
 
-DRAWN_MAX = 12
+DIAGRAM_DEVICES_MAX = 12
 """The most devices that a diagram can show legibly."""
 CENTRE, RADIUS = (210.0, 168.0), 112.0
-LABEL_BESIDE, LABEL_ABOVE, LABEL_BELOW = 15.0, 20.0, 27.0
+LABEL_OFFSET_BESIDE, LABEL_OFFSET_ABOVE, LABEL_OFFSET_BELOW = 15.0, 20.0, 27.0
 """Pixels between a device's dot and its label."""
 ARROW_BEND, ARROW_MARGIN, ARROW_HEAD = 26.0, 14.0, (9.0, 4.0)
 """Pixels: an arrow's outward bend, its distance from the dots, its head's size."""
-REACHABLE = frozenset({"yes", "through others"})
+REACHABLE_LINK_STATES = frozenset({"yes", "through others"})
 
 MeshLinks = Mapping[tuple[str, str], str]
 """(Device, peer) → ``yes``, ``no`` or ``through others``; absent if unreported."""
@@ -77,7 +77,7 @@ def build_mesh(
 
     ``failure`` is the failure of a device that is still down.
     """
-    if not 1 < len(devices) <= DRAWN_MAX:
+    if not 1 < len(devices) <= DIAGRAM_DEVICES_MAX:
         return None
     links = _reported_links(devices, statuses)
     if not links:
@@ -93,7 +93,7 @@ def build_mesh(
             (dots[a.name], dots[b.name], "through others" in both)
             for a, b in combinations(around, 2)
             for both in [{links.get((a.name, b.name)), links.get((b.name, a.name))}]
-            if both & REACHABLE and "no" not in both
+            if both & REACHABLE_LINK_STATES and "no" not in both
         ),
         arrows=tuple(_arrows(failure, dots)) if failure else (),
         rows=tuple(_row(each, devices, links) for each in devices),
@@ -124,7 +124,7 @@ def _link_state(peer: Neighbour) -> str:
 
 def _is_reachable(name: str, links: MeshLinks) -> bool:
     states = {state for (_, peer), state in links.items() if peer == name}
-    return bool(states & REACHABLE) or not states
+    return bool(states & REACHABLE_LINK_STATES) or not states
 
 
 def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> MeshDot:
@@ -133,10 +133,10 @@ def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> Mes
     x, y = CENTRE[0] + RADIUS * right, CENTRE[1] - RADIUS * up
     is_upright = abs(right) < 0.1  # noqa: PLR2004 - straight above or below the middle
     if is_upright:
-        text, anchor = (x, y - LABEL_ABOVE if up > 0 else y + LABEL_BELOW), "middle"
+        text, anchor = (x, y - LABEL_OFFSET_ABOVE if up > 0 else y + LABEL_OFFSET_BELOW), "middle"
     else:
         side = 1 if right > 0 else -1
-        text, anchor = (x + LABEL_BESIDE * side, y + 5), "start" if side > 0 else "end"
+        text, anchor = (x + LABEL_OFFSET_BESIDE * side, y + 5), "start" if side > 0 else "end"
     return MeshDot(
         name=device.short_name,
         x=round(x),

@@ -9,8 +9,8 @@ from edge.text_utils import pluralise
 from hub.dashboard.model.failures import DeviceFailure
 from hub.dashboard.parts.times import TimeFormatter, format_duration
 
-SHOWN_MAX = 5
-TENTHS_BELOW = 100.0
+RECOVERIES_SHOWN_MAX = 5
+DECIMAL_SECONDS_THRESHOLD = 100.0
 """Durations below this many seconds are shown with tenths."""
 
 
@@ -28,12 +28,12 @@ def todays_recoveries(
     """Return today's automatic recoveries, newest first."""
     incidents = [*_failovers(failures), *_outages(events)]
     today = [each for each in incidents if clock.is_today(each.at)]
-    return tuple(sorted(today, key=lambda each: -each.at)[:SHOWN_MAX])
+    return tuple(sorted(today, key=lambda each: -each.at)[:RECOVERIES_SHOWN_MAX])
 
 
 def format_seconds(seconds: float) -> str:
     """Format a downtime, with tenths of a second if it is short."""
-    return f"{seconds:.1f} s" if seconds < TENTHS_BELOW else format_duration(seconds)
+    return f"{seconds:.1f} s" if seconds < DECIMAL_SECONDS_THRESHOLD else format_duration(seconds)
 
 
 def _failovers(failures: Iterable[DeviceFailure]) -> Iterator[AutoRecovery]:

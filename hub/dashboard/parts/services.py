@@ -8,7 +8,7 @@ from edge.services import policy
 from edge.text_utils import join_some
 from hub.dashboard.model.badges import Badge
 from hub.dashboard.model.devices import DeviceSummary
-from hub.dashboard.model.replicas import HEALTHIEST_FIRST, ReplicaSummary
+from hub.dashboard.model.replicas import BADGES_HEALTHIEST_FIRST, ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 
 
@@ -75,7 +75,7 @@ def site_services(
                     name=service.name,
                     deployment=own,
                     callers=join_some([f"all of {own}", *others]),
-                    badge=min(badges, key=HEALTHIEST_FIRST.index),
+                    badge=min(badges, key=BADGES_HEALTHIEST_FIRST.index),
                     state=f"{badges.count('ok')} of {len(badges)} healthy",
                 )
             )

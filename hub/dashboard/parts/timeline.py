@@ -15,13 +15,13 @@ from hub.dashboard.model.devices import short_name
 from hub.dashboard.model.failures import DeviceFailure, ReplicaTakeover
 from hub.dashboard.parts.recoveries import format_seconds
 
-SECONDS_BEFORE, SECONDS_AFTER_MIN = 2.0, 10.0
+SECONDS_BEFORE_FAILURE, SECONDS_AFTER_FAILURE_MIN = 2.0, 10.0
 """Seconds shown before the failure, and the minimum shown after it."""
 LANE_HEIGHT, BAR_HEIGHT, TRACK_PADDING = 24, 18, 7
 """Pixels: a lane, the bar in it, and the space above a track's first bar."""
 LABEL_WIDTH = 20.0
 """Percentage of the width that a short label needs."""
-MOVES_MAX = 4
+MOVED_REPLICAS_SHOWN_MAX = 4
 """The most moved replicas that one timeline shows."""
 
 
@@ -87,11 +87,11 @@ def build_timeline(failure: DeviceFailure, bound: Sequence[str]) -> FailoverTime
     ``bound`` lists the replicas that are tied to the failed device and cannot fail over.
     """
     moves = sorted(failure.moves.values(), key=lambda each: each.served_after or 1e9)
-    moves = [each for each in moves if each.taken_after][:MOVES_MAX]
+    moves = [each for each in moves if each.taken_after][:MOVED_REPLICAS_SHOWN_MAX]
     if not failure.dead_after or not (moves or bound):
         return None
     last = max([failure.dead_after, *(e.served_after or e.taken_after for e in moves)])
-    until = max(SECONDS_AFTER_MIN, float(ceil(last * 1.2)))
+    until = max(SECONDS_AFTER_FAILURE_MIN, float(ceil(last * 1.2)))
     return _TimelineBuilder(failure, moves, join_some(bound), until).build()
 
 
@@ -190,4 +190,6 @@ class _TimelineBuilder:
 
     def _position(self, second: float) -> float:
         """Return the horizontal position of a time, in percent."""
-        return round(100.0 * (second + SECONDS_BEFORE) / (self._until + SECONDS_BEFORE), 2)
+        return round(
+            100.0 * (second + SECONDS_BEFORE_FAILURE) / (self._until + SECONDS_BEFORE_FAILURE), 2
+        )

@@ -11,7 +11,7 @@ from edge.text_utils import join_some, pluralise
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import is_or_are
 
-BADGES_MAX = 150
+BADGES_PER_WAVE_MAX = 150
 """Replicas per wave that get a badge each; larger waves show counts."""
 BADGE_ORDER: tuple[Badge, ...] = ("ok", "down", "busy", "offline", "wait")
 
@@ -59,7 +59,7 @@ def _wave(row: RolloutRow, limits: Rollout, number: int) -> WaveView:
         position="past" if is_past else position,
         headline=f"{total} waiting" if is_waiting else f"{verified} of {total} verified",
         text=_text(row, number, counts, is_past=is_past),
-        badges=sorted(badges, key=BADGE_ORDER.index) if total <= BADGES_MAX else (),
+        badges=sorted(badges, key=BADGE_ORDER.index) if total <= BADGES_PER_WAVE_MAX else (),
         counts=counts,
     )
 

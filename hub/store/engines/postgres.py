@@ -29,7 +29,7 @@ LEADER_LOCK_ID = 0x74757474
 """The id of the leader's advisory lock: "tutt" in ASCII."""
 TCP_TIMEOUT_MS = 4000
 """Milliseconds until each end treats the other as unreachable."""
-CLIENT_OPTIONS = {
+CLIENT_CONNECTION_OPTIONS = {
     "connect_timeout": 3,
     "target_session_attrs": "read-write",  # of several hosts, the primary
     "client_encoding": "utf8",
@@ -61,7 +61,7 @@ ORDER BY backend_start
 
 A hub that is waiting for the server counts as active.
 """
-ERROR_ADVICE = {
+HINTS_BY_ERROR_TEXT = {
     "No space left": "free up space on its disk",
     "read-only": "make it writable, or connect to the primary server",
     "password": "check the user, and the password in the address or in `pgpass`",
@@ -78,7 +78,7 @@ class PostgresEngine:
         self.name = without_password(url)
         self._mutex = threading.RLock()
         try:
-            options: dict[str, Any] = {**CLIENT_OPTIONS, **conninfo_to_dict(url)}
+            options: dict[str, Any] = {**CLIENT_CONNECTION_OPTIONS, **conninfo_to_dict(url)}
         except psycopg.Error:  # its message would contain the password
             advice = "check what follows `?`, and percent-encode the password"
             raise StoreError(f"cannot read {self.name}: {advice}") from None
@@ -202,6 +202,8 @@ class PostgresEngine:
         except (SQLAlchemyError, psycopg.Error) as error:
             full = str(error.orig if isinstance(error, DBAPIError) else error)
             cause = " ".join(full.partition("\n")[0].split())
-            matches = (advice for pattern, advice in ERROR_ADVICE.items() if pattern in cause)
+            matches = (
+                advice for pattern, advice in HINTS_BY_ERROR_TEXT.items() if pattern in cause
+            )
             advice = next(matches, "check that PostgreSQL is running, and read its log")
             raise StoreAway(f"cannot {verb} {self.name}: {cause}; {advice}") from error

@@ -16,7 +16,7 @@ from node.containers.config.config_mounts import digest, host_paths
 FILE_MODE, FOLDER_MODE = 0o644, 0o755
 CONTAINER_PREFIX = "tutti-"
 """Only folders with this prefix are ever removed."""
-LOADED_FILE, DIGEST_MAX = "told", 64
+LOADED_DIGEST_FILE, MAX_DIGEST_BYTES = "told", 64
 """Holds the digest of the files that the process has loaded; survives a power cut."""
 
 
@@ -44,7 +44,7 @@ class ConfigFiles:
         First checks that the new content fits on the disk, because the old content is
         lost.
         """
-        marker = Path(self._root, container, LOADED_FILE)
+        marker = Path(self._root, container, LOADED_DIGEST_FILE)
         with self._lock:
             self._loaded.pop(container, None)
             files.write(marker, "".join(texts.values()).encode())
@@ -59,15 +59,15 @@ class ConfigFiles:
         """Record that a container's process has loaded these files."""
         with self._lock:
             checksum = digest(texts)
-            files.write(Path(self._root, container, LOADED_FILE), checksum.encode())
+            files.write(Path(self._root, container, LOADED_DIGEST_FILE), checksum.encode())
             self._loaded[container] = checksum
 
     def loaded_digest(self, container: str) -> str:
         """Return the digest of the files that a container has loaded, or ""."""
         with self._lock:
             if container not in self._loaded:
-                marker = Path(self._root, container, LOADED_FILE)
-                content = files.read(marker, at_most=DIGEST_MAX) or b""
+                marker = Path(self._root, container, LOADED_DIGEST_FILE)
+                content = files.read(marker, at_most=MAX_DIGEST_BYTES) or b""
                 self._loaded[container] = content.decode(errors="replace")
             return self._loaded[container]
 

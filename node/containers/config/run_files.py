@@ -22,7 +22,7 @@ from node.containers.config.run_mounts import (
 )
 from node.containers.replica import Replica
 
-RESPONSE_FILE, RESPONSE_MAX = "answer", 16 * MIB
+RESPONSE_FILE, MAX_RESPONSE_BYTES = "answer", 16 * MIB
 MIN_FILE_BYTES = 4096
 """Disk space counted for even the smallest file, so that many tiny files add up."""
 MESSAGE_FILE, FILE_MODE = "message", 0o644
@@ -30,11 +30,11 @@ OUTPUT_MODE, INPUT_MODE = 0o1777, 0o755
 """A job may run as any user, and the daemon's umask would lock it out."""
 OPEN_FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 OPEN_FOLDER_FLAGS = OPEN_FILE_FLAGS | os.O_DIRECTORY
-PARENTS_TO_SYNC = 4
+PARENT_FOLDERS_TO_FSYNC = 4
 """Parents of an output folder: run, deployment, all outputs, and the state folder."""
 
 
-def prepare(root: str, replica: Replica) -> None:
+def prepare_job_folders(root: str, replica: Replica) -> None:
     """Create a job's input and output folders, discarding the previous attempt's output."""
     for host_path, is_written in host_paths(root, replica).values():
         if is_written:
@@ -59,7 +59,7 @@ def read_response(root: str, deployment: str, run: str, workload: str) -> bytes:
     with suppress(OSError):
         if stat.S_ISREG(os.lstat(path).st_mode):
             with os.fdopen(os.open(path, OPEN_FILE_FLAGS), "rb") as file:
-                return file.read(RESPONSE_MAX)
+                return file.read(MAX_RESPONSE_BYTES)
     return b""
 
 
@@ -85,7 +85,7 @@ def sync_to_disk(path: str) -> None:
                     os.fsync(descriptor)
                 finally:
                     os.close(descriptor)
-        for directory in (Path(path), *Path(path).parents[:PARENTS_TO_SYNC]):
+        for directory in (Path(path), *Path(path).parents[:PARENT_FOLDERS_TO_FSYNC]):
             files.sync_folder(directory)
     except OSError as error:
         raise StoreError(f"cannot save {path}: {error.strerror}") from error
@@ -100,7 +100,7 @@ def remove(path: str) -> None:
         Path(path).rmdir()
 
 
-def prune(root: str, deployment: str, runs: Iterable[str]) -> None:
+def prune_run_outputs(root: str, deployment: str, runs: Iterable[str]) -> None:
     """Delete the output folders of a deployment's job runs, except those listed in ``runs``."""
     retained = {run_folder(root, deployment, each) for each in runs}
     with suppress(OSError):

@@ -20,7 +20,12 @@ from netmesh.addresses import NetworkState
 from node.containers.podman_api import PodmanApi, PodmanCall
 
 NETWORK_NAME = "tutti"
-NETWORK = {"name": NETWORK_NAME, "driver": "bridge", "ipv6_enabled": True, "dns_enabled": False}
+IPV6_NETWORK_SPEC = {
+    "name": NETWORK_NAME,
+    "driver": "bridge",
+    "ipv6_enabled": True,
+    "dns_enabled": False,
+}
 LINK_LOCAL = "169.254."  # self-assigned when there is no IPv4 network
 IPV6_SYSCTLS = Path("/proc/sys/net/ipv6/conf")
 ACCEPT_RA_UNLESS_FORWARDING = "1"
@@ -48,7 +53,7 @@ class Ipv6Network(Struct, kw_only=True):
         if not is_ipv6_only(machine) or forwarding_drops_addresses(machine, IPV6_SYSCTLS):
             return spec
         if not self.api.exists(f"/networks/{NETWORK_NAME}"):
-            self.api.call(PodmanCall("POST", "/networks/create", body=NETWORK))
+            self.api.call(PodmanCall("POST", "/networks/create", body=IPV6_NETWORK_SPEC))
         return {**spec, "Networks": {NETWORK_NAME: {}}}
 
     def caused_failure(self, container: str, problem: str) -> bool:

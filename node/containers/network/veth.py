@@ -24,8 +24,8 @@ PORTS_LABEL, NAME_LABEL = "tutti.ports", "tutti.hostname"
 SUBNET, SUBNET_6 = "240.0.0.", "fd54:7574:7469::"
 """LANs, VPNs and mobile networks do not use 240.0.0.0/4, so this never conflicts."""
 GATEWAY_ADDRESS = SUBNET + "1"
-FIRST_HOST, LAST_HOST = 2, 253
-SELFTEST_HOST = 254
+FIRST_HOST_OCTET, LAST_HOST_OCTET = 2, 253
+SELFTEST_HOST_OCTET = 254
 """The host number that `edge-node install` uses to test the hook."""
 
 
@@ -60,7 +60,7 @@ class AddressAllocator(Struct):
         self._seen = frozenset(current)
         self.taken = {k: v for k, v in self.taken.items() if k not in gone} | current
         if not self._last:
-            self._last = max((host_number(each.address) for each in current.values()), default=0)
+            self._last = max((host_octet(each.address) for each in current.values()), default=0)
         return gone
 
     def allocate(self, replica: Replica, name: str, host_name: str) -> ContainerEndpoint:
@@ -80,9 +80,9 @@ class AddressAllocator(Struct):
         return endpoint
 
     def _next_address(self, replica: Replica, name: str) -> str:
-        used = {host_number(e.address) for e in self.taken.values() if e.name != name}
-        hosts = range(FIRST_HOST, LAST_HOST + 1)
-        later = range(max(self._last + 1, FIRST_HOST), LAST_HOST + 1)
+        used = {host_octet(e.address) for e in self.taken.values() if e.name != name}
+        hosts = range(FIRST_HOST_OCTET, LAST_HOST_OCTET + 1)
+        later = range(max(self._last + 1, FIRST_HOST_OCTET), LAST_HOST_OCTET + 1)
         number = next((each for each in (*later, *hosts) if each not in used), 0)
         if not number:
             problem = f"cannot give {replica.slot} an address: all {len(hosts)} container"
@@ -91,14 +91,14 @@ class AddressAllocator(Struct):
         return f"{SUBNET}{number}"
 
 
-def host_number(address: str) -> int:
+def host_octet(address: str) -> int:
     """Return the last octet of an IPv4 address, or 0 for ""."""
     return int(address.rpartition(".")[2] or 0)
 
 
 def ipv6_address(address: str) -> str:
     """Return the IPv6 address of the container with this IPv4 address."""
-    return str(ipaddress.IPv6Address(f"{SUBNET_6}{host_number(address)}"))
+    return str(ipaddress.IPv6Address(f"{SUBNET_6}{host_octet(address)}"))
 
 
 def encode_ports(ports: Iterable[Port]) -> str:

@@ -79,7 +79,7 @@ class VethManager:
 
 def interface_exists(endpoint: ContainerEndpoint) -> bool:
     """Return whether the host side of a container's veth pair exists."""
-    return Path(f"/proc/sys/net/ipv4/conf/tt{veth.host_number(endpoint.address)}").exists()
+    return Path(f"/proc/sys/net/ipv4/conf/tt{veth.host_octet(endpoint.address)}").exists()
 
 
 def _remove(folder: Path) -> None:

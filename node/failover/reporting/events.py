@@ -15,7 +15,7 @@ from node.desired.observed import ObservedState
 from node.failover.conflicts import is_drained
 from node.failover.models import FailoverEvent, FailoverInput
 
-GONE_STATES = frozenset({"dead", "leaving"})
+GONE_PEER_STATES = frozenset({"dead", "leaving"})
 
 
 def takeover_event(
@@ -27,7 +27,7 @@ def takeover_event(
     peer = inputs.view.peers.get(before)
     if peer is not None:
         parts["peer"] = peer.name
-        if peer.state in GONE_STATES:
+        if peer.state in GONE_PEER_STATES:
             parts["cause"] = f"{peer.state} {peer.name}"
         if dead_after := _dead_after(peer):
             parts["dead_after"] = dead_after

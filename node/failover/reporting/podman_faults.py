@@ -29,7 +29,7 @@ def decode(body: bytes) -> str:
     return one_line(body.decode(errors="ignore"))
 
 
-def with_faults(
+def nodes_with_podman_faults(
     nodes: Mapping[str, NodeView], view: MeshView, own: Mapping[str, str]
 ) -> Mapping[str, NodeView]:
     """Return the site's devices with their Podman errors; ``own`` is this device's error."""

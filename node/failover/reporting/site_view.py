@@ -16,10 +16,10 @@ from edge.sealing import to_text
 from netmesh.view import NEVER, MeshView, Peer
 from node.failover import claims
 from node.failover.models import FailoverOutcome
-from node.failover.owners import SlotOwner
+from node.failover.owners import ReplicaOwner
 from node.lease.protocol import Lease
 
-REASON_MAX = 200  # characters of a neighbour's reason in a report
+MAX_REASON_LENGTH = 200  # characters of a neighbour's reason in a report
 NEIGHBOURS_MAX = 100
 """Neighbours per report (`edge.documents.Report`).
 
@@ -35,7 +35,7 @@ def report_neighbours(view: MeshView) -> tuple[Neighbour, ...]:
             device=each.device,
             name=each.name,
             state=each.state,
-            reason=each.reason[:REASON_MAX] if each.state != "alive" else "",
+            reason=each.reason[:MAX_REASON_LENGTH] if each.state != "alive" else "",
             has_hub=each.has_hub,
             beat=to_text(each.heartbeat) if each.heartbeat and not each.has_hub else "",
             path=_detour(each),
@@ -54,13 +54,13 @@ def _is_healthy(peer: Peer) -> bool:
     return peer.state == "alive" and peer.has_hub
 
 
-def peer_rows(view: MeshView, now: float) -> list[dict[str, Any]]:
+def peer_status_rows(view: MeshView, now: float) -> list[dict[str, Any]]:
     """Return a status row for each peer, with times in seconds before ``now``."""
     return [_peer(each, now) for _, each in sorted(view.peers.items())]
 
 
-def slot_rows(
-    owners: Mapping[Slot, SlotOwner],
+def replica_status_rows(
+    owners: Mapping[Slot, ReplicaOwner],
     outcome: FailoverOutcome,
     names: Mapping[str, str],
     view: MeshView,
@@ -111,13 +111,13 @@ def _lease_remaining(lease: Lease | None, now: float) -> float | None:
     return None if lease is None else round(lease.until - now, 1)
 
 
-FORWARDERS_PER_SITE = 2
-FORWARD_INTERVAL = 15.0
+HEARTBEAT_FORWARDERS_PER_SITE = 2
+HEARTBEAT_FORWARD_INTERVAL = 15.0
 """Seconds between reports sent only to forward heartbeats.
 
 A heartbeat is made every 10 s, and the hub trusts one for 45 s.
 """
-STABLE_INTERVALS = 4
+ROUTE_STABLE_INTERVALS = 4
 """Intervals for which an indirect route must stay the same before it is reported."""
 
 
@@ -125,7 +125,7 @@ class HeartbeatForwarder(Struct, kw_only=True):
     """Decides when to report the heartbeats of neighbours that cannot reach the hub."""
 
     me: str
-    interval: float = FORWARD_INTERVAL
+    interval: float = HEARTBEAT_FORWARD_INTERVAL
     _forwarded: Mapping[str, bytes] = field(default_factory=dict)
     _forwarded_at: float = float("-inf")
 
@@ -144,7 +144,7 @@ class HeartbeatForwarder(Struct, kw_only=True):
 
     def _is_forwarder(self, view: MeshView) -> bool:
         connected = [d for d, e in view.peers.items() if e.has_hub and e.state == "alive"]
-        return self.me in sorted([*connected, self.me])[:FORWARDERS_PER_SITE]
+        return self.me in sorted([*connected, self.me])[:HEARTBEAT_FORWARDERS_PER_SITE]
 
 
 class RouteReporter(Struct, kw_only=True):
@@ -154,7 +154,7 @@ class RouteReporter(Struct, kw_only=True):
     If a report happened to include a suspicion, its end is reported too.
     """
 
-    interval: float = FORWARD_INTERVAL
+    interval: float = HEARTBEAT_FORWARD_INTERVAL
     _reported: Mapping[str, str] = field(default_factory=dict)
     _current: Mapping[str, str] = field(default_factory=dict)
     _since: float = float("-inf")
@@ -176,7 +176,7 @@ class RouteReporter(Struct, kw_only=True):
         current = {device: path for device, path in paths.items() if path}
         if current != self._current:
             self._current, self._since = current, now
-        is_stable = now >= self._since + STABLE_INTERVALS * self.interval
+        is_stable = now >= self._since + ROUTE_STABLE_INTERVALS * self.interval
         if current == self._reported or not is_stable:
             return False
         self._reported = current

@@ -18,7 +18,7 @@ TYPICAL_UNPACK_RATIO = 2
 
 The estimate in `node.device.disk_space` also adds the size of the download.
 """
-FOOTER_BYTES = 4  # the unpacked size modulo 2**32
+GZIP_SIZE_FIELD_BYTES = 4  # the unpacked size modulo 2**32
 MIN_UNPACK_RATIO = 0.99  # incompressible data grows slightly when compressed
 
 
@@ -54,15 +54,15 @@ def unpacked_size(tail: bytes, size: int) -> int:
     The footer covers only the last gzip member and wraps at 4 GiB. If its value is
     implausible, a typical ratio is used.
     """
-    stated = int.from_bytes(tail, "little") if len(tail) == FOOTER_BYTES else 0
+    stated = int.from_bytes(tail, "little") if len(tail) == GZIP_SIZE_FIELD_BYTES else 0
     return stated if stated >= MIN_UNPACK_RATIO * size else TYPICAL_UNPACK_RATIO * size
 
 
-def disk_needed(layers: Iterable[ImageLayer], unpacked: Mapping[str, int]) -> int:
+def peak_disk_bytes(layers: Iterable[ImageLayer], unpacked: Mapping[str, int]) -> int:
     """Return the peak disk use in bytes of downloading and unpacking layers."""
     return sum(e.size + unpacked.get(e.digest, TYPICAL_UNPACK_RATIO * e.size) for e in layers)
 
 
-def worst_case_disk(layers: Iterable[ImageLayer]) -> int:
+def worst_case_disk_bytes(layers: Iterable[ImageLayer]) -> int:
     """Return the peak disk use if all layers are highly compressed."""
     return sum((1 + MAX_UNPACK_RATIO) * each.size for each in layers)

@@ -5,7 +5,7 @@ import msgspec
 from edge.errors import EdgeError, RequestError, TemporaryError, Unreachable
 from edge.registry.access import ANONYMOUS, RegistryAccess
 
-UNAUTHORISED = 401
+HTTP_UNAUTHORISED = 401
 
 
 class ServeImage(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
@@ -91,7 +91,7 @@ def pull_error(request_id: str, error: EdgeError, advice: str = "") -> PullError
     problem, retry_after, is_locked_out = f"{error}{advice}", 0.0, True
     match error:
         case RequestError():
-            is_locked_out = error.status == UNAUTHORISED
+            is_locked_out = error.status == HTTP_UNAUTHORISED
         case Unreachable():
             pass
         case TemporaryError():

@@ -13,12 +13,12 @@ from collections.abc import Container
 from contextlib import suppress
 from pathlib import Path
 
-FOLDER = "layers"
+PARTIAL_LAYERS_DIR = "layers"
 """The folder, within the state folder, with a subfolder for each incomplete image."""
 CHUNK_BYTES = 256 * 1024
 """Bytes per saved chunk: about a minute's download on the slowest uplink."""
-SHA256_BYTES = 32  # bytes of a SHA-256
-DIGEST = re.compile("sha256:[0-9a-f]{64}")
+SHA256_DIGEST_BYTES = 32  # bytes of a SHA-256
+DIGEST_PATTERN = re.compile("sha256:[0-9a-f]{64}")
 """Validates a layer digest, which is untrusted and becomes a file name."""
 ChunkIndex = dict[int, int]
 """A chunk's offset in its layer → its length."""
@@ -53,8 +53,8 @@ class PartialDownload:
             content = _path(self._folder, digest, begin).read_bytes()
         except OSError:
             content = b""
-        chunk = content[SHA256_BYTES:]
-        if hashlib.sha256(chunk).digest() != content[:SHA256_BYTES]:
+        chunk = content[SHA256_DIGEST_BYTES:]
+        if hashlib.sha256(chunk).digest() != content[:SHA256_DIGEST_BYTES]:
             del self._known[digest][begin]
             return b""
         return chunk[at - begin :]
@@ -84,7 +84,7 @@ class PartialDownload:
         return next((begin for begin, size in chunks if begin <= at < begin + size), None)
 
     def _write(self, digest: str, begin: int, chunk: bytearray) -> None:
-        if self._folder is None or not DIGEST.fullmatch(digest):
+        if self._folder is None or not DIGEST_PATTERN.fullmatch(digest):
             return
         path = _path(self._folder, digest, begin)
         try:
@@ -97,17 +97,17 @@ class PartialDownload:
         self._known.setdefault(digest, {})[begin] = len(chunk)
 
 
-def prune(folder: Path, needed: Container[str]) -> None:
+def prune_partial_downloads(folder: Path, needed: Container[str]) -> None:
     """Delete the partial downloads of all images whose ID is not in ``needed``."""
     with suppress(OSError):
-        for path in (folder / FOLDER).iterdir():
+        for path in (folder / PARTIAL_LAYERS_DIR).iterdir():
             if f"sha256:{path.name}" not in needed:
                 shutil.rmtree(path, ignore_errors=True)
 
 
 def download_folder(folder: Path, image: str) -> Path:
     """Return the folder for the partial download of an image ID."""
-    return folder / FOLDER / image.removeprefix("sha256:")
+    return folder / PARTIAL_LAYERS_DIR / image.removeprefix("sha256:")
 
 
 def _path(folder: Path, digest: str, begin: int) -> Path:
@@ -120,6 +120,6 @@ def _index(folder: Path) -> dict[str, ChunkIndex]:
         for entry in os.scandir(folder):
             digest, _, begin = entry.name.rpartition("-")
             if begin.isdecimal():
-                size = max(0, entry.stat().st_size - SHA256_BYTES)
+                size = max(0, entry.stat().st_size - SHA256_DIGEST_BYTES)
                 chunks.setdefault(f"sha256:{digest}", {})[int(begin)] = size
     return chunks

@@ -14,14 +14,14 @@ from node.images.registry_proxy.messages import (
     ServeImage,
 )
 
-COMMAND = (sys.executable, "-Pm", "node.images.registry_proxy.server")
-INPUT = 0  # the file descriptor of standard input
+PROXY_COMMAND = (sys.executable, "-Pm", "node.images.registry_proxy.server")
+STDIN_FD = 0  # the file descriptor of standard input
 
 
 class RegistryProxyProcess:
     """The registry proxy subprocess, shared by all image pulls and stopped when idle."""
 
-    def __init__(self, on_step: Callable[[], None], command: Sequence[str] = COMMAND) -> None:
+    def __init__(self, on_step: Callable[[], None], command: Sequence[str] = PROXY_COMMAND) -> None:
         """``on_step`` is called whenever a slow pull reports progress."""
         self._on_step = on_step
         self._command = command
@@ -122,7 +122,7 @@ class _Subprocess(asyncio.SubprocessProtocol):
 
     def _input(self) -> asyncio.WriteTransport:
         assert self._transport is not None  # noqa: S101 - it was made before
-        return cast(asyncio.WriteTransport, self._transport.get_pipe_transport(INPUT))
+        return cast(asyncio.WriteTransport, self._transport.get_pipe_transport(STDIN_FD))
 
     def _on_reply(self, message: ProxyReply) -> None:
         if isinstance(message, PullError):

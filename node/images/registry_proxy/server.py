@@ -29,9 +29,9 @@ from node.images.registry_proxy.messages import (
 from node.images.registry_proxy.source import ImageSource
 
 TLS_FIRST_BYTE = b"\x16"
-OK, PARTIAL, NOT_FOUND = 200, 206, 404
-PATH_PARTS = 6  # /v2/NAMESPACE/RANDOM/KIND/DIGEST
-HOST = "127.0.0.1"
+HTTP_OK, HTTP_PARTIAL_CONTENT, HTTP_NOT_FOUND = 200, 206, 404
+URL_PATH_PART_COUNT = 6  # /v2/NAMESPACE/RANDOM/KIND/DIGEST
+LISTEN_ADDRESS = "127.0.0.1"
 
 
 class RegistryProxyServer(ThreadingHTTPServer):
@@ -41,7 +41,7 @@ class RegistryProxyServer(ThreadingHTTPServer):
 
     def __init__(self) -> None:
         """Listen on a free loopback port."""
-        super().__init__((HOST, 0), _Handler)
+        super().__init__((LISTEN_ADDRESS, 0), _Handler)
         self.sources: dict[str, ImageSource] = {}
         self._output_lock = Lock()
 
@@ -79,7 +79,7 @@ class RegistryProxyServer(ThreadingHTTPServer):
             self.send(messages.pull_error(request.id, error, _advice(request, error)))
             return
         self.sources[request.id] = source
-        name = f"{HOST}:{self.server_port}/{request.id}"
+        name = f"{LISTEN_ADDRESS}:{self.server_port}/{request.id}"
         offer = ImageReady(id=request.id, source=name, needed=needed, image_id=source.image_id)
         self.send(offer)
 
@@ -103,8 +103,8 @@ class _Handler(BaseHTTPRequestHandler):
         source = self.server.sources.get("/".join(parts[2:4]))
         if self.path == "/v2/":
             self._answer(b"{}", "application/json")
-        elif source is None or len(parts) != PATH_PARTS:
-            self.send_error(NOT_FOUND)
+        elif source is None or len(parts) != URL_PATH_PART_COUNT:
+            self.send_error(HTTP_NOT_FOUND)
         elif parts[4] == "manifests" and parts[5] == source.request.manifest:
             self._answer(source.body, source.media_type)
         else:
@@ -116,16 +116,18 @@ class _Handler(BaseHTTPRequestHandler):
         """Suppress the HTTP access log; the daemon reports pull errors itself."""
 
     def _answer(self, body: bytes, kind: str) -> None:
-        self._begin(OK, len(body), kind)
+        self._begin(HTTP_OK, len(body), kind)
         if self.command == "GET":
             self.wfile.write(body)
 
     def _send_blob(self, source: ImageSource, digest: str) -> None:
         size, at = source.size(digest), self._offset()
         if size is None or at > size:
-            self.send_error(NOT_FOUND)
+            self.send_error(HTTP_NOT_FOUND)
             return
-        self._begin(PARTIAL if at else OK, size - at, "application/octet-stream", at)
+        self._begin(
+            HTTP_PARTIAL_CONTENT if at else HTTP_OK, size - at, "application/octet-stream", at
+        )
         if self.command != "GET":
             return
         self.close_connection = True  # unless all of it goes out
@@ -146,7 +148,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.send_response(status)
         self.send_header("Content-Type", kind)
         self.send_header("Content-Length", str(length))
-        if status == PARTIAL:
+        if status == HTTP_PARTIAL_CONTENT:
             whole = at + length
             self.send_header("Content-Range", f"bytes {at}-{whole - 1}/{whole}")
         self.end_headers()

@@ -17,28 +17,28 @@ from edge.registry.client import RegistryClient
 from edge.registry.mirrors import PullSource
 from node.images import podman_store
 from node.images.registry_proxy import manifest
-from node.images.registry_proxy.manifest import FOOTER_BYTES, ImageLayer
+from node.images.registry_proxy.manifest import GZIP_SIZE_FIELD_BYTES, ImageLayer
 from node.images.registry_proxy.messages import ServeImage
 from node.images.registry_proxy.partial import CHUNK_BYTES, PartialDownload
 
-CHUNK = 64 * 1024
-REPORT_PAUSE_AFTER = 15.0
+READ_CHUNK_BYTES = 64 * 1024
+MIN_REPORTED_RETRY_DELAY = 15.0
 """Retry pauses of at least this many seconds are shown to users."""
-SAVE_PARTIAL_AFTER = 15.0
+SAVE_PARTIAL_AFTER_SECONDS = 15.0
 """Seconds after which a layer's download is saved to disk; this limits flash wear."""
 MIB = 1024 * 1024  # importing it from `edge.model` would make this process 10 % larger
 PROGRESS_INTERVAL = 15.0
 """Seconds between progress messages, which each cost a report to the hub."""
-PROGRESS_STEP = 0.1
+MIN_PROGRESS_FRACTION = 0.1
 """The fraction of the image that must arrive between progress messages."""
-SILENCE_MAX = 900.0
+STALL_TIMEOUT = 900.0
 """Seconds without data before a download is given up.
 
 A restarting router or small registry is back by then.
 """
-MIRROR_SILENCE_MAX = 60.0
+MIRROR_STALL_TIMEOUT = 60.0
 """Seconds without data before a mirror is given up; short, as other sources exist."""
-PAUSE_MAX = 30.0
+MAX_RETRY_DELAY = 30.0
 BACKOFF_RESET_BYTES = 64 * 1024
 """Bytes after which the backoff resets; less would retry a broken registry forever."""
 
@@ -47,7 +47,7 @@ class DownloadBackoff(Struct):
     """The retry backoff and stall timeout of one download; times are monotonic."""
 
     received_at: float
-    silence_max: float = SILENCE_MAX
+    silence_max: float = STALL_TIMEOUT
     _tries: int = 0
     _received: int = 0
 
@@ -63,7 +63,7 @@ class DownloadBackoff(Struct):
 
         ``retry_after`` is the minimum delay that the registry requested.
         """
-        pause = max(retry_after, min(PAUSE_MAX, 2.0**self._tries - 1))
+        pause = max(retry_after, min(MAX_RETRY_DELAY, 2.0**self._tries - 1))
         self._tries, self._received = min(self._tries + 1, 10), 0
         return pause if now + pause - self.received_at <= self.silence_max else None
 
@@ -85,7 +85,7 @@ class ProgressReporter(Struct):
         """Count received bytes; return "12 of 50 MiB" if a message is due, or ""."""
         self._received += size
         is_time = now >= self.reported_at + PROGRESS_INTERVAL
-        if not is_time or self._received < self._reported + PROGRESS_STEP * self.total:
+        if not is_time or self._received < self._reported + MIN_PROGRESS_FRACTION * self.total:
             return ""
         self._reported, self.reported_at = self._received, now
         return f"{self._received / MIB:.0f} of {self.total / MIB:.0f} MiB"
@@ -126,11 +126,11 @@ class ImageSource:
         self._blobs = {each.digest: each for each in (*parsed.layers, parsed.config)}
         present = podman_store.layer_digests(Path(self.request.store))
         missing = {each.digest: each for each in parsed.layers if each.digest not in present}
-        if manifest.worst_case_disk(missing.values()) > self._free():
+        if manifest.worst_case_disk_bytes(missing.values()) > self._free():
             for each in missing.values():
                 self._unpacked[each.digest] = self._footer(each)
         self.progress.total = sum(each.size for each in missing.values())
-        self._needed = manifest.disk_needed(missing.values(), self._unpacked)
+        self._needed = manifest.peak_disk_bytes(missing.values(), self._unpacked)
         if not self._has_room_to_spare():
             self._partial.drop()
         return self._needed
@@ -186,7 +186,7 @@ class ImageSource:
         """Yield a blob from the saved chunks where possible, else from a registry."""
         origin, backoff = self._first, self._backoff(self._first)
         is_old = self._partial.has(blob.digest)
-        keep_at = self._clock() + (0.0 if is_old else SAVE_PARTIAL_AFTER)
+        keep_at = self._clock() + (0.0 if is_old else SAVE_PARTIAL_AFTER_SECONDS)
         while at < blob.size:
             if saved := self._partial.read(blob.digest, at):
                 at += len(saved)
@@ -214,7 +214,7 @@ class ImageSource:
     def _backoff(self, origin: int) -> DownloadBackoff:
         """Return the backoff for an origin; mirrors are given up sooner."""
         is_last = origin + 1 == len(self._origins)
-        return DownloadBackoff(self._clock(), SILENCE_MAX if is_last else MIRROR_SILENCE_MAX)
+        return DownloadBackoff(self._clock(), STALL_TIMEOUT if is_last else MIRROR_STALL_TIMEOUT)
 
     def _wait(self, backoff: DownloadBackoff, error: EdgeError) -> bool:
         """Wait before retrying a download; return False if it is time to give up."""
@@ -224,7 +224,7 @@ class ImageSource:
         pause = backoff.next_delay(self._clock(), retry_after)
         if pause is None:
             return False
-        if pause >= REPORT_PAUSE_AFTER:
+        if pause >= MIN_REPORTED_RETRY_DELAY:
             self._on_progress(f"waiting for the registry: {error}")
             self.progress.report_next()
         self._sleep(pause)
@@ -236,7 +236,7 @@ class ImageSource:
         with client.blob(repository, blob.digest, at) as answer:
             while at < blob.size:
                 self._check_room(blob, at)
-                part = answer.read(min(CHUNK, blob.size - at))
+                part = answer.read(min(READ_CHUNK_BYTES, blob.size - at))
                 if not part:
                     problem = f"cannot read an image layer: the download ends after {at} bytes"
                     raise Unreachable(problem)
@@ -271,10 +271,10 @@ class ImageSource:
     def _footer(self, layer: ImageLayer) -> int:
         """Return a layer's unpacked size, by downloading its last four bytes."""
         client, repository = self._origins[self._first]
-        tail, at = b"", max(0, layer.size - FOOTER_BYTES)
+        tail, at = b"", max(0, layer.size - GZIP_SIZE_FIELD_BYTES)
         try:
             with client.blob(repository, layer.digest, at) as answer:
-                while part := answer.read(FOOTER_BYTES - len(tail)):
+                while part := answer.read(GZIP_SIZE_FIELD_BYTES - len(tail)):
                     tail += part
         except (TemporaryError, WireError):
             tail = b""

@@ -25,17 +25,17 @@ ServiceNames = tuple[ServiceRecord, ...]
 """The names that one container may call, sorted."""
 DnsmasqArgs = tuple[str, ...]
 """The arguments of one dnsmasq process. They also identify the process."""
-COMMON_ARGS = (
+DNSMASQ_COMMON_ARGS = (
     "--no-daemon",  # also keeps the user ID, which the daemon may not change
     "--conf-file=/dev/null",
     "--no-hosts",
     f"--local=/{SERVICE_DOMAIN}/",
     "--dns-loop-detect",  # the device's DNS server may be a container that queries us
 )
-CONTAINER_ARGS = ("--bind-interfaces", f"--listen-address={LOOPBACK}")
-LAN_ARGS = ("--bind-dynamic", "--local-service")
+CONTAINER_DNS_ARGS = ("--bind-interfaces", f"--listen-address={LOOPBACK}")
+LAN_DNS_ARGS = ("--bind-dynamic", "--local-service")
 """Answer only clients on a network that this device is attached to."""
-EXIT_WITH_PARENT = ("setpriv", "--pdeathsig", "TERM", "--")
+EXIT_WITH_PARENT_PREFIX = ("setpriv", "--pdeathsig", "TERM", "--")
 
 
 class _Server(Struct):
@@ -74,7 +74,7 @@ class DnsmasqPool:
 def _start(program: str, args: DnsmasqArgs) -> _Server:
     port = _free_port()
     process = subprocess.Popen(
-        (*EXIT_WITH_PARENT, program, *COMMON_ARGS, f"--port={port}", *args),
+        (*EXIT_WITH_PARENT_PREFIX, program, *DNSMASQ_COMMON_ARGS, f"--port={port}", *args),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
@@ -82,12 +82,12 @@ def _start(program: str, args: DnsmasqArgs) -> _Server:
     return _Server(process, port)
 
 
-def container_args(names: ServiceNames) -> DnsmasqArgs:
+def container_dns_args(names: ServiceNames) -> DnsmasqArgs:
     """Return dnsmasq arguments that serve a container's service names and SRV records.
 
     An SRV record looks like ``_5432._tcp.db.shop.internal``.
     """
-    args = [*CONTAINER_ARGS]
+    args = [*CONTAINER_DNS_ARGS]
     for record in names:
         args.append(f"--host-record={record.name},{record.address}")
         for served in record.service.serves if record.name.endswith(SERVICE_DOMAIN) else ():
@@ -96,9 +96,9 @@ def container_args(names: ServiceNames) -> DnsmasqArgs:
     return tuple(args)
 
 
-def lan_args(names: LanRecords) -> DnsmasqArgs:
+def lan_dns_args(names: LanRecords) -> DnsmasqArgs:
     """Return dnsmasq arguments that serve address and SRV records to the LAN."""
-    args = [*LAN_ARGS]
+    args = [*LAN_DNS_ARGS]
     for name, (addresses, ports) in names.items():
         args += [f"--host-record={name},{each}" for each in addresses]
         for port in ports:

@@ -12,7 +12,7 @@ from edge.services.policy import ServiceRecord
 
 HOST_ALIASES = ("host.containers.internal", "host.docker.internal")
 """Names by which a container reaches the device it runs on."""
-FALLBACK_SERVERS = ("8.8.8.8", "8.8.4.4")
+FALLBACK_DNS_SERVERS = ("8.8.8.8", "8.8.4.4")
 """DNS servers used, as by Podman, if the device has only loopback servers."""
 
 
@@ -42,7 +42,7 @@ def _without_names(hosts: str, taken: set[str]) -> Iterator[str]:
     for line in hosts.splitlines():
         address, *names = line.partition("#")[0].split() or [""]
         remaining = [name for name in names if name not in taken]
-        if remaining and is_address(address):
+        if remaining and is_ip_address(address):
             has_localhost |= "localhost" in remaining
             yield f"{address}\t{' '.join(remaining)}"
     if not has_localhost:
@@ -61,7 +61,7 @@ def render_resolv_conf(*texts: str, first: str = "") -> str:
         if any(map(_is_server, lines)):
             return "\n".join([*preferred, *lines]) + "\n"
     options = [line for line in (texts or ("",))[0].splitlines() if not _is_server(line)]
-    fallback = (f"nameserver {each}" for each in FALLBACK_SERVERS)
+    fallback = (f"nameserver {each}" for each in FALLBACK_DNS_SERVERS)
     return "\n".join([*options, *preferred, *fallback]) + "\n"
 
 
@@ -74,10 +74,10 @@ def _is_unreachable(line: str) -> bool:
     if not _is_server(line) or len(fields) == 1:
         return False
     address = fields[1].partition("%")[0]
-    return not is_address(address) or ipaddress.ip_address(address).is_loopback
+    return not is_ip_address(address) or ipaddress.ip_address(address).is_loopback
 
 
-def is_address(text: str) -> bool:
+def is_ip_address(text: str) -> bool:
     try:
         ipaddress.ip_address(text)
     except ValueError:

@@ -4,13 +4,13 @@ import asyncio
 import socket
 from collections.abc import Callable
 
-from node.network.dns.etc_files import is_address
+from node.network.dns.etc_files import is_ip_address
 
 CACHE_TTL = 50.0
 """Seconds that a resolved address is cached. Callers ask at least once a minute."""
 
 
-class CachedLookup:
+class CachedDnsLookup:
     """Caches the address of one host name until a newer lookup finishes."""
 
     def __init__(self, on_change: Callable[[], None]) -> None:
@@ -21,7 +21,7 @@ class CachedLookup:
 
     def address(self, host: str) -> str:
         """Return the address of a host, or "" if it is not resolved yet."""
-        if not host or is_address(host):
+        if not host or is_ip_address(host):
             return host
         loop = asyncio.get_running_loop()
         last_host, queried_at = self._last_query

@@ -10,11 +10,11 @@ import msgspec
 
 from edge.errors import ConfigError, WireError
 from edge.remote.bodies import CopyTarget
-from node.containers.podman_api import NOT_FOUND
+from node.containers.podman_api import HTTP_NOT_FOUND
 from node.remote.podman import podman_stream
 from node.remote.podman.podman_stream import CHUNK_SIZE, PodmanStream, StreamingRequest
 
-FOLDER_MODE = 1 << 31  # the directory bit of Go's file modes
+GO_DIRECTORY_MODE_BIT = 1 << 31  # the directory bit of Go's file modes
 STAT_HEADER = "x-docker-container-path-stat"
 
 
@@ -35,7 +35,7 @@ class ContainerFiles(msgspec.Struct, frozen=True):
     async def read(self, path: str) -> AsyncGenerator[bytes, None]:
         """Yield the archive of a file or folder."""
         with closing(await self._request("GET", path)) as response:
-            if await response.read_status(f"read {path}") == NOT_FOUND:
+            if await response.read_status(f"read {path}") == HTTP_NOT_FOUND:
                 raise self._missing(path)
             while content := await response.reader.read(CHUNK_SIZE):
                 yield content
@@ -49,7 +49,7 @@ class ContainerFiles(msgspec.Struct, frozen=True):
                     size += len(part)
                     await target.send(part)
                 await target.send(b"")
-            if await target.read_status(f"write to {folder}") == NOT_FOUND:
+            if await target.read_status(f"write to {folder}") == HTTP_NOT_FOUND:
                 raise self._missing(folder)
         return size
 
@@ -64,11 +64,11 @@ class ContainerFiles(msgspec.Struct, frozen=True):
 
     async def _is_folder(self, path: str) -> bool:
         with closing(await self._request("HEAD", path)) as response:
-            if await response.read_status(f"look at {path}") == NOT_FOUND:
+            if await response.read_status(f"look at {path}") == HTTP_NOT_FOUND:
                 return False
         try:
             stat = base64.urlsafe_b64decode(response.headers.get(STAT_HEADER, ""))
-            return bool(msgspec.json.decode(stat, type=_Stat).mode & FOLDER_MODE)
+            return bool(msgspec.json.decode(stat, type=_Stat).mode & GO_DIRECTORY_MODE_BIT)
         except (binascii.Error, msgspec.MsgspecError) as error:
             raise WireError(f"cannot determine the file type of {path}") from error
 

@@ -55,7 +55,7 @@ class ExecSession:
     async def output(self, reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
         """Yield chunks of output, each prefixed with the byte that names its stream."""
         if self._terminal is not None:
-            while content := await reader.read(exec_stream.CONTENT_MAX):
+            while content := await reader.read(exec_stream.CHUNK_CONTENT_MAX):
                 yield exec_stream.STDOUT + content
             return
         with suppress(asyncio.IncompleteReadError):  # it ended
@@ -64,7 +64,7 @@ class ExecSession:
                 left = int.from_bytes(head[4:], "big")
                 kind = exec_stream.STDERR if head[0] == exec_stream.STDERR[0] else None
                 while left:
-                    content = await reader.read(min(left, exec_stream.CONTENT_MAX))
+                    content = await reader.read(min(left, exec_stream.CHUNK_CONTENT_MAX))
                     if not content:
                         return
                     left -= len(content)

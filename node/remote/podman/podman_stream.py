@@ -13,11 +13,11 @@ import msgspec
 from edge.debug_log import debug
 from edge.errors import RuntimeFailure, Unreachable
 from node.containers import podman_api
-from node.containers.podman_api import API_VERSION, BAD_REQUEST, NOT_FOUND
+from node.containers.podman_api import API_VERSION, HTTP_BAD_REQUEST, HTTP_NOT_FOUND
 
 CHUNK_SIZE = 16 * 1024
 ERROR_BODY_MAX = 4096  # bytes
-HEAD_END = b"\r\n\r\n"
+HTTP_HEADERS_END = b"\r\n\r\n"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,14 +56,14 @@ class PodmanStream:
         Raises `RuntimeFailure` for an error status other than 404.
         """
         try:
-            head = await self.reader.readuntil(HEAD_END)
+            head = await self.reader.readuntil(HTTP_HEADERS_END)
         except (OSError, asyncio.IncompleteReadError) as error:
             raise Unreachable(f"cannot {action}: Podman closed the connection") from error
         first, *lines = head.decode("latin-1").split("\r\n")
         pairs = (each.partition(":") for each in lines)
         self.headers = {name.lower(): value.strip() for name, _, value in pairs}
         status = int(first.split(" ")[1])
-        if status >= BAD_REQUEST and status != NOT_FOUND:
+        if status >= HTTP_BAD_REQUEST and status != HTTP_NOT_FOUND:
             reply = podman_api.PodmanReply(status, await self.reader.read(ERROR_BODY_MAX))
             raise RuntimeFailure(f"cannot {action}: {podman_api.error_message(reply)}")
         return status
@@ -102,5 +102,5 @@ async def send_request(podman: str, request: StreamingRequest) -> PodmanStream:
     except OSError as error:
         raise Unreachable(f"cannot reach Podman at {podman}: {error}") from error
     writer = asyncio.StreamWriter(transport, protocol, reader, loop)
-    writer.write("\r\n".join(lines).encode() + HEAD_END + body)
+    writer.write("\r\n".join(lines).encode() + HTTP_HEADERS_END + body)
     return PodmanStream(reader, writer)

@@ -14,13 +14,19 @@ import msgspec
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import VolumeRequest
 from node.containers import container_spec, podman_api
-from node.containers.podman_api import HELPER_SUFFIX, NOT_FOUND, PodmanApi, PodmanCall, PodmanReply
+from node.containers.podman_api import (
+    HELPER_CONTAINER_SUFFIX,
+    HTTP_NOT_FOUND,
+    PodmanApi,
+    PodmanCall,
+    PodmanReply,
+)
 from node.containers.stored_volumes import VolumeListing
 from node.containers.volume_store import EMPTY_IMAGE, VolumeStore
 from node.remote import call as calls
 from node.remote.call import CallContext
 
-LABEL = "tutti.carrier"
+HELPER_CONTAINER_LABEL = "tutti.carrier"
 STAGING_FOLDER = "/.tutti-cp"
 """An anonymous volume of the helper container, removed together with it."""
 
@@ -42,13 +48,13 @@ def volume_store(context: CallContext) -> VolumeStore:
     return VolumeStore(PodmanApi(context.podman))
 
 
-async def inventory(context: CallContext) -> VolumeListing:
+async def list_podman_volumes(context: CallContext) -> VolumeListing:
     """Return the volumes that Podman has now."""
     return await podman_api.run_in_thread(volume_store(context).inventory)
 
 
 async def podman_volume_name(context: CallContext, volume: VolumeRequest) -> str:
-    return (await inventory(context)).data_name(volume.deployment, volume.volume)
+    return (await list_podman_volumes(context)).data_name(volume.deployment, volume.volume)
 
 
 async def call_podman(
@@ -72,7 +78,7 @@ async def mount_volume(
         "image": helper.image,
         "user": helper.user,
         "command": ["never"],
-        "labels": {LABEL: context.host.fleet},
+        "labels": {HELPER_CONTAINER_LABEL: context.host.fleet},
         "netns": {"nsmode": "none"},
         "image_volume_mode": "ignore",
         "volumes": [mount, {"Dest": STAGING_FOLDER}],
@@ -90,7 +96,9 @@ async def remove_stale(context: CallContext) -> None:
     """Remove the helper containers that a power cut left behind."""
     if context.helper_containers:  # Podman would list one only when its copy is over
         return
-    filters = msgspec.json.encode({"label": [f"{LABEL}={context.host.fleet}"]}).decode()
+    filters = msgspec.json.encode(
+        {"label": [f"{HELPER_CONTAINER_LABEL}={context.host.fleet}"]}
+    ).decode()
     request = PodmanCall("GET", "/containers/json", {"all": "true", "filters": filters})
     for container in (await call_podman(context, request)).json() or ():
         if context.helper_containers.isdisjoint(container["Names"]):
@@ -101,7 +109,7 @@ async def volume_path(context: CallContext, volume: VolumeRequest) -> Path | Non
     """Return a volume's path on the device, or None if it does not exist."""
     request = PodmanCall("GET", f"/volumes/{await podman_volume_name(context, volume)}/json")
     response = await call_podman(context, request, missing_is_fine=True)
-    return None if response.status == NOT_FOUND else Path(response.json()["Mountpoint"])
+    return None if response.status == HTTP_NOT_FOUND else Path(response.json()["Mountpoint"])
 
 
 async def _choose_helper(context: CallContext, volume: VolumeRequest) -> HelperContainer:
@@ -110,7 +118,9 @@ async def _choose_helper(context: CallContext, volume: VolumeRequest) -> HelperC
     Before the workload's first start the volume has no owner. The helper then copies the workload's
     settings, and the volume is filled from the workload's image.
     """
-    helper_name = f"{container_spec.PREFIX}-carrier-{os.urandom(6).hex()}{HELPER_SUFFIX}"
+    helper_name = (
+        f"{container_spec.TUTTI_PREFIX}-carrier-{os.urandom(6).hex()}{HELPER_CONTAINER_SUFFIX}"
+    )
     path = await volume_path(context, volume)
     owner = path.stat() if path else None
     for replica in () if owner and owner.st_uid else calls.volume_users(context, volume):
@@ -127,7 +137,7 @@ async def _choose_helper(context: CallContext, volume: VolumeRequest) -> HelperC
 
 async def _has_image(context: CallContext, image: str) -> bool:
     request = PodmanCall("GET", f"/images/{image}/exists")
-    return (await call_podman(context, request, missing_is_fine=True)).status != NOT_FOUND
+    return (await call_podman(context, request, missing_is_fine=True)).status != HTTP_NOT_FOUND
 
 
 async def _remove(context: CallContext, helper: str) -> None:

@@ -24,7 +24,7 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
     """Send the volumes that the operator may access, including those not yet created."""
     request, context = call.decode_body(ListVolumesRequest), call.context
     await helper_containers.remove_stale(context)
-    inventory = await helper_containers.inventory(context)
+    inventory = await helper_containers.list_podman_volumes(context)
     existing = {
         VolumeRequest(deployment=e.deployment, volume=e.volume)
         for e in inventory.deployment_volumes()
@@ -40,7 +40,7 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
             used_by=_slots(context, e, inventory),
         )
         for e in known
-        if call.may_access(calls.volume_subject(context, e))
+        if call.may_access(calls.volume_auth_target(context, e))
     )
     await stream.send(msgspec.json.encode(VolumeListing(volumes=volumes)))
 
@@ -48,7 +48,7 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
 async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
     """Remove an unused volume; a job's volume is in use between its runs too."""
     request, context = call.decode_body(VolumeRequest), call.context
-    if slots := _slots(context, request, await helper_containers.inventory(context)):
+    if slots := _slots(context, request, await helper_containers.list_podman_volumes(context)):
         raise ConfigError(f"cannot remove {request.title}: it is in use by {join_some(slots)}")
     await helper_containers.remove_stale(context)
     # Without force, so Podman also refuses while any container mounts it.

@@ -14,7 +14,11 @@ from typing import Protocol
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.uplink.neighbours import messages, sync_server
-from node.uplink.neighbours.messages import ChunkRequest, CompareReply, CompareRequest
+from node.uplink.neighbours.messages import (
+    ChunkRequest,
+    CompareVersionsReply,
+    CompareVersionsRequest,
+)
 from node.uplink.neighbours.sync_client import OutgoingRequest, SyncClient
 
 
@@ -61,10 +65,10 @@ class DocumentSync:
         match message:
             case None:
                 return False
-            case CompareRequest():
+            case CompareVersionsRequest():
                 ledger, missing = self.agent.ledger, self.agent.device.store.missing
-                streams = sync_server.newer_streams(message.held, ledger, missing, device)
-                answer = messages.encode(CompareReply(message.number, streams))
+                streams = sync_server.newer_document_names(message.held, ledger, missing, device)
+                answer = messages.encode(CompareVersionsReply(message.number, streams))
                 self.mesh.send_message(device, answer)
             case ChunkRequest():
                 chunk = sync_server.chunk_reply(message, self._bundle_for(device, message))
@@ -73,8 +77,8 @@ class DocumentSync:
                 self._on_reply(self._client.receive(device, message, self.clock()))
         return True
 
-    def _stored_versions(self) -> messages.StreamVersions:
-        return sync_server.wanted_streams(self.agent.ledger, self.agent.device.store.missing)
+    def _stored_versions(self) -> messages.DocumentVersions:
+        return sync_server.documents_to_sync(self.agent.ledger, self.agent.device.store.missing)
 
     def _bundle_for(self, device: str, request: ChunkRequest) -> bytes:
         """Return the requested signed documents, or b"" if the neighbour may not have them."""
@@ -83,7 +87,10 @@ class DocumentSync:
         key = (request.stream, request.above)
         if self._served is None or self._served[0] != key:
             envelopes = self.agent.device.store.envelopes
-            self._served = (key, sync_server.build_bundle(request, self.agent.ledger, envelopes))
+            self._served = (
+                key,
+                sync_server.build_document_batch(request, self.agent.ledger, envelopes),
+            )
         return self._served[1]
 
     def _on_reply(self, bundle: bytes) -> None:

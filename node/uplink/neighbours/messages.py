@@ -15,27 +15,27 @@ from edge.names import Counter
 
 BODY_MAX = 600  # bytes of one message (`netmesh.wire`)
 CHUNK_BYTES = 512  # bytes of a bundle in one message
-PAGE_BYTES = 540  # for the streams of one request
-STREAMS_MAX = 64
-MARK_BYTES = 8
+COMPARE_PAGE_BYTES = 540  # for the streams of one request
+MAX_DOCUMENTS_PER_REQUEST = 64
+BATCH_DIGEST_BYTES = 8
 Stream = Annotated[str, Meta(max_length=100)]
 DocumentCounter = Annotated[tuple[Counter, ...], Meta(max_length=4)]
 """A document's version counter; empty if none is stored."""
-StreamVersions = tuple[tuple[Stream, DocumentCounter], ...]
+DocumentVersions = tuple[tuple[Stream, DocumentCounter], ...]
 
 
-class CompareRequest(msgspec.Struct, frozen=True, array_like=True, tag="compare"):
+class CompareVersionsRequest(msgspec.Struct, frozen=True, array_like=True, tag="compare"):
     """Asks a neighbour which of the listed documents it has a newer version of."""
 
     number: Counter
-    held: Annotated[StreamVersions, Meta(max_length=STREAMS_MAX)]
+    held: Annotated[DocumentVersions, Meta(max_length=MAX_DOCUMENTS_PER_REQUEST)]
 
 
-class CompareReply(msgspec.Struct, frozen=True, array_like=True, tag="newer"):
+class CompareVersionsReply(msgspec.Struct, frozen=True, array_like=True, tag="newer"):
     """The names of the requested documents of which the neighbour has a newer version."""
 
     number: Counter
-    streams: Annotated[tuple[Stream, ...], Meta(max_length=STREAMS_MAX)]
+    streams: Annotated[tuple[Stream, ...], Meta(max_length=MAX_DOCUMENTS_PER_REQUEST)]
 
 
 class ChunkRequest(msgspec.Struct, frozen=True, array_like=True, tag="read"):
@@ -51,12 +51,12 @@ class ChunkReply(msgspec.Struct, frozen=True, array_like=True, tag="piece"):
     """One chunk of a batch of signed documents; the last is shorter than `CHUNK_BYTES`."""
 
     number: Counter
-    mark: Annotated[bytes, Meta(max_length=MARK_BYTES)]
+    mark: Annotated[bytes, Meta(max_length=BATCH_DIGEST_BYTES)]
     """A hash of the whole batch of documents, to detect a change between chunks."""
     data: Annotated[bytes, Meta(max_length=CHUNK_BYTES)]
 
 
-SyncMessage = CompareRequest | CompareReply | ChunkRequest | ChunkReply
+SyncMessage = CompareVersionsRequest | CompareVersionsReply | ChunkRequest | ChunkReply
 
 
 def encode(message: SyncMessage) -> bytes:
@@ -74,15 +74,15 @@ def decode(body: bytes) -> SyncMessage | None:
     return message
 
 
-def paginate(versions: Iterable[tuple[str, DocumentCounter]]) -> Iterator[StreamVersions]:
+def paginate(versions: Iterable[tuple[str, DocumentCounter]]) -> Iterator[DocumentVersions]:
     """Split a list of document versions into pages that each fit into one request."""
     page: list[tuple[str, DocumentCounter]] = []
-    room = PAGE_BYTES
+    room = COMPARE_PAGE_BYTES
     for entry in versions:
         size = len(msgspec.msgpack.encode(entry))
-        if page and (size > room or len(page) == STREAMS_MAX):
+        if page and (size > room or len(page) == MAX_DOCUMENTS_PER_REQUEST):
             yield tuple(page)
-            page, room = [], PAGE_BYTES
+            page, room = [], COMPARE_PAGE_BYTES
         page.append(entry)
         room -= size
     if page:

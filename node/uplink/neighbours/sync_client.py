@@ -16,14 +16,14 @@ from node.uplink.neighbours import messages
 from node.uplink.neighbours.messages import (
     ChunkReply,
     ChunkRequest,
-    CompareReply,
-    CompareRequest,
-    StreamVersions,
+    CompareVersionsReply,
+    CompareVersionsRequest,
+    DocumentVersions,
 )
 
 SYNC_INTERVAL, SYNC_INTERVAL_WITH_HUB = 60.0, 3600.0
 """Seconds between idle rounds. They also run with a hub, which may be outdated."""
-ROUND_TIMEOUT = 300.0
+SYNC_ROUND_TIMEOUT = 300.0
 """Seconds allowed for one neighbour; another may be faster or more honest."""
 REPLY_TIMEOUT = 1.0
 """Seconds before a request is repeated."""
@@ -31,26 +31,26 @@ MAX_TRIES = 4
 REQUEST_INTERVAL = 0.02
 """Seconds between requests; a peer accepts 150 datagrams/s, heartbeats included."""
 NEVER = float("inf")
-OutgoingRequest = tuple[str, CompareRequest | ChunkRequest]
+OutgoingRequest = tuple[str, CompareVersionsRequest | ChunkRequest]
 
 
 class SyncClient(Struct, kw_only=True):
     """Fetches newer documents from neighbours; ``held`` returns each one's stored version."""
 
     rng: Random
-    held: Callable[[], StreamVersions]
+    held: Callable[[], DocumentVersions]
     wake_at: float = NEVER
     """When to call `poll` next."""
     _peer: str = ""
     _silent: set[str] = field(default_factory=set)
     """Neighbours that did not answer; skipped until no other is left."""
-    _asked: StreamVersions = ()
+    _asked: DocumentVersions = ()
     _asked_at: float = -NEVER
     _ends_at: float = NEVER
-    _request: CompareRequest | ChunkRequest | None = None
+    _request: CompareVersionsRequest | ChunkRequest | None = None
     _tries: int = 0
     _number: int = 0
-    _pages: list[StreamVersions] = field(default_factory=list)
+    _pages: list[DocumentVersions] = field(default_factory=list)
     _wanted: list[str] = field(default_factory=list)
     _content: bytearray = field(default_factory=bytearray)
     _mark: bytes = b""
@@ -80,7 +80,7 @@ class SyncClient(Struct, kw_only=True):
         if not others:
             self._silent.clear()
             return None
-        self._peer, self._ends_at = self.rng.choice(others), now + ROUND_TIMEOUT
+        self._peer, self._ends_at = self.rng.choice(others), now + SYNC_ROUND_TIMEOUT
         self._pages, self._wanted = [*messages.paginate(versions)], []
         self._content.clear()
         self._ask_next()
@@ -94,12 +94,12 @@ class SyncClient(Struct, kw_only=True):
             return None
         return self._send(now)
 
-    def receive(self, device: str, answer: CompareReply | ChunkReply, now: float) -> bytes:
+    def receive(self, device: str, answer: CompareVersionsReply | ChunkReply, now: float) -> bytes:
         """Process a neighbour's reply; return the downloaded documents if complete, else b""."""
         request, bundle = self._request, b""
         if request is None or (device, answer.number) != (self._peer, request.number):
             return b""
-        if isinstance(answer, CompareReply) and isinstance(request, CompareRequest):
+        if isinstance(answer, CompareVersionsReply) and isinstance(request, CompareVersionsRequest):
             asked = {stream for stream, _ in request.held}
             newer = asked.intersection(answer.streams)
             self._wanted = kinds.in_verification_order([*self._wanted, *newer])
@@ -130,7 +130,7 @@ class SyncClient(Struct, kw_only=True):
         """Choose the next request to the neighbour, or None when the sync is complete."""
         self._number, self._tries = self._number + 1, 0
         if self._pages:
-            self._request = CompareRequest(self._number, self._pages.pop(0))
+            self._request = CompareVersionsRequest(self._number, self._pages.pop(0))
         elif self._wanted:
             stream = self._wanted[0]
             above = dict(self._asked)[stream]

@@ -17,36 +17,38 @@ from edge.trust import Ledger
 from node.desired import inventory
 from node.uplink import recovery
 from node.uplink.neighbours.messages import (
+    BATCH_DIGEST_BYTES,
     CHUNK_BYTES,
-    MARK_BYTES,
     ChunkReply,
     ChunkRequest,
-    StreamVersions,
+    DocumentVersions,
 )
 
-ReadEnvelopes = Callable[[str], tuple[bytes, ...]]
+ReadSignedDocuments = Callable[[str], tuple[bytes, ...]]
 """Returns the stored, signed versions of the named document, oldest first."""
-FLEET_WIDE_STREAMS = ("trust", "revocation")
+FLEET_WIDE_DOCUMENTS = ("trust", "revocation")
 DEPLOYMENT_KINDS = frozenset({"deployment", "control"})
 
 
-def wanted_streams(ledger: Ledger, missing: AbstractSet[str]) -> StreamVersions:
+def documents_to_sync(ledger: Ledger, missing: AbstractSet[str]) -> DocumentVersions:
     """Return the names of the documents to keep up to date, each with its stored version.
 
     ``missing`` names the documents whose newest version is damaged and must be fetched again.
     """
     site = ledger.site_of(ledger.me)
-    streams = {*FLEET_WIDE_STREAMS, f"plan/{site}", f"voters/{site}", f"node/{ledger.me}"}
+    streams = {*FLEET_WIDE_DOCUMENTS, f"plan/{site}", f"voters/{site}", f"node/{ledger.me}"}
     streams |= {each for each in ledger.heads if each.partition("/")[0] in DEPLOYMENT_KINDS}
     if ledger.plan is not None:
         streams |= {f"deployment/{each}" for each in _planned(ledger.plan)}
-        outdated = (e for e in ledger.plan.members if not inventory.has_member_documents(e, ledger))
+        outdated = (
+            e for e in ledger.plan.members if not inventory.has_enrolment_records(e, ledger)
+        )
         streams |= {f"member/{each.device}" for each in outdated}
     return tuple((each, _stored_counter(each, ledger, missing)) for each in sorted(streams))
 
 
-def newer_streams(
-    requested: StreamVersions, ledger: Ledger, missing: AbstractSet[str], neighbour: str
+def newer_document_names(
+    requested: DocumentVersions, ledger: Ledger, missing: AbstractSet[str], neighbour: str
 ) -> tuple[str, ...]:
     """Return the requested documents that are newer here and that the neighbour may fetch."""
     return tuple(
@@ -70,10 +72,12 @@ def may_fetch(neighbour: str, stream: str, ledger: Ledger) -> bool:
         return about == site
     if kind in DEPLOYMENT_KINDS:
         return _may_run(neighbour, about, ledger)
-    return stream in FLEET_WIDE_STREAMS or kind in {"member", "node"}
+    return stream in FLEET_WIDE_DOCUMENTS or kind in {"member", "node"}
 
 
-def build_bundle(request: ChunkRequest, ledger: Ledger, envelopes: ReadEnvelopes) -> bytes:
+def build_document_batch(
+    request: ChunkRequest, ledger: Ledger, envelopes: ReadSignedDocuments
+) -> bytes:
     """Pack a document's newer versions together with the documents needed to verify them.
 
     The batch is limited to the size of one broker message; the rest is sent in a later sync.
@@ -88,12 +92,12 @@ def build_bundle(request: ChunkRequest, ledger: Ledger, envelopes: ReadEnvelopes
         above = request.above if stream == request.stream else ()
         return tuple(each for each in envelopes(stream) if _counter(each) > above)
 
-    return next(recovery.pack_bundles(streams, ledger.heads, wanted), b"")
+    return next(recovery.pack_document_batches(streams, ledger.heads, wanted), b"")
 
 
 def chunk_reply(request: ChunkRequest, content: bytes) -> ChunkReply:
     """Return the requested chunk of a batch of signed documents."""
-    mark = hashlib.blake2b(content, digest_size=MARK_BYTES).digest()
+    mark = hashlib.blake2b(content, digest_size=BATCH_DIGEST_BYTES).digest()
     data = content[request.offset : request.offset + CHUNK_BYTES]
     return ChunkReply(request.number, mark, data)
 

@@ -23,7 +23,7 @@ def home(tmp_path):
     """A home with two contexts that have cached names, but no keys and no hubs."""
     for name, known in KNOWN.items():
         folder = contexts.create_context(name, SHOP, tmp_path)
-        (folder / trust_store.NAMES_FILE).write_bytes(msgspec.json.encode(known))
+        (folder / trust_store.COMPLETION_NAMES_FILE).write_bytes(msgspec.json.encode(known))
     contexts.use("shop", tmp_path)
     return tmp_path
 

@@ -8,7 +8,13 @@ import yaml
 from click.testing import CliRunner
 
 from edge.ctl import options
-from edge.ctl.options import DURATION, LIFETIME, NAME, SELECTOR, GlobalOptions
+from edge.ctl.options import (
+    DURATION_PARAM,
+    LIFETIME_PARAM,
+    NAME_PARAM,
+    SELECTOR_PARAM,
+    GlobalOptions,
+)
 
 
 @click.group()
@@ -56,27 +62,27 @@ def test_defaults_to_a_table_and_the_current_context():
     ("text", "seconds"), [("90s", 90.0), ("15m", 900.0), ("24h", 86400.0), ("365d", 31536000.0)]
 )
 def test_converts_a_duration_to_seconds(text, seconds):
-    assert DURATION.convert(text, None, None) == seconds
+    assert DURATION_PARAM.convert(text, None, None) == seconds
 
 
 @pytest.mark.parametrize("text", ["90", "-1s", "1y", "1e9s", "", "9999999999999s"])
 def test_rejects_an_invalid_duration_with_an_example(text):
     with pytest.raises(click.BadParameter, match="use 90s"):
-        DURATION.convert(text, None, None)
+        DURATION_PARAM.convert(text, None, None)
 
 
 def test_lifetime_rejects_zero_but_duration_accepts_it():
-    assert DURATION.convert("0s", None, None) == 0.0
-    assert LIFETIME.convert("1s", None, None) == 1.0
+    assert DURATION_PARAM.convert("0s", None, None) == 0.0
+    assert LIFETIME_PARAM.convert("1s", None, None) == 1.0
     with pytest.raises(click.BadParameter, match="more than zero, such as 24h"):
-        LIFETIME.convert("0s", None, None)
+        LIFETIME_PARAM.convert("0s", None, None)
 
 
 def test_parses_a_label_selector_and_rejects_a_bare_key():
-    assert SELECTOR.convert("a=1,b=", None, None) == {"a": "1", "b": ""}
+    assert SELECTOR_PARAM.convert("a=1,b=", None, None) == {"a": "1", "b": ""}
     for invalid in ("role", "=x", "a=1,,b=2", ""):
         with pytest.raises(click.BadParameter, match="such as role=sensor"):
-            SELECTOR.convert(invalid, None, None)
+            SELECTOR_PARAM.convert(invalid, None, None)
 
 
 def test_yaml_output_matches_json_output():
@@ -90,6 +96,6 @@ def test_yaml_output_matches_json_output():
 
 
 def test_rejects_an_invalid_name_with_the_naming_rule():
-    assert NAME.convert("store-7", None, None) == "store-7"
+    assert NAME_PARAM.convert("store-7", None, None) == "store-7"
     with pytest.raises(click.BadParameter, match="'Store 7' is not a valid name; use"):
-        NAME.convert("Store 7", None, None)
+        NAME_PARAM.convert("Store 7", None, None)

@@ -10,7 +10,7 @@ from netmesh.view import PeerState
 
 ROOT = Path(__file__).parents[3]
 PAGE = ROOT / "docs/observability.md"
-EMITTERS = {"emit_event", "emit", "_emit", "add_event"}
+EMITTERS = {"emit_event", "emit", "_emit", "add_event", "_node_event"}
 EVENT_TYPES = {"Event", "FailoverEvent", "JobEvent", "PendingEvent"}
 UNREPORTED_STATES = {"suspect"}  # most suspicions are refuted, so they cause no event
 

@@ -8,9 +8,9 @@ import pytest
 from edge.errors import ImageError
 from edge.image import build
 from edge.image.content.parts import BuildOptions
-from edge.image.content.recipe import Recipe
+from edge.image.content.recipe import ImageRecipe
 from edge.image.layout import compression, gpt
-from edge.image.layout.card import CardContents
+from edge.image.layout.card import ConfigPartitionFiles
 from tests.support import images
 
 
@@ -21,7 +21,7 @@ def work_dir(tmp_path, monkeypatch):
     folder.mkdir()
     monkeypatch.setenv("TMPDIR", str(folder))
     # A gigabyte of empty slots takes seconds to compress and to hash.
-    monkeypatch.setattr(gpt, "MIN_ROOT_PARTITION_SIZE", gpt.SLOT_SIZE_STEP)
+    monkeypatch.setattr(gpt, "MIN_ROOT_PARTITION_SIZE", gpt.ROOT_PARTITION_SIZE_STEP)
     return folder
 
 
@@ -32,7 +32,7 @@ def list_names(folder: Path) -> list[str]:
 def write_small_image(tmp_path: Path, name: str) -> build.BuildResult:
     (tmp_path / "out").mkdir(exist_ok=True)
     parts = images.parts(tmp_path / "parts")
-    card = CardContents(join=images.join_text())
+    card = ConfigPartitionFiles(join=images.join_text())
     return build.write_image(parts, card, tmp_path / "out" / name, images.ignore_progress)
 
 
@@ -65,14 +65,14 @@ def test_failed_write_keeps_the_old_image_and_cleans_up(tmp_path, work_dir):
     parts = images.parts(tmp_path / "parts")
     parts.initrd.unlink()
     with pytest.raises(ImageError):
-        build.write_image(parts, CardContents(), output, images.ignore_progress)
+        build.write_image(parts, ConfigPartitionFiles(), output, images.ignore_progress)
     assert list_names(tmp_path / "out") == ["shop.img.zst"]
     assert output.read_text() == "old image"
     assert list_names(work_dir) == []
 
 
 def test_failed_build_removes_its_work_directory(tmp_path, work_dir):
-    incomplete = Recipe(
+    incomplete = ImageRecipe(
         name="x",
         common=tmp_path / "common",
         title="x",
@@ -83,8 +83,12 @@ def test_failed_build_removes_its_work_directory(tmp_path, work_dir):
         options="",
     )
     with pytest.raises(ImageError):
-        build.build(
-            incomplete, BuildOptions(), CardContents(), tmp_path / "x.img", images.ignore_progress
+        build.build_image(
+            incomplete,
+            BuildOptions(),
+            ConfigPartitionFiles(),
+            tmp_path / "x.img",
+            images.ignore_progress,
         )
     assert list_names(work_dir) == []
 

@@ -6,7 +6,7 @@ from edge import joinfile
 from edge.errors import ConfigError, ImageError
 from edge.image import disk
 from edge.image.content import tools
-from edge.image.disk import CardUpdate
+from edge.image.disk import ConfigPartitionUpdate
 from edge.image.layout import card, compression, fat, gpt
 from edge.units import MIB
 from tests.support import images
@@ -19,25 +19,29 @@ NETWORK = 'hostname = "till-7"\n'
 def image(tmp_path, monkeypatch):
     """A raw image with a join file of fleet shop."""
     monkeypatch.setenv("TMPDIR", str(tmp_path))
-    monkeypatch.setattr(gpt, "MIN_ROOT_PARTITION_SIZE", gpt.SLOT_SIZE_STEP)  # or compressing takes seconds
+    monkeypatch.setattr(
+        gpt, "MIN_ROOT_PARTITION_SIZE", gpt.ROOT_PARTITION_SIZE_STEP
+    )  # or compressing takes seconds
     return images.image(tmp_path)[0]
 
 
 def configure(image, **changes):
-    return disk.configure(image, CardUpdate(**changes), NOW, images.ignore_progress)
+    return disk.configure_image(
+        image, ConfigPartitionUpdate(**changes), NOW, images.ignore_progress
+    )
 
 
 def read_root(image):
     table = disk.read_partition_table(image)
     with image.open("rb") as file:
-        file.seek(table[gpt.ROOT_A_NAME].start)
+        file.seek(table[gpt.ROOT_A_PARTITION_NAME].start)
         return file.read(3 * MIB + 4)
 
 
 def test_replaces_the_join_file_and_nothing_else(image):
     before, table = read_root(image), disk.read_partition_table(image)
     configure(image, join=images.join_text("other"))
-    contents = disk.read_card(image, disk.read_partition_table(image))
+    contents = disk.read_config_partition(image, disk.read_partition_table(image))
     assert joinfile.parse(contents.join).fleet == "other"
     assert contents.network == card.NETWORK_TEMPLATE
     assert read_root(image) == before
@@ -55,7 +59,7 @@ def test_compressed_image_stays_compressed(image, tmp_path):
     assert compression.is_compressed(packed)
     raw = tmp_path / "again.img"
     compression.decompress(packed, raw, images.ignore_progress)
-    assert disk.read_card(raw, disk.read_partition_table(raw)).network == NETWORK
+    assert disk.read_config_partition(raw, disk.read_partition_table(raw)).network == NETWORK
     names = {each.name for each in tmp_path.iterdir()}
     assert names == {"made.img", "parts", "shop.img.zst", "again.img"}
 
@@ -74,22 +78,24 @@ def test_rejected_change_leaves_the_image_unchanged(image):
 
 def test_damaged_card_is_recreated_if_both_files_are_given(image):
     with image.open("r+b") as file:
-        file.seek(disk.read_partition_table(image)[gpt.CARD_NAME].start)
+        file.seek(disk.read_partition_table(image)[gpt.CONFIG_PARTITION_NAME].start)
         file.write(b"\xff" * MIB)
     with pytest.raises(ImageError, match=r"partition TUTTI of .* is damaged; pass both"):
         configure(image, join=images.join_text())
     configure(image, join=images.join_text(), network=NETWORK)
-    assert disk.read_card(image, disk.read_partition_table(image)).network == NETWORK
+    assert disk.read_config_partition(image, disk.read_partition_table(image)).network == NETWORK
 
 
 def test_full_card_is_reformatted(image):
     volume = fat.partition_volume(
-        image, disk.read_partition_table(image)[gpt.CARD_NAME], images.EPOCH
+        image, disk.read_partition_table(image)[gpt.CONFIG_PARTITION_NAME], images.EPOCH
     )
     fat.write_files(volume, {"photo": b"x" * 60 * MIB})
     configure(image, join=images.join_text("other"))
     table = disk.read_partition_table(image)
-    assert "photo" not in fat.list_folder(fat.partition_volume(image, table[gpt.CARD_NAME], 0))
+    assert "photo" not in fat.list_folder(
+        fat.partition_volume(image, table[gpt.CONFIG_PARTITION_NAME], 0)
+    )
 
 
 def test_setting_a_hub_requires_a_join_file(image, tmp_path):
@@ -126,6 +132,6 @@ def test_rejects_a_file_that_is_not_an_image(tmp_path):
 
 def test_rejects_a_truncated_image(image):
     with image.open("r+b") as file:
-        file.truncate(disk.read_partition_table(image)[gpt.ROOT_B_NAME].start)
+        file.truncate(disk.read_partition_table(image)[gpt.ROOT_B_PARTITION_NAME].start)
     with pytest.raises(ImageError, match="cannot use"):
         disk.read_partition_table(image)

@@ -37,8 +37,8 @@ def test_missing_dependency_error_names_the_extra(missing, extra, expected):
 
 def test_explains_missing_modules_of_several_extras():
     """``python -S`` has no third-party packages at all."""
-    assert extras.explain_missing(*extras.EXTRA_MODULES) == ""
-    call = f"{extras.explain_missing.__name__}(*{list(extras.EXTRA_MODULES)})"
+    assert extras.explain_missing_extras(*extras.MODULES_BY_EXTRA) == ""
+    call = f"{extras.explain_missing_extras.__name__}(*{list(extras.MODULES_BY_EXTRA)})"
     script = f"from {extras.__name__} import *; print({call})"
     bare = [sys.executable, "-S", "-c", script]
     result = subprocess.run(bare, cwd=ROOT, capture_output=True, text=True, check=True)
@@ -47,8 +47,8 @@ def test_explains_missing_modules_of_several_extras():
 
 
 def test_cli_extra_is_enough_to_import_every_command():
-    every = {name for names in extras.EXTRA_MODULES.values() for name in names}
-    others = sorted(every - set(extras.EXTRA_MODULES["cli"]))
+    every = {name for names in extras.MODULES_BY_EXTRA.values() for name in names}
+    others = sorted(every - set(extras.MODULES_BY_EXTRA["cli"]))
     modules = [target.partition(":")[0] for target, _ in COMMANDS.values()]
     script = (
         "import importlib, sys\n"
@@ -66,7 +66,7 @@ def test_missing_tutti_module_is_not_hidden():
 
 def test_extra_modules_cover_pyproject_toml():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    for extra, known in extras.EXTRA_MODULES.items():
+    for extra, known in extras.MODULES_BY_EXTRA.items():
         expected = {IMPORTED.get(each, each) for each in project["optional-dependencies"][extra]}
         assert expected <= set(known)
 

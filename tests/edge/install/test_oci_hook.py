@@ -8,7 +8,7 @@ from edge.install import oci_hook
 
 
 def test_hook_matches_only_the_address_annotation():
-    config = json.loads(oci_hook.render("/opt/tutti/lib"))
+    config = json.loads(oci_hook.render_hook_json("/opt/tutti/lib"))
     (name,) = config["when"]["annotations"]
     assert re.search(name, oci_hook.ADDRESS_ANNOTATION)
     assert not re.search(name, "tuttixaddress")
@@ -16,5 +16,5 @@ def test_hook_matches_only_the_address_annotation():
 
 
 def test_hook_script_exists():
-    (_, script) = json.loads(oci_hook.render())["hook"]["args"]
+    (_, script) = json.loads(oci_hook.render_hook_json())["hook"]["args"]
     assert Path(script).read_text(encoding="ascii").startswith("#!/bin/sh\n")

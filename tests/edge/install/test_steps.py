@@ -6,9 +6,9 @@ from edge.install.steps import (
     CreateLink,
     FileSpec,
     InstallPackages,
+    InstallRequirements,
     ReloadSystemd,
     RemoveFile,
-    Requirements,
     StartUnit,
     StopUnit,
     SystemState,
@@ -21,7 +21,7 @@ COPY = replace(UNIT, path=f"{steps.ADMIN_UNIT_DIR}/{UNIT.path}")
 PACKAGED = replace(UNIT, path=f"{steps.PACKAGE_UNIT_DIR}/{UNIT.path}")
 LINK = "/usr/local/bin/edge-node"
 PROGRAM = "/opt/tutti/bin/edge-node"
-NEEDS = Requirements(
+NEEDS = InstallRequirements(
     packages={"podman": ("podman",)},
     files=(CONF,),
     units=(UNIT,),
@@ -38,7 +38,7 @@ DONE = SystemState(
 
 def test_plans_all_steps_in_order_on_a_new_machine() -> None:
     """Packages provide the folders and units that later steps rely on."""
-    assert steps.plan(NEEDS, SystemState(missing_packages=("podman",))) == (
+    assert steps.plan_install(NEEDS, SystemState(missing_packages=("podman",))) == (
         InstallPackages(("podman",)),
         WriteFile(CONF),
         CreateLink(LINK, PROGRAM),
@@ -50,12 +50,12 @@ def test_plans_all_steps_in_order_on_a_new_machine() -> None:
 
 
 def test_a_second_run_changes_nothing() -> None:
-    assert steps.plan(NEEDS, DONE) == ()
+    assert steps.plan_install(NEEDS, DONE) == ()
 
 
 def test_resumes_an_interrupted_install() -> None:
     partial = replace(DONE, files={CONF.path: CONF}, started=frozenset({"podman.socket"}))
-    assert steps.plan(NEEDS, partial) == (
+    assert steps.plan_install(NEEDS, partial) == (
         WriteFile(COPY),
         ReloadSystemd(),
         StartUnit("edge-node.service"),
@@ -65,7 +65,7 @@ def test_resumes_an_interrupted_install() -> None:
 def test_restarts_a_service_whose_unit_changed() -> None:
     old = replace(COPY, text=steps.relocate_unit("ExecStart=/opt/tutti/bin/edge-node", "/x"))
     state = replace(DONE, files={**DONE.files, COPY.path: old})
-    assert steps.plan(NEEDS, state) == (
+    assert steps.plan_install(NEEDS, state) == (
         WriteFile(COPY),
         ReloadSystemd(),
         StartUnit("edge-node.service", restart=True),
@@ -75,19 +75,19 @@ def test_restarts_a_service_whose_unit_changed() -> None:
 def test_rewrites_a_file_with_the_wrong_mode() -> None:
     world_writable = replace(CONF, mode=0o666)
     state = replace(DONE, files={**DONE.files, CONF.path: world_writable})
-    assert steps.plan(NEEDS, state) == (WriteFile(CONF),)
+    assert steps.plan_install(NEEDS, state) == (WriteFile(CONF),)
 
 
 def test_does_not_copy_a_packaged_unit() -> None:
     """A copy would not be replaced by the next upgrade."""
     files = {each.path: each for each in (CONF, PACKAGED)}
-    assert steps.plan(NEEDS, replace(DONE, files=files)) == ()
+    assert steps.plan_install(NEEDS, replace(DONE, files=files)) == ()
 
 
 def test_backs_up_a_unit_that_overrides_the_packaged_one() -> None:
     """It would keep starting the old release, but may hold local changes."""
     state = replace(DONE, files={**DONE.files, PACKAGED.path: PACKAGED})
-    assert steps.plan(NEEDS, state) == (
+    assert steps.plan_install(NEEDS, state) == (
         BackUpUnit(COPY.path),
         ReloadSystemd(),
         StartUnit("edge-node.service", restart=True),

@@ -15,8 +15,8 @@ HOME = Path("/var/lib/tutti/labs")
 LONGEST_INTERFACE = 15  # IFNAMSIZ less its terminating zero
 LONGEST_SOCKET = 107  # sun_path less its terminating zero
 
-lab_names = st.from_regex(layout.NAME_PATTERN, fullmatch=True).filter(
-    lambda name: name not in layout.RESERVED_NAMES
+lab_names = st.from_regex(layout.LAB_NAME_PATTERN, fullmatch=True).filter(
+    lambda name: name not in layout.RESERVED_LAB_NAMES
 )
 counts = st.integers(min_value=1, max_value=layout.MAX_NODES)
 

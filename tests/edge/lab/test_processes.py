@@ -33,7 +33,7 @@ def has_lines(log: Path, count: int) -> bool:
 
 
 def start(log: Path, *argv: str, **environ: str) -> ProcessRecord:
-    return processes.start(argv, environ=environ, log=log)
+    return processes.start_detached(argv, environ=environ, log=log)
 
 
 def test_process_is_not_a_child_of_the_caller(tmp_path: Path) -> None:
@@ -94,20 +94,20 @@ def test_terminate_is_idempotent(tmp_path: Path) -> None:
 
 def test_terminate_spares_a_reused_pid() -> None:
     """The same PID with another start time is another process."""
-    myself = processes.identify(os.getpid())
+    myself = processes.identify_process(os.getpid())
     assert myself is not None
     processes.terminate(msgspec.structs.replace(myself, started=1), within=0.1)
     assert processes.is_alive(myself)
 
 
 def test_a_process_of_an_earlier_boot_is_not_alive() -> None:
-    myself = processes.identify(os.getpid())
+    myself = processes.identify_process(os.getpid())
     assert myself is not None
     assert not processes.is_alive(msgspec.structs.replace(myself, boot="earlier"))
 
 
 def test_loads_a_saved_record(tmp_path: Path) -> None:
-    myself = processes.identify(os.getpid())
+    myself = processes.identify_process(os.getpid())
     assert myself is not None
     processes.save_record(tmp_path / "me", myself)
     assert processes.load_record(tmp_path / "me") == myself

@@ -15,16 +15,16 @@ NAME = "teststate"  # must be unused: name claims and namespaces are host-wide
 def lab(tmp_path: Path) -> LabLayout:
     """A saved lab with two sites."""
     planned = layout.plan_lab(NAME, "10.91.33.0/24", layout.parse_nodes(None, "a:2,b:1"), tmp_path)
-    state.save(planned)
+    state.save_lab(planned)
     return planned
 
 
 def test_loads_a_saved_lab(lab: LabLayout) -> None:
-    assert state.load(NAME, lab.home) == lab
+    assert state.load_lab(NAME, lab.home) == lab
 
 
 def test_unknown_lab_loads_as_none(tmp_path: Path) -> None:
-    assert state.load(NAME, tmp_path) is None
+    assert state.load_lab(NAME, tmp_path) is None
 
 
 @pytest.mark.parametrize(
@@ -37,31 +37,31 @@ def test_unknown_lab_loads_as_none(tmp_path: Path) -> None:
         b'{"version":1,"name":"other","subnet":"10.91.33.0/24","nodes":[["n1","a"]]}',
         b'{"version":1,"name":"teststate","subnet":"8.8.8.0/24","nodes":[["n1","a"]]}',
         b'{"version":1,"name":"teststate","subnet":"10.1.1.0/24","nodes":[["..","a"]]}',
-        b" " * (state.RECORD_MAX + 1),
+        b" " * (state.MAX_LAB_RECORD_BYTES + 1),
     ],
 )
 def test_rejects_a_damaged_record(lab: LabLayout, record: bytes) -> None:
     lab.record_file.write_bytes(record)
     with pytest.raises(LabError, match="cannot"):
-        state.load(NAME, lab.home)
+        state.load_lab(NAME, lab.home)
 
 
 def test_recovers_a_damaged_lab_from_its_folders(lab: LabLayout) -> None:
     lab.machine("n3").folder.mkdir(parents=True)
     lab.record_file.write_bytes(b"{")
-    recovered = state.recover(NAME, lab.home)
+    recovered = state.recover_layout(NAME, lab.home)
     assert [machine.namespace for machine in recovered.nodes] == [f"{NAME}-n3"]
 
 
 def test_recovery_adds_machines_that_the_record_lacks(lab: LabLayout) -> None:
     (lab.folder / "machines" / "n9").mkdir(parents=True)
-    names = [machine.name for machine in state.recover(NAME, lab.home).nodes]
+    names = [machine.name for machine in state.recover_layout(NAME, lab.home).nodes]
     assert names == ["n1", "n2", "n3", "n9"]
 
 
 def test_recovers_a_lab_that_does_not_exist(tmp_path: Path) -> None:
     """Running `down` twice is not an error."""
-    assert state.recover(NAME, tmp_path).name == NAME
+    assert state.recover_layout(NAME, tmp_path).name == NAME
 
 
 def test_name_cannot_be_claimed_from_a_second_folder(lab: LabLayout, tmp_path: Path) -> None:
@@ -70,7 +70,7 @@ def test_name_cannot_be_claimed_from_a_second_folder(lab: LabLayout, tmp_path: P
     state.claim_name(lab)
     try:
         with pytest.raises(LabError, match=f"it belongs to {lab.folder}"):
-            state.check_claim(other)
+            state.check_name_claim(other)
     finally:
         state.release_name(lab)
 
@@ -80,7 +80,7 @@ def test_claim_ends_when_its_folder_is_gone(lab: LabLayout) -> None:
     try:
         lab.folder.rename(lab.home / "moved")
         other = layout.plan_lab(NAME, str(lab.subnet), lab.node_specs, lab.home / "other")
-        state.check_claim(other)
+        state.check_name_claim(other)
     finally:
         state.release_name(lab)
 
@@ -89,7 +89,7 @@ def save_labs(home: Path, *names: str) -> Path:
     """Return a folder with labs of these names."""
     for name in names:
         nodes = layout.parse_nodes(1, None)
-        state.save(layout.plan_lab(name, "10.91.33.0/24", nodes, home))
+        state.save_lab(layout.plan_lab(name, "10.91.33.0/24", nodes, home))
     return home
 
 

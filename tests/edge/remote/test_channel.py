@@ -69,7 +69,7 @@ def test_sending_resumes_after_the_receiver_consumes():
     piece, sent = bytes(channel.CHUNK_MAX), []
     while operator.can_send(piece):
         sent.append(operator.encode_chunk(piece))
-    assert sum(map(len, sent)) <= channel.WINDOW_BYTES
+    assert sum(map(len, sent)) <= channel.FLOW_WINDOW_BYTES
     credits_due = [device.consume(device.receive(each).content) for each in sent]
     for each in filter(None, credits_due):
         operator.receive(each)
@@ -91,7 +91,7 @@ def test_empty_chunks_use_credit():
     while operator.can_send(b""):
         operator.encode_chunk(b"")
         count += 1
-    assert count <= channel.WINDOW_BYTES // channel.CHUNK_OVERHEAD
+    assert count <= channel.FLOW_WINDOW_BYTES // channel.CHUNK_OVERHEAD
 
 
 @pytest.mark.parametrize("content", [b"x", b"", b"e{", b"e[]", b'e{"reason":1}'])

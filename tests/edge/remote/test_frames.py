@@ -6,7 +6,7 @@ from edge.errors import WireError
 from edge.remote import frames
 from edge.remote.frames import CallFrame
 
-FRAME = CallFrame(call=bytes(range(16)), kind=frames.SEALED, content=b"?")
+FRAME = CallFrame(call=bytes(range(16)), kind=frames.ENCRYPTED_FRAME, content=b"?")
 
 
 def test_a_frame_round_trips():

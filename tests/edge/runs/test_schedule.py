@@ -62,7 +62,7 @@ def test_the_newest_missed_run_is_due_and_older_ones_are_counted():
 def test_counting_missed_runs_stops_at_the_limit():
     run = Run(at="* * * * *")
     result = schedule.check_schedule(run, 0.0, at("2026-12-18T12:00"), "n1")
-    assert result.missed == schedule.MISSED_MAX - 1
+    assert result.missed == schedule.MISSED_RUNS_MAX - 1
     assert result.due_at == at("2026-12-18T12:00")
 
 

@@ -21,7 +21,7 @@ def test_the_first_releases_metrics_still_exist():
 def test_metric_names_need_no_escaping():
     for key in METRICS_BY_NAME:
         assert re.fullmatch(r"[a-z][a-z0-9_]*", key)
-        assert not key.startswith(keys.APP_PREFIX)
+        assert not key.startswith(keys.CUSTOM_METRIC_PREFIX)
         assert not key.endswith((keys.MIN_SUFFIX, keys.MAX_SUFFIX))
 
 

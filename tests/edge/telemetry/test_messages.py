@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from edge import topics
 from edge.telemetry import messages
 from edge.telemetry.aggregation import MetricsWindow, SeriesSummary
-from edge.telemetry.messages import PAST_LEAF, SYSTEM_LEAF
+from edge.telemetry.messages import BUFFERED_TOPIC_SUFFIX, SYSTEM_TOPIC_SUFFIX
 
 WARM = MetricsWindow(
     at=90.0,
@@ -30,12 +30,14 @@ def test_encodes_flat_json_with_extremes_only_where_they_differ():
 
 
 def test_current_metrics_round_trip_with_the_time_of_receipt():
-    decoded = messages.decode(SYSTEM_LEAF, messages.encode(WARM), now=100.0)
+    decoded = messages.decode(SYSTEM_TOPIC_SUFFIX, messages.encode(WARM), now=100.0)
     assert (decoded.workload, decoded.is_past, decoded.window.at) == ("", False, 100.0)
     assert decoded.window.series == WARM.series
 
 
-@pytest.mark.parametrize("leaf", [SYSTEM_LEAF, PAST_LEAF, "telemetry/workload/web/proxy"])
+@pytest.mark.parametrize(
+    "leaf", [SYSTEM_TOPIC_SUFFIX, BUFFERED_TOPIC_SUFFIX, "telemetry/workload/web/proxy"]
+)
 def test_topics_round_trip(leaf):
     topic = messages.topic("shop", "n1", leaf)
     assert topics.parse_node("shop", topic) == ("n1", leaf)
@@ -43,7 +45,7 @@ def test_topics_round_trip(leaf):
 
 @pytest.mark.parametrize("workload", ["", "web/proxy"])
 def test_buffered_metrics_carry_their_window_and_workload(workload):
-    decoded = messages.decode(PAST_LEAF, messages.encode_past(workload, WARM), now=1e6)
+    decoded = messages.decode(BUFFERED_TOPIC_SUFFIX, messages.encode_past(workload, WARM), now=1e6)
     assert (decoded.workload, decoded.is_past, decoded.window) == (workload, True, WARM)
 
 
@@ -77,28 +79,30 @@ def test_ignores_other_topics(leaf):
     ],
 )
 def test_ignores_invalid_or_oversized_json(payload):
-    assert messages.decode(SYSTEM_LEAF, payload, now=1.0) is None
+    assert messages.decode(SYSTEM_TOPIC_SUFFIX, payload, now=1.0) is None
 
 
 def test_skips_unknown_series_and_huge_values():
     payload = b'{"temp_c":1e300,"<b>":1,"app_x y":1,"uptime_s":"=1+1","load_1m":1}'
-    assert set(messages.decode(SYSTEM_LEAF, payload, now=1.0).window.series) == {"load_1m"}
+    assert set(messages.decode(SYSTEM_TOPIC_SUFFIX, payload, now=1.0).window.series) == {"load_1m"}
 
 
 @pytest.mark.parametrize("key", ["later", "temp_c"])
 @pytest.mark.parametrize("value", [True, None, [1], {"a": [1]}, 10**30])
 def test_skips_values_that_are_not_numbers(key, value):
-    decoded = messages.decode(SYSTEM_LEAF, msgspec.json.encode({key: value, "load_1m": 1}), 1.0)
+    decoded = messages.decode(
+        SYSTEM_TOPIC_SUFFIX, msgspec.json.encode({key: value, "load_1m": 1}), 1.0
+    )
     assert decoded.window.series == {"load_1m": SeriesSummary(1.0, 1.0, 1.0)}
 
 
 def test_limits_the_number_of_series():
     """The hub keeps a day of each series in memory."""
     many = {f"app_a{number}": 1 for number in range(500)}
-    decoded = messages.decode(SYSTEM_LEAF, msgspec.json.encode(many), now=1.0)
+    decoded = messages.decode(SYSTEM_TOPIC_SUFFIX, msgspec.json.encode(many), now=1.0)
     assert len(decoded.window.series) == messages.SERIES_MAX
 
 
-@given(st.binary(max_size=200), st.sampled_from([SYSTEM_LEAF, PAST_LEAF]))
+@given(st.binary(max_size=200), st.sampled_from([SYSTEM_TOPIC_SUFFIX, BUFFERED_TOPIC_SUFFIX]))
 def test_decode_never_raises(payload, leaf):
     messages.decode(leaf, payload, now=1.0)

@@ -6,7 +6,7 @@ import pytest
 from edge import sealing
 from edge.documents import Scope
 from edge.trust import Accepted, Ledger, judge, withheld
-from edge.trust.device_rules import MEMBERS_MAX, device_id
+from edge.trust.device_rules import STORED_ENROLMENTS_MAX, device_id
 from tests.support import builders as a
 from tests.support.verification import reason, record_accepted
 
@@ -387,7 +387,7 @@ def test_a_device_verifies_its_neighbours_like_the_hub():
 def test_a_device_stores_a_limited_number_of_members():
     """Otherwise anyone with a join key could fill its disk."""
     device = fleet(N1, me=N1.id)
-    crowd = {f"d-{n}": device.members[N1.id] for n in range(MEMBERS_MAX)}
+    crowd = {f"d-{n}": device.members[N1.id] for n in range(STORED_ENROLMENTS_MAX)}
     device.members.update(crowd)
     assert reason(a.member(N2), device) == "out-of-limits"
     assert reason(a.member(N1, 2), device) == "accepted"

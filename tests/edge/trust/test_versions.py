@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.trust.ledger import Head
-from edge.trust.versions import SEQ_JUMP_MAX, VERSION_JUMP_MAX, check_version
+from edge.trust.versions import SEQUENCE_JUMP_MAX, VERSION_JUMP_MAX, check_version
 from tests.support import builders as a
 
 N1 = a.Device("n1")
@@ -58,12 +58,12 @@ def test_the_same_digest_is_no_conflict():
         ((1, 2, 1), (1, 1, 99), ""),
         ((2, 1, 1), (1, 99, 99), ""),
         ((1, 99, 99), (2, 1, 1), "rolled-back"),
-        ((1, 1, 1 + SEQ_JUMP_MAX), (1, 1, 1), ""),
-        ((1, 1, 2 + SEQ_JUMP_MAX), (1, 1, 1), "counter-jump"),
+        ((1, 1, 1 + SEQUENCE_JUMP_MAX), (1, 1, 1), ""),
+        ((1, 1, 2 + SEQUENCE_JUMP_MAX), (1, 1, 1), "counter-jump"),
         ((1, 2 + VERSION_JUMP_MAX, 1), (1, 1, 1), "counter-jump"),
         ((2 + VERSION_JUMP_MAX, 1, 1), (1, 1, 1), "counter-jump"),
-        ((1, 1, SEQ_JUMP_MAX), None, ""),
-        ((1, 1, SEQ_JUMP_MAX + 1), None, "counter-jump"),
+        ((1, 1, SEQUENCE_JUMP_MAX), None, ""),
+        ((1, 1, SEQUENCE_JUMP_MAX + 1), None, "counter-jump"),
         ((VERSION_JUMP_MAX + 1, 1, 1), None, "counter-jump"),
     ],
 )

@@ -1,5 +1,5 @@
 from hub.alerts import inputs
-from hub.alerts.inputs import COUNT_WINDOW, WindowedCounters
+from hub.alerts.inputs import FLAPPING_WINDOW_SECONDS, WindowedCounters
 
 
 def counted(*samples: tuple[float, int]) -> dict[str, int]:
@@ -20,4 +20,6 @@ def test_decrease_is_a_counter_reset() -> None:
 
 
 def test_only_the_last_hour_counts() -> None:
-    assert counted((0, 0), (1, 5), (COUNT_WINDOW, 6), (COUNT_WINDOW + 2, 6)) == {"n1": 1}
+    assert counted(
+        (0, 0), (1, 5), (FLAPPING_WINDOW_SECONDS, 6), (FLAPPING_WINDOW_SECONDS + 2, 6)
+    ) == {"n1": 1}

@@ -23,7 +23,7 @@ def run(steps: Iterable[tuple[float, list[AlertFinding]]], state: AlertState | N
     """Return the alert state after evaluating these findings at these times."""
     state = state or AlertState()
     for now, findings in steps:
-        state = lifecycle.step(state, findings, now)
+        state = lifecycle.next_alert_state(state, findings, now)
     return state
 
 
@@ -54,7 +54,7 @@ def test_simultaneous_findings_form_one_alert() -> None:
     state = AlertState()
     for at in range(1000):
         lost.append(gone(f"n{at}"))
-        state = lifecycle.step(state, lost, at / 2)
+        state = lifecycle.next_alert_state(state, lost, at / 2)
     (alert,) = open_alerts(state)
     assert len(alert.subjects) == 1000
     assert alert.text.startswith("1000 devices are down or")
@@ -95,7 +95,7 @@ def test_alert_continues_after_a_hub_restart() -> None:
 def test_no_subject_is_in_two_open_alerts(evaluations: list[set[str]]) -> None:
     state = AlertState()
     for at, names in enumerate(evaluations):
-        state = lifecycle.step(state, [gone(each) for each in sorted(names)], at * 50.0)
+        state = lifecycle.next_alert_state(state, [gone(each) for each in sorted(names)], at * 50.0)
         held = [name for each in open_alerts(state) for name in each.subjects]
         assert len(held) == len(set(held))
         assert names <= set(held)
@@ -106,12 +106,12 @@ def test_no_subject_is_in_two_open_alerts(evaluations: list[set[str]]) -> None:
 
 def test_single_finding_is_its_own_summary() -> None:
     one = AlertFinding(kind="flapping", subject="n1", text="n1 flaps", advice="look")
-    assert lifecycle.summarise("flapping", ["n1"], [one]) == ("n1 flaps", "look")
+    assert lifecycle.summarise_alert("flapping", ["n1"], [one]) == ("n1 flaps", "look")
 
 
 def test_every_kind_has_a_group_summary() -> None:
     for kind in get_args(AlertKind):
-        text, advice = lifecycle.summarise(kind, ["n1", "n2", "n3", "n4", "n5"], [])
+        text, advice = lifecycle.summarise_alert(kind, ["n1", "n2", "n3", "n4", "n5"], [])
         assert text.startswith("5 ")
         assert text.endswith(": n1, n2, n3 and 2 more")
         assert "edgectl" in advice

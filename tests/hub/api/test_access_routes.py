@@ -42,7 +42,7 @@ async def test_creates_lists_and_revokes_a_link(client: Operator) -> None:
     created = (await client.ask("POST", "/v1/links", LINK_REQUEST)).json
     head, _, secret = created["url"].rpartition("/")
     assert head == f"{DASHBOARD_URL}/enter"
-    stored = client.desk.get_meta(links.LINKS_KEY)
+    stored = client.desk.get_meta(links.SHARE_LINKS_META_KEY)
     assert secret not in stored
     assert links.find(links.parse(stored), secret)
     (row,) = (await client.ask("GET", "/v1/links")).json["links"]
@@ -55,7 +55,9 @@ async def test_creates_lists_and_revokes_a_link(client: Operator) -> None:
 async def test_links_survive_a_restart(client: Operator, tmp_path: Path) -> None:
     await client.ask("POST", "/v1/links", LINK_REQUEST)
     async with offline_hub.open_writer(tmp_path) as again:
-        assert [each.name for each in links.parse(again.get_meta(links.LINKS_KEY))] == ["kitchen"]
+        assert [each.name for each in links.parse(again.get_meta(links.SHARE_LINKS_META_KEY))] == [
+            "kitchen"
+        ]
 
 
 async def test_rejects_a_duplicate_link_name(client: Operator) -> None:

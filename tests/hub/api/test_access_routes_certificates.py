@@ -72,14 +72,14 @@ async def test_a_certificate_ends_when_its_operator_gets_a_scope(writer):
     scoped = builders.operator("anna", scope=Scope(name="lab", sites=("lab",)))
     await set_operators(writer, OWNER, scoped)
     assert await listed(writer) == [(["anna"], True)]
-    assert access.valid_viewers(writer.state, NOW) == ()
+    assert access.valid_dashboard_clients(writer.state, NOW) == ()
 
 
 async def test_certificates_of_an_earlier_release(writer, tmp_path):
     """The newest has a stored request; a replaced one may be any operator's."""
     await request(writer, "anna", 1)
     await request(writer, "bob", 2)
-    await writer.update_meta(viewers.SIGNERS, lambda _: "")
+    await writer.update_meta(viewers.SIGNERS_META_KEY, lambda _: "")
     async with offline_hub.open_writer(tmp_path) as upgraded:
         assert await listed(upgraded) == [([], False), (["bob"], False)]
         await request(upgraded, "operator", 3)

@@ -49,7 +49,7 @@ async def ask(writer):
     return send
 
 
-def frame(kind=frames.GREETING, call=CALL):
+def frame(kind=frames.CLIENT_HELLO_FRAME, call=CALL):
     """Return an encoded call frame."""
     return frames.encode(CallFrame(call=call, kind=kind, content=b"?"))
 
@@ -65,7 +65,7 @@ async def test_relays_frames_in_both_directions_exactly_once(writer, ask):
     assert (outgoing.node, outgoing.frame) == ("n1", frame())
     waiting = asyncio.ensure_future(ask("GET", f"{CALLS_PATH}/{CALL.hex()}?wait=30"))
     await asyncio.sleep(0)
-    writer.calls.put("n1", frame(frames.INTRODUCTION))
+    writer.calls.put("n1", frame(frames.DEVICE_HELLO_FRAME))
     result = (await waiting).json
     assert [base64.b64decode(e) for e in result["frames"]] == [frame(2)]
     after = await ask("GET", f"{CALLS_PATH}/{CALL.hex()}?after={result['last']}")
@@ -85,7 +85,7 @@ async def test_reports_a_disconnected_device_without_waiting(writer, ask):
     topic = f"edge/v1/{FLEET}/nodes/n1/status"
     writer.handle_message(MqttMessage(topic=topic, payload=b'{"state":"offline"}', retain=False))
     for verb, path, *sent in (
-        ("POST", CALLS_PATH, frame(frames.SEALED)),
+        ("POST", CALLS_PATH, frame(frames.ENCRYPTED_FRAME)),
         ("GET", f"{CALLS_PATH}/{CALL.hex()}?wait=30"),
     ):
         assert reason(await ask(verb, path, *sent)) == (409, "not-connected")
@@ -104,7 +104,7 @@ async def test_rejects_a_call_to_a_device_that_is_too_old(writer, ask):
         ("POST", CALLS_PATH, (b"?",), (400, "malformed")),
         ("POST", CALLS_PATH, (), (400, "malformed")),
         ("POST", CALLS_PATH, (frame(),) * 65, (400, "malformed")),
-        ("POST", CALLS_PATH, (frame(frames.SEALED),), (404, "no-call")),
+        ("POST", CALLS_PATH, (frame(frames.ENCRYPTED_FRAME),), (404, "no-call")),
         ("GET", f"{CALLS_PATH}/{CALL.hex()}", (), (404, "no-call")),
         ("GET", f"{CALLS_PATH}/..", (), (400, "malformed")),
     ],

@@ -50,7 +50,7 @@ async def test_serves_exactly_the_documented_routes(
 
 
 def test_every_schema_reference_resolves() -> None:
-    document = openapi.describe("1")
+    document = openapi.openapi_document("1")
     text = json.dumps(document)
     names = {part.partition('"')[0] for part in text.split("#/components/schemas/")[1:]}
     assert names <= set(document["components"]["schemas"])
@@ -58,7 +58,7 @@ def test_every_schema_reference_resolves() -> None:
 
 def test_patterns_use_portable_anchors() -> None:
     """JavaScript rejects Python's own anchors for the start and end of a string."""
-    text = json.dumps(openapi.describe("1"))
+    text = json.dumps(openapi.openapi_document("1"))
     patterns = [part.partition('"')[0] for part in text.split('"pattern": "')[1:]]
     assert patterns
     assert all(each[0] == "^" and each[-1] == "$" for each in patterns)
@@ -66,7 +66,7 @@ def test_patterns_use_portable_anchors() -> None:
 
 @pytest.mark.parametrize("path", ["/v1/nodes", "/v1/replicas", "/v1/counters"])
 def test_private_routes_document_the_session_requirement(path: str) -> None:
-    described_as = openapi.describe("1")["paths"][path]["get"]
+    described_as = openapi.openapi_document("1")["paths"][path]["get"]
     assert described_as["security"] == [{"session": []}]
     assert "401" in described_as["responses"]
 

@@ -314,7 +314,7 @@ async def test_rejects_malformed_queries_and_unknown_paths(client: Client) -> No
 async def test_rejects_an_oversized_body(client: Client) -> None:
     answer = await client.post("/v1/documents", b" " * (envelope.BUNDLE_MAX + 1))
     assert problem(answer) == (413, "too-large")
-    answer = await client.post("/v1/sessions", b" " * (routes.SESSION_MAX + 1))
+    answer = await client.post("/v1/sessions", b" " * (routes.LOGIN_BODY_MAX_BYTES + 1))
     assert problem(answer) == (413, "too-large")
 
 
@@ -336,7 +336,9 @@ async def test_slow_uploads_have_a_memory_quota_per_address(client: Client) -> N
     """Small bodies, such as a device's enrolment, are exempt."""
     client.api = Api(client.writer, INFO, rate_limit=RateLimit(burst=99, per_second=0))
     app, large, rest = client.api.app, b" " * envelope.BUNDLE_MAX, asyncio.Event()
-    most = routes.BODIES_PER_CLIENT_MAX // (envelope.BUNDLE_MAX - 2 * requests.QUOTA_FREE_BYTES)
+    most = routes.CLIENT_BODY_BYTES_MAX // (
+        envelope.BUNDLE_MAX - 2 * requests.QUOTA_EXEMPT_BODY_BYTES
+    )
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
         slow = [
             tasks.create_task(asgi.send_request(app, "POST", "/v1/documents", large, rest=rest))

@@ -28,7 +28,7 @@ def view(*envelopes: bytes, **changes: object) -> FleetView:
         "statuses": statuses_of(ledger, N1),
         "assignments": {},
         "placement": Placement(places={}),
-        "sealed": devices.sealed_secrets(ledger),
+        "sealed": devices.secret_names_by_device(ledger),
         "alarms": {},
     }
     return FleetView(**{**fields, **changes})

@@ -49,14 +49,19 @@ def test_missing_program_error_names_it():
 
 
 def test_child_gets_a_death_signal_and_drops_privileges():
-    argv = child_process.tie_to_parent(("prog", "-c", "x"), "nobody")
+    argv = child_process.wrap_to_die_with_parent(("prog", "-c", "x"), "nobody")
     assert argv[1:3] == ("--pdeathsig", "KILL")
     assert "--no-new-privs" in argv
     assert argv[-4:] == ("--", "prog", "-c", "x")
 
 
 def test_child_keeps_the_current_user_without_an_account():
-    assert child_process.tie_to_parent(("prog",))[1:] == ("--pdeathsig", "KILL", "--", "prog")
+    assert child_process.wrap_to_die_with_parent(("prog",))[1:] == (
+        "--pdeathsig",
+        "KILL",
+        "--",
+        "prog",
+    )
 
 
 @pytest.mark.parametrize(

@@ -8,9 +8,9 @@ from edge.model import Held, Workload
 from edge.names import FleetName
 from hub.broker import messages
 from hub.fleet.devices import DeviceStatus
-from hub.fleet.document_cache import BUNDLE_BUDGET, DocumentCache
+from hub.fleet.document_cache import MAX_BATCH_BYTES, DocumentCache
 from hub.fleet.retained import RetainedMessage
-from hub.rollouts.health_reports import DeviceEvidence
+from hub.rollouts.health_reports import HealthReportsForDevice
 from hub.store import recovery
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of, signed
@@ -42,7 +42,7 @@ def n1(*held: str, **changes: object) -> DeviceStatus:
 
 def sent_streams(status: DeviceStatus, cache: DocumentCache = CACHE) -> tuple[list[str], list[str]]:
     """Return the streams in n1's desired and secrets messages."""
-    secrets, desired = messages.for_node(FLEET, cache, status, ASSIGNED)
+    secrets, desired = messages.messages_for_device(FLEET, cache, status, ASSIGNED)
     return streams(desired), streams(secrets)
 
 
@@ -79,14 +79,14 @@ def test_older_document_is_not_sent_to_a_device_with_a_newer_one() -> None:
     newer = Held(stream="deployment/web", version=9, digest=builders.INDEX)
     status = n1(held=(newer,))
     assert "deployment/web" not in sent_streams(status)[0]
-    assert recovery.lost_streams(CACHE, status.latest.report) == ("deployment/web",)
+    assert recovery.lost_document_names(CACHE, status.latest.report) == ("deployment/web",)
 
 
 def test_detects_documents_that_the_hub_lost() -> None:
     lost = Held(stream="deployment/gone", version=1, digest=builders.INDEX)
     report = builders.report(N1, held=(lost,))
-    assert recovery.lost_streams(CACHE, report) == ("deployment/gone",)
-    assert recovery.lost_streams(CACHE, n1("deployment/web").latest.report) == ()
+    assert recovery.lost_document_names(CACHE, report) == ("deployment/gone",)
+    assert recovery.lost_document_names(CACHE, n1("deployment/web").latest.report) == ()
 
 
 def test_secrets_of_assigned_deployments_come_first() -> None:
@@ -110,7 +110,7 @@ def test_secrets_of_a_deleted_deployment_are_not_sent() -> None:
 def test_device_with_secrets_of_a_deleted_deployment_gets_the_tombstone() -> None:
     cache = cache_of(signed(builders.secret("web/token", N1)), signed(builders.tombstone()))
     holder = n1(f"secret/web/token/{N1.id}")
-    secrets, desired = messages.for_node(FLEET, cache, holder, None)
+    secrets, desired = messages.messages_for_device(FLEET, cache, holder, None)
     assert streams(desired) == ["deployment/web"]
     assert (secrets.documents, secrets.surplus) == ((), frozenset())
 
@@ -123,16 +123,16 @@ def test_oversized_message_is_truncated_but_keeps_the_assignment() -> None:
     places = tuple(builders.place(f"{n}/{n}.1") for n in names)
     assigned = builders.assignment(N1, replicas=places)
     cache = cache_of(*(signed(each) for each in deployments), signed(assigned))
-    _, desired = messages.for_node(FLEET, cache, n1(), assigned)
+    _, desired = messages.messages_for_device(FLEET, cache, n1(), assigned)
     body = envelope.bundle(each.envelope for each in desired.documents)
-    assert len(body) <= BUNDLE_BUDGET
+    assert len(body) <= MAX_BATCH_BYTES
     assert streams(desired)[0] == "deployment/d0"
     assert 1 < len(streams(desired)) < 7
     assert streams(desired)[-1] == "assignment"
 
 
 def test_all_topics_of_a_revoked_device_are_cleared() -> None:
-    gone = messages.for_node(FLEET, CACHE, replace(n1(), is_revoked=True), ASSIGNED)
+    gone = messages.messages_for_device(FLEET, CACHE, replace(n1(), is_revoked=True), ASSIGNED)
     assert {each.topic.rpartition("/")[2] for each in gone} == {
         "desired",
         "secrets",
@@ -147,7 +147,7 @@ def test_all_topics_of_a_revoked_device_are_cleared() -> None:
 def test_fleet_messages_carry_the_schema_and_latest_trust_documents() -> None:
     chain = [signed(builders.trusted(n)) for n in range(1, 12)]
     cache = cache_of(*chain, signed(builders.revocation()))
-    reads, trust, revocation, beacon = messages.for_fleet(FLEET, cache, 2)
+    reads, trust, revocation, beacon = messages.fleet_wide_messages(FLEET, cache, 2)
     assert schemas.decode_notice(reads.text).schema == 2
     assert [each.counter for each in trust.documents] == [(n,) for n in range(4, 12)]
     assert [each.stream for each in revocation.documents] == ["revocation"]
@@ -159,19 +159,19 @@ def test_rollback_revision_precedes_the_newest_revision() -> None:
     back = signed(builders.deployment())
     newest = signed(builders.deployment(version=3, fallback=1))
     cache = cache_of(back, newest, signed(ASSIGNED))
-    _, desired = messages.for_node(FLEET, cache, n1(), ASSIGNED)
+    _, desired = messages.messages_for_device(FLEET, cache, n1(), ASSIGNED)
     assert [each.counter for each in desired.documents] == [(1,), (3,), (1, 1, 1)]
     held = (Held(stream="deployment/web", version=1, digest="sha256:" + "0" * 64),)
     holder = replace(n1(), latest=received_report(N1, held=held))
-    _, desired = messages.for_node(FLEET, cache, holder, ASSIGNED)
+    _, desired = messages.messages_for_device(FLEET, cache, holder, ASSIGNED)
     assert [each.counter for each in desired.documents] == [(3,), (1, 1, 1)]
 
 
 def test_rollout_evidence_directly_precedes_the_assignment() -> None:
     report = CACHE.get("secret/web/token/" + N1.id)
     assert report is not None
-    evidence = DeviceEvidence(documents=(report,), surplus=frozenset({"before"}))
-    _, desired = messages.for_node(FLEET, CACHE, n1(), ASSIGNED, evidence)
+    evidence = HealthReportsForDevice(documents=(report,), surplus=frozenset({"before"}))
+    _, desired = messages.messages_for_device(FLEET, CACHE, n1(), ASSIGNED, evidence)
     assert desired.documents[-2] == report
     assert "before" in desired.surplus
 

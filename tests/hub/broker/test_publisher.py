@@ -165,5 +165,5 @@ async def test_external_broker_resends_all_messages_to_a_reconnected_device(fold
         *bundles, notice = (payload for _, payload in broker.passed)
         first = [builders.decode_unverified(envelope.unbundle(each)[0])[0] for each in bundles]
         assert [type(each).__name__ for each in first] == ["Trust", "Revocation"]
-        assert recovery.has_notice(notice)
+        assert recovery.has_schema_version(notice)
         assert schemas.decode_notice(notice).hub == schemas.newest_schema()

@@ -6,8 +6,8 @@ from edge.model import Held
 from edge.names import FleetName
 from edge.trust import Ledger
 from hub.broker import site_messages
-from hub.broker.site_messages import PlanDocuments
-from hub.fleet.document_cache import CachedDocument, DocumentCache, plan_dependencies
+from hub.broker.site_messages import FailoverPlanDocuments
+from hub.fleet.document_cache import CachedDocument, DocumentCache, failover_plan_dependencies
 from hub.fleet.retained import RetainedMessage
 from tests.support import builders
 from tests.support.builders import Device, decode_unverified, enrolled, ledger_of, signed
@@ -55,10 +55,10 @@ def message_for(
         for each in held
     )
     status = replace(statuses_of(LEDGER)[device.name], latest=received_report(device, held=listed))
-    source = PlanDocuments(
+    source = FailoverPlanDocuments(
         fleet=FleetName(builders.FLEET), ledger=LEDGER, cache=CACHE, dependencies=dependencies or {}
     )
-    return site_messages.plan_message(source, status, LEDGER.plans.get("home"))
+    return site_messages.failover_plan_message(source, status, LEDGER.plans.get("home"))
 
 
 def kinds(message: RetainedMessage) -> list[str]:
@@ -86,7 +86,7 @@ def test_reported_documents_are_not_sent_again() -> None:
 def test_device_that_reports_the_plan_is_not_sent_its_dependencies() -> None:
     """Reports do not list neighbours' documents; the plan implies them."""
     digest = cached("plan/home").digest
-    needed = plan_dependencies(LEDGER, CACHE, site_plan())
+    needed = failover_plan_dependencies(LEDGER, CACHE, site_plan())
     assert cached(f"member/{N2.id}").digest in needed
     result = message_for(N1, "plan/home", "deployment/web", dependencies={digest: needed})
     assert kinds(result) == ["plan"]
@@ -101,7 +101,7 @@ def test_device_with_an_unknown_plan_is_sent_all_dependencies() -> None:
 def test_updated_member_document_is_not_a_dependency_of_an_older_plan() -> None:
     newer = replace(cached(f"node/{N2.id}"), counter=(9,))
     other = DocumentCache(newest={**CACHE.newest, f"node/{N2.id}": newer})
-    assert newer.digest not in plan_dependencies(LEDGER, other, site_plan())
+    assert newer.digest not in failover_plan_dependencies(LEDGER, other, site_plan())
 
 
 def test_rollback_revision_precedes_the_newest_revision() -> None:
@@ -112,11 +112,11 @@ def test_rollback_revision_precedes_the_newest_revision() -> None:
     cache = build_cache()
     document, digest = decode_unverified(newest)
     cache.put(document, digest, newest)
-    source = PlanDocuments(
+    source = FailoverPlanDocuments(
         fleet=FleetName(builders.FLEET), ledger=ledger, cache=cache, dependencies={}
     )
     status = statuses_of(ledger, N2)["n2"]
-    message = site_messages.plan_message(source, status, ledger.plans["home"])
+    message = site_messages.failover_plan_message(source, status, ledger.plans["home"])
     result = [each for each in message.documents if each.stream == "deployment/web"]
     assert [each.counter for each in result] == [(1,), (2,)]
 

@@ -10,7 +10,7 @@ import pytest
 from edge import tls
 from edge.errors import ConfigError
 from hub.dashboard import certificate
-from hub.dashboard.certificate import CERTIFICATE, KEY
+from hub.dashboard.certificate import CERTIFICATE_FILE, PRIVATE_KEY_FILE
 from hub.settings import Settings
 
 DAY = 24 * 3600.0
@@ -37,8 +37,8 @@ def test_installs_a_valid_certificate_with_a_private_key_file(tmp_path: Path) ->
     now = tls.validity(chain.read_bytes()).not_after - 30 * DAY
     ends_at = certificate.install(tmp_path, chain, key, now)
     assert ends_at == tls.validity(chain.read_bytes()).not_after
-    assert (tmp_path / CERTIFICATE).read_bytes() == chain.read_bytes()
-    assert (tmp_path / KEY).stat().st_mode & 0o077 == 0
+    assert (tmp_path / CERTIFICATE_FILE).read_bytes() == chain.read_bytes()
+    assert (tmp_path / PRIVATE_KEY_FILE).stat().st_mode & 0o077 == 0
 
 
 def test_rejects_an_unusable_or_expired_certificate(tmp_path: Path) -> None:
@@ -52,7 +52,7 @@ def test_rejects_an_unusable_or_expired_certificate(tmp_path: Path) -> None:
             certificate.install(tmp_path, *pair, 0.0)
     with pytest.raises(ConfigError, match="has expired"):
         certificate.install(tmp_path, chain, key, YEAR_2096)
-    assert not (tmp_path / CERTIFICATE).exists()
+    assert not (tmp_path / CERTIFICATE_FILE).exists()
 
 
 async def test_serves_the_certificate_on_the_dashboard_port(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from edge.rate_limit import RateLimit
 from hub.api.polling import LongPoller
-from hub.dashboard.guest_access import COOKIE, GuestApp
+from hub.dashboard.guest_access import GUEST_COOKIE_NAME, GuestApp
 from hub.dashboard.routes import Dashboard
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
@@ -66,7 +66,7 @@ async def browser(tmp_path: Path) -> AsyncIterator[Browser]:
     async with offline_hub.open_writer(tmp_path) as writer:
         await offline_hub.adopt_and_enrol(writer)
         stored = (link("wall"), link("phone", shows="all"), link("old", ends_at=NOW))
-        await writer.update_meta(links.LINKS_KEY, lambda _: links.encode(stored))
+        await writer.update_meta(links.SHARE_LINKS_META_KEY, lambda _: links.encode(stored))
         yield Browser(writer)
 
 
@@ -75,7 +75,7 @@ async def test_wall_link_sets_a_cookie_and_shows_only_the_wall(browser: Browser)
     answer = await browser.get("/enter/wall")
     assert b'url=/wall"' in answer.body
     cookie = answer.headers["set-cookie"].split("; ")
-    assert cookie[0] == f"{COOKIE}=wall"
+    assert cookie[0] == f"{GUEST_COOKIE_NAME}=wall"
     assert {"Secure", "HttpOnly", "SameSite=Lax", "Max-Age=60", "Path=/"} <= set(cookie)
     assert (await browser.get("/wall")).body == b"page /wall"
     for path in ("/", "/nodes/n1", "/live/nodes/n1"):
@@ -91,7 +91,7 @@ async def test_full_link_shows_all_pages_but_not_the_api(browser: Browser) -> No
 
 async def test_revoked_link_denies_access(browser: Browser) -> None:
     await browser.get("/enter/phone")
-    await browser.writer.update_meta(links.LINKS_KEY, lambda _: "[]")
+    await browser.writer.update_meta(links.SHARE_LINKS_META_KEY, lambda _: "[]")
     answer = await browser.get("/")
     assert (answer.status, answer.headers["content-type"]) == (401, "text/html; charset=utf-8")
     assert b"edgectl dashboard --wall" in answer.body
@@ -103,7 +103,7 @@ async def test_revoking_a_link_ends_its_live_stream(browser) -> None:
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
         stream = group.create_task(browser.get("/live/wall", heard=first_event))
         await first_event.wait()
-        await browser.writer.update_meta(links.LINKS_KEY, lambda _: "[]")
+        await browser.writer.update_meta(links.SHARE_LINKS_META_KEY, lambda _: "[]")
         browser.writer.changes.notify()
     assert stream.result().body == b"event: part\ndata: <p id=p>\n\n"
 
@@ -138,10 +138,15 @@ async def test_malformed_paths_are_not_found_and_never_redirect(
 
 async def test_accepts_the_secret_only_in_its_cookie_and_only_for_get(browser: Browser) -> None:
     assert (await browser.get("/", Authorization="Bearer phone")).status == 401
-    for cookie in ("tutti=phone", f"{COOKIE}=", f"{COOKIE}=\xff\u20ac", "phone"):
+    for cookie in (
+        "tutti=phone",
+        f"{GUEST_COOKIE_NAME}=",
+        f"{GUEST_COOKIE_NAME}=\xff\u20ac",
+        "phone",
+    ):
         assert (await browser.get("/", Cookie=cookie)).status == 401
     for verb in ("POST", "PUT", "DELETE"):
-        cookie = f"{COOKIE}=phone"
+        cookie = f"{GUEST_COOKIE_NAME}=phone"
         answer = await asgi.send_request(browser.app, verb, "/", Cookie=cookie)
         assert answer.status == 405
 

@@ -98,7 +98,7 @@ async def test_deleted_page_sends_a_final_gone_event() -> None:
     await next_update(stream)
     fleet.parts.clear()
     fleet.poll.changes.notify()
-    assert [each async for each in stream if each != live.KEEPALIVE_EVENT] == [live.GONE_EVENT]
+    assert [each async for each in stream if each != live.KEEPALIVE_EVENT] == [live.PAGE_GONE_EVENT]
 
 
 def test_sends_only_changed_parts() -> None:

@@ -54,17 +54,18 @@ def test_presence_is_known_once_all_devices_are_seen_or_time_out() -> None:
     ledger = ledger_of(enrolled(N1))
     given = {"reports": {N1.id: received_report(N1)}}
     online, gone = (Presence(is_online=each, at=NOW) for each in (True, False))
-    assert devices.presence_known_at(ledger, DeviceSignals(**given)) == 0.0
+    assert devices.online_status_known_at(ledger, DeviceSignals(**given)) == 0.0
     listening = DeviceSignals(**given, subscribed_since=NOW)
-    assert devices.presence_known_at(ledger, listening) == NOW + RECONNECT_TIMEOUT
+    assert devices.online_status_known_at(ledger, listening) == NOW + RECONNECT_TIMEOUT
     for presence in (online, gone):
         assert (
-            devices.presence_known_at(ledger, replace(listening, presence={N1.id: presence})) == 0
+            devices.online_status_known_at(ledger, replace(listening, presence={N1.id: presence}))
+            == 0
         )
     before = replace(listening, presence={N1.id: replace(online, at=NOW - 1)})
-    assert devices.presence_known_at(ledger, before) == NOW + RECONNECT_TIMEOUT
+    assert devices.online_status_known_at(ledger, before) == NOW + RECONNECT_TIMEOUT
     ended = ledger_of((*enrolled(N1), signed(builders.revocation(devices=(N1.id,)))))
-    assert devices.presence_known_at(ended, listening) == 0.0
+    assert devices.online_status_known_at(ended, listening) == 0.0
 
 
 def test_last_will_makes_a_device_offline_at_once() -> None:
@@ -101,14 +102,14 @@ def test_node_view_includes_fact_labels_and_sealed_secrets() -> None:
     envelopes = (*enrolled(N1), signed(builders.secret("web/token", N1)))
     ledger = ledger_of(envelopes)
     status = statuses_of(ledger, N1)["n1"]
-    view = devices.node_view(status, devices.sealed_secrets(ledger)[N1.id])
+    view = devices.to_scheduler_node(status, devices.secret_names_by_device(ledger)[N1.id])
     assert view.labels["fact.arch"] == view.architecture == "amd64"
     assert view.sealed == {"web/token"}
 
 
 def test_facts_are_unknown_before_the_first_report() -> None:
     status = statuses_of(ledger_of(enrolled(N1)))["n1"]
-    assert not devices.node_view(status, frozenset()).is_known
+    assert not devices.to_scheduler_node(status, frozenset()).is_known
 
 
 def test_looks_up_a_device_status_by_name() -> None:
@@ -137,11 +138,11 @@ def test_common_schema_is_the_lowest_among_unrevoked_devices() -> None:
         new.id: received_report(new, schemas=schemas.encode_capabilities(schemas.newest_schema())),
     }
     ledger = ledger_of(enrolled(old, new))
-    assert devices.common_schema(ledger, given) == schemas.FIRST_SCHEMA
+    assert devices.common_schema_version(ledger, given) == schemas.FIRST_SCHEMA
     gone = signed(builders.revocation(devices=(old.id,)))
     left = ledger_of((*enrolled(old, new), gone))
-    assert devices.common_schema(left, given) == schemas.newest_schema()
-    assert devices.common_schema(left, {}) == schemas.newest_schema()
+    assert devices.common_schema_version(left, given) == schemas.newest_schema()
+    assert devices.common_schema_version(left, {}) == schemas.newest_schema()
 
 
 def test_equal_neighbours_and_labels_are_shared_between_reports() -> None:

@@ -2,8 +2,8 @@ from edge import envelope
 from hub.fleet.document_cache import (
     CachedDocument,
     DocumentCache,
-    fit_in_bundle,
-    split_into_bundles,
+    documents_within_size_limit,
+    split_into_batches,
 )
 from tests.support import builders
 from tests.support.builders import Device, signed
@@ -48,14 +48,14 @@ def test_page_returns_one_bundle_and_a_cursor() -> None:
 
 def test_fit_in_bundle_respects_the_size_limit() -> None:
     many = [cached(f"s/{n}", 100_000) for n in range(30)]
-    result = fit_in_bundle(iter(many), reserved=50_000, count=1)
+    result = documents_within_size_limit(iter(many), reserved=50_000, count=1)
     assert 0 < len(result) < len(many)
     assert len(envelope.unbundle(envelope.bundle(k.envelope for k in result))) > 0
 
 
 def test_fit_in_bundle_respects_the_count_limit() -> None:
     many = [cached(f"s/{n}", 10) for n in range(600)]
-    assert len(fit_in_bundle(iter(many), count=1)) == envelope.BUNDLE_COUNT_MAX - 1
+    assert len(documents_within_size_limit(iter(many), count=1)) == envelope.BUNDLE_COUNT_MAX - 1
 
 
 def test_returns_the_rollback_revision_if_it_is_cached() -> None:
@@ -76,5 +76,5 @@ def test_split_into_bundles_keeps_order_and_size() -> None:
     """An oversized document gets a bundle of its own."""
     sizes = (40, 40, 40, 500, 40)
     many = [cached(f"s/{n}", size) for n, size in enumerate(sizes)]
-    result = [[each.stream for each in part] for part in split_into_bundles(many, 100)]
+    result = [[each.stream for each in part] for part in split_into_batches(many, 100)]
     assert result == [["s/0", "s/1"], ["s/2"], ["s/3"], ["s/4"]]

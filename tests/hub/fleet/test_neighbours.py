@@ -217,14 +217,14 @@ def test_first_heartbeat_is_not_fresh() -> None:
     """It may be a year old."""
     (first,) = heartbeats_of(N2, 1)
     known = beats_after((first, NOW))
-    assert not neighbours.is_fresh(known[N2.id], NOW)
+    assert not neighbours.is_heartbeat_fresh(known[N2.id], NOW)
 
 
 def test_higher_sequence_number_is_fresh_for_a_limited_time() -> None:
     first, second = heartbeats_of(N2, 2)
     known = beats_after((first, NOW), (second, NOW + 15))[N2.id]
-    assert neighbours.is_fresh(known, NOW + 15 + HEARTBEAT_MAX_AGE)
-    assert not neighbours.is_fresh(known, NOW + 16 + HEARTBEAT_MAX_AGE)
+    assert neighbours.is_heartbeat_fresh(known, NOW + 15 + HEARTBEAT_MAX_AGE)
+    assert not neighbours.is_heartbeat_fresh(known, NOW + 16 + HEARTBEAT_MAX_AGE)
 
 
 def test_ignores_a_replayed_heartbeat() -> None:
@@ -255,4 +255,4 @@ def test_ignores_heartbeats_of_a_revoked_device() -> None:
 
 
 def test_missing_heartbeat_is_not_fresh() -> None:
-    assert not neighbours.is_fresh(None, NOW)
+    assert not neighbours.is_heartbeat_fresh(None, NOW)

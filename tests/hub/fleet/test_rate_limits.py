@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from edge.rate_limit import RateLimit
 from hub.fleet import rate_limits
-from hub.fleet.rate_limits import SENDERS_MAX, Quota, RateLimiter
+from hub.fleet.rate_limits import MAX_TRACKED_CLIENTS, Quota, RateLimiter
 
 
 def test_allows_a_burst_and_then_the_steady_rate() -> None:
@@ -31,9 +31,9 @@ def test_refunded_requests_use_no_tokens() -> None:
 
 def test_full_table_drops_the_least_recently_seen_sender() -> None:
     limiter = RateLimiter(rate=RateLimit(burst=1, per_second=0))
-    for number in range(SENDERS_MAX + 1):
+    for number in range(MAX_TRACKED_CLIENTS + 1):
         limiter.take(f"a{number}", 0.0)
-    assert len(limiter.buckets) == SENDERS_MAX
+    assert len(limiter.buckets) == MAX_TRACKED_CLIENTS
     assert "a0" not in limiter.buckets
 
 
@@ -57,7 +57,7 @@ def test_never_allows_more_than_burst_plus_rate(times: list[float]) -> None:
 )
 def test_sender_key_is_an_ipv4_address_or_an_ipv6_network(address: str, sender: str) -> None:
     """An IPv6 client can choose among 2^64 addresses."""
-    assert rate_limits.sender_key(address) == sender
+    assert rate_limits.rate_limit_key(address) == sender
 
 
 def test_quota_limits_each_sender_and_is_released_afterwards() -> None:

@@ -1,4 +1,4 @@
-from hub.fleet.revisions import HISTORY_LIMIT, RevisionHistory, pinned_revision
+from hub.fleet.revisions import HISTORY_LIMIT, RevisionHistory, revision_kept_for_rollback
 from tests.support import builders
 from tests.support.builders import signed
 
@@ -32,4 +32,4 @@ def test_tombstone_is_a_revision_but_not_a_deployment() -> None:
     history = history_of(builders.deployment(), builders.tombstone())
     assert len(list(history.revisions("web"))) == 2
     assert history.deployment("web", 2) is None
-    assert pinned_revision(builders.tombstone()) == 0
+    assert revision_kept_for_rollback(builders.tombstone()) == 0

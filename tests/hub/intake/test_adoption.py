@@ -4,14 +4,20 @@ from edge.documents import KeySet
 from edge.trust import Refused
 from edge.trust.ledger import root_fingerprint as ledger_root_fingerprint
 from hub.intake import adoption
-from hub.intake.adoption import CODE_KEY, ROOT_KEY, AdoptableHub, AdoptionRequest, AdoptionResult
+from hub.intake.adoption import (
+    META_ADOPTION_CODE,
+    META_ROOT_FINGERPRINT,
+    AdoptableHub,
+    AdoptionRequest,
+    AdoptionResult,
+)
 from tests.support import builders
 from tests.support.builders import HUB, NOW, STRANGER, signed
 from tests.support.offline_hub import root_fingerprint
 
 CA = "-----BEGIN CERTIFICATE-----\n"
-BY_CODE = {CODE_KEY: "secret", ROOT_KEY: ""}
-BY_ROOT = {CODE_KEY: "", ROOT_KEY: root_fingerprint()}
+BY_CODE = {META_ADOPTION_CODE: "secret", META_ROOT_FINGERPRINT: ""}
+BY_ROOT = {META_ADOPTION_CODE: "", META_ROOT_FINGERPRINT: root_fingerprint()}
 
 
 def trust(version: int = 1, **changes: object) -> bytes:
@@ -37,7 +43,7 @@ def problem(result: AdoptionResult | Refused) -> str:
 def test_correct_code_adopts_the_hub_and_is_erased() -> None:
     adopted = adopt(trust())
     assert isinstance(adopted, AdoptionResult)
-    assert adopted.meta == {"fleet": "shop", "anchor": root_fingerprint(), CODE_KEY: ""}
+    assert adopted.meta == {"fleet": "shop", "anchor": root_fingerprint(), META_ADOPTION_CODE: ""}
 
 
 def test_expected_root_needs_no_code() -> None:
@@ -50,14 +56,14 @@ def test_rejects_a_wrong_code(code: str) -> None:
 
 
 def test_rejects_an_empty_code_after_the_code_was_used() -> None:
-    meta = {CODE_KEY: "", ROOT_KEY: ""}
+    meta = {META_ADOPTION_CODE: "", META_ROOT_FINGERPRINT: ""}
     assert "one-time code is wrong" in problem(adopt(trust(), code="", meta=meta))
 
 
 def test_rejects_another_root_even_with_the_code() -> None:
     other = KeySet(keys=(STRANGER.public,))
     document = builders.trusted(root=other, ca=CA)
-    meta = {CODE_KEY: "secret", ROOT_KEY: root_fingerprint()}
+    meta = {META_ADOPTION_CODE: "secret", META_ROOT_FINGERPRINT: root_fingerprint()}
     refused = adopt(signed(document, STRANGER), meta=meta)
     assert f"root is {ledger_root_fingerprint(other)}" in problem(refused)
 

@@ -5,7 +5,7 @@ from edge.model import Held
 from edge.trust import Accepted, Known, Refused
 from hub.intake import bundles
 from hub.intake.bundles import BundleResult
-from hub.keys.enrolment import CERTIFICATES_MAX, IssuedCertificate
+from hub.keys.enrolment import CERTIFICATES_PER_CLIENT_MAX, IssuedCertificate
 from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import DAY, HUB, NOW, STRANGER, Device, empty_ledger, enrolled, signed
@@ -69,7 +69,7 @@ def held(count: int) -> list[IssuedCertificate]:
 
 def test_limits_the_certificates_per_device(state: HubState) -> None:
     """A stolen device key must not yield unlimited certificates."""
-    state.issued["n1"] = held(CERTIFICATES_MAX)
+    state.issued["n1"] = held(CERTIFICATES_PER_CLIENT_MAX)
     request = signed(builders.certificate_request(N1))
     refused = bundles.accept_bundle(state, [request], NOW).refused
     assert refused is not None
@@ -78,7 +78,7 @@ def test_limits_the_certificates_per_device(state: HubState) -> None:
 
 
 def test_reusable_certificate_is_allowed_at_the_limit(state: HubState) -> None:
-    fresh = held(CERTIFICATES_MAX - 1)
+    fresh = held(CERTIFICATES_PER_CLIENT_MAX - 1)
     fresh.append(
         IssuedCertificate(
             serial=99, subject="n1", key=N1.tls.public, issued_at=NOW, not_after=NOW + DAY, pem=b""
@@ -144,14 +144,14 @@ def test_recovered_documents_are_verified_separately(state: HubState) -> None:
         signed(builders.beacon(4)),
         signed(builders.deployment()),
     )
-    bundle = bundles.accept_recovered(state, given, "n1", NOW)
+    bundle = bundles.accept_recovered_documents(state, given, "n1", NOW)
     assert [each.document.stream for each in bundle.accepted] == ["beacon", "deployment/web"]
-    assert bundles.claimed_versions(given) == {
+    assert bundles.unverified_document_versions(given) == {
         "deployment/web": 1,
         f"report/{N1.id}": 1,
         "beacon": 4,
     }
-    assert bundles.claimed_versions([b"{}", b"\xff"]) == {}
+    assert bundles.unverified_document_versions([b"{}", b"\xff"]) == {}
 
 
 def test_recovers_a_deployment_that_would_be_refused_today(state: HubState) -> None:
@@ -165,7 +165,7 @@ def test_recovers_a_deployment_that_would_be_refused_today(state: HubState) -> N
     refused = bundles.accept_bundle(state, given, NOW).refused
     assert refused is not None
     assert refused.reason == "out-of-scope"
-    assert len(bundles.accept_recovered(state, given, "n1", NOW).accepted) == 1
+    assert len(bundles.accept_recovered_documents(state, given, "n1", NOW).accepted) == 1
 
 
 def test_recovers_a_member_whose_voucher_has_closed() -> None:
@@ -173,10 +173,10 @@ def test_recovers_a_member_whose_voucher_has_closed() -> None:
     restored = HubState(hub=HUB.public, ledger=empty_ledger())
     trust, voucher, *members = enrolled(N1, N2)
     given, later = (trust, voucher, *members), NOW + 30 * DAY
-    bundle = bundles.accept_recovered(restored, given, "n1", later)
+    bundle = bundles.accept_recovered_documents(restored, given, "n1", later)
     assert restored.ledger.names == {"n1": N1.id}
     assert [each.reason for each in bundle.all_refused] == ["voucher-closed"]
-    bundles.accept_recovered(restored, members, "n2", later)
+    bundles.accept_recovered_documents(restored, members, "n2", later)
     assert restored.ledger.names == {"n1": N1.id, "n2": N2.id}
 
 
@@ -190,7 +190,7 @@ def test_recovers_a_member_whose_operator_was_removed() -> None:
     bundles.accept_bundle(restored, chain, NOW)
     voucher = signed(builders.voucher(), builders.signing_key("gone"))
     member = signed(builders.member(N1))
-    bundles.accept_recovered(restored, (voucher, member), "n1", NOW)
+    bundles.accept_recovered_documents(restored, (voucher, member), "n1", NOW)
     assert restored.ledger.names == {"n1": N1.id}
     refused = bundles.accept_bundle(restored, [signed(builders.member(N2))], NOW).refused
     assert refused is not None

@@ -120,12 +120,12 @@ def test_hub_missing_from_the_trust_document_decides_nothing(hub: str) -> None:
 
 def test_beacon_sequence_numbers_increase() -> None:
     hub_state = state()
-    first = decision.next_beacon(hub_state.ledger, NOW)
+    first = decision.next_freshness_beacon(hub_state.ledger, NOW)
     signed_document = decision.sign_document(first, HUB)
     hub_state.add_own_document(
         signed_document.document, signed_document.digest, signed_document.envelope
     )
-    second = decision.next_beacon(hub_state.ledger, NOW + 1)
+    second = decision.next_freshness_beacon(hub_state.ledger, NOW + 1)
     assert (first.counter, second.counter) == ((1, 1, 1), (1, 1, 2))
 
 

@@ -21,7 +21,7 @@ def accept(hub_state: HubState, *documents) -> None:
 
 def next_events(hub_state: HubState, kind: str) -> list[decision_events.PendingEvent]:
     """Return the next decision's events of one kind."""
-    events = decision_events.for_decision(hub_state, decision.decide(hub_state, NOW))
+    events = decision_events.events_for_scheduling(hub_state, decision.decide(hub_state, NOW))
     return [each for each in events if each.kind == kind]
 
 
@@ -62,16 +62,16 @@ def test_unplaced_event_is_emitted_once():
 
 def test_accepted_event_names_the_operator():
     hub_state = state(signed(WEB))
-    (event,) = decision_events.for_accepted(hub_state.ledger, [WEB])
+    (event,) = decision_events.events_for_accepted_documents(hub_state.ledger, [WEB])
     assert event.subject == "deployment/web"
     assert event.parts == {"version": 1, "operator": "operator"}
 
 
 def test_assigned_event_has_a_node_field_only_for_a_single_device():
     assignments = [builders.assignment(each) for each in (N1, N2)]
-    (both,) = decision_events.for_signed(assignments)
+    (both,) = decision_events.events_for_signed_documents(assignments)
     assert (both.subject, both.parts) == ("n1, n2", {})
-    (one,) = decision_events.for_signed(assignments[:1])
+    (one,) = decision_events.events_for_signed_documents(assignments[:1])
     assert one.parts == {"node": "n1"}
 
 
@@ -80,10 +80,10 @@ def test_gateway_event_is_emitted_once_per_change():
     ledger = builders.ledger_of(builders.enrolled(N1, N2))
     here = builders.plan(N1, doors=(gateway,))
     there = replace(here, site="lab", doors=(replace(gateway, site="home"),))
-    (event,) = decision_events.for_gateways(ledger, [here, there])
+    (event,) = decision_events.events_for_gateway_changes(ledger, [here, there])
     assert (event.subject, event.parts["peer"]) == ("home", "n2")
     assert event.text == "linked to site lab via the relay (gateways n1 and n2)"
     ledger.others[type(here)] = {"home": here}
-    assert list(decision_events.for_gateways(ledger, [here])) == []
-    (event,) = decision_events.for_gateways(ledger, [replace(here, doors=())])
+    assert list(decision_events.events_for_gateway_changes(ledger, [here])) == []
+    (event,) = decision_events.events_for_gateway_changes(ledger, [replace(here, doors=())])
     assert event.text.startswith("no longer linked to site lab")

@@ -12,7 +12,7 @@ from edge.trust import Accepted, judge
 from hub.fleet.devices import Presence
 from hub.intake import mqtt
 from hub.intake.mqtt import MAX_STALE_REPORTS, NO_EFFECTS, MessageEffects, MessageHandler
-from hub.placement.assignments import SlotOwner
+from hub.placement.assignments import ReplicaOwner
 from hub.store.state import HubState
 from tests.hub.fleet.test_neighbours import heartbeats_of
 from tests.support import builders, rollout_hub
@@ -217,7 +217,7 @@ def test_presence_events_are_rate_limited_per_device(hub: FakeHub) -> None:
 def test_presence_events_are_rate_limited_for_the_fleet(hub: FakeHub) -> None:
     """Ten thousand equal events would push out the ones that explain the outage."""
     hub.receive("n1/status", b'{"state":"online"}')
-    while hub.handler.event_limiter.take(mqtt.FLEET_BUCKET, NOW):
+    while hub.handler.event_limiter.take(mqtt.FLEET_RATE_LIMIT_KEY, NOW):
         pass
     assert hub.receive("n1/status", b'{"state":"offline"}').events == ()
 
@@ -295,11 +295,11 @@ def test_higher_term_in_a_report_triggers_a_decision(hub: FakeHub) -> None:
     hub.add_document(signed(builders.deployment(workloads=(web,))))
     hub.report(1)
     slot = Slot("web/web.1")
-    hub.state.slot_owners[slot] = SlotOwner(node=NodeName("n2"), term=1)
+    hub.state.slot_owners[slot] = ReplicaOwner(node=NodeName("n2"), term=1)
     for seq, (term, is_expected) in enumerate([(1, False), (2, True), (3, True)], start=2):
         claim = builders.status(slot, term=term)
         assert hub.report(seq, replicas=(claim,)).needs_decision == is_expected
-    hub.state.slot_owners[slot] = SlotOwner(node=NodeName("n1"), term=3)
+    hub.state.slot_owners[slot] = ReplicaOwner(node=NodeName("n1"), term=3)
     assert not hub.report(9, replicas=(claim,)).needs_decision
 
 

@@ -10,7 +10,7 @@ from edge.model import Held
 from edge.mqtt.events import MqttMessage
 from hub.broker.publisher import Publisher
 from hub.intake.writer import StateWriter
-from hub.store.recovery import QUIET_PERIOD, REQUEST_TIMEOUT
+from hub.store.recovery import RECOVERY_SETTLE_SECONDS, REQUEST_TIMEOUT
 from tests.support import builders, offline_hub
 from tests.support.builders import FLEET, NOW, Device, place, signed
 from tests.support.offline_hub import Clock, FakePublisher
@@ -109,7 +109,7 @@ async def test_resumes_with_the_recovered_assignments_and_terms(
         await return_documents(writer, N1, *lost)
         await writer.decide()
         assert recovery_events(writer) == ["paused"]  # n2 may hold more
-        clock.now = NOW + QUIET_PERIOD
+        clock.now = NOW + RECOVERY_SETTLE_SECONDS
         await writer.decide()
         assert recovery_events(writer) == ["paused", "resumed"]
         assert writer.state.assignments[N1.id].seq == 9
@@ -130,7 +130,7 @@ async def test_invalid_document_does_not_block_the_others(
         both = (*lost, forged)
         offline_hub.report(writer, N1, 2, held=listed(both))
         await return_documents(writer, N1, forged, b"{}", *lost)
-        clock.now = NOW + QUIET_PERIOD
+        clock.now = NOW + RECOVERY_SETTLE_SECONDS
         await writer.decide()
         assert recovery_events(writer) == ["paused", "resumed"]
         assert writer.backlog.counters["deployment: not-authorised"] == 1
@@ -205,7 +205,7 @@ async def test_unverified_device_pauses_the_hub_only_briefly(folder: Path) -> No
     async with offline_hub.open_writer(folder, clock) as writer:
         offline_hub.report(writer, N3, held=(held(builders.member(N3)),))
         await return_documents(writer, N3, signed(builders.deployment("x"), builders.STRANGER))
-        clock.now = NOW + QUIET_PERIOD
+        clock.now = NOW + RECOVERY_SETTLE_SECONDS
         await writer.decide()
         assert recovery_events(writer) == ["paused", "doubted", "resumed"]
         offline_hub.report(writer, N3, 2, held=(held(builders.member(N3)),))

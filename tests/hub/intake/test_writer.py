@@ -11,7 +11,7 @@ from hub import daemon
 from hub.intake import adoption
 from hub.intake.writer import StateWriter
 from hub.keys import identity
-from hub.placement.assignments import SlotOwner
+from hub.placement.assignments import ReplicaOwner
 from hub.store.database import Database
 from hub.store.records import WriteBatch
 from tests.support import builders, offline_hub
@@ -76,7 +76,7 @@ async def test_new_hub_takes_over_the_keys_of_a_lost_hub(
         assert not writer.adopted.is_set()  # it would sign with the wrong key
     store = Database(folder / "hub.db")
     daemon.install_restored_keys(store, folder)
-    assert not store.meta()[adoption.RESTORED_KEYS]
+    assert not store.meta()[adoption.META_RESTORED_KEYS]
     store.close()
     async with offline_hub.open_writer(folder) as again:
         assert again.identity.key.public == lost.key.public
@@ -328,7 +328,7 @@ async def test_takeover_emits_an_event_and_survives_a_restart(folder: Path) -> N
         for device in (N1, N2):
             offline_hub.report(writer, device)
         await offline_hub.post(writer, signed(builders.deployment(workloads=(web,))))
-        assert writer.state.slot_owners[slot] == SlotOwner(node=NodeName("n1"), term=1)
+        assert writer.state.slot_owners[slot] == ReplicaOwner(node=NodeName("n1"), term=1)
         claim = builders.status(slot, term=2)
         offline_hub.report(writer, N2, 2, replicas=(claim,))
         await offline_hub.soon(writer.queue.decision_due)
@@ -336,7 +336,7 @@ async def test_takeover_emits_an_event_and_survives_a_restart(folder: Path) -> N
         assert event_subjects(writer, "takeover") == [slot]
         await writer.flush()
     async with offline_hub.open_writer(folder) as again:
-        assert again.state.slot_owners[slot] == SlotOwner(node=NodeName("n2"), term=2)
+        assert again.state.slot_owners[slot] == ReplicaOwner(node=NodeName("n2"), term=2)
         assert again.state.assignments[N1.id].replicas == ()
         (held,) = again.state.assignments[N2.id].replicas
         assert held.term == 2

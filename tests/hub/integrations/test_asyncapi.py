@@ -19,7 +19,7 @@ from hub.integrations.examples import EXAMPLE_TIME, example_messages
 from netmesh import wire
 from tests.asyncapi import FILE, check, written
 
-DOCUMENT = asyncapi.describe()
+DOCUMENT = asyncapi.asyncapi_document()
 NOT_TOPICS = {"root", "telemetry"}
 """Functions that return a topic prefix or a wildcard filter."""
 PLAIN = {
@@ -33,9 +33,9 @@ PLAIN = {
 BINARY = {"mesh", "call", "answer"}
 BUNDLES = ("trust", "revocation", "beacon", "desired", "plan", "documents", "secrets")
 METRICS_LEAVES = {
-    "telemetry_system": messages.SYSTEM_LEAF,
-    "telemetry_workload": f"{messages.WORKLOAD_LEAF}/web/proxy",
-    "telemetry_past": messages.PAST_LEAF,
+    "telemetry_system": messages.SYSTEM_TOPIC_SUFFIX,
+    "telemetry_workload": f"{messages.WORKLOAD_TOPIC_SUFFIX}/web/proxy",
+    "telemetry_past": messages.BUFFERED_TOPIC_SUFFIX,
 }
 
 
@@ -100,7 +100,7 @@ def test_dashboard_operations_match_the_broker_acl() -> None:
         address = channel["address"].replace("{fleet}", "shop")
         is_readable = any(
             _matches(f"{topics.root('shop')}/{each}", address)
-            for each in (*mosquitto_config.VIEWER_READ_TOPICS, "fleet/#")
+            for each in (*mosquitto_config.DASHBOARD_READ_TOPICS, "fleet/#")
         )
         is_documented = f"dashboard_receives_{name}" in DOCUMENT["operations"]
         assert is_documented == (is_readable or name == "home_assistant"), name

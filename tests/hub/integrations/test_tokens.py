@@ -40,4 +40,4 @@ def test_a_token_ends_when_its_operator_gets_a_scope() -> None:
     operator = builders.operator(scope=Scope(name="lab", sites=("lab",)))
     narrowed = ledger(signed(builders.trusted(2, operators=(operator,))))
     assert tokens.find_integration("prometheus", narrowed) == ""
-    assert tokens.revoked_names(narrowed, "") == ("prometheus",)
+    assert tokens.revoked_integration_names(narrowed, "") == ("prometheus",)

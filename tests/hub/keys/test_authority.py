@@ -17,7 +17,7 @@ from tests.support.pem import common_name, is_issued_by, key_fingerprint
 
 NOW = 1_790_000_000.0
 DAY = 24 * 3600.0
-WINDOW = Validity(not_before=authority.EPOCH, not_after=NOW + 90 * DAY)
+WINDOW = Validity(not_before=authority.CA_VALID_FROM, not_after=NOW + 90 * DAY)
 CA_KEY = authority.generate_key()
 CA_PEM = authority.create(CA_KEY, "shop", NOW)
 CA = authority.load(CA_PEM, CA_KEY)
@@ -38,14 +38,14 @@ def listed(pem: bytes) -> set[int]:
 
 def test_ca_is_valid_for_decades():
     result = tls.validity(CA_PEM)
-    assert result.not_before == authority.EPOCH
+    assert result.not_before == authority.CA_VALID_FROM
     assert result.not_after - NOW >= 20 * authority.YEAR
 
 
 def test_ca_created_with_the_clock_at_1970_is_valid():
     """`edge-hub init` may run on a board without a real-time clock."""
     result = tls.validity(authority.create(CA_KEY, "shop", 0.0))
-    assert result.not_after >= authority.EPOCH + 20 * authority.YEAR
+    assert result.not_after >= authority.CA_VALID_FROM + 20 * authority.YEAR
 
 
 def test_ca_issues_only_leaf_certificates():
@@ -99,14 +99,14 @@ def test_every_issued_name_is_a_single_mqtt_topic_level(name):
 
 def test_hub_and_viewers_have_reserved_names():
     hub = authority.issue_hub(CA, PUBLIC, WINDOW)
-    viewer = authority.issue_viewer(CA, "grafana", PUBLIC, WINDOW)
+    viewer = authority.issue_read_only_certificate(CA, "grafana", PUBLIC, WINDOW)
     names = common_name(hub), common_name(viewer)
     assert names == ("Hub", "view.grafana")
 
 
 def test_each_certificate_has_one_critical_key_usage():
     server = authority.issue_server(CA, ["hub"], SERVER_KEY, WINDOW)
-    for pem, purpose in ((DEVICE, authority.CLIENT), (server, authority.SERVER)):
+    for pem, purpose in ((DEVICE, authority.CLIENT_AUTH_OID), (server, authority.SERVER_AUTH_OID)):
         usage = extension(pem, x509.ExtendedKeyUsage)
         assert (usage.critical, list(usage.value)) == (True, [purpose])
 
@@ -150,22 +150,22 @@ def test_crl_has_its_serials_number_and_signature():
 def test_crl_is_valid_from_the_epoch_for_years(now):
     """A list that is expired or not yet valid would lock out every device."""
     result = x509.load_pem_x509_crl(authority.crl(CA, [], now, number=1))
-    assert result.last_update_utc.timestamp() == authority.EPOCH
+    assert result.last_update_utc.timestamp() == authority.CA_VALID_FROM
     assert result.next_update_utc is not None
-    left = result.next_update_utc.timestamp() - max(now, authority.EPOCH)
+    left = result.next_update_utc.timestamp() - max(now, authority.CA_VALID_FROM)
     assert left == pytest.approx(authority.CRL_LIFETIME, abs=1)
 
 
 def test_eviction_certificate_has_the_same_name_and_a_short_life():
     """It needs a new serial number, because the old one is on the revocation list."""
-    evicting = authority.issue_eviction(CA, "n1", NOW)
+    evicting = authority.issue_disconnect_certificate(CA, "n1", NOW)
     assert common_name(evicting.certificate) == "n1"
     assert authority.serial(evicting.certificate) != authority.serial(DEVICE)
     assert tls.validity(evicting.certificate).not_after == NOW + 300
 
 
 def test_eviction_certificate_matches_its_key():
-    evicting = authority.issue_eviction(CA, "view.grafana", NOW)
+    evicting = authority.issue_disconnect_certificate(CA, "view.grafana", NOW)
     context = tls.identified_context(CA_PEM, evicting.certificate, evicting.key)
     assert context.verify_mode is ssl.CERT_REQUIRED
     assert common_name(evicting.certificate) == "view.grafana"
@@ -173,7 +173,7 @@ def test_eviction_certificate_matches_its_key():
 
 def test_cannot_issue_an_eviction_certificate_for_the_hub():
     with pytest.raises(ConfigError, match="cannot issue"):
-        authority.issue_eviction(CA, "Hub", NOW)
+        authority.issue_disconnect_certificate(CA, "Hub", NOW)
 
 
 def test_certificate_verifies_only_against_its_own_ca():
@@ -198,7 +198,7 @@ def test_rejects_a_certificate_that_is_not_pem():
 def test_ca_key_round_trips_through_its_scalar():
     """The scalar is small enough for a trust document."""
     secret = authority.private_scalar(CA)
-    assert len(secret) == authority.SECRET_BYTES
+    assert len(secret) == authority.P256_PRIVATE_KEY_BYTES
     again = authority.load(CA_PEM, authority.key_from_scalar(secret))
     assert authority.private_scalar(again) == secret
     with pytest.raises(ConfigError, match="invalid P-256 scalar"):

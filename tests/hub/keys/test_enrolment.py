@@ -1,5 +1,5 @@
 from hub.keys import enrolment
-from hub.keys.enrolment import CERTIFICATES_MAX, INSTANCES_MAX, IssuedCertificate
+from hub.keys.enrolment import CERTIFICATES_PER_CLIENT_MAX, DAEMON_INSTANCES_MAX, IssuedCertificate
 from tests.support import builders
 from tests.support.builders import DAY, NOW, Device, enrolled, ledger_of, signed
 
@@ -35,7 +35,7 @@ def test_does_not_reuse_a_certificate_for_another_key() -> None:
 
 def test_limits_unexpired_certificates_per_subject() -> None:
     """A stolen device must not be able to grow the revocation list without limit."""
-    many = [issued(n) for n in range(CERTIFICATES_MAX)]
+    many = [issued(n) for n in range(CERTIFICATES_PER_CLIENT_MAX)]
     assert enrolment.is_at_certificate_limit(many, NOW)
     assert not enrolment.is_at_certificate_limit(many[1:], NOW)
     assert not enrolment.is_at_certificate_limit(many, NOW + 91 * DAY)
@@ -47,7 +47,7 @@ def test_revokes_the_unexpired_certificates_of_revoked_devices() -> None:
     old = issued(2, not_after=NOW - DAY)
     certificates = {"n1": [issued(1), old], "n2": [issued(3, "n2", key=N2.tls.public)]}
     assert enrolment.revoked_serials(certificates, ledger, NOW) == {1}
-    assert enrolment.revoked_names(ledger) == ("n1",)
+    assert enrolment.revoked_device_names(ledger) == ("n1",)
 
 
 def test_viewer_is_not_a_revoked_device() -> None:
@@ -56,7 +56,7 @@ def test_viewer_is_not_a_revoked_device() -> None:
 
 def test_cloned_key_raises_an_alarm() -> None:
     newest = builders.report(N1, seq=9, boot=2, instance="i-2")
-    alarm = enrolment.clone_alarm(builders.report(N1, seq=4), newest, (1, 3))
+    alarm = enrolment.cloned_key_warning(builders.report(N1, seq=4), newest, (1, 3))
     assert alarm is not None
     assert "n1 reports from two machines: 1.4 came after 2.9" in alarm
 
@@ -65,26 +65,26 @@ def test_late_duplicate_of_an_old_report_raises_no_alarm() -> None:
     """A restored broker delivers its old retained messages."""
     newest = builders.report(N1, seq=9, boot=2, instance="i-2")
     late = builders.report(N1, seq=3, instance="i-1")
-    assert enrolment.clone_alarm(late, newest, (1, 3)) is None
-    assert not enrolment.is_restored(late, ["i-1", "i-2"])
+    assert enrolment.cloned_key_warning(late, newest, (1, 3)) is None
+    assert not enrolment.is_from_restored_disk(late, ["i-1", "i-2"])
 
 
 def test_unknown_daemon_instance_means_a_restored_disk() -> None:
-    assert enrolment.is_restored(builders.report(N1, instance="i-3"), ["i-1", "i-2"])
+    assert enrolment.is_from_restored_disk(builders.report(N1, instance="i-3"), ["i-1", "i-2"])
 
 
 def test_remembers_a_bounded_number_of_instances() -> None:
     seen: tuple[str, ...] = ()
-    for number in range(INSTANCES_MAX + 2):
-        seen = enrolment.add_instance(seen, f"i-{number}")
-    assert (len(seen), seen[0]) == (INSTANCES_MAX, "i-2")
-    assert enrolment.add_instance(seen, "i-5") == seen
+    for number in range(DAEMON_INSTANCES_MAX + 2):
+        seen = enrolment.add_daemon_instance(seen, f"i-{number}")
+    assert (len(seen), seen[0]) == (DAEMON_INSTANCES_MAX, "i-2")
+    assert enrolment.add_daemon_instance(seen, "i-5") == seen
 
 
 def test_voucher_rows_count_their_uses() -> None:
     gone = builders.revocation(vouchers=("v1",))
     ledger = ledger_of((*enrolled(N1, N2), signed(gone)))
-    (row,) = enrolment.voucher_rows(ledger)
+    (row,) = enrolment.join_token_rows(ledger)
     assert (row.id, row.used, row.uses, row.revoked) == ("v1", 2, 100, True)
 
 
@@ -100,4 +100,4 @@ def test_certificates_of_a_replaced_device_stay_revoked() -> None:
     )
     known = {"n1": [issued(1, key=old.keys.tls), issued(2, key=new.keys.tls)]}
     assert enrolment.revoked_serials(known, ledger, NOW) == {1}
-    assert enrolment.revoked_names(ledger) == ()
+    assert enrolment.revoked_device_names(ledger) == ()

@@ -29,18 +29,20 @@ def test_identity_survives_a_restart(hub: HubIdentity) -> None:
 
 def test_does_not_overwrite_an_existing_hub(hub: HubIdentity) -> None:
     with pytest.raises(ConfigError, match="there is one already"):
-        identity.prepare(hub.folder, offline_hub.HOSTS, NOW)
+        identity.create_certificates(hub.folder, offline_hub.HOSTS, NOW)
 
 
 def test_interrupted_init_can_be_repeated(tmp_path: Path) -> None:
-    identity.prepare(tmp_path, offline_hub.HOSTS, NOW)
+    identity.create_certificates(tmp_path, offline_hub.HOSTS, NOW)
     assert not identity.exists(tmp_path)
-    identity.prepare(tmp_path, offline_hub.HOSTS, NOW)
-    identity.finish(tmp_path)
+    identity.create_certificates(tmp_path, offline_hub.HOSTS, NOW)
+    identity.write_signing_key(tmp_path)
     assert identity.exists(tmp_path)
 
 
-@pytest.mark.parametrize("name", [identity.KEY, identity.CA_KEY, identity.SERVER])
+@pytest.mark.parametrize(
+    "name", [identity.HUB_KEY_FILE, identity.CA_KEY_FILE, identity.SERVER_CERT_FILE]
+)
 def test_error_names_a_missing_file(hub: HubIdentity, name: str) -> None:
     """With newly generated keys it would be a different hub."""
     (hub.folder / name).unlink()
@@ -49,7 +51,7 @@ def test_error_names_a_missing_file(hub: HubIdentity, name: str) -> None:
 
 
 def test_error_names_a_damaged_key(hub: HubIdentity) -> None:
-    (hub.folder / identity.KEY).write_text("x")
+    (hub.folder / identity.HUB_KEY_FILE).write_text("x")
     with pytest.raises(ConfigError, match=r"hub\.key: it is damaged"):
         identity.load(hub.folder)
 
@@ -73,14 +75,14 @@ def test_new_host_reissues_the_certificate_for_the_same_key(hub: HubIdentity) ->
 
 
 def test_reissues_in_the_last_third_of_the_lifetime(hub: HubIdentity) -> None:
-    late = NOW + identity.SERVER_LIFETIME * 2 / 3 + DAY
+    late = NOW + identity.SERVER_CERT_LIFETIME * 2 / 3 + DAY
     assert identity.renew_server_certificate(hub, offline_hub.HOSTS, late).server != hub.server
 
 
 def test_server_certificate_is_valid_from_the_epoch(hub: HubIdentity) -> None:
     """A device's clock may be years behind when it boots."""
     validity = tls.validity(hub.server)
-    assert validity.not_before == authority.EPOCH
+    assert validity.not_before == authority.CA_VALID_FROM
     assert validity.not_after > NOW + 4 * authority.YEAR
 
 
@@ -105,7 +107,7 @@ def test_api_requires_tls_13_and_the_broker_key_stays_in_memory(hub: HubIdentity
 
 
 def test_unusable_server_key_is_reported(hub: HubIdentity) -> None:
-    (hub.folder / identity.SERVER_KEY).write_text("x")
+    (hub.folder / identity.SERVER_KEY_FILE).write_text("x")
     with pytest.raises(ConfigError, match=r"server\.pem: it is damaged"):
         identity.server_context(hub)
 
@@ -113,8 +115,8 @@ def test_unusable_server_key_is_reported(hub: HubIdentity) -> None:
 def test_imported_keys_take_over_a_lost_hub(tmp_path: Path) -> None:
     lost, fresh = (tmp_path / name for name in ("lost", "fresh"))
     for folder in (lost, fresh):
-        identity.prepare(folder, offline_hub.HOSTS, NOW)
-        identity.finish(folder)
+        identity.create_certificates(folder, offline_hub.HOSTS, NOW)
+        identity.write_signing_key(folder)
     hub = identity.load(lost)
     identity.import_keys(fresh, identity.export_keys(hub), hub.ca_pem.decode())
     again = identity.renew_server_certificate(identity.load(fresh), offline_hub.HOSTS, NOW)
@@ -126,10 +128,10 @@ def test_imported_keys_take_over_a_lost_hub(tmp_path: Path) -> None:
 
 def test_rejects_imported_keys_of_another_ca(hub: HubIdentity, tmp_path: Path) -> None:
     other = authority.create(authority.generate_key(), "other", NOW)
-    before = (hub.folder / identity.KEY).read_bytes()
+    before = (hub.folder / identity.HUB_KEY_FILE).read_bytes()
     with pytest.raises(ConfigError, match="belongs to another key"):
         identity.import_keys(hub.folder, identity.export_keys(hub), other.decode())
-    assert (hub.folder / identity.KEY).read_bytes() == before
+    assert (hub.folder / identity.HUB_KEY_FILE).read_bytes() == before
 
 
 def test_server_certificate_keeps_earlier_addresses(hub: HubIdentity) -> None:

@@ -40,10 +40,10 @@ def test_link_ends_at_expiry_or_with_its_operator() -> None:
 
 def test_wall_link_shows_only_the_wall() -> None:
     for path in ("/wall", "/live/wall"):
-        assert links.may_see(KITCHEN, path)
+        assert links.allows_path(KITCHEN, path)
     for path in ("/", "/live/", "/nodes/n1", "/wall/x"):
-        assert not links.may_see(KITCHEN, path)
-        assert links.may_see(changed(shows="all"), path)
+        assert not links.allows_path(KITCHEN, path)
+        assert links.allows_path(changed(shows="all"), path)
     assert links.home_path(KITCHEN) == "/wall"
     assert links.home_path(changed(shows="all")) == "/"
 
@@ -54,6 +54,6 @@ def test_corrupt_stored_links_grant_no_access() -> None:
 
 
 def test_row_names_the_operator() -> None:
-    (row,) = links.rows((KITCHEN,), LEDGER)
+    (row,) = links.share_link_rows((KITCHEN,), LEDGER)
     assert (row.name, row.shows, row.ends_at) == ("kitchen", "wall", NOW + 60)
     assert row.operator == LEDGER.trust.operators[0].name

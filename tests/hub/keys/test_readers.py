@@ -24,4 +24,4 @@ def test_read_access_needs_a_current_unscoped_signer(operators, threshold, is_ap
     """Anna signed alone; root has changed the operators since."""
     trust = builders.trusted(operators=operators, operator_threshold=threshold)
     ledger = Ledger(fleet=builders.FLEET, anchor="", trust=trust)
-    assert readers.is_approved(ledger, {ANNA.key}) is is_approved
+    assert readers.may_grant_read_access(ledger, {ANNA.key}) is is_approved

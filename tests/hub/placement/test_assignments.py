@@ -7,7 +7,7 @@ from edge.model import Run
 from edge.names import NodeName, Slot
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments
-from hub.placement.assignments import AssignmentPlan, DesiredPlacement, SlotOwner
+from hub.placement.assignments import AssignmentPlan, DesiredPlacement, ReplicaOwner
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of
 from tests.support.fleets import current_placement, desired, places_of, received_report, statuses_of
@@ -25,11 +25,11 @@ def test_first_assignment_starts_at_sequence_and_term_one() -> None:
     (signed,) = plan.assignments
     assert (signed.node, signed.seq) == ("n1", 1)
     assert signed.replicas == (builders.place("web/web.1", term=1),)
-    assert plan.slot_owners == {"web/web.1": SlotOwner(node=NodeName("n1"), term=1)}
+    assert plan.slot_owners == {"web/web.1": ReplicaOwner(node=NodeName("n1"), term=1)}
 
 
 def test_unchanged_assignment_is_not_signed_again() -> None:
-    owners = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=1)}
+    owners = {Slot("web/web.1"): ReplicaOwner(node=NodeName("n1"), term=1)}
     before = current_placement(FLEET, ON_N1, slot_owners=owners)
     assert assignments.plan_assignments(desired(WEB, web_1="n1"), before) == AssignmentPlan()
 
@@ -43,7 +43,7 @@ def test_newer_revision_keeps_slot_and_term() -> None:
 
 
 def test_moving_a_slot_raises_its_term_by_one() -> None:
-    owners = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=6)}
+    owners = {Slot("web/web.1"): ReplicaOwner(node=NodeName("n1"), term=6)}
     fleet = {**FLEET, "n1": replace(FLEET["n1"], scheduling="drained")}
     plan = assignments.plan_assignments(
         desired(WEB, web_1="n2"), current_placement(fleet, ON_N1, slot_owners=owners)
@@ -75,7 +75,7 @@ def n1_status(**changes: object) -> DeviceStatus:
 
 
 def test_unassigned_slot_keeps_its_term() -> None:
-    owners = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=6)}
+    owners = {Slot("web/web.1"): ReplicaOwner(node=NodeName("n1"), term=6)}
     plan = assignments.plan_assignments(
         desired(WEB, web_1="n2"), current_placement(FLEET, slot_owners=owners)
     )
@@ -163,13 +163,13 @@ def test_replica_limit_prefers_replicas_already_assigned() -> None:
     wanted = DesiredPlacement(deployments={"web": many}, places=places, generation=1)
     plan = assignments.plan_assignments(wanted, current_placement(FLEET, last))
     replicas = places_of(plan.assignments)["n1"]
-    assert len(replicas) == assignments.REPLICAS_MAX
+    assert len(replicas) == assignments.MAX_REPLICAS_PER_DEVICE
     assert "web/web.1400" in {each.slot for each in replicas}
 
 
 def test_highest_term_owns_a_slot_during_a_handover() -> None:
     on_n2 = builders.assignment(N2, replicas=(builders.place("web/web.1", term=2),))
-    assert assignments.owners_by_slot([ON_N1, on_n2], {}) == {"web/web.1": "n2"}
+    assert assignments.owners_by_replica([ON_N1, on_n2], {}) == {"web/web.1": "n2"}
 
 
 PLACES = st.dictionaries(
@@ -184,7 +184,7 @@ def test_planning_converges_and_terms_never_decrease(
     steps: list[tuple[dict[Slot, NodeName], int]],
 ) -> None:
     last: dict[str, Assignment] = {}
-    owners: dict[Slot, SlotOwner] = {}
+    owners: dict[Slot, ReplicaOwner] = {}
     version = 0
     for places, step in steps:
         version += step
@@ -205,7 +205,7 @@ def test_planning_converges_and_terms_never_decrease(
             )
             == AssignmentPlan()
         )
-        assert assignments.owners_by_slot(last.values(), owners) == places
+        assert assignments.owners_by_replica(last.values(), owners) == places
 
 
 BEFORE = builders.deployment()
@@ -236,7 +236,7 @@ def test_rollout_sets_the_revision_of_each_slot() -> None:
 
 
 def test_slot_moves_only_when_the_rollout_reaches_it() -> None:
-    owners = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=1)}
+    owners = {Slot("web/web.1"): ReplicaOwner(node=NodeName("n1"), term=1)}
     current = current_placement(FLEET, HELD, slot_owners=owners)
     there = {Slot("web/web.1"): NodeName("n2")}
     far = builders.deployment(version=2, workloads=(builders.workload(sites=("x",)),))
@@ -251,9 +251,9 @@ def test_slot_moves_only_when_the_rollout_reaches_it() -> None:
 
 def test_newer_revision_alone_moves_nothing_during_a_rollout() -> None:
     current = current_placement(FLEET, HELD)
-    assert assignments.stable_places(in_rollout({Slot("web/web.1"): NodeName("n2")}), current) == {
-        "web/web.1": "n1"
-    }
+    assert assignments.placement_with_fewest_moves(
+        in_rollout({Slot("web/web.1"): NodeName("n2")}), current
+    ) == {"web/web.1": "n1"}
 
 
 def test_removed_slot_stays_until_the_rollout_is_over() -> None:
@@ -261,5 +261,5 @@ def test_removed_slot_stays_until_the_rollout_is_over() -> None:
     current = current_placement(FLEET, HELD)
     other = builders.deployment(version=2, workloads=(builders.workload("other"),))
     wanted = replace(in_rollout({}), deployments={"web": other})
-    assert assignments.stable_places(wanted, current) == {"web/web.1": "n1"}
-    assert assignments.stable_places(replace(wanted, previous={}), current) == {}
+    assert assignments.placement_with_fewest_moves(wanted, current) == {"web/web.1": "n1"}
+    assert assignments.placement_with_fewest_moves(replace(wanted, previous={}), current) == {}

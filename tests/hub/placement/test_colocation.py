@@ -16,24 +16,24 @@ ALL = {"shop": SHOP}
 
 def test_slot_that_stays_keeps_its_group_in_place():
     held = {DB: N1, WEB: N1}
-    assert colocation.keep_together(ALL, {DB: N2, WEB: N1}, held) == held
-    assert colocation.keep_together(ALL, {DB: N2, WEB: N2}, held) == {DB: N2, WEB: N2}
+    assert colocation.keep_colocated_together(ALL, {DB: N2, WEB: N1}, held) == held
+    assert colocation.keep_colocated_together(ALL, {DB: N2, WEB: N2}, held) == {DB: N2, WEB: N2}
 
 
 def test_slots_that_are_not_colocated_move_separately():
     apart = {"shop": a.deployment("shop", workloads=SHOP.workloads)}
     places = {DB: N2, WEB: N1}
-    assert colocation.keep_together(apart, places, places) == places
+    assert colocation.keep_colocated_together(apart, places, places) == places
 
 
 def test_takeover_extends_to_the_whole_group():
     taken = {DB: (N2, a.place(DB, version=3, term=2))}
-    result = colocation.extend_takeovers(ALL, taken, {DB: 1, WEB: 4})
+    result = colocation.extend_takeovers_to_groups(ALL, taken, {DB: 1, WEB: 4})
     assert result[WEB] == (N2, a.place(WEB, version=3, term=5))
     assert result[DB] == taken[DB]
 
 
 def test_higher_term_gets_the_whole_group():
     taken = {DB: (N1, a.place(DB, term=2)), WEB: (N2, a.place(WEB, term=3))}
-    result = colocation.extend_takeovers(ALL, taken, {})
+    result = colocation.extend_takeovers_to_groups(ALL, taken, {})
     assert {node for node, _ in result.values()} == {N2}

@@ -35,35 +35,37 @@ def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> Dr
         statuses=devices.device_statuses(ledger, signals, NOW),
         deployments=ledger.deployments,
         holders={SLOT: NodeName("n1")},
-        sealed=devices.sealed_secrets(ledger),
+        sealed=devices.secret_names_by_device(ledger),
         plans={plan.site: plan},
         drained_at={N1.id: NOW},
     )
 
 
 def test_slot_is_left_to_an_eligible_neighbour() -> None:
-    assert drains.slots_left_to_neighbours(drain_input(), NOW) == {SLOT}
+    assert drains.replicas_moved_by_neighbours(drain_input(), NOW) == {SLOT}
 
 
 def test_cordoned_device_does_not_hand_over() -> None:
     back = signed(builders.node(N1, 2, scheduling="cordoned"))
-    assert drains.slots_left_to_neighbours(drain_input(back), NOW) == set()
+    assert drains.replicas_moved_by_neighbours(drain_input(back), NOW) == set()
 
 
 def test_slot_without_failover_or_deployment_is_not_left_to_neighbours() -> None:
     fixed = builders.workload(failover="none")
     newer = signed(builders.deployment(version=2, workloads=(fixed,)))
-    assert drains.slots_left_to_neighbours(drain_input(newer), NOW) == set()
-    assert drains.slots_left_to_neighbours(drain_input(signed(builders.tombstone())), NOW) == set()
+    assert drains.replicas_moved_by_neighbours(drain_input(newer), NOW) == set()
+    assert (
+        drains.replicas_moved_by_neighbours(drain_input(signed(builders.tombstone())), NOW) == set()
+    )
 
 
 def test_hub_moves_the_slot_if_no_neighbour_has_it_in_a_plan() -> None:
-    assert drains.slots_left_to_neighbours(drain_input(planned=()), NOW) == set()
-    assert drains.slots_left_to_neighbours(drain_input(planned=(N1,)), NOW) == set()
-    assert drains.slots_left_to_neighbours(drain_input(planned=(N3,)), NOW) == {SLOT}
-    assert drains.slots_left_to_neighbours(replace(drain_input(), plans={}), NOW) == set()
+    assert drains.replicas_moved_by_neighbours(drain_input(planned=()), NOW) == set()
+    assert drains.replicas_moved_by_neighbours(drain_input(planned=(N1,)), NOW) == set()
+    assert drains.replicas_moved_by_neighbours(drain_input(planned=(N3,)), NOW) == {SLOT}
+    assert drains.replicas_moved_by_neighbours(replace(drain_input(), plans={}), NOW) == set()
     empty = {"home": builders.plan(*DEVICES)}
-    assert drains.slots_left_to_neighbours(replace(drain_input(), plans=empty), NOW) == set()
+    assert drains.replicas_moved_by_neighbours(replace(drain_input(), plans=empty), NOW) == set()
 
 
 def test_hub_moves_the_slot_if_the_devices_are_offline() -> None:
@@ -74,7 +76,7 @@ def test_hub_moves_the_slot_if_the_devices_are_offline() -> None:
             name: replace(each, is_reporting=each.is_reporting and name not in names)
             for name, each in inputs.statuses.items()
         }
-        assert drains.slots_left_to_neighbours(replace(inputs, statuses=statuses), NOW) == set()
+        assert drains.replicas_moved_by_neighbours(replace(inputs, statuses=statuses), NOW) == set()
 
 
 def test_cordoned_revoked_or_remote_neighbours_do_not_count() -> None:
@@ -82,9 +84,9 @@ def test_cordoned_revoked_or_remote_neighbours_do_not_count() -> None:
         signed(builders.node(N2, scheduling="cordoned")),
         signed(builders.revocation(devices=(N3.id,))),
     )
-    assert drains.slots_left_to_neighbours(drain_input(*two_more), NOW) == set()
+    assert drains.replicas_moved_by_neighbours(drain_input(*two_more), NOW) == set()
     away = (signed(builders.node(each, site="away")) for each in (N2, N3))
-    assert drains.slots_left_to_neighbours(drain_input(*away), NOW) == set()
+    assert drains.replicas_moved_by_neighbours(drain_input(*away), NOW) == set()
 
 
 def test_neighbour_without_capacity_does_not_count() -> None:
@@ -94,11 +96,11 @@ def test_neighbour_without_capacity_does_not_count() -> None:
     db = signed(builders.deployment("db", workloads=(other,)))
     inputs = drain_input(newer, db)
     full = {Slot("db/db.1"): NodeName("n2"), Slot("db/db.2"): NodeName("n3")}
-    assert drains.slots_left_to_neighbours(inputs, NOW) == {SLOT}
+    assert drains.replicas_moved_by_neighbours(inputs, NOW) == {SLOT}
     held = {**inputs.holders, **full}
-    assert drains.slots_left_to_neighbours(replace(inputs, holders=held), NOW) == set()
+    assert drains.replicas_moved_by_neighbours(replace(inputs, holders=held), NOW) == set()
 
 
 def test_hub_moves_the_slot_after_the_handover_timeout() -> None:
-    assert drains.slots_left_to_neighbours(drain_input(), NOW + HANDOVER_TIMEOUT - 1) == {SLOT}
-    assert drains.slots_left_to_neighbours(drain_input(), NOW + HANDOVER_TIMEOUT) == set()
+    assert drains.replicas_moved_by_neighbours(drain_input(), NOW + HANDOVER_TIMEOUT - 1) == {SLOT}
+    assert drains.replicas_moved_by_neighbours(drain_input(), NOW + HANDOVER_TIMEOUT) == set()

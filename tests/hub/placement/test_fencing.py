@@ -10,7 +10,7 @@ from edge.model import Held
 from edge.names import NodeName, Slot
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, fencing
-from hub.placement.assignments import SlotOwner
+from hub.placement.assignments import ReplicaOwner
 from tests.support import builders as a
 from tests.support.fleets import current_placement, desired, received_report, statuses_of
 
@@ -54,7 +54,7 @@ def fencing_input(
 
 def wait_reason(known: fencing.FencingInput) -> str:
     """Return why the slot may not move from n1 to n4 yet."""
-    return fencing.blocking_reason(known, SLOT, BEFORE, AFTER)
+    return fencing.move_blocking_reason(known, SLOT, BEFORE, AFTER)
 
 
 def test_waits_until_the_owner_confirms_the_removal() -> None:
@@ -84,7 +84,7 @@ def test_does_not_wait_for_a_revoked_device() -> None:
 
 
 def test_does_not_wait_for_an_unknown_owner() -> None:
-    assert not fencing.blocking_reason(fencing_input(), SLOT, NodeName("n9"), AFTER)
+    assert not fencing.move_blocking_reason(fencing_input(), SLOT, NodeName("n9"), AFTER)
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,7 @@ def test_waits_while_the_old_site_plan_lists_the_slot() -> None:
 
 def test_slot_is_unassigned_until_the_move_is_confirmed() -> None:
     fleet = FLEET | {BEFORE: replace(FLEET[BEFORE], scheduling="drained")}
-    held = {SLOT: SlotOwner(node=BEFORE, term=3)}
+    held = {SLOT: ReplicaOwner(node=BEFORE, term=3)}
     on_n1 = a.assignment(N1, replicas=(a.place(SLOT, term=3),))
     first = assignments.plan_assignments(
         desired(WEB, web_1="n4"), current_placement(fleet, on_n1, slot_owners=held)
@@ -145,6 +145,6 @@ def test_slot_that_is_not_strict_moves_at_once() -> None:
     fleet = FLEET | {BEFORE: replace(FLEET[BEFORE], scheduling="drained")}
     plan = assignments.plan_assignments(
         desired(plain, web_1="n4"),
-        current_placement(fleet, HAS, slot_owners={SLOT: SlotOwner(node=BEFORE, term=1)}),
+        current_placement(fleet, HAS, slot_owners={SLOT: ReplicaOwner(node=BEFORE, term=1)}),
     )
     assert {each.node for each in plan.assignments} == {"n1", "n4"}

@@ -27,7 +27,7 @@ def drained(status: DeviceStatus = HOLDER) -> DeviceStatus:
 
 def test_replica_does_not_move_without_a_cause() -> None:
     """The device would keep running it, so there would be two copies."""
-    assert not moves.has_cause_to_leave(spec_of(), PLACE, HOLDER)
+    assert not moves.may_leave_device(spec_of(), PLACE, HOLDER)
 
 
 @pytest.mark.parametrize(
@@ -46,15 +46,15 @@ def test_replica_does_not_move_without_a_cause() -> None:
 def test_signed_changes_are_a_cause_to_leave(
     spec: moves.WorkloadSpec | None, node: DeviceStatus | None
 ) -> None:
-    assert moves.has_cause_to_leave(spec, PLACE, node)
+    assert moves.may_leave_device(spec, PLACE, node)
 
 
 def test_unknown_facts_are_no_cause_to_leave() -> None:
     """A hub that lost its reports must not empty the fleet."""
     silent = statuses_of(ledger_of(enrolled(N1)))["n1"]
     spec = spec_of(require={"fact.arch": "amd64"})
-    assert not moves.has_cause_to_leave(spec, PLACE, silent)
-    assert moves.has_cause_to_leave(spec_of(require={"fact.arch": "riscv64"}), PLACE, HOLDER)
+    assert not moves.may_leave_device(spec, PLACE, silent)
+    assert moves.may_leave_device(spec_of(require={"fact.arch": "riscv64"}), PLACE, HOLDER)
 
 
 def test_drained_node_keeps_a_replica_until_its_successor_is_healthy() -> None:
@@ -106,21 +106,21 @@ def test_per_device_replica_is_not_handed_over() -> None:
 )
 def test_spec_exists_only_for_slots_of_the_deployment(slot: str, *, exists: bool) -> None:
     spec = builders.deployment(workloads=(builders.workload(replicas=3),))
-    assert bool(moves.spec_for({"web": spec}, Slot(slot))) == exists
+    assert bool(moves.workload_spec_for_replica({"web": spec}, Slot(slot))) == exists
 
 
 def test_numbered_and_per_device_slots_are_distinct() -> None:
     everywhere = builders.deployment(workloads=(builders.workload(every="*"),))
     numbered = builders.deployment(workloads=(builders.workload(replicas=2),))
-    assert moves.spec_for({"web": everywhere}, Slot("web/web@n1"))
-    assert not moves.spec_for({"web": everywhere}, Slot("web/web.1"))
-    assert not moves.spec_for({"web": numbered}, Slot("web/web@n1"))
+    assert moves.workload_spec_for_replica({"web": everywhere}, Slot("web/web@n1"))
+    assert not moves.workload_spec_for_replica({"web": everywhere}, Slot("web/web.1"))
+    assert not moves.workload_spec_for_replica({"web": numbered}, Slot("web/web@n1"))
 
 
 def test_newer_revision_alone_is_no_cause_during_a_rollout() -> None:
-    assert not moves.has_cause_to_leave(spec_of(version=2), PLACE, HOLDER, is_staged=True)
+    assert not moves.may_leave_device(spec_of(version=2), PLACE, HOLDER, is_staged=True)
     bound = spec_of(version=2, sites=("elsewhere",))
-    assert moves.has_cause_to_leave(bound, PLACE, HOLDER, is_staged=True)
+    assert moves.may_leave_device(bound, PLACE, HOLDER, is_staged=True)
 
 
 def test_targets_fall_back_to_the_previous_revision() -> None:
@@ -136,6 +136,6 @@ def test_targets_fall_back_to_the_previous_revision() -> None:
 def test_per_site_replica_leaves_a_device_that_changes_site() -> None:
     place = builders.place("web/web~home")
     spec = spec_of(every="site", failover="available")
-    assert not moves.has_cause_to_leave(spec, place, HOLDER)
-    assert moves.has_cause_to_leave(spec, place, replace(HOLDER, site="shop"))
+    assert not moves.may_leave_device(spec, place, HOLDER)
+    assert moves.may_leave_device(spec, place, replace(HOLDER, site="shop"))
     assert moves.can_fail_over(spec[1], place.slot)

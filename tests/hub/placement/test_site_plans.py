@@ -61,27 +61,32 @@ def with_n1(**changes: Any) -> dict[NodeName, DeviceStatus]:
 
 
 def test_plan_lists_members_and_slot_owners() -> None:
-    plan = only(site_plans.plan_sites(plan_input(ON_N1)))
+    plan = only(site_plans.build_failover_plans(plan_input(ON_N1)))
     assert (plan.site, plan.seq) == ("home", 1)
     assert [each.name for each in plan.members] == ["n1", "n2", "n3"]
     assert slots(plan) == {"web/web.1": ("n1", 1)}
 
 
 def test_unchanged_plan_is_not_signed_again() -> None:
-    plan = only(site_plans.plan_sites(plan_input(ON_N1)))
-    assert site_plans.plan_sites(plan_input(ON_N1, last={"home": plan})) == SitePlanUpdate()
+    plan = only(site_plans.build_failover_plans(plan_input(ON_N1)))
+    assert (
+        site_plans.build_failover_plans(plan_input(ON_N1, last={"home": plan})) == SitePlanUpdate()
+    )
 
 
 def test_sequence_continues_from_the_last_or_a_lost_plan() -> None:
     last = {"home": builders.plan(N1, seq=4)}
-    assert only(site_plans.plan_sites(plan_input(ON_N1, last=last))).seq == 5
-    assert only(site_plans.plan_sites(plan_input(ON_N1, seq_floors={"plan/home": 8}))).seq == 9
+    assert only(site_plans.build_failover_plans(plan_input(ON_N1, last=last))).seq == 5
+    assert (
+        only(site_plans.build_failover_plans(plan_input(ON_N1, seq_floors={"plan/home": 8}))).seq
+        == 9
+    )
 
 
 def test_new_generation_causes_a_new_plan() -> None:
-    plan = only(site_plans.plan_sites(plan_input(ON_N1)))
+    plan = only(site_plans.build_failover_plans(plan_input(ON_N1)))
     after = plan_input(ON_N1, last={"home": plan}, generation=2)
-    assert only(site_plans.plan_sites(after)).generation == 2
+    assert only(site_plans.build_failover_plans(after)).generation == 2
 
 
 def test_fixed_replicas_are_not_listed_as_slots() -> None:
@@ -89,7 +94,7 @@ def test_fixed_replicas_are_not_listed_as_slots() -> None:
     each_one = builders.workload("each", every="*", failover="available")
     both = builders.deployment("web", workloads=(fixed, each_one))
     assigned = builders.assignment(N1, replicas=(place("web/fixed.1"), place("web/each@n1")))
-    plan = only(site_plans.plan_sites(plan_input(assigned, deployments={"web": both})))
+    plan = only(site_plans.build_failover_plans(plan_input(assigned, deployments={"web": both})))
     assert plan.slots == ()
 
 
@@ -101,7 +106,7 @@ def test_fixed_replicas_reserve_memory_and_ports() -> None:
     )
     both = builders.deployment("web", workloads=(web, fixed))
     taken = builders.assignment(N1, replicas=(place("web/fixed.1"), place("web/web.1")))
-    plan = only(site_plans.plan_sites(plan_input(taken, deployments={"web": both})))
+    plan = only(site_plans.build_failover_plans(plan_input(taken, deployments={"web": both})))
     assert plan.members[0].reserved == 64 * MIB
     assert plan.members[1].reserved == 0
     only_asked_for = builders.port(8080, 8080, address="10.0.0.1")
@@ -109,11 +114,11 @@ def test_fixed_replicas_reserve_memory_and_ports() -> None:
 
 
 def test_volatile_facts_cause_no_new_plan() -> None:
-    before = only(site_plans.plan_sites(plan_input(ON_N1)))
+    before = only(site_plans.build_failover_plans(plan_input(ON_N1)))
     facts = builders.facts(disk=1, ports=(builders.port(41234),), devices=("/dev/video0",))
     later = with_n1(latest=received_report(N1, facts=facts, seq=2))
     after = plan_input(ON_N1, statuses=later, last={"home": before})
-    assert site_plans.plan_sites(after) == SitePlanUpdate()
+    assert site_plans.build_failover_plans(after) == SitePlanUpdate()
 
 
 def test_plan_lists_the_devices_ports_and_secrets_that_slots_need() -> None:
@@ -125,7 +130,7 @@ def test_plan_lists_the_devices_ports_and_secrets_that_slots_need() -> None:
     )
     facts = builders.facts(devices=("/dev/video0", "/dev/snd"), ports=(builders.port(80),))
     plan = only(
-        site_plans.plan_sites(
+        site_plans.build_failover_plans(
             plan_input(
                 ON_N1,
                 statuses=with_n1(latest=received_report(N1, facts=facts)),
@@ -143,19 +148,21 @@ def test_unenforced_memory_limit_is_listed_as_zero_memory() -> None:
     """All releases read zero as unsuitable for workloads with that limit."""
     facts = builders.facts(unlimited=("memory",))
     standings = with_n1(latest=received_report(N1, facts=facts))
-    listed = facts_of(only(site_plans.plan_sites(plan_input(ON_N1, statuses=standings))), "n1")
+    listed = facts_of(
+        only(site_plans.build_failover_plans(plan_input(ON_N1, statuses=standings))), "n1"
+    )
     assert (listed.memory, listed.cpus, listed.unlimited) == (0, facts.cpus, ())
 
 
 def test_silent_unapproved_and_revoked_devices_are_not_members() -> None:
     """They would count against the majority in the isolation guard."""
     for absent in ({"latest": None}, {"is_approved": False}, {"is_revoked": True}):
-        plan = only(site_plans.plan_sites(plan_input(statuses=with_n1(**absent))))
+        plan = only(site_plans.build_failover_plans(plan_input(statuses=with_n1(**absent))))
         assert [each.name for each in plan.members] == ["n2", "n3"]
 
 
 def test_slot_belongs_to_the_site_of_its_owner() -> None:
-    plans = site_plans.plan_sites(plan_input(ON_N1, statuses=with_n1(site="vault"))).plans
+    plans = site_plans.build_failover_plans(plan_input(ON_N1, statuses=with_n1(site="vault"))).plans
     assert {each.site: slots(each) for each in plans} == {
         "home": {},
         "vault": {"web/web.1": ("n1", 1)},
@@ -164,13 +171,13 @@ def test_slot_belongs_to_the_site_of_its_owner() -> None:
 
 def test_higher_term_owns_a_slot_during_a_handover() -> None:
     taker = builders.assignment(N2, replicas=(place("web/web.1", term=2),))
-    plan = only(site_plans.plan_sites(plan_input(ON_N1, taker)))
+    plan = only(site_plans.build_failover_plans(plan_input(ON_N1, taker)))
     assert slots(plan) == {"web/web.1": ("n2", 2)}
 
 
 def test_plan_lists_the_versions_of_member_documents() -> None:
     versions = {N1.id: (2, 5)}
-    plan = only(site_plans.plan_sites(plan_input(versions=versions)))
+    plan = only(site_plans.build_failover_plans(plan_input(versions=versions)))
     named = [(each.member_version, each.node_version) for each in plan.members]
     assert named == [(2, 5), (1, 0), (1, 0)]
 
@@ -194,17 +201,17 @@ def large_site(count: int, old: int = 0) -> dict[NodeName, DeviceStatus]:
 
 
 def test_plan_holds_at_most_250_devices_and_reports_the_rest() -> None:
-    whole = site_plans.plan_sites(plan_input(statuses=large_site(250)))
+    whole = site_plans.build_failover_plans(plan_input(statuses=large_site(250)))
     assert (len(only(whole).members), whole.problems) == (250, ())
     documents.sign(only(whole), builders.HUB)
-    over = site_plans.plan_sites(plan_input(statuses=large_site(251)))
+    over = site_plans.build_failover_plans(plan_input(statuses=large_site(251)))
     assert len(only(over).members) == 250
     problem = "1 device and 0 slots do not fit in its failover plan"
     assert over.problems == (("home", problem),)
 
 
 def test_first_release_device_limits_the_plan_to_100_members() -> None:
-    plan = only(site_plans.plan_sites(plan_input(statuses=large_site(101, old=2))))
+    plan = only(site_plans.build_failover_plans(plan_input(statuses=large_site(101, old=2))))
     names = [each.name for each in plan.members]
     assert len(names) == 100
     assert names[-2:] == ["n0099", "n0100"]
@@ -212,42 +219,44 @@ def test_first_release_device_limits_the_plan_to_100_members() -> None:
 
 
 def test_plans_of_a_large_site_are_rate_limited() -> None:
-    last = {"home": only(site_plans.plan_sites(plan_input(statuses=large_site(249))))}
+    last = {"home": only(site_plans.build_failover_plans(plan_input(statuses=large_site(249))))}
     more = plan_input(statuses=large_site(250), last=last, signed_at={"home": 100.0})
-    wake_at = 100.0 + site_plans.min_plan_interval(250)
-    assert site_plans.plan_sites(more, 101.0) == SitePlanUpdate(wake_at=wake_at)
-    assert site_plans.plan_sites(more, 50.0).plans  # the clock was set back
+    wake_at = 100.0 + site_plans.min_plan_update_interval(250)
+    assert site_plans.build_failover_plans(more, 101.0) == SitePlanUpdate(wake_at=wake_at)
+    assert site_plans.build_failover_plans(more, 50.0).plans  # the clock was set back
 
 
 def test_plan_is_postponed_while_a_device_lacks_the_last_one() -> None:
     statuses = large_site(250)
-    last = {"home": only(site_plans.plan_sites(plan_input(statuses=large_site(249))))}
+    last = {"home": only(site_plans.build_failover_plans(plan_input(statuses=large_site(249))))}
     parts: dict[str, Any] = {"last": last, "signed_at": {"home": 100.0}}
-    rested = 100.0 + site_plans.min_plan_interval(250)
+    rested = 100.0 + site_plans.min_plan_update_interval(250)
     busy = plan_input(statuses=statuses, **parts)
-    assert site_plans.plan_sites(busy, rested) == SitePlanUpdate(wake_at=rested + 1.0)
-    latest = 100.0 + site_plans.MAX_DELAY_FACTOR * site_plans.min_plan_interval(250)
-    assert site_plans.plan_sites(busy, latest).signed_at == {"home": latest}
+    assert site_plans.build_failover_plans(busy, rested) == SitePlanUpdate(wake_at=rested + 1.0)
+    latest = 100.0 + site_plans.MAX_PLAN_DELAY_FACTOR * site_plans.min_plan_update_interval(250)
+    assert site_plans.build_failover_plans(busy, latest).signed_at == {"home": latest}
     held = (model.Held(stream="plan/home", version=1, digest="sha256:" + "0" * 64),)
     reader = received_report(N1, held=held, schemas=schemas.encode_capabilities(2))
     ready = {name: replace(each, latest=reader) for name, each in statuses.items()}
-    assert site_plans.plan_sites(plan_input(statuses=ready, **parts), rested).plans
+    assert site_plans.build_failover_plans(plan_input(statuses=ready, **parts), rested).plans
 
 
 def test_plan_interval_is_short_enough_for_real_sites() -> None:
-    assert site_plans.min_plan_interval(60) < 0.5
-    assert site_plans.min_plan_interval(250) < 7
+    assert site_plans.min_plan_update_interval(60) < 0.5
+    assert site_plans.min_plan_update_interval(250) < 7
 
 
 def test_removed_device_or_moved_slot_is_published_at_once() -> None:
     statuses = large_site(250)
     on_first = msgspec.structs.replace(ON_N1, device="d-0000")
-    last = {"home": only(site_plans.plan_sites(plan_input(on_first, statuses=statuses)))}
+    last = {"home": only(site_plans.build_failover_plans(plan_input(on_first, statuses=statuses)))}
     parts: dict[str, Any] = {"last": last, "signed_at": {"home": 100.0}}
     left = {name: each for name, each in statuses.items() if name != "n0249"}
     on_second = msgspec.structs.replace(ON_N1, device="d-0001")
-    gone = site_plans.plan_sites(plan_input(on_first, statuses=left, **parts), 100.1)
-    moved = site_plans.plan_sites(plan_input(on_second, statuses=statuses, **parts), 100.1)
+    gone = site_plans.build_failover_plans(plan_input(on_first, statuses=left, **parts), 100.1)
+    moved = site_plans.build_failover_plans(
+        plan_input(on_second, statuses=statuses, **parts), 100.1
+    )
     assert len(only(gone).members) == 249
     assert slots(only(moved)) == {"web/web.1": ("n0001", 1)}
 
@@ -264,7 +273,7 @@ def test_oversized_plan_is_cut_until_it_fits() -> None:
     all_names = frozenset(f"{each.name}/{name}" for each in many for name in secrets)
     devices = large_site(100)
     places = tuple(place(f"{each.name}/w.1") for each in many)
-    update = site_plans.plan_sites(
+    update = site_plans.build_failover_plans(
         plan_input(
             msgspec.structs.replace(builders.assignment(N1, replicas=places), device="d-0000"),
             statuses=devices,
@@ -286,7 +295,7 @@ def test_strict_slots_are_dropped_last(monkeypatch: pytest.MonkeyPatch) -> None:
         for name, failover in kinds.items()
     }
     both = builders.assignment(N1, replicas=(place("a/w.1"), place("b/w.1")))
-    update = site_plans.plan_sites(plan_input(both, deployments=works))
+    update = site_plans.build_failover_plans(plan_input(both, deployments=works))
     assert [each.slot for each in only(update).slots] == ["b/w.1"]
 
 
@@ -316,10 +325,14 @@ def test_every_movable_slot_is_in_exactly_one_plan(
     ]
     work = builders.workload(replicas=9, failover=failover)
     web = {"web": builders.deployment(workloads=(work,))}
-    update = site_plans.plan_sites(plan_input(*assigned, statuses=statuses, deployments=web))
+    update = site_plans.build_failover_plans(
+        plan_input(*assigned, statuses=statuses, deployments=web)
+    )
     rng.shuffle(assigned)
     backwards = dict(reversed(statuses.items()))
-    again = site_plans.plan_sites(plan_input(*assigned, statuses=backwards, deployments=web))
+    again = site_plans.build_failover_plans(
+        plan_input(*assigned, statuses=backwards, deployments=web)
+    )
     assert update == again
     result = {
         each.slot: (each.device, each.term)
@@ -332,7 +345,7 @@ def test_every_movable_slot_is_in_exactly_one_plan(
     assert sum(len(plan.slots) for plan in update.plans) == len(result)
     last = {plan.site: plan for plan in update.plans}
     settled = plan_input(*assigned, statuses=statuses, deployments=web, last=last)
-    assert site_plans.plan_sites(settled) == SitePlanUpdate()
+    assert site_plans.build_failover_plans(settled) == SitePlanUpdate()
 
 
 def test_slot_not_yet_updated_is_planned_at_its_own_revision() -> None:
@@ -342,7 +355,7 @@ def test_slot_not_yet_updated_is_planned_at_its_own_revision() -> None:
     newest = builders.deployment(version=2, workloads=(new,), fallback=1)
     targets = PlacementTargets(deployments={"web": newest}, previous={"web": before})
     assigned = builders.assignment(N1, replicas=(place("web/web.1"), place("web/web.2", 2)))
-    plan = only(site_plans.plan_sites(replace(plan_input(assigned), targets=targets)))
+    plan = only(site_plans.build_failover_plans(replace(plan_input(assigned), targets=targets)))
     assert [(each.slot, each.version) for each in plan.slots] == [("web/web.1", 1)]
 
 
@@ -359,7 +372,9 @@ def test_per_site_slots_are_planned_once_all_devices_support_them() -> None:
             )
             for each, number in zip(DEVICES, reads, strict=True)
         }
-        return site_plans.plan_sites(plan_input(on_n1, deployments=deployments, statuses=fleet))
+        return site_plans.build_failover_plans(
+            plan_input(on_n1, deployments=deployments, statuses=fleet)
+        )
 
     assert slots(only(planned("8", "8", "8"))) == {"web/web~home": ("n1", 1)}
     update = planned("8", "7", "8")
@@ -385,7 +400,7 @@ def numbered_plan(site, given):
 def test_device_keeps_its_number(fleets):
     last, before = {}, {}
     for devices in fleets:
-        result = site_plans.allocate_numbers(devices, last)
+        result = site_plans.allocate_subnet_numbers(devices, last)
         assert result.keys() == devices
         assert len(set(result.values())) == len(devices)
         assert 0 not in result.values()
@@ -398,7 +413,7 @@ def test_device_keeps_its_number(fleets):
 def test_duplicate_numbers_are_reallocated():
     """A restored hub may have given one number twice."""
     one, other = (f"d-{number:024x}" for number in (1, 2))
-    result = site_plans.allocate_numbers(
+    result = site_plans.allocate_subnet_numbers(
         [one, other], {"a": numbered_plan("a", {one: 5, other: 5})}
     )
     assert sorted(result.values()) == [1, 5]

@@ -10,8 +10,8 @@ from edge.trust import Accepted, Ledger, judge
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.intake import decision
 from hub.placement import takeovers
-from hub.placement.assignments import AssignmentPlan, SlotOwner
-from hub.placement.colocation import TakenOverSlots
+from hub.placement.assignments import AssignmentPlan, ReplicaOwner
+from hub.placement.colocation import TakenOverReplicas
 from hub.placement.moves import PlacementTargets
 from hub.store.state import HubState
 from tests.support import builders
@@ -34,13 +34,13 @@ def report_of(device: Device, term: int, slot: str = SLOT, **changes: object) ->
     return builders.report(device, replicas=(status,))
 
 
-def owners_of(node: str = "n1", term: int = 1) -> dict[Slot, SlotOwner]:
-    return {SLOT: SlotOwner(node=NodeName(node), term=term)}
+def owners_of(node: str = "n1", term: int = 1) -> dict[Slot, ReplicaOwner]:
+    return {SLOT: ReplicaOwner(node=NodeName(node), term=term)}
 
 
 def find(
-    ledger: Ledger, owners: dict[Slot, SlotOwner], reports: Iterable[Report]
-) -> TakenOverSlots:
+    ledger: Ledger, owners: dict[Slot, ReplicaOwner], reports: Iterable[Report]
+) -> TakenOverReplicas:
     targets = PlacementTargets(deployments=ledger.deployments)
     return takeovers.find_takeovers(ledger, owners, reports, targets)
 
@@ -136,9 +136,9 @@ def test_slot_without_a_known_owner_goes_to_the_reporting_device() -> None:
 
 
 def test_highest_terms_include_all_reports() -> None:
-    assert takeovers.highest_terms([report_of(N1, 1), report_of(N2, 9), report_of(N3, 4)]) == {
-        SLOT: 9
-    }
+    assert takeovers.highest_takeover_counters(
+        [report_of(N1, 1), report_of(N2, 9), report_of(N3, 4)]
+    ) == {SLOT: 9}
 
 
 class Hub:

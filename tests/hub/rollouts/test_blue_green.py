@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from edge.documents import Control
 from edge.rollout.shapes import Limit, Rollout, Wave
 from hub.rollouts import state_machine
-from hub.rollouts.models import RolloutMemory, RolloutScope, RolloutStep, RolloutUnit
+from hub.rollouts.models import RolloutReplica, RolloutScope, RolloutStep, StoredRolloutProgress
 from tests.hub.rollouts.test_state_machine import NEW, OLD, failed, fleet, proved, unit
 from tests.hub.rollouts.test_state_machine import given as has
 from tests.support import builders
@@ -19,7 +19,9 @@ NAMES = ("n1", "n2", "n3")
 LATER = 10 * BLUE_GREEN.progress_deadline
 
 
-def step(scope: RolloutScope, memory: RolloutMemory | None = None, now: float = 0.0) -> RolloutStep:
+def step(
+    scope: RolloutScope, memory: StoredRolloutProgress | None = None, now: float = 0.0
+) -> RolloutStep:
     """Step a blue-green rollout, which has a single wave."""
     units = tuple(replace(each, wave=0) for each in scope.units)
     return state_machine.step(BLUE_GREEN, memory, replace(scope, units=units), now)
@@ -30,7 +32,7 @@ def with_control(scope: RolloutScope, action: str, version: int = 1) -> RolloutS
     return replace(scope, control=control, is_aborted=action == "abort")
 
 
-def ready(memory: RolloutMemory | None = None) -> tuple[RolloutScope, RolloutStep]:
+def ready(memory: StoredRolloutProgress | None = None) -> tuple[RolloutScope, RolloutStep]:
     """Return a scope in which all units passed their health checks, and its step."""
     scope = fleet(*(proved(name) for name in NAMES))
     return scope, step(scope, memory)
@@ -106,7 +108,7 @@ def test_resume_returns_to_promotable() -> None:
     action=st.none() | st.sampled_from(("pause", "resume", "promote")),
 )
 def test_never_done_without_a_promote(kinds, action) -> None:
-    units: list[RolloutUnit] = []
+    units: list[RolloutReplica] = []
     for number, kind in enumerate(kinds, start=1):
         name = f"n{number}"
         makes = {"open": has(name), "proved": proved(name)}

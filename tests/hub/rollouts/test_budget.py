@@ -7,33 +7,35 @@ from msgspec.structs import replace
 from edge.rollout.shapes import Limit, Rollout, Wave, Window
 from hub.rollouts import budget
 from hub.rollouts.budget import BudgetDecision
-from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutScope, RolloutUnit
+from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope, StoredRolloutProgress
 
 LIMITS = Rollout(strategy="rolling", waves=(Wave(share=10_000),), max_unavailable=Limit(count=2))
 OLD, NEW = 1, 2
 
 
-def unit(name: str, **changes: Any) -> RolloutUnit:
+def unit(name: str, **changes: Any) -> RolloutReplica:
     """Return a healthy replica of the old revision."""
-    base = RolloutUnit(slot=name, node=name, site="home", running=OLD, assigned=OLD, healthy=True)
+    base = RolloutReplica(
+        slot=name, node=name, site="home", running=OLD, assigned=OLD, healthy=True
+    )
     return replace(base, **changes)
 
 
-def updating(name: str, **changes: Any) -> RolloutUnit:
+def updating(name: str, **changes: Any) -> RolloutReplica:
     """Return a unit that runs the new revision but has not passed its health checks."""
     return unit(name, **{"running": NEW, "assigned": NEW, **changes})
 
 
 def rollout_input(
-    *units: RolloutUnit, limits: Rollout = LIMITS, **memory_fields: Any
+    *units: RolloutReplica, limits: Rollout = LIMITS, **memory_fields: Any
 ) -> RolloutInput:
     """A rollout of these units at 100 s."""
     scope = RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
-    memory = RolloutMemory(since=0.0, progress_at=0.0, **memory_fields)
+    memory = StoredRolloutProgress(since=0.0, progress_at=0.0, **memory_fields)
     return RolloutInput(rollout=limits, scope=scope, memory=memory, now=100.0)
 
 
-def forward(*units: RolloutUnit, **changes: Any) -> BudgetDecision:
+def forward(*units: RolloutReplica, **changes: Any) -> BudgetDecision:
     """Select updates among the online units that lack the new revision."""
     inputs = rollout_input(*units, **changes)
     return budget.select_updates(
@@ -41,7 +43,7 @@ def forward(*units: RolloutUnit, **changes: Any) -> BudgetDecision:
     )
 
 
-def back(*units: RolloutUnit, **changes: Any) -> BudgetDecision:
+def back(*units: RolloutReplica, **changes: Any) -> BudgetDecision:
     """Select rollbacks among the online units."""
     inputs = rollout_input(*units, verdict="failed", **changes)
     return budget.select_rollbacks(inputs, [u for u in units if u.online and u.assigned != OLD])
@@ -173,21 +175,21 @@ def test_unit_rolling_back_uses_budget_until_healthy_or_late() -> None:
 def test_window_opens_per_device_within_the_spread() -> None:
     window = Window(opens="0 3 * * *", lasts=7_200.0, spread=3_600.0)
     limits = msgspec.structs.replace(LIMITS, window=window)
-    opens_at = budget.window_state(limits, 0.0).opens_for(unit("n1"))
+    opens_at = budget.rollout_window_state(limits, 0.0).opens_for(unit("n1"))
     assert opens_at is not None
     assert 3 * 3_600.0 < opens_at < 4 * 3_600.0
-    assert budget.window_state(limits, 3 * 3_600.0).opens_for(unit("n1")) == opens_at
-    assert budget.window_state(limits, opens_at + 1).opens_for(unit("n1")) == opens_at + 1
+    assert budget.rollout_window_state(limits, 3 * 3_600.0).opens_for(unit("n1")) == opens_at
+    assert budget.rollout_window_state(limits, opens_at + 1).opens_for(unit("n1")) == opens_at + 1
     new = unit("n1", running=0, assigned=0)
-    assert budget.window_state(limits, 0.0).opens_for(new) == 0.0
+    assert budget.rollout_window_state(limits, 0.0).opens_for(new) == 0.0
 
 
 def test_malformed_window_never_opens() -> None:
     window = Window(opens="0 3 * * *", lasts=7_200.0, zone="Moon/Base")
     limits = msgspec.structs.replace(LIMITS, window=window)
-    assert budget.window_state(limits, 0.0).opens_for(unit("n1")) is None
+    assert budget.rollout_window_state(limits, 0.0).opens_for(unit("n1")) is None
     odd = msgspec.structs.replace(LIMITS, window=Window(opens="at night", lasts=60.0))
-    assert budget.window_state(odd, 0.0).opens_for(unit("n1")) is None
+    assert budget.rollout_window_state(odd, 0.0).opens_for(unit("n1")) is None
 
 
 def test_colocated_units_update_together_even_beyond_the_budget() -> None:
@@ -198,7 +200,7 @@ def test_colocated_units_update_together_even_beyond_the_budget() -> None:
         for name in ("db", "web")
     ]
 
-    def begins(*units: RolloutUnit) -> set[str]:
+    def begins(*units: RolloutReplica) -> set[str]:
         inputs = rollout_input(*units, limits=limits)
         inputs = replace(inputs, scope=replace(inputs.scope, together=True))
         waiting = [each for each in units if not inputs.scope.has_new_revision(each)]

@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from hub.rollouts import failures
-from hub.rollouts.failures import OLD_FAILURE_GRACE, FailureAnalysis
-from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutScope, RolloutUnit
+from hub.rollouts.failures import OLD_REVISION_FAILURE_GRACE, FailureAnalysis
+from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope, StoredRolloutProgress
 from tests.support import builders
 
 OLD, NEW = 1, 2
@@ -13,33 +13,35 @@ LIMITS = builders.rollout()
 DEADLINE = LIMITS.progress_deadline
 
 
-def unit(name: str, **changes: Any) -> RolloutUnit:
+def unit(name: str, **changes: Any) -> RolloutReplica:
     """Return a healthy replica of the old revision."""
-    base = RolloutUnit(slot=name, node=name, running=OLD, assigned=OLD, healthy=True)
+    base = RolloutReplica(slot=name, node=name, running=OLD, assigned=OLD, healthy=True)
     return replace(base, **changes)
 
 
-def bad(name: str, **changes: Any) -> RolloutUnit:
+def bad(name: str, **changes: Any) -> RolloutReplica:
     """Return a unit on which the new revision failed, by default healthy on the old one again."""
     return unit(name, **{"assigned": NEW, "bad": True, **changes})
 
 
-def proved(name: str) -> RolloutUnit:
+def proved(name: str) -> RolloutReplica:
     """Return a unit on which the new revision passed its health checks."""
     return unit(name, running=NEW, assigned=NEW, proved=True)
 
 
-def scope(*units: RolloutUnit) -> RolloutScope:
+def scope(*units: RolloutReplica) -> RolloutScope:
     return RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
 
 
-def analyse(memory: RolloutMemory, *units: RolloutUnit, now: float = 0.0) -> FailureAnalysis:
+def analyse(
+    memory: StoredRolloutProgress, *units: RolloutReplica, now: float = 0.0
+) -> FailureAnalysis:
     inputs = RolloutInput(rollout=LIMITS, scope=scope(*units), memory=memory, now=now)
     return failures.analyse_failures(inputs)
 
 
-def first_memory(*units: RolloutUnit) -> RolloutMemory:
-    return failures.initial_memory(scope(*units), 0.0)
+def first_memory(*units: RolloutReplica) -> StoredRolloutProgress:
+    return failures.initial_rollout_progress(scope(*units), 0.0)
 
 
 def blamed(analysis: FailureAnalysis) -> list[str]:
@@ -83,7 +85,7 @@ def test_failure_of_an_unseen_unit_counts_once_it_is_healthy_after_rollback() ->
 
 
 @pytest.mark.parametrize(
-    ("changes", "after"), [({"is_failing": True}, OLD_FAILURE_GRACE), ({}, DEADLINE)]
+    ("changes", "after"), [({"is_failing": True}, OLD_REVISION_FAILURE_GRACE), ({}, DEADLINE)]
 )
 def test_unseen_unit_that_also_fails_the_old_revision_is_excused(
     changes: dict[str, Any], after: float
@@ -105,7 +107,7 @@ def test_unit_that_does_not_roll_back_is_blamed_at_the_deadline() -> None:
 
 
 def test_failure_after_the_rollout_is_done_does_not_count() -> None:
-    memory = RolloutMemory(since=0.0, progress_at=0.0, verdict="done")
+    memory = StoredRolloutProgress(since=0.0, progress_at=0.0, verdict="done")
     analysis = analyse(memory, bad("n1"), proved("n2"))
     assert (blamed(analysis), analysis.memory.harmless) == ([], ("n1",))
     assert analyse(analysis.memory, unit("n1")).memory.harmless == ()
@@ -126,7 +128,7 @@ def test_finished_rollout_is_detected_without_memory() -> None:
 
 
 def test_forgets_slots_that_no_longer_exist() -> None:
-    memory = RolloutMemory(
+    memory = StoredRolloutProgress(
         since=0.0,
         progress_at=0.0,
         failing=("n1",),
@@ -136,4 +138,4 @@ def test_forgets_slots_that_no_longer_exist() -> None:
         doubted={"n1": 0.0},
     )
     left = analyse(memory, unit("n2")).memory
-    assert left == RolloutMemory(since=0.0, progress_at=0.0, new=("n2",))
+    assert left == StoredRolloutProgress(since=0.0, progress_at=0.0, new=("n2",))

@@ -8,17 +8,17 @@ from edge.rollout.shapes import Wave
 from edge.trust import evidence
 from hub.fleet import devices
 from hub.rollouts import health_reports
-from hub.rollouts.health_reports import DeviceEvidence
+from hub.rollouts.health_reports import HealthReportsForDevice
 from tests.support import builders, rollout_hub
 from tests.support.builders import Device
 from tests.support.rollout_hub import N1, N2, N3, Hub, version
 
 
-def evidence_for(hub: Hub, device: Device) -> DeviceEvidence:
+def evidence_for(hub: Hub, device: Device) -> HealthReportsForDevice:
     state = hub.state
     status = devices.device_status(state.ledger, state.signals, device.name, hub.now)
     assert status is not None
-    return health_reports.evidence_for_device(
+    return health_reports.health_reports_for_device(
         state.evidence_sources, status, state.assignments.get(device.id)
     )
 
@@ -223,10 +223,10 @@ def test_promote_is_forwarded_but_pause_is_not() -> None:
 
 
 def test_no_evidence_without_a_rollout_or_an_assignment() -> None:
-    assert evidence_for(Hub(), N1) == DeviceEvidence()
+    assert evidence_for(Hub(), N1) == HealthReportsForDevice()
     hub = rollout_hub.past_canary()
     hub.state.assignments.pop(N2.id)
-    assert evidence_for(hub, N2) == DeviceEvidence()
+    assert evidence_for(hub, N2) == HealthReportsForDevice()
 
 
 @pytest.fixture

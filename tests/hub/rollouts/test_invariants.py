@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from edge.documents import Control
 from edge.rollout.shapes import Rollout
 from hub.rollouts import state_machine
-from hub.rollouts.models import RolloutMemory, RolloutScope, RolloutUnit, StrayReplica
+from hub.rollouts.models import RolloutReplica, RolloutScope, StoredRolloutProgress, StrayReplica
 from tests.support import virtual_fleet
 from tests.support.strategies import values
 from tests.support.virtual_fleet import NEW, OLD, VirtualFleet
@@ -22,11 +22,11 @@ VERSIONS = st.sampled_from((0, OLD, NEW, 7))
 SLOTS = st.lists(NODES, unique=True, max_size=6)
 
 
-def units(names: list[str]) -> st.SearchStrategy[tuple[RolloutUnit, ...]]:
+def units(names: list[str]) -> st.SearchStrategy[tuple[RolloutReplica, ...]]:
     return st.tuples(
         *(
             st.builds(
-                RolloutUnit,
+                RolloutReplica,
                 slot=st.just(f"web/web@{name}"),
                 node=st.just(name),
                 site=st.sampled_from(("a", "b")),
@@ -59,14 +59,14 @@ def scopes() -> st.SearchStrategy[RolloutScope]:
     )
 
 
-@given(values(Rollout), st.none() | values(RolloutMemory), scopes(), st.floats(0, 1e10))
+@given(values(Rollout), st.none() | values(StoredRolloutProgress), scopes(), st.floats(0, 1e10))
 def test_step_never_raises(
-    limits: Rollout, memory: RolloutMemory | None, fleet: RolloutScope, now: float
+    limits: Rollout, memory: StoredRolloutProgress | None, fleet: RolloutScope, now: float
 ) -> None:
     result = state_machine.step(limits, memory, fleet, now)
     assert set(result.versions) == {unit.slot for unit in fleet.units}
     kept = msgspec.json.encode(result.memory)
-    assert msgspec.json.decode(kept, type=RolloutMemory) == result.memory
+    assert msgspec.json.decode(kept, type=StoredRolloutProgress) == result.memory
 
 
 @given(SEEDS, st.sampled_from((0.0, 0.05)), st.sampled_from((0.0, 0.01)))

@@ -192,9 +192,9 @@ def test_device_that_was_offline_is_updated_when_it_returns() -> None:
     hub.decide()
     rollouts, last = hub.state.rollout_states, hub.state.assignments
     assert (hub.phase, hub.versions()) == ("done", [2, 2, 1])
-    assert manager.is_behind(rollouts, last[N3.id])
-    assert not manager.is_behind(rollouts, last[N2.id])
-    assert not manager.is_behind(rollouts, None)
+    assert manager.is_device_lagging(rollouts, last[N3.id])
+    assert not manager.is_device_lagging(rollouts, last[N2.id])
+    assert not manager.is_device_lagging(rollouts, None)
     hub.here(N3)
     hub.decide()
     assert hub.versions() == [2, 2, 2]
@@ -214,9 +214,9 @@ def test_update_of_an_offline_device_is_withdrawn_at_the_deadline() -> None:
 
 def test_rollout_involves_only_devices_with_its_replicas() -> None:
     hub = rollout_hub.rolling()
-    assert manager.involves_device(hub.state.rollout_states, hub.state.assignments[N2.id])
-    assert not manager.involves_device(hub.state.rollout_states, builders.assignment(N2))
-    assert not manager.involves_device(hub.state.rollout_states, None)
+    assert manager.is_device_in_rollout(hub.state.rollout_states, hub.state.assignments[N2.id])
+    assert not manager.is_device_in_rollout(hub.state.rollout_states, builders.assignment(N2))
+    assert not manager.is_device_in_rollout(hub.state.rollout_states, None)
 
 
 def test_lagging_nodes_are_those_not_yet_on_their_revision() -> None:

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from edge.rollout.shapes import Rollout, Wave
 from hub.rollouts import progress
-from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutScope, RolloutUnit
+from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope, StoredRolloutProgress
 from tests.support import builders
 
 OLD, NEW = 1, 2
@@ -14,29 +14,33 @@ LIMITS = Rollout(
 )
 
 
-def unit(number: int, **changes: Any) -> RolloutUnit:
+def unit(number: int, **changes: Any) -> RolloutReplica:
     """Return a healthy replica of the old revision; n1 is in wave 0, n2 and n3 in wave 1."""
     wave = {1: 0, 2: 1, 3: 1}.get(number, 2)
     name = f"n{number}"
-    base = RolloutUnit(slot=name, node=name, wave=wave, running=OLD, assigned=OLD, healthy=True)
+    base = RolloutReplica(slot=name, node=name, wave=wave, running=OLD, assigned=OLD, healthy=True)
     return replace(base, **changes)
 
 
-def proved(number: int, **changes: Any) -> RolloutUnit:
+def proved(number: int, **changes: Any) -> RolloutReplica:
     """Return a unit on which the new revision passed its health checks."""
     fields = {"running": NEW, "assigned": NEW, "proved": True, **changes}
     return unit(number, **fields)
 
 
-def rollout_input(*units: RolloutUnit, control: Any = None, **memory_fields: Any) -> RolloutInput:
+def rollout_input(
+    *units: RolloutReplica, control: Any = None, **memory_fields: Any
+) -> RolloutInput:
     """A rollout of these units at 100 s."""
     scope = RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units, control=control)
-    memory = RolloutMemory(**{"since": 0.0, "progress_at": 0.0, **memory_fields})
+    memory = StoredRolloutProgress(**{"since": 0.0, "progress_at": 0.0, **memory_fields})
     return RolloutInput(rollout=LIMITS, scope=scope, memory=memory, now=100.0)
 
 
-def advance(*units: RolloutUnit, is_halted: bool = False, **changes: Any) -> RolloutMemory:
-    return progress.advance(rollout_input(*units, **changes), is_halted=is_halted)
+def advance(
+    *units: RolloutReplica, is_halted: bool = False, **changes: Any
+) -> StoredRolloutProgress:
+    return progress.advance_waves(rollout_input(*units, **changes), is_halted=is_halted)
 
 
 def test_wave_starts_when_all_earlier_waves_passed() -> None:
@@ -81,7 +85,7 @@ def test_rollout_is_done_when_the_last_wave_passed() -> None:
     assert advance(*last, doubted={"n4": 0.0}).verdict == ""
 
 
-def timed(*units: RolloutUnit, **changes: Any) -> tuple[RolloutMemory, float | None]:
+def timed(*units: RolloutReplica, **changes: Any) -> tuple[StoredRolloutProgress, float | None]:
     """Return the memory and the progress deadline, with all windows open."""
     inputs = rollout_input(*units, **changes)
     opens = {u.slot: 100.0 for u in units if not inputs.scope.has_new_revision(u) and u.wave == 0}
@@ -104,7 +108,7 @@ def test_deadline_starts_after_an_offline_unit_releases_the_budget() -> None:
 
 def test_no_deadline_for_offline_units_or_closed_windows() -> None:
     assert timed(unit(1, online=False), is_timed=True) == (
-        RolloutMemory(since=0.0, progress_at=0.0),
+        StoredRolloutProgress(since=0.0, progress_at=0.0),
         None,
     )
     inputs = rollout_input(unit(1), is_timed=True)
@@ -139,6 +143,6 @@ def test_stall_reason_names_an_empty_wave() -> None:
 
 def test_only_started_waves_have_offline_or_awaited_units() -> None:
     inputs = rollout_input(unit(1, online=False), unit(2, online=False), proved(3))
-    assert [each.slot for each in progress.offline_units(inputs)] == ["n1"]
-    assert not progress.is_waiting(inputs)
-    assert progress.is_waiting(rollout_input(unit(1)))
+    assert [each.slot for each in progress.offline_pending_replicas(inputs)] == ["n1"]
+    assert not progress.awaits_health_checks(inputs)
+    assert progress.awaits_health_checks(rollout_input(unit(1)))

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from edge.documents import Control
 from edge.rollout.shapes import Limit, Rollout, Wave, Window
 from hub.rollouts import state_machine
-from hub.rollouts.models import RolloutMemory, RolloutScope, RolloutStep, RolloutUnit
+from hub.rollouts.models import RolloutReplica, RolloutScope, RolloutStep, StoredRolloutProgress
 from tests.support import builders
 
 CANARY = Rollout(
@@ -19,9 +19,9 @@ OLD, NEW = 1, 2
 LATER = CANARY.progress_deadline
 
 
-def unit(name: str, **changes: Any) -> RolloutUnit:
+def unit(name: str, **changes: Any) -> RolloutReplica:
     """Return a healthy replica of the old revision; n1 is the canary."""
-    base = RolloutUnit(
+    base = RolloutReplica(
         slot=f"web/web@{name}",
         node=name,
         site="home",
@@ -34,23 +34,23 @@ def unit(name: str, **changes: Any) -> RolloutUnit:
     return replace(base, **changes)
 
 
-def given(name: str, **changes: Any) -> RolloutUnit:
+def given(name: str, **changes: Any) -> RolloutReplica:
     """Return a unit that is assigned the new revision and runs it."""
     return unit(name, **{"running": NEW, "assigned": NEW, **changes})
 
 
-def proved(name: str) -> RolloutUnit:
+def proved(name: str) -> RolloutReplica:
     """Return a unit on which the new revision passed its health checks."""
     return given(name, proved=True)
 
 
-def failed(name: str, **changes: Any) -> RolloutUnit:
+def failed(name: str, **changes: Any) -> RolloutReplica:
     """Return a unit on which the new revision failed, and that runs the old one again."""
     fields = {"bad": True, "reason": "it exits", "assigned": NEW, **changes}
     return unit(name, **fields)
 
 
-def fleet(*units: RolloutUnit, **changes: Any) -> RolloutScope:
+def fleet(*units: RolloutReplica, **changes: Any) -> RolloutScope:
     """Return the scope of a rollout from revision 1 to 2."""
     base = RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
     return replace(base, **changes)
@@ -65,7 +65,7 @@ def newest(result: RolloutStep) -> set[str]:
     return {slot[8:] for slot, version in result.versions.items() if version == NEW}
 
 
-def after(*units: RolloutUnit, limits: Rollout = CANARY) -> RolloutMemory:
+def after(*units: RolloutReplica, limits: Rollout = CANARY) -> StoredRolloutProgress:
     """Return the memory after the first step."""
     return state_machine.step(limits, None, fleet(*units), 0.0).memory
 

@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from edge.model import Failure, ReplicaStatus, SealedText
 from edge.names import NodeName, Slot
 from hub.fleet.devices import DeviceStatus
-from hub.placement.assignments import SlotOwner
+from hub.placement.assignments import ReplicaOwner
 from hub.rollouts import units
-from hub.rollouts.models import RolloutUnit
-from hub.rollouts.units import DeploymentUnits, RolloutSpec
+from hub.rollouts.models import RolloutReplica
+from hub.rollouts.units import DeploymentRolloutReplicas, RolloutSpec
 from tests.support import builders, rollout_hub
 from tests.support.builders import Device, enrolled, ledger_of
 from tests.support.fleets import current_placement, received_report, statuses_of
@@ -46,14 +46,14 @@ def build(
     places: Mapping[Slot, NodeName] = PLACES,
     fleet: dict[NodeName, DeviceStatus] = FLEET,
     **changes: Any,
-) -> DeploymentUnits:
+) -> DeploymentRolloutReplicas:
     """The units of ``web``, which n1 was assigned."""
     last = changes.pop("last", (ON_N1,))
-    snapshot = units.take_snapshot(current_placement(fleet, *last, **changes))
-    return units.build_units(signed or spec(), snapshot, places)
+    snapshot = units.take_fleet_snapshot(current_placement(fleet, *last, **changes))
+    return units.collect_rollout_replicas(signed or spec(), snapshot, places)
 
 
-def only(built: DeploymentUnits) -> RolloutUnit:
+def only(built: DeploymentRolloutReplicas) -> RolloutReplica:
     (unit,) = built.scope.units
     return unit
 
@@ -114,7 +114,7 @@ def test_moving_slot_takes_its_state_from_the_previous_device() -> None:
         "signed": spec(newest=web, previous=None),
         "places": {slot: n2},
         "last": (last,),
-        "slot_owners": {slot: SlotOwner(node=n1, term=1)},
+        "slot_owners": {slot: ReplicaOwner(node=n1, term=1)},
     }
     fleet = after_report(builders.status(slot))
     unit = only(build(fleet=fleet, **changes))
@@ -173,7 +173,7 @@ def test_rollout_facts_ignore_timestamps_and_reasons() -> None:
     same = builders.status(SLOT, since=2.0)
     unhealthy = builders.status(SLOT, healthy=False)
     assert (
-        units.rollout_facts([one])
-        == units.rollout_facts([same])
-        != units.rollout_facts([unhealthy])
+        units.rollout_relevant_status([one])
+        == units.rollout_relevant_status([same])
+        != units.rollout_relevant_status([unhealthy])
     )

@@ -73,7 +73,7 @@ def test_restored_database_contains_no_keys(database, target, tmp_path):
     backup.write_backup(database, target)
     restored = tmp_path / "again" / "hub.db"
     backup.restore_backup(target, restored, backup.read_files(target))
-    key = (database.parent / identity.KEY).read_bytes()
+    key = (database.parent / identity.HUB_KEY_FILE).read_bytes()
     assert key in target.read_bytes()
     assert key not in restored.read_bytes()
 
@@ -154,7 +154,7 @@ def test_interrupted_restore_can_be_repeated(database, target, tmp_path):
     contents = backup.read_files(target)
     restored = tmp_path / "again" / "hub.db"
     backup.restore_backup(target, restored, contents)
-    (restored.parent / identity.KEY).unlink()
+    (restored.parent / identity.HUB_KEY_FILE).unlink()
     restored.with_name("hub.db-wal").write_bytes(b"of yesterday")
     backup.restore_backup(target, restored, contents)
     assert stored_marker(restored) == "first"

@@ -16,13 +16,13 @@ from edge.errors import StoreError
 from edge.events.query import EventFilter
 from hub.fleet.document_cache import CachedDocument
 from hub.keys.enrolment import IssuedCertificate
-from hub.placement.assignments import SlotOwner
-from hub.rollouts.health_reports import HealthProof, RolloutEvidence
+from hub.placement.assignments import ReplicaOwner
+from hub.rollouts.health_reports import RolloutHealthReports, SignedHealthReport
 from hub.rollouts.manager import RolloutRecord
-from hub.rollouts.models import RolloutMemory
+from hub.rollouts.models import StoredRolloutProgress
 from hub.settings import Settings
 from hub.store import connect, database, tables
-from hub.store.database import EVENTS_MAX, SCHEMA_REVISION, Database
+from hub.store.database import SCHEMA_REVISION, STORED_EVENTS_MAX, Database
 from hub.store.records import DocumentRow, ReportRow, WriteBatch
 from tests.support import builders as a
 
@@ -79,7 +79,7 @@ def remaining(store: OpenDatabase, *documents: DocumentRow) -> list[tuple[int, .
 def test_batch_is_read_back_after_reopening(store: OpenDatabase) -> None:
     batch = WriteBatch(
         documents=(document(),),
-        slot_owners={"web/web.1": SlotOwner(node="n1", term=3)},
+        slot_owners={"web/web.1": ReplicaOwner(node="n1", term=3)},
         certificates=(
             IssuedCertificate(
                 serial=2**150 + 1, subject="n1", key="k", issued_at=1.0, not_after=2.0, pem=b"pem"
@@ -102,7 +102,7 @@ def test_batch_is_read_back_after_reopening(store: OpenDatabase) -> None:
 def test_rows_with_the_same_key_are_replaced(store: OpenDatabase) -> None:
     opened = store()
     for term in (1, 2):
-        owner = SlotOwner(node="n1", term=term)
+        owner = ReplicaOwner(node="n1", term=term)
         opened.commit(WriteBatch(slot_owners={"web/web.1": owner}, meta={"a": str(term)}))
     assert opened.slot_owners()["web/web.1"].term == 2
     assert opened.meta() == {"a": "2"}
@@ -142,14 +142,14 @@ def test_failed_batch_writes_nothing(store: OpenDatabase) -> None:
 def test_events_are_bounded_and_numbered(store: OpenDatabase) -> None:
     opened = store()
     many = tuple(
-        Event(at=float(n), kind="k", subject="s", text=str(n)) for n in range(EVENTS_MAX + 5)
+        Event(at=float(n), kind="k", subject="s", text=str(n)) for n in range(STORED_EVENTS_MAX + 5)
     )
     opened.commit(WriteBatch(events=many))
     newest = opened.events(None, 2)
     assert [each.text for each in newest] == [many[-2].text, many[-1].text]
     following = opened.events(newest[0].id, 10)
     assert [each.text for each in following] == [many[-1].text]
-    assert len(opened.events(0, EVENTS_MAX * 2)) == EVENTS_MAX
+    assert len(opened.events(0, STORED_EVENTS_MAX * 2)) == STORED_EVENTS_MAX
     assert [each.text for each in opened.events(0, 1)] == [many[5].text]
 
 
@@ -159,7 +159,7 @@ def test_gaps_in_event_ids_do_not_delete_events(store: OpenDatabase) -> None:
     opened.commit(WriteBatch(events=(event, event)))
     with opened.engine.transaction("write") as raw:
         second = tables.EVENTS.c.id == 2
-        raw.execute(sa.update(tables.EVENTS).where(second).values(id=2 * EVENTS_MAX))
+        raw.execute(sa.update(tables.EVENTS).where(second).values(id=2 * STORED_EVENTS_MAX))
         opened.engine.reset_sequence(raw, tables.EVENTS)
     opened.commit(WriteBatch(events=(event,)))
     assert len(opened.events(0, 9)) == 3
@@ -227,7 +227,7 @@ def test_sql_filter_matches_the_python_filter(
 def test_reads_events_from_an_older_schema(path: Path) -> None:
     path.unlink()
     config = Config()
-    config.set_main_option("script_location", str(database.MIGRATIONS))
+    config.set_main_option("script_location", str(database.MIGRATIONS_FOLDER))
     with sa.create_engine(f"sqlite:///{path}").connect() as connection:
         config.attributes["connection"] = connection
         command.upgrade(config, "0002")
@@ -301,7 +301,7 @@ def test_open_error_names_the_path(tmp_path: Path) -> None:
 def test_schema_revision_is_the_latest_migration() -> None:
     """`SCHEMA_REVISION` avoids importing Alembic at start-up, so it must be current."""
     config = Config()
-    config.set_main_option("script_location", str(database.MIGRATIONS))
+    config.set_main_option("script_location", str(database.MIGRATIONS_FOLDER))
     assert ScriptDirectory.from_config(config).get_current_head() == SCHEMA_REVISION
 
 
@@ -329,7 +329,7 @@ def test_keeps_the_pinned_rollback_revision(store: OpenDatabase) -> None:
 def test_stores_the_newest_rollout_record_per_deployment(store: OpenDatabase) -> None:
     opened = store()
     for version in (2, 3):
-        memory = RolloutMemory(since=1.0, progress_at=2.0, wave=version, doubted={"a": 1.5})
+        memory = StoredRolloutProgress(since=1.0, progress_at=2.0, wave=version, doubted={"a": 1.5})
         opened.commit(WriteBatch(rollouts={"web": RolloutRecord(version=version, memory=memory)}))
     (result,) = opened.rollouts().values()
     assert (result.version, result.memory) == (3, memory)
@@ -337,18 +337,18 @@ def test_stores_the_newest_rollout_record_per_deployment(store: OpenDatabase) ->
 
 def test_skips_a_damaged_rollout_record(store: OpenDatabase) -> None:
     opened = store()
-    memory = RolloutMemory(since=1.0, progress_at=2.0)
+    memory = StoredRolloutProgress(since=1.0, progress_at=2.0)
     opened.commit(WriteBatch(rollouts={"web": RolloutRecord(version=2, memory=memory)}))
     with opened.engine.transaction("write") as raw:
         raw.execute(sa.update(tables.ROLLOUTS).values(memory=b"?"))
     assert store().rollouts() == {}
 
 
-def evidence_of(envelope: bytes) -> RolloutEvidence:
+def evidence_of(envelope: bytes) -> RolloutHealthReports:
     digest = a.digest(a.report(a.Device("n1")))
     remaining = CachedDocument(stream="report/x", counter=(1, 2), digest=digest, envelope=envelope)
-    proof = HealthProof(device="x", node="n1", member="digest", report=remaining)
-    return RolloutEvidence(version=2, waves={1: (proof,)}, bad=(proof,))
+    proof = SignedHealthReport(device="x", node="n1", member="digest", report=remaining)
+    return RolloutHealthReports(version=2, waves={1: (proof,)}, bad=(proof,))
 
 
 def test_stores_rollout_evidence_and_skips_damaged_entries(store: OpenDatabase) -> None:
@@ -357,7 +357,7 @@ def test_stores_rollout_evidence_and_skips_damaged_entries(store: OpenDatabase) 
     opened.commit(WriteBatch(evidence={"web": whole, "other": evidence_of(b"{}")}))
     assert opened.evidence() == {"web": whole}
     with opened.engine.transaction("write") as raw:
-        raw.execute(sa.update(tables.EVIDENCE).values(proofs=b"?"))
+        raw.execute(sa.update(tables.ROLLOUT_HEALTH_REPORTS).values(proofs=b"?"))
     assert store().evidence() == {}
 
 

@@ -9,7 +9,7 @@ import pytest
 from edge.api.hub import Event
 from hub import cli, settings
 from hub.store import connect
-from hub.store.credentials import REVOKED_TOKENS
+from hub.store.credentials import REVOKED_TOKENS_META_KEY
 from hub.store.records import WriteBatch
 from tests.support import builders, offline_hub, postgres
 
@@ -56,7 +56,7 @@ def content(state: Path) -> list[str]:
     """Return every row except the markers that a move writes."""
     with opened(state) as store:
         rows = [row for _, batch in store.dump_rows() for row in batch]
-    marks = {connect.OWNER_KEY, connect.USAGE_KEY}
+    marks = {connect.OWNER_META_KEY, connect.DB_STATUS_META_KEY}
     return sorted(repr(row) for row in rows if row.get("key") not in marks)
 
 
@@ -141,7 +141,7 @@ async def test_only_a_restore_that_fills_the_database_revokes_tokens(
     for name, target in (("second", ()), ("new", ("--database", postgresql.fresh()))):
         output = edge_hub(hub / name, "restore", file, *target)
         with opened(hub / name) as store:
-            is_revoked = token in store.meta().get(REVOKED_TOKENS, "")
+            is_revoked = token in store.meta().get(REVOKED_TOKENS_META_KEY, "")
         assert is_revoked == ("prometheus" in output) == bool(target)
 
 

@@ -5,12 +5,12 @@ from edge.documents import kinds
 from edge.model import Held
 from edge.names import NodeName, Slot
 from hub.fleet.document_cache import DocumentCache
-from hub.placement.assignments import SlotOwner
+from hub.placement.assignments import ReplicaOwner
 from hub.store import recovery
 from hub.store.recovery import (
-    DEVICES_PER_STREAM,
-    DISTRUST_PERIOD,
-    QUIET_PERIOD,
+    DEVICES_ASKED_PER_DOCUMENT,
+    IGNORE_DEVICE_SECONDS,
+    RECOVERY_SETTLE_SECONDS,
     REQUEST_TIMEOUT,
     RecoveryTracker,
 )
@@ -63,7 +63,10 @@ def test_asks_at_most_three_devices_per_stream() -> None:
     tracker = RecoveryTracker()
     for each in DEVICES:
         tracker.check_report(DocumentCache(), builders.report(each, held=(held_entry(),)), NOW)
-    assert sum(bool(tracker.requested_streams(each.id)) for each in DEVICES) == DEVICES_PER_STREAM
+    assert (
+        sum(bool(tracker.requested_streams(each.id)) for each in DEVICES)
+        == DEVICES_ASKED_PER_DOCUMENT
+    )
 
 
 def test_asks_the_device_with_the_newest_version() -> None:
@@ -84,7 +87,7 @@ def test_pause_ends_after_the_quiet_period() -> None:
     tracker.expire(cache_of(WEB), (N1.id,), NOW)
     assert tracker.requests == {}
     assert (tracker.is_active, tracker.summary) == (True, "documents that more devices may hold")
-    tracker.expire(cache_of(WEB), (N1.id,), NOW + QUIET_PERIOD)
+    tracker.expire(cache_of(WEB), (N1.id,), NOW + RECOVERY_SETTLE_SECONDS)
     assert (tracker.is_active, tracker.summary) == (False, "")
     assert tracker.distrusted == {}
 
@@ -109,7 +112,9 @@ def test_device_that_returns_nothing_is_distrusted_for_a_while() -> None:
     assert (ended.streams, ended.distrusted) == (("deployment/web",), (N1.id,))
     report = builders.report(N1, 2, held=(held_entry(version=9),))
     assert not tracker.check_report(DocumentCache(), report, NOW + REQUEST_TIMEOUT)
-    assert tracker.check_report(DocumentCache(), report, NOW + REQUEST_TIMEOUT + DISTRUST_PERIOD)
+    assert tracker.check_report(
+        DocumentCache(), report, NOW + REQUEST_TIMEOUT + IGNORE_DEVICE_SECONDS
+    )
 
 
 def test_offline_device_is_not_distrusted() -> None:
@@ -128,18 +133,20 @@ def test_returning_documents_extends_the_deadline() -> None:
 
 
 def test_encodes_a_request() -> None:
-    assert recovery.encode_request(("trust", "beacon")) == b'{"streams":["trust","beacon"]}'
-    assert recovery.encode_request(()) == b""
-    assert recovery.encode_request((), 12) == b'{"streams":[],"behind":12}'
+    assert (
+        recovery.encode_document_request(("trust", "beacon")) == b'{"streams":["trust","beacon"]}'
+    )
+    assert recovery.encode_document_request(()) == b""
+    assert recovery.encode_document_request((), 12) == b'{"streams":[],"behind":12}'
 
 
 def test_recovered_assignments_give_the_slot_owners() -> None:
     slots = (place("web/web.1", term=4), place("web/web@n1"), place("web/web.2"))
     first = builders.assignment(N1, replicas=slots)
     second = builders.assignment(N2, replicas=(place("web/web.1", term=5),))
-    known = {Slot("web/web.2"): SlotOwner(node=NodeName("n3"), term=1)}
-    assert recovery.recovered_owners([first, second], known) == {
-        "web/web.1": SlotOwner(node=NodeName("n2"), term=5)
+    known = {Slot("web/web.2"): ReplicaOwner(node=NodeName("n3"), term=1)}
+    assert recovery.recovered_replica_owners([first, second], known) == {
+        "web/web.1": ReplicaOwner(node=NodeName("n2"), term=5)
     }
 
 
@@ -160,7 +167,9 @@ def test_requests_are_ordered_bounded_and_expire(
     for device in DEVICES:
         asked = tracker.requested_streams(device.id)
         assert list(asked) == kinds.in_verification_order(asked)
-    assert all(1 <= len(each.devices) <= DEVICES_PER_STREAM for each in tracker.requests.values())
+    assert all(
+        1 <= len(each.devices) <= DEVICES_ASKED_PER_DOCUMENT for each in tracker.requests.values()
+    )
     tracker.expire(DocumentCache(), [each.id for each in DEVICES], NOW + REQUEST_TIMEOUT)
     assert not tracker.is_active
 
@@ -172,7 +181,7 @@ def test_lying_devices_pause_the_hub_at_most_once_an_hour_each(
     tracker = RecoveryTracker()
     ids = [each.id for each in DEVICES]
     paused = 0.0
-    for step in range(int(DISTRUST_PERIOD / REQUEST_TIMEOUT)):
+    for step in range(int(IGNORE_DEVICE_SECONDS / REQUEST_TIMEOUT)):
         now = NOW + step * REQUEST_TIMEOUT
         for device, held in reports:
             newer = tuple(held_entry(each.stream, each.version + step) for each in held)

@@ -1,7 +1,7 @@
 from edge.names import NodeName, Slot
-from hub.placement.assignments import SlotOwner
+from hub.placement.assignments import ReplicaOwner
 from hub.rollouts.manager import RolloutRecord
-from hub.rollouts.models import RolloutMemory
+from hub.rollouts.models import StoredRolloutProgress
 from hub.store import records, state
 from hub.store.records import DocumentRow
 from hub.store.state import DatabaseSnapshot, HubState
@@ -111,7 +111,7 @@ def test_report_of_a_revoked_device_is_not_loaded() -> None:
 
 def test_loads_device_statuses_and_slot_owners() -> None:
     loaded = restored(
-        *enrolled(N1), slot_owners={Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=2)}
+        *enrolled(N1), slot_owners={Slot("web/web.1"): ReplicaOwner(node=NodeName("n1"), term=2)}
     )
     view = loaded.view(NOW)
     assert list(view.statuses) == ["n1"]
@@ -134,7 +134,7 @@ SENT = {"web/web.1": NOW - 9_999.0}
 
 def test_rollout_timers_are_reset_on_load() -> None:
     """No reports arrived while the hub was down."""
-    memory = RolloutMemory(since=NOW, progress_at=NOW, is_timed=True, wave=1, changing=SENT)
+    memory = StoredRolloutProgress(since=NOW, progress_at=NOW, is_timed=True, wave=1, changing=SENT)
     loaded = restored(rollouts={"web": RolloutRecord(version=2, memory=memory)})
     reset = loaded.rollout_records["web"].memory
     assert (reset.wave, reset.is_timed, reset.changing) == (1, False, SENT)
@@ -144,7 +144,7 @@ def test_rollout_timers_are_reset_on_load() -> None:
 def test_busy_site_does_not_evict_the_plan_dependencies_of_a_quiet_site() -> None:
     hub_state = restored(*enrolled(N1))
     hub_state.add_own_document(builders.plan(N1, site="quiet"), "quiet", b"")
-    for seq in range(1, state.PLAN_HISTORY_MAX + 10):
+    for seq in range(1, state.FAILOVER_PLAN_HISTORY_MAX + 10):
         hub_state.add_own_document(builders.plan(seq=seq), str(seq), b"")
     assert "quiet" in hub_state.plan_dependencies
-    assert len(hub_state.plan_dependencies) <= state.PLAN_HISTORY_MAX
+    assert len(hub_state.plan_dependencies) <= state.FAILOVER_PLAN_HISTORY_MAX

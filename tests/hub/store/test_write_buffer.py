@@ -1,6 +1,6 @@
 from edge.trust import Refused
 from hub.store.records import ReportRow
-from hub.store.write_buffer import EVENTS_MAX, REFUSAL_EVENT_RATE, WriteBuffer
+from hub.store.write_buffer import BUFFERED_EVENTS_MAX, REJECTION_EVENT_RATE_LIMIT, WriteBuffer
 
 
 def row(device: str, at: float) -> ReportRow:
@@ -35,19 +35,19 @@ def test_requeued_events_keep_their_order() -> None:
 
 def test_full_buffer_drops_the_oldest_events() -> None:
     buffer = WriteBuffer()
-    for number in range(EVENTS_MAX + 1):
+    for number in range(BUFFERED_EVENTS_MAX + 1):
         buffer.add_event("k", "s", str(number), 1.0)
     events = buffer.take_batch().events
-    assert (len(events), events[0].text) == (EVENTS_MAX, "1")
+    assert (len(events), events[0].text) == (BUFFERED_EVENTS_MAX, "1")
 
 
 def test_all_refusals_are_counted_but_their_events_are_rate_limited() -> None:
     buffer = WriteBuffer()
-    many = int(REFUSAL_EVENT_RATE.burst) + 10
+    many = int(REJECTION_EVENT_RATE_LIMIT.burst) + 10
     for _ in range(many):
         buffer.record_refusal(Refused(reason="unsigned", problem="p", kind="node"), 1.0)
     buffer.record_refusal(Refused(reason="expired", problem="late"), 1.0)
     assert buffer.counters == {"node: unsigned": many, "message: expired": 1}
     events = buffer.take_batch().events
-    assert len(events) == int(REFUSAL_EVENT_RATE.burst) + 1
+    assert len(events) == int(REJECTION_EVENT_RATE_LIMIT.burst) + 1
     assert (events[-1].subject, events[-1].text) == ("message", "expired: late")

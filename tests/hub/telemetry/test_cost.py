@@ -1,6 +1,6 @@
 from edge.api.telemetry import Point
 from hub.telemetry import cost
-from hub.telemetry.cost import MESSAGE_OVERHEAD, MqttTraffic
+from hub.telemetry.cost import MESSAGE_OVERHEAD_BYTES, MqttTraffic
 from hub.telemetry.history import MetricsHistory
 from tests.support.metric_samples import metrics_message
 
@@ -30,17 +30,17 @@ def test_cost_row_covers_the_device_its_workloads_and_features() -> None:
     traffic.count("n1", "telemetry/system", 50)
     traffic.count("n1", "desired", 1000)
     traffic.count("n1", "odd", 1000)
-    result = cost.cost_row(history, traffic, "n1", "kiel")
+    result = cost.traffic_and_flash_row(history, traffic, "n1", "kiel")
     assert (result.received, result.sent, result.written) == (200, 0, 14)
     assert result.measured_for == 7200
     (web,) = result.workloads
     assert (web.workload, web.sent) == ("shop/web", 10)
     assert result.features == {
-        "documents": 1000 + MESSAGE_OVERHEAD,
-        "telemetry": 50 + MESSAGE_OVERHEAD,
+        "documents": 1000 + MESSAGE_OVERHEAD_BYTES,
+        "telemetry": 50 + MESSAGE_OVERHEAD_BYTES,
     }
 
 
 def test_device_without_metrics_has_an_empty_row() -> None:
-    result = cost.cost_row(MetricsHistory(), MqttTraffic(since=NOW), "n1", "kiel")
+    result = cost.traffic_and_flash_row(MetricsHistory(), MqttTraffic(since=NOW), "n1", "kiel")
     assert (result.node, result.measured_for, result.features) == ("n1", 0, {})

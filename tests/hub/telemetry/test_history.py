@@ -1,4 +1,4 @@
-from hub.telemetry.history import KEYS_MAX, MetricsHistory
+from hub.telemetry.history import METRICS_PER_DEVICE_MAX, MetricsHistory
 from tests.support.metric_samples import metrics_message
 
 NOW = 500_000 * 3600.0 + 1800.0
@@ -54,7 +54,7 @@ def test_clamps_future_times_and_drops_old_ones() -> None:
 
 def test_limits_the_number_of_metrics_per_device() -> None:
     history = MetricsHistory()
-    values = {f"figure_{number}": 1.0 for number in range(KEYS_MAX)}
+    values = {f"figure_{number}": 1.0 for number in range(METRICS_PER_DEVICE_MAX)}
     assert history.record("n1", metrics_message(values, NOW), NOW) == 0
     assert history.record("n1", metrics_message({"one_more": 1.0, "figure_3": 2.0}, NOW), NOW) == 1
     assert history.latest("n1")["figure_3"] == 2.0

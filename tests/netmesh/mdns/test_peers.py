@@ -34,8 +34,8 @@ def test_the_search_stops_when_the_device_is_found():
 def test_a_device_that_stays_missing_is_searched_for_rarely():
     search = schedule()
     due = [search.is_due(A, float(now)) for now in range(3600)]
-    assert all(due[: int(peers.FIRST_SEARCH_TIME)])
-    later = due[int(peers.FIRST_SEARCH_TIME) + 1 :]
+    assert all(due[: int(peers.FIRST_SEARCH_DURATION)])
+    later = due[int(peers.FIRST_SEARCH_DURATION) + 1 :]
     assert 0.03 < sum(later) / len(later) < 0.12
 
 
@@ -43,7 +43,7 @@ def test_a_newly_missing_device_starts_a_long_search():
     search = schedule()
     for now in range(2000):
         search.is_due(A, float(now))
-    assert all(search.is_due(B, 2000.0 + now) for now in range(int(peers.FIRST_SEARCH_TIME)))
+    assert all(search.is_due(B, 2000.0 + now) for now in range(int(peers.FIRST_SEARCH_DURATION)))
 
 
 @given(st.integers(0, 10_000), st.integers(0, 2000))
@@ -116,7 +116,9 @@ WORDS = (
 )
 
 
-@given(st.binary(max_size=peers.LINE_MAX) | st.lists(WORDS, max_size=4).map(b" ".join))
+@given(
+    st.binary(max_size=peers.BROWSER_LINE_BYTES_MAX) | st.lists(WORDS, max_size=4).map(b" ".join)
+)
 def test_any_line_gives_none_or_a_usable_address(line):
     result = peers.parse_line(line)
     if result is not None:

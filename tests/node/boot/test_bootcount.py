@@ -42,7 +42,7 @@ def device(tmp_path):
 def test_waits_for_the_stable_period(device):
     pauses: list[float] = []
     bootcount.wait_until_stable(device, pauses.append)
-    assert sum(pauses) == bootcount.STABLE_SECONDS
+    assert sum(pauses) == bootcount.REQUIRED_STABLE_SECONDS
 
 
 def test_daemon_restart_resets_the_stable_period(device):
@@ -55,7 +55,7 @@ def test_daemon_restart_resets_the_stable_period(device):
             (device.run / "status.json").write_text(json.dumps(status))
 
     bootcount.wait_until_stable(device, pause)
-    assert sum(pauses) == bootcount.STABLE_SECONDS + 3 * bootcount.POLL_INTERVAL
+    assert sum(pauses) == bootcount.REQUIRED_STABLE_SECONDS + 3 * bootcount.POLL_INTERVAL
 
 
 def test_fails_without_podman(device):

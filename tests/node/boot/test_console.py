@@ -92,7 +92,7 @@ def test_collect_status_ignores_damaged_files(tmp_path):
     (tmp_path / "card.json").write_text('["a"]')
     info = console.collect_status(tmp_path, tmp_path)
     assert info["running"] == 2
-    assert console.fingerprint(info) == "d-1"
+    assert console.device_fingerprint(info) == "d-1"
     assert info["card"] == info["note"]["text"] == ""
 
 

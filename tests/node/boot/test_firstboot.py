@@ -11,13 +11,13 @@ from node.boot import firstboot, network_config
 @pytest.fixture
 def root(tmp_path):
     """Return a device's root with an empty card."""
-    (tmp_path / firstboot.CARD_DIR).mkdir(parents=True)
+    (tmp_path / firstboot.CONFIG_PARTITION_DIR).mkdir(parents=True)
     return tmp_path
 
 
 def card_problem(root):
     """Return the problem with the card that the console would show."""
-    return json.loads((root / firstboot.CARD_STATUS_FILE).read_text())["problem"]
+    return json.loads((root / firstboot.CONFIG_STATUS_FILE).read_text())["problem"]
 
 
 def test_empty_card_gives_a_default_hostname(root):
@@ -28,7 +28,7 @@ def test_empty_card_gives_a_default_hostname(root):
 
 
 def test_applies_the_cards_network_settings(root):
-    card = root / firstboot.CARD_DIR / "network.toml"
+    card = root / firstboot.CONFIG_PARTITION_DIR / "network.toml"
     card.write_text('hostname = "till-7"\nntp = ["10.0.0.1"]\n')
     assert firstboot.write_boot_config(root, Path.is_dir) == "till-7"
     assert (root / "run" / network_config.TIMESYNCD_FILE).exists()
@@ -36,7 +36,7 @@ def test_applies_the_cards_network_settings(root):
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_accepts_a_byte_order_mark_and_crlf(root, encoding):
-    card = root / firstboot.CARD_DIR / "network.toml"
+    card = root / firstboot.CONFIG_PARTITION_DIR / "network.toml"
     card.write_bytes('hostname = "till-7"\r\n'.encode(encoding))
     assert firstboot.write_boot_config(root, Path.is_dir) == "till-7"
     assert card_problem(root) == ""
@@ -52,7 +52,7 @@ def test_accepts_a_byte_order_mark_and_crlf(root, encoding):
     ],
 )
 def test_invalid_network_file_is_reported_and_ignored(root, content, problem):
-    (root / firstboot.CARD_DIR / "network.toml").write_bytes(content)
+    (root / firstboot.CONFIG_PARTITION_DIR / "network.toml").write_bytes(content)
     name = firstboot.write_boot_config(root, Path.is_dir)
     assert firstboot.HOSTNAME_PATTERN.fullmatch(name)
     assert problem in card_problem(root)
@@ -60,9 +60,9 @@ def test_invalid_network_file_is_reported_and_ignored(root, content, problem):
 
 
 def test_reports_a_missing_card(tmp_path):
-    (tmp_path / firstboot.CARD_DIR).mkdir(parents=True)
+    (tmp_path / firstboot.CONFIG_PARTITION_DIR).mkdir(parents=True)
     firstboot.write_boot_config(tmp_path)  # nothing is mounted on the folder
-    assert card_problem(tmp_path) == firstboot.NO_CARD_MESSAGE
+    assert card_problem(tmp_path) == firstboot.NO_CONFIG_PARTITION_MESSAGE
 
 
 def test_io_error_on_the_card_does_not_stop_the_boot(root):
@@ -71,7 +71,7 @@ def test_io_error_on_the_card_does_not_stop_the_boot(root):
         raise OSError(5, "Input/output error")
 
     assert firstboot.HOSTNAME_PATTERN.fullmatch(firstboot.write_boot_config(root, raise_io_error))
-    assert card_problem(root) == firstboot.NO_CARD_MESSAGE
+    assert card_problem(root) == firstboot.NO_CONFIG_PARTITION_MESSAGE
 
 
 def test_hostname_is_derived_from_the_hardware_and_saved(root):
@@ -101,7 +101,7 @@ def test_replaces_a_damaged_saved_hostname(root):
 
 
 def test_only_root_can_read_the_wifi_file(root):
-    card = root / firstboot.CARD_DIR / "network.toml"
+    card = root / firstboot.CONFIG_PARTITION_DIR / "network.toml"
     card.write_text('[[wifi]]\nssid = "shop"\npassword = "correct horse"\n')
     firstboot.write_boot_config(root, Path.is_dir)
     assert (root / "run" / network_config.WIFI_FILE).stat().st_mode & 0o777 == 0o600

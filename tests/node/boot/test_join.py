@@ -13,7 +13,7 @@ from edge import documents, files, joinfile
 from edge.errors import ConfigError, Damaged, RequestError, Unreachable
 from edge.names import is_name
 from node.boot import join
-from node.boot.join import JoinDependencies, UnattendedEnrolment
+from node.boot.join import EnrolmentIO, UnattendedEnrolment
 from node.device import device
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery
@@ -56,7 +56,7 @@ class EnrolmentHarness:
             raise StopRetrying
 
     def run(self):
-        dependencies = JoinDependencies(
+        dependencies = EnrolmentIO(
             read=self.read,
             clock=lambda: a.NOW,
             sleep=self.pause,
@@ -69,7 +69,7 @@ class EnrolmentHarness:
     @property
     def status(self):
         """Return the status that the console reads."""
-        return json.loads((self.settings.run / join.STATUS_FILE).read_text())
+        return json.loads((self.settings.run / join.ENROLMENT_STATUS_FILE).read_text())
 
 
 @pytest.fixture
@@ -197,15 +197,15 @@ def test_quarantine_keeps_all_files_and_earlier_quarantines(tmp_path):
 
 
 def test_resumes_an_interrupted_quarantine(harness):
-    moved = harness.settings.state / join.QUARANTINE_DIR / join.STAGING_DIR
+    moved = harness.settings.state / join.QUARANTINE_DIR / join.QUARANTINE_STAGING_DIR
     moved.mkdir(parents=True)
-    (moved / device.ANCHOR_FILE).write_text("moved before the cut")
+    (moved / device.TRUST_ANCHOR_FILE).write_text("moved before the cut")
     (harness.settings.state / device.CERTIFICATE_FILE).write_text("left by the cut")
     with pytest.raises(StopRetrying):
         harness.run()
     quarantined = harness.settings.state / join.QUARANTINE_DIR / "1"
     assert {each.name for each in quarantined.iterdir()} == {
-        device.ANCHOR_FILE,
+        device.TRUST_ANCHOR_FILE,
         device.CERTIFICATE_FILE,
     }
     assert not moved.exists()
@@ -216,7 +216,7 @@ def test_quarantines_an_empty_trust_anchor(harness):
     """It would otherwise reject every join file."""
     device.open_device(harness.settings, JOIN, os.urandom, lambda: a.NOW)
     (harness.settings.state / device.CERTIFICATE_FILE).write_text("pem")
-    (harness.settings.state / device.ANCHOR_FILE).write_bytes(b"")
+    (harness.settings.state / device.TRUST_ANCHOR_FILE).write_bytes(b"")
     with pytest.raises(StopRetrying):
         harness.run()
     assert (harness.settings.state / join.QUARANTINE_DIR / "1" / device.KEYS_FILE).exists()

@@ -224,9 +224,9 @@ def test_labels_round_trip():
     "change",
     [
         {container_spec.FLEET_LABEL: "other"},
-        {container_spec.SLOT_LABEL: ""},
+        {container_spec.REPLICA_ID_LABEL: ""},
         {container_spec.REVISION_LABEL: "x"},
-        {container_spec.TERM_LABEL: ""},
+        {container_spec.TAKEOVER_COUNT_LABEL: ""},
     ],
 )
 def test_container_with_missing_or_foreign_labels_is_ignored(change):

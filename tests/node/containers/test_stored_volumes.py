@@ -54,7 +54,7 @@ def test_lists_only_named_image_and_adopted_volumes():
         PodmanVolume(ANONYMOUS),
         PodmanVolume(adopted.record, adopted.labels),
         PodmanVolume("e" * 64),
-        PodmanVolume("theirs", {stored_volumes.DATA_LABEL: "theirs"}),
+        PodmanVolume("theirs", {stored_volumes.DATA_VOLUME_LABEL: "theirs"}),
     ]
     assert VolumeListing(listed).deployment_volumes() == (
         StoredVolume("web", "files"),
@@ -81,8 +81,8 @@ def test_image_volume_names_are_valid_in_commands(workload, mark, path):
     slot = f"web/{workload}{mark}1"
     name = VolumeListing([]).new(slot, f"/{path}", 1).name
     assert names.is_name(name)
-    assert stored_volumes.belongs_to(name, slot)
-    assert not stored_volumes.belongs_to(name, f"{slot}0")
+    assert stored_volumes.is_image_volume_of_replica(name, slot)
+    assert not stored_volumes.is_image_volume_of_replica(name, f"{slot}0")
 
 
 def test_replacement_gets_the_volume_of_the_replaced_container():

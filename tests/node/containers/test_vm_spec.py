@@ -69,5 +69,7 @@ def test_both_images_are_pulled_also_for_a_standby(is_ours):
 
 def test_both_images_are_retained():
     """Podman only knows that the QEMU image is in use."""
-    usage = retention.RetentionInput(replicas=[REPLICA], deployments={}, revisions={}, proved={})
+    usage = retention.ImageRetentionInput(
+        replicas=[REPLICA], deployments={}, revisions={}, proved={}
+    )
     assert retention.retained_images(usage, "amd64").needed == BOTH

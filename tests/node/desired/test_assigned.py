@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from edge.model import Scale
 from edge.rollout.shapes import Window
 from node.desired import assigned
-from node.rollout.limits import DeviceStatus, SignedLimits, SlotOwnership
+from node.rollout.limits import DeviceStatus, ReplicaOwnership, SignedPlacementLimits
 from node.rollout.revision_rules import RolloutGates
 from tests.support import builders as a
 from tests.support.stateful import backup, database
@@ -21,8 +21,8 @@ WEB = {"web": a.deployment("web", workloads=(a.workload("web", replicas=3),))}
 WEB2 = {"web": a.deployment("web", 2, workloads=(a.workload("web", replicas=3),))}
 
 
-def signed_limits(deployments, status, revisions=MappingProxyType({})) -> SignedLimits:
-    return SignedLimits(deployments=deployments, device=status, revisions=revisions)
+def signed_limits(deployments, status, revisions=MappingProxyType({})) -> SignedPlacementLimits:
+    return SignedPlacementLimits(deployments=deployments, device=status, revisions=revisions)
 
 
 def assignment(*places: object) -> a.Assignment:
@@ -271,7 +271,7 @@ def test_update_outside_its_window_is_deferred():
 
 def test_takeover_runs_the_revision_of_the_previous_owner():
     slot = "web/web.1"
-    ownership = SlotOwnership(ours={slot: 3}, versions={slot: 1})
+    ownership = ReplicaOwnership(ours={slot: 3}, versions={slot: 1})
     standby = replace(HERE, ownership=ownership)
     result = assigned.apply_failover(
         assigned.ValidatedAssignment(places={}), {}, signed_limits(STAGED2, standby, BOTH)

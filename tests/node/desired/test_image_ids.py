@@ -3,7 +3,7 @@
 import msgspec
 
 from edge.placement import platforms
-from node.desired.image_ids import FILE, IDS_MAX, ImageIdCache
+from node.desired.image_ids import IMAGE_IDS_FILE, MAX_CACHED_IDS, ImageIdCache
 from node.device import checksum
 from tests.support.replicas import a_replica, a_workload, image, image_id
 
@@ -29,9 +29,9 @@ def test_damaged_file_counts_as_empty(tmp_path):
 
 
 def test_full_cache_drops_the_oldest_entry(tmp_path):
-    full = {f"sha256:{number:064x}": image_id() for number in range(IDS_MAX)}
-    checksum.write(tmp_path / FILE, msgspec.json.encode(full))
-    ImageIdCache(tmp_path).add(f"sha256:{IDS_MAX:064x}", image_id())
+    full = {f"sha256:{number:064x}": image_id() for number in range(MAX_CACHED_IDS)}
+    checksum.write(tmp_path / IMAGE_IDS_FILE, msgspec.json.encode(full))
+    ImageIdCache(tmp_path).add(f"sha256:{MAX_CACHED_IDS:064x}", image_id())
     cache = ImageIdCache(tmp_path)
     assert cache.resolve(f"sha256:{0:064x}") != image_id()
-    assert {cache.resolve(f"sha256:{n:064x}") for n in (1, IDS_MAX)} == {image_id()}
+    assert {cache.resolve(f"sha256:{n:064x}") for n in (1, MAX_CACHED_IDS)} == {image_id()}

@@ -53,16 +53,16 @@ def test_enrolled_device_with_a_damaged_anchor_fails(tmp_path, content, file):
     """No join file may decide which fleet it belonged to."""
     open_in(tmp_path, join())
     (tmp_path / devices.CERTIFICATE_FILE).write_text("pem")
-    (tmp_path / devices.ANCHOR_FILE).unlink()
+    (tmp_path / devices.TRUST_ANCHOR_FILE).unlink()
     if content is not None:
-        (tmp_path / devices.ANCHOR_FILE).write_bytes(content)
+        (tmp_path / devices.TRUST_ANCHOR_FILE).write_bytes(content)
     with pytest.raises(Damaged, match="this device's fleet is damaged"):
         open_in(tmp_path, file)
 
 
 def test_join_file_repairs_the_anchor_before_enrolment(tmp_path):
     first = open_in(tmp_path, join())
-    (tmp_path / devices.ANCHOR_FILE).write_bytes(b"\0" * 80)
+    (tmp_path / devices.TRUST_ANCHOR_FILE).write_bytes(b"\0" * 80)
     again = open_in(tmp_path, join())
     assert again.identity.device == first.identity.device
 

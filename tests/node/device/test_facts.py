@@ -38,12 +38,12 @@ def test_32_bit_userland_runs_32_bit_images(machine, runs):
 
 
 def test_only_listening_tcp_sockets_count_as_used_ports():
-    result = facts.parse_sockets(TCP, facts.LISTEN)
+    result = facts.parse_sockets(TCP, facts.TCP_LISTEN_STATE)
     assert result == {(8080, ""), (80, "127.0.0.1")}
 
 
 def test_udp_client_sockets_are_not_used_ports():
-    assert facts.parse_sockets(UDP, facts.UDP_BOUND) == {(5353, "")}
+    assert facts.parse_sockets(UDP, facts.UDP_BOUND_STATE) == {(5353, "")}
 
 
 def test_meminfo_is_converted_to_bytes():
@@ -93,13 +93,13 @@ def test_loopback_listener_conflicts_with_a_wildcard_port(tmp_path):
 @pytest.mark.parametrize(("disk", "reported"), [(95, 100), (105, 100), (80, 80)])
 def test_free_disk_is_reported_after_a_ten_percent_change(disk, reported):
     before, now = (replace(a.facts(), disk=size) for size in (100, disk))
-    assert facts.debounce_disk(before, now).disk == reported
+    assert facts.ignore_small_disk_change(before, now).disk == reported
 
 
 def test_debounce_keeps_port_changes():
     taken = (Port(host=80, container=80, protocol="tcp"),)
     now = replace(a.facts(), ports=taken)
-    assert facts.debounce_disk(a.facts(), now).ports == taken
+    assert facts.ignore_small_disk_change(a.facts(), now).ports == taken
 
 
 def info(arch="amd64", version="4.3.1", backend="netavark"):

@@ -110,4 +110,4 @@ def test_empty_sysfs_gives_no_information(tmp_path):
 
 def test_long_values_are_truncated(tmp_path):
     write_file(tmp_path, "sys/class/dmi/id/product_name", "x" * 10_000)
-    assert len(hardware.model(tmp_path)) == hardware.TEXT_MAX
+    assert len(hardware.model(tmp_path)) == hardware.MAX_SYSFS_TEXT_LENGTH

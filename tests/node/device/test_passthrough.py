@@ -43,8 +43,8 @@ def test_missing_device_is_left_for_podman_to_report():
 def test_only_a_renumbered_device_recreates_the_container():
     """An unplugged device may return unchanged."""
     label = passthrough.encode_label({BY_ID: ADAPTER, "/dev/snd": SOUND, "/dev/kvm": None})
-    assert passthrough.names_in_label(label) == (BY_ID,)
+    assert passthrough.device_paths_in_label(label) == (BY_ID,)
     moved = ResolvedDevice(path="/dev/ttyUSB1", nodes=(DeviceNode(major=188, minor=1, group=20),))
-    assert not passthrough.numbers_differ(label, label)
-    assert not passthrough.numbers_differ(label, passthrough.encode_label({BY_ID: None}))
-    assert passthrough.numbers_differ(label, passthrough.encode_label({BY_ID: moved}))
+    assert not passthrough.device_numbers_differ(label, label)
+    assert not passthrough.device_numbers_differ(label, passthrough.encode_label({BY_ID: None}))
+    assert passthrough.device_numbers_differ(label, passthrough.encode_label({BY_ID: moved}))

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from edge.names import Slot
 from netmesh.view import MeshView, Peer
 from node.failover import claims
-from node.failover.claims import WITHDRAWN, Claim, ClaimAnnouncer
+from node.failover.claims import WITHDRAWN_CLAIM, ClaimAnnouncer, OwnershipClaim
 
-CLAIM = Claim(slot=Slot("web/web.1"), device="d-a", term=3, version=2, state="running")
+CLAIM = OwnershipClaim(slot=Slot("web/web.1"), device="d-a", term=3, version=2, state="running")
 
 
 def test_claim_round_trips() -> None:
@@ -51,7 +51,7 @@ def test_decoding_random_bytes_never_raises(body: bytes) -> None:
 
 
 def test_prepared_claim_is_not_holding() -> None:
-    waiting = Claim(slot=CLAIM.slot, device="d-a", term=1, version=1, state="prepared")
+    waiting = OwnershipClaim(slot=CLAIM.slot, device="d-a", term=1, version=1, state="prepared")
     assert not waiting.is_holding
     assert CLAIM.is_holding
 
@@ -60,10 +60,10 @@ SLOT = Slot("web/web.1")
 ALONE = MeshView(at=0.0)
 
 
-def claim(**fields: object) -> dict[Slot, Claim]:
+def claim(**fields: object) -> dict[Slot, OwnershipClaim]:
     """Return one claim of ours, by its slot."""
     given = {"slot": SLOT, "device": "d-1", "term": 1, "version": 1} | fields
-    return {SLOT: Claim(**given)}
+    return {SLOT: OwnershipClaim(**given)}
 
 
 def with_peer(state: str) -> MeshView:
@@ -94,5 +94,5 @@ def test_claims_are_announced_again_when_a_peer_returns() -> None:
 def test_dropped_claim_is_withdrawn_once() -> None:
     announcer = ClaimAnnouncer()
     announcer.updates(ALONE, claim())
-    assert announcer.updates(ALONE, {}) == {SLOT: WITHDRAWN}
+    assert announcer.updates(ALONE, {}) == {SLOT: WITHDRAWN_CLAIM}
     assert announcer.updates(ALONE, {}) == {}

@@ -8,11 +8,11 @@ from edge.model import MIB, Resources
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import Ask, NodeView
 from netmesh.view import MeshView, Peer, PeerState
-from node.desired.site_config import MovableSlot
+from node.desired.site_config import MovableReplica
 from node.failover import claims, colocation
-from node.failover.claims import Claim
+from node.failover.claims import OwnershipClaim
 from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
-from node.failover.owners import SlotOwner
+from node.failover.owners import ReplicaOwner
 from node.failover.state_machine import FailoverMachine
 from node.lease.protocol import Voter
 from tests.support import builders as a
@@ -29,7 +29,7 @@ def site_input(state: PeerState, *, memory: int = 1024, **changes: Any) -> Failo
         for name in ("db", "web")
     ]
     movable = {
-        slot: MovableSlot(
+        slot: MovableReplica(
             slot=slot,
             deployment="shop",
             version=1,
@@ -85,7 +85,7 @@ def test_group_is_not_taken_over_unless_all_of_it_fits() -> None:
 @pytest.mark.parametrize("claimed", SLOTS)
 def test_claim_to_one_slot_claims_the_whole_group(claimed: Slot) -> None:
     """A neighbour may have another revision, in which another slot comes first."""
-    claim = Claim(slot=claimed, device=HOLDER, term=3, version=1, state="running")
+    claim = OwnershipClaim(slot=claimed, device=HOLDER, term=3, version=1, state="running")
     peer = Peer(device=HOLDER, name="n2", state="alive", since=0.0)
     gossip = {HOLDER: {claimed: claims.encode(claim)}}
     view = MeshView(at=100.0, peers={HOLDER: peer}, gossip=gossip)
@@ -97,7 +97,7 @@ def test_claim_to_one_slot_claims_the_whole_group(claimed: Slot) -> None:
 
 def test_owner_is_kept_when_a_revision_changes_the_first_slot() -> None:
     failover = machine()
-    failover.ownership.owners[WEB] = SlotOwner(device=ME, term=5)
+    failover.ownership.owners[WEB] = ReplicaOwner(device=ME, term=5)
     own = {WEB: RUNS, DB: LocalReplicaState()}
     seen = site_input("alive", planned={}, local=own)
     assert stepped(failover, seen, 100.0).owned == {DB: 5, WEB: 5}
@@ -105,7 +105,7 @@ def test_owner_is_kept_when_a_revision_changes_the_first_slot() -> None:
 
 def test_giving_up_one_slot_gives_up_the_group() -> None:
     failover = machine()
-    failover.ownership.owners.update(dict.fromkeys(SLOTS, SlotOwner(device=ME, term=5)))
+    failover.ownership.owners.update(dict.fromkeys(SLOTS, ReplicaOwner(device=ME, term=5)))
     failover.give_up(WEB)
     assert stepped(failover, site_input("alive", planned={}), 100.0).owned == {}
 
@@ -113,7 +113,7 @@ def test_giving_up_one_slot_gives_up_the_group() -> None:
 def test_revision_and_finished_runs_are_recorded_per_slot() -> None:
     """A finished job must not run again after a takeover."""
     claimed = {
-        slot: Claim(slot=slot, device=HOLDER, term=3, version=version, ended=ended)
+        slot: OwnershipClaim(slot=slot, device=HOLDER, term=3, version=version, ended=ended)
         for slot, version, ended in ((DB, 2, 0), (WEB, 1, 7))
     }
     peer = Peer(device=HOLDER, name="n2", state="alive", since=0.0)

@@ -11,12 +11,12 @@ from msgspec.structs import replace
 from edge.model import Rejoin
 from edge.names import COUNTER_MAX
 from node.failover import claims, conflicts
-from node.failover.claims import Claim
-from node.failover.conflicts import MAX_RAISES, RACE_WINDOW, Contender
+from node.failover.claims import OwnershipClaim
+from node.failover.conflicts import MAX_OUTBID_ATTEMPTS, TAKEOVER_RACE_WINDOW, OwnershipContender
 from node.failover.models import FailoverInput
-from node.failover.owners import SlotOwner
+from node.failover.owners import ReplicaOwner
 from node.failover.state_machine import FailoverMachine
-from node.failover.takeover_order import RANK_DELAY
+from node.failover.takeover_order import TAKEOVER_DELAY_PER_RANK
 from node.lease.protocol import LeaseGranted, LeaseRequest
 from tests.node.failover.test_state_machine import (
     HOLDER,
@@ -51,7 +51,7 @@ def took_with_a_rival() -> FailoverMachine:
     """Return a machine that took the slot in term 2, at the same time as n3."""
     machine = failover()
     dead = site_input(view("dead", "alive"), local={})
-    after(machine, dead, 100.0, 100.0 + 2 * RANK_DELAY)
+    after(machine, dead, 100.0, 100.0 + 2 * TAKEOVER_DELAY_PER_RANK)
     assert machine.ownership.owners[SLOT].device == ME
     gossiped = {OTHER: claim(OTHER, 2, running_for=1.0)}
     seen = view("dead", "alive", gossiped=gossiped)
@@ -87,9 +87,21 @@ def test_one_of_two_racing_devices_yields() -> None:
 
 def test_claim_after_the_race_window_does_not_win() -> None:
     machine = failover()
-    after(machine, site_input(view("dead", "alive"), local={}), 100.0, 100.0 + 2 * RANK_DELAY)
-    machine.step(site_input(view("dead", "alive"), local={SLOT: RUNS}), 100.0 + RACE_WINDOW)
-    assert SLOT in machine.step(claimed_by(OTHER, 3), 101.0 + 2 * RANK_DELAY + RACE_WINDOW).owned
+    after(
+        machine,
+        site_input(view("dead", "alive"), local={}),
+        100.0,
+        100.0 + 2 * TAKEOVER_DELAY_PER_RANK,
+    )
+    machine.step(
+        site_input(view("dead", "alive"), local={SLOT: RUNS}), 100.0 + TAKEOVER_RACE_WINDOW
+    )
+    assert (
+        SLOT
+        in machine.step(
+            claimed_by(OTHER, 3), 101.0 + 2 * TAKEOVER_DELAY_PER_RANK + TAKEOVER_RACE_WINDOW
+        ).owned
+    )
     fresh = failover()
     given = {"planned": {SLOT: (ME, 1)}, "assigned": {SLOT: 1}}
     for now in (100.0, 101.0):
@@ -101,7 +113,7 @@ def test_hash_decides_if_both_devices_claim_to_be_the_original() -> None:
     machines = {ME: failover(ME), HOLDER: failover(HOLDER)}
     terms = {ME: 1, HOLDER: 2}
     for device, machine in machines.items():
-        machine.ownership.owners[SLOT] = SlotOwner(device=device, term=terms[device])
+        machine.ownership.owners[SLOT] = ReplicaOwner(device=device, term=terms[device])
         machine.ownership.since[SLOT] = 0.0
     for turn in range(20):
         for device, other in ((ME, HOLDER), (HOLDER, ME)):
@@ -119,7 +131,7 @@ def test_longer_running_device_yields_to_one_that_cannot_yield() -> None:
     machines = {ME: failover(ME), HOLDER: failover(HOLDER)}
     terms, ran = {ME: 1, HOLDER: 4}, {ME: 500.0, HOLDER: 10.0}
     for device, machine in machines.items():
-        machine.ownership.owners[SLOT] = SlotOwner(device=device, term=terms[device])
+        machine.ownership.owners[SLOT] = ReplicaOwner(device=device, term=terms[device])
         machine.ownership.since[SLOT] = 0.0
     for turn in range(40):
         for device, other in ((ME, HOLDER), (HOLDER, ME)):
@@ -142,7 +154,7 @@ def test_persistent_false_claim_causes_a_limited_number_of_raises() -> None:
         gossiped = {HOLDER: claim(HOLDER, term, running_for=500.0)}
         inputs = mine(view("alive", "alive", gossiped=gossiped))
         assert SLOT in machine.step(inputs, 101.0 + turn / 100).owned
-    assert machine.ownership.term(SLOT) <= 1 + 2 * MAX_RAISES
+    assert machine.ownership.term(SLOT) <= 1 + 2 * MAX_OUTBID_ATTEMPTS
 
 
 def test_lease_holder_outbids_a_claim_without_a_lease() -> None:
@@ -161,11 +173,11 @@ def test_implausible_term_is_neither_outbid_nor_followed() -> None:
     inputs = strict(view("alive", "alive", gossiped=gossiped), local={SLOT: RUNS})
     outcome = machine.step(inputs, 100.2)
     assert outcome.owned == {SLOT: 1}
-    assert machine.ownership.owners[SLOT] == SlotOwner(device=ME, term=1)
+    assert machine.ownership.owners[SLOT] == ReplicaOwner(device=ME, term=1)
     other = failover()
     other.ownership.update_owner(SLOT, HOLDER, 1)
     other.step(strict(inputs.view, assigned={}), 100.0)
-    assert other.ownership.owners[SLOT] == SlotOwner(device=HOLDER, term=1)
+    assert other.ownership.owners[SLOT] == ReplicaOwner(device=HOLDER, term=1)
 
 
 def test_stale_owner_of_a_strict_slot_is_replaced_by_the_claimant() -> None:
@@ -173,10 +185,10 @@ def test_stale_owner_of_a_strict_slot_is_replaced_by_the_claimant() -> None:
     machine.ownership.update_owner(SLOT, HOLDER, 5)
     seen = view("alive", "alive", gossiped={OTHER: claim(OTHER, 2, running_for=60.0)})
     inputs = strict(seen, assigned={}, planned={})
-    machine.step(inputs, RACE_WINDOW / 2)  # its claim may be on its way
+    machine.step(inputs, TAKEOVER_RACE_WINDOW / 2)  # its claim may be on its way
     assert machine.ownership.holder(SLOT) == HOLDER
-    machine.step(inputs, RACE_WINDOW)
-    assert machine.ownership.owners[SLOT] == SlotOwner(device=OTHER, term=6)
+    machine.step(inputs, TAKEOVER_RACE_WINDOW)
+    assert machine.ownership.owners[SLOT] == ReplicaOwner(device=OTHER, term=6)
 
 
 def test_planned_owner_of_a_strict_slot_is_not_stale() -> None:
@@ -184,7 +196,7 @@ def test_planned_owner_of_a_strict_slot_is_not_stale() -> None:
     machine.ownership.update_owner(SLOT, HOLDER, 5)
     seen = view("alive", "alive", gossiped={OTHER: claim(OTHER, 2, running_for=60.0)})
     inputs = strict(seen, assigned={}, planned={SLOT: (HOLDER, 5)})
-    machine.step(inputs, 10 * RACE_WINDOW)
+    machine.step(inputs, 10 * TAKEOVER_RACE_WINDOW)
     assert machine.ownership.holder(SLOT) == HOLDER
 
 
@@ -200,9 +212,9 @@ def test_only_one_neighbour_takes_over_from_a_drained_device() -> None:
     machine = failover(second)
     machine.step(as_seen_by(second, inputs), 100.0)
     late = replace(inputs, view=replace(view("alive", "alive"), gossip=_gossip_of(gossiped)))
-    outcome = after(machine, as_seen_by(second, late), 100.1, 100.0 + 3 * RANK_DELAY)
+    outcome = after(machine, as_seen_by(second, late), 100.1, 100.0 + 3 * TAKEOVER_DELAY_PER_RANK)
     assert SLOT not in outcome.owned
-    assert machine.ownership.owners[SLOT] == SlotOwner(device=first, term=2)
+    assert machine.ownership.owners[SLOT] == ReplicaOwner(device=first, term=2)
 
 
 def test_drained_owner_stops_only_after_a_healthy_higher_claim() -> None:
@@ -221,22 +233,22 @@ def test_drained_owner_stops_only_after_a_healthy_higher_claim() -> None:
     assert SLOT not in machine.step(inputs, 103.0).owned
 
 
-def _gossip_of(gossiped: Mapping[str, Claim]) -> dict[str, dict[str, bytes]]:
+def _gossip_of(gossiped: Mapping[str, OwnershipClaim]) -> dict[str, dict[str, bytes]]:
     return {device: {each.slot: claims.encode(each)} for device, each in gossiped.items()}
 
 
-OLD = Contender(device="d-old", term=1, running_for=900.0)
-TAKER = Contender(device="d-new", term=2, running_for=30.0)
+OLD = OwnershipContender(device="d-old", term=1, running_for=900.0)
+TAKER = OwnershipContender(device="d-new", term=2, running_for=30.0)
 POLICIES = st.sampled_from(["keep_original", "keep_taker", "keep_longest"])
 
 
-def winner(policy: Rejoin, *contenders: Contender) -> str:
+def winner(policy: Rejoin, *contenders: OwnershipContender) -> str:
     """Return whose copy stays after d-new took over from d-old."""
     return conflicts.choose_winner(policy, contenders, "d-old").device
 
 
 def test_keep_original_picks_the_original_owner() -> None:
-    fresh = Contender(device="d-old", term=1, running_for=0.0)
+    fresh = OwnershipContender(device="d-old", term=1, running_for=0.0)
     assert winner("keep_original", fresh, TAKER) == "d-old"
 
 
@@ -249,7 +261,7 @@ def test_keep_longest_picks_the_replica_that_never_stopped() -> None:
 
 
 def test_keep_longest_picks_the_replacement_of_a_rebooted_device() -> None:
-    fresh = Contender(device="d-old", term=1, running_for=0.0)
+    fresh = OwnershipContender(device="d-old", term=1, running_for=0.0)
     assert winner("keep_longest", fresh, TAKER) == "d-new"
 
 
@@ -257,7 +269,7 @@ def test_keep_longest_picks_the_replacement_of_a_rebooted_device() -> None:
     POLICIES,
     st.lists(
         st.builds(
-            Contender,
+            OwnershipContender,
             device=st.sampled_from(["d-old", "d-b", "d-c", "d-d"]),
             term=st.integers(1, 5),
             running_for=st.floats(0, 1000),

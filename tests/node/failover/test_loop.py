@@ -12,11 +12,11 @@ from edge import envelope
 from edge.errors import RuntimeFailure, StoreError
 from edge.names import Slot
 from netmesh.view import MeshView, Peer, Roster
-from node.desired.decide import SiteDecision
+from node.desired.decide import SiteCoordinationResult
 from node.desired.observed import ObservedState
 from node.failover import claims
 from node.failover.loop import FailoverLoop
-from node.failover.owners import SlotOwner
+from node.failover.owners import ReplicaOwner
 from node.failover.reporting import podman_faults
 from node.failover.state_store import STATE_FILE, FailoverStore
 from node.lease import protocol
@@ -67,7 +67,7 @@ def start(folder: Path, tmp_path: Path) -> Start:
     run.mkdir()
 
     def site() -> FailoverLoop:
-        device = agent(folder, SiteDecision())
+        device = agent(folder, SiteCoordinationResult())
         return FailoverLoop(
             agent=device,
             mesh=FakeMesh(),
@@ -353,7 +353,7 @@ def test_handover_is_complete_only_after_the_local_replica_stopped(start: Start)
     site = start()
     site.leave()
     site.step()
-    site.failover.ownership.owners[SLOT] = SlotOwner(device=N2.id, term=2)
+    site.failover.ownership.owners[SLOT] = ReplicaOwner(device=N2.id, term=2)
     site.agent.observed = ObservedState(busy=frozenset({SLOT}))
     assert not site.has_handed_over
     site.agent.observed = ObservedState()

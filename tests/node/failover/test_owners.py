@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from edge.errors import WireError
 from edge.names import Slot
 from node.failover import owners
-from node.failover.owners import OwnershipTable, SavedState, SlotOwner
+from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 
 SLOT = Slot("web/web.1")
 
@@ -35,7 +35,7 @@ def test_takeover_records_the_original_owner() -> None:
     assert table.owners[SLOT].original == "d-a"
     assert table.since[SLOT] == 10.0
     table.raise_term(SLOT, 5)
-    assert table.owners[SLOT] == SlotOwner(device="d-b", term=5, original="d-a")
+    assert table.owners[SLOT] == ReplicaOwner(device="d-b", term=5, original="d-a")
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 9)), max_size=20))
@@ -56,7 +56,7 @@ def test_forgets_slots_without_a_deployment() -> None:
 
 
 def test_saved_state_round_trips_and_rejects_damage() -> None:
-    saved = SavedState(owners={SLOT: SlotOwner(device="d-a", term=1)}, longest=8.0)
+    saved = SavedFailoverState(owners={SLOT: ReplicaOwner(device="d-a", term=1)}, longest=8.0)
     assert owners.decode(owners.encode(saved)) == saved
     with pytest.raises(WireError, match="cannot read the failover state"):
         owners.decode(b'{"owners": 3}')

@@ -12,19 +12,19 @@ from edge.model import Port, Workload
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView
 from netmesh.view import MeshView, Peer, PeerState
-from node.desired.site_config import MovableSlot
+from node.desired.site_config import MovableReplica
 from node.failover import claims
-from node.failover.claims import Claim
+from node.failover.claims import OwnershipClaim
 from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
-from node.failover.owners import SlotOwner
+from node.failover.owners import ReplicaOwner
 from node.failover.state_machine import (
-    RECLAIM_DELAY,
+    REPLICA_RECLAIM_DELAY,
     STARTUP_WAIT,
-    UNCLAIMED_TIMEOUT,
+    UNCLAIMED_REPLICA_TIMEOUT,
     UNKNOWN_PEER_TIMEOUT,
     FailoverMachine,
 )
-from node.failover.takeover_order import HALF_SITE_DELAY, RANK_DELAY
+from node.failover.takeover_order import EVEN_SPLIT_TAKEOVER_DELAY, TAKEOVER_DELAY_PER_RANK
 from node.lease.protocol import LeaseDenied, LeaseGranted, LeaseReleased, LeaseRequest, Voter
 from tests.support import builders
 
@@ -38,13 +38,16 @@ def failover(me: str = ME, *, started_at: float = 0.0) -> FailoverMachine:
     return FailoverMachine(me=me, started_at=started_at, voter=Voter(me=me))
 
 
-def movable(**fields: Any) -> MovableSlot:
+def movable(**fields: Any) -> MovableReplica:
     workload: Workload = builders.workload(name="web", replicas=1, failover="available", **fields)
-    return MovableSlot(slot=SLOT, deployment="web", version=1, workload=workload)
+    return MovableReplica(slot=SLOT, deployment="web", version=1, workload=workload)
 
 
 def view(
-    *states: PeerState, at: float = 100.0, gossiped: Mapping[str, Claim] | None = None, **peer: Any
+    *states: PeerState,
+    at: float = 100.0,
+    gossiped: Mapping[str, OwnershipClaim] | None = None,
+    **peer: Any,
 ) -> MeshView:
     """Return a site of d-1 and its peers in these states."""
     peers = {
@@ -72,10 +75,10 @@ def site_input(seen: MeshView, **fields: Any) -> FailoverInput:
     return FailoverInput(**(given | fields))
 
 
-def claim(device: str, term: int, **fields: Any) -> Claim:
+def claim(device: str, term: int, **fields: Any) -> OwnershipClaim:
     """Return a healthy running claim."""
     given = {"state": "running", "is_healthy": True, "running_for": 10.0} | fields
-    return Claim(slot=SLOT, device=device, term=term, version=1, **given)
+    return OwnershipClaim(slot=SLOT, device=device, term=term, version=1, **given)
 
 
 def kinds(outcome: FailoverOutcome) -> list[str]:
@@ -115,7 +118,7 @@ def test_device_not_yet_in_the_mesh_is_not_treated_as_gone() -> None:
 
 def test_slot_of_a_device_that_left_the_site_is_taken_over() -> None:
     inputs = site_input(view("alive"), planned={SLOT: ("d-9", 1)})
-    assert after(failover(), inputs, 100.0, 100.0 + RANK_DELAY).owned == {SLOT: 2}
+    assert after(failover(), inputs, 100.0, 100.0 + TAKEOVER_DELAY_PER_RANK).owned == {SLOT: 2}
 
 
 def test_survivors_agree_on_the_takeover_order() -> None:
@@ -131,8 +134,8 @@ def test_survivors_agree_on_the_takeover_order() -> None:
     assert bool(first.owned) != bool(second.owned)
     slow = (ME, seen) if not first.owned else (OTHER, mirrored)
     machine = failover(slow[0])
-    assert not after(machine, slow[1], 100.0, 100.0 + RANK_DELAY * 0.9).owned
-    assert machine.step(slow[1], 100.0 + RANK_DELAY).owned == {SLOT: 2}
+    assert not after(machine, slow[1], 100.0, 100.0 + TAKEOVER_DELAY_PER_RANK * 0.9).owned
+    assert machine.step(slow[1], 100.0 + TAKEOVER_DELAY_PER_RANK).owned == {SLOT: 2}
 
 
 def test_minority_takes_over_nothing() -> None:
@@ -143,8 +146,8 @@ def test_minority_takes_over_nothing() -> None:
 
 def test_half_of_a_site_takes_over_after_an_extra_delay() -> None:
     machine, inputs = failover(), site_input(view("dead"))
-    assert not after(machine, inputs, 100.0, 100.0 + HALF_SITE_DELAY * 0.9).owned
-    assert machine.step(inputs, 100.0 + HALF_SITE_DELAY).owned == {SLOT: 2}
+    assert not after(machine, inputs, 100.0, 100.0 + EVEN_SPLIT_TAKEOVER_DELAY * 0.9).owned
+    assert machine.step(inputs, 100.0 + EVEN_SPLIT_TAKEOVER_DELAY).owned == {SLOT: 2}
 
 
 def test_port_conflict_makes_a_slot_unschedulable() -> None:
@@ -224,7 +227,7 @@ def test_waits_after_startup_while_the_mesh_has_no_peers() -> None:
 
 def test_slot_owned_before_startup_is_yielded_to_a_higher_claim() -> None:
     machine = failover(started_at=100.0)
-    machine.ownership.owners[SLOT] = SlotOwner(device=ME, term=1)
+    machine.ownership.owners[SLOT] = ReplicaOwner(device=ME, term=1)
     fresh = LocalReplicaState(is_running=True, is_healthy=True, running_for=1.0)
     alone = site_input(view("alive", "alive"), planned={SLOT: (ME, 1)}, local={SLOT: fresh})
     assert SLOT in machine.step(alone, 104.0).owned
@@ -239,7 +242,7 @@ def test_device_never_seen_counts_as_down_after_a_timeout() -> None:
     early = after(machine, inputs, 103.0, 100.0 + UNKNOWN_PEER_TIMEOUT * 0.9)
     assert (early.owned, early.events) == ({}, ())
     assert early.wake_at == pytest.approx(100.0 + UNKNOWN_PEER_TIMEOUT)
-    assert after(machine, inputs, 200.0, 200.0 + RANK_DELAY).owned == {SLOT: 2}
+    assert after(machine, inputs, 200.0, 200.0 + TAKEOVER_DELAY_PER_RANK).owned == {SLOT: 2}
 
 
 def test_slot_claimed_by_a_live_device_in_a_lower_term_is_no_orphan() -> None:
@@ -247,7 +250,7 @@ def test_slot_claimed_by_a_live_device_in_a_lower_term_is_no_orphan() -> None:
     inputs = site_input(view("dead", "alive", gossiped=gossiped), planned={SLOT: (HOLDER, 4)})
     assert not after(failover(), inputs, 100.0, 110.0).owned
     leaving = site_input(view("dead", "leaving", gossiped=gossiped), planned={SLOT: (HOLDER, 4)})
-    late = 100.0 + HALF_SITE_DELAY + RANK_DELAY
+    late = 100.0 + EVEN_SPLIT_TAKEOVER_DELAY + TAKEOVER_DELAY_PER_RANK
     assert after(failover(), leaving, 100.0, late).owned == {SLOT: 5}
 
 
@@ -258,7 +261,7 @@ def test_timeout_for_an_unseen_device_starts_when_it_is_listed() -> None:
     inputs = site_input(replace(seen, peers=peers))
     assert not after(machine, inputs, named_at, named_at + UNKNOWN_PEER_TIMEOUT * 0.9).owned
     gone = named_at + UNKNOWN_PEER_TIMEOUT
-    assert after(machine, inputs, gone, gone + RANK_DELAY).owned == {SLOT: 2}
+    assert after(machine, inputs, gone, gone + TAKEOVER_DELAY_PER_RANK).owned == {SLOT: 2}
 
 
 def test_leaving_device_yields_to_a_healthy_claim() -> None:
@@ -345,7 +348,7 @@ def taken(*deniers: str) -> tuple[FailoverMachine, dict[str, Any]]:
     machine = failover()
     given: dict[str, Any] = {"assigned": {}, "planned": {SLOT: (HOLDER, 1)}}
     gone = strict(view("dead", "alive"), **given)
-    outcome = after(machine, gone, 100.0, 100.0 + 2 * RANK_DELAY)
+    outcome = after(machine, gone, 100.0, 100.0 + 2 * TAKEOVER_DELAY_PER_RANK)
     request = next(
         gossiped for _, gossiped in outcome.messages if isinstance(gossiped, LeaseRequest)
     )
@@ -361,7 +364,7 @@ def test_strict_slot_returns_to_an_owner_whose_lease_never_expired() -> None:
     gossiped = {HOLDER: claim(HOLDER, 1)}
     back = strict(view("alive", "alive", gossiped=gossiped), **given)
     assert SLOT in machine.step(back, 101.6).owned
-    outcome = machine.step(back, 101.6 + RECLAIM_DELAY)
+    outcome = machine.step(back, 101.6 + REPLICA_RECLAIM_DELAY)
     assert SLOT not in outcome.owned
     assert "yielded" in kinds(outcome)
 
@@ -371,10 +374,10 @@ def test_strict_slot_is_kept_if_the_old_owner_is_only_prepared() -> None:
     machine, given = taken(OTHER)
     gossiped = {HOLDER: claim(HOLDER, 1, state="prepared")}
     back = strict(view("alive", "alive", gossiped=gossiped), **given)
-    assert SLOT in after(machine, back, 101.6, 101.6 + RECLAIM_DELAY).owned
+    assert SLOT in after(machine, back, 101.6, 101.6 + REPLICA_RECLAIM_DELAY).owned
 
 
-def denied(me: str, rival: str, gossiped: Mapping[str, Claim]) -> FailoverMachine:
+def denied(me: str, rival: str, gossiped: Mapping[str, OwnershipClaim]) -> FailoverMachine:
     """Return a machine whose request in term 2 a voter denied because of a rival."""
     machine = failover(me)
     seen = view("alive", "alive", gossiped=gossiped)
@@ -412,23 +415,25 @@ def test_own_vote_for_a_rival_counts_as_a_denial() -> None:
 
 def test_unclaimed_slot_of_a_live_owner_is_taken_over_after_a_timeout() -> None:
     machine, inputs = failover(), site_input(view("alive"))
-    assert not after(machine, inputs, 100.0, 100.0 + UNCLAIMED_TIMEOUT * 0.9).owned
-    late = 100.0 + UNCLAIMED_TIMEOUT
-    assert after(machine, inputs, late, late + HALF_SITE_DELAY + RANK_DELAY).owned == {SLOT: 2}
+    assert not after(machine, inputs, 100.0, 100.0 + UNCLAIMED_REPLICA_TIMEOUT * 0.9).owned
+    late = 100.0 + UNCLAIMED_REPLICA_TIMEOUT
+    assert after(
+        machine, inputs, late, late + EVEN_SPLIT_TAKEOVER_DELAY + TAKEOVER_DELAY_PER_RANK
+    ).owned == {SLOT: 2}
 
 
 def test_strict_slot_is_kept_while_the_old_owner_is_dead() -> None:
     machine, given = taken(OTHER)
     gossiped = {HOLDER: claim(HOLDER, 1)}
     gone = strict(view("dead", "alive", gossiped=gossiped), **given)
-    assert SLOT in after(machine, gone, 101.6, 101.6 + RECLAIM_DELAY).owned
+    assert SLOT in after(machine, gone, 101.6, 101.6 + REPLICA_RECLAIM_DELAY).owned
 
 
 def test_strict_slot_assigned_by_the_hub_is_kept_during_the_handover() -> None:
     machine, given = taken(OTHER)
     gossiped = {HOLDER: claim(HOLDER, 1)}
     moved = strict(view("alive", "alive", gossiped=gossiped), **(given | {"assigned": {SLOT: 2}}))
-    assert SLOT in after(machine, moved, 101.6, 101.6 + RECLAIM_DELAY).owned
+    assert SLOT in after(machine, moved, 101.6, 101.6 + REPLICA_RECLAIM_DELAY).owned
 
 
 def test_slot_removed_by_an_operator_is_not_taken_back() -> None:
@@ -440,7 +445,7 @@ def test_slot_removed_by_an_operator_is_not_taken_back() -> None:
 
 def test_denial_from_an_abstaining_voter_does_not_take_a_strict_slot() -> None:
     machine = failover()
-    machine.ownership.owners[SLOT] = SlotOwner(device=ME, term=2, original=HOLDER)
+    machine.ownership.owners[SLOT] = ReplicaOwner(device=ME, term=2, original=HOLDER)
     inputs = strict(view("alive", "alive"), planned={}, assigned={})
     outcome = machine.step(inputs, 100.0)
     request = next(

@@ -3,12 +3,12 @@ from pathlib import Path
 import pytest
 
 from edge.errors import StoreError
-from node.failover.owners import SavedState, SlotOwner
-from node.failover.state_store import PROMISES_FILE, STATE_FILE, FailoverStore
+from node.failover.owners import ReplicaOwner, SavedFailoverState
+from node.failover.state_store import LEASE_PROMISES_FILE, STATE_FILE, FailoverStore
 from node.lease.protocol import LeasePromise
 
 PROMISE = LeasePromise(device="d-2", term=3, until=90.0, round=7)
-SAVED = SavedState(owners={"web/web.1": SlotOwner(device="d-1", term=2)}, longest=8.0)
+SAVED = SavedFailoverState(owners={"web/web.1": ReplicaOwner(device="d-1", term=2)}, longest=8.0)
 
 
 def test_state_and_promises_are_read_back(tmp_path: Path) -> None:
@@ -25,7 +25,7 @@ def test_no_promises_file_is_written_without_a_promise(tmp_path: Path) -> None:
     store = FailoverStore(tmp_path, tmp_path)
     store.write_promises({})
     assert store.read_promises() is None
-    assert store.read() == SavedState()
+    assert store.read() == SavedFailoverState()
 
 
 def test_unchanged_state_is_not_written_again(tmp_path: Path) -> None:
@@ -33,7 +33,7 @@ def test_unchanged_state_is_not_written_again(tmp_path: Path) -> None:
     store = FailoverStore(tmp_path, tmp_path)
     store.write(SAVED)
     store.write_promises({"web/web.1": PROMISE})
-    for name in (STATE_FILE, PROMISES_FILE):
+    for name in (STATE_FILE, LEASE_PROMISES_FILE):
         (tmp_path / name).unlink()
     store.write(SAVED)
     store.write_promises({"web/web.1": PROMISE})
@@ -50,5 +50,5 @@ def test_failed_write_raises_store_error_and_is_retried(tmp_path: Path) -> None:
 @pytest.mark.parametrize("content", [b"", b"{", b"[]", b"\xff"])
 def test_damaged_promises_are_unknown(tmp_path: Path, content: bytes) -> None:
     """The voter abstains, as after a reboot."""
-    (tmp_path / PROMISES_FILE).write_bytes(content)
+    (tmp_path / LEASE_PROMISES_FILE).write_bytes(content)
     assert FailoverStore(tmp_path, tmp_path).read_promises() is None

@@ -6,7 +6,7 @@ from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView
 from netmesh.view import MeshView, Peer
 from node.desired import site_config
-from node.desired.site_config import MovableSlot
+from node.desired.site_config import MovableReplica
 from node.failover import takeover_order
 from node.failover.models import FailoverInput
 from node.failover.state_machine import FailoverMachine
@@ -16,7 +16,7 @@ from tests.support.stateful import backup, database
 
 IDS = ("d-1", "d-2", "d-3", "d-4")
 SLOT = Slot("web/web.1")
-MOVABLE = MovableSlot(
+MOVABLE = MovableReplica(
     slot=SLOT, deployment="web", version=1, workload=a.workload(failover="available")
 )
 
@@ -86,7 +86,7 @@ def outcome(*states, holder="d-2", can_take=True):
     )
     machine = FailoverMachine(me="d-1", started_at=0.0, voter=Voter(me="d-1"))
     machine.step(inputs, 100.0)
-    return machine.step(inputs, 100.0 + 3 * takeover_order.RANK_DELAY)
+    return machine.step(inputs, 100.0 + 3 * takeover_order.TAKEOVER_DELAY_PER_RANK)
 
 
 def test_next_devices_in_order_are_standbys():
@@ -107,15 +107,15 @@ def test_detects_a_suspected_owner():
         for name, state in (("d-1", "alive"), ("d-2", "suspect"))
     }
     view = MeshView(at=0.0, peers=peers)
-    assert takeover_order.is_any_suspect(["d-1", "d-2"], view)
-    assert not takeover_order.is_any_suspect(["d-1", "", "d-3"], view)
+    assert takeover_order.is_any_suspected_down(["d-1", "d-2"], view)
+    assert not takeover_order.is_any_suspected_down(["d-1", "", "d-3"], view)
 
 
 @pytest.mark.parametrize(("holder", "expected"), [("d-3", ("d-3",)), ("d-lost", ())])
 def test_job_is_taken_over_only_beside_its_service(holder, expected):
     notes = a.deployment("notes", workloads=(backup(), database()))
     ledger = a.ledger_of([*a.enrolled(a.Device("n1")), a.signed(notes)])
-    (job,) = site_config.movable_slots(ledger, ["notes/backup.1"]).values()
+    (job,) = site_config.movable_replicas(ledger, ["notes/backup.1"]).values()
     nodes = {e: NodeView(name=NodeName(e), site=SiteName("home")) for e in IDS}
     ranking = takeover_order.rank_candidates(job, IDS, nodes, {}, {Slot("notes/db.1"): holder})
     assert ranking.order == expected

@@ -9,8 +9,8 @@ from edge.names import Slot
 from netmesh.view import MeshView, Peer, Roster, RosterEntry
 from node.containers import container_spec
 from node.desired.observed import ObservedState
-from node.failover.loop import INBOX_MAX, FailoverLoop
-from node.failover.update_permits import PREPARING_REASON
+from node.failover.loop import MAX_QUEUED_MESSAGES, FailoverLoop
+from node.failover.update_permits import PREPARING_WAIT_REASON
 from node.rollout import budget_messages
 from node.rollout.budget_messages import BudgetReply, BudgetRequest, UpdateIntent
 from node.rollout.update_permits import WAITING_FOR_PERMIT
@@ -123,7 +123,7 @@ def test_permit_is_requested_only_once_images_are_pulled(start: Start) -> None:
     deploy_update(site, has_images=False)
     add_neighbour(site)
     site.step()
-    assert site.status()["switches"] == {SLOT: PREPARING_REASON}
+    assert site.status()["switches"] == {SLOT: PREPARING_WAIT_REASON}
     assert announced_intent(site) == UpdateIntent()
     runs(site, {SLOT: 1})
     site.step()
@@ -152,14 +152,14 @@ def test_inbox_is_bounded_while_the_disk_fails(
 
     with monkeypatch.context() as broken:
         broken.setattr(site.store, "write", full)
-        for number in range(3 * INBOX_MAX):
+        for number in range(3 * MAX_QUEUED_MESSAGES):
             ask = budget_messages.encode_message(BudgetRequest("web", 7, number + 1))
             site.receive([(N2.id, ask)])
             site.step()
     site.step()
     answers = [budget_messages.decode_message(body) for _, body in mesh(site).sent]
-    assert len(answers) == INBOX_MAX
-    assert answers[-1] == BudgetReply("web", 7, 3 * INBOX_MAX, 1, 0)
+    assert len(answers) == MAX_QUEUED_MESSAGES
+    assert answers[-1] == BudgetReply("web", 7, 3 * MAX_QUEUED_MESSAGES, 1, 0)
 
 
 def test_intent_is_announced_once_and_withdrawn_with_the_last_replica(start: Start) -> None:

@@ -6,7 +6,7 @@ from edge.model import Serve
 from edge.runs.mqtt_trigger import MessageSource
 from edge.services.policy import Service, ServiceRecord
 from node.functions import broker_lookup
-from node.network.nft_table import PROBE_MARK
+from node.network.nft_table import TEST_CONNECTION_MARK
 
 SERVICE = Service(
     deployment="site", workload="broker", address="10.9.8.7", serves=(Serve(port=1883),)
@@ -21,7 +21,7 @@ TABLE = {"replicas": {"10.9.8.7 . tcp . 1883 . 5": "240.0.5.2 . 1883"}}
         (
             MessageSource("broker", 1883, "a"),
             TABLE,
-            broker_lookup.BrokerAddress("240.0.5.2", 1883, PROBE_MARK),
+            broker_lookup.BrokerAddress("240.0.5.2", 1883, TEST_CONNECTION_MARK),
         ),
         (MessageSource("broker", 1883, "a"), {}, "waiting for site/broker"),
         (MessageSource("broker", 8883, "a"), TABLE, "site/broker does not serve port 8883"),

@@ -70,7 +70,7 @@ def test_early_disconnect_logs_nothing(capfd):
 
 
 def test_too_many_concurrent_callers_get_503(monkeypatch):
-    monkeypatch.setattr(http_trigger, "CALLERS_MAX", 1)
+    monkeypatch.setattr(http_trigger, "MAX_CONCURRENT_REQUESTS", 1)
     begun, over = threading.Event(), threading.Event()
 
     def serve(payload, _):

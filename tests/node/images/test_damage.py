@@ -41,28 +41,28 @@ def store(root: Path) -> Path:
 
 def test_intact_or_missing_image_has_no_damage(tmp_path: Path) -> None:
     store(tmp_path)
-    assert damage.check_image(tmp_path, "up") == ImageDamage()
-    assert damage.check_image(tmp_path, "other") == ImageDamage()
+    assert damage.check_image_integrity(tmp_path, "up") == ImageDamage()
+    assert damage.check_image_integrity(tmp_path, "other") == ImageDamage()
 
 
 @pytest.mark.parametrize("content", [b"", CONTENT[:4], bytes(len(CONTENT))])
 def test_corrupt_file_names_all_images_that_share_its_layer(tmp_path: Path, content: bytes) -> None:
     store(tmp_path).write_bytes(content)
-    result = damage.check_image(tmp_path, "up")
+    result = damage.check_image_integrity(tmp_path, "up")
     assert result == ImageDamage(file="./bin/sh", images=("base", "up"))
-    assert damage.check_image(tmp_path, "alone") == ImageDamage()
+    assert damage.check_image_integrity(tmp_path, "alone") == ImageDamage()
 
 
 def test_missing_file_is_damage(tmp_path: Path) -> None:
     store(tmp_path).unlink()
-    assert damage.check_image(tmp_path, "base").file == "./bin/sh"
+    assert damage.check_image_integrity(tmp_path, "base").file == "./bin/sh"
 
 
 @pytest.mark.parametrize("content", [b"", b"\x1f\x8b\x08"])
 def test_corrupt_layer_metadata_is_damage(tmp_path: Path, content: bytes) -> None:
     store(tmp_path)
     (tmp_path / "overlay-layers/base.tar-split.gz").write_bytes(content)
-    assert "metadata" in damage.check_image(tmp_path, "base").file
+    assert "metadata" in damage.check_image_integrity(tmp_path, "base").file
 
 
 def test_unreadable_file_counts_as_intact(tmp_path: Path) -> None:

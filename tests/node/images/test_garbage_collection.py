@@ -10,9 +10,9 @@ from edge.model import MIB
 from node.containers.actions import Pull
 from node.device.disk_space import FreeSpace
 from node.images import retention
-from node.images.garbage_collection import FILE, ImageCollector, PulledImages
+from node.images.garbage_collection import PULLED_IMAGES_FILE, ImageCollector, PulledImages
 from node.images.registry_proxy import partial
-from node.images.retention import UNUSED_TTL, ImageRemoval
+from node.images.retention import UNUSED_IMAGE_TTL, ImageRemoval
 from tests.node.desired.test_agent import agent, folder
 from tests.node.rollout.test_manager import SLOT, baking_agent
 from tests.support import builders as a
@@ -50,7 +50,7 @@ def event_texts(collector: ImageCollector, kind: str) -> list[str]:
 def test_records_only_images_that_were_not_present(folder: Path) -> None:
     collector = new_collector(folder)
     asyncio.run(collector.record_pull(PULL))
-    own = retention.local_name(PULL.image, PULL.platform)
+    own = retention.local_image_name(PULL.image, PULL.platform)
     assert new_collector(folder).pulled.images == {FIRST: ("r.example/web", own)}
     asyncio.run(collector.cancel_pull(PULL))
     runtime(collector).images.add(FIRST)
@@ -68,14 +68,14 @@ def test_image_that_arrived_despite_a_failed_pull_stays_recorded(folder: Path) -
 
 def test_full_disk_does_not_block_the_pull(folder: Path) -> None:
     collector = new_collector(folder)
-    (folder / FILE).mkdir()
+    (folder / PULLED_IMAGES_FILE).mkdir()
     asyncio.run(collector.record_pull(PULL))
     assert collector.pulled.images == {}
     assert event_texts(collector, "failed")
 
 
 def test_damaged_record_emits_an_event(folder: Path) -> None:
-    (folder / FILE).write_bytes(b"{}")
+    (folder / PULLED_IMAGES_FILE).write_bytes(b"{}")
     assert "will not be garbage-collected" in event_texts(new_collector(folder), "damaged")[0]
 
 
@@ -97,11 +97,11 @@ def test_failed_removal_restarts_the_timer(folder: Path) -> None:
     collector.pulled.add(FIRST, "r.example/web")
     runtime(collector).sighting = type(runtime(collector).sighting)(used=frozenset({FIRST}))
     collector.next_removal((), (), SPACE, 0.0)
-    result = collector.next_removal((), (), SPACE, UNUSED_TTL)
+    result = collector.next_removal((), (), SPACE, UNUSED_IMAGE_TTL)
     assert result.image == FIRST
     with pytest.raises(RuntimeFailure):
-        asyncio.run(collector.remove(result, UNUSED_TTL))
-    assert collector.next_removal((), (), SPACE, UNUSED_TTL + 1).image == ""
+        asyncio.run(collector.remove(result, UNUSED_IMAGE_TTL))
+    assert collector.next_removal((), (), SPACE, UNUSED_IMAGE_TTL + 1).image == ""
     assert FIRST in collector.pulled.images
 
 

@@ -6,7 +6,12 @@ import pytest
 
 from edge.errors import StoreError
 from node.device import checksum
-from node.images.garbage_collection import FILE, IMAGES_MAX, NAMES_MAX, PulledImages
+from node.images.garbage_collection import (
+    MAX_NAMES_PER_IMAGE,
+    MAX_RECORDED_IMAGES,
+    PULLED_IMAGES_FILE,
+    PulledImages,
+)
 from tests.support.replicas import image_id
 
 FIRST = image_id(1)
@@ -33,25 +38,25 @@ def test_record_survives_a_restart(tmp_path: Path) -> None:
 def test_unchanged_record_is_not_rewritten(tmp_path: Path) -> None:
     pulled = loaded(tmp_path)
     pulled.add(FIRST, WEB)
-    (tmp_path / FILE).unlink()
+    (tmp_path / PULLED_IMAGES_FILE).unlink()
     pulled.add(FIRST, WEB)
     pulled.drop(image_id(2))
-    assert not (tmp_path / FILE).exists()
+    assert not (tmp_path / PULLED_IMAGES_FILE).exists()
 
 
 def test_record_is_bounded(tmp_path: Path) -> None:
     pulled = loaded(tmp_path)
-    for number in range(IMAGES_MAX + 1):
+    for number in range(MAX_RECORDED_IMAGES + 1):
         pulled.add(image_id(number), WEB)
-    for number in range(NAMES_MAX + 1):
+    for number in range(MAX_NAMES_PER_IMAGE + 1):
         pulled.add(FIRST, f"r{number}.example/web")
-    assert len(pulled.images) == IMAGES_MAX
-    assert len(loaded(tmp_path).images[FIRST]) == NAMES_MAX
+    assert len(pulled.images) == MAX_RECORDED_IMAGES
+    assert len(loaded(tmp_path).images[FIRST]) == MAX_NAMES_PER_IMAGE
 
 
 @pytest.mark.parametrize("content", [b"[]", b"{", b'{"sha256:1": []}', b"\xff"])
 def test_invalid_file_raises_and_records_nothing(tmp_path: Path, content: bytes) -> None:
-    checksum.write(tmp_path / FILE, content)
+    checksum.write(tmp_path / PULLED_IMAGES_FILE, content)
     pulled = PulledImages(tmp_path)
     with pytest.raises(StoreError, match=r"images\.json"):
         pulled.load()
@@ -62,7 +67,7 @@ def test_invalid_file_raises_and_records_nothing(tmp_path: Path, content: bytes)
 
 def test_flipped_bit_is_detected(tmp_path: Path) -> None:
     loaded(tmp_path).add(FIRST, WEB)
-    path = tmp_path / FILE
+    path = tmp_path / PULLED_IMAGES_FILE
     path.write_bytes(path.read_bytes().replace(b"a", b"b", 1))
     with pytest.raises(StoreError, match="damaged"):
         PulledImages(tmp_path).load()
@@ -71,8 +76,8 @@ def test_flipped_bit_is_detected(tmp_path: Path) -> None:
 def test_failed_write_changes_nothing(tmp_path: Path) -> None:
     pulled = loaded(tmp_path)
     pulled.add(FIRST, WEB)
-    (tmp_path / FILE).unlink()
-    (tmp_path / FILE).mkdir()  # a rename over it fails
+    (tmp_path / PULLED_IMAGES_FILE).unlink()
+    (tmp_path / PULLED_IMAGES_FILE).mkdir()  # a rename over it fails
     with pytest.raises(StoreError):
         pulled.add(image_id(2), WEB)
     with pytest.raises(StoreError):

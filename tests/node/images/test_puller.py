@@ -12,7 +12,7 @@ from node.containers.actions import Pull
 from node.containers.runtime import ProxyPull
 from node.device.disk_space import FreeSpace
 from node.images import retention
-from node.images.puller import ImagePuller, load_policy
+from node.images.puller import ImagePuller, load_signature_policy
 from node.images.registry_proxy.messages import ImageReady, ProxyReply, PullError, ServeImage
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import image
@@ -74,7 +74,7 @@ def test_podman_pulls_through_the_proxy() -> None:
     proxy = FakeProxy(ImageReady(id="", source="127.0.0.1:1/tutti/x", needed=MIB))
     puller = new_puller(proxy)
     asyncio.run(puller.pull_image(PULL))
-    own = retention.local_name(PULL.image, PULL.platform)
+    own = retention.local_image_name(PULL.image, PULL.platform)
     assert pulls(puller) == [ProxyPull("127.0.0.1:1/tutti/x", own)]
     assert not proxy.open
     assert proxy.partial == f"/state/layers/{PULL.platform.image_id[7:]}"
@@ -147,7 +147,7 @@ def test_oversized_image_fails_before_the_download() -> None:
 def test_signature_rule_applies_only_to_its_scope(tmp_path: Path) -> None:
     file = tmp_path / "policy.json"
     file.write_bytes(FEDORA)
-    result = load_policy([tmp_path / "none.json", file])
+    result = load_signature_policy([tmp_path / "none.json", file])
     assert not result.accepts_unsigned("registry.example/own/web")
     assert result.accepts_unsigned("registry.example/web")
 
@@ -156,11 +156,11 @@ def test_default_reject_policy_also_covers_the_proxy(tmp_path: Path) -> None:
     file = tmp_path / "policy.json"
     open_there = '"docker": {"r.example": [{"type": "insecureAcceptAnything"}]}'
     file.write_text(f'{{"default": [{{"type": "reject"}}], "transports": {{{open_there}}}}}')
-    assert not load_policy([file]).accepts_unsigned("r.example/web")
+    assert not load_signature_policy([file]).accepts_unsigned("r.example/web")
 
 
 def test_missing_or_invalid_policy_accepts_unsigned_images(tmp_path: Path) -> None:
     """Podman reports the problem itself."""
-    assert load_policy([tmp_path / "none.json"]).accepts_unsigned("r.example/web")
+    assert load_signature_policy([tmp_path / "none.json"]).accepts_unsigned("r.example/web")
     (tmp_path / "bad.json").write_bytes(b"{")
-    assert load_policy([tmp_path / "bad.json"]).accepts_unsigned("r.example/web")
+    assert load_signature_policy([tmp_path / "bad.json"]).accepts_unsigned("r.example/web")

@@ -27,7 +27,7 @@ OFFER = ImageReady(id="", source="x", needed=1)
 
 
 def new_repairer(folder: Path, *images: str, answer: ProxyReply = OFFER) -> ImageRepairer:
-    """Return a repairer that finds these images corrupt; it pulled only `IMAGE`."""
+    """Return a repairer that finds these images corrupt; it pulled only `IMAGE_FIELDS`."""
     runtime = FakeRuntime()
     space = FreeSpace(disk_free=1024 * MIB, memory_total=1, memory_available=1)
     puller = ImagePuller(

@@ -14,11 +14,11 @@ from node.device.disk_space import FreeSpace
 from node.images import retention
 from node.images.retention import (
     LOW_DISK_BYTES,
-    LOW_DISK_TTL,
+    LOW_DISK_IMAGE_TTL,
     ROLLBACK_IMAGE_TTL,
-    UNUSED_TTL,
+    UNUSED_IMAGE_TTL,
+    ImageRetentionInput,
     RetainedImages,
-    RetentionInput,
 )
 from tests.support import builders as a
 from tests.support.replicas import a_replica, image, image_id
@@ -35,7 +35,7 @@ def revision(version: int, **changes: Any) -> a.Deployment:
     return a.deployment(version=version, workloads=(workload,), **changes)
 
 
-def usage(*places: Any, newest: a.Deployment, **changes: Any) -> RetentionInput:
+def usage(*places: Any, newest: a.Deployment, **changes: Any) -> ImageRetentionInput:
     """Return the input for these slots, with all earlier revisions stored."""
     known = [*(revision(each) for each in range(1, newest.version)), newest]
     fields = {
@@ -44,10 +44,10 @@ def usage(*places: Any, newest: a.Deployment, **changes: Any) -> RetentionInput:
         "revisions": {(each.name, each.version): each for each in known},
         "proved": {},
     }
-    return RetentionInput(**{**fields, **changes})
+    return ImageRetentionInput(**{**fields, **changes})
 
 
-def retained_for(inputs: RetentionInput, *used: str) -> RetainedImages:
+def retained_for(inputs: ImageRetentionInput, *used: str) -> RetainedImages:
     return retention.retained_images(inputs, "amd64", used)
 
 
@@ -99,9 +99,11 @@ def test_rollback_target_that_is_not_stored_needs_no_image() -> None:
 
 
 def test_unused_image_is_removed_after_an_hour() -> None:
-    first = retention.choose_removal([FIRST], NOTHING, {}, AMPLE, 100.0)
-    assert (first.image, first.wake_at) == ("", 100.0 + UNUSED_TTL)
-    later = retention.choose_removal([FIRST], NOTHING, first.idle, AMPLE, 100.0 + UNUSED_TTL)
+    first = retention.choose_image_to_remove([FIRST], NOTHING, {}, AMPLE, 100.0)
+    assert (first.image, first.wake_at) == ("", 100.0 + UNUSED_IMAGE_TTL)
+    later = retention.choose_image_to_remove(
+        [FIRST], NOTHING, first.idle, AMPLE, 100.0 + UNUSED_IMAGE_TTL
+    )
     assert later.image == FIRST
     assert later.reason == "not needed for 60 min"
 
@@ -109,31 +111,42 @@ def test_unused_image_is_removed_after_an_hour() -> None:
 def test_spare_image_is_kept_for_a_day() -> None:
     spare = RetainedImages(spare=frozenset({FIRST}))
     idle = {FIRST: 0.0}
-    assert not retention.choose_removal([FIRST], spare, idle, AMPLE, ROLLBACK_IMAGE_TTL - 1).image
-    assert retention.choose_removal([FIRST], spare, idle, AMPLE, ROLLBACK_IMAGE_TTL).image == FIRST
+    assert not retention.choose_image_to_remove(
+        [FIRST], spare, idle, AMPLE, ROLLBACK_IMAGE_TTL - 1
+    ).image
+    assert (
+        retention.choose_image_to_remove([FIRST], spare, idle, AMPLE, ROLLBACK_IMAGE_TTL).image
+        == FIRST
+    )
 
 
 def test_pull_that_does_not_fit_shortens_the_ttl() -> None:
     spare = RetainedImages(spare=frozenset({FIRST}), disk=AMPLE.disk_free)
-    result = retention.choose_removal([FIRST], spare, {FIRST: 0.0}, AMPLE, LOW_DISK_TTL)
+    result = retention.choose_image_to_remove(
+        [FIRST], spare, {FIRST: 0.0}, AMPLE, LOW_DISK_IMAGE_TTL
+    )
     assert result.image == FIRST
 
 
 def test_nearly_full_disk_shortens_the_ttl() -> None:
     spare = RetainedImages(spare=frozenset({FIRST}))
-    assert not retention.choose_removal([FIRST], spare, {FIRST: 0.0}, FULL, LOW_DISK_TTL - 1).image
-    result = retention.choose_removal([FIRST], spare, {FIRST: 0.0}, FULL, LOW_DISK_TTL)
+    assert not retention.choose_image_to_remove(
+        [FIRST], spare, {FIRST: 0.0}, FULL, LOW_DISK_IMAGE_TTL - 1
+    ).image
+    result = retention.choose_image_to_remove(
+        [FIRST], spare, {FIRST: 0.0}, FULL, LOW_DISK_IMAGE_TTL
+    )
     assert result.image == FIRST
     assert result.reason.endswith("the disk is nearly full")
 
 
 def test_timer_restarts_if_the_image_was_needed_again() -> None:
-    first = retention.choose_removal([FIRST], NOTHING, {}, AMPLE, 0.0)
+    first = retention.choose_image_to_remove([FIRST], NOTHING, {}, AMPLE, 0.0)
     used = RetainedImages(needed=frozenset({FIRST}))
-    second = retention.choose_removal([FIRST], used, first.idle, AMPLE, 3000.0)
-    third = retention.choose_removal([FIRST], NOTHING, second.idle, AMPLE, 4000.0)
+    second = retention.choose_image_to_remove([FIRST], used, first.idle, AMPLE, 3000.0)
+    third = retention.choose_image_to_remove([FIRST], NOTHING, second.idle, AMPLE, 4000.0)
     assert third.image == ""
-    assert third.wake_at == 4000.0 + UNUSED_TTL
+    assert third.wake_at == 4000.0 + UNUSED_IMAGE_TTL
 
 
 SETS = st.frozensets(st.sampled_from("abcdef"), max_size=6)
@@ -149,12 +162,14 @@ SETS = st.frozensets(st.sampled_from("abcdef"), max_size=6)
 def test_removes_only_unneeded_pulled_images_after_their_ttl(
     pulled: frozenset[str], need: RetainedImages, idle: Mapping[str, float], free: int, now: float
 ) -> None:
-    result = retention.choose_removal(pulled, need, idle, replace(AMPLE, disk_free=free), now)
+    result = retention.choose_image_to_remove(
+        pulled, need, idle, replace(AMPLE, disk_free=free), now
+    )
     unused = pulled - need.needed
     assert result.idle.keys() == unused
     if result.image:
         assert result.image in unused
-        assert now - result.idle[result.image] >= LOW_DISK_TTL
+        assert now - result.idle[result.image] >= LOW_DISK_IMAGE_TTL
     else:
         assert (result.wake_at is None) == (not unused)
         assert result.wake_at is None or result.wake_at > now
@@ -169,7 +184,7 @@ def test_all_unused_images_and_no_used_ones_are_eventually_removed(
     for in_use, is_full in steps:
         inputs, space = RetainedImages(needed=in_use), FULL if is_full else AMPLE
         for _ in range(20):
-            result = retention.choose_removal(pulled, inputs, idle, space, now)
+            result = retention.choose_image_to_remove(pulled, inputs, idle, space, now)
             idle = dict(result.idle)
             assert result.image not in in_use
             pulled.discard(result.image)
@@ -188,12 +203,14 @@ def test_local_name_combines_tag_and_digest() -> None:
     result = msgspec.structs.replace(image(), tag="1.4")
     platform = result.platforms[0]
     digest = platform.manifest.removeprefix("sha256:")[:12]
-    assert retention.local_name(result, platform) == f"{result.reference}:1.4-{digest}"
+    assert retention.local_image_name(result, platform) == f"{result.reference}:1.4-{digest}"
 
 
 def test_long_tag_is_truncated() -> None:
     result = msgspec.structs.replace(image(), tag="t" * 128)
-    tag = retention.local_name(result, result.platforms[0]).rpartition(":")[2]
-    assert len(tag) == retention.TAG_MAX
+    tag = retention.local_image_name(result, result.platforms[0]).rpartition(":")[2]
+    assert len(tag) == retention.MAX_TAG_CHARS
     bare = msgspec.structs.replace(result, tag="")
-    assert retention.local_name(bare, result.platforms[0]).endswith(tag[-13:].replace("-", ":"))
+    assert retention.local_image_name(bare, result.platforms[0]).endswith(
+        tag[-13:].replace("-", ":")
+    )

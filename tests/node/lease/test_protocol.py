@@ -188,7 +188,7 @@ def test_lease_needs_a_quorum_and_counts_from_the_request() -> None:
     assert holder.held(10.1) is None
     holder.receive(granted, "d-v", VOTERS, 13.0)
     assert holder.until == 18.0
-    assert holder.held(18.0 - protocol.KILL_MARGIN) is None
+    assert holder.held(18.0 - protocol.KILL_BEFORE_EXPIRY_SECONDS) is None
 
 
 def test_renewal_may_be_sent_early() -> None:
@@ -375,7 +375,7 @@ def test_new_holder_learns_the_note_of_the_previous_one() -> None:
     first = LeaseHolder(me="d-a", slot=SLOT, term=1, lease=LEASE)
     assert first.newest_note is None
     collect(first, voters, {"d-a", "d-b"}, 0.0)
-    assert first.newest_note == protocol.NO_NOTE
+    assert first.newest_note == protocol.NO_JOB_NOTE
     first.record_note("run#1")
     assert not first.is_note_recorded("run#1")
     collect(first, voters, {"d-a", "d-b"}, 1.0)

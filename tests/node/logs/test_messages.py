@@ -23,7 +23,7 @@ def test_messages_round_trip_however_the_stream_is_split(size):
 
 
 def test_rejects_oversized_and_invalid_data():
-    bomb = LogChunk(source="abc", packed=zlib.compress(bytes(messages.RECORDS_MAX + 1)))
+    bomb = LogChunk(source="abc", packed=zlib.compress(bytes(messages.CHUNK_MAX_BYTES + 1)))
     for chunk in (bomb, LogChunk(source="abc", packed=b"no zlib")):
         with pytest.raises(WireError, match="cannot unpack"):
             messages.decompress(chunk)

@@ -34,7 +34,7 @@ def routes_via(local_gateway, relay=""):
     known = (*a.enrolled(ME, NEIGHBOUR, FAR), *map(a.signed, DEPLOYMENTS))
     ledger = a.ledger_of(known, me=ME.id)
     ledger.others[type(plan)] = {plan.site: plan}
-    return gateways.routes(ledger)
+    return gateways.gateway_routes(ledger)
 
 
 def test_gateway_tunnels_to_the_remote_gateway_through_the_relay():

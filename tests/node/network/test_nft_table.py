@@ -89,7 +89,7 @@ def test_balances_allowed_callers_over_healthy_replicas():
     )
     table = nft_table.build_table(state)
     targets = list(table["replicas"].values())
-    assert len(targets) == nft_table.BUCKET_COUNT
+    assert len(targets) == nft_table.LB_BUCKET_COUNT
     assert targets.count("240.0.0.2 . 80") == targets.count("240.0.0.4 . 80") == 10
     assert list(table["may_call"]) == ["240.0.0.5 . 241.1.2.3 . tcp . 80"]
 
@@ -180,7 +180,7 @@ def test_devices_spread_calls_evenly_over_many_replicas():
             )["replicas"].values()
         )
         assert len(called) == count
-        assert max(called.values()) - min(called.values()) <= nft_table.BUCKET_COUNT
+        assert max(called.values()) - min(called.values()) <= nft_table.LB_BUCKET_COUNT
 
 
 def test_routes_a_function_to_a_local_then_a_remote_listener():

@@ -30,9 +30,9 @@ def view(gossip, state="alive"):
 
 def test_ignores_a_subnet_number_assigned_twice():
     """Otherwise a compromised hub could divert one device's connections to another."""
-    actual = peers.device_numbers(plan((ONE, 1), (OTHER, 7), (THIRD, 7)))
+    actual = peers.device_subnet_numbers(plan((ONE, 1), (OTHER, 7), (THIRD, 7)))
     assert actual == {ONE: 1}
-    assert peers.device_numbers(None) == {}
+    assert peers.device_subnet_numbers(None) == {}
 
 
 def test_remote_address_uses_the_peers_subnet():

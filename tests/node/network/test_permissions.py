@@ -78,7 +78,7 @@ def test_a_scopes_login_does_not_override_the_fleets_for_other_images(device):
     bobs = documents.sign(replace(a.decode_unverified(bobs)[0], scope="bobs"), a.signing_key("bob"))
     device.receive(envelope.bundle([revision("bob"), owners, bobs]))
     assert permissions.registry_access(device, image) == scoped
-    assert permissions.is_image_confined(device, image)
+    assert permissions.is_image_unprivileged(device, image)
     device.receive(envelope.bundle([revision("operator", name="till", scope="")]))
     assert permissions.registry_access(device, image) == fleets
-    assert not permissions.is_image_confined(device, image)
+    assert not permissions.is_image_unprivileged(device, image)

@@ -23,9 +23,9 @@ def test_parses_a_dump_including_peers_without_a_handshake():
         (second, "(none)", "(none)", "240.0.3.0/24", "0", "0", "148", "off"),
     ]
     dump = "".join("\t".join(fields) + "\n" for fields in lines)
-    assert wireguard.parse_dump(dump, [peer(0), peer(1), peer(2)]) == (
+    assert wireguard.parse_wg_dump(dump, [peer(0), peer(1), peer(2)]) == (
         TunnelStats(device="d-0", endpoint=endpoint, last_handshake=1767225600, received=5, sent=7),
         TunnelStats(device="d-1", sent=148),
         TunnelStats(device="d-2"),
     )
-    assert wireguard.parse_dump("", [peer(0)]) == (TunnelStats(device="d-0"),)
+    assert wireguard.parse_wg_dump("", [peer(0)]) == (TunnelStats(device="d-0"),)

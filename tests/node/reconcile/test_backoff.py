@@ -84,7 +84,7 @@ def test_unhealthy_run_counts_once():
 def test_waits_for_podmans_own_restart():
     down = exited(ALIVE, 137, restart_pending=True)
     record = observe(observe(RestartRecord(), ALIVE, 100.0), down, 101.0)
-    assert backoff.grace_until(record, down) == 101.0 + backoff.PODMAN_RESTART_GRACE
+    assert backoff.podman_restart_deadline(record, down) == 101.0 + backoff.PODMAN_RESTART_GRACE
     assert record.failures == 0
 
 
@@ -100,14 +100,14 @@ def test_missing_podman_restart_counts_as_a_failure():
     down = exited(ALIVE, 137, restart_pending=True)
     record = observe(observe(RestartRecord(), ALIVE, 100.0), down, 101.0)
     record = observe(record, down, 101.0 + backoff.PODMAN_RESTART_GRACE)
-    assert backoff.grace_until(record, down) is None
+    assert backoff.podman_restart_deadline(record, down) is None
     assert record.failures == 1
 
 
 def test_lost_process_counts_only_after_a_grace_period():
     lost = replace(ALIVE, is_alive=False)
     record = observe(observe(RestartRecord(), ALIVE, 100.0), lost, 101.0)
-    assert backoff.grace_until(record, lost) == 101.0 + backoff.LOST_AFTER
+    assert backoff.podman_restart_deadline(record, lost) == 101.0 + backoff.PROCESS_LOST_TIMEOUT
     assert observe(record, lost, 103.0).failures == 1
 
 

@@ -49,7 +49,7 @@ class JobDevice(Device):
         """Plan once, as the daemon does."""
         here = self.model.sighting.containers
         jobs = self.runs.advance(wanted, here, frozenset(), self.history)
-        ready = start_order.wait_for_needs(jobs, self.statuses)
+        ready = start_order.wait_for_dependencies(jobs, self.statuses)
         plan = self.plan(ready, jobs=self.runs.states)
         self.statuses = plan.statuses
         return plan
@@ -66,7 +66,7 @@ class JobDevice(Device):
                     if isinstance(action, Start):
                         self.runs.mark_started(action.slot, action.version)
                     self.model.perform(action)
-                self.history = outcome.chain_succeeded(self.history, chain, self.now)
+                self.history = outcome.record_actions_succeeded(self.history, chain, self.now)
         raise AssertionError(f"did not converge: {plan.actions}")
 
     def end(self, code: int = 0) -> None:

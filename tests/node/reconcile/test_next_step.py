@@ -9,16 +9,16 @@ from node.containers.actions import Create, Remove, Start, Stop, WipeSecrets
 from node.containers.replica import Container
 from node.reconcile import backoff, next_step
 from node.reconcile.backoff import RestartRecord
-from node.reconcile.next_step import ReplicaInput
+from node.reconcile.next_step import ReplicaPlanningInput
 from tests.support.replicas import HOST, a_container, a_replica, a_workload, exited
 
 WEB = a_replica()
 
 
-def make_input(current: Container | None, **changes) -> ReplicaInput:
+def make_input(current: Container | None, **changes) -> ReplicaPlanningInput:
     """Return the input for one replica whose container has run long enough."""
     record = RestartRecord(process_key=current.process_key if current else "")
-    built = ReplicaInput(replica=WEB, host=HOST, current=current, record=record, now=100.0)
+    built = ReplicaPlanningInput(replica=WEB, host=HOST, current=current, record=record, now=100.0)
     return replace(built, **changes)
 
 
@@ -35,7 +35,7 @@ def test_replica_without_a_health_check_is_healthy_after_min_uptime(ran_for, sho
     record = RestartRecord(process_key=current.process_key, since=100.0 - ran_for)
     step = next_step.plan_replica(make_input(current, record=record))
     assert (step.state, step.is_healthy) == shown
-    assert step.wake_at == (None if step.is_healthy else backoff.stable_at(record))
+    assert step.wake_at == (None if step.is_healthy else backoff.min_uptime_reached_at(record))
 
 
 def test_replica_is_not_healthy_while_its_start_is_in_progress():

@@ -8,7 +8,7 @@ from tests.support.replicas import PodmanModel, a_replica
 def test_pull_respects_the_registrys_retry_after():
     device = Device(PodmanModel())
     plan = device.plan([a_replica()])
-    device.history = outcome.chain_failed(
+    device.history = outcome.record_actions_failed(
         device.history, plan.chains[0], "429", device.now, retry_after=21600.0
     )
     plan = device.plan([a_replica()])
@@ -20,5 +20,5 @@ def test_old_revisions_failure_does_not_count_against_the_new_one():
     device = Device(PodmanModel())
     (chain,) = device.plan([a_replica()]).chains
     device.plan([a_replica(version=2)])
-    after = outcome.chain_failed(device.history, chain, "refused", device.now)
+    after = outcome.record_actions_failed(device.history, chain, "refused", device.now)
     assert after == device.history

@@ -135,14 +135,16 @@ def test_full_disk_blocks_the_pull():
     plan = Device(PodmanModel()).plan([a_replica()], free_space=space)
     assert plan.actions == ()
     assert "disk" in plan.statuses[0].reason
-    assert plan.wake_at == 1000.0 + planner.SPACE_RETRY_INTERVAL
+    assert plan.wake_at == 1000.0 + planner.LOW_SPACE_RETRY_INTERVAL
 
 
 def test_failed_pull_is_retried_with_backoff():
     device = Device(PodmanModel())
     for _ in range(2):
         plan = device.plan([a_replica()])
-        device.history = outcome.chain_failed(device.history, plan.chains[0], "refused", device.now)
+        device.history = outcome.record_actions_failed(
+            device.history, plan.chains[0], "refused", device.now
+        )
     plan = device.plan([a_replica()])
     assert (plan.actions, plan.wake_at) == ((), device.now + 1)
     assert plan.statuses[0].reason == "refused"
@@ -183,11 +185,15 @@ def test_failed_prefetch_backs_off_without_blocking_others():
     device = ready(a_replica())
     for _ in range(3):
         (chain,) = device.plan([a_replica()], standbys=LATER).chains
-        device.history = outcome.chain_failed(device.history, chain, "no such image", device.now)
+        device.history = outcome.record_actions_failed(
+            device.history, chain, "no such image", device.now
+        )
         device.plan([a_replica()], standbys=LATER, busy={"web/web.2"})
     assert chain.subject == "db/db.4:1"
     plan = device.plan([a_replica()], standbys=LATER)
-    device.history = outcome.chain_failed(device.history, chain, "no such image", device.now)
+    device.history = outcome.record_actions_failed(
+        device.history, chain, "no such image", device.now
+    )
     plan = device.plan([a_replica()], standbys=LATER)
     assert (plan.actions, plan.wake_at) == ((), device.now + 1)
 
@@ -262,7 +268,7 @@ def test_container_with_a_lost_process_is_recreated():
     lost = replace(running(device.model, a_replica()), is_alive=False)
     device.model.add(lost)
     assert kinds(device.plan([a_replica()])) == []
-    device.now += backoff.LOST_AFTER
+    device.now += backoff.PROCESS_LOST_TIMEOUT
     assert kinds(device.plan([a_replica()])) == [Remove, Create, Start]
 
 
@@ -292,7 +298,7 @@ def test_exited_container_over_its_storage_limit_is_recreated():
     old = running(device.model, wanted)
     device.model.crash(old)
     device.plan([wanted])
-    device.now += backoff.LOST_AFTER
+    device.now += backoff.PROCESS_LOST_TIMEOUT
     plan = device.plan([wanted], storage_violations={old.id: "wrote 9 MiB"})
     assert kinds(plan) == [Remove, Create, Start]
 

@@ -140,7 +140,7 @@ def test_backoff_never_delays_a_newer_revision(model, old, new, failures):
     device = Device(model)
     for _ in range(failures):
         for chain in device.plan(old).chains:
-            device.history = outcome.chain_failed(device.history, chain, "no", device.now)
+            device.history = outcome.record_actions_failed(device.history, chain, "no", device.now)
     newer = [replace(each, version=each.version + 10) for each in new]
     waited_from = device.now
     device.settle(newer)

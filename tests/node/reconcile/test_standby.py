@@ -21,19 +21,19 @@ def test_missing_image_is_listed_once():
 )
 def test_strict_or_stateful_replica_gets_no_standby_container(changes):
     replica = a_replica("db/db.1", workload=a_workload(**changes))
-    assert standby.standby_slots([replica], set()) == {}
+    assert standby.replicas_to_precreate([replica], set()) == {}
 
 
 def test_own_slots_get_no_standby_container():
-    assert standby.standby_slots([MOVABLE], set()) == {MOVABLE.slot: MOVABLE}
-    assert standby.standby_slots([MOVABLE], {MOVABLE.slot}) == {}
+    assert standby.replicas_to_precreate([MOVABLE], set()) == {MOVABLE.slot: MOVABLE}
+    assert standby.replicas_to_precreate([MOVABLE], {MOVABLE.slot}) == {}
 
 
 def test_standby_must_be_unstarted_and_up_to_date():
-    standbys = standby.standby_slots([MOVABLE], set())
+    standbys = standby.replicas_to_precreate([MOVABLE], set())
     built = a_container(MOVABLE, state="created", is_alive=False)
     assert standby.is_standby(built, standbys, HOST)
     assert not standby.is_standby(a_container(MOVABLE), standbys, HOST)
     assert not standby.is_standby(built, {}, HOST)
-    later = standby.standby_slots([replace(MOVABLE, term=MOVABLE.term + 1)], set())
+    later = standby.replicas_to_precreate([replace(MOVABLE, term=MOVABLE.term + 1)], set())
     assert not standby.is_standby(built, later, HOST)  # its environment says the term

@@ -40,27 +40,27 @@ def status(
 )
 def test_service_waits_for_its_needs(statuses, waits_for):
     """A needed service may have any revision; a needed job must have the same."""
-    *others, web = start_order.wait_for_needs([MIGRATE, DB, WEB], statuses)
+    *others, web = start_order.wait_for_dependencies([MIGRATE, DB, WEB], statuses)
     assert web.waits_for == waits_for
     assert others == [MIGRATE, DB]
 
 
 def test_existing_wait_reason_is_kept():
     waiting = replace(WEB, waits_for="waiting for secret web/t")
-    assert start_order.wait_for_needs([waiting], []) == (waiting,)
+    assert start_order.wait_for_dependencies([waiting], []) == (waiting,)
 
 
 def test_workflow_steps_are_not_ordered_here():
     step = a_replica(
         "web/s.1", workload=a_workload(name="s", run=Run(), needs=("migrate",)), inputs=("migrate",)
     )
-    assert start_order.wait_for_needs([MIGRATE, step], []) == (MIGRATE, step)
+    assert start_order.wait_for_dependencies([MIGRATE, step], []) == (MIGRATE, step)
 
 
 def test_a_renamed_workload_opens_its_volume_after_the_old_one_stopped() -> None:
     renamed = a_replica("web/pg.1", workload=a_workload(name="pg", volumes=DATA))
     old = a_container(DB)
-    waiting, stateless = start_order.wait_for_removed((renamed, WEB), [old])
+    waiting, stateless = start_order.wait_for_removed_workloads((renamed, WEB), [old])
     assert (bool(waiting.waits_for), stateless.waits_for) == (True, "")
-    assert start_order.wait_for_removed((renamed,), [exited(old)]) == (renamed,)
-    assert start_order.wait_for_removed((renamed, DB), [old]) == (renamed, DB)
+    assert start_order.wait_for_removed_workloads((renamed,), [exited(old)]) == (renamed,)
+    assert start_order.wait_for_removed_workloads((renamed, DB), [old]) == (renamed, DB)

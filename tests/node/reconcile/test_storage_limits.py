@@ -30,7 +30,7 @@ def test_layer_is_measured_when_the_limit_may_be_reached(readings, now, is_due):
     count = LAST
     for free in readings:
         count = storage_limits.with_free_space(count, free * MIB)
-    assert storage_limits.is_due(count, 100 * MIB, now) is is_due
+    assert storage_limits.is_measurement_due(count, 100 * MIB, now) is is_due
 
 
 def test_only_running_containers_with_a_limit_are_watched():

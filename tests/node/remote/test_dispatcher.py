@@ -20,7 +20,7 @@ from node.desired.observed import ObservedState
 from node.device import identity, journal
 from node.device.device import open_device
 from node.remote.call import CallContext
-from node.remote.dispatcher import COMMAND_TIMEOUT, PENDING_MAX, CallDispatcher
+from node.remote.dispatcher import COMMAND_TIMEOUT, MAX_PENDING_HANDSHAKES, CallDispatcher
 from node.settings import Settings
 from tests.support import builders as a
 from tests.support import replicas
@@ -110,7 +110,7 @@ class Caller:
         return frame
 
     async def shake_hands(self):
-        self.send(frames.GREETING, handshake.encode_greeting(self.ephemeral))
+        self.send(frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(self.ephemeral))
         content = (await self.receive()).content
         sign = self.target.keys.public.sign
         self.device_key = handshake.verify_introduction(self.call, self.ephemeral, content, sign)
@@ -130,7 +130,7 @@ class Caller:
 
     def send_command(self, *args, **changes):
         self.sealed = self.channel.seal(self.command(*args, **changes))
-        self.send(frames.SEALED, self.sealed)
+        self.send(frames.ENCRYPTED_FRAME, self.sealed)
 
     async def wait_for_end(self):
         while not isinstance(
@@ -193,10 +193,10 @@ async def test_ignores_a_replayed_command(target, dispatcher):
     await until(lambda: target.stops)
     mark_restarted(target)
     await caller.wait_for_end()
-    caller.send(frames.SEALED, caller.sealed)
-    caller.send(frames.GREETING, handshake.encode_greeting(caller.ephemeral))
+    caller.send(frames.ENCRYPTED_FRAME, caller.sealed)
+    caller.send(frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(caller.ephemeral))
     await caller.receive()
-    caller.send(frames.SEALED, caller.sealed)
+    caller.send(frames.ENCRYPTED_FRAME, caller.sealed)
     await asyncio.sleep(0)
     assert len(target.stops) == 1
     assert target.agent.intake.refusals
@@ -235,7 +235,7 @@ async def test_rejects_a_command_after_the_handshake_expired(target, dispatcher)
 async def test_forged_frame_does_not_break_a_pending_call(target, dispatcher):
     caller = Caller(target, dispatcher)
     await caller.shake_hands()
-    caller.send(frames.SEALED, bytes(100))
+    caller.send(frames.ENCRYPTED_FRAME, bytes(100))
     caller.send_command()
     assert caller.call in dispatcher.active
 
@@ -250,38 +250,38 @@ async def test_replies_unknown_after_a_lost_command_or_a_restart(target, dispatc
             caller.channel = CallChannel(
                 key=caller.ephemeral.shared_key(a.HUB.public), is_device=False
             )
-        caller.send(frames.SEALED, caller.channel.encode_credit())
-        assert (await caller.receive()).kind == frames.UNKNOWN
+        caller.send(frames.ENCRYPTED_FRAME, caller.channel.encode_credit())
+        assert (await caller.receive()).kind == frames.UNKNOWN_CALL_FRAME
 
 
 async def test_ignores_frames_after_the_end_of_a_call(target, dispatcher):
     """The result is in transit, so the call must not be reported as lost."""
     caller = await start_call(target, dispatcher, signer=a.HUB)
     await caller.wait_for_end()
-    caller.send(frames.SEALED, caller.channel.encode_credit())
+    caller.send(frames.ENCRYPTED_FRAME, caller.channel.encode_credit())
     await Caller(target, dispatcher, 2).shake_hands()
 
 
 async def test_closing_the_call_cancels_its_task(target, dispatcher):
     caller = await start_call(target, dispatcher)
     await until(lambda: target.stops)
-    caller.send(frames.SEALED, caller.channel.encode_end(CallEnd()))
+    caller.send(frames.ENCRYPTED_FRAME, caller.channel.encode_end(CallEnd()))
     await until(lambda: not dispatcher.active)
 
 
 async def test_pending_handshakes_are_bounded(target, dispatcher):
-    for number in range(3 * PENDING_MAX):
+    for number in range(3 * MAX_PENDING_HANDSHAKES):
         target.now += 1.0
         Caller(target, dispatcher, number).send(
-            frames.GREETING, handshake.encode_greeting(EphemeralKey(os.urandom(32)))
+            frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(EphemeralKey(os.urandom(32)))
         )
-    assert len(dispatcher.pending) == PENDING_MAX
+    assert len(dispatcher.pending) == MAX_PENDING_HANDSHAKES
 
 
 async def test_handshakes_are_rate_limited(target, dispatcher):
     """A small board can sign only a few hundred a second."""
-    for number in range(3 * PENDING_MAX):
+    for number in range(3 * MAX_PENDING_HANDSHAKES):
         Caller(target, dispatcher, number).send(
-            frames.GREETING, handshake.encode_greeting(EphemeralKey(os.urandom(32)))
+            frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(EphemeralKey(os.urandom(32)))
         )
-    assert target.agent.intake.refusals["call: too-many"] == 2 * PENDING_MAX
+    assert target.agent.intake.refusals["call: too-many"] == 2 * MAX_PENDING_HANDSHAKES

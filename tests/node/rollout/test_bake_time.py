@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from edge.errors import WireError
 from node.rollout import bake_time
 from node.rollout.bake_time import NO_BAKE_TIME, BakeCriteria, BakeState, BakeTracker, HealthSample
-from node.rollout.failures import LOGS_MAX, FailureLog
+from node.rollout.failures import MAX_FAILURES_WITH_LOGS, FailureLog
 from tests.support import builders as a
 
 SLOT = "web/web.1"
@@ -211,7 +211,7 @@ def test_restarts_before_the_first_start_do_not_count():
     tracker = baking()
     tracker.mark_started(SLOT, 1)
     tracker.mark_started("web/other.1", 2)
-    for _ in range(bake_time.STARTS_MAX):
+    for _ in range(bake_time.MAX_DAEMON_STARTS):
         tracker = restarted(tracker)
     assert tracker.state.watched
     assert not tracker.failures()
@@ -221,7 +221,7 @@ def test_third_restart_fails_the_revision():
     """The revision may be what takes the device down."""
     tracker = baking()
     tracker.mark_started(SLOT, 2)
-    for _ in range(bake_time.STARTS_MAX - 1):
+    for _ in range(bake_time.MAX_DAEMON_STARTS - 1):
         tracker = restarted(tracker)
         assert tracker.state.watched
     tracker = restarted(tracker)
@@ -247,7 +247,7 @@ def test_only_the_newest_failures_keep_their_logs():
     reported = tracker.failures()
     logged = [each.slot for each in reported if each.sealed_log]
     assert logged == [each.slot for each in reported if tracker.last_lines(each)]
-    assert logged == sorted(list(criteria)[-LOGS_MAX:])
+    assert logged == sorted(list(criteria)[-MAX_FAILURES_WITH_LOGS:])
 
 
 def test_damaged_state_raises_a_wire_error():
@@ -299,7 +299,7 @@ def test_started_bake_time_always_ends(steps):
         if result.failing or result.passed:
             return
     if tracker.state.watched:
-        assert starts < bake_time.STARTS_MAX
+        assert starts < bake_time.MAX_DAEMON_STARTS
         tracker.evaluate([STARTING], now)
         assert tracker.evaluate([STARTING], now + CRITERIA.deadline).failing
 

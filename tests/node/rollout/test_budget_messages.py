@@ -19,8 +19,8 @@ MESSAGES = (BudgetRequest(LONG, HUGE, HUGE), BudgetReply(LONG, HUGE, HUGE, 1024,
 def test_intent_round_trips_and_fits_a_gossip_entry() -> None:
     body = budget_messages.encode_intent(INTENT)
     assert budget_messages.decode_intent(body) == INTENT
-    assert len(body) <= budget_messages.INTENT_MAX <= wire.GOSSIP_BODY_MAX
-    assert len(budget_messages.gossip_key(LONG)) <= wire.KEY_MAX
+    assert len(body) <= budget_messages.MAX_UPDATE_INTENT_BYTES <= wire.GOSSIP_BODY_MAX
+    assert len(budget_messages.gossip_key(LONG)) <= wire.GOSSIP_KEY_LENGTH_MAX
 
 
 @pytest.mark.parametrize("message", MESSAGES)
@@ -30,7 +30,7 @@ def test_messages_round_trip_and_differ_from_lease_messages(
     """Both kinds arrive on the same channel."""
     body = budget_messages.encode_message(message)
     assert budget_messages.decode_message(body) == message
-    assert len(body) <= budget_messages.MESSAGE_MAX <= wire.BODY_MAX
+    assert len(body) <= budget_messages.MAX_MESSAGE_BYTES <= wire.APP_MESSAGE_BYTES_MAX
     assert protocol.decode(body) is None
     assert (
         budget_messages.decode_message(protocol.encode(protocol.LeaseReleased("web/web.1", 1, 1)))

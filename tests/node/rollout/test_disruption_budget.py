@@ -14,10 +14,10 @@ from edge.rollout.shapes import Limit
 from netmesh.view import NEVER
 from node.rollout.budget_messages import BudgetReply, BudgetRequest, UpdateIntent
 from node.rollout.disruption_budget import (
-    ANSWER_TTL,
-    MAX_ASK_INTERVAL,
-    PROMISE_TTL,
-    SILENCE_GRACE,
+    BUDGET_REPLY_TTL,
+    MAX_REQUEST_INTERVAL,
+    NO_STOP_PROMISE_TTL,
+    SILENT_PEER_GRACE_PERIOD,
     STARTUP_GRACE,
     BudgetInput,
     BudgetPeer,
@@ -138,12 +138,12 @@ def test_unseen_peer_counts_during_startup_or_if_planned() -> None:
 
 
 def test_silent_peer_eventually_stops_blocking() -> None:
-    for quiet, within in ((peer("n9", intent=None), SILENCE_GRACE), (peer("n9"), 60.0)):
+    for quiet, within in ((peer("n9", intent=None), SILENT_PEER_GRACE_PERIOD), (peer("n9"), 60.0)):
         budget, inputs = new_budget(), budget_input(quiet, timeout=60.0)
         now = NOW
         while not budget.step(inputs, [], now).is_granted:
             now += 0.5
-        assert within <= now - NOW <= within + MAX_ASK_INTERVAL
+        assert within <= now - NOW <= within + MAX_REQUEST_INTERVAL
 
 
 def test_device_waits_without_asking_behind_a_higher_priority_peer() -> None:
@@ -205,18 +205,18 @@ def test_promise_holds_until_expiry_if_the_intent_is_missing() -> None:
     idle = budget_input(late, wants_update=False)
     budget.step(idle, [(late.device, BudgetRequest("web", 7, 1))], NOW)
     site_input = budget_input(replace(late, intent=None), limit=Limit(count=2))
-    assert not budget.step(site_input, [], NOW + PROMISE_TTL - 0.01).is_granted
-    assert budget.step(site_input, [], NOW + PROMISE_TTL).is_granted
+    assert not budget.step(site_input, [], NOW + NO_STOP_PROMISE_TTL - 0.01).is_granted
+    assert budget.step(site_input, [], NOW + NO_STOP_PROMISE_TTL).is_granted
 
 
 def test_promise_outlasts_the_reply() -> None:
     """A reply's validity counts from the request, a promise's from the reply."""
-    assert PROMISE_TTL > ANSWER_TTL
+    assert NO_STOP_PROMISE_TTL > BUDGET_REPLY_TTL
     budget, site_input = new_budget(), budget_input(peer("n8"), peer("n9"))
     asks = budget.step(site_input, [], NOW).messages
     one, two = replies_to(asks)
     budget.step(site_input, [one], NOW + 0.1)
-    assert not budget.step(site_input, [two], NOW + ANSWER_TTL).is_granted
+    assert not budget.step(site_input, [two], NOW + BUDGET_REPLY_TTL).is_granted
 
 
 def test_no_promise_without_a_matching_intent() -> None:
@@ -244,7 +244,7 @@ def test_restarted_device_waits_for_forgotten_promises_to_expire() -> None:
     decision = budget.step(site_input, replies, NOW + 1.1)
     assert decision.waits == "waiting for neighbours: just started"
     assert decision.wake_at is not None
-    assert decision.wake_at <= NOW + PROMISE_TTL
+    assert decision.wake_at <= NOW + NO_STOP_PROMISE_TTL
 
 
 def test_unhealthy_replicas_do_not_block_each_other() -> None:
@@ -280,7 +280,7 @@ def test_budget_is_not_idle_while_a_promise_holds() -> None:
         budget_input(late, wants_update=False), [(late.device, BudgetRequest("web", 7, 1))], NOW
     )
     assert not budget.is_idle(NOW + 1)
-    assert budget.is_idle(NOW + PROMISE_TTL)
+    assert budget.is_idle(NOW + NO_STOP_PROMISE_TTL)
 
 
 # Property tests over whole sites; each example simulates several minutes.

@@ -25,8 +25,8 @@ def history_after(failed) -> FailureHistory:
 def test_history_is_bounded_and_logs_match_failures(failed):
     history = history_after(failed)
     versions = [each.slot for each in history.bad.values()]
-    assert all(versions.count(slot) <= failures.MAX_FAILURES_PER_SLOT for slot in versions)
-    assert len(history.lines) <= failures.LOGS_MAX
+    assert all(versions.count(slot) <= failures.MAX_FAILURES_PER_REPLICA for slot in versions)
+    assert len(history.lines) <= failures.MAX_FAILURES_WITH_LOGS
     sealed = {name for name, each in history.bad.items() if each.sealed_log}
     assert sealed == history.lines.keys()
 
@@ -41,10 +41,10 @@ def test_logs_are_dropped_with_their_failure(failed):
 def test_report_has_the_newest_failures_sorted_by_slot():
     bad = [
         Failure(slot=f"web/web.{n}", deployment="web", version=1, at=float(n))
-        for n in range(1, failures.MAX_REPORTED + 3)
+        for n in range(1, failures.MAX_REPORTED_FAILURES + 3)
     ]
-    reported = failures.for_report(bad)
-    assert len(reported) == failures.MAX_REPORTED
+    reported = failures.failures_to_report(bad)
+    assert len(reported) == failures.MAX_REPORTED_FAILURES
     assert {each.at for each in bad} - {each.at for each in reported} == {1.0, 2.0}
     assert list(reported) == sorted(reported, key=lambda each: each.slot)
 
@@ -52,12 +52,12 @@ def test_report_has_the_newest_failures_sorted_by_slot():
 def test_long_reason_is_truncated():
     failure = Failure(slot="web/web.1", deployment="web", version=2, reason="x" * 999)
     (retained,) = failures.add({}, {}, failure, failures.EMPTY_LOG).bad.values()
-    assert retained.reason == "x" * failures.REASON_MAX
+    assert retained.reason == "x" * failures.MAX_REASON_LENGTH
 
 
 def test_last_lines_are_bounded_and_sanitised():
     log = b"\n".join(b"line %d" % number for number in range(100)) + b"\n\x1b[2Jend\xff"
     lines = failures.last_lines(log).splitlines()
-    assert len(lines) == failures.LINES_MAX
+    assert len(lines) == failures.MAX_LOG_LINES
     assert lines[-1] == "end\N{REPLACEMENT CHARACTER}"
-    assert len(failures.last_lines("ä".encode() * 9_000).encode()) <= failures.LOG_MAX
+    assert len(failures.last_lines("ä".encode() * 9_000).encode()) <= failures.MAX_LOG_BYTES

@@ -1,7 +1,7 @@
 """Other devices' health reports about a revision."""
 
 from node.rollout import health_reports
-from node.rollout.health_reports import HealthProofs
+from node.rollout.health_reports import PeerHealthReports
 from tests.support import builders as a
 
 N1, N2 = a.Device("n1"), a.Device("n2")
@@ -11,7 +11,7 @@ BAD = a.report(N1, 2, failures=(a.model.Failure(slot="web/web.1", deployment="we
 
 
 def test_passed_result_is_recorded_once():
-    proofs = HealthProofs()
+    proofs = PeerHealthReports()
     assert proofs.add_reports([GOOD], STAGED)
     assert not proofs.add_reports([GOOD], STAGED)
     assert [each.node for each in proofs.results_for("web", 2)] == ["n1"]
@@ -20,7 +20,7 @@ def test_passed_result_is_recorded_once():
 
 def test_older_report_does_not_undo_a_failure():
     """The hub can replay any report."""
-    proofs = HealthProofs()
+    proofs = PeerHealthReports()
     assert proofs.add_reports([GOOD, BAD], STAGED)
     assert not proofs.add_reports([GOOD], STAGED)
     assert proofs.has_failed("web", 2)
@@ -28,11 +28,11 @@ def test_older_report_does_not_undo_a_failure():
 
 def test_healthy_without_passing_bake_time_is_no_proof():
     healthy = a.report(N1, replicas=(a.status("web/web.1", 2),))
-    assert not HealthProofs().add_reports([healthy], STAGED)
+    assert not PeerHealthReports().add_reports([healthy], STAGED)
 
 
 def test_only_the_newest_revision_is_tracked():
-    proofs = HealthProofs()
+    proofs = PeerHealthReports()
     proofs.add_reports([GOOD], STAGED)
     proofs.add_reports([], {"web": a.deployment(version=3, rollout=a.rollout(), fallback=2)})
     assert not proofs.results
@@ -40,12 +40,12 @@ def test_only_the_newest_revision_is_tracked():
 
 
 def test_memory_is_bounded():
-    proofs = HealthProofs()
+    proofs = PeerHealthReports()
     many = [a.report(a.Device(f"n{each}"), replicas=GOOD.replicas) for each in range(60)]
     assert proofs.add_reports(many, STAGED)
-    assert len(proofs.results_for("web", 2)) == health_reports.DEVICES_MAX
+    assert len(proofs.results_for("web", 2)) == health_reports.MAX_TRACKED_DEVICES
     names = [f"d{each}" for each in range(100)]
     deployments = {name: a.deployment(name, 2, rollout=a.rollout(), fallback=1) for name in names}
     slots = tuple(a.status(f"{name}/{name}.1", 2, proved=True) for name in names)
     assert proofs.add_reports([a.report(N2, replicas=slots)], deployments)
-    assert len(proofs.results) == health_reports.DEPLOYMENTS_MAX
+    assert len(proofs.results) == health_reports.MAX_TRACKED_DEPLOYMENTS

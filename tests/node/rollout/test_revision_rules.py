@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 
 from edge.rollout.shapes import Window
 from node.rollout import revision_rules
-from node.rollout.health_reports import HealthProofs
-from node.rollout.revision_rules import ALLOWED, DEFERRED, RolloutGates
+from node.rollout.health_reports import PeerHealthReports
+from node.rollout.revision_rules import REVISION_ALLOWED, REVISION_DEFERRED, RolloutGates
 from tests.support import builders as a
 
 NEWEST = a.deployment(version=3, rollout=a.rollout(), fallback=2)
@@ -21,10 +21,10 @@ def place(version: int) -> a.model.ReplicaPlace:
     return a.place(SLOT, version)
 
 
-def reports(*devices: str, is_bad: bool = False) -> HealthProofs:
+def reports(*devices: str, is_bad: bool = False) -> PeerHealthReports:
     """Return these devices' health reports about revision 3."""
     failure = a.model.Failure(slot=SLOT, deployment="web", version=3)
-    local = HealthProofs()
+    local = PeerHealthReports()
     state = {
         "failures": (failure,) if is_bad else (),
         "replicas": () if is_bad else (a.status(SLOT, 3, proved=True),),
@@ -45,7 +45,7 @@ def check(wanted, current, gates=RolloutGates(), node=LATECOMER, newest=NEWEST):
 
 
 def test_first_wave_updates_at_once():
-    assert check(3, 2, node=CANARY) == ALLOWED
+    assert check(3, 2, node=CANARY) == REVISION_ALLOWED
 
 
 @pytest.mark.parametrize("current", [0, 1, 2])
@@ -56,7 +56,7 @@ def test_later_wave_is_closed_by_default(current):
 
 
 def test_proof_from_the_previous_wave_opens_a_wave():
-    assert check(3, 2, RolloutGates(proofs=reports(CANARY))) == ALLOWED
+    assert check(3, 2, RolloutGates(proofs=reports(CANARY))) == REVISION_ALLOWED
     assert check(3, 2, RolloutGates(proofs=reports("n9"))).problem
 
 
@@ -65,14 +65,14 @@ def test_promotion_opens_waves_up_to_its_own(wave, opens):
     """Later orders for the same revision keep the promotion."""
     for action in ("promote", "pause", "resume"):
         state = RolloutGates(controls=orders(action, wave=wave))
-        assert (check(3, 2, state) == ALLOWED) is opens
+        assert (check(3, 2, state) == REVISION_ALLOWED) is opens
 
 
 def test_order_for_another_revision_has_no_effect():
     for action in ("promote", "abort"):
         state = RolloutGates(controls={"web": a.control(action=action, target=2, wave=9)})
         assert check(3, 2, state).problem
-        assert check(3, 2, state, node=CANARY) == ALLOWED
+        assert check(3, 2, state, node=CANARY) == REVISION_ALLOWED
 
 
 def test_revision_that_failed_here_is_refused():
@@ -89,7 +89,7 @@ def test_aborted_revision_is_refused():
 
 def test_admitted_revision_is_allowed_for_a_lost_slot():
     before = RolloutGates(admitted=frozenset({(SLOT, 3)}))
-    assert check(3, 0, before) == ALLOWED
+    assert check(3, 0, before) == REVISION_ALLOWED
     assert check(3, 2, before).problem
 
 
@@ -98,26 +98,26 @@ def test_hub_may_assign_a_revision_that_failed_in_this_slot():
     failed = RolloutGates(
         failed_revisions=frozenset({("web", 3)}), failed_slots=frozenset({(SLOT, 3)})
     )
-    assert check(3, 2, failed) == ALLOWED
-    assert check(3, 0, failed) == ALLOWED
+    assert check(3, 2, failed) == REVISION_ALLOWED
+    assert check(3, 0, failed) == REVISION_ALLOWED
 
 
 def test_no_rollout_or_rollback_target_allows_the_update():
-    assert check(3, 2, newest=a.deployment(version=3)) == ALLOWED
+    assert check(3, 2, newest=a.deployment(version=3)) == REVISION_ALLOWED
     first = a.deployment(version=3, rollout=a.rollout())
-    assert check(3, 2, newest=first) == ALLOWED
-    assert check(3, 0, newest=first) == ALLOWED
+    assert check(3, 2, newest=first) == REVISION_ALLOWED
+    assert check(3, 0, newest=first) == REVISION_ALLOWED
 
 
 @pytest.mark.parametrize("version", [1, 2, 3, 4])
 def test_current_revision_is_always_allowed(version):
     state = RolloutGates(controls=orders("abort"), failed_revisions=frozenset({("web", 3)}))
-    assert check(version, version, state) == ALLOWED
+    assert check(version, version, state) == REVISION_ALLOWED
 
 
 @pytest.mark.parametrize("current", [0, 1])
 def test_rollback_target_is_allowed_for_new_or_older_slots(current):
-    assert check(2, current) == ALLOWED
+    assert check(2, current) == REVISION_ALLOWED
 
 
 def test_rollback_needs_a_cause():
@@ -128,14 +128,14 @@ def test_rollback_needs_a_cause():
         RolloutGates(controls=orders("abort")),
     )
     for gates in causes:
-        assert check(2, 3, gates) == ALLOWED
+        assert check(2, 3, gates) == REVISION_ALLOWED
 
 
 def test_on_failure_pause_ignores_other_devices_failures():
     newest = a.deployment(version=3, rollout=a.rollout(on_failure="pause"), fallback=2)
     elsewhere = RolloutGates(proofs=reports("n7", is_bad=True))
     assert check(2, 3, elsewhere, newest=newest).problem
-    assert check(2, 3, RolloutGates(controls=orders("abort")), newest=newest) == ALLOWED
+    assert check(2, 3, RolloutGates(controls=orders("abort")), newest=newest) == REVISION_ALLOWED
 
 
 @pytest.mark.parametrize("version", [1, 4, 99])
@@ -146,14 +146,14 @@ def test_other_revisions_are_refused(version):
 def test_update_waits_for_its_window_but_a_new_slot_does_not():
     newest = a.deployment(version=3, rollout=a.rollout(window=DAILY), fallback=2)
     by_day = RolloutGates(at=OPEN_AT + 6 * 3_600)
-    assert check(3, 2, by_day, node=CANARY, newest=newest) == DEFERRED
-    assert check(3, 0, by_day, node=CANARY, newest=newest) == ALLOWED
-    assert check(3, 2, RolloutGates(at=OPEN_AT), node=CANARY, newest=newest) == ALLOWED
+    assert check(3, 2, by_day, node=CANARY, newest=newest) == REVISION_DEFERRED
+    assert check(3, 0, by_day, node=CANARY, newest=newest) == REVISION_ALLOWED
+    assert check(3, 2, RolloutGates(at=OPEN_AT), node=CANARY, newest=newest) == REVISION_ALLOWED
 
 
 def test_window_is_closed_if_the_time_is_unknown_or_it_is_malformed():
     newest = a.deployment(version=3, rollout=a.rollout(window=DAILY), fallback=2)
-    assert check(3, 2, RolloutGates(at=None), node=CANARY, newest=newest) == DEFERRED
+    assert check(3, 2, RolloutGates(at=None), node=CANARY, newest=newest) == REVISION_DEFERRED
     odd = Window(opens="whenever", lasts=3_600.0)
     assert not revision_rules.is_window_open(odd, OPEN_AT, CANARY)
 
@@ -187,7 +187,7 @@ def test_takeover_without_the_rollback_target_uses_the_newest():
 
 all_gates = st.builds(
     RolloutGates,
-    proofs=st.sampled_from([HealthProofs(), reports("n9"), reports("n7", is_bad=True)]),
+    proofs=st.sampled_from([PeerHealthReports(), reports("n9"), reports("n7", is_bad=True)]),
     controls=st.sampled_from([{}, orders("pause"), orders("resume"), orders("abort")]),
     failed_revisions=st.sampled_from([frozenset(), frozenset({("web", 3)})]),
     at=st.none() | st.floats(0, 1e10),

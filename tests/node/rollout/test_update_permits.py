@@ -11,8 +11,8 @@ from netmesh.view import MeshView, Peer, Roster, RosterEntry
 from node.rollout import budget_messages
 from node.rollout.budget_messages import BudgetReply, BudgetRequest, UpdateIntent
 from node.rollout.update_permits import (
-    GRANT_RETRY_DELAY,
-    GRANT_TTL,
+    PERMIT_RETRY_DELAY,
+    UNUSED_PERMIT_TTL,
     LocalReplica,
     PermitInput,
     RevisionChange,
@@ -107,10 +107,10 @@ def test_unused_grant_is_released_and_retried_later() -> None:
     permits.set_pending({WEB: NEW})
     inputs = permit_input({WEB: replica()})
     assert permits.step(inputs, [], NOW).granted
-    assert permits.step(inputs, [], NOW + GRANT_TTL - 1).granted
-    assert not permits.step(inputs, [], NOW + GRANT_TTL).granted
-    assert not permits.step(inputs, [], NOW + GRANT_TTL + GRANT_RETRY_DELAY - 1).granted
-    assert permits.step(inputs, [], NOW + GRANT_TTL + GRANT_RETRY_DELAY).granted
+    assert permits.step(inputs, [], NOW + UNUSED_PERMIT_TTL - 1).granted
+    assert not permits.step(inputs, [], NOW + UNUSED_PERMIT_TTL).granted
+    assert not permits.step(inputs, [], NOW + UNUSED_PERMIT_TTL + PERMIT_RETRY_DELAY - 1).granted
+    assert permits.step(inputs, [], NOW + UNUSED_PERMIT_TTL + PERMIT_RETRY_DELAY).granted
 
 
 def test_grant_follows_a_superseding_revision() -> None:

@@ -21,7 +21,7 @@ def test_messages_keep_their_order_and_numbers_across_restarts(tmp_path):
 
 
 def test_newest_failed_messages_are_kept(tmp_path, monkeypatch):
-    monkeypatch.setattr(inbox, "FAILED_MAX", 2)
+    monkeypatch.setattr(inbox, "MAX_FAILED_MESSAGES_KEPT", 2)
     box = FunctionInbox(tmp_path)
     for number in range(1, 5):
         box.finish(box.put("t", b"%d" % number), is_done=False)
@@ -32,7 +32,7 @@ def test_newest_failed_messages_are_kept(tmp_path, monkeypatch):
 
 
 def test_full_inbox_rejects_messages(tmp_path, monkeypatch):
-    monkeypatch.setattr(inbox, "WAITING_MAX", 2)
+    monkeypatch.setattr(inbox, "MAX_QUEUED_MESSAGES", 2)
     box = FunctionInbox(tmp_path)
     box.put("", b"1")
     box.put("", b"2")
@@ -40,6 +40,6 @@ def test_full_inbox_rejects_messages(tmp_path, monkeypatch):
         box.put("", b"3")
     box.finish(1, is_done=True)
     assert box.put("", b"3") == 3
-    monkeypatch.setattr(inbox, "BYTES_MAX", 1)
-    monkeypatch.setattr(inbox, "WAITING_MAX", 9)
+    monkeypatch.setattr(inbox, "MAX_QUEUED_BYTES", 1)
+    monkeypatch.setattr(inbox, "MAX_QUEUED_MESSAGES", 9)
     assert box.is_full

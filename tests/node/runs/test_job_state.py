@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.model import Run
-from node.runs.job_state import CLOCK_POLL_INTERVAL, JobState, derive_state
+from node.runs.job_state import CLOCK_POLL_INTERVAL, JobState, derive_job_state
 from node.runs.record import JobRecord, JobRun
 from node.runs.state_machine import JobConfig, JobObservation
 from tests.support.replicas import a_container, a_replica
@@ -16,7 +16,7 @@ DAILY = replace(ONCE, run=Run(at="0 2 * * *", zone="Europe/Berlin"))
 
 
 def state_of(job: JobConfig, run: JobRun | None = None, now: JobObservation = NOW) -> JobState:
-    return derive_state(JobRecord(runs=(run,) if run else ()), job, now)
+    return derive_job_state(JobRecord(runs=(run,) if run else ()), job, now)
 
 
 def past_run(**changes) -> JobRun:
@@ -57,7 +57,7 @@ def test_job_is_not_done_without_a_run_or_the_voters_note():
     assert (state_of(ONCE).state, state_of(ONCE).is_healthy) == ("waiting", False)
     strict = replace(ONCE, is_strict=True)
     assert state_of(strict, past_run(state="done")).state == "waiting"
-    assert derive_state(JobRecord(ended=1), ONCE, NOW).state == "done"
+    assert derive_job_state(JobRecord(ended=1), ONCE, NOW).state == "done"
 
 
 def test_scheduled_job_waits_for_clock_sync():
@@ -80,7 +80,7 @@ def test_timed_out_run_has_a_stop_reason():
 def test_no_wake_up_while_stopping_or_awaiting_voters():
     late = past_run(state="running", since=0.0, reason="not done within 60 s")
     seen = replace(NOW, container=a_container(a_replica()))
-    assert derive_state(JobRecord(runs=(late,)), ONCE, seen).wake_at is None
+    assert derive_job_state(JobRecord(runs=(late,)), ONCE, seen).wake_at is None
     awaiting_voters = replace(ONCE, is_strict=True)
     assert state_of(awaiting_voters, past_run(state="running")).wake_at is None
 
@@ -96,8 +96,8 @@ def test_status_has_the_next_and_last_run_and_is_stable():
     """Otherwise every pass would cause a report."""
     runs = (past_run(state="failed", ended_at=WALL - 5), past_run(name="a/b@r2"))
     record = JobRecord(runs=runs, done_at=WALL - 99)
-    result = derive_state(record, DAILY, NOW).status
+    result = derive_job_state(record, DAILY, NOW).status
     assert (result.next_at, result.done_at) == (WALL + 17 * 3600, WALL - 99)
     assert (result.run, result.outcome) == ("a/b@r1", "failed")
-    assert derive_state(record, DAILY, replace(NOW, wall=WALL + 0.37)).status == result
-    assert not derive_state(record, DAILY, replace(NOW, has_clock=False)).status.next_at
+    assert derive_job_state(record, DAILY, replace(NOW, wall=WALL + 0.37)).status == result
+    assert not derive_job_state(record, DAILY, replace(NOW, has_clock=False)).status.next_at

@@ -4,7 +4,7 @@ import pytest
 
 from edge.errors import WireError
 from node.runs import record
-from node.runs.record import MAX_RUNS, JobRecord, JobRun
+from node.runs.record import MAX_RUNS_KEPT, JobRecord, JobRun
 
 
 def test_record_round_trips_and_rejects_damage():
@@ -17,10 +17,10 @@ def test_record_round_trips_and_rejects_damage():
 
 def test_only_the_newest_runs_are_kept():
     history = JobRecord()
-    for number in range(MAX_RUNS + 5):
+    for number in range(MAX_RUNS_KEPT + 5):
         run = JobRun(name=f"a/b@r{number}", version=number, state="done")
         history = history.with_run(run)
-    assert len(history.runs) == MAX_RUNS
+    assert len(history.runs) == MAX_RUNS_KEPT
     assert history.open_run is None
     assert history.with_run(JobRun(name="a/b@r99", version=99)).open_run
     assert not history.has_run("a/b@r4")

@@ -35,7 +35,7 @@ class Device:
 
     def step(self, **changes) -> None:
         """Advance the state machine once, and start the due attempt."""
-        transition = state_machine.advance(self.record, self.job, self.now(**changes))
+        transition = state_machine.advance_job(self.record, self.job, self.now(**changes))
         self.record = transition.record
         self.events += [each.text for each in transition.events]
         attempt = state_machine.current_attempt(self.record, self.boot)
@@ -341,7 +341,7 @@ def test_messages_run_one_after_another():
     device.job = replace(device.job, next_message=8)
     device.step()
     assert sum(device.starts.values()) == 1
-    device.wait(state_machine.MESSAGE_INTERVAL)
+    device.wait(state_machine.PAUSE_BETWEEN_MESSAGE_RUNS)
     device.step()
     assert [*device.starts] == ["shop/migrate@m7", "shop/migrate@m8"]
 

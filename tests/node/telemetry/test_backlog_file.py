@@ -10,7 +10,7 @@ ENTRIES = (entry(1), entry(2, workload="web/a"))
 
 
 def test_appended_entries_are_loaded_after_a_restart(tmp_path):
-    path = tmp_path / backlog_file.FILE
+    path = tmp_path / backlog_file.BACKLOG_FILE
     assert backlog_file.load(path) == ()
     for each in ENTRIES:
         backlog_file.append(path, [each])
@@ -18,14 +18,14 @@ def test_appended_entries_are_loaded_after_a_restart(tmp_path):
 
 
 def test_skips_only_the_torn_line(tmp_path):
-    path = tmp_path / backlog_file.FILE
+    path = tmp_path / backlog_file.BACKLOG_FILE
     path.write_bytes(ENTRIES[0].encoded + b"\n" + ENTRIES[0].encoded[:9])
     backlog_file.append(path, ENTRIES[1:])
     assert backlog_file.load(path) == ENTRIES
 
 
 def test_empty_backlog_removes_the_file(tmp_path):
-    path = tmp_path / backlog_file.FILE
+    path = tmp_path / backlog_file.BACKLOG_FILE
     backlog_file.replace(path, ENTRIES)
     assert backlog_file.load(path) == ENTRIES
     backlog_file.replace(path, ())
@@ -34,10 +34,10 @@ def test_empty_backlog_removes_the_file(tmp_path):
 
 def test_failed_append_raises_store_error(tmp_path):
     with pytest.raises(StoreError, match="cannot write"):
-        backlog_file.append(tmp_path / "none" / backlog_file.FILE, ENTRIES)
+        backlog_file.append(tmp_path / "none" / backlog_file.BACKLOG_FILE, ENTRIES)
 
 
 def test_ignores_an_oversized_file(tmp_path):
-    path = tmp_path / backlog_file.FILE
-    path.write_bytes(b" " * (backlog_file.FILE_MAX + 1))
+    path = tmp_path / backlog_file.BACKLOG_FILE
+    path.write_bytes(b" " * (backlog_file.BACKLOG_FILE_MAX_BYTES + 1))
     assert backlog_file.load(path) == ()

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.telemetry import budget
-from node.telemetry.budget import BURST_DAYS, DAY, BandwidthBudget
+from node.telemetry.budget import BUCKET_CAPACITY_DAYS, DAY, BandwidthBudget
 
 
 @given(
@@ -19,7 +19,7 @@ def test_never_exceeds_the_budget_plus_burst(tries, daily):
         if bucket.allows(size, now):
             bucket.spend(size)
             spent += size
-    assert spent <= daily * (BURST_DAYS + now / DAY) + 5000
+    assert spent <= daily * (BUCKET_CAPACITY_DAYS + now / DAY) + 5000
 
 
 def test_oversized_message_is_sent_when_the_bucket_is_full():

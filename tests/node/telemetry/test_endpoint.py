@@ -5,7 +5,7 @@ import os
 import stat
 from contextlib import asynccontextmanager, suppress
 
-from node.telemetry.endpoint import SOCKET, CustomMetricsServer
+from node.telemetry.endpoint import SOCKET_NAME, CustomMetricsServer
 
 OK = b"HTTP/1.1 204"
 
@@ -30,7 +30,7 @@ async def post(folder, text):
     """Post metrics as a workload does, and return the response."""
     descriptor = os.open(folder, os.O_PATH)
     try:
-        path = f"/proc/self/fd/{descriptor}/{SOCKET}"
+        path = f"/proc/self/fd/{descriptor}/{SOCKET_NAME}"
         reader, writer = await asyncio.open_unix_connection(path)
     finally:
         os.close(descriptor)
@@ -66,7 +66,7 @@ async def test_stalled_request_times_out_and_blocks_no_other_workload(tmp_path):
     endpoint.open()
     async with serving(endpoint):
         held = os.open(silent, os.O_PATH)
-        path = f"/proc/self/fd/{held}/{SOCKET}"
+        path = f"/proc/self/fd/{held}/{SOCKET_NAME}"
         _, writer = await asyncio.open_unix_connection(path)
         assert (await post(busy, '{"a": 1}')).startswith(OK)
         assert (await post(silent, '{"a": 1}')).startswith(OK)
@@ -99,7 +99,7 @@ def test_socket_is_accessible_to_non_root_workloads(tmp_path):
     folder, endpoint = workload_folder(tmp_path), CustomMetricsServer(tmp_path)
     folder.chmod(0o700)
     endpoint.open()
-    modes = [stat.S_IMODE(p.stat().st_mode) for p in (folder, folder / SOCKET)]
+    modes = [stat.S_IMODE(p.stat().st_mode) for p in (folder, folder / SOCKET_NAME)]
     endpoint.close()
     assert modes == [0o755, 0o666]
 

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from edge.telemetry import aggregation, messages
-from edge.telemetry.messages import PAST_LEAF, SYSTEM_LEAF
+from edge.telemetry.messages import BUFFERED_TOPIC_SUFFIX, SYSTEM_TOPIC_SUFFIX
 from node.settings import Settings
 from node.telemetry import backlog_file, budget, loop
 from node.telemetry.loop import MetricsReporter
@@ -93,7 +93,7 @@ def test_stays_within_the_monthly_budget_of_its_profile(tmp_path, uplink, days, 
         reporter = device(tmp_path, link, pace, lambda _: dict.fromkeys(names, values))
         await run_for(reporter, days * DAY)
         spent = sum(budget.wire_size(leaf, payload) for _, leaf, payload in link.sent)
-        assert spent <= monthly_max / 30 * (days + budget.BURST_DAYS)
+        assert spent <= monthly_max / 30 * (days + budget.BUCKET_CAPACITY_DAYS)
         leaves = {leaf for _, leaf, _ in link.sent}
         assert len(leaves) == len(names)
 
@@ -109,7 +109,7 @@ def test_spike_between_two_messages_is_in_the_next_one(tmp_path):
             return {"": {"temp_c": HOT if 1000 < at < 1100 else 40.0}}
 
         await run_for(device(tmp_path, link, Settings(uplink="wan"), measure), HOUR)
-        spans = [each.window.series["temp_c"] for each in link.received(SYSTEM_LEAF)]
+        spans = [each.window.series["temp_c"] for each in link.received(SYSTEM_TOPIC_SUFFIX)]
         assert len(spans) == 6
         assert max(span.high for span in spans) == HOT
         assert all(span.last == 40.0 for span in spans)
@@ -124,9 +124,9 @@ def test_short_outage_is_covered_by_the_next_message(tmp_path):
         reporter = device(tmp_path, link, Settings())
         asyncio.get_running_loop().call_later(600.0, link.reconnect)
         await run_for(reporter, 700.0)
-        assert link.received(PAST_LEAF) == []
-        assert len(link.received(SYSTEM_LEAF)) == 2
-        assert not (tmp_path / backlog_file.FILE).exists()
+        assert link.received(BUFFERED_TOPIC_SUFFIX) == []
+        assert len(link.received(SYSTEM_TOPIC_SUFFIX)) == 2
+        assert not (tmp_path / backlog_file.BACKLOG_FILE).exists()
 
     virtual_time.run(scenario())
 
@@ -156,11 +156,11 @@ async def run_outage(folder, seconds, settings):
         while True:
             await asyncio.sleep(loop.BACKLOG_WINDOW)
             sizes = [each.stat().st_size for each in folder.iterdir()]
-            assert sum(sizes) <= loop.BACKLOG_MAX
+            assert sum(sizes) <= loop.BACKLOG_MAX_BYTES
 
     async def reconnect_later():
         await asyncio.sleep(seconds)
-        assert (folder / backlog_file.FILE).exists()
+        assert (folder / backlog_file.BACKLOG_FILE).exists()
         link.reconnect()
         await send_reports()
 
@@ -183,7 +183,7 @@ def test_backlog_is_sent_after_a_long_outage(tmp_path, days, every):
     async def scenario():
         settings = Settings(uplink="wan", telemetry_every=every)
         link, delays = await run_outage(tmp_path, days * DAY, settings)
-        past = link.received(PAST_LEAF)
+        past = link.received(BUFFERED_TOPIC_SUFFIX)
         own = [each.window for each in past if not each.workload]
         assert max(each.series["temp_c"].high for each in own) == HOT
         assert max(each.series["disk_written_bytes"].last for each in own) > (
@@ -192,7 +192,7 @@ def test_backlog_is_sent_after_a_long_outage(tmp_path, days, every):
         assert sum(each.lasts for each in own) == pytest.approx(days * DAY, abs=901)
         assert {each.workload for each in past} == {"", "web/a"}
         assert delays[len(delays) * 99 // 100] <= 2.0
-        assert not (tmp_path / backlog_file.FILE).exists()
+        assert not (tmp_path / backlog_file.BACKLOG_FILE).exists()
 
     virtual_time.run(scenario())
 
@@ -207,11 +207,11 @@ def test_power_cut_loses_at_most_half_an_hour(tmp_path):
         gone = 2 * DAY - 1
         asyncio.get_running_loop().call_later(gone, shutil.copytree, before, after)
         await run_for(device(before, Uplink(is_up=False), settings), 2 * DAY)
-        torn = after / backlog_file.FILE
+        torn = after / backlog_file.BACKLOG_FILE
         torn.write_bytes(torn.read_bytes()[:-9])
         link = Uplink()
         await run_for(device(after, link, settings), HOUR)
-        lasted = sum(each.window.lasts for each in link.received(PAST_LEAF))
+        lasted = sum(each.window.lasts for each in link.received(BUFFERED_TOPIC_SUFFIX))
         assert gone - 2 * loop.BACKLOG_WINDOW - 60.0 <= lasted < gone
         assert not torn.exists()
 
@@ -225,7 +225,7 @@ def test_restart_during_an_outage_loses_nothing(tmp_path):
             await run_for(device(tmp_path, Uplink(is_up=False), Settings()), HOUR / 2)
         link = Uplink()
         await run_for(device(tmp_path, link, Settings()), HOUR)
-        lasted = sum(each.window.lasts for each in link.received(PAST_LEAF))
+        lasted = sum(each.window.lasts for each in link.received(BUFFERED_TOPIC_SUFFIX))
         assert lasted == pytest.approx(HOUR, abs=45)
 
     virtual_time.run(scenario())
@@ -241,7 +241,7 @@ def test_backlog_times_are_corrected_after_a_clock_step(tmp_path):
             tmp_path, link, Settings(), wall=lambda: now() + (1.8e9 if now() > HOUR + 10 else 0.0)
         )
         await run_for(reporter, 2 * HOUR)
-        assert link.received(PAST_LEAF)
-        assert all(each.window.at > 1.8e9 for each in link.received(PAST_LEAF))
+        assert link.received(BUFFERED_TOPIC_SUFFIX)
+        assert all(each.window.at > 1.8e9 for each in link.received(BUFFERED_TOPIC_SUFFIX))
 
     virtual_time.run(scenario())

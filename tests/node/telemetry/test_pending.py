@@ -1,7 +1,7 @@
 """The order in which pending metrics are sent."""
 
 from edge.telemetry import aggregation
-from node.telemetry.pending import DEVICE_KEY, WORKLOADS_MAX, PendingMetrics
+from node.telemetry.pending import DEVICE_METRICS_KEY, WORKLOADS_MAX, PendingMetrics
 
 
 def pending_for(*names, every=60.0):
@@ -13,23 +13,23 @@ def pending_for(*names, every=60.0):
 
 
 def test_device_goes_first_then_the_longest_waiting_workload():
-    pending = pending_for("web/a", "web/b", DEVICE_KEY)
+    pending = pending_for("web/a", "web/b", DEVICE_METRICS_KEY)
     order = []
     while (name := pending.next_due(0.0)) is not None:
         order.append(name)
         pending.mark_sent(name, float(len(order)))
-    assert order == [DEVICE_KEY, "web/a", "web/b"]
+    assert order == [DEVICE_METRICS_KEY, "web/a", "web/b"]
     for name in ("web/b", "web/a"):
         pending.add(name, aggregation.window_from_sample({"restarts": 1.0}, 0.0, 10.0))
     assert pending.next_due(100.0) == "web/a"
 
 
 def test_nothing_is_due_before_the_interval():
-    pending = pending_for(DEVICE_KEY)
-    pending.mark_sent(DEVICE_KEY, 0.0)
-    pending.add(DEVICE_KEY, aggregation.window_from_sample({"restarts": 1.0}, 0.0, 10.0))
+    pending = pending_for(DEVICE_METRICS_KEY)
+    pending.mark_sent(DEVICE_METRICS_KEY, 0.0)
+    pending.add(DEVICE_METRICS_KEY, aggregation.window_from_sample({"restarts": 1.0}, 0.0, 10.0))
     assert pending.next_due(59.0) is None
-    assert pending.next_due(60.0) == DEVICE_KEY
+    assert pending.next_due(60.0) == DEVICE_METRICS_KEY
 
 
 def test_samples_merge_into_one_window():

@@ -35,7 +35,7 @@ def test_used_memory_is_total_minus_available():
 def test_reads_the_metrics_of_this_machine(tmp_path):
     reading = system.read(None, tmp_path)
     assert {"cpu_percent", "mem_used_bytes", "disk_free_bytes"} <= set(reading.values)
-    has_sensor = (Path("/") / system.THERMAL).exists()
+    has_sensor = (Path("/") / system.TEMPERATURE_PATH).exists()
     assert ("temp_c" in reading.values) <= has_sensor
 
 
@@ -68,7 +68,7 @@ def test_partitions_are_not_counted_twice():
 @pytest.mark.parametrize(("bits", "percent"), [("50000\n", 0.0), ("50005\n", 100.0)])
 def test_reads_raspberry_pi_throttling(tmp_path, bits, percent):
     """The upper bits are past throttling; the lower bits are the current state."""
-    file = tmp_path / system.PI_THROTTLED
+    file = tmp_path / system.PI_THROTTLED_PATH
     file.parent.mkdir(parents=True)
     file.write_text(bits)
     assert system.throttling(tmp_path) == {"throttled_percent": percent}
@@ -77,7 +77,7 @@ def test_reads_raspberry_pi_throttling(tmp_path, bits, percent):
 @pytest.mark.parametrize(("state", "percent"), [("0", 0.0), ("3", 100.0)])
 def test_reads_throttling_from_cpu_cooling_devices_but_not_fans(tmp_path, state, percent):
     for number, (kind, now) in enumerate([("pwm-fan", "4"), ("cpufreq-cpu0", state)]):
-        folder = tmp_path / system.COOLING / f"cooling_device{number}"
+        folder = tmp_path / system.COOLING_DEVICES_PATH / f"cooling_device{number}"
         folder.mkdir(parents=True)
         (folder / "type").write_text(kind)
         (folder / "cur_state").write_text(now)

@@ -15,7 +15,7 @@ STORED = {"deployment/web": (WEB,), "deployment/shop": (SHOP,)}
 
 
 def resent(*streams: str) -> list[bytes]:
-    result = recovery.pack_bundles(streams, STORED, STORED.__getitem__)
+    result = recovery.pack_document_batches(streams, STORED, STORED.__getitem__)
     return [each for message in result for each in envelope.unbundle(message)]
 
 
@@ -31,7 +31,7 @@ def test_unknown_streams_are_omitted():
 
 def test_many_documents_are_split_into_several_bundles():
     many = {f"deployment/w{n}": (WEB * 1,) for n in range(900)}
-    messages = list(recovery.pack_bundles(many, many, many.__getitem__))
+    messages = list(recovery.pack_document_batches(many, many, many.__getitem__))
     assert len(messages) > 1
     taken = [each for message in messages for each in envelope.unbundle(message)]
     assert taken == [WEB] * 900
@@ -50,7 +50,7 @@ def test_many_documents_are_split_into_several_bundles():
     ],
 )
 def test_request_is_a_list_of_unique_streams(payload, streams):
-    assert recovery.requested_streams(payload) == streams
+    assert recovery.requested_document_names(payload) == streams
 
 
 WORDS = st.lists(st.text(max_size=3) | st.integers() | st.none(), max_size=300)
@@ -60,9 +60,9 @@ WORDS = st.lists(st.text(max_size=3) | st.integers() | st.none(), max_size=300)
     st.binary(max_size=200) | WORDS.map(lambda command: msgspec.json.encode({"streams": command}))
 )
 def test_arbitrary_requests_give_a_bounded_list(payload):
-    streams = recovery.requested_streams(payload)
+    streams = recovery.requested_document_names(payload)
     assert all(isinstance(each, str) for each in streams)
-    assert len(streams) == len(set(streams)) <= recovery.STREAMS_MAX
+    assert len(streams) == len(set(streams)) <= recovery.MAX_REQUESTED_DOCUMENTS
 
 
 @pytest.mark.parametrize(

@@ -14,12 +14,12 @@ from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, Unset
 from edge.errors import ManifestError
 from edge.manifest.scalars import quote_value
 
-NESTED_MAX = 20
-NAME_PATTERN = r"[A-Za-z_][A-Za-z0-9_]*"
-_MARK = re.compile(rf"\$(?:\$|(?P<name>{NAME_PATTERN})|(?P<brace>\{{)|)", re.ASCII)
-_REFERENCE = re.compile(rf"\$\$|\$\{{?({NAME_PATTERN})", re.ASCII)
+MAX_VARIABLE_NESTING = 20
+VARIABLE_NAME_PATTERN = r"[A-Za-z_][A-Za-z0-9_]*"
+_MARK = re.compile(rf"\$(?:\$|(?P<name>{VARIABLE_NAME_PATTERN})|(?P<brace>\{{)|)", re.ASCII)
+_REFERENCE = re.compile(rf"\$\$|\$\{{?({VARIABLE_NAME_PATTERN})", re.ASCII)
 _EXPRESSION = re.compile(
-    rf"(?P<name>{NAME_PATTERN})(?P<rule>:?[-?+])?(?P<word>.*)", re.ASCII | re.DOTALL
+    rf"(?P<name>{VARIABLE_NAME_PATTERN})(?P<rule>:?[-?+])?(?P<word>.*)", re.ASCII | re.DOTALL
 )
 _BRACE = re.compile(r"\$\{|\}")
 _LINE = re.compile(
@@ -74,8 +74,8 @@ def interpolate_text(
 
     Raises `ValueError` for a dollar sign that starts no valid reference.
     """
-    if depth > NESTED_MAX:
-        raise _VariableError(f"cannot read more than {NESTED_MAX} nested variables")
+    if depth > MAX_VARIABLE_NESTING:
+        raise _VariableError(f"cannot read more than {MAX_VARIABLE_NESTING} nested variables")
     parts, at = [], 0
     while mark := _MARK.search(text, at):
         parts.append(text[at : mark.start()])

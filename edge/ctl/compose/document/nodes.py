@@ -15,8 +15,8 @@ from edge.manifest.fields import format_path
 from edge.manifest.line_numbers import KeyPath
 from edge.manifest.scalars import quote_value
 
-ENTRIES_MAX = 256  # as in a manifest
-MAX_RAW_NODES = 10_000  # in a value that is copied without translation
+MAX_COLLECTION_ENTRIES = 256  # as in a manifest
+MAX_UNTRANSLATED_YAML_NODES = 10_000  # in a value that is copied without translation
 NULL_WORDS = frozenset({"", "~", "null", "Null", "NULL"})
 TRUE_WORDS = frozenset({"true", "True", "TRUE"})
 FALSE_WORDS = frozenset({"false", "False", "FALSE"})
@@ -120,7 +120,7 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
     def is_map(self) -> bool:
         return isinstance(self.node, MapNode)
 
-    def fields(self, max_entries: int = ENTRIES_MAX) -> dict[str, "YamlCursor"]:
+    def fields(self, max_entries: int = MAX_COLLECTION_ENTRIES) -> dict[str, "YamlCursor"]:
         """Return the entries of a mapping by key; an empty node has none."""
         if self.is_empty:
             return {}
@@ -135,7 +135,7 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
             return ()
         if not isinstance(self.node, ListNode):
             raise self.invalid("write a list, `[…]` or lines that begin with `- `")
-        self._check_length(len(self.node.items), ENTRIES_MAX)
+        self._check_length(len(self.node.items), MAX_COLLECTION_ENTRIES)
         return tuple(self.child(node, at) for at, node in enumerate(self.node.items))
 
     def as_list(self) -> tuple["YamlCursor", ...]:
@@ -181,9 +181,9 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
 
     def to_python(self) -> object:
         """Return the subtree as Python values, by the YAML 1.2 core schema."""
-        count = sum(1 for _ in self.walk(MAX_RAW_NODES))
-        if count >= MAX_RAW_NODES:
-            raise self.error(f"cannot use more than {MAX_RAW_NODES} values here")
+        count = sum(1 for _ in self.walk(MAX_UNTRANSLATED_YAML_NODES))
+        if count >= MAX_UNTRANSLATED_YAML_NODES:
+            raise self.error(f"cannot use more than {MAX_UNTRANSLATED_YAML_NODES} values here")
         return _to_python(self)
 
     def walk(self, limit: int) -> Iterator["YamlCursor"]:

@@ -17,13 +17,13 @@ from edge.manifest.scalars import quote_value
 from edge.units import KIB
 
 MAX_COMPOSE_BYTES = 256 * KIB  # the largest public Compose files have 60 KB
-DEPTH_MAX = 50
-MERGED_MAX = 100_000  # total entries that the `<<` merge keys of a file may copy
+MAX_NESTING_DEPTH = 50
+MAX_MERGED_ENTRIES = 100_000  # total entries that the `<<` merge keys of a file may copy
 MERGE_KEY = "<<"
-COMPOSE_TAGS = frozenset({"!reset", "!override"})
+COMPOSE_YAML_TAGS = frozenset({"!reset", "!override"})
 UNICODE_SPACES = "\xa0\u2002\u2003\u2009\u202f\u3000"
 """Spaces pasted from web pages and e-mails; YAML treats them as part of a word."""
-LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+YAML_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 """libyaml's parser is 20 times faster, and accepts tabs wherever YAML allows them."""
 _BLANK_TAB = re.compile(r"^[ \t]*\t[ \t]*$", re.MULTILINE)
 _HAS_CONTENT = re.compile(r"[ \t]*[^ \t\r#]")
@@ -38,7 +38,7 @@ def parse_yaml(text: str, file: str) -> YamlNode:
         raise ManifestError(f"{problem} is {MAX_COMPOSE_BYTES}", file=file)
     text = _BLANK_TAB.sub("", text.removeprefix("\ufeff"))
     try:
-        return _Builder(file).document(yaml.parse(text, Loader=LOADER))
+        return _Builder(file).document(yaml.parse(text, Loader=YAML_LOADER))
     except yaml.YAMLError as error:
         raise _syntax_error(error, text, file) from error
 
@@ -108,7 +108,7 @@ class _Builder:
         else:
             node = MapNode(entries=self._entries(events))
         tag = getattr(event, "tag", "")
-        tag = tag if tag in COMPOSE_TAGS else ""
+        tag = tag if tag in COMPOSE_YAML_TAGS else ""
         node = replace(node, file=self._file, line=_line(event), tag=tag)
         if event.anchor:
             self._anchors[event.anchor] = node, self._deepest - self._depth
@@ -117,8 +117,8 @@ class _Builder:
         return node
 
     def _check_depth(self, event: yaml.Event, depth: int) -> None:
-        if depth > DEPTH_MAX:
-            raise self._error(event, f"cannot nest more than {DEPTH_MAX} levels")
+        if depth > MAX_NESTING_DEPTH:
+            raise self._error(event, f"cannot nest more than {MAX_NESTING_DEPTH} levels")
         self._deepest = max(self._deepest, depth)
 
     def _alias(self, event: yaml.Event) -> YamlNode:
@@ -163,8 +163,8 @@ class _Builder:
                 problem = "cannot merge a scalar or list: write `<<: *name`"
                 raise ManifestError(problem, file=self._file, line=merged.line)
             self._merged += len(each.entries)
-            if self._merged > MERGED_MAX:
-                problem = f"cannot merge more than {MERGED_MAX} entries by `<<`"
+            if self._merged > MAX_MERGED_ENTRIES:
+                problem = f"cannot merge more than {MAX_MERGED_ENTRIES} entries by `<<`"
                 raise ManifestError(problem, file=self._file, line=merged.line)
             own = {**each.entries, **own}
         return own

@@ -34,7 +34,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
     for name, target, at in _references(service, "secrets"):
         source = _definition(project.secrets, name, at)
         path = posixpath.join(SECRETS_DIR, target)
-        secret = syntax.to_name(name)
+        secret = syntax.to_manifest_name(name)
         yield ManifestField(("secrets", secret), path, at)
         if (file := source.get("file")) is not None:
             yield SecretSource(name=secret, file=resolve_path(file), at=at)

@@ -24,7 +24,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
         env |= {name: (text, at) for name, text in _read_env_file(service, at).items()}
     unset: dict[str, YamlCursor] = {}
     table = service.fields.get("environment")
-    for name, entry in key_values(table).items() if table is not None else ():
+    for name, entry in read_key_value_pairs(table).items() if table is not None else ():
         if entry.node.tag == "!reset":
             continue
         value = _value(name, entry, service.project.variables)
@@ -39,14 +39,14 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
         yield ComposeNotice(f"{text_utils.join_some(unset)} {verb} not set", first)
     for name, (text, at) in env.items():
         if passwords.is_secret(name, text):
-            secret = syntax.to_name(name)
+            secret = syntax.to_manifest_name(name)
             yield ManifestField(("secrets", secret), f"${name}", at)
             yield SecretSource(name=secret, text=text, at=at)
         else:
             yield ManifestField(("env", name), text.replace("@{", "@@{"), at)
 
 
-def key_values(at: YamlCursor) -> dict[str, YamlCursor]:
+def read_key_value_pairs(at: YamlCursor) -> dict[str, YamlCursor]:
     """Return the entries of a mapping, or of a list of ``NAME=value``."""
     if at.is_map or at.is_empty:
         return at.fields()
@@ -56,7 +56,7 @@ def key_values(at: YamlCursor) -> dict[str, YamlCursor]:
         node = ScalarNode(
             text=text,
             is_plain=not equals,
-            variables=interpolated_names(item) if equals else (),
+            variables=interpolated_variable_names(item) if equals else (),
             file=item.node.file,
             line=item.node.line,
         )
@@ -64,7 +64,7 @@ def key_values(at: YamlCursor) -> dict[str, YamlCursor]:
     return entries
 
 
-def interpolated_names(at: YamlCursor) -> tuple[str, ...]:
+def interpolated_variable_names(at: YamlCursor) -> tuple[str, ...]:
     """Return the names of the variables that were interpolated into a value."""
     return at.node.variables if isinstance(at.node, ScalarNode) else ()
 

@@ -40,7 +40,7 @@ UNSUPPORTED_KEYS = {
 }
 TRANSLATED_DEPLOY_KEYS = frozenset({"mode", "replicas", "resources", "restart_policy"})
 """The keys under ``deploy`` that are translated."""
-IGNORE_REASONS = {"dns": "containers use the device's DNS, which resolves service names"}
+IGNORED_KEY_REASONS = {"dns": "containers use the device's DNS, which resolves service names"}
 PREPROCESSED_KEYS = frozenset({"profiles", "extends"})
 """Keys that are handled before a service is translated."""
 
@@ -51,7 +51,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
         if key in TRANSLATED_KEYS or key in PREPROCESSED_KEYS or key.startswith("x-"):
             continue
         if key in IGNORED_KEYS:
-            yield IgnoredKey(key, at, IGNORE_REASONS.get(key, ""))
+            yield IgnoredKey(key, at, IGNORED_KEY_REASONS.get(key, ""))
         else:
             raise unsupported_key_error(key, at, UNSUPPORTED_KEYS, TRANSLATED_KEYS | IGNORED_KEYS)
     yield from _ignored_deploy_keys(service)

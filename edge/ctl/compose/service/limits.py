@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
-    APPEND,
+    APPEND_TO_LIST,
     ComposeNotice,
     ComposeService,
     IgnoredKey,
@@ -16,14 +16,14 @@ from edge.ctl.compose.models import (
     TranslationOutcome,
 )
 from edge.ctl.compose.service import syntax
-from edge.ctl.compose.service.environment import key_values
+from edge.ctl.compose.service.environment import read_key_value_pairs
 
 DEFAULT_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
 """Granted to every service: most images start as root, chown their data folder and then
 switch to another user."""
 ALL_CAPABILITIES = "ALL"
 PRIVILEGE_ADVICE = "list the devices and capabilities it needs under x-edge (devices, security)"
-SECCOMP_OFF = ("seccomp:unconfined", "seccomp=unconfined")
+SECCOMP_UNCONFINED_OPTIONS = ("seccomp:unconfined", "seccomp=unconfined")
 NO_NEW_PRIVILEGES = "no-new-privileges"
 """A security option that is already the default for every container."""
 
@@ -36,10 +36,12 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
     yield from _sysctls(service)
     fields = service.fields
     for entry in fields["devices"].items() if "devices" in fields else ():
-        yield ManifestField(("devices", APPEND), _device(entry), entry)
+        yield ManifestField(("devices", APPEND_TO_LIST), _device(entry), entry)
     for entry in fields["group_add"].items() if "group_add" in fields else ():
         text = entry.text()
-        yield ManifestField(("groups", APPEND), int(text) if text.isdecimal() else text, entry)
+        yield ManifestField(
+            ("groups", APPEND_TO_LIST), int(text) if text.isdecimal() else text, entry
+        )
     for name, at in fields["ulimits"].fields().items() if "ulimits" in fields else ():
         yield ManifestField(("ulimits", name), _ulimit(at), at)
 
@@ -52,7 +54,7 @@ def _sysctls(service: ComposeService) -> Iterator[TranslationOutcome]:
     if mode is not None and mode.text() == "host":
         yield ComposeNotice("sysctls are ignored with host network: set them on the device", at)
         return
-    for name, each in key_values(at).items():
+    for name, each in read_key_value_pairs(at).items():
         yield ManifestField(("sysctls", name), each.text(), each)
 
 
@@ -64,7 +66,7 @@ def _resources(service: ComposeService) -> Iterator[TranslationOutcome]:
     cpus = values.get("cpus") or service.fields.get("cpus")
     pids = values.get("pids") or service.fields.get("pids_limit")
     if memory is not None and memory.text() not in {"0", ""}:
-        yield ManifestField(("resources", "memory"), syntax.to_size(memory), memory)
+        yield ManifestField(("resources", "memory"), syntax.to_manifest_size(memory), memory)
     if cpus is not None and (count := cpus.as_float()):
         yield ManifestField(("resources", "cpus"), count, cpus)
     if pids is not None and (max_pids := pids.as_int()) > 0:
@@ -94,13 +96,13 @@ def _security(service: ComposeService) -> Iterator[TranslationOutcome]:
         yield ComposeNotice(notice, granted.pop(ALL_CAPABILITIES))
         granted = dict.fromkeys(DEFAULT_CAPABILITIES, service.at) | granted
     for name, at in sorted(granted.items()):
-        yield ManifestField(("security", "capabilities", APPEND), name, at)
+        yield ManifestField(("security", "capabilities", APPEND_TO_LIST), name, at)
     if "read_only" in fields and (is_on := fields["read_only"].as_bool()):
         yield ManifestField(("security", "read_only"), is_on, fields["read_only"])
     if "privileged" in fields and fields["privileged"].as_bool():
         yield ComposeNotice(f"privileged is ignored: {PRIVILEGE_ADVICE}", fields["privileged"])
     for each in service.list_field("security_opt"):
-        if each.text() in SECCOMP_OFF:
+        if each.text() in SECCOMP_UNCONFINED_OPTIONS:
             yield ManifestField(("security", "seccomp"), "unconfined", each)
         elif not each.text().startswith(NO_NEW_PRIVILEGES):
             yield IgnoredKey(f"security_opt {each.text()}", each)

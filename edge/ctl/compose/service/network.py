@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
-    APPEND,
+    APPEND_TO_LIST,
     ComposeService,
     IgnoredKey,
     ManifestField,
@@ -16,7 +16,7 @@ _RANGE = re.compile(r"\d{1,5}(?:-\d{1,5})?", re.ASCII)
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}[A-Za-z0-9]", re.ASCII)
 _EXPOSED = re.compile(r"\d{1,5}(-\d{1,5})?(/\w*)?", re.ASCII)
 _ADVICE = 'write "8080:80", with the host port first'
-SERVES_EXPOSED = "exposed"
+EXPOSED_PORTS_KEYWORD = "exposed"
 """Lets other services reach every port that the image exposes, as in Compose."""
 HOST_GATEWAY = "host-gateway"
 DEVICE_HOST_NAMES = ("host.docker.internal", "host.containers.internal")
@@ -41,13 +41,15 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
             yield IgnoredKey(key, service.fields[key], f"with network_mode {network} {why}")
         return
     for entry in service.list_field("ports"):
-        yield ManifestField(("ports", APPEND), _published(entry), entry)
+        yield ManifestField(("ports", APPEND_TO_LIST), _published(entry), entry)
     for text, entry in _served(service).items():
-        yield ManifestField(("serves", APPEND), int(text) if text.isdecimal() else text, entry)
+        yield ManifestField(
+            ("serves", APPEND_TO_LIST), int(text) if text.isdecimal() else text, entry
+        )
     if len(service.project.workloads) > 1:
-        yield ManifestField(("serves", APPEND), SERVES_EXPOSED, service.at)
+        yield ManifestField(("serves", APPEND_TO_LIST), EXPOSED_PORTS_KEYWORD, service.at)
         for name, entry in _aliases(service).items():
-            yield ManifestField(("aliases", APPEND), name, entry)
+            yield ManifestField(("aliases", APPEND_TO_LIST), name, entry)
 
 
 def _hosts(service: ComposeService) -> Iterator[TranslationOutcome]:

@@ -24,14 +24,14 @@ def is_secret(name: str, text: str) -> bool:
 
     A name with a dot never counts, because a shell could not set it.
     """
-    if not is_shell_name(name) or _SWITCH.fullmatch(text):
+    if not is_shell_variable_name(name) or _SWITCH.fullmatch(text):
         return False
     if _LOGIN.search(text):
         return True
     return _SECRET_NAME.search(name) is not None and not _HARMLESS_SUFFIX.search(name)
 
 
-def is_shell_name(name: str) -> bool:
+def is_shell_variable_name(name: str) -> bool:
     """Return whether a shell can set a variable of this name."""
     return _SHELL.fullmatch(name) is not None
 
@@ -57,10 +57,10 @@ def disambiguate_secrets(
 def _renamed(outcome: TranslationOutcome, workload: str, ambiguous: set[str]) -> TranslationOutcome:
     """Prefix a secret's name with its workload's, if another workload uses the same name."""
     if isinstance(outcome, SecretSource) and outcome.name in ambiguous:
-        return replace(outcome, name=syntax.to_name(f"{workload}-{outcome.name}"))
+        return replace(outcome, name=syntax.to_manifest_name(f"{workload}-{outcome.name}"))
     if isinstance(outcome, ManifestField) and outcome.path[:-1] == ("secrets",):
         name = str(outcome.path[1])
         if name in ambiguous:
-            name = syntax.to_name(f"{workload}-{name}")
+            name = syntax.to_manifest_name(f"{workload}-{name}")
         return replace(outcome, path=("secrets", name))
     return outcome

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
-    APPEND,
+    APPEND_TO_LIST,
     ComposeNotice,
     ComposeService,
     IgnoredKey,
@@ -16,15 +16,15 @@ from edge.ctl.compose.service import syntax
 DOCKER_HUB = "docker.io"
 JOB_RESTART_POLICIES = ("no", "none", "false", "on-failure")
 """Values of ``restart`` that allow a program to exit."""
-SERVER_KEYS = ("ports", "expose", "healthcheck")
+LONG_RUNNING_SERVICE_KEYS = ("ports", "expose", "healthcheck")
 """Keys that mark a service as a long-running server."""
-RETRIES, RETRIES_MAX = 10, 100
+DEFAULT_JOB_RETRIES, MAX_JOB_RETRIES = 10, 100
 """Retries of a failed job. Compose retries for ever, even if the job can never succeed."""
 JOB_TIMEOUT = "24h"
 """The time limit of a job; Compose has none."""
 DEFAULT_PROBE_TIMEOUT = "30s"
 """Compose's default health check timeout; the manifest's default is shorter."""
-STRING_FIELDS = {
+STRING_KEY_TRANSLATIONS = {
     "user": "user",
     "working_dir": "working_folder",
     "hostname": "hostname",
@@ -38,11 +38,11 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
     yield from _image(service)
     for key in ("entrypoint", "command"):
         if key in fields:
-            arguments = syntax.to_arguments(fields[key])
+            arguments = syntax.to_argument_list(fields[key])
             if not arguments:
                 yield IgnoredKey(key, fields[key], "empty; the image's default is used")
-            yield from (ManifestField((key, APPEND), arg, fields[key]) for arg in arguments)
-    for key, field in STRING_FIELDS.items():
+            yield from (ManifestField((key, APPEND_TO_LIST), arg, fields[key]) for arg in arguments)
+    for key, field in STRING_KEY_TRANSLATIONS.items():
         if key in fields:
             text = fields[key].text()
             text = text.replace("_", "-") if key == "hostname" else text
@@ -53,7 +53,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
     yield ManifestField(("init",), has_init, init or service.at)
     if "stop_grace_period" in fields:
         at = fields["stop_grace_period"]
-        yield ManifestField(("stop_after",), syntax.to_duration(at), at)
+        yield ManifestField(("stop_after",), syntax.to_manifest_duration(at), at)
     yield from _health(fields.get("healthcheck"))
     yield from _restart_policy(service)
 
@@ -93,11 +93,13 @@ def _health(at: YamlCursor | None) -> Iterator[TranslationOutcome]:
             yield IgnoredKey("healthcheck", at, "the health check has no `test`")
         return
     for word in command:
-        yield ManifestField(("health", "command", APPEND), word, test)
+        yield ManifestField(("health", "command", APPEND_TO_LIST), word, test)
     yield ManifestField(("health", "timeout"), DEFAULT_PROBE_TIMEOUT, at)
     for key, field in (("interval", "every"), ("timeout",) * 2, ("start_period",) * 2):
         if key in fields:
-            yield ManifestField(("health", field), syntax.to_duration(fields[key]), fields[key])
+            yield ManifestField(
+                ("health", field), syntax.to_manifest_duration(fields[key]), fields[key]
+            )
     if "retries" in fields and (count := fields["retries"].as_int()):
         yield ManifestField(("health", "fail_after"), count, fields["retries"])
 
@@ -122,11 +124,11 @@ def _restart_policy(service: ComposeService) -> Iterator[TranslationOutcome]:
     at = service.fields.get("restart") or _deploy_no_restart(service)
     policy, _, count = at.text().partition(":") if at is not None else ("", "", "")
     is_job = policy in JOB_RESTART_POLICIES or service.name in service.project.awaited_jobs
-    if is_job and not any(key in service.fields for key in SERVER_KEYS):
+    if is_job and not any(key in service.fields for key in LONG_RUNNING_SERVICE_KEYS):
         place = at or service.at
-        retries = RETRIES if policy == "on-failure" else 0
+        retries = DEFAULT_JOB_RETRIES if policy == "on-failure" else 0
         if count.isdecimal():
-            retries = min(int(count), RETRIES_MAX)
+            retries = min(int(count), MAX_JOB_RETRIES)
         yield ManifestField(("run", "retries"), retries, place)
         yield ManifestField(("run", "timeout"), JOB_TIMEOUT, place)
         if policy == "on-failure" and service.name not in service.project.awaited_jobs:
@@ -152,4 +154,4 @@ def _needs(service: ComposeService) -> Iterator[TranslationOutcome]:
     names = at.fields() if at.is_map else {entry.text(): entry for entry in at.items()}
     for name, entry in names.items():
         if name in service.project.workloads:
-            yield ManifestField(("needs", APPEND), service.project.workloads[name], entry)
+            yield ManifestField(("needs", APPEND_TO_LIST), service.project.workloads[name], entry)

@@ -14,7 +14,7 @@ import msgspec
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
-    APPEND,
+    APPEND_TO_LIST,
     ComposeNotice,
     ComposeService,
     IgnoredKey,
@@ -27,11 +27,11 @@ from edge.errors import ManifestError
 from edge.manifest.mounts import KERNEL_FOLDERS
 from edge.model import FILE_MAX, FILES_MAX
 
-MAX_FOLDER_FILES = 32
+MAX_MOUNTED_FOLDER_FILES = 32
 """A folder with more files than this is not treated as configuration."""
 DOCKER_PATHS = ("/var/run/docker.sock", "/run/docker.sock", "/var/lib/docker")
 TIME_ZONE_FILES = ("/etc/localtime", "/etc/timezone")
-DEFAULT_DRIVERS = ("", "local", "default")
+DEFAULT_VOLUME_DRIVERS = ("", "local", "default")
 _SUFFIX = re.compile(r"\.[A-Za-z][A-Za-z0-9]{1,9}\Z")
 
 
@@ -58,13 +58,13 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
         else:
             yield from _mount(service, _parse_mount(service.name, entry))
     for entry in service.list_field("tmpfs"):
-        yield ManifestField(("tmpfs", APPEND), _tmpfs(entry), entry)
+        yield ManifestField(("tmpfs", APPEND_TO_LIST), _tmpfs(entry), entry)
     if "shm_size" in fields:
         at = fields["shm_size"]
-        yield ManifestField(("shm_size",), syntax.to_size(at), at)
+        yield ManifestField(("shm_size",), syntax.to_manifest_size(at), at)
 
 
-def writable_folders(services: Mapping[str, YamlCursor]) -> frozenset[str]:
+def writable_bind_mount_folders(services: Mapping[str, YamlCursor]) -> frozenset[str]:
     """Return the local folders that some service mounts writable.
 
     A service that mounts one of them read-only needs the live data, not a copy.
@@ -134,7 +134,7 @@ def _parse_mount(service: str, at: YamlCursor) -> ComposeMount:
         return _parse_long_mount(at)
     parts = at.text().split(":")
     if len(parts) == 1:  # an anonymous volume
-        name = syntax.to_name(f"{service}-{parts[0]}")
+        name = syntax.to_manifest_name(f"{service}-{parts[0]}")
         target = posixpath.normpath(parts[0])
         return ComposeMount(source=name, target=target, is_read_only=False, at=at)
     options = parts[2].split(",") if len(parts) > 2 else []  # noqa: PLR2004
@@ -174,7 +174,7 @@ def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation
         yield IgnoredKey(source, at, f"a container has its own {mount.target}")
     elif source.startswith("/dev/"):
         name = source if source == mount.target else f"{source}:{mount.target}"
-        yield ManifestField(("devices", APPEND), name, at)
+        yield ManifestField(("devices", APPEND_TO_LIST), name, at)
     elif source.startswith("/"):
         yield from _host_path(mount, source)
     elif mount.is_path:
@@ -192,7 +192,7 @@ def _host_path(mount: ComposeMount, path: str) -> Iterator[TranslationOutcome]:
 
 def _volume_field(mount: ComposeMount, source: str) -> ManifestField:
     suffix = ":ro" if mount.is_read_only else ""
-    return ManifestField(("volumes", APPEND), f"{source}:{mount.target}{suffix}", mount.at)
+    return ManifestField(("volumes", APPEND_TO_LIST), f"{source}:{mount.target}{suffix}", mount.at)
 
 
 def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[TranslationOutcome]:
@@ -201,14 +201,14 @@ def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translatio
     if declared is not None and declared.is_map:
         options = declared.get("driver_opts")
         driver = declared.get("driver")
-        if driver is not None and driver.text() not in DEFAULT_DRIVERS:
+        if driver is not None and driver.text() not in DEFAULT_VOLUME_DRIVERS:
             problem = f"cannot use the driver {driver.quoted}"
             raise driver.error(f"{problem}: remove it to use a local volume")
         if options is not None:
             yield from _driver_opts_volume(mount, options)
             return
         yield from _external_volume_notice(service, mount, declared)
-    name = syntax.to_name(mount.source)
+    name = syntax.to_manifest_name(mount.source)
     yield _volume_field(mount, name)
     yield VolumeMapping(name, mount.source, mount.at)
 
@@ -274,9 +274,9 @@ def _as_volume(
     service: ComposeService, mount: ComposeMount, folder: str, *, has_content: bool
 ) -> Iterator[TranslationOutcome]:
     """Yield the volume that replaces a local folder."""
-    name = syntax.to_name(service.project.relative_path(folder)) or "folder"
-    if any(syntax.to_name(each) == name for each in service.project.volumes):
-        name = syntax.to_name(f"{name}-folder")
+    name = syntax.to_manifest_name(service.project.relative_path(folder)) or "folder"
+    if any(syntax.to_manifest_name(each) == name for each in service.project.volumes):
+        name = syntax.to_manifest_name(f"{name}-folder")
     # The volume must be writable so that the user can copy the content into it.
     mount = msgspec.structs.replace(mount, is_read_only=False) if has_content else mount
     yield _volume_field(mount, name)
@@ -293,7 +293,7 @@ def _is_signable(service: ComposeService, name: str, sizes: Mapping[str, int]) -
     """Return whether a folder holds only small text files that no service writes."""
     if name in service.project.writable_folders:
         return False
-    if len(sizes) > MAX_FOLDER_FILES or sum(sizes.values()) > FILES_MAX:
+    if len(sizes) > MAX_MOUNTED_FOLDER_FILES or sum(sizes.values()) > FILES_MAX:
         return False
     if max(sizes.values()) > FILE_MAX:
         return False
@@ -309,8 +309,10 @@ def _tmpfs_volume(at: YamlCursor) -> ManifestField:
     if target is None:
         raise at.error("cannot mount a tmpfs without `target`")
     size = at.get("tmpfs", "size")
-    suffix = f":size={syntax.to_size(size)}" if size is not None else ""
-    return ManifestField(("tmpfs", APPEND), f"{posixpath.normpath(target.text())}{suffix}", at)
+    suffix = f":size={syntax.to_manifest_size(size)}" if size is not None else ""
+    return ManifestField(
+        ("tmpfs", APPEND_TO_LIST), f"{posixpath.normpath(target.text())}{suffix}", at
+    )
 
 
 def _tmpfs(at: YamlCursor) -> str:
@@ -320,7 +322,7 @@ def _tmpfs(at: YamlCursor) -> str:
     result = []
     if "size" in settings and not settings["size"].endswith("%"):
         node = msgspec.structs.replace(at.node, text=settings["size"])
-        result.append(f"size={syntax.to_size(YamlCursor(node=node, path=at.path))}")
+        result.append(f"size={syntax.to_manifest_size(YamlCursor(node=node, path=at.path))}")
     if "mode" in settings and "uid" not in settings:  # else it locks that uid out
         result.append(f"mode={settings['mode'][-4:]}")
     result += ["exec"] if "exec" in settings else []

@@ -19,12 +19,12 @@ _SECONDS = {"us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.
 _NO_NAME = re.compile(r"[^a-z0-9]+")
 
 
-def to_name(text: str) -> str:
+def to_manifest_name(text: str) -> str:
     """Convert text to a valid name: ``My_App`` → ``my-app``; "" if nothing remains."""
     return _NO_NAME.sub("-", text.lower()).strip("-")[:LABEL_MAX].rstrip("-")
 
 
-def to_size(at: YamlCursor) -> str:
+def to_manifest_size(at: YamlCursor) -> str:
     """Convert a size: ``256m`` → ``"256MiB"``, 500000000 → ``"500MB"``."""
     match = _SIZE.fullmatch(at.text().strip())
     if match is None:
@@ -36,7 +36,7 @@ def to_size(at: YamlCursor) -> str:
     return f"{count // 1000}.{count % 1000:03}KB"
 
 
-def to_duration(at: YamlCursor) -> str:
+def to_manifest_duration(at: YamlCursor) -> str:
     """Convert a duration: ``1m30s`` → ``"90s"``."""
     text = at.text().strip()
     parts = list(_SPAN.finditer(text))
@@ -50,7 +50,7 @@ def to_duration(at: YamlCursor) -> str:
     return f"{seconds * 1000:.0f}ms" if seconds % 1 else f"{seconds:.0f}s"
 
 
-def to_arguments(at: YamlCursor) -> list[str]:
+def to_argument_list(at: YamlCursor) -> list[str]:
     """Return a command as a list of arguments; a string is split as by a shell."""
     if not at.is_scalar:
         return [each.text() for each in at.items()]

@@ -41,7 +41,7 @@ def test_rejects_invalid_content_with_its_position(text, fragment):
 
 def test_rejects_the_folder_of_another_fleet():
     result = FleetFile(fleet="shop")
-    fleet_file.check_fleet(result, "shop", file="f")
-    fleet_file.check_fleet(FleetFile(), "lab", file="f")
+    fleet_file.check_target_fleet(result, "shop", file="f")
+    fleet_file.check_target_fleet(FleetFile(), "lab", file="f")
     with pytest.raises(ManifestError, match="--context"):
-        fleet_file.check_fleet(result, "lab", file="f")
+        fleet_file.check_target_fleet(result, "lab", file="f")

@@ -19,14 +19,14 @@ def test_reads_compose_files_and_skips_other_yaml(tmp_path):
     }
     for name, text in texts.items():
         (tmp_path / name).write_text(text)
-    result = folder.read_folder(tmp_path)
+    result = folder.read_manifest_folder(tmp_path)
     assert [each.name for each in result.manifests] == ["till", "web"]
 
 
 def test_rejects_a_folder_without_manifests(tmp_path):
     """A typo in the folder's name would otherwise do nothing, silently."""
     with pytest.raises(ManifestError, match="there is no manifest in it"):
-        folder.read_folder(tmp_path)
+        folder.read_manifest_folder(tmp_path)
 
 
 TILL = 'name = "till"\n[workload.till]\nimage = "a.b/c"\n'
@@ -37,7 +37,7 @@ def names(path, texts):
     for name, text in {"till.toml": TILL, **texts}.items():
         (path / name).parent.mkdir(exist_ok=True)
         (path / name).write_text(text)
-    return [each.name for each in folder.read_folder(path).manifests]
+    return [each.name for each in folder.read_manifest_folder(path).manifests]
 
 
 @pytest.mark.parametrize("text", ["include: [sub/a.yaml]", f" {SERVICES}"])

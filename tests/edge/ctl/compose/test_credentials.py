@@ -17,7 +17,7 @@ from edge.ctl.compose import credentials
 )
 def test_a_short_secret_is_not_found_by_chance(text, value, expected):
     """The longer a value is, the less its surroundings matter."""
-    assert credentials.contains_value(text, [value]) is expected
+    assert credentials.contains_secret_value(text, [value]) is expected
 
 
 def test_a_key_that_begins_with_a_slash_is_not_taken_for_a_path():

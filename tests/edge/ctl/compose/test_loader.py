@@ -3,7 +3,7 @@
 import pytest
 
 from edge import manifest
-from edge.ctl.compose.selection import DEFAULT_OPTIONS
+from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS
 from edge.ctl.deploy import manifests
 from edge.errors import ManifestError
 
@@ -55,7 +55,7 @@ def test_reports_an_ignored_override_file(folder, capsys):
     manifests.load_manifest(folder / "compose.yaml")
     assert "compose.override.yaml is ignored" in capsys.readouterr().err
     (folder / "compose.override.yaml").rename(folder / "compose.override.yml")
-    (notices,) = manifests.convert_compose(folder / "compose.yaml", DEFAULT_OPTIONS).notices
+    (notices,) = manifests.convert_compose(folder / "compose.yaml", DEFAULT_COMPOSE_OPTIONS).notices
     assert "compose.override.yml is ignored" in notices
 
 
@@ -116,9 +116,9 @@ def test_a_large_referenced_file_is_read_to_its_end(folder, name, last_line, tex
 @pytest.mark.parametrize(("name", "last_line", "text"), REFERENCES)
 def test_a_file_above_the_limit_is_refused(folder, name, last_line, text):
     """An optional file may be missing, but it is not skipped for its size."""
-    (folder / name).write_text(padded(last_line, manifests.MAX_FILE_BYTES))
+    (folder / name).write_text(padded(last_line, manifests.MAX_PROJECT_FILE_BYTES))
     (folder / "compose.yaml").write_text(text)
-    with pytest.raises(ManifestError, match=f"{name}.*{manifests.MAX_FILE_BYTES}"):
+    with pytest.raises(ManifestError, match=f"{name}.*{manifests.MAX_PROJECT_FILE_BYTES}"):
         manifests.load_manifest(folder / "compose.yaml")
 
 

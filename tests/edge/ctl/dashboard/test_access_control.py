@@ -87,6 +87,6 @@ def test_evicts_the_oldest_session_at_the_limit() -> None:
 
 
 def test_cookie_is_http_only_and_same_site() -> None:
-    attributes = access_control.set_cookie("x").split("; ")
+    attributes = access_control.format_session_cookie("x").split("; ")
     assert attributes[0] == "tutti=x"
     assert {"HttpOnly", "SameSite=Strict"} <= set(attributes)

@@ -151,7 +151,7 @@ def test_reports_an_unreachable_hub_and_makes_the_browser_retry() -> None:
         browser.get(path_of(proxy.link))
         hub.error = Unreachable("cannot reach <b>https://hub</b>")
         status, body, headers = browser.get("/")
-        assert (status, headers["refresh"]) == (502, str(server.REFRESH_AFTER))
+        assert (status, headers["refresh"]) == (502, str(server.ERROR_PAGE_RELOAD_SECONDS))
         assert b"&lt;b&gt;" in body
         with pytest.raises(http.client.RemoteDisconnected):
             browser.get("/live/")

@@ -4,7 +4,7 @@ import pytest
 
 from edge import manifest, placement
 from edge.ctl.deploy import data_warnings, manifests, plan
-from edge.ctl.deploy.impact import ImpactInput
+from edge.ctl.deploy.impact import DeployImpactInput
 from edge.ctl.rollout import drain_status
 from edge.model import Volume, VolumeStatus
 from edge.placement import NodeView
@@ -27,8 +27,8 @@ def warnings(*workloads, before=None, stored=(), default_failover=(), **ground):
     nodes, where = fleet(*stored), {DB: "n1"} if old else {}
     placed = placement.assign([new], nodes, placement.held([old] if old else [], where))
     by_name = {node.name: node for node in nodes}
-    known = ImpactInput(before=old, after=new, nodes=by_name, others={}, **ground)
-    planned = plan.make_plan(old, new, placed, where)
+    known = DeployImpactInput(before=old, after=new, nodes=by_name, others={}, **ground)
+    planned = plan.make_deploy_plan(old, new, placed, where)
     return data_warnings.add_data_warnings(planned, known, default_failover).warnings
 
 
@@ -39,7 +39,7 @@ def test_a_writable_volume_needs_an_explicit_failover(line, count):
     text = 'name = "notes"\n[workload.db]\nimage = "r.example/db"\n'
     written = manifest.parse(f'{text}volumes = ["data:/d"]\n{line}')
     workloads = manifest.resolve(written, {"r.example/db": builders.image()})
-    implicit = manifests.build_request(written, workloads, {}).default_failover
+    implicit = manifests.build_deploy_request(written, workloads, {}).default_failover
     assert len(warnings(*workloads, default_failover=implicit)) == count
 
 

@@ -194,7 +194,7 @@ def test_skips_the_memory_check_for_a_device_of_unknown_size():
 
 
 def test_names_a_few_devices_and_counts_the_rest():
-    assert impact.first_few(f"n{number}" for number in range(7)) == (
+    assert impact.truncate_device_warnings(f"n{number}" for number in range(7)) == (
         "n0",
         "n1",
         "n2",
@@ -228,7 +228,7 @@ def test_describes_blue_green_retention_and_peak_memory():
     )
     (message,) = plan.losses
     assert message == (
-        "web: no downtime (start-first: both run until promotion);"
+        "web: no downtime (start-first: old and new replicas both run until promotion);"
         " needs 64MiB more memory on its device during the update"
     )
 

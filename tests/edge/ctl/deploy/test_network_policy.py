@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from edge.ctl.deploy import network_policy, plan_text
-from edge.ctl.deploy.plan import make_plan
+from edge.ctl.deploy.plan import make_deploy_plan
 from edge.errors import EdgeError
 from edge.model import Port, Serve
 from edge.placement import Placement
@@ -21,8 +21,8 @@ add accepts = ["reports/daily"] to [workload.db] of shop"""
 
 def planned(before, after, name):
     """Return the plan for deploying ``after[name]``."""
-    plan = make_plan(before.get(name), after[name], Placement(places={}), {})
-    return network_policy.add_call_changes(plan, before, after[name])
+    plan = make_deploy_plan(before.get(name), after[name], Placement(places={}), {})
+    return network_policy.add_network_policy_changes(plan, before, after[name])
 
 
 def call_lines(before, after, name):
@@ -120,11 +120,11 @@ def test_rejects_a_new_service_address_conflict():
 
 
 def test_lists_the_calls_that_a_deletion_breaks():
-    assert network_policy.calls_lost_by_delete(OPEN, "shop") == (
+    assert network_policy.connections_lost_by_delete(OPEN, "shop") == (
         "network policy: reports/daily may no longer connect to shop/db on 5432",
     )
-    assert network_policy.calls_lost_by_delete(OPEN, "reports") == ()
-    assert network_policy.calls_lost_by_delete(CLOSED, "shop") == ()
+    assert network_policy.connections_lost_by_delete(OPEN, "reports") == ()
+    assert network_policy.connections_lost_by_delete(CLOSED, "shop") == ()
 
 
 def test_reports_whether_a_function_is_open_to_the_lan():

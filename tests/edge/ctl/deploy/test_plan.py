@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from edge.ctl.deploy.plan import is_unchanged, make_plan
+from edge.ctl.deploy.plan import is_revision_unchanged, make_deploy_plan
 from edge.model import (
     Health,
     Hours,
@@ -43,7 +43,7 @@ def placed(places=None, unplaced=(), unmatched=()):
 def plan_for(before, after, placement, where=None):
     """Return the plan; ``where`` is slot → node now."""
     current = {Slot(slot): NodeName(node) for slot, node in (where or {}).items()}
-    return make_plan(before, after, placement, current)
+    return make_deploy_plan(before, after, placement, current)
 
 
 def kinds(plan):
@@ -172,10 +172,10 @@ def test_rolled_back_replica_is_compared_with_the_revision_it_runs():
     bad, again = (a.deployment("web", n, workloads=(other,)) for n in (2, 3))
     where = {Slot("web/web.1"): NodeName("n1")}
     runs = {Slot("web/web.1"): ONE.workloads[0]}
-    plan = make_plan(bad, again, PLACED, where, runs)
+    plan = make_deploy_plan(bad, again, PLACED, where, runs)
     assert kinds(plan) == {"web/web.1": "changed"}
     undone = a.deployment("web", 3)
-    plan = make_plan(bad, undone, PLACED, where, runs)
+    plan = make_deploy_plan(bad, undone, PLACED, where, runs)
     assert kinds(plan) == {"web/web.1": "unchanged"}
 
 
@@ -236,7 +236,7 @@ def test_security_warning_is_new_only_once():
 )
 def test_identical_revision_counts_as_unchanged(before, is_same):
     """Revision number, date and parent are ignored."""
-    assert is_unchanged(before, TWO) is is_same
+    assert is_revision_unchanged(before, TWO) is is_same
 
 
 def test_replicas_are_sorted_numerically():

@@ -3,7 +3,7 @@
 import msgspec
 
 from edge.ctl.deploy import image_pulls, plan_text
-from edge.ctl.deploy.plan import make_plan
+from edge.ctl.deploy.plan import make_deploy_plan
 from edge.model import MIB
 from edge.names import NodeName, Slot
 from edge.placement import Placement
@@ -17,7 +17,7 @@ INPUTS = impact_input(OLD, next_version(a.workload("web", env={"B": "2", "C": "3
 
 def test_prints_a_moved_replica():
     before, after = a.deployment("web", 1), a.deployment("web", 2)
-    plan = make_plan(before, after, PLACED, {Slot("web/web.1"): NodeName("n2")})
+    plan = make_deploy_plan(before, after, PLACED, {Slot("web/web.1"): NodeName("n2")})
     text = plan_text.format_plan(plan)
     assert text.splitlines()[0] == "web: new revision 2"
     assert "> moved     web.1                n2 → n1" in text
@@ -36,7 +36,7 @@ def test_prints_a_moved_replica():
 
 
 def test_first_deploy_prints_a_title_and_one_line_per_replica():
-    plan = make_plan(None, a.deployment("web"), PLACED, {})
+    plan = make_deploy_plan(None, a.deployment("web"), PLACED, {})
     assert plan_text.format_plan(plan) == (
         "web: new revision 1\n  + new       web.1                on n1"
     )
@@ -75,7 +75,7 @@ def test_prints_the_download_size_of_a_replica():
 
 
 def test_prints_failover_and_new_voters():
-    plan = make_plan(None, a.deployment("web"), PLACED, {})
+    plan = make_deploy_plan(None, a.deployment("web"), PLACED, {})
     text = {"prospects": ("web: stays",), "voters": ("n1 votes",)}
     plan = msgspec.structs.replace(plan, **text)
     lines = plan_text.format_plan(plan).splitlines()

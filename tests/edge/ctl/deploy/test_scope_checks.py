@@ -25,9 +25,9 @@ def contested(other, new):
 def test_a_site_wide_port_needs_a_scope_without_labels():
     """It opens on every device of the site."""
     cafe = publishing("cafe", "x")
-    planner.check_network_scope(cafe, SITE)
+    planner.check_network_permissions(cafe, SITE)
     with pytest.raises(TrustError, match=r"workload\.web\.publish"):
-        planner.check_network_scope(cafe, LABELLED)
+        planner.check_network_permissions(cafe, LABELLED)
 
 
 def test_only_the_same_port_at_the_same_site_clashes():

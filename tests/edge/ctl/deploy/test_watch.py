@@ -121,7 +121,7 @@ def test_interrupt_explains_how_to_resume():
 def test_interrupt_without_waves_points_to_ps():
     """`rollout watch` and `rollout pause` would be rejected."""
     hub = FakeHub(Status(name="web", version=2), None, KeyboardInterrupt())
-    ask = watch.all_at_once_poller(hub, "web", (a.workload("web"),))
+    ask = watch.all_at_once_rollout_poller(hub, "web", (a.workload("web"),))
     with pytest.raises(CommandExit, match="web continues: `edgectl ps web` shows") as caught:
         watch.watch_rollout(ask, "web", 2, RecordingView())
     assert caught.value.code == ExitCode.INTERRUPTED

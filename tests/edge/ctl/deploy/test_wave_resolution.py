@@ -37,7 +37,9 @@ def with_rollout(*lines):
 
 def signed_waves(text, fleet=FLEET, deployment=TWO):
     """Return the waves that are signed for ``waves = text``."""
-    result = wave_resolution.apply_rollout(deployment, with_rollout(f"waves = {text}"), fleet, 1)
+    result = wave_resolution.with_rollout_settings(
+        deployment, with_rollout(f"waves = {text}"), fleet, 1
+    )
     assert waves.problem(result.rollout) == ""
     return result.rollout.waves
 
@@ -54,12 +56,12 @@ ALL = Wave(share=WHOLE)
 
 def test_adds_nothing_without_a_rollout():
     plain = manifest.parse('name = "web"\n[workload.web]\nimage = "h:1/web:1"\n')
-    assert wave_resolution.apply_rollout(TWO, plain, FLEET, 1) == TWO
+    assert wave_resolution.with_rollout_settings(TWO, plain, FLEET, 1) == TWO
 
 
 def test_signs_the_settings_with_a_rollback_target():
     requested = with_rollout('strategy = "canary"', 'healthy_for = "3s"', 'on_failure = "pause"')
-    result = wave_resolution.apply_rollout(TWO, requested, FLEET, 1)
+    result = wave_resolution.with_rollout_settings(TWO, requested, FLEET, 1)
     assert result.fallback == 1
     assert (result.rollout.healthy_for, result.rollout.on_failure) == (3.0, "pause")
     assert result.rollout.waves == (Wave(nodes=(BY_BUCKET[0],)), ALL)

@@ -6,13 +6,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.ctl.failover import prediction
-from edge.ctl.failover.prediction import FailoverInput, SiteSnapshot, predict_takeovers
-from edge.ctl.failover.voters import majority
+from edge.ctl.failover.prediction import FailoverPredictionInput, SiteSnapshot, predict_takeovers
+from edge.ctl.failover.voters import quorum_size
 from edge.model import MIB, Port, Resources
 from edge.names import NodeName, Slot
 from edge.placement import Held, Load, NodeView
 from netmesh.view import MeshView, Peer
-from node.desired.site_config import MovableSlot
+from node.desired.site_config import MovableReplica
 from node.failover import takeover_order
 from node.lease.protocol import LeaseGranted, LeaseHolder
 from tests.support import builders as a
@@ -26,7 +26,7 @@ def node(name, site="home", **changes):
 def failover_input(*names, places=("n1",), voters=(), others=None, **workload):
     """Return a deployment ``web`` whose replicas are on ``places``."""
     requested = a.workload("web", replicas=len(places), **workload)
-    return FailoverInput(
+    return FailoverPredictionInput(
         deployment=a.deployment("web", workloads=(requested,)),
         nodes=tuple(each if isinstance(each, NodeView) else node(each) for each in names),
         places={Slot(f"web/web.{at}"): NodeName(name) for at, name in enumerate(places, 1)},
@@ -49,7 +49,7 @@ def test_per_device_workload_does_not_fail_over():
     requested = a.deployment("web", workloads=(a.workload("web", every="*"),))
     places = {Slot("web/web@n1"): NodeName("n1")}
     result = prediction.describe_failover(
-        FailoverInput(deployment=requested, nodes=(node("n1"),), places=places)
+        FailoverPredictionInput(deployment=requested, nodes=(node("n1"),), places=places)
     )
     assert result == ("web: runs on every matching device, so it does not fail over",)
 
@@ -135,7 +135,7 @@ def view(site, lost):
 
 @pytest.mark.parametrize("site", range(2, 8))
 def test_min_connected_matches_the_isolation_guard(site):
-    enough = prediction.min_connected(site)
+    enough = prediction.min_devices_for_failover(site)
     assert takeover_order.isolation_state(view(site, site - enough)) != "held"
     if enough > 1:
         assert takeover_order.isolation_state(view(site, site - enough + 1)) == "held"
@@ -144,7 +144,7 @@ def test_min_connected_matches_the_isolation_guard(site):
 @pytest.mark.parametrize("count", range(1, 8))
 def test_majority_matches_the_lease_protocol(count):
     voters = frozenset(f"v{each}" for each in range(count))
-    needed = majority(count)
+    needed = quorum_size(count)
     assert lease_with(needed, voters)
     assert not lease_with(needed - 1, voters)
 
@@ -189,8 +189,12 @@ def test_many_sites_are_summarised_in_a_few_lines():
 
 def test_only_sites_with_strict_replicas_need_voters():
     away = node("n2", site="away")
-    assert prediction.strict_sites(failover_input("n1", away, failover="strict")) == {"home"}
-    assert not prediction.strict_sites(failover_input("n1", away, failover="available"))
+    assert prediction.sites_with_strict_failover(failover_input("n1", away, failover="strict")) == {
+        "home"
+    }
+    assert not prediction.sites_with_strict_failover(
+        failover_input("n1", away, failover="available")
+    )
 
 
 def test_large_site_simulates_only_some_failures():
@@ -229,14 +233,14 @@ def site_of(spots, sizes):
 def by_devices(site, lost):
     """Return slot → standby device, as `node.failover` computes it."""
     movable = {
-        slot: MovableSlot(slot=slot, deployment="d", version=1, workload=held.workload)
+        slot: MovableReplica(slot=slot, deployment="d", version=1, workload=held.workload)
         for slot, held in site.running.items()
         if held.workload.failover != "none"
     }
     holders = {slot: f"d-{site.running[slot].node}" for slot in movable}
     orphans = [slot for slot in sorted(movable) if holders[slot] == f"d-{lost}"]
     everything = {
-        slot: MovableSlot(slot=slot, deployment="d", version=1, workload=held.workload)
+        slot: MovableReplica(slot=slot, deployment="d", version=1, workload=held.workload)
         for slot, held in site.running.items()
     }
     carried = takeover_order.loads_by_device(
@@ -276,7 +280,7 @@ def test_failover_none_has_no_takeover():
 def test_per_site_workload_fails_over_within_its_site():
     requested = a.workload("web", every="site", failover="available")
     result = prediction.describe_failover(
-        FailoverInput(
+        FailoverPredictionInput(
             deployment=a.deployment("web", workloads=(requested,)),
             nodes=(node("n1"), node("n2"), node("s1", site="shop")),
             places={Slot("web/web~home"): NodeName("n1"), Slot("web/web~shop"): NodeName("s1")},

@@ -51,12 +51,12 @@ def test_single_voter_is_named():
 def test_next_version_waits_for_a_majority():
     """Otherwise the previous version could still form a majority."""
     early = status(N1, N2, N3, held=(N1,))
-    assert "1 of 3 voters and 2 must hold it" in voter_status.pending_reason(early)
-    assert voter_status.pending_reason(status(N1, N2, N3, held=(N1, N3))) == ""
+    assert "1 of 3 voters and 2 must hold it" in voter_status.voter_change_wait_reason(early)
+    assert voter_status.voter_change_wait_reason(status(N1, N2, N3, held=(N1, N3))) == ""
 
 
 def test_first_version_does_not_wait():
-    assert voter_status.pending_reason(status()) == ""
+    assert voter_status.voter_change_wait_reason(status()) == ""
 
 
 def test_report_of_an_older_version_does_not_count():

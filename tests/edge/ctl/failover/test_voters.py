@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from edge import documents
 from edge.ctl.failover import voters
-from edge.ctl.failover.voters import VoterRequest
+from edge.ctl.failover.voters import VoterChangeRequest
 from edge.errors import ConfigError
 from tests.support import builders as a
 from tests.support.verification import reason
@@ -25,7 +25,7 @@ def fleet(*devices, approve=False):
 
 def members(count):
     """Return that many approved devices."""
-    return voters.site_members(fleet(*DEVICES[:count]), "home")
+    return voters.approved_site_devices(fleet(*DEVICES[:count]), "home")
 
 
 def ids(*devices):
@@ -35,7 +35,7 @@ def ids(*devices):
 
 def chosen(before, found=4, **wish):
     """Return the voters that result from a request."""
-    return voters.resolve_voters(before, VoterRequest(**wish), "home", members(found), NAMES)
+    return voters.resolve_voters(before, VoterChangeRequest(**wish), "home", members(found), NAMES)
 
 
 def test_all_devices_of_a_small_site_vote_by_default():
@@ -53,14 +53,14 @@ def test_first_five_by_name_vote_at_a_larger_site():
 def test_unapproved_device_has_no_vote():
     """Otherwise a leaked token could enrol a majority."""
     waiting = fleet(N1, N2, approve=True)
-    assert voters.site_members(waiting, "home") == ()
+    assert voters.approved_site_devices(waiting, "home") == ()
     waiting.nodes[N1.id] = a.node(N1)
-    assert [each.name for each in voters.site_members(waiting, "home")] == ["n1"]
+    assert [each.name for each in voters.approved_site_devices(waiting, "home")] == ["n1"]
 
 
 def test_device_of_another_site_is_not_a_member():
     """Its grants would not arrive while the uplink is down."""
-    assert voters.site_members(fleet(N1), "elsewhere") == ()
+    assert voters.approved_site_devices(fleet(N1), "elsewhere") == ()
 
 
 def test_first_version_may_name_any_devices():
@@ -129,7 +129,7 @@ SOME = st.sets(st.sampled_from("abcdefghijklmnopqrst"), min_size=1, max_size=15)
 
 @given(SOME, SOME, SOME)
 def test_transition_changes_one_voter_at_a_time(before, after, heard):
-    for step in voters.transition_steps(sorted(before), sorted(after), heard):
+    for step in voters.voter_transition_steps(sorted(before), sorted(after), heard):
         assert len(before ^ {*step}) == 1
         assert 0 < len(step) <= voters.VOTERS_MAX
         before = {*step}
@@ -138,5 +138,5 @@ def test_transition_changes_one_voter_at_a_time(before, after, heard):
 
 def test_offline_voters_are_removed_first_and_added_last():
     """Otherwise the site would lose its majority in between."""
-    result = voters.transition_steps("abx", "acy", online="abc")
+    result = voters.voter_transition_steps("abx", "acy", online="abc")
     assert [*map("".join, result)] == ["abxc", "abc", "abcy", "acy"]

@@ -68,7 +68,7 @@ def test_rejects_all_devices_of_an_overused_token():
 
 def test_node_document_names_the_member_by_digest():
     (device,) = approval.devices(fleet(N1))
-    document = approval.node_document(device, 4, "", a.NOW)
+    document = approval.build_device_approval(device, 4, "", a.NOW)
     assert document.member == a.digest(a.member(N1))
     assert (document.version, document.labels, document.scheduling) == (
         4,
@@ -81,7 +81,7 @@ def test_next_node_document_keeps_a_cordon():
     ledger = fleet(N1)
     ledger.nodes[N1.id] = a.node(N1, scheduling="cordoned")
     (device,) = approval.devices(ledger)
-    assert approval.node_document(device, 2, "", a.NOW).scheduling == "cordoned"
+    assert approval.build_device_approval(device, 2, "", a.NOW).scheduling == "cordoned"
     assert approval.with_scheduling(a.node(N1), "drained").scheduling == "drained"
 
 

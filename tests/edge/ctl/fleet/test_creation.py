@@ -59,11 +59,11 @@ def test_invalid_name_creates_no_files(tmp_path):
 
 
 def test_write_failure_leaves_no_partial_fleet(tmp_path):
-    (tmp_path / contexts.FOLDER).write_text("")
+    (tmp_path / contexts.CONTEXTS_FOLDER).write_text("")
     with pytest.raises(ConfigError, match="cannot"):
         create_fleet(tmp_path)
     assert sorted(path.name for path in tmp_path.iterdir()) == [
-        contexts.FOLDER,
+        contexts.CONTEXTS_FOLDER,
         f"{contexts.CONTEXTS_FILE}.lock",
     ]
 

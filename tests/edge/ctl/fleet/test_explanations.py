@@ -106,7 +106,7 @@ def test_long_history_keeps_its_start_and_end():
     done = [event(n, "action", slot=SLOT, node="n2") for n in range(90, 99)]
     (explanation,) = explanations.explain_replicas([replica()], [FAILOVER[1], *later, *done])
     steps = explanation.steps
-    assert len(steps) == explanations.STEPS_MAX
+    assert len(steps) == explanations.MAX_HISTORY_STEPS
     assert steps[0].text == "accepted: event 2, signed by ada"
     assert steps[-1].text == "failing: event 89"
 

@@ -22,7 +22,7 @@ def lines(key, log=LOG):
     stage = rollout_samples.rollout_view(
         rollout_samples.bad(1, log=log, last_lines=()), rollout_samples.unit(2)
     )
-    bad, healthy = log_tails.unseal_logs(stage, lambda: key).units
+    bad, healthy = log_tails.decrypt_log_tails(stage, lambda: key).units
     assert healthy.last_lines == ()
     return bad.last_lines
 
@@ -38,7 +38,7 @@ def test_removes_control_characters():
 
 
 def test_locked_key_gives_a_notice_instead_of_a_prompt():
-    assert lines(None) == (log_tails.LOCKED_NOTICE,)
+    assert lines(None) == (log_tails.KEY_LOCKED_NOTICE,)
 
 
 def test_reports_a_log_sealed_to_other_operators():
@@ -54,4 +54,4 @@ def test_needs_no_key_if_there_are_no_logs():
         raise TrustError("malformed", "asked")
 
     stage = rollout_samples.rollout_view()
-    assert log_tails.unseal_logs(stage, never) is stage
+    assert log_tails.decrypt_log_tails(stage, never) is stage

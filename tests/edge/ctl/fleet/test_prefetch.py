@@ -42,8 +42,8 @@ def hub(tmp_path, monkeypatch):
             ca=ca.decode(),
             trust=3,
         )
-        (folder / session.FILE).write_bytes(msgspec.json.encode(cached))
-        yield server, folder / session.FILE, cached
+        (folder / session.SESSION_FILE).write_bytes(msgspec.json.encode(cached))
+        yield server, folder / session.SESSION_FILE, cached
 
 
 def test_first_request_announces_the_deploy_with_the_cached_token(hub):

@@ -15,7 +15,7 @@ OTHER = a.operator("anna")
 
 
 def test_first_document_has_one_operator_and_no_hub():
-    document = trust_chain.initial_document(a.FLEET, a.ROOT.public, a.operator(), a.NOW)
+    document = trust_chain.initial_trust_document(a.FLEET, a.ROOT.public, a.operator(), a.NOW)
     assert (document.version, document.hubs) == (1, ())
     assert reason(document, a.empty_ledger()) == "accepted"
 
@@ -29,8 +29,8 @@ def test_new_hub_replaces_the_previous_hub_and_ca():
 
 def test_stores_one_sealed_copy_of_the_hub_keys():
     keys = HubKeys(sign=a.HUB.seed, ca=bytes(32))
-    first = trust_chain.with_keys(a.trusted(ca="PEM\n"), keys, 2, a.NOW)
-    second = trust_chain.with_keys(first, keys, 3, a.NOW)
+    first = trust_chain.with_hub_key_backup(a.trusted(ca="PEM\n"), keys, 2, a.NOW)
+    second = trust_chain.with_hub_key_backup(first, keys, 3, a.NOW)
     for document in (first, second):
         assert hubkeys.ca_certificate(document.ca) == "PEM\n"
         assert document.ca.count(hubkeys.PEM_BEGIN) == 1

@@ -16,7 +16,7 @@ from edge.ctl.home.keyring import (
 from tests.support import builders as a
 
 SEEDS = a.seed("sign operator") + a.seed("open operator")
-KEY = keys.from_seeds("operator", SEEDS).public
+KEY = keys.operator_key_from_seeds("operator", SEEDS).public
 
 
 def send(ring, request, now=0.0):

@@ -50,7 +50,7 @@ def write_key(path, key):
 
 
 def test_decrypts_a_key_with_its_passphrase(locked):
-    key = keys.from_seeds("anna", keys.decrypt_seeds(locked, PASSPHRASE))
+    key = keys.operator_key_from_seeds("anna", keys.decrypt_seeds(locked, PASSPHRASE))
     assert (key.public, key.seal) == (locked.public, locked.seal)
 
 

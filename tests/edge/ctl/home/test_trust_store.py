@@ -136,7 +136,7 @@ def test_tracks_unsaved_changes(tmp_path):
     assert store.is_saved
 
 
-@pytest.mark.parametrize("name", [trust_store.TRUST_FILE, trust_store.HEADS_FILE])
+@pytest.mark.parametrize("name", [trust_store.TRUST_CHAIN_FILE, trust_store.LATEST_VERSIONS_FILE])
 def test_reports_a_damaged_file(tmp_path, name):
     """Starting with an empty store would trust a rolled-back hub."""
     store_with(tmp_path, a.signed(a.trusted()))
@@ -147,9 +147,9 @@ def test_reports_a_damaged_file(tmp_path, name):
 
 def test_detects_a_trust_file_older_than_the_heads_file(tmp_path):
     store_with(tmp_path, a.signed(a.trusted(1)))
-    old = (tmp_path / trust_store.TRUST_FILE).read_bytes()
+    old = (tmp_path / trust_store.TRUST_CHAIN_FILE).read_bytes()
     store_with(tmp_path, a.signed(a.trusted(2)))
-    (tmp_path / trust_store.TRUST_FILE).write_bytes(old)
+    (tmp_path / trust_store.TRUST_CHAIN_FILE).write_bytes(old)
     with pytest.raises(StoreError, match="older than what this machine saw"):
         load(tmp_path)
 
@@ -213,7 +213,7 @@ def test_store_of_version_0_1_0_gains_approvals(tmp_path):
     """That release stored none; they are recovered from known documents."""
     fleet = [a.signed(a.trusted()), *a.enrolled(N1)[1:], a.signed(a.node(N1))]
     store_with(tmp_path, *fleet)
-    path = tmp_path / trust_store.HEADS_FILE
+    path = tmp_path / trust_store.LATEST_VERSIONS_FILE
     content = json.loads(path.read_bytes())
     assert content.pop("approvals")
     path.write_text(json.dumps(content))
@@ -236,5 +236,5 @@ def test_caches_current_names_for_completion(tmp_path):
     assert trust_store.load_completion_names(tmp_path) == trust_store.CompletionNames(
         nodes=("n1",), deployments=("shop",)
     )
-    (tmp_path / trust_store.NAMES_FILE).write_bytes(b"{")
+    (tmp_path / trust_store.COMPLETION_NAMES_FILE).write_bytes(b"{")
     assert trust_store.load_completion_names(tmp_path) == trust_store.CompletionNames()

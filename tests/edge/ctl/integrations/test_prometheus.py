@@ -28,7 +28,7 @@ def metric_names() -> set[str]:
     return set(result.metrics)
 
 
-@pytest.mark.parametrize("name", [prometheus.RULES, prometheus.DASHBOARD])
+@pytest.mark.parametrize("name", [prometheus.ALERT_RULES_FILE, prometheus.GRAFANA_DASHBOARD_FILE])
 def test_rules_and_dashboard_use_only_existing_metrics(name: str) -> None:
     used = set(re.findall(r"tutti_[a-z_]+", (ASSETS / name).read_text()))
     assert used
@@ -36,7 +36,7 @@ def test_rules_and_dashboard_use_only_existing_metrics(name: str) -> None:
 
 
 def test_dashboard_panels_have_distinct_positions() -> None:
-    result = json.loads((ASSETS / prometheus.DASHBOARD).read_text())
+    result = json.loads((ASSETS / prometheus.GRAFANA_DASHBOARD_FILE).read_text())
     positions = [tuple(each["gridPos"].values()) for each in result["panels"]]
     assert len(set(positions)) == len(positions) > 5
 

@@ -38,7 +38,7 @@ def test_removes_escape_sequences_and_marks_invalid_bytes():
 
 
 def test_json_keeps_the_text_unfiltered():
-    data = formatting.line_data(line(b"\x1b[31mx", is_error=True))
+    data = formatting.log_line_to_json(line(b"\x1b[31mx", is_error=True))
     assert data == {
         "at": AT / 1e9,
         "node": "n1",

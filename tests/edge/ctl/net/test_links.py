@@ -13,10 +13,10 @@ RESPONSES = {
 
 
 def test_lists_each_tunnel_end_and_skips_old_or_malformed_responses():
-    first, second = links.link_rows(RESPONSES)
+    first, second = links.tunnel_rows(RESPONSES)
     rest = {key: value for key, value in TUNNEL.items() if key != "node"}
     assert first == TunnelRow(node="n1", peer="n2", **rest)
     assert second == TunnelRow(node="n2", peer="n1")
-    lines = links.format_links([first, second]).splitlines()
+    lines = links.format_tunnels([first, second]).splitlines()
     assert " ".join(lines[1].split()) == "n1 n2 10.0.0.2:8446 14 s ago 2.0 MiB 10 B"
     assert "never" in lines[2]

@@ -22,18 +22,18 @@ def test_shows_each_result_and_advice_for_a_failure():
         "daily.1 on n1 n2 240.0.2.7:80 1.2 ms",
         "daily.1 on n1 n3 240.0.3.7:80 no answer",
     ]
-    assert ping.to_finding([CONNECTED], "shop/db").level == "ok"
-    finding = ping.to_finding([CONNECTED, FAILED], "shop/db")
+    assert ping.summarise_ping_results([CONNECTED], "shop/db").level == "ok"
+    finding = ping.summarise_ping_results([CONNECTED, FAILED], "shop/db")
     assert (finding.level, finding.advice) == ("problem", "edgectl net links n1")
-    refused = replace(FAILED, problem=ping.REFUSED)
-    assert ping.to_finding([refused], "shop/db").advice == "edgectl logs shop/db"
+    refused = replace(FAILED, problem=ping.CONNECTION_REFUSED)
+    assert ping.summarise_ping_results([refused], "shop/db").advice == "edgectl logs shop/db"
 
 
 def test_untested_service_is_only_a_warning():
     """A service with only UDP ports cannot be tested, but may work."""
-    untried = PingResult(replica="daily.1", node="n1", problem=ping.NO_TARGETS)
-    assert ping.to_finding([untried], "shop/db").level == "warning"
-    assert ping.to_finding([untried, FAILED], "shop/db").level == "problem"
+    untried = PingResult(replica="daily.1", node="n1", problem=ping.NO_TARGETS_MESSAGE)
+    assert ping.summarise_ping_results([untried], "shop/db").level == "warning"
+    assert ping.summarise_ping_results([untried, FAILED], "shop/db").level == "problem"
 
 
 def test_picks_one_caller_on_each_device():

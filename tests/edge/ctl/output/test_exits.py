@@ -47,7 +47,7 @@ def test_maps_each_error_to_its_exit_code(error, code):
 
 def test_help_lists_every_exit_code():
     epilog = exits.help_epilog()
-    assert all(f"{code.value} {exits.DESCRIPTIONS[code]}" in epilog for code in ExitCode)
+    assert all(f"{code.value} {exits.EXIT_CODE_DESCRIPTIONS[code]}" in epilog for code in ExitCode)
 
 
 def test_unreachable_new_address_suggests_checking_it():

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from edge.ctl.output import bundle_fields, scrub
-from edge.ctl.output.scrub import REMOVED
+from edge.ctl.output.scrub import REDACTED_PLACEHOLDER
 from edge.model import Health
 from tests.support import builders
 
@@ -36,7 +36,7 @@ PLANTED = "hunter2"
 def test_redacts_text_that_looks_like_a_secret(message: str) -> None:
     assert PLANTED not in scrub.redact(message)
     assert PLANTED not in json.dumps(scrub.select({"a": [message]}, {"a": scrub.keep}))
-    assert REMOVED in scrub.redact(message)
+    assert REDACTED_PLACEHOLDER in scrub.redact(message)
 
 
 @pytest.mark.parametrize(
@@ -61,23 +61,23 @@ def test_workload_keeps_its_structure_but_not_its_values() -> None:
         entrypoint=(f"mysql -p{PLANTED}",),
         health=Health(http=f"http://a:{PLANTED}@:80/{PLANTED}?k={PLANTED}"),
     )
-    selected = scrub.select(msgspec.to_builtins(workload), bundle_fields.WORKLOAD)
+    selected = scrub.select(msgspec.to_builtins(workload), bundle_fields.WORKLOAD_FIELDS)
     assert PLANTED not in json.dumps(selected)
-    assert selected["env"] == {"GREETING": REMOVED}
-    assert selected["command"] == ["serve", REMOVED]
-    assert selected["health"]["http"] == f"http://:80/{REMOVED}"
+    assert selected["env"] == {"GREETING": REDACTED_PLACEHOLDER}
+    assert selected["command"] == ["serve", REDACTED_PLACEHOLDER]
+    assert selected["health"]["http"] == f"http://:80/{REDACTED_PLACEHOLDER}"
 
 
 def test_redacts_removed_values_from_messages() -> None:
     """The reason why a command cannot start may quote it."""
     command = f"mysql -p{PLANTED}"
     workload = builders.workload("database", command=(command,), env={"A": "database"})
-    quoted = scrub.removed_values(msgspec.to_builtins(workload), bundle_fields.WORKLOAD)
-    reason = scrub.select(f"database: cannot start {command}", scrub.MessageRule(), quoted)
-    assert reason == f"database: cannot start {REMOVED}"
+    quoted = scrub.removed_values(msgspec.to_builtins(workload), bundle_fields.WORKLOAD_FIELDS)
+    reason = scrub.select(f"database: cannot start {command}", scrub.TextRedactionRule(), quoted)
+    assert reason == f"database: cannot start {REDACTED_PLACEHOLDER}"
 
 
-@pytest.mark.parametrize("rule", [scrub.keep, scrub.MessageRule(), {"name": scrub.keep}])
+@pytest.mark.parametrize("rule", [scrub.keep, scrub.TextRedactionRule(), {"name": scrub.keep}])
 def test_removes_a_field_that_became_an_object(rule: scrub.Rule) -> None:
     """A newer device may send more under an allowed name."""
     assert PLANTED not in json.dumps(scrub.select([{"output": PLANTED}], rule))
@@ -86,5 +86,5 @@ def test_removes_a_field_that_became_an_object(rule: scrub.Rule) -> None:
 def test_removes_a_label_named_like_a_secret() -> None:
     """Labels can be substituted into environment variables."""
     labels = {"api-token": PLANTED, "role": "till"}
-    expected = {"api-token": REMOVED, "role": "till"}
-    assert scrub.select(labels, bundle_fields.PLAIN_MAPPING) == expected
+    expected = {"api-token": REDACTED_PLACEHOLDER, "role": "till"}
+    assert scrub.select(labels, bundle_fields.PLAIN_MAPPING_RULE) == expected

@@ -37,7 +37,7 @@ REPLICA = ReplicaRow(
 
 
 def test_ps_has_exactly_the_released_fields():
-    assert list(tables.replica_data(REPLICA)) == [
+    assert list(tables.replica_to_json(REPLICA)) == [
         "deployment",
         "workload",
         "replica",

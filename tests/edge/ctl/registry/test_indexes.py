@@ -74,15 +74,18 @@ def image(digest, *architectures):
 
 def test_keeps_the_signed_platforms_of_the_same_digest():
     before = image("1", "amd64", "s390x")
-    assert indexes.merge_with_signed(image("1", "amd64"), [image("2", "386"), before]) == before
-    assert indexes.merge_with_signed(image("2", "amd64"), [before]) == image("2", "amd64")
+    assert (
+        indexes.merge_with_deployed_image(image("1", "amd64"), [image("2", "386"), before])
+        == before
+    )
+    assert indexes.merge_with_deployed_image(image("2", "amd64"), [before]) == image("2", "amd64")
 
 
 def test_unresolved_platform_suffices_unless_the_device_is_old():
     before = pinned(image("1", "amd64"), "arm64", "s390x")
     now = pinned(image("1", "arm64"), "amd64", "s390x")
-    assert indexes.merge_with_signed(now, [before]) == before
-    result = indexes.merge_with_signed(now, [before], old={"arm64"})
+    assert indexes.merge_with_deployed_image(now, [before]) == before
+    result = indexes.merge_with_deployed_image(now, [before], old={"arm64"})
     assert result == pinned(image("1", "amd64", "arm64"), "s390x")
 
 
@@ -98,4 +101,4 @@ def test_adds_valid_exposed_ports_after_the_known_ones():
     result = indexes.with_exposed_ports([Serve(port=80), Serve(port=8080)], names)
     assert result == (Serve(port=80), Serve(port=8080), Serve(port=53, protocol="udp"))
     many = indexes.with_exposed_ports((), (f"{port}/tcp" for port in range(1, 1000)))
-    assert len(many) == indexes.SERVED_MAX
+    assert len(many) == indexes.MAX_SERVICE_PORTS

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.ctl.remote.console import ALLOWED_CONTROLS, OutputSanitizer
+from edge.ctl.remote.console import ALLOWED_CONTROL_CHARS, OutputSanitizer
 
 
 def test_keeps_text_newlines_and_tabs():
@@ -31,4 +31,4 @@ def test_handles_a_character_split_between_chunks(text, at):
 def test_output_never_contains_control_characters(content):
     sanitizer = OutputSanitizer()
     shown = (sanitizer.clean(content) + sanitizer.flush()).decode()
-    assert all(each.isprintable() or each in ALLOWED_CONTROLS for each in shown)
+    assert all(each.isprintable() or each in ALLOWED_CONTROL_CHARS for each in shown)

@@ -42,7 +42,7 @@ def classify(found, workloads=TWO):
 
 
 def log_lines(*rows):
-    return rollout_text.log_lines(all_at_once.rollout_from_status(status(*rows), TWO))
+    return rollout_text.progress_log_lines(all_at_once.rollout_from_status(status(*rows), TWO))
 
 
 def test_all_healthy_is_done():

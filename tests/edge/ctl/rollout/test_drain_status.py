@@ -64,7 +64,7 @@ def test_offline_device_is_awaited_only_while_it_has_assignments():
 
 def test_progress_includes_the_replacements():
     rows = [row(), row(node="n2", state="pulling"), row("web/web.2", node="n2")]
-    assert drain_status.rows_for_slots(rows, ["web/web.1"]) == tuple(rows[:2])
+    assert drain_status.status_rows_for_replicas(rows, ["web/web.1"]) == tuple(rows[:2])
 
 
 def test_deletion_is_complete_when_no_online_device_runs_it():

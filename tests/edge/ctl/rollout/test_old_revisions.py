@@ -91,13 +91,15 @@ def test_rejects_an_old_revision_from_another_scope():
 def test_verifies_the_whole_chain():
     held = ledger(AGAIN)
     shown = (a.signed(each) for each in (DELETION, SECOND, FIRST))
-    assert old_revisions.verify_chain(AGAIN, shown, held, a.NOW) == FIRST
-    assert old_revisions.verify_chain(AGAIN, (), held, a.NOW) == AGAIN
+    assert old_revisions.verify_revision_chain(AGAIN, shown, held, a.NOW) == FIRST
+    assert old_revisions.verify_revision_chain(AGAIN, (), held, a.NOW) == AGAIN
 
 
 def test_gap_in_the_chain_needs_current_signers():
     held = ledger(AGAIN)
     shown = [a.signed(each) for each in (SECOND, FIRST)]
-    assert old_revisions.verify_chain(AGAIN, shown, held, a.NOW) == FIRST
+    assert old_revisions.verify_revision_chain(AGAIN, shown, held, a.NOW) == FIRST
     with pytest.raises(TrustError, match="no operator of this fleet"):
-        old_revisions.verify_chain(AGAIN, [shown[0], a.signed(FIRST, a.STRANGER)], held, a.NOW)
+        old_revisions.verify_revision_chain(
+            AGAIN, [shown[0], a.signed(FIRST, a.STRANGER)], held, a.NOW
+        )

@@ -7,7 +7,7 @@ from edge.ctl.rollout.outcome import (
     RolloutDone,
     RolloutFailed,
     RolloutInProgress,
-    RolloutReady,
+    RolloutReadyToPromote,
     RolloutStalled,
     RolloutSuperseded,
 )
@@ -129,7 +129,7 @@ def test_lists_the_failed_replicas():
 def test_promotable_rollout_is_ready_and_names_the_next_commands():
     away = unit(2, online=False, wanted=2)
     rollout = rollout_view(proved(1), away, phase="promotable", strategy="blue-green")
-    assert outcome.classify_rollout(rollout, 2) == RolloutReady(waiting=("n2",))
+    assert outcome.classify_rollout(rollout, 2) == RolloutReadyToPromote(waiting=("n2",))
     assert outcome.format_success(rollout, "3.1 s") == (
         "web: revision 2 runs beside revision 1 (3.1 s): `edgectl rollout promote"
         " web` switches to"

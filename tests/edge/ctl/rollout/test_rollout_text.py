@@ -123,36 +123,36 @@ def test_shows_replicas_that_are_rolling_back():
 
 def test_log_has_no_countdown():
     """Otherwise it would print a line every second."""
-    assert rollout_text.log_lines(HALF)[0] == (
+    assert rollout_text.progress_log_lines(HALF)[0] == (
         "web: revision 2 (canary, replacing 1) rolling out, wave 2 of 2"
     )
-    assert rollout_text.log_lines(HALF)[-2:] == (
+    assert rollout_text.progress_log_lines(HALF)[-2:] == (
         "web.2 on n2: updating from revision 1 (12 MB)",
         "web.3 on n3: offline at revision 1; updates to 2 on reconnecting",
     )
 
 
 def test_live_view_has_summary_countdown_waves_and_replicas():
-    lines = rollout_text.screen_lines(HALF, a.NOW)
+    lines = rollout_text.live_view_lines(HALF, a.NOW)
     assert lines[0] == rollout_text.format_summary(HALF)
     assert lines[1] == f"  {rollout_text.format_countdown(HALF, a.NOW)}"
     assert lines[2] == "  wave 1 of 2: 1 of 1 verified"
     assert len(lines) == 6
-    failed = rollout_text.screen_lines(rollout_view(bad(1), phase="failed", reason="n1"), a.NOW)
+    failed = rollout_text.live_view_lines(rollout_view(bad(1), phase="failed", reason="n1"), a.NOW)
     assert failed[1] == "  n1"
 
 
 def test_names_stranded_devices_with_the_command_to_run():
     rollout = rollout_view(phase="done", stranded=("n2", "n3"))
     line = "no healthy device is left to unblock n2, n3: `edgectl rollout promote web`"
-    assert f"  {line}" in rollout_text.screen_lines(rollout, a.NOW)
-    assert line in rollout_text.log_lines(rollout)
+    assert f"  {line}" in rollout_text.live_view_lines(rollout, a.NOW)
+    assert line in rollout_text.progress_log_lines(rollout)
     back = rollout_view(phase="failed", stranded=("n2",))
-    assert "rollout abort web" in rollout_text.stranded_hint(back)[0]
+    assert "rollout abort web" in rollout_text.blocked_devices_hint(back)[0]
 
 
 def test_log_appends_the_reason_to_the_summary():
-    lines = rollout_text.log_lines(rollout_view(phase="paused", reason="no proof"))
+    lines = rollout_text.progress_log_lines(rollout_view(phase="paused", reason="no proof"))
     assert lines[0] == "web: revision 2 (canary, replacing 1) paused, wave 1 of 2: no proof"
 
 
@@ -210,13 +210,13 @@ def test_blue_green_shows_no_disruption_budget():
 
 def test_offline_wave_suggests_promote():
     rollout = rollout_view(unit(1, online=False), unit(2))
-    (line,) = rollout_text.offline_hint(rollout)
+    (line,) = rollout_text.offline_devices_hint(rollout)
     assert line.endswith("`edgectl rollout promote web` continues without them")
-    assert line in rollout_text.log_lines(rollout)
+    assert line in rollout_text.progress_log_lines(rollout)
     for other in (
         rollout_view(),
         rollout_view(proved(1, online=False), unit(2)),
         rollout_view(unit(1, online=False), wave=2),
         rollout_view(unit(1, online=False), phase="paused"),
     ):
-        assert rollout_text.offline_hint(other) == ()
+        assert rollout_text.offline_devices_hint(other) == ()

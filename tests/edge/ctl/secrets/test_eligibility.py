@@ -74,7 +74,7 @@ def fleet(tmp_path):
             return says_yes
 
         rows = FleetStatus(nodes=tuple(map(row, devices)), replicas=tuple(replicas))
-        return eligibility.load_eligibility(opened, rows, ask), asked
+        return eligibility.load_secret_eligibility(opened, rows, ask), asked
 
     return known
 
@@ -155,7 +155,7 @@ def test_names_a_consumer_that_is_no_longer_a_member(fleet):
     left = holders.denied_devices(
         everywhere(), "token", holders.recipients_of(everywhere(), "token")
     )
-    assert left == {"n4": eligibility.REASON_NOT_MEMBER}
+    assert left == {"n4": eligibility.REASON_UNTRUSTED_JOIN_TOKEN}
     assert holders.denied_devices(a.deployment(workloads=()), "token", ()) == {}
 
 

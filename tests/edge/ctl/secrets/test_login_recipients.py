@@ -45,7 +45,7 @@ def test_prefix_login_matches_whole_path_components():
 
 def test_login_prefixes_are_distinct():
     result = a.deployment(workloads=(a.workload("a", image=QUAY), a.workload("b")))
-    assert login_recipients.login_prefixes([result, result]) == (
+    assert login_recipients.registry_login_prefixes([result, result]) == (
         "quay.io",
         "quay.io/shop",
         "quay.io/shop/till",

@@ -61,17 +61,17 @@ def test_fact_selects_no_recipient():
     """A device can claim any fact."""
     requested = deployment(every="fact.arch=arm64")
     assert chosen(requested, view("n1", labels={"fact.arch": "arm64"})) == ()
-    (text,) = recipients.fact_selector_problems(requested)
+    (text,) = recipients.self_reported_label_errors(requested)
     assert "requires fact.arch" in text
 
 
 def test_fact_in_require_is_reported():
-    (text,) = recipients.fact_selector_problems(deployment(require={"fact.cpus": "4"}))
+    (text,) = recipients.self_reported_label_errors(deployment(require={"fact.cpus": "4"}))
     assert "requires fact.cpus" in text
 
 
 def test_no_problem_without_facts():
-    assert recipients.fact_selector_problems(deployment()) == ()
+    assert recipients.self_reported_label_errors(deployment()) == ()
 
 
 def test_device_of_another_site_gets_nothing():

@@ -18,7 +18,7 @@ ME = f"operator:{a.OPERATOR.public}"
 def copies(value=VALUE, *devices):
     """Return the documents for devices and operators."""
     keys = {each.id: each.seal.public for each in devices}
-    keys |= sealed.operator_keys(a.trusted(), "", a.NOW)
+    keys |= sealed.operator_encryption_keys(a.trusted(), "", a.NOW)
     return sealed.seal_secret(value, keys, a.OPERATOR, a.NOW)
 
 
@@ -54,7 +54,7 @@ def test_all_copies_share_one_version_and_are_accepted():
 def test_largest_value_fits_a_document():
     """The 64 KiB are base64-encoded three times."""
     large = PlainSecret(
-        fleet=a.FLEET, name="web/token", version=1, content=b"x" * sealed.MAX_VALUE_BYTES
+        fleet=a.FLEET, name="web/token", version=1, content=b"x" * sealed.MAX_SECRET_VALUE_BYTES
     )
     assert all(a.signed(each) for each in copies(large))
 
@@ -68,15 +68,15 @@ def test_plain_value_is_in_no_document_or_repr():
 
 def test_lists_recipients_without_the_newest_version():
     heads = {ME: 3, N1.id: 3, N2.id: 2}
-    assert sealed.newest_version(heads) == 3
-    assert sealed.recipients_without(heads, 3, [N1.id, N2.id, "d-new"]) == tuple(
+    assert sealed.newest_secret_version(heads) == 3
+    assert sealed.recipients_missing_version(heads, 3, [N1.id, N2.id, "d-new"]) == tuple(
         sorted([N2.id, "d-new"])
     )
 
 
 def test_version_counts_only_operator_copies():
-    assert sealed.newest_version({}) == 0
-    assert sealed.newest_version({N1.id: 4}) == 0
+    assert sealed.newest_secret_version({}) == 0
+    assert sealed.newest_secret_version({N1.id: 4}) == 0
 
 
 @pytest.mark.parametrize("name", ["token", "web/", "/token", "web/a/b", "Web/token"])
@@ -89,11 +89,11 @@ def test_splits_a_name_into_deployment_and_short_name():
     assert sealed.split_secret_name("sensor/token") == ("sensor", "token")
 
 
-@pytest.mark.parametrize("content", [b"", b"x" * (sealed.MAX_VALUE_BYTES + 1)])
+@pytest.mark.parametrize("content", [b"", b"x" * (sealed.MAX_SECRET_VALUE_BYTES + 1)])
 def test_rejects_an_empty_or_large_value(content):
     """An empty file is usually a shell mistake."""
     with pytest.raises(ConfigError):
-        sealed.check_value(content)
+        sealed.check_secret_size(content)
 
 
 def test_scoped_operator_gets_only_the_secrets_of_its_scope():
@@ -108,9 +108,9 @@ def test_scoped_operator_gets_only_the_secrets_of_its_scope():
     )
     seven = f"operator:{a.signing_key('seven').public}"
     fleets = f"operator:{a.OPERATOR.public}"
-    assert set(sealed.operator_keys(trusted, "", a.NOW)) == {fleets}
-    assert set(sealed.operator_keys(trusted, "seven", a.NOW)) == {fleets, seven}
-    assert set(sealed.operator_keys(trusted, "eight", a.NOW)) == {fleets}
+    assert set(sealed.operator_encryption_keys(trusted, "", a.NOW)) == {fleets}
+    assert set(sealed.operator_encryption_keys(trusted, "seven", a.NOW)) == {fleets, seven}
+    assert set(sealed.operator_encryption_keys(trusted, "eight", a.NOW)) == {fleets}
 
 
 def test_copy_belongs_to_the_scope_it_was_set_in():
@@ -119,5 +119,5 @@ def test_copy_belongs_to_the_scope_it_was_set_in():
     ledger = a.ledger_of([a.signed(a.trusted(operators=(a.operator(), seven)))])
     for each in copies():
         ledger.record(trust.judge(a.signed(each), ledger, a.NOW))
-    assert sealed.copy_versions(ledger, "web/token", "") == {ME: 3}
-    assert sealed.copy_versions(ledger, "web/token", "seven") == {}
+    assert sealed.secret_versions_by_recipient(ledger, "web/token", "") == {ME: 3}
+    assert sealed.secret_versions_by_recipient(ledger, "web/token", "seven") == {}

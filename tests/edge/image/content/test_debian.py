@@ -6,7 +6,7 @@ from edge.image.content import debian, recipe
 from edge.image.content.parts import BuildOptions
 
 RECIPES = Path(__file__).parents[4] / "firmware-images"
-AMD64 = recipe.read(RECIPES, "debian-amd64")
+AMD64 = recipe.read_recipe(RECIPES, "debian-amd64")
 
 
 def test_firmware_option_adds_the_non_free_component(tmp_path):

@@ -33,7 +33,7 @@ def test_uses_source_date_epoch_if_set(monkeypatch):
 
 def test_falls_back_to_a_fixed_epoch_without_git_history(tmp_path, monkeypatch):
     monkeypatch.delenv("SOURCE_DATE_EPOCH", raising=False)
-    assert payload.source_date_epoch(tmp_path) == payload.FALLBACK_EPOCH
+    assert payload.source_date_epoch(tmp_path) == payload.FALLBACK_SOURCE_DATE_EPOCH
 
 
 @pytest.fixture
@@ -74,8 +74,8 @@ def test_creates_the_directories_that_units_need_on_a_read_only_root(tmp_path):
 def test_an_image_has_the_apparmor_rules(tmp_path):
     """Its /etc is read-only, and `edge-node install` never runs there."""
     payload.copy_system_files(SOURCE, RECIPES / "common", tmp_path / "root")
-    rules = tmp_path / "root" / apparmor.RULES_FILE.path[1:]
-    assert rules.read_text() == apparmor.RULES_FILE.text
+    rules = tmp_path / "root" / apparmor.APPARMOR_RULES_FILE.path[1:]
+    assert rules.read_text() == apparmor.APPARMOR_RULES_FILE.text
 
 
 def required_folders(unit: Path) -> Iterator[str]:

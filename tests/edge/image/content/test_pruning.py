@@ -23,6 +23,6 @@ def test_prune_keeps_imports_named_modules_and_their_data(tmp_path):
     for name, text in (KEPT | dict.fromkeys(REMOVED, "")).items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
-    pruning.prune(tmp_path, "node")
+    pruning.prune_unused_modules(tmp_path, "node")
     files = [each for each in tmp_path.rglob("*") if each.is_file()]
     assert {str(each.relative_to(tmp_path)) for each in files} == set(KEPT)

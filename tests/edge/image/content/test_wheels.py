@@ -54,10 +54,10 @@ def test_has_the_python_link_and_the_edge_node_script(venv):
 
 def test_installs_from_site_packages_without_a_clone(tmp_path):
     installed, target = tmp_path / "site-packages", tmp_path / "target"
-    with zipfile.ZipFile(wheels.build(ROOT, tmp_path)) as wheel:
+    with zipfile.ZipFile(wheels.build_wheel(ROOT, tmp_path)) as wheel:
         wheel.extractall(installed)
     wheels.install_tutti(installed, target)
-    pruning.prune(target, "node")
+    pruning.prune_unused_modules(target, "node")
     assert (target / "node" / "cli.py").read_bytes() == (ROOT / "node" / "cli.py").read_bytes()
     assert list(target.glob("tutti_edge-*.dist-info/METADATA"))
     assert not any((target / each).exists() for each in NOT_ON_DEVICES)
@@ -71,4 +71,4 @@ def test_rejects_an_oversized_wheel(tmp_path, monkeypatch):
         archive.writestr("node/a.py", "x" * 100)
     monkeypatch.setattr(wheels, "MAX_UNPACKED_WHEEL_BYTES", 10)
     with pytest.raises(ImageError, match="larger than"):
-        wheels.unpack(tmp_path / "a.whl", tmp_path / "out")
+        wheels.unpack_wheel(tmp_path / "a.whl", tmp_path / "out")

@@ -7,7 +7,7 @@ import pytest
 from edge.errors import ImageError
 from edge.image.content import tools
 from edge.image.layout import assemble, card, fat, gpt
-from edge.image.layout.card import CardContents
+from edge.image.layout.card import ConfigPartitionFiles
 from edge.units import MIB
 from tests.support import images
 
@@ -15,24 +15,24 @@ from tests.support import images
 def test_image_contains_all_parts(tmp_path):
     image, table = images.image(tmp_path)
     parts = images.parts(tmp_path / "parts")
-    on_disk = gpt.parse(tools.run_command("sfdisk", "--json", image))
+    on_disk = gpt.parse_sfdisk_json(tools.run_command("sfdisk", "--json", image))
     assert on_disk.partitions == table.partitions
     names = [each.name for each in on_disk.partitions]
     assert names == ["TUTTI-ESP", "TUTTI", "tutti-root-a", "tutti-root-b"]
     tools.run_command("sfdisk", "--verify", image)
     root = parts.root.read_bytes()
     with image.open("rb") as file:
-        file.seek(table[gpt.ROOT_A_NAME].start)
+        file.seek(table[gpt.ROOT_A_PARTITION_NAME].start)
         assert file.read(len(root)) == root
     esp = fat.partition_volume(image, table[gpt.ESP_NAME], images.EPOCH)
-    assert fat.read(esp, "EFI/BOOT/BOOTX64.EFI") == parts.loader.read_bytes()
-    assert fat.read(esp, "a/vmlinuz") == parts.kernel.read_bytes()
-    assert fat.read(esp, "a/initrd.img") == parts.initrd.read_bytes()
-    entry = fat.read(esp, "loader/entries/tutti-a+3.conf") or b""
+    assert fat.read_file(esp, "EFI/BOOT/BOOTX64.EFI") == parts.loader.read_bytes()
+    assert fat.read_file(esp, "a/vmlinuz") == parts.kernel.read_bytes()
+    assert fat.read_file(esp, "a/initrd.img") == parts.initrd.read_bytes()
+    entry = fat.read_file(esp, "loader/entries/tutti-a+3.conf") or b""
     assert parts.options in entry.decode()
-    on_card = fat.partition_volume(image, table[gpt.CARD_NAME], images.EPOCH)
+    on_card = fat.partition_volume(image, table[gpt.CONFIG_PARTITION_NAME], images.EPOCH)
     assert sorted(fat.list_folder(on_card)) == ["README.txt", "join.toml", "network.toml"]
-    assert fat.read(on_card, "join.toml") == images.join_text().encode()
+    assert fat.read_file(on_card, "join.toml") == images.join_text().encode()
 
 
 def test_the_image_is_sparse(tmp_path):
@@ -59,12 +59,12 @@ def test_copies_extra_files_to_the_boot_partition(tmp_path):
     (tmp_path / "start4.elf").write_bytes(b"elf")
     extra = (("start4.elf", tmp_path / "start4.elf"), ("dtb/x", parts.kernel))
     image = tmp_path / "arm.img"
-    table = assemble.assemble(
-        replace(parts, extra=extra), CardContents(), image, images.ignore_progress
+    table = assemble.assemble_image(
+        replace(parts, extra=extra), ConfigPartitionFiles(), image, images.ignore_progress
     )
     esp = fat.partition_volume(image, table[gpt.ESP_NAME], images.EPOCH)
-    assert fat.read(esp, "start4.elf") == b"elf"
-    assert fat.read(esp, "dtb/x") == parts.kernel.read_bytes()
+    assert fat.read_file(esp, "start4.elf") == b"elf"
+    assert fat.read_file(esp, "dtb/x") == parts.kernel.read_bytes()
     assert fat.list_folder(esp, "EFI/BOOT") == ["BOOTAA64.EFI"]
 
 
@@ -72,12 +72,16 @@ def test_rejects_a_root_that_is_not_squashfs(tmp_path):
     parts = images.parts(tmp_path / "parts")
     parts.root.write_bytes(b"something else")
     with pytest.raises(ImageError, match="it is not a squashfs"):
-        assemble.assemble(parts, CardContents(), tmp_path / "x.img", images.ignore_progress)
+        assemble.assemble_image(
+            parts, ConfigPartitionFiles(), tmp_path / "x.img", images.ignore_progress
+        )
 
 
 def test_rewriting_the_card_erases_the_old_join_file(tmp_path):
     """It is a secret, so its bytes must be gone from the image."""
     image, table = images.image(tmp_path)
     assert any(b"store-7" in block for block in images.nonzero_blocks(image).values())
-    assemble.write_card(CardContents(network=card.NETWORK_TEMPLATE), image, table, images.EPOCH)
+    assemble.write_config_partition(
+        ConfigPartitionFiles(network=card.NETWORK_TEMPLATE), image, table, images.EPOCH
+    )
     assert not any(b"store-7" in block for block in images.nonzero_blocks(image).values())

@@ -7,7 +7,7 @@ import pytest
 from edge import joinfile
 from edge.errors import ConfigError
 from edge.image.layout import card
-from edge.image.layout.card import CardContents
+from edge.image.layout.card import ConfigPartitionFiles
 from tests.support import images
 
 WIFI = '[[wifi]]\nssid = "shop"\npassword = "12345678"\n'
@@ -62,11 +62,11 @@ def test_uncommented_template_is_a_valid_network_file():
 
 
 def test_default_card_has_no_join_file():
-    assert sorted(CardContents().files) == ["README.txt", "network.toml"]
-    assert CardContents().voucher is None
+    assert sorted(ConfigPartitionFiles().files) == ["README.txt", "network.toml"]
+    assert ConfigPartitionFiles().voucher is None
 
 
 def test_card_exposes_the_voucher_of_its_join_file():
-    voucher = CardContents(join=images.join_text()).voucher
+    voucher = ConfigPartitionFiles(join=images.join_text()).voucher
     assert voucher is not None
     assert (voucher.site, voucher.uses) == ("store-7", 20)

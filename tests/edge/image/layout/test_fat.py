@@ -35,8 +35,8 @@ def test_reads_back_written_files(volume, tmp_path):
     source.write_bytes(b"\x00\x01" * 5000)
     name = "loader/entries/tutti-a+3.conf"
     fat.write_files(volume, {"join.toml": b"a = 1\n", name: source})
-    assert fat.read(volume, "join.toml") == b"a = 1\n"
-    assert fat.read(volume, name.upper()) == b"\x00\x01" * 5000
+    assert fat.read_file(volume, "join.toml") == b"a = 1\n"
+    assert fat.read_file(volume, name.upper()) == b"\x00\x01" * 5000
     assert fat.list_folder(volume, "loader/entries") == ["tutti-a+3.conf"]
     tools.run_command("fsck.vfat", "-n", extract_volume(volume, tmp_path / "cut"))
 
@@ -45,13 +45,13 @@ def test_replaces_and_removes_files(volume):
     fat.write_files(volume, {"a/x": b"1"})
     fat.write_files(volume, {"a/x": b"22", "a/y": b"3"})
     assert sorted(fat.list_folder(volume, "a")) == ["x", "y"]
-    fat.remove(volume, "a/x")
-    fat.remove(volume, "a/x")
+    fat.remove_file(volume, "a/x")
+    fat.remove_file(volume, "a/x")
     assert fat.list_folder(volume, "a") == ["y"]
 
 
 def test_missing_file_reads_as_none(volume):
-    assert fat.read(volume, "join.toml") is None
+    assert fat.read_file(volume, "join.toml") is None
     assert fat.list_folder(volume, "nowhere") == []
 
 

@@ -17,9 +17,9 @@ DIGEST = "ab" * 32
 @given(st.integers(1, 4096 * MIB))
 def test_root_slots_are_equal_large_enough_and_aligned(size):
     table = gpt.plan_partitions("amd64", size, DIGEST)
-    a, b = table[gpt.ROOT_A_NAME], table[gpt.ROOT_B_NAME]
-    assert a.size == b.size >= max(size, gpt.MIN_SLOT_SIZE)
-    assert a.size - size < max(gpt.MIN_SLOT_SIZE, gpt.SLOT_SIZE_STEP)
+    a, b = table[gpt.ROOT_A_PARTITION_NAME], table[gpt.ROOT_B_PARTITION_NAME]
+    assert a.size == b.size >= max(size, gpt.MIN_ROOT_PARTITION_SIZE)
+    assert a.size - size < max(gpt.MIN_ROOT_PARTITION_SIZE, gpt.ROOT_PARTITION_SIZE_STEP)
     ends = [each.start + each.size for each in table.partitions]
     assert [each.start for each in table.partitions] == [MIB, *ends[:-1]]
     assert not any(each.start % MIB for each in table.partitions)
@@ -44,7 +44,7 @@ def test_sfdisk_creates_the_planned_table(tmp_path, architecture):
     with image.open("xb") as file:
         file.truncate(table.size)
     tools.run_command("sfdisk", "--quiet", image, data=gpt.sfdisk_script(table).encode())
-    parsed = gpt.parse(tools.run_command("sfdisk", "--json", image))
+    parsed = gpt.parse_sfdisk_json(tools.run_command("sfdisk", "--json", image))
     assert parsed.partitions == table.partitions
     assert parsed.guid == table.guid
 
@@ -55,7 +55,7 @@ def test_rejects_a_dos_partition_table(tmp_path):
         file.truncate(8 * MIB)
     tools.run_command("sfdisk", "--quiet", image, data=b"label: dos\n2048,2048,c\n")
     with pytest.raises(ImageError, match="it is not GPT"):
-        gpt.parse(tools.run_command("sfdisk", "--json", image))
+        gpt.parse_sfdisk_json(tools.run_command("sfdisk", "--json", image))
 
 
 @pytest.mark.parametrize("architecture", ["amd64", "arm64"])

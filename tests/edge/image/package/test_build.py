@@ -15,7 +15,7 @@ from edge.image.content import wheels
 from edge.image.package import build, debian
 from edge.image.package.debian import EDGECTL_PACKAGE, HUB_PACKAGE, NODE_PACKAGE
 from edge.install import apparmor, packages, steps
-from edge.install.steps import FileSpec, Requirements, SystemState
+from edge.install.steps import FileSpec, InstallRequirements, SystemState
 
 
 @pytest.fixture(params=[NODE_PACKAGE, HUB_PACKAGE], ids=lambda each: each.name)
@@ -43,7 +43,10 @@ def test_packaged_units_start_the_packaged_program(installed):
         )
         path = f"{steps.PACKAGE_UNIT_DIR}/{unit}"
         state = SystemState(files={path: FileSpec(path=path, text=text)})
-        assert steps.plan(Requirements(packages={}, units=(expected_unit,)), state) == ()
+        assert (
+            steps.plan_install(InstallRequirements(packages={}, units=(expected_unit,)), state)
+            == ()
+        )
 
 
 def test_links_the_command_into_usr_bin(installed):
@@ -59,7 +62,9 @@ def test_files_in_etc_are_conffiles(installed):
     package, root = installed
     listed = root / "DEBIAN" / "conffiles"
     paths = (
-        (apparmor.RULES_FILE.path, packages.PODMAN_CONFIG.path) if package is NODE_PACKAGE else ()
+        (apparmor.APPARMOR_RULES_FILE.path, packages.PODMAN_CONFIG.path)
+        if package is NODE_PACKAGE
+        else ()
     )
     expected = "".join(f"{path}\n" for path in paths)
     assert (listed.read_text() if listed.exists() else "") == expected
@@ -68,7 +73,7 @@ def test_files_in_etc_are_conffiles(installed):
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory) -> Path:
     """Return the wheel of this checkout."""
-    return wheels.build(build.SOURCE_ROOT, tmp_path_factory.mktemp("wheel"))
+    return wheels.build_wheel(build.SOURCE_ROOT, tmp_path_factory.mktemp("wheel"))
 
 
 def start(package, wheel, home, *args) -> subprocess.Popen[str]:
@@ -136,11 +141,11 @@ def test_the_built_edgectl_uses_the_command_server(wheel, tmp_path, monkeypatch)
     """The benchmarks measure the entry point in pyproject.toml, so the package must use it."""
     monkeypatch.chdir(tmp_path)  # the path of a socket has a length limit
     with socket.socket(socket.AF_UNIX) as server:
-        server.bind(client.SOCKET)
+        server.bind(client.SOCKET_NAME)
         server.listen()
         server.settimeout(30)
         with start(EDGECTL_PACKAGE, wheel, tmp_path, "ps") as command, server.accept()[0] as peer:
-            peer.sendall(client.ACCEPTED + bytes([42]))
+            peer.sendall(client.ACCEPTED_REPLY + bytes([42]))
             assert command.wait() == 42
 
 

@@ -5,7 +5,7 @@ import pytest
 from edge.image.package import debian
 from edge.image.package.debian import EDGECTL_PACKAGE, HUB_PACKAGE, NODE_PACKAGE
 from node.boot import install
-from node.settings import DEFAULT_FILE
+from node.settings import DEFAULT_SETTINGS_FILE
 
 
 def test_control_file_lists_the_dependencies():
@@ -51,7 +51,7 @@ def test_only_a_purge_removes_state():
 
 def test_a_purge_removes_what_edge_node_install_wrote():
     """Otherwise a new installation would reuse this device's name."""
-    assert {install.JOIN_FILE, str(DEFAULT_FILE)} <= set(NODE_PACKAGE.purge_paths)
+    assert {install.JOIN_FILE, str(DEFAULT_SETTINGS_FILE)} <= set(NODE_PACKAGE.purge_paths)
 
 
 def test_netavark_is_listed_before_podman():

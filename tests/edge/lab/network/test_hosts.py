@@ -17,10 +17,10 @@ def test_each_lab_adds_and_removes_only_its_own_entries(tmp_path: Path) -> None:
     path.write_text(ORIGINAL)
     for name in ("a", "ab", "ab"):
         hosts.add_entries(lab(name, 2), path)
-    hosts.remove(lab("a", 1), path)
+    hosts.remove_entries(lab("a", 1), path)
     lines = [e.split()[:2] for e in path.read_text().removeprefix(ORIGINAL).splitlines()]
     assert lines == [[f"10.90.0.{n}", "hub.ab.tutti.test"] for n in (2, 5)]
-    hosts.remove(lab("ab", 2), path)
+    hosts.remove_entries(lab("ab", 2), path)
     assert path.read_text() == ORIGINAL
 
 

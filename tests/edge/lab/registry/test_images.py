@@ -65,4 +65,4 @@ def test_rejects_an_invalid_image_name(name: str, tmp_path: Path) -> None:
     nodes = layout.parse_nodes(1, None)
     lab = layout.plan_lab("lab", layout.DEFAULT_SUBNET, nodes, tmp_path)
     with pytest.raises(LabError, match="cannot name an image"):
-        images.push(lab, (), name, LabImageConfig())
+        images.push_image(lab, (), name, LabImageConfig())

@@ -29,7 +29,7 @@ def load_notifier(
 def write_config(folder: Path, *servers: str) -> None:
     """Write an ``alerts.toml`` with these webhook URLs."""
     tables = (f'[webhook.w{at}]\nurl = "{url}"\n' for at, url in enumerate(servers))
-    (folder / receivers.FILE).write_text("".join(tables))
+    (folder / receivers.ALERTS_CONFIG_FILE).write_text("".join(tables))
 
 
 def received_ids(server: Receiver) -> list[str]:
@@ -86,7 +86,9 @@ async def test_invalid_config_is_reported_once_and_keeps_the_old_receivers(tmp_p
         async with offline_hub.open_writer(tmp_path) as writer:
             delivery = load_notifier(writer, tmp_path)
             delivery.reload_receivers()
-            (tmp_path / receivers.FILE).write_text("[webhook.ops]\nsecret = 'hunter2'\n")
+            (tmp_path / receivers.ALERTS_CONFIG_FILE).write_text(
+                "[webhook.ops]\nsecret = 'hunter2'\n"
+            )
             for _ in range(3):
                 delivery.reload_receivers()
             delivery.enqueue((ROW,))

@@ -1,6 +1,6 @@
 from edge.api.alerts import AlertRow
 from hub.alerts.notifications import outbox
-from hub.alerts.notifications.outbox import MAX_AGE, NOTIFICATIONS_MAX, Outbox
+from hub.alerts.notifications.outbox import NOTIFICATION_MAX_AGE, NOTIFICATIONS_MAX, Outbox
 
 
 def row(name: str, **changes: float) -> AlertRow:
@@ -36,7 +36,7 @@ def test_drops_excess_and_expired_notifications() -> None:
         box = outbox.add(box, [row(str(number))], float(number))
     assert len(box.notices) == NOTIFICATIONS_MAX
     assert drain(box, "a")[0] == "5.began"
-    assert drain(box, "a", MAX_AGE + NOTIFICATIONS_MAX + 5) == []
+    assert drain(box, "a", NOTIFICATION_MAX_AGE + NOTIFICATIONS_MAX + 5) == []
 
 
 def test_retry_delay_doubles_up_to_an_hour() -> None:

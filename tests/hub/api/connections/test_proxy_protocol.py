@@ -13,7 +13,7 @@ def test_header_carries_the_normalised_client_address(address: str, expected: st
     header = proxy_protocol.encode_header((address, 65535), (address, 65535))
     assert (
         proxy_protocol.parse_client_address(header),
-        len(header) <= proxy_protocol.LINE_MAX,
+        len(header) <= proxy_protocol.HEADER_MAX_BYTES,
     ) == (
         expected,
         True,

@@ -12,8 +12,8 @@ def test_every_device_and_replica_state_has_a_badge() -> None:
 
 
 def test_worst_returns_the_most_severe_badge() -> None:
-    assert badges.worst(["ok", "offline", "down", "warning"]) == "down"
-    assert badges.worst([]) == "ok"
+    assert badges.worst_badge(["ok", "offline", "down", "warning"]) == "down"
+    assert badges.worst_badge([]) == "ok"
 
 
 def test_badges_are_counted_worst_first() -> None:

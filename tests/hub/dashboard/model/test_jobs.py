@@ -52,7 +52,7 @@ def test_workflow_steps_are_in_dependency_order() -> None:
     needed = {"alarm": ("send:failed",), "other": (), "send": ("collect",)}
     steps = [builders.workload(n, run=Run(), needs=e) for n, e in needed.items()]
     document = builders.deployment(workloads=(*steps, NIGHTLY, builders.workload()))
-    (flow,) = jobs.workflows(jobs.summarise_jobs({"web": document}, ()))
+    (flow,) = jobs.group_into_workflows(jobs.summarise_jobs({"web": document}, ()))
     causes = ["at 0 2 * * *, UTC", "after collect", "after send failed"]
     assert [each.cause for each in flow] == causes
 

@@ -59,14 +59,14 @@ def test_search_does_not_filter_the_attention_list(taken) -> None:
 
 def test_large_fleet_shows_only_sites_with_problems() -> None:
     shops = corner_shops.Shops()
-    for number in range(fleet.SITES_MAX + 1):
+    for number in range(fleet.SITES_SHOWN_MAX + 1):
         shops.site(f"store-{number}", ["gate"])
     shops.settle().silence("store-200-gate", shops.now)
     taken = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
     whole = page(taken)
     assert [each.name for each in whole.tiles] == ["store-200"]
-    assert whole.more_sites == fleet.SITES_MAX
-    assert len(page(taken, "q=store").tiles) == fleet.SITES_MAX
+    assert whole.more_sites == fleet.SITES_SHOWN_MAX
+    assert len(page(taken, "q=store").tiles) == fleet.SITES_SHOWN_MAX
 
 
 def test_large_site_shows_counts_instead_of_badges() -> None:

@@ -14,11 +14,11 @@ STEP = replace(a_replica(), attempt=JobAttempt(run="web/web@r1", number=1), inpu
 
 def test_new_attempt_clears_the_output_and_keeps_the_inputs(tmp_path):
     root = str(tmp_path)
-    run_files.prepare(root, STEP)
+    run_files.prepare_job_folders(root, STEP)
     paths = run_mounts.host_paths(root, STEP)
     for path, _ in paths.values():
         (tmp_path / path / "file").write_text("x")
-    run_files.prepare(root, STEP)
+    run_files.prepare_job_folders(root, STEP)
     (out, _), (inputs, _) = paths.values()
     assert not (tmp_path / out / "file").exists()
     assert (tmp_path / inputs / "file").exists()
@@ -40,8 +40,8 @@ def test_folder_size_counts_nested_entries_without_following_links(tmp_path):
 def test_prune_keeps_only_the_listed_runs_of_the_deployment(tmp_path):
     for name in ("web/r1", "web/r2", "other/r1"):
         (tmp_path / name).mkdir(parents=True)
-    run_files.prune(str(tmp_path), "web", ["web/web@r2"])
-    run_files.prune(str(tmp_path), "none", [])
+    run_files.prune_run_outputs(str(tmp_path), "web", ["web/web@r2"])
+    run_files.prune_run_outputs(str(tmp_path), "none", [])
     assert sorted(str(e.relative_to(tmp_path)) for e in tmp_path.glob("*/*")) == [
         "other/r1",
         "web/r2",

@@ -16,7 +16,7 @@ def test_veth_does_not_change_the_spec_digest():
     attachment = VethAttachment(endpoint=endpoint, folder="/var/x")
     plain = container_spec.render(replica, HOST)
     spec = container_spec.render(replica, HOST, attachment=attachment)
-    assert spec["labels"][container_spec.SPEC_LABEL] == plain["labels"]["tutti.spec"]
+    assert spec["labels"][container_spec.SPEC_DIGEST_LABEL] == plain["labels"]["tutti.spec"]
     assert plain["portmappings"][0]["host_port"] == 8080
     assert "portmappings" not in spec
     assert spec["netns"] == {"nsmode": "none"}

@@ -46,7 +46,7 @@ def test_freed_address_is_not_reused_immediately():
 
 def test_fails_when_all_addresses_are_in_use():
     allocator = AddressAllocator()
-    count = veth.LAST_HOST - veth.FIRST_HOST + 1
+    count = veth.LAST_HOST_OCTET - veth.FIRST_HOST_OCTET + 1
     for number in range(count):
         allocator.allocate(a_replica(), f"c{number}", "web")
     with pytest.raises(ConfigError, match=f"web/web.1 an address: all {count} "):

@@ -3,7 +3,7 @@
 from typing import Any
 
 from netmesh.view import MeshView, Peer
-from node.failover.reporting.site_view import FORWARD_INTERVAL, HeartbeatForwarder
+from node.failover.reporting.site_view import HEARTBEAT_FORWARD_INTERVAL, HeartbeatForwarder
 
 
 def view(*peers: Peer) -> MeshView:
@@ -20,10 +20,10 @@ def peer(number: int, beat: bytes = b"", **fields: Any) -> Peer:
 def test_new_heartbeats_are_forwarded_once_per_interval() -> None:
     forwarder = HeartbeatForwarder(me="d-1")
     assert forwarder.is_due(view(peer(2, b"1")), 100.0)
-    assert not forwarder.is_due(view(peer(2, b"1")), 100.0 + FORWARD_INTERVAL)
-    assert forwarder.is_due(view(peer(2, b"2")), 100.0 + FORWARD_INTERVAL)
-    assert not forwarder.is_due(view(peer(2, b"3")), 101.0 + FORWARD_INTERVAL)
-    assert forwarder.is_due(view(peer(2, b"3")), 100.0 + 2 * FORWARD_INTERVAL)
+    assert not forwarder.is_due(view(peer(2, b"1")), 100.0 + HEARTBEAT_FORWARD_INTERVAL)
+    assert forwarder.is_due(view(peer(2, b"2")), 100.0 + HEARTBEAT_FORWARD_INTERVAL)
+    assert not forwarder.is_due(view(peer(2, b"3")), 101.0 + HEARTBEAT_FORWARD_INTERVAL)
+    assert forwarder.is_due(view(peer(2, b"3")), 100.0 + 2 * HEARTBEAT_FORWARD_INTERVAL)
 
 
 def test_heartbeats_of_connected_peers_are_not_forwarded() -> None:

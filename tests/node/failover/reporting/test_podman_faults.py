@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView
 from netmesh.view import MeshView, Peer
-from node.desired.site_config import MovableSlot
+from node.desired.site_config import MovableReplica
 from node.failover import claims
 from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.reporting import podman_faults
@@ -21,7 +21,7 @@ from tests.support import builders
 IDS = ("d-1", "d-2", "d-3")
 LOST = "d-9"
 SLOT = Slot("web/web.1")
-MOVABLE = MovableSlot(
+MOVABLE = MovableReplica(
     slot=SLOT, deployment="web", version=1, workload=builders.workload(replicas=1)
 )
 NODES = {
@@ -46,7 +46,7 @@ def simulate(
     unhealthy: Iterable[str],
     old: Iterable[str] = (),
     holder: str = LOST,
-    movable: MovableSlot = MOVABLE,
+    movable: MovableReplica = MOVABLE,
 ) -> dict[str, FailoverOutcome]:
     """Run failover on a site; the ``old`` devices cannot read Podman faults."""
     machines = {
@@ -68,7 +68,9 @@ def simulate(
             inputs = FailoverInput(
                 view=seen,
                 movable={SLOT: movable},
-                nodes=NODES if me in old else podman_faults.with_faults(NODES, seen, own),
+                nodes=NODES
+                if me in old
+                else podman_faults.nodes_with_podman_faults(NODES, seen, own),
                 planned={SLOT: (holder, 1)},
                 assigned={SLOT: 1} if me == holder else {},
                 has_plan=True,

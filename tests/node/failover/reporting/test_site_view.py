@@ -5,9 +5,9 @@ from msgspec.structs import replace
 from edge.names import Slot
 from netmesh.view import MeshView, Peer
 from node.failover import claims
-from node.failover.claims import Claim
+from node.failover.claims import OwnershipClaim
 from node.failover.models import FailoverOutcome
-from node.failover.owners import SlotOwner
+from node.failover.owners import ReplicaOwner
 from node.failover.reporting import site_view
 from node.lease.protocol import Lease
 
@@ -38,13 +38,13 @@ def test_report_lists_at_most_100_neighbours_with_unhealthy_ones_first():
 def test_reason_is_truncated_and_omitted_for_live_peers() -> None:
     (dead,) = site_view.report_neighbours(view(state="dead", reason="x" * 1000))
     (alive,) = site_view.report_neighbours(view(reason="was silent"))
-    assert len(dead.reason) == site_view.REASON_MAX
+    assert len(dead.reason) == site_view.MAX_REASON_LENGTH
     assert not alive.reason
 
 
 def test_peer_times_are_seconds_ago_or_none() -> None:
-    (seen_peer,) = site_view.peer_rows(view(heard_at=98.0, since=90.0), 100.0)
-    (never,) = site_view.peer_rows(view(), 100.0)
+    (seen_peer,) = site_view.peer_status_rows(view(heard_at=98.0, since=90.0), 100.0)
+    (never,) = site_view.peer_status_rows(view(), 100.0)
     assert (seen_peer["heard"], seen_peer["for"]) == (2.0, 10.0)
     assert (never["heard"], never["for"]) == (None, None)
 
@@ -52,8 +52,8 @@ def test_peer_times_are_seconds_ago_or_none() -> None:
 def test_slot_row_has_owner_wait_reason_and_lease_time() -> None:
     lease = Lease(slot=SLOT, term=3, until=108.0)
     outcome = FailoverOutcome(owned={SLOT: 3}, waits={SLOT: "no room"}, leases={SLOT: lease})
-    owners = {SLOT: SlotOwner(device="d-1", term=3)}
-    (shown,) = site_view.slot_rows(owners, outcome, {"d-1": "n1"}, view(), 100.0)
+    owners = {SLOT: ReplicaOwner(device="d-1", term=3)}
+    (shown,) = site_view.replica_status_rows(owners, outcome, {"d-1": "n1"}, view(), 100.0)
     assert shown == {
         "slot": SLOT,
         "holder": "n1",
@@ -66,19 +66,19 @@ def test_slot_row_has_owner_wait_reason_and_lease_time() -> None:
 
 
 def test_unknown_owner_is_shown_by_id() -> None:
-    owners = {SLOT: SlotOwner(device="d-9", term=1)}
-    (shown,) = site_view.slot_rows(owners, FailoverOutcome(), {}, view(), 100.0)
+    owners = {SLOT: ReplicaOwner(device="d-9", term=1)}
+    (shown,) = site_view.replica_status_rows(owners, FailoverOutcome(), {}, view(), 100.0)
     assert (shown["holder"], shown["mine"]) == ("d-9", False)
     assert shown["lease_left"] is None
 
 
 def test_slot_row_shows_the_term_that_the_owner_claims() -> None:
-    claim = Claim(slot=SLOT, device="d-2", term=3, version=1, state="running")
-    owners = {SLOT: SlotOwner(device="d-2", term=6)}
+    claim = OwnershipClaim(slot=SLOT, device="d-2", term=3, version=1, state="running")
+    owners = {SLOT: ReplicaOwner(device="d-2", term=6)}
     seen = replace(view(), gossip={"d-2": {SLOT: claims.encode(claim)}})
-    (shown,) = site_view.slot_rows(owners, FailoverOutcome(), {}, seen, 100.0)
+    (shown,) = site_view.replica_status_rows(owners, FailoverOutcome(), {}, seen, 100.0)
     assert shown["term"] == 3
-    (shown,) = site_view.slot_rows(owners, FailoverOutcome(), {}, view(), 100.0)
+    (shown,) = site_view.replica_status_rows(owners, FailoverOutcome(), {}, view(), 100.0)
     assert shown["term"] == 6
 
 

@@ -46,5 +46,5 @@ def test_daemon_and_proxy_use_the_same_unpack_ratio() -> None:
 def test_disk_needed_includes_packed_and_unpacked_layers() -> None:
     """Podman keeps all downloads until the last layer is unpacked."""
     layers = (ImageLayer("a", 100), ImageLayer("b", 10))
-    assert manifest.disk_needed(layers, {"a": 400}) == 100 + 400 + 10 + 20
-    assert manifest.worst_case_disk(layers) > manifest.disk_needed(layers, {"a": 400})
+    assert manifest.peak_disk_bytes(layers, {"a": 400}) == 100 + 400 + 10 + 20
+    assert manifest.worst_case_disk_bytes(layers) > manifest.peak_disk_bytes(layers, {"a": 400})

@@ -73,9 +73,9 @@ def test_failed_write_saves_nothing(tmp_path: Path) -> None:
 
 
 def test_prune_removes_unneeded_images(tmp_path: Path) -> None:
-    partial.prune(tmp_path, ())
+    partial.prune_partial_downloads(tmp_path, ())
     for name in ("a", "b"):
         folder = partial.download_folder(tmp_path, f"sha256:{name}")
         saved_layer(folder)
-    partial.prune(tmp_path, {"sha256:b"})
-    assert [e.name for e in (tmp_path / partial.FOLDER).iterdir()] == ["b"]
+    partial.prune_partial_downloads(tmp_path, {"sha256:b"})
+    assert [e.name for e in (tmp_path / partial.PARTIAL_LAYERS_DIR).iterdir()] == ["b"]

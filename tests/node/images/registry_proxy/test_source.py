@@ -19,11 +19,11 @@ from node.images.registry_proxy.messages import ServeImage
 from node.images.registry_proxy.server import RegistryProxyServer
 from node.images.registry_proxy.source import (
     BACKOFF_RESET_BYTES,
-    MIRROR_SILENCE_MAX,
-    PAUSE_MAX,
+    MAX_RETRY_DELAY,
+    MIRROR_STALL_TIMEOUT,
     PROGRESS_INTERVAL,
-    SAVE_PARTIAL_AFTER,
-    SILENCE_MAX,
+    SAVE_PARTIAL_AFTER_SECONDS,
+    STALL_TIMEOUT,
     DownloadBackoff,
     ImageSource,
     ProgressReporter,
@@ -117,7 +117,7 @@ def test_unavailable_registry_is_given_up_after_the_timeout() -> None:
         pytest.raises(TemporaryError, match="503"),
     ):
         list(source.read(DIGEST, 0))
-    assert 0 < clock.now <= SILENCE_MAX
+    assert 0 < clock.now <= STALL_TIMEOUT
     assert "waiting for the registry" in clock.messages[0]
 
 
@@ -184,7 +184,7 @@ def download(folder: Path, offsets: list[int], content: bytes = LONG, most: int 
     with opened(large_registry(content, offsets), clock, **retained) as (source, _):
         for part in source.read(LONG_DIGEST, 0):
             received += part
-            clock.now += SAVE_PARTIAL_AFTER / 10
+            clock.now += SAVE_PARTIAL_AFTER_SECONDS / 10
             if len(received) >= most:
                 break
     return received
@@ -252,7 +252,7 @@ def test_unavailable_mirror_is_given_up_sooner() -> None:
         access = RegistryAccess(is_plain=True, mirror=mirror_access)
         with opened(whole, clock, access=access) as (source, _):
             assert b"".join(source.read(DIGEST, 0)) == LAYER
-    assert clock.now <= MIRROR_SILENCE_MAX
+    assert clock.now <= MIRROR_STALL_TIMEOUT
 
 
 @pytest.mark.parametrize("is_confined", [False, True])
@@ -282,21 +282,21 @@ def test_confined_pull_is_not_redirected_to_another_local_port(status, is_confin
 def test_retry_is_immediate_and_then_backs_off() -> None:
     backoff = DownloadBackoff(0.0)
     pauses = [backoff.next_delay(0.0) for _ in range(8)]
-    assert pauses == [0.0, 1.0, 3.0, 7.0, 15.0, PAUSE_MAX, PAUSE_MAX, PAUSE_MAX]
+    assert pauses == [0.0, 1.0, 3.0, 7.0, 15.0, MAX_RETRY_DELAY, MAX_RETRY_DELAY, MAX_RETRY_DELAY]
 
 
 def test_slow_connection_is_never_given_up() -> None:
     backoff, now = DownloadBackoff(0.0), 0.0
     while now < 30 * 86400.0:
-        now += SILENCE_MAX - PAUSE_MAX
+        now += STALL_TIMEOUT - MAX_RETRY_DELAY
         assert backoff.next_delay(now) is not None
         backoff.record_bytes(1, now)
 
 
 def test_silent_connection_is_given_up() -> None:
     backoff = DownloadBackoff(100.0)
-    assert backoff.next_delay(100.0 + SILENCE_MAX) is not None
-    assert backoff.next_delay(101.0 + SILENCE_MAX) is None
+    assert backoff.next_delay(100.0 + STALL_TIMEOUT) is not None
+    assert backoff.next_delay(101.0 + STALL_TIMEOUT) is None
 
 
 def test_backoff_resets_only_after_enough_data() -> None:

@@ -6,11 +6,11 @@ import socket
 import pytest
 
 from node.network.dns import lookup
-from node.network.dns.lookup import CachedLookup
+from node.network.dns.lookup import CachedDnsLookup
 
 
 def test_returns_an_ip_address_unchanged():
-    cache = CachedLookup(pytest.fail)
+    cache = CachedDnsLookup(pytest.fail)
     for address in ("10.0.0.1", "fd00::1", ""):
         assert cache.address(address) == address
 
@@ -25,7 +25,7 @@ def test_keeps_the_last_address_until_a_lookup_succeeds(monkeypatch):
 
     async def resolve():
         changed = asyncio.Event()
-        cache = CachedLookup(changed.set)
+        cache = CachedDnsLookup(changed.set)
         assert cache.address("hub.lan") == ""
         await changed.wait()
         monkeypatch.setattr(lookup, "CACHE_TTL", -1.0)

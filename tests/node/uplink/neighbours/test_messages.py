@@ -6,17 +6,22 @@ from netmesh import wire
 from node.lease import protocol
 from node.rollout import budget_messages
 from node.uplink.neighbours import messages
-from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, CompareReply, CompareRequest
+from node.uplink.neighbours.messages import (
+    ChunkReply,
+    ChunkRequest,
+    CompareVersionsReply,
+    CompareVersionsRequest,
+)
 
 LARGEST = 2**53 - 1
 STREAM = f"deployment/{'w' * 63}"
 VERSIONS = tuple((f"{number}/{STREAM}", (LARGEST,) * 3) for number in range(200))
 FULL = next(messages.paginate(VERSIONS))
 ALL = (
-    CompareRequest(LARGEST, FULL),
-    CompareReply(LARGEST, tuple(stream for stream, _ in FULL)),
+    CompareVersionsRequest(LARGEST, FULL),
+    CompareVersionsReply(LARGEST, tuple(stream for stream, _ in FULL)),
     ChunkRequest(LARGEST, STREAM, (LARGEST,) * 3, 1024 * 1024),
-    ChunkReply(LARGEST, bytes(messages.MARK_BYTES), bytes(messages.CHUNK_BYTES)),
+    ChunkReply(LARGEST, bytes(messages.BATCH_DIGEST_BYTES), bytes(messages.CHUNK_BYTES)),
 )
 
 
@@ -24,7 +29,7 @@ ALL = (
 def test_largest_message_fits_and_is_ignored_by_other_decoders(message):
     """Leases and permits are read from the same datagrams."""
     body = messages.encode(message)
-    assert len(body) <= wire.BODY_MAX
+    assert len(body) <= wire.APP_MESSAGE_BYTES_MAX
     assert messages.decode(body) == message
     assert protocol.decode(body) is None
     assert budget_messages.decode_message(body) is None

@@ -4,25 +4,30 @@ from random import Random
 
 from edge import envelope
 from node.uplink.neighbours import messages
-from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, CompareReply, CompareRequest
-from node.uplink.neighbours.sync_client import ROUND_TIMEOUT, SYNC_INTERVAL, SyncClient
+from node.uplink.neighbours.messages import (
+    ChunkReply,
+    ChunkRequest,
+    CompareVersionsReply,
+    CompareVersionsRequest,
+)
+from node.uplink.neighbours.sync_client import SYNC_INTERVAL, SYNC_ROUND_TIMEOUT, SyncClient
 
 VERSIONS = (("deployment/web", (1,)), ("trust", (1,)))
-MARK, OTHER = b"1" * messages.MARK_BYTES, b"2" * messages.MARK_BYTES
+MARK, OTHER = b"1" * messages.BATCH_DIGEST_BYTES, b"2" * messages.BATCH_DIGEST_BYTES
 FULL = b"x" * messages.CHUNK_BYTES
 
 
 def comparing() -> SyncClient:
     """Return a client that has sent a compare request to d-2."""
     client = SyncClient(rng=Random(1), held=lambda: VERSIONS)
-    assert client.start_round(["d-2"], 0.0) == ("d-2", CompareRequest(1, VERSIONS))
+    assert client.start_round(["d-2"], 0.0) == ("d-2", CompareVersionsRequest(1, VERSIONS))
     return client
 
 
 def fetching() -> SyncClient:
     """Return a client that is fetching the trust stream, which is verified first."""
     client = comparing()
-    client.receive("d-2", CompareReply(1, ("deployment/web", "trust")), 0.0)
+    client.receive("d-2", CompareVersionsReply(1, ("deployment/web", "trust")), 0.0)
     assert client.poll(0.1) == ("d-2", ChunkRequest(2, "trust", (1,), 0))
     return client
 
@@ -47,12 +52,12 @@ def test_ignores_unexpected_replies():
     for device, answer in (
         ("d-3", ChunkReply(2, MARK, b"y")),
         ("d-2", ChunkReply(1, MARK, b"y")),
-        ("d-2", CompareReply(2, ("deployment/web",))),
+        ("d-2", CompareVersionsReply(2, ("deployment/web",))),
     ):
         assert client.receive(device, answer, 0.2) == b""
     assert client.poll(1.2) == ("d-2", ChunkRequest(2, "trust", (1,), 0))
     client = comparing()
-    client.receive("d-2", CompareReply(1, ("secret/web/key/d-2", "?")), 0.1)
+    client.receive("d-2", CompareVersionsReply(1, ("secret/web/key/d-2", "?")), 0.1)
     assert not client.is_busy
 
 
@@ -61,11 +66,11 @@ def test_endless_sender_is_cut_off_by_size_and_timeout():
     while not (bundle := client.receive("d-2", ChunkReply(number, MARK, FULL), now)):
         number += 1
     assert len(bundle) == envelope.BUNDLE_MAX
-    assert client.poll(ROUND_TIMEOUT) is None
+    assert client.poll(SYNC_ROUND_TIMEOUT) is None
     assert not client.is_busy
-    assert client.start_round(["d-2", "d-3"], ROUND_TIMEOUT) == (
+    assert client.start_round(["d-2", "d-3"], SYNC_ROUND_TIMEOUT) == (
         "d-3",
-        CompareRequest(number + 2, VERSIONS),
+        CompareVersionsRequest(number + 2, VERSIONS),
     )
 
 
@@ -73,7 +78,7 @@ def test_new_documents_trigger_another_round_without_a_hub():
     versions = [VERSIONS]
     client = SyncClient(rng=Random(1), held=lambda: versions[0])
     client.start_round(["d-2"], 0.0)
-    client.receive("d-2", CompareReply(1, ()), 0.1)
+    client.receive("d-2", CompareVersionsReply(1, ()), 0.1)
     assert client.start_round(["d-2"], SYNC_INTERVAL - 1) is None
     versions[0] = (*VERSIONS, ("plan/home", (1, 1, 1)))
     assert client.start_round(["d-2"], SYNC_INTERVAL - 1, has_hub=True) is None

@@ -50,7 +50,7 @@ FOR_ALL = {
 def test_neighbour_gets_only_what_the_hub_would_send_it(neighbour, more):
     """A stolen device must not learn more than from the broker."""
     asked = tuple((stream, ()) for stream in LEDGER.heads)
-    offered = set(sync_server.newer_streams(asked, LEDGER, set(), neighbour.id))
+    offered = set(sync_server.newer_document_names(asked, LEDGER, set(), neighbour.id))
     assert offered == (set() if more is None else FOR_ALL | more)
 
 
@@ -61,13 +61,13 @@ def test_offers_only_newer_undamaged_streams():
         ((1,), {"deployment/ended"}, ()),
     ):
         asked = (("deployment/ended", above), ("deployment/unknown", ()))
-        assert sync_server.newer_streams(asked, LEDGER, missing, N2.id) == offered
+        assert sync_server.newer_document_names(asked, LEDGER, missing, N2.id) == offered
 
 
 def test_member_is_bundled_with_its_voucher_and_node_document():
     fetch = ChunkRequest(1, f"member/{N3.id}", (), 0)
     read_envelopes = lambda stream: (STORED[stream],) if stream in STORED else ()  # noqa: E731
-    bundle = envelope.unbundle(sync_server.build_bundle(fetch, LEDGER, read_envelopes))
+    bundle = envelope.unbundle(sync_server.build_document_batch(fetch, LEDGER, read_envelopes))
     streams = [a.decode_unverified(each)[0].stream for each in bundle]
     assert streams == ["voucher/v1", f"member/{N3.id}", f"node/{N3.id}"]
 
@@ -76,7 +76,7 @@ def test_bundle_omits_older_and_damaged_documents():
     """The neighbour would refuse them, which looks like an attack."""
     versions = [a.signed(a.deployment("moves", each)) for each in (1, 2, 3)]
     fetch = ChunkRequest(1, "deployment/moves", (1,), 0)
-    bundle = sync_server.build_bundle(fetch, LEDGER, lambda _: (b"{}", *versions))
+    bundle = sync_server.build_document_batch(fetch, LEDGER, lambda _: (b"{}", *versions))
     assert list(envelope.unbundle(bundle)) == versions[1:]
 
 
@@ -85,7 +85,7 @@ def test_wants_the_dependencies_of_the_site_plan():
     slots = (a.plan_slot("moves/web.1", N2),)
     plan = a.signed(a.plan(N1, N2, slots=slots))
     ledger = a.ledger_of([*known, plan], me=N1.id, counts_uses=False)
-    assert dict(sync_server.wanted_streams(ledger, {"trust"})) == {
+    assert dict(sync_server.documents_to_sync(ledger, {"trust"})) == {
         "trust": (0,),
         "revocation": (),
         "plan/home": (1, 1, 1),
