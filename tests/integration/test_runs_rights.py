@@ -44,7 +44,7 @@ def as_daemon(root: Path, program: str) -> str:
 @pytest.fixture
 def out(tmp_path) -> Path:
     """A job's output: folders of various modes, and a link to another user's folder."""
-    as_daemon(tmp_path, "run_files.prepare(root, job)")
+    as_daemon(tmp_path, "run_files.prepare_job_folders(root, job)")
     out = tmp_path / "web/r1/web"
     (tmp_path / "others").mkdir()
     (tmp_path / "others/file").touch()
@@ -73,8 +73,8 @@ def test_measures_a_private_output_folder_without_changing_it(tmp_path, out):
     "program",
     [
         "from node.runs.outputs import JobOutputs; JobOutputs().discard(out, 1)",
-        "run_files.prune(root, 'web', [])",
-        "run_files.prepare(root, job)",
+        "run_files.prune_run_outputs(root, 'web', [])",
+        "run_files.prepare_job_folders(root, job)",
     ],
 )
 def test_removes_all_job_output_without_following_links(tmp_path, out, program):
