@@ -16,7 +16,7 @@ def state(floor: float) -> HubState:
 
 def test_refuses_to_start_with_a_clock_in_the_past() -> None:
     """Its broker would refuse every device."""
-    with pytest.raises(ConfigError, match=r"1970-01-01, but .* seen 2027-01-14"):
+    with pytest.raises(ConfigError, match=r"1970-01-01, but .* from 2027-01-14"):
         daemon.check_clock(state(NOW), 0.0)
 
 

@@ -94,7 +94,8 @@ def describe_planned_action(
         case "pause":
             return f"{subject} will reach no more devices until it is resumed"
         case "resume":
-            forced = f"{_next(rollout)} without health proofs: {_why_no_proofs(rollout)}"
+            reason = _why_no_proofs(rollout)
+            forced = f"{_next(rollout)} without waiting for health checks: {reason}"
             same = f"with wave {rollout.wave} of {rollout.waves}"
             return f"{subject} will continue {forced if is_unproved else same}"
         case "promote" if rollout.stranded:

@@ -213,7 +213,7 @@ def test_rejects_an_index_that_is_also_an_image(registry, resolve):
     """CVE-2021-41190: two clients would run different images."""
     content = json.loads(registry[registry.image()["digest"]])
     registry.add({**content, "manifests": []}, tag="1")
-    with serve_scripted(registry.rule) as server, pytest.raises(ManifestError, match="at once"):
+    with serve_scripted(registry.rule) as server, pytest.raises(ManifestError, match="both an index and an image"):
         resolve(server)
 
 
