@@ -110,7 +110,7 @@ def _hubs(fleet: DoctorInput) -> Iterator[Finding]:
 def _recovery(fleet: DoctorInput) -> Iterator[Finding]:
     if fleet.hub_asks_for:
         text = f"the hub is paused while it recovers {fleet.hub_asks_for} from the devices"
-        advice = "wait a minute; then redeploy what `edgectl events` reports as lost"
+        advice = "wait a minute; then redeploy any deployment that `edgectl events` reports as lost"
         yield warning("hub", text, advice)
     if not fleet.are_hub_keys_backed_up:
         text = "the hub's keys are not backed up: if its disk fails, devices must re-enrol"
@@ -127,7 +127,7 @@ def _clock(fleet: DoctorInput) -> Iterator[Finding]:
         text = f"the hub's clock is {abs(skew):.0f} s {side} this machine's"
         yield warning("clock", text, f"on the machine that is wrong: {CLOCK_SYNC_COMMAND}")
     else:
-        yield passed("clock", "hub and this machine are in sync")
+        yield passed("clock", "the clocks of the hub and this machine are in sync")
 
 
 def _broker(fleet: DoctorInput) -> Iterator[Finding]:
@@ -194,7 +194,11 @@ def _not_ready(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices that cannot run containers, each with its own reason."""
     not_ready = [row for row in fleet.nodes if row.state == "not ready"]
     for row in not_ready[:MAX_LISTED_ITEMS]:
-        yield problem("devices", f"{row.name} is not ready: {row.reason}", "fix this on the device")
+        yield problem(
+            "devices",
+            f"{row.name} is not ready: {row.reason}",
+            "fix the reported problem on the device",
+        )
 
 
 def _firewalls(fleet: DoctorInput) -> Iterator[Finding]:
@@ -236,11 +240,13 @@ def _sites(fleet: DoctorInput) -> Iterator[Finding]:
         if len(rows) <= limit:
             continue
         old = [row.name for row in rows if schemas.max_plan_members([row.schema]) == limit]
-        excess = f"{len(rows) - limit} of {len(rows)} devices have no neighbours"
+        excess = f"{len(rows) - limit} of {len(rows)} devices have no neighbours to monitor them"
         text = f"site {site}: {excess}, so their replicas cannot fail over"
-        advice = f"enrol some at another site: {limit} devices is the limit per site"
+        advice = f"enrol some devices at another site: {limit} devices is the limit per site"
         if limit < PLAN_MEMBERS_MAX:
-            advice = f"upgrade edge-node on {_list_names(old)}: it supports {limit} devices"
+            advice = (
+                f"upgrade edge-node on {_list_names(old)}: it supports {limit} devices per site"
+            )
         yield warning("sites", text, advice)
 
 
@@ -277,10 +283,10 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
 
 def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
     for volume in fleet.left_behind[:MAX_LISTED_ITEMS]:
-        remove = f"`edgectl volumes remove {volume.name}` deletes it if it is not needed"
+        remove = f"`edgectl volumes remove {volume.name}` deletes the volume if it is not needed"
         yield problem("volumes", f"{volume.summary}; {remove}", volume.command)
     if len(fleet.left_behind) > MAX_LISTED_ITEMS:
-        text = f"and {len(fleet.left_behind) - MAX_LISTED_ITEMS} more that were left behind"
+        text = f"and {len(fleet.left_behind) - MAX_LISTED_ITEMS} more volumes that were left behind"
         yield problem("volumes", text, "edgectl volumes")
     if fleet.detached:
         text = f"no replica mounts the data in {_list_names(fleet.detached)} any more"
@@ -292,7 +298,7 @@ def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
     refused = sorted(fleet.would_be_refused.items())
     for name, why in refused[:MAX_LISTED_ITEMS]:
         text = f"{name} keeps running, but its next revision would be refused: {why}"
-        advice = f"fix this before you deploy {name} again; new devices wait for it"
+        advice = f"fix this before you deploy {name} again; new devices cannot run it until then"
         yield warning("deployments", text, advice)
     if len(refused) > MAX_LISTED_ITEMS:
         names = _list_names(name for name, _ in refused[MAX_LISTED_ITEMS:])
@@ -321,7 +327,9 @@ def _refusals(fleet: DoctorInput) -> Iterator[Finding]:
     last = [text for text in refused if not text.startswith(f"{REVOKED_REASON}:")][-1:]
     text = f"{sum(counts.values())} since the hub started ({_list_names(counts)})"
     suffix = "".join(f", the last: {each}" for each in last)
-    yield warning("refusals", text + suffix, "find the sender with edgectl events")
+    yield warning(
+        "refusals", text + suffix, "find the sender of the rejected messages with edgectl events"
+    )
 
 
 def _secrets(fleet: DoctorInput) -> Iterator[Finding]:
@@ -343,7 +351,7 @@ def _voters(fleet: DoctorInput) -> Iterator[Finding]:
         site, advice = voting.site, f"edgectl site voters {voting.site}"
         offline = sorted(set(voting.voters) - online)
         if not voting.version:
-            text = f"site {site} has no voters, so its strict replicas do not run"
+            text = f"site {site} has no voters, so its strict-failover replicas do not run"
             yield problem("voters", text, f"{advice} --set N1,N2,N3")
         elif len(voting.voters) - len(offline) < voting.majority:
             text = f"site {site}: {_list_names(offline)} unreachable"

@@ -180,7 +180,7 @@ def _report_interrupt(error: BaseException) -> int:
     if isinstance(error.__context__, EOFError) and not sys.stdin.isatty():
         terminal.print_message(f"edgectl: {NO_TERMINAL_ERROR}")
         return ExitCode.FAILURE
-    terminal.print_message("interrupted; changes already submitted continue")
+    terminal.print_message("interrupted; changes already submitted continue to be applied")
     return ExitCode.INTERRUPTED
 
 

@@ -31,7 +31,7 @@ MAX_PENDING_HANDSHAKES = 64
 COMMAND_TIMEOUT = 120.0
 """Seconds for the command to follow; the operator may have to unlock a key."""
 MAX_CONCURRENT_CALLS = 32
-CALL_ENDED_MESSAGE = "cannot continue: the call was ended"
+CALL_ENDED_MESSAGE = "cannot continue: the remote session was ended"
 SEND_RESULT_TIMEOUT, CANCEL_TIMEOUT = 60.0, 1.0
 """Seconds to send a call's result; short when cancelled, so shutdown is not held up."""
 IDLE_TIMEOUT = 150.0
@@ -197,7 +197,7 @@ class CallDispatcher:
             return CallEnd(reason=_reason(error), problem=str(error))
         except Exception as error:  # noqa: BLE001 - one call must not end the daemon
             self.context.agent.emit_event("failed", "call", f"{type(error).__name__}: {error}")
-            problem = f"cannot continue: a bug in edge-node ({type(error).__name__})"
+            problem = f"cannot continue the session: a bug in edge-node ({type(error).__name__})"
             return CallEnd(reason="defect", problem=problem)
         return CallEnd()
 

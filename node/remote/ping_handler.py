@@ -72,7 +72,7 @@ def allowed_service(ledger: Ledger, caller: ContainerEndpoint | None, name: str)
     """Return a service such as ``shop/db``; raise if the caller may not call it."""
     if caller is None:
         problem = "cannot test a connection from a container on Podman's network"
-        raise ConfigError(f"{problem}; its next revision gets its own network")
+        raise ConfigError(f"{problem}; after the next deploy, the container gets its own network")
     deployment, workload = caller.deployment, caller.workload
     for entry in policy.reachable_services(ledger.deployments, deployment, workload):
         if entry.service.name == name:
@@ -89,8 +89,8 @@ def check_firewall(caller: ContainerEndpoint, service: Service) -> None:
         element = f"{caller.address} . {service.address} . {served.protocol} . {served.port}"
         arguments = ("get", "element", *TABLE_NAME.split(), "may_call", f"{{ {element} }}")
         if commands.run("nft", *arguments).returncode:
-            problem = f"this device does not allow calls to {service.name} yet"
-            raise ConfigError(f"{problem}; is its edge-node up to date with the manifests?")
+            problem = f"this device does not allow connections to {service.name} yet"
+            raise ConfigError(f"{problem}; has the device received the latest deployments?")
 
 
 async def _connect(attempt: ConnectionAttempt) -> ConnectionAttempt:

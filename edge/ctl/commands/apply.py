@@ -61,7 +61,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
             raise ConfigError(f"cannot apply {folder} to fleet {fleet_name!r}: {why}")
         for draft in change.changed_drafts:
             submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
-            advice = "choose a device with `require` under x-edge"
+            advice = "choose a device with `require` under x-edge in the Compose file"
             submission.confirm_data_location(draft, is_yes=yes, advice=advice)
             if warning := data_warnings.replacement_warning(draft.before, draft.deployment):
                 terminal.print_message(warning)
@@ -90,7 +90,9 @@ def pin(opts: GlobalOptions, folder: Path) -> None:
     with open_fleet(opts.context) as fleet:
         digests = promotion.pin_images(fleet, folder)
     opts.print_table(digests, ("IMAGE", "DIGEST"), sorted(digests.items()))
-    terminal.print_message(f"to deploy these, run `edgectl apply {shlex.quote(str(folder))}`")
+    terminal.print_message(
+        f"to deploy these manifests, run `edgectl apply {shlex.quote(str(folder))}`"
+    )
 
 
 @click.command("show")

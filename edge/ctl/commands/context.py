@@ -124,7 +124,10 @@ def _init_trust_store(folder: Path, added: Context, envelopes: Iterable[bytes]) 
         verdict = store.verify_and_record(data, time.time())
         trust_store.require_valid(verdict, f"the trust document of {added.hub}")
     if store.ledger.trust is None:
-        raise ConfigError(f"cannot add the fleet: hub {added.hub} belongs to no fleet yet")
+        raise ConfigError(
+            f"cannot add the fleet: hub {added.hub} belongs to no fleet yet; "
+            "run `edgectl hub adopt` first"
+        )
     store.save()
 
 

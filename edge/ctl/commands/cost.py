@@ -27,7 +27,9 @@ def cost(opts: GlobalOptions, node: str) -> None:
         costs = fleet.hub.costs()
         names = {each.node for each in costs.nodes}
         if node and node not in names:
-            problem = f"cannot show the cost of {node!r}: there is no such device"
+            problem = (
+                f"cannot show the traffic and disk writes of {node!r}: there is no such device"
+            )
             raise not_found(f"{problem}; see `edgectl get nodes`")
         now = fleet.now()
     rows = [each for each in costs.nodes if node in {"", each.node}]

@@ -29,11 +29,11 @@ DEFAULT_LINK_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
 @click.option(
     "--link-file",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Keep an unused login link in this file.",
+    help="Keep writing a fresh one-time login link to this file.",
 )
 @click.option("--wall", "kind", flag_value="wall", help="Create a wall display link.")
 @click.option("--phone", "kind", flag_value="phone", help="Create a phone link.")
-@click.option("--name", help="Name of the link (default: wall or phone).")
+@click.option("--name", help="Name of the share link (default: wall or phone).")
 @click.option("--for", "lasts", type=LIFETIME_PARAM, help="How long the link is valid.")
 @with_global_options
 def dashboard(  # noqa: PLR0913 - one parameter for each option
@@ -94,7 +94,7 @@ def _new_link(opts: GlobalOptions, fleet: Fleet, kind: str, name: str, lasts: fl
     if opts.is_json:
         return
     until = f"valid until {tables.format_time(link.ends_at)}"
-    terminal.print_message(f"{until}; to revoke it: edgectl dashboard revoke {name}")
+    terminal.print_message(f"{until}; to revoke the link: edgectl dashboard revoke {name}")
 
 
 def _serve(fleet: Fleet, port: int | None, link_file: Path | None, *, opens: bool) -> None:

@@ -71,7 +71,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
         for note in draft.plan.secrets:
             terminal.print_message(note)
         submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
-        submission.confirm_data_location(draft, is_yes=yes, advice="choose one with --on NODE")
+        submission.confirm_data_location(draft, is_yes=yes, advice="choose a device with --on NODE")
         submission.confirm_deploy(draft, is_yes=yes)
         submission.sign_and_submit_deploy(fleet, draft)
         deployment = draft.deployment

@@ -67,7 +67,7 @@ def _test_broker(fleet: Fleet) -> tuple[Finding, ...]:
 def _advice(error: EdgeError) -> str:
     """Return the advice for a hub that is unreachable or denies access."""
     if exit_code_for(error) is ExitCode.NOT_ALLOWED:
-        return "ask the holder of the root key: edgectl operator list, add, renew"
+        return "ask the holder of the root key to add or renew your key (`edgectl operator`)"
     return "check that edge-hub is running and its port is open"
 
 

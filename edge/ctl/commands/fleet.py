@@ -54,7 +54,7 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     --print-join-command`, so that the first devices can join at once.
     """
     if bool(hub) != bool(fingerprint) or (site and not hub):
-        raise click.UsageError("use --hub with --fingerprint; --site needs both")
+        raise click.UsageError("use --hub with --fingerprint; --site needs both options")
     if hub and opts.is_json:
         raise click.UsageError("-o json cannot be combined with --hub")
     context = opts.context or name

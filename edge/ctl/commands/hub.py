@@ -116,7 +116,9 @@ def restore(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | No
                     fleet.record_locally(sealed)
         _await_start(fleet, addr)
         _save_hub_address(fleet, addr)
-    terminal.print_message(f"restored the hub at {site.url}; devices upload the lost state")
+    terminal.print_message(
+        f"restored the hub at {site.url}; devices upload the lost state to the hub"
+    )
     terminal.print_message("watch the recovery with: edgectl events --follow")
     _show(opts, site, fleet.trust.version)
 
@@ -126,7 +128,9 @@ def _lost_keys(fleet: Fleet, root_key: Path | None) -> HubKeys:
     keys = hubkeys.unseal(fleet.trust.ca, fleet.root_key(root_key))
     if keys is None or all(each.key != keys.public for each in fleet.trust.hubs):
         problem = "cannot restore the hub: the fleet has no backup of the hub's keys"
-        advice = "restore its backup, or adopt a new hub and let the devices join again"
+        advice = (
+            "restore the hub from its backup, or adopt a new hub and let the devices join again"
+        )
         raise ConfigError(f"{problem}; {advice}")
     return keys
 
@@ -177,8 +181,10 @@ def parse_fingerprint(text: str) -> tuple[str, str]:
     """Split ``--fingerprint`` into the hub's fingerprint and its one-time code (or "")."""
     match = FINGERPRINT_PATTERN.fullmatch(text.strip())
     if match is None:
-        problem = "cannot read the fingerprint: it is 64 hexadecimal digits"
-        raise ConfigError(f"{problem} and, after a colon, the code of `edge-hub init`")
+        problem = "cannot read the fingerprint: expected 64 hexadecimal digits"
+        raise ConfigError(
+            f"{problem} and, after a colon, the one-time code printed by `edge-hub init`"
+        )
     return match[1].replace(":", "").lower(), match[2] or ""
 
 
@@ -277,7 +283,8 @@ def _back_up_keys(fleet: Fleet, hub: HubClient, root_key: Path | None) -> None:
     keys = hubkeys.unseal(box, signer)
     if keys is None or keys.public != fleet.trust.hubs[0].key:
         raise WireError(
-            f"cannot back up the keys of {hub.address}: the hub sent keys that do not match"
+            f"cannot back up the keys of {hub.address}: "
+            "the hub sent keys that do not match the trusted key"
         )
     version = fleet.store.next_version("trust")
     document = trust_chain.with_hub_key_backup(fleet.trust, keys, version, fleet.now())

@@ -51,7 +51,9 @@ HUB_OPTION = click.option(
     "--hub", "hubs", multiple=True, help="Hub URL; overrides the join file's."
 )
 NETWORK_OPTION = click.option(
-    "--network", type=PATH_PARAM, help="network.toml: addresses, host name, NTP, registries."
+    "--network",
+    type=PATH_PARAM,
+    help="A network.toml file that sets addresses, host name, NTP, registries.",
 )
 WIFI_OPTION = click.option("--wifi", type=PATH_PARAM, help="File with extra [[wifi]] tables.")
 
@@ -142,7 +144,7 @@ def configure(
     Other settings stay as they are. IMAGE is replaced atomically.
     """
     if not (join or network or wifi or hubs):
-        raise click.UsageError("name what to change: --join, --network, --wifi, --hub")
+        raise click.UsageError("name what to change in the image: --join, --network, --wifi, --hub")
     change = ConfigPartitionUpdate(
         join=read_optional_file(join, JOIN_MAX) if join else None,
         network=read_optional_file(network, FILE_BYTES_MAX) if network else None,

@@ -37,7 +37,9 @@ def flash_image(file: Path, device: Path, *, yes_erase: str | None) -> None:
         disk.read_partition_table(raw)
         _check(drive, raw.stat().st_size)
         flash.flash(raw, device, scale_progress(report, UNPACK_PROGRESS_SHARE, 1.0))
-    terminal.print_message(f"wrote and verified {file.name} on {drive.path}; you can remove it")
+    terminal.print_message(
+        f"wrote and verified {file.name} on {drive.path}; you can remove the drive"
+    )
 
 
 def _check(drive: BlockDevice, size: int) -> None:
@@ -52,7 +54,9 @@ def _confirm(drive: BlockDevice, device: Path, yes_erase: str | None) -> None:
         terminal.print_message(f"  contains {line}")
     if yes_erase is not None:
         if yes_erase != str(device):
-            raise click.UsageError(f"cannot write to {device}: --yes-erase names {yes_erase}")
+            raise click.UsageError(
+                f"cannot write to {device}: --yes-erase names {yes_erase}, a different drive"
+            )
         return
     click.confirm(f"Erase all of {drive.title}?", abort=True, err=True)
     typed = click.prompt("Type the name of the device to continue", err=True)

@@ -64,7 +64,7 @@ def qemu(opts: GlobalOptions, name: str, *, architectures: tuple[str, ...]) -> N
     type=ARCHITECTURES,
     default="amd64",
     show_default=True,
-    help="Architecture of the guest system.",
+    help="CPU architecture of the virtual machine.",
 )
 @with_global_options
 def push_disk(opts: GlobalOptions, file: Path, name: str, *, architecture: str) -> None:

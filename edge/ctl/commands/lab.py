@@ -41,7 +41,7 @@ def lab() -> None:
 @lab.command()
 @NAME_OPTION_WITH_DEFAULT
 @click.option("--nodes", type=int, help="Number of devices (default: 3).")
-@click.option("--site", "sites", help="Devices for each site, such as a:3,b:2.")
+@click.option("--site", "sites", help="Number of devices at each site, such as a:3,b:2.")
 @click.option("--subnet", help="A private /24 (default: a free one).")
 @click.option("--hubs", type=int, help="Number of hubs; one leads (default: 1).")
 @click.option(
@@ -201,7 +201,7 @@ def delay(machine: str, span: str, name: str | None) -> None:
 def partition(groups: tuple[str, ...], name: str | None) -> None:
     """Partition the network into groups, such as n1,n2 n3."""
     _fleet(name).faults.partition(layout.parse_partition_groups(groups))
-    _log(f"partitioned: {' | '.join(groups)}; machines in no group still reach all")
+    _log(f"partitioned: {' | '.join(groups)}; machines in no group still reach all others")
 
 
 @lab.command()

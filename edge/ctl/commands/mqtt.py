@@ -21,7 +21,7 @@ def mqtt() -> None:
     "--folder",
     type=click.Path(file_okay=False, path_type=Path),
     default=Path(),
-    help="Folder for the three files.",
+    help="Folder for the certificate, its key and the CA certificate.",
 )
 @with_global_options
 def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:

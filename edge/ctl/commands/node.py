@@ -102,7 +102,7 @@ def uncordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 
 @node.command()
 @node_names_argument
-@click.option("--wait", is_flag=True, help="Wait until the devices are empty.")
+@click.option("--wait", is_flag=True, help="Wait until all replicas have left the devices.")
 @click.option("--timeout", type=DURATION_PARAM, default=DRAIN_TIMEOUT, help="How long to wait.")
 @click.option(
     "--leave-data",
@@ -174,11 +174,12 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
     for name in devices:
         terminal.print_message(f"{name}: revoked")
     if held := [each for each in held if not access.is_secret_name(each)]:
-        terminal.print_message(f"it held {', '.join(held)}: rotate these secrets")
+        terminal.print_message(f"the revoked device held {', '.join(held)}: rotate these secrets")
     for each in logins:
         command = error_responses.login_command(each)
         terminal.print_message(
-            f"it held the login for {each}: change the password at the registry, then {command}"
+            f"the device held the login for {each}: "
+            f"change the password at the registry, then {command}"
         )
 
 
@@ -224,7 +225,9 @@ def _approved_at_site(fleet: Fleet, site: str) -> tuple[MemberDevice, ...]:
         raise not_found(f"cannot find a device at site {site!r}; sites: {known}")
     for device in at_site:
         if device.node is None:
-            terminal.print_message(f"{device.name}: not approved yet; label it by its name")
+            terminal.print_message(
+                f"{device.name}: not approved yet; skipped; label this device by name instead"
+            )
     return tuple(device for device in at_site if device.node is not None)
 
 

@@ -27,7 +27,7 @@ root_key_option = click.option(
 
 
 CLEANUP_IMPOSSIBLE_MESSAGE = (
-    "cannot clean up after an operator with its own removed key: run `edgectl token "
+    "cannot clean up after an operator using the removed operator's key: run `edgectl token "
     "revoke` and `edgectl delete` as another operator"
 )
 
@@ -170,7 +170,7 @@ def _find_leftovers(fleet: Fleet, key: str) -> OperatorLeftovers | None:
     """
     if not fleet.trust.hubs:
         return None
-    why = "this needs another operator's key"
+    why = "the cleanup needs another operator's key"
     if (fleet.folder / OPERATOR_KEY_FILE).exists() and fleet.public_key != key:
         try:
             fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, "deployment/")
@@ -192,7 +192,8 @@ def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
     except EdgeError as error:
         return [f"warning: the operator's MQTT certificates may still be valid: {error}"]
     lines = [
-        f"revoked its MQTT certificate {name}; to replace it: edgectl mqtt certificate {name}"
+        f"revoked the operator's MQTT certificate {name}; "
+        f"to replace it: edgectl mqtt certificate {name}"
         for name in names
     ]
     return [*lines, mqtt_certificates.EXTERNAL_BROKER_HINT] if lines else []
@@ -238,20 +239,20 @@ def _check_host(fleet: Fleet, *, is_yes: bool) -> None:
     needed = "the hub and every device must run this version of Tutti, or a later one"
     terminal.print_message(f"warning: --host: {needed};")
     terminal.print_message(
-        "  older versions reject all trust updates while an operator has --host;"
+        "  older versions reject all updates to the trusted keys while an operator has --host;"
     )
     terminal.print_message("  this includes devices that have never reported, or join later")
     if is_yes:
         return
     if not sys.stdin.isatty():
         problem = "cannot ask whether the hub and every device are new enough"
-        raise ConfigError(f"{problem} for --host; add --yes when they are")
-    click.confirm("Are the hub and all devices new enough?", abort=True, err=True)
+        raise ConfigError(f"{problem} for --host; add --yes when they are all upgraded")
+    click.confirm("Are the hub and all devices new enough to support --host?", abort=True, err=True)
 
 
 def _devices(fleet: Fleet) -> tuple[NodeRow, ...]:
     """Return the hub's device list, which needs an operator key, not the root key."""
-    why = "this needs an operator's key"
+    why = "listing the devices needs an operator's key"
     if (fleet.folder / OPERATOR_KEY_FILE).exists():
         try:
             return fleet.hub.nodes()

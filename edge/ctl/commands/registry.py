@@ -148,7 +148,7 @@ def mirror(
     image, HOST is used. Manifests do not change.
     """
     if is_removal == bool(place):
-        raise click.UsageError("name the mirror, or --remove")
+        raise click.UsageError("name the mirror registry, or pass --remove")
     with open_fleet(opts.context) as fleet:
         distributor = prepare_sealing(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
         before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
@@ -277,7 +277,7 @@ def _check(host: str, access: RegistryAccess, option: str) -> None:
     except TrustError as error:
         if access.ca:
             raise
-        advice = f"if it uses a private CA, {option.format('--ca FILE')}"
+        advice = f"if the registry uses a private CA, {option.format('--ca FILE')}"
         raise TrustError(error.reason, f"{error}; {advice}") from error
 
 

@@ -35,11 +35,11 @@ from edge.runs.history import RunRow
 )  # fmt: skip
 @click.option(
     "--in", "message", type=click.File("rb"), metavar="FILE",
-    help="Send this file as the function's message; - reads stdin.",
+    help="Send this file as the job's input message; - reads stdin.",
 )  # fmt: skip
 @click.option(
     "--again", is_flag=True,
-    help="Retry a function's failed run, given as JOB, with the same message.",
+    help="Retry the failed run named by JOB with its original input message.",
 )  # fmt: skip
 @with_global_options
 def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, again: bool) -> None:
@@ -49,7 +49,7 @@ def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, a
     night/backup. Ctrl-C leaves it running.
     """
     if again and message is not None:
-        raise click.UsageError("--again reuses the original message: omit --in")
+        raise click.UsageError("--again reuses the original message of the failed run: omit --in")
     payload = _read(message) if message is not None else None
     failed_run, job = (job, re.split("[@]", job)[0]) if again else ("", job)
     with open_fleet(opts.context) as fleet:

@@ -74,7 +74,9 @@ def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> Non
     elif short not in uses:
         terminal.print_message(f"deployment {owner!r} does not use {short!r} yet")
     if content.endswith(b"\n"):
-        terminal.print_message("warning: the value ends with a newline, which is part of it")
+        terminal.print_message(
+            "warning: the value ends with a newline, which is stored as part of the secret"
+        )
     _require_delivered(result)
 
 
@@ -165,7 +167,7 @@ def _require_delivered(*parts: SecretChanges) -> None:
         details = join_some(sorted(failures), separator="; ")
         if any(part.awaits_approval for part in parts):
             details += f"; {approval_prompt.APPROVAL_ADVICE}"
-        raise CommandExit(ExitCode.FAILURE, f"cannot deliver to every device: {details}")
+        raise CommandExit(ExitCode.FAILURE, f"cannot deliver secrets to every device: {details}")
 
 
 def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:

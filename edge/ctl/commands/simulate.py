@@ -31,9 +31,13 @@ DEVICES_MAX = 100
 FAULT_OPTIONS = (
     ("kill", "NODE@TIME", "Cut a device's power."),
     ("boot", "NODE@TIME", "Power a device on, or restart it."),
-    ("cut", "A-B@TIME", "Cut a link; A>B: one way; A: all links. Also hub, broker."),
+    (
+        "cut",
+        "A-B@TIME",
+        "Cut a network link (A>B: one way; A: all links of a device, hub or broker).",
+    ),
     ("partition", "A,B|C@TIME", "Partition the network into groups."),
-    ("heal", "A-B@TIME", "Restore a link; all@TIME restores all."),
+    ("heal", "A-B@TIME", "Restore a network link; all@TIME restores every link."),
     ("crash", "NODE@TIME", "Crash and restart the daemon."),
     ("pause", "NODE@TIME-TIME", "Freeze the daemon."),
     ("suspend", "NODE@TIME-TIME", "Suspend the whole machine."),
@@ -139,7 +143,7 @@ def _sites(texts: Sequence[str]) -> dict[str, int]:
     for text in texts:
         name, _, count = text.partition(":")
         if not name or not count.isdecimal() or int(count) < 1:
-            raise ConfigError(f"cannot read site {text!r}; write NAME:COUNT: home:3")
+            raise ConfigError(f"cannot read site {text!r}; write NAME:COUNT, such as home:3")
         counts[name] = counts.get(name, 0) + int(count)
     if sum(counts.values()) > DEVICES_MAX:
         raise ConfigError(f"cannot simulate more than {DEVICES_MAX} devices")
@@ -163,5 +167,5 @@ def _network_conditions(settings: SimulateOptions) -> LinkQuality:
     delay = faults.parse_duration(least) if least else GOOD_LAN_QUALITY.delay
     jitter = faults.parse_duration(most) - delay if sign else GOOD_LAN_QUALITY.jitter
     if jitter < 0:
-        raise ConfigError(f"cannot delay {settings.delay}: the range is reversed")
+        raise ConfigError(f"cannot delay {settings.delay}: the range is reversed; write MIN first")
     return LinkQuality(loss=faults.parse_percentage(settings.loss), delay=delay, jitter=jitter)

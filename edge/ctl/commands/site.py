@@ -25,7 +25,7 @@ def site() -> None:
 @click.option("--set", "named", metavar="N1,N2,…", help="Use exactly these devices.")
 @click.option("--add", metavar="NODE", help="Add a voter.")
 @click.option("--remove", metavar="NODE", help="Remove a voter.")
-@click.option("--force", is_flag=True, help="Do not wait for the previous change.")
+@click.option("--force", is_flag=True, help="Do not wait for the previous voter change to finish.")
 @with_global_options
 def manage_voters(
     opts: GlobalOptions, /, *, site_name: str, force: bool, **changes: str | None
@@ -84,7 +84,7 @@ def _parse_change(changes: dict[str, str | None]) -> VoterChangeRequest | None:
         raise click.UsageError("--set, --add and --remove are mutually exclusive")
     named = tuple(each for each in given.get("named", "").split(",") if each)
     if not any((named, given.get("add"), given.get("remove"))):
-        raise click.UsageError("no device is named; see `edgectl get nodes`")
+        raise click.UsageError("no device is named as a voter; see `edgectl get nodes`")
     return VoterChangeRequest(
         named=named, added=given.get("add", ""), removed=given.get("remove", "")
     )

@@ -207,7 +207,7 @@ def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, 
     on_hub = fleet.hub.packages()
     if missing := sorted({name for name, _ in known.values()} - set(on_hub)):
         problem = f"cannot build the join command: the hub has no {missing[0]}"
-        advice = "copy it to /var/lib/tutti-hub/packages, or use matching releases"
+        advice = "copy the package to /var/lib/tutti-hub/packages, or use matching releases"
         raise ConfigError(f"{problem} (has: {', '.join(on_hub) or 'none'}); {advice}")
     return known
 

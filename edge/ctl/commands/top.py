@@ -24,7 +24,9 @@ SORT_CHOICES = tuple({**usage.DEVICE_SORT_KEYS, **usage.WORKLOAD_SORT_KEYS})
 
 @click.command()
 @click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
-@click.option("--sort", "order", type=click.Choice(SORT_CHOICES), help="Sort by this, worst first.")
+@click.option(
+    "--sort", "order", type=click.Choice(SORT_CHOICES), help="Sort by this metric, worst first."
+)
 @LABEL_OPTION
 @listing.WATCH_OPTION
 @with_global_options

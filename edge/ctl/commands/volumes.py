@@ -45,7 +45,7 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
         row = volumes.find_volume(listing, wanted)
         if row.used_by:
             problem = f"cannot remove {row.name}: it is in use by {join_some(row.used_by)}"
-            advice = f"take it out of the manifest, or delete {row.deployment} first"
+            advice = f"take the volume out of the manifest, or delete {row.deployment} first"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
         if not yes:
             what = f"{row.name} ({volumes.format_volume_size(row)})"
@@ -81,7 +81,7 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
         left = volumes.left_behind_volumes(listing, hub.nodes(), hub.replicas(), fleet.ledger)
         volume = next((each for each in left if each.name == row.name), None)
         if volume is None:
-            problem = f"cannot reattach {row.name}: no replica moved away from it"
+            problem = f"cannot reattach {row.name}: no replica moved away from this volume"
             advice = "to use the volume, list it in `volumes` of a manifest"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
         draft = prepare_volume_reattach(fleet, volume)

@@ -116,7 +116,11 @@ def parse_labels(texts: Iterable[str]) -> dict[str, str]:
         key, separator, value = text.partition("=")
         if not separator or not is_label(key, value):
             problem = f"cannot use the label {text!r}: {LABEL_SYNTAX_HINT}"
-            hint = "; fact. labels are set by the device" if "fact." in key else ""
+            hint = (
+                "; fact. labels are set by the device itself, not by operators"
+                if "fact." in key
+                else ""
+            )
             raise ConfigError(problem + hint)
         if key in labels:
             raise ConfigError(f"cannot set the label {key!r} twice")

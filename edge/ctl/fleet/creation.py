@@ -56,7 +56,7 @@ def check_name_available(name: str, home: Path | None = None) -> None:
     contexts.check_name(name)
     if name in contexts.load(home).contexts or contexts.context_folder(name, home).exists():
         problem = f"cannot create context {name!r}: it already exists in"
-        advice = "choose another with --context, or `edgectl context remove` it"
+        advice = "choose another name with --context, or run `edgectl context remove`"
         raise ConfigError(f"{problem} {contexts.context_folder(name, home)}; {advice}")
 
 

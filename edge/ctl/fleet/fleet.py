@@ -197,7 +197,9 @@ class Fleet(Struct, kw_only=True):
         key = self._root or keys.unlock_root(path or self.folder / ROOT_KEY_FILE)
         if key.public not in self.trust.root.keys:
             problem = f"cannot change the trusted keys of fleet {self.context.fleet!r}"
-            raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}: it is another fleet's root key")
+            raise CommandExit(
+                ExitCode.NOT_ALLOWED, f"{problem}: the given key is another fleet's root key"
+            )
         self._root = key
         return key
 
@@ -235,8 +237,10 @@ class Fleet(Struct, kw_only=True):
             for data in self.hub.documents(prefix):
                 self._verify(data)
             for stream in self.store.missing_streams(prefix):
-                problem = f"the hub no longer has {stream}, which this machine saw"
-                self.problems.append(f"{problem}: it was restored from a backup, or is hiding it")
+                problem = f"the hub no longer has {stream}, which this machine saw earlier"
+                self.problems.append(
+                    f"{problem}: the hub was restored from a backup, or is hiding the document"
+                )
 
     def refresh(self, *prefixes: str) -> None:
         """Fetch the trusted keys and the named documents, and warn about rejected ones."""
@@ -366,7 +370,9 @@ def _normalise_url(url: str) -> str:
 def _precheck(data: bytes, ledger: Ledger, now: float, document: Document) -> None:
     """Reject a document that hub and devices would reject, before its version is reserved."""
     if ledger.is_hidden(document.stream):
-        problem = f"cannot sign {document.stream}: the hub lacks its newest version"
+        problem = (
+            f"cannot sign {document.stream}: the hub lacks the newest version of that document"
+        )
         raise TrustError("rolled-back", f"{problem}; run `edgectl doctor`")
     verdict = trust.judge(data, ledger, now)
     if isinstance(verdict, Refused):

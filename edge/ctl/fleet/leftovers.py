@@ -37,7 +37,7 @@ class OperatorLeftovers(msgspec.Struct, frozen=True, kw_only=True):
             for token, names in self.tokens.items()
         )
         approvals = (
-            f"the approval of {name}: you are asked again for its next secret"
+            f"the approval of {name}: you are asked again to approve the device for its next secret"
             for name in self.approvals
         )
         deployments = (

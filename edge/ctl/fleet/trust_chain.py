@@ -50,7 +50,9 @@ def with_operator(trust: Trust, operator: Operator, version: int, now: float) ->
     """Return the next trusted-key list, with an operator added, or renewed by name."""
     taken = [each.name for each in trust.operators if each.key == operator.key]
     if taken and taken != [operator.name]:
-        raise ConfigError(f"cannot add operator {operator.name!r}: {taken[0]!r} has that key")
+        raise ConfigError(
+            f"cannot add operator {operator.name!r}: {taken[0]!r} has that key already"
+        )
     others = tuple(each for each in trust.operators if each.name != operator.name)
     operators = sorted((*others, operator), key=lambda each: each.name)
     return _next(trust, version, now, operators=tuple(operators))
@@ -65,8 +67,10 @@ def check_host_scope_supported(hub: int, nodes: Iterable[NodeRow]) -> None:
     old = ["the hub"] if hub == schemas.FIRST_SCHEMA else []
     old += [e.name for e in nodes if e.schema == schemas.FIRST_SCHEMA and e.state != "revoked"]
     if old:
-        problem = f"cannot add --host: {join_some(old)} would reject all trust updates"
-        raise ConfigError(f"{problem}, being too old for it; upgrade first")
+        problem = (
+            f"cannot add --host: {join_some(old)} would reject all updates to the trusted keys"
+        )
+        raise ConfigError(f"{problem}, being too old for --host; upgrade first")
 
 
 def without_operator(trust: Trust, name: str, version: int, now: float) -> Trust:

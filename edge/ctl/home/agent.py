@@ -120,7 +120,7 @@ def is_same_user(peer: socket.socket) -> bool:
 def _request_value(address: Path, request: keyring.AnyRequest) -> str:
     answer = _request(address, request)
     if answer is None:
-        raise ConfigError("cannot use the agent: it exited; run `edgectl key unlock`")
+        raise ConfigError("cannot use the key agent: it exited; run `edgectl key unlock`")
     if answer.problem:
         raise ConfigError(answer.problem)
     return answer.value
@@ -135,7 +135,7 @@ def _request(address: Path, request: keyring.AnyRequest) -> AgentResponse | None
         except OSError:
             return None
         if not is_same_user(peer):
-            raise ConfigError(f"cannot use {address}: it is another user's agent")
+            raise ConfigError(f"cannot use {address}: it is another user's key agent")
         try:
             peer.sendall(msgspec.json.encode(request) + b"\n")
             with peer.makefile("rb") as stream:
@@ -179,7 +179,7 @@ def start(module: str, address: Path) -> None:
 
 def _listen(address: Path) -> socket.socket:
     if len(os.fsencode(address)) > MAX_SOCKET_PATH_BYTES:
-        problem = f"cannot start the agent: the path {address} is too long for a socket"
+        problem = f"cannot start the key agent: the path {address} is too long for a socket"
         raise ConfigError(f"{problem}; set EDGE_HOME to a shorter one")
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
@@ -192,5 +192,5 @@ def _listen(address: Path) -> socket.socket:
         listener.listen(LISTEN_BACKLOG)
     except OSError as error:
         listener.close()
-        raise ConfigError(f"cannot start the agent at {address}: {error}") from error
+        raise ConfigError(f"cannot start the key agent at {address}: {error}") from error
     return listener

@@ -37,8 +37,10 @@ def write_during_submit(file: Path | None, text: str, token: str) -> Iterator[No
         raise
     except BaseException:  # the hub's response may have been lost
         files.remove(file)
-        problem = f"the hub may have accepted token {token}, but its key is lost"
-        terminal.print_message(f"edgectl: {problem}: if it is in `edgectl token list`, revoke it")
+        problem = f"the hub may have accepted token {token}, but the token's private key is lost"
+        terminal.print_message(
+            f"edgectl: {problem}: if the token is in `edgectl token list`, revoke it"
+        )
         raise
 
 
@@ -51,7 +53,7 @@ def print_join_file(text: str, token: str) -> None:
     try:
         click.echo(text, nl=False)
     except OSError as error:
-        problem = f"cannot write the join file: {error.strerror}; its key is lost"
+        problem = f"cannot write the join file: {error.strerror}; the token's private key is lost"
         advice = f"run `edgectl token revoke {token}`, and use --file next time"
         raise StoreError(f"{problem}: {advice}") from error
 

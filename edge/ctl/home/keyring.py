@@ -129,7 +129,9 @@ class Keyring(Struct):
     def _add(self, request: AddRequest, now: float) -> AgentResponse:
         body = sealing.from_text(request.seeds)
         if len(body) != 2 * sealing.SEED_BYTES:
-            return AgentResponse(problem="cannot add the key: expected two seeds")
+            return AgentResponse(
+                problem="cannot add the key: expected two seeds, for signing and for encryption"
+            )
         key = keys.operator_key_from_seeds(request.name, body)
         self.held[key.public] = (key, now + request.hold_for)
         self.was_used = True

@@ -128,7 +128,7 @@ def decrypt_seeds(key: KeyFile, passphrase: str | None) -> bytes:
         problem = f"cannot unlock {what}: wrong passphrase, or the file is damaged"
         raise ConfigError(problem) from error
     if sealing.SigningKey(body[: sealing.SEED_BYTES]).public != key.public:
-        raise ConfigError(f"cannot use the {key.kind} key of {key.name!r}: damaged")
+        raise ConfigError(f"cannot use the {key.kind} key of {key.name!r}: the key file is damaged")
     return body
 
 

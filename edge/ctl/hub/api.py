@@ -114,7 +114,7 @@ class HubClient:
     @property
     def _credentials(self) -> HubCredentials:
         if self._optional_credentials is None:
-            raise ConfigError(f"cannot query {self.address}: it needs an operator key")
+            raise ConfigError(f"cannot query {self.address}: the request needs an operator key")
         return self._optional_credentials
 
     def info(self) -> HubWord:
@@ -499,7 +499,7 @@ def _require_ok(reply: HttpReply) -> HttpReply:
 
 
 def _too_old(what: str) -> ConfigError:
-    problem = f"cannot get {what}: this fleet's hub is too old for them"
+    problem = f"cannot get {what}: this fleet's hub is too old for this request"
     return ConfigError(f"{problem}; upgrade edge-hub first")
 
 

@@ -131,7 +131,7 @@ def _check_reach(
     advice = 'open it to other sites (`reach = "fleet"`), or run both at one site'
     if blocked_sites:
         advice = f"upgrade edge-node on every device of site {min(blocked_sites)}"
-    text = f"no healthy replica within reach: {_format_locations(far)}"
+    text = f"no healthy replica within reach of the client: {_format_locations(far)}"
     finding = problem if len(far) == len(calling) else warning
     yield finding("reach", text, advice)
 

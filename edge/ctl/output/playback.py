@@ -93,7 +93,9 @@ def format_result(result: SimulationResult) -> str:
     lines = [_line(each) for each in result.timeline if each.kind not in HIDDEN_EVENT_KINDS]
     titles = ("REPLICA", "FINAL NODE", "DOWNTIME", "TAKEOVERS", "RAN TWICE")
     rows = (_row(each) for each in result.replicas)
-    unmatched = [f"{each}: no device matches; see --label" for each in result.unmatched]
+    unmatched = [
+        f"{each}: no device matches; set device labels with --label" for each in result.unmatched
+    ]
     return "\n".join([*lines, "", tables.format_table(titles, rows), *unmatched])
 
 

@@ -138,7 +138,7 @@ def _safe_path(target: Path, name: str) -> Path:
     """Return the local path of an entry; raise if it escapes or crosses a symlink."""
     first, *rest = posixpath.normpath(name.strip("/")).split("/")
     if ".." in {first, *rest}:
-        raise WireError(f"cannot write {name!r}: it is outside the target")
+        raise WireError(f"cannot write {name!r}: it is outside the target folder")
     path = target.joinpath(*rest)
     parents = [each for each in path.parents if each.is_relative_to(target)]
     if any(each.is_symlink() for each in parents):

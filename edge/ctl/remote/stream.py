@@ -181,7 +181,9 @@ class CallStream:
         finally:
             with self._changed:
                 if not self.is_over:  # Python prints the traceback
-                    self._failure = WireError("cannot continue: a bug in edgectl")
+                    self._failure = WireError(
+                        "cannot continue the remote session: a bug in edgectl"
+                    )
                 self._changed.notify_all()
 
     def _handle_frame(self, frame: CallFrame) -> None:

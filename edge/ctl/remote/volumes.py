@@ -74,7 +74,8 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     own = {e.name for e in rows if authority.covers_device(scope, e.site, e.labels)}
     if beyond := sorted({*nodes} - own):
         raise CommandExit(
-            ExitCode.NOT_ALLOWED, f"cannot query {join_some(beyond)}: outside your scope"
+            ExitCode.NOT_ALLOWED,
+            f"cannot query {join_some(beyond)}: outside your scope of permissions",
         )
     selected = {*nodes} or own
     offline = selected - {each.name for each in rows if each.reporting}

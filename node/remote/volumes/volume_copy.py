@@ -44,7 +44,9 @@ async def copy_in(call: RemoteCall, stream: CallStream) -> None:
         size = await staging.write(STAGING_FOLDER, copy_handler.receive_archive(stream))
         path = await helper_containers.volume_path(context, request)
         if path and shutil.disk_usage(path).free < size:
-            problem = f"cannot copy to {request.title}: it needs twice its size on disk"
+            problem = (
+                f"cannot copy to {request.title}: the copy needs twice its size in free disk space"
+            )
             raise RuntimeFailure(f"{problem}; copy it in parts")
         async with aclosing(staging.read(f"{STAGING_FOLDER}/.")) as whole:
             await files.write(folder, whole)
