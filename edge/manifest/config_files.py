@@ -41,7 +41,7 @@ def read_files(table: TomlTable) -> tuple[FileDraft, ...]:
 def read_reload_signal(table: TomlTable) -> str:
     """Return the signal that makes the workload reload its files, or ""."""
     if "reload" in table and "files" not in table:
-        problem = "cannot reload anything: `reload` is for `files`, and there are none"
+        problem = "cannot reload anything: `reload` is for `files`, and this workload has no files"
         raise table.error("reload", problem)
     return table.read("reload", kernel.parse_signal, "")
 
@@ -53,9 +53,9 @@ def _check_target(target: str, taken: Mapping[str, str], folders: set[str], plac
         )
         raise place.error(problem)
     if target in taken:
-        raise place.error(f"cannot put a file at {target}: {taken[target]} is there")
+        raise place.error(f"cannot put a file at {target}: {taken[target]} is there already")
     if target.rpartition("/")[0] in folders:
-        problem = f"cannot put a file at {target}: secrets replace that folder"
+        problem = f"cannot put a file at {target}: the secrets mount hides that folder"
         raise place.error(f"{problem}; use another one")
 
 
@@ -82,7 +82,7 @@ def _with_files(draft: Draft, read: FileReader) -> Draft:
     place = draft.files[0].place
     if (size := sum(len(text.encode()) for text in contents.values())) > FILES_MAX:
         problem = f"cannot sign {size} bytes of files for a workload"
-        raise place.error(f"{problem}: at most {FILES_MAX}; put them into an image")
+        raise place.error(f"{problem}: at most {FILES_MAX}; put the files into an image")
     label_keys = tuple(sorted({*draft.template.values, *placeholder_labels(contents, place)}))
     template = msgspec.structs.replace(draft.template, files=contents, values=label_keys)
     return replace(draft, template=template)
@@ -96,12 +96,12 @@ def _read_text(file: FileDraft, read: FileReader) -> str:
         raise file.place.error(f"cannot read {file.source}: {why}") from error
     if len(content) > FILE_MAX:
         problem = f"cannot sign {file.source}: it has more than {FILE_MAX} bytes"
-        raise file.place.error(f"{problem}; put it into an image")
+        raise file.place.error(f"{problem}; put the file into an image")
     try:
         text = content.decode()
     except UnicodeDecodeError:
         text = "\0"
     if "\0" in text:
         problem = f"cannot sign {file.source}: the file has no text in UTF-8"
-        raise file.place.error(f"{problem}; convert it, or put it into an image")
+        raise file.place.error(f"{problem}; convert the file to UTF-8, or put it into an image")
     return text

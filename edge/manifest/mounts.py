@@ -64,7 +64,7 @@ def read_secrets(table: TomlTable) -> dict[str, str]:
         if isinstance(value, str) and value.startswith(SECRET_VARIABLE_PREFIX):
             by_name[name] = convert_or_raise_at(value, converters.parse_secret_variable, place)
             if value in [*by_name.values()][:-1]:
-                raise place.error(f"cannot keep two secrets in {value}")
+                raise place.error(f"cannot store two secrets in {value}")
             continue
         file = convert_or_raise_at(value, converters.parse_path, place)
         if "disk" in table:
@@ -92,7 +92,7 @@ def _check_file(file: str, files: list[str], targets: list[str], place: Place) -
         advice = "write a path such as /run/secrets/token"
         raise place.error(f"{problem}: it is a system path; {advice}")
     if file in files:
-        raise place.error(f"cannot keep two secrets in {file}")
+        raise place.error(f"cannot mount two secrets at {file}")
     for other in files:
         if _is_inside(file, other) or _is_inside(other, file):
             raise place.error(f"{problem}: {other} is a secret file; use another path")
@@ -118,7 +118,7 @@ def _check_neighbours(file: str, files: list[str], targets: list[str], place: Pl
             )
     for target in targets:
         if target == folder or _is_inside(target, folder):
-            raise place.error(f"cannot keep secrets in {folder}: {target} is a volume")
+            raise place.error(f"cannot mount secrets in {folder}: {target} is a volume")
 
 
 def _folder(file: str) -> str:

@@ -28,7 +28,7 @@ TOP_LEVEL_KEYS = {
     "workload": "",
     "rollout": "",
     "together": "",
-    "version": "revisions are numbered automatically; remove it",
+    "version": "revisions are numbered automatically; remove this key",
     "services": "a Compose file is not a manifest; write [workload.NAME] tables",
 }
 
@@ -147,7 +147,7 @@ def _check_colocation(drafts: list[Draft], top: Place) -> None:
             raise place.at("failover").error(f"{problem}; {advice}")
         if workload.scale:
             problem = "cannot autoscale while all replicas share one device"
-            advice = "write a number, or remove `together`"
+            advice = "write a fixed number of replicas, or remove `together`"
             raise place.at("replicas").error(f"{problem}: {advice}")
         if workload.replicas > 1 and workload.ports:
             problem = f"cannot publish a port {workload.replicas} times on one device"
@@ -203,7 +203,9 @@ def load_toml_table(text: str, file: str, known: Mapping[str, str]) -> TomlTable
     try:
         size = len(text.encode())
         if size > MAX_MANIFEST_BYTES:
-            raise place.error(f"cannot read {size} bytes: at most {MAX_MANIFEST_BYTES}")
+            raise place.error(
+                f"cannot read a manifest of {size} bytes: at most {MAX_MANIFEST_BYTES}"
+            )
         root = TomlTable(content=tomli.loads(text), place=place)
     except tomli.TOMLDecodeError as error:
         raise _syntax_error(error, place.source) from error

@@ -27,7 +27,7 @@ def _security(workload: Workload) -> list[str]:
     capabilities = ", ".join(security.capabilities)
     warnings = [f"keeps the {word} {capabilities}"] if capabilities else []
     if security.privileges:
-        warnings.append("set-uid programs in it may gain privileges")
+        warnings.append("set-uid programs in the container may gain privileges")
     if not security.seccomp:
         warnings.append("may make every system call, seccomp is off")
     return warnings

@@ -46,7 +46,7 @@ def reference(value: object) -> Reference:
     match = _REFERENCE.fullmatch(text)
     if "/" not in text or not (match is None or _is_registry(first)):
         raise invalid_value_error(
-            text, f"it does not say which registry to use; {_docker_hub_hint(text)}"
+            text, f"the image name does not say which registry to use; {_docker_hub_hint(text)}"
         )
     if match is None:
         raise invalid_value_error(text, _ADVICE)

@@ -241,10 +241,10 @@ def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable
     for workload in workloads:
         if workload.reload and is_blue_green:
             problem = f"cannot reload files of {workload.name} in two sets (blue-green): the old"
-            advice = 'replicas would get them too; remove `reload`, or write "canary"'
+            advice = 'replicas would get the new files too; remove `reload`, or write "canary"'
             raise table.error("strategy", f"{problem} {advice}")
         if workload.disk and workload.volumes and template.order == "start-first":
-            problem = f"cannot start a new guest of {workload.name} beside the old one"
+            problem = f"cannot start a new VM of {workload.name} beside the old one"
             why = f"that has disk {workload.volumes[0].source} attached"
             raise table.error("order", f'{problem} {why}; write order = "auto"')
         why = order.clash(workload, template)
@@ -267,5 +267,5 @@ def _blue_green_error(workload: Workload, template: Rollout, why: str) -> tuple[
         return "order", f"{problem}; {advice}"
     advice = 'write strategy = "canary" or "rolling" instead of "blue-green"'
     if workload.failover != "strict" and not (workload.disk and workload.volumes):
-        advice += ', or order = "start-first" if two replicas can share that'
+        advice += ', or order = "start-first" if two replicas can share that resource'
     return "strategy", f"{problem}; {advice}"

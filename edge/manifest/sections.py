@@ -43,7 +43,7 @@ JOB_KEY_HINTS = {
     "attempts": "write `retries`, the number of restarts after a failure",
     "backoffLimit": "write `retries`",
     "cron": "write `at`",
-    "http_private": "`ports` opens a function to the LAN; remove it",
+    "http_private": "`ports` opens a function to the LAN; remove this key",
     "schedule": "write `at`",
     "startingDeadlineSeconds": "write `late`",
     "timezone": "write `zone`",
@@ -259,7 +259,7 @@ def read_service_ports(table: TomlTable, name: str) -> tuple[Serve, ...]:
     if listed and network != "bridge":
         why = "it has no address of its own" if network == "host" else "there is none"
         problem = f"cannot serve with network = {scalars.quote_value(network)}: {why}"
-        raise table.error("serves", f"{problem}; remove one of the two")
+        raise table.error("serves", f"{problem}; remove one of the two settings")
     return served
 
 
@@ -292,7 +292,7 @@ def read_allowed_egress(table: TomlTable, deployment: str) -> tuple[str, ...]:
     callees = _workload_refs(table, "calls", deployment)
     if callees and table.content.get("network") == "none":
         problem = 'cannot call other workloads with network = "none"'
-        raise table.error("calls", f"{problem}: remove one of the two")
+        raise table.error("calls", f"{problem}: remove one of the two settings")
     return callees
 
 
@@ -345,6 +345,6 @@ def _workload_refs(table: TomlTable, key: str, deployment: str) -> tuple[str, ..
     for index, ref in enumerate(refs):
         if deployment_of(ref) == deployment:
             problem = f"cannot list {ref} here: all workloads of this deployment"
-            advice = "can always call each other; remove it"
+            advice = "can always call each other; remove this entry"
             raise table.place.at(key, index).error(f"{problem} {advice}")
     return refs

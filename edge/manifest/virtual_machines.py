@@ -17,19 +17,19 @@ from edge.virtual_machines import DISKS_FOLDER, QEMU_IMAGE
 MEMORY_MIN = 16 * MIB  # anything less is a unit mistake
 MAX_DISK_SERIAL_CHARS = 20  # characters; virtio's limit for a disk's serial number
 DISKS_MAX = 16  # each takes one of the 32 slots of the guest's PCI bus
-_SET_BY_GUEST = "the guest operating system controls this; remove it"
-_NO_ENV = "environment variables cannot be passed to a guest"
+_SET_BY_GUEST = "the VM's operating system controls this setting; remove this key"
+_NO_ENV = "environment variables cannot be passed to a VM"
 UNSUPPORTED_KEYS = {
     "image": "write `image` for a container, or `disk` for a virtual machine",
     **dict.fromkeys(("command", "entrypoint", "user", "working_folder"), _SET_BY_GUEST),
     **dict.fromkeys(("groups", "init", "security", "shm_size"), _SET_BY_GUEST),
     **dict.fromkeys(("sysctls", "tmpfs", "ulimits"), _SET_BY_GUEST),
-    "devices": "hardware cannot be passed through to a guest; remove it",
+    "devices": "hardware cannot be passed through to a VM; remove this key",
     "env": f"{_NO_ENV}; write `files`",
-    "reload": "a guest reboots when its files change; remove it",
-    "run": "a guest has no exit code; write `hours`, or use a container",
-    "stop_signal": "a guest is stopped with its power button; remove it",
-    "telemetry": "a guest cannot reach the telemetry socket; remove it",
+    "reload": "a VM reboots when its files change; remove this key",
+    "run": "a VM has no exit code; write `hours`, or use a container",
+    "stop_signal": "a VM is stopped with its virtual power button; remove this key",
+    "telemetry": "a VM cannot reach the telemetry socket; remove this key",
 }
 
 
@@ -51,7 +51,7 @@ def read_disks(table: TomlTable) -> tuple[Volume, ...]:
     """Return a guest's data disks; each is stored in a volume of the same name."""
     disks = table.read_list("volumes", _parse_disk)
     if len(disks) > DISKS_MAX:
-        problem = f"cannot give a guest {len(disks)} disks: at most {DISKS_MAX}"
+        problem = f"cannot give a VM {len(disks)} disks: at most {DISKS_MAX}"
         raise table.error("volumes", problem)
     for index, disk in enumerate(disks):
         if any(disk.source == other.source for other in disks[:index]):
@@ -63,7 +63,7 @@ def read_disks(table: TomlTable) -> tuple[Volume, ...]:
 def _parse_disk(value: object) -> Volume:
     name, _, size = scalars.parse_text(value).partition(":")
     if "/" in name or not size[:1].isdecimal():
-        raise scalars.invalid_value_error(value, 'a guest needs a disk size: write "data:20GiB"')
+        raise scalars.invalid_value_error(value, 'a VM needs a disk size: write "data:20GiB"')
     if not names.is_name(name):
         raise scalars.invalid_value_error(value, f"a disk's name is {names.NAME_RULE}")
     if len(name) > MAX_DISK_SERIAL_CHARS:
@@ -78,15 +78,15 @@ def check_guest(table: TomlTable, workload: Workload) -> None:
     """Raise for a value that is valid for a container but not for a guest."""
     at = table.place.at
     if workload.resources.memory < MEMORY_MIN:
-        problem = f"cannot boot a guest with less than {MEMORY_MIN // MIB}MiB of memory"
+        problem = f"cannot boot a VM with less than {MEMORY_MIN // MIB}MiB of memory"
         advice = 'write resources = { memory = "512MiB" }'
         raise at("resources", "memory").error(f"{problem}: {advice}")
     if workload.network == "host":
-        problem = "cannot use the host network for a guest"
+        problem = "cannot use the host network for a VM"
         raise at("network").error(f"{problem}: remove it and write `ports`")
     if workload.health and not workload.health.http:
         key = next(each for each in sections.PROBE_KINDS if getattr(workload.health, each))
-        problem = f"cannot probe a guest by {key}: that would only check QEMU"
+        problem = f"cannot probe a VM by {key}: that would only check QEMU"
         raise at("health", key).error(f'{problem}; write http = "http://:80/"')
     for name, target in workload.secrets.items():
         if not target.startswith("/"):
@@ -105,14 +105,14 @@ def check_shared_disks(guests: Sequence[tuple[Workload, Place]], *, is_together:
         count = guest.scale.max if guest.scale else guest.replicas
         if count > 1 and (is_together or NODE_LABEL in guest.require):
             problem = f"cannot give disk {guest.volumes[0].source} to {count} guests"
-            advice = "give each guest its own workload and disk"
+            advice = "give each VM its own workload and disk"
             raise place.at("replicas").error(f"{problem} on one device: {advice}")
         for other, _ in with_disks[:index]:
             shared = {e.source for e in guest.volumes} & {e.source for e in other.volumes}
             timed = guest.hours and other.hours
             if shared and not timed and (is_together or _share_devices(guest, other)):
                 problem = f"cannot share disk {min(shared)} with {other.name}"
-                advice = "only one guest can use a disk; rename one"
+                advice = "only one VM can use a disk; rename one of the disks"
                 raise place.at("volumes").error(f"{problem} on one device: {advice}")
 
 

@@ -40,7 +40,7 @@ WORKLOAD_KEYS = {
     "name": "the workload's name is in its header, [workload.NAME]",
     "values": "write @{label} in `env` or in a file; labels give the value",
     "args": "write `command`",
-    "build": "build and push the image first, then name it in `image`",
+    "build": "build and push the image first, then put its name in `image`",
     "cap_add": "write security = { capabilities = [ … ] }",
     "container_name": "containers are named automatically; see `hostname`",
     "configs": "write `files`",
@@ -60,10 +60,10 @@ WORKLOAD_KEYS = {
     "memory": 'write resources = { memory = "…" }',
     "cpus": "write resources = { cpus = … }",
     "network_mode": "write `network`",
-    "platform": "each device pulls the image for its architecture; remove it",
-    "privileged": "list what it needs in `security` and `devices`",
+    "platform": "each device pulls the image for its architecture; remove this key",
+    "privileged": "list the privileges that the workload needs in `security` and `devices`",
     "stop_grace_period": "write `stop_after`",
-    "pull_policy": "images are pinned by digest; remove it",
+    "pull_policy": "images are pinned by digest; remove this key",
     "restart": "replicas always restart when they exit; for a job write `run`",
     "scale": 'write replicas = { min = 1, max = 4, cpu = "70%" }',
     "schedule": 'write run = { at = "0 2 * * *" }',
@@ -269,7 +269,7 @@ def _labels(table: TomlTable, key: str) -> dict[str, str]:
         pairs = table.read_list(key, converters.parse_label)
         labels = dict(pairs)
         if len(labels) < len(pairs):
-            raise table.error(key, "cannot use two values of one label")
+            raise table.error(key, "cannot use two values of one label in a device selector")
         return labels
     return dict(_label(name, value, place) for name, value, place in table.read_entries(key))
 
@@ -326,7 +326,11 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
     network = table.content.get("network", "bridge")
     http = sections.read_http_port(table) if published else 0
     if network != "bridge" and not all(ports.is_function_port(each, http) for each in published):
-        why = "all ports are already open" if network == "host" else "there is none"
+        why = (
+            "all ports are already open on the host network"
+            if network == "host"
+            else "there is none"
+        )
         advice = f"cannot publish ports with network = {scalars.quote_value(network)}: {why}"
         raise table.error("ports", f"{advice}; leave `ports` out")
     earlier: tuple[Port, ...] = ()
@@ -351,8 +355,8 @@ def _check_secret_selectors(table: TomlTable, workload: Workload) -> None:
     for key, labels in (("every", [workload.every]), ("require", workload.require)):
         for label in labels:
             if label.startswith(FACT_PREFIX):
-                problem = "cannot select a device for a secret by a fact. label: the device"
-                advice = "reports those itself; use a label you gave it"
+                problem = "cannot select a device for a secret by a `fact.*` label: the device"
+                advice = "reports its facts itself; use a label you gave it"
                 raise table.error(key, f"{problem} {advice}")
 
 

@@ -88,7 +88,10 @@ def _numbers(word: str, name: str, low: int, high: int) -> Iterator[int]:
             raise ValueError(f"cannot read the {name} {part!r}: {advice}")
         first, last = _range(match, low, high)
         if not low <= first <= last <= high:
-            problem = f"must rise from {low} to {high}; stay within that, lowest number first"
+            problem = (
+                f"must rise from {low} to {high}; write a range within "
+                "these limits, lowest number first"
+            )
             raise ValueError(f"cannot use the {name} {part!r}: {problem}")
         step = int(match["step"] or 1)
         if not step or (match["step"] and first == last):

@@ -13,7 +13,10 @@ from edge.names import FACT_PREFIX
 FLEET_FILE_NAME = "fleet.toml"
 NODES_MAX = 10_000
 TOP_LEVEL_KEYS = {"fleet": "", "set": "", "images_from": "", "node": "", "site": ""}
-NODE_TABLE_KEYS = {"labels": "", "site": "a device's site is set by its join token; remove it"}
+NODE_TABLE_KEYS = {
+    "labels": "",
+    "site": "a device's site is set by its join token; remove this key",
+}
 
 
 class FleetFile(Struct, frozen=True, kw_only=True):

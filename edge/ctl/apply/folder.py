@@ -53,7 +53,9 @@ def check_file_deployable_alone(file: Path, fleet: str) -> None:
     settings = _fleet(file.parent)
     fleet_file.check_target_fleet(settings, fleet, file=str(file))
     if settings.images_from:
-        problem = "cannot deploy this file alone: the images of its folder are pinned"
+        problem = (
+            "cannot deploy this file alone: the images of its folder are pinned by a lock file"
+        )
         advice = f"run `edgectl apply {shlex.quote(str(file.parent))}`"
         raise ManifestError(f"{problem}; {advice}", file=str(file))
 
@@ -112,7 +114,9 @@ def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
         if not repeated:
             composed.append(each)
         elif has_more or repeated != parts:  # else it just lists deployments
-            problem = f"cannot include {min(repeated)}, which is a deployment of its own"
+            problem = (
+                f"cannot include {min(repeated)}, which is a deployment of its own in this folder"
+            )
             raise ManifestError(f"{problem}: move it into a subfolder", file=str(each))
     return composed, [each for each in texts if each.name not in compose]
 

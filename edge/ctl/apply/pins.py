@@ -48,7 +48,7 @@ def pinned_images_of_deployments(
         for name in filter(_tag, manifest.images(parsed)):
             digests = known.get(_tag(name), set())
             if len(digests) != 1:
-                how = "runs it with several digests" if digests else "does not run it"
+                how = "runs the image with several digests" if digests else "does not run it"
                 problem = f"cannot pin {name}: the staging folder (`images_from`) {how}"
                 raise manifest.image_error(parsed, name, f"{problem}; apply it there")
             (digests_by_tag[_tag(name)],) = digests

@@ -79,7 +79,7 @@ def move_credentials_to_secrets(
             names.add(name)
             result[entry.workload] = _seal_or_warn(own, entry, name, project)
         elif not entry.is_file and credentials.may_be_credential(entry.key, entry.text):
-            advice = "if it is secret, pass it as a file under `secrets`"
+            advice = "if the value is secret, pass it as a file under `secrets`"
             notice = f"{entry.key} stays {PLAINTEXT_WARNING_TEXT}; {advice}"
             own.append(ComposeNotice(notice, entry.field.at))
     for own in result.values():
@@ -204,14 +204,20 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[TranslationOutcome]) -> 
     """Return why a variable or file cannot become a secret, with the remedy; "" if it can."""
     as_file = "pass it as a file under `secrets`"
     if "x-edge" in entry.field.at.path:
-        return "x-edge is taken as written; move the value to `environment` or `volumes`"
+        return (
+            "x-edge values are not converted to secrets; move the "
+            "value to `environment` or `volumes`"
+        )
     if entry.is_file and substitution.PLACEHOLDER.search(entry.text):
         return f"a secret cannot use @{{label}}; split the credential off and {as_file}"
     if not entry.is_file and not passwords.is_shell_variable_name(entry.key):
         rule = "the name of a secret variable has only letters, digits and _"
         return f"{rule}; use such a name if the program accepts one, or {as_file}"
     if not entry.is_file and entry.text.endswith("\n"):
-        return f"a secret variable loses its final newline; remove it, or {as_file}"
+        return (
+            "a secret variable cannot keep a final newline; remove the "
+            f"newline from the value, or {as_file}"
+        )
     paths = {each.path for each in _fields(outcomes)}
     if sum(path[0] == "secrets" for path in paths) >= SECRETS_MAX:
         return f"a service has at most {SECRETS_MAX} secrets; mount several as one file"
@@ -246,7 +252,7 @@ def _command_warnings(
         if names or _contains_secret(line, parts[0].at, known, project):
             shown = join_some(names) or "a credential"
             advice = "let a shell in the container read the variable as $$NAME"
-            problem = f"warning: its {field} shows {shown} to the whole fleet"
+            problem = f"warning: the service's {field} shows {shown} to the whole fleet"
             yield ComposeNotice(f"{problem}; {advice}", parts[0].at)
 
 

@@ -236,7 +236,7 @@ def _describe_rollout(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[s
 
 
 def _describe_limits(rollout: Rollout) -> str:
-    alone = ", never two of one site" if rollout.group_by == "site" else ""
+    alone = ", never two of one site at once" if rollout.group_by == "site" else ""
 
     limit = revision_diff.format_max_unavailable(rollout.max_unavailable)
     count = f"at most {limit} unavailable{alone}"

@@ -146,7 +146,7 @@ def _next_revision(opened: Fleet, request: DeployRequest) -> Deployment:
     )
     if (size := len(documents.encode(deployment))) > PAYLOAD_MAX:
         problem = f"cannot sign {request.name}: it has {size} bytes with its files"
-        raise ConfigError(f"{problem}, at most {PAYLOAD_MAX}; put some into an image")
+        raise ConfigError(f"{problem}, at most {PAYLOAD_MAX}; put some files into an image")
     return deployment
 
 

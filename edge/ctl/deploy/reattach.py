@@ -58,7 +58,7 @@ def _refusal(draft: DeployDraft, volume: LeftBehindVolume) -> str:
     load, deployment = Load(), draft.deployment
     scheduling = draft.impact_input.nodes[volume.node].scheduling
     if scheduling != "active":
-        return f"it is {scheduling}, so run `edgectl node uncordon {volume.node}` first"
+        return f"the device is {scheduling}, so run `edgectl node uncordon {volume.node}` first"
     for slot, held in draft.impact_input.others.items():
         if held.node == volume.node:
             load.add(slot, held.workload)

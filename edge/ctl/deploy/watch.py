@@ -141,7 +141,7 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
     except KeyboardInterrupt as stop:
         advice = f"`edgectl ps {name}` shows its replicas"
         if rollout is None or rollout.strategy:
-            pause_hint = f"`edgectl rollout pause {name}` pauses it"
+            pause_hint = f"`edgectl rollout pause {name}` pauses the rollout"
             advice = f"`edgectl rollout watch {name}` resumes watching, {pause_hint}"
         problem = f"stopped watching; revision {version} of {name} continues: {advice}"
         raise CommandExit(ExitCode.INTERRUPTED, problem) from stop

@@ -138,12 +138,12 @@ def _check(before: Voters | None, wanted: Sequence[str], names: Mapping[str, str
     if len(wanted) > VOTERS_MAX:
         raise ConfigError(f"cannot have {len(wanted)} voters: at most {VOTERS_MAX}")
     if len(set(wanted)) < len(wanted):
-        raise ConfigError("cannot add the voter: it is already a voter")
+        raise ConfigError("cannot add the voter: the device is already a voter")
     changed = set(wanted) ^ set(before.voters) if before else set()
     if len(changed) <= 1:
         return
     by_id = {device: name for name, device in names.items()}
     changed_names = ", ".join(sorted(by_id.get(each, each) for each in changed))
     problem = f"cannot change {len(changed)} voters at once ({changed_names})"
-    reason = "majorities before and after must share a voter"
+    reason = "the voter majorities before and after a change must share a voter"
     raise ConfigError(f"{problem}: {reason}; use --add and --remove, one at a time")

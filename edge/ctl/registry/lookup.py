@@ -229,7 +229,7 @@ class _Repository:
         config = indexes.decode_response(self.manifest(entry.digest), OciManifest).config
         if config is None or not DIGEST_PATTERN.fullmatch(config.digest):
             what = f"{self._client.name}/{self.repository}@{entry.digest}"
-            raise WireError(f"cannot read {what}: it has no config")
+            raise WireError(f"cannot read {what}: it has no config blob")
         return PlatformImage(architecture=name, manifest=entry.digest, image_id=config.digest)
 
     def _single(self, body: bytes, listing: OciManifest) -> PlatformImage:
@@ -298,7 +298,7 @@ def _missing(entries: Iterable[OciDescriptor], wanted: Collection[str]) -> str:
     """Return why an index has no image for the fleet's architectures."""
     names = {e.platform.name for e in entries if e.platform} - {""}
     if not names:
-        return "it has no Linux image"
+        return "it has no Linux image variant"
     return f"it is for {', '.join(sorted(names))}, not for {', '.join(sorted(wanted))}"
 
 

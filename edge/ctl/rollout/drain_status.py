@@ -44,7 +44,11 @@ def describe_drain(
         subject = f"{row.deployment}/{row.replica} on {row.node}"
         stored = join_some(data.get(row.slot, ()))
         if row.slot in staying:
-            why = f"it has data in volume {stored}" if stored else "a co-located replica has data"
+            why = (
+                f"the replica has data in volume {stored}"
+                if stored
+                else "a co-located replica has data"
+            )
             notes.append(f"{row.deployment}/{row.replica} stays on {row.node}: {why}")
             continue
         notes.append(f"{subject} {_drain_behaviour(row, deployments)}")
@@ -108,7 +112,7 @@ def eviction_warnings(
         data = volumes.data_on_node(node, slot, held.workload)
         group = colocation.colocated_workloads(deployments[deployment_of(slot)], held.workload)
         if data and any(placement.eligible(w, site=node.site, labels=node.labels) for w in group):
-            stays = f"its data in {join_some(data)} stays there"
+            stays = f"its data in {join_some(data)} stays on this device"
             warnings.append(f"{slot} has to leave {node.name}; {stays}")
     return tuple(warnings)
 

@@ -90,7 +90,7 @@ def verify_ancestor(
     if document.version >= child.version:
         raise _chain_error(child, f"the hub returned revision {document.version} instead")
     if now is None and verdict.digest != child.parent:
-        raise _chain_error(child, "the hub's document is not its parent")
+        raise _chain_error(child, "the hub's document is not its parent revision")
     return document
 
 

@@ -73,7 +73,7 @@ def _require_approval(
     for device in devices:
         seen, now = opened.store.first_seen, opened.now()
         if why := approval.bulk_rejection_reason(device, opened.ledger, seen, now):
-            advice = f"if it is yours, run `edgectl node approve {device.name}`"
+            advice = f"if the device is yours, run `edgectl node approve {device.name}`"
             raise CommandExit(ExitCode.FAILURE, f"cannot use {device.name}: {why}; {advice}")
     ask = make_approval_prompt(rows.nodes, is_yes=is_yes)
     if devices and not ask(devices):

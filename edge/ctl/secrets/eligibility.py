@@ -23,7 +23,7 @@ from edge.trust import authority
 
 REASON_UNAPPROVED = "it is not approved"
 REASON_UNTRUSTED_JOIN_TOKEN = (
-    "its join token is no longer trusted: revoke it, and let it join again"  # noqa: S105 - not a secret
+    "its join token is no longer trusted: revoke the device, and let it join again"  # noqa: S105 - not a secret
 )
 
 ApprovalPrompt = Callable[[Sequence[MemberDevice]], bool]
@@ -215,7 +215,7 @@ class SecretEligibility(Struct, kw_only=True):
             return self.untrusted[device.name]
         opened = self.opened
         if not authority.covers_device(opened.own_operator.scope, device.site, device.labels):
-            return "it is outside your scope, and no other operator approved it"
+            return "the device is outside your scope, and no other operator approved it"
         seen = opened.store.first_seen
         why = approval.bulk_rejection_reason(device, opened.ledger, seen, opened.now())
         return f"{why}; {_approve_advice(device)}" if why else None
@@ -240,7 +240,7 @@ class SecretEligibility(Struct, kw_only=True):
 
 
 def _approve_advice(device: MemberDevice) -> str:
-    return f"if it is yours, run `edgectl node approve {device.name}`"
+    return f"if the device is yours, run `edgectl node approve {device.name}`"
 
 
 def load_secret_eligibility(

@@ -50,7 +50,9 @@ def split_secret_name(name: str) -> tuple[str, str]:
 def check_secret_size(content: bytes) -> bytes:
     """Return the value; raise `ConfigError` when it is empty or too large."""
     if not content:
-        raise ConfigError("cannot set an empty secret; `edgectl delete` stops its use")
+        raise ConfigError(
+            "cannot set an empty secret; to stop using a secret, run `edgectl delete`"
+        )
     if len(content) > MAX_SECRET_VALUE_BYTES:
         problem = f"cannot set a secret of {len(content)} bytes"
         raise ConfigError(f"{problem}: at most {MAX_SECRET_VALUE_BYTES}")

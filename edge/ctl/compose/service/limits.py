@@ -22,7 +22,9 @@ DEFAULT_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
 """Granted to every service: most images start as root, chown their data folder and then
 switch to another user."""
 ALL_CAPABILITIES = "ALL"
-PRIVILEGE_ADVICE = "list the devices and capabilities it needs under x-edge (devices, security)"
+PRIVILEGE_ADVICE = (
+    "list the devices and capabilities the service needs under x-edge (devices, security)"
+)
 SECCOMP_UNCONFINED_OPTIONS = ("seccomp:unconfined", "seccomp=unconfined")
 NO_NEW_PRIVILEGES = "no-new-privileges"
 """A security option that is already the default for every container."""

@@ -130,7 +130,7 @@ def _format_port(at: YamlCursor, parts: tuple[str, str, str], protocol: str) -> 
         problem = f"cannot publish port {container} on a random host port"
         raise at.error(f'{problem}: write "{container}:{container}", host port first')
     if ("-" in host) != ("-" in container):
-        problem = f"cannot choose one of the ports {host}"
+        problem = f"cannot choose one of the ports in the host range {host}"
         raise at.error(f'{problem}: write one, "{host.partition("-")[0]}:{container}"')
     address = address.strip("[]")
     address = "" if address in WILDCARD_ADDRESSES else address

@@ -203,7 +203,7 @@ def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translatio
         driver = declared.get("driver")
         if driver is not None and driver.text() not in DEFAULT_VOLUME_DRIVERS:
             problem = f"cannot use the driver {driver.quoted}"
-            raise driver.error(f"{problem}: remove it to use a local volume")
+            raise driver.error(f"{problem}: remove this option to use a local volume")
         if options is not None:
             yield from _driver_opts_volume(mount, options)
             return
@@ -230,7 +230,7 @@ def _driver_opts_volume(mount: ComposeMount, options: YamlCursor) -> Iterator[Tr
     device, kind = options.get("device"), options.get("type")
     fs_type = kind.text() if kind is not None else "none"
     if device is None or fs_type not in {"none", "bind"}:
-        problem = f"cannot mount {fs_type} on a device: mount it there yourself"
+        problem = f"cannot mount {fs_type} on a device: mount it on the device yourself"
         raise options.error(f"{problem}, and use that path: /mnt/x:{mount.target}")
     yield from _host_path(mount, device.text())
 
