@@ -164,5 +164,5 @@ def unbundle(data: bytes) -> tuple[bytes, ...]:
         raise WireError(f"cannot read a bundle of {len(documents)} documents: too many")
     count = data.count(b'"sig"')
     if count > BUNDLE_SIGNATURES_MAX:
-        raise WireError(f"cannot read a bundle of {count} signatures: too many")
+        raise WireError(f"cannot read a document bundle of {count} signatures: too many")
     return tuple(bytes(each) for each in documents)

@@ -115,7 +115,7 @@ def check_format(folder: Path, supported: int, program: str) -> None:
 def newer_format_error(path: Path | str, found: str, reads: object, program: str) -> StoreError:
     """Return the error for stored state whose format is too new for this release."""
     problem = f"cannot use {path}: it has format {found}, this {program} reads {reads}"
-    advice = "install the newer release again, or restore a backup from before it"
+    advice = "install the newer release again, or restore a backup from before the upgrade"
     return StoreError(f"{problem}; {advice}")
 
 

@@ -123,7 +123,7 @@ def _fleet(value: object) -> str:
 def _root(value: object) -> str:
     text = _text(value, "root")
     if not DIGEST.fullmatch(text):
-        raise _unusable("'root' contains no fingerprint (sha256: and 64 digits)")
+        raise _unusable("'root' contains no fingerprint (expected sha256: and 64 hex digits)")
     return text
 
 
@@ -151,7 +151,9 @@ def _seed(value: object) -> bytes:
     except ValueError as error:
         raise _unusable("the join key's seed is damaged") from error
     if len(seed) != sealing.SEED_BYTES:
-        raise _unusable(f"the join key's seed has {len(seed)} bytes, not {sealing.SEED_BYTES}")
+        raise _unusable(
+            f"the join token's key seed has {len(seed)} bytes, not {sealing.SEED_BYTES}"
+        )
     return seed
 
 

@@ -33,7 +33,7 @@ def unseal(sealed: SealedText, public: str, opener: sealing.Opener) -> str:
     """
     if public not in sealed.keys:
         raise TrustError(
-            "not-sealed-to-us", "cannot decrypt text that was sealed to other operators"
+            "not-sealed-to-us", "cannot decrypt text that was encrypted for other operators"
         )
     try:
         key = opener.open(sealing.from_text(sealed.keys[public]))

@@ -132,7 +132,7 @@ def exchange_public(private: bytes) -> str:
     Raises ValueError for any other length: libsodium would read past the end.
     """
     if len(private) != SEED_BYTES:
-        raise ValueError(f"cannot use {len(private)} bytes as a private key of 32")
+        raise ValueError(f"cannot use {len(private)} bytes as a private key: expected 32")
     return to_text(sodium.crypto_scalarmult_base(private))
 
 
@@ -212,5 +212,5 @@ def _open_sealed_box(box: bytes, public: bytes, private: bytes) -> bytes:
     try:
         return sodium.crypto_box_seal_open(box, public, private)
     except (CryptoError, TypeError, ValueError) as error:
-        problem = "cannot open a sealed box: it was not sealed to this key"
+        problem = "cannot open a sealed box: it was not sealed to this key (wrong recipient)"
         raise TrustError("not-sealed-to-us", problem) from error

@@ -13,7 +13,9 @@ class CertificateRow(Struct, frozen=True, kw_only=True):
 
     name: str
     serial: Annotated[str, doc("hexadecimal")]
-    operators: Annotated[tuple[str, ...], doc("the requesters; empty if not recorded")]
+    operators: Annotated[
+        tuple[str, ...], doc("the operators who requested the certificate; empty if not recorded")
+    ]
     issued_at: Timestamp
     ends_at: Timestamp
     is_revoked: bool

@@ -15,7 +15,7 @@ ALERT_SUBJECTS_MAX = 100
 class AlertRow(Struct, frozen=True, kw_only=True):
     """An active or resolved alert; it fires once and is resolved once."""
 
-    id: Annotated[str, doc("stable for the alert's lifetime")]
+    id: Annotated[str, doc("identifies the alert; stable for its lifetime")]
     kind: Annotated[str, doc("machine-readable alert type")]
     text: Annotated[str, doc("a one-sentence summary")]
     advice: Annotated[str, doc("the remedy, often a command")] = ""

@@ -16,7 +16,7 @@ class BrokerCheck(Struct, frozen=True, kw_only=True):
     name: Annotated[str, doc("check name; see docs/brokers.md")]
     level: Annotated[str, doc("`ok`, `warning` or `problem`")]
     text: str
-    advice: Annotated[str, doc("the broker setting that fixes it")] = ""
+    advice: Annotated[str, doc("the broker setting that fixes the failed check")] = ""
 
 
 class BrokerChecks(Struct, frozen=True, kw_only=True):

@@ -22,7 +22,9 @@ class CostRow(Struct, frozen=True, kw_only=True):
 
     node: str
     site: str
-    measured_for: Annotated[float, doc("seconds covered, at most a day")] = 0.0
+    measured_for: Annotated[
+        float, doc("length of the measured period in seconds, at most a day")
+    ] = 0.0
     received: float = 0.0
     sent: float = 0.0
     written: Annotated[float, doc("bytes written to disk")] = 0.0

@@ -56,8 +56,10 @@ class UnplacedRow(Struct, frozen=True, kw_only=True):
 
     slot: Annotated[str, doc("replica ID; empty if no device matches the workload")] = ""
     workload: str = ""
-    reasons: Annotated[dict[str, str], doc("device → why it cannot run there")] = {}
-    problem: Annotated[str, doc("the reasons in one sentence")] = ""
+    reasons: Annotated[
+        dict[str, str], doc("device name → why the replica cannot run on that device")
+    ] = {}
+    problem: Annotated[str, doc("one sentence on why the replica cannot be scheduled")] = ""
 
 
 class SealedTextRow(SealedText, frozen=True, forbid_unknown_fields=False):
@@ -75,7 +77,9 @@ class FailureRow(Struct, frozen=True, kw_only=True):
     slot: str
     node: str
     reason: str = ""
-    log: Annotated[SealedTextRow | None, doc("its last log lines, encrypted for operators")] = None
+    log: Annotated[
+        SealedTextRow | None, doc("the failed replica's last log lines, encrypted for operators")
+    ] = None
 
 
 class Status(Struct, frozen=True, kw_only=True):
@@ -152,18 +156,18 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     wave: Annotated[Counter, doc("the current wave")] = 0
     waves: Annotated[Counter, doc("number of waves")] = 0
     reason: str = ""
-    since: Annotated[Timestamp, doc("when this phase and wave began")] = 0.0
+    since: Annotated[Timestamp, doc("when the rollout's current phase and wave began")] = 0.0
     deadline: Annotated[
         float | None, doc("when this phase ends, epoch seconds; null for never")
     ] = None
     unavailable: Annotated[Counter, doc("replicas that are down")] = 0
-    allowed: Annotated[Counter, doc("replicas that may be down")] = 0
+    allowed: Annotated[Counter, doc("how many replicas may be down at once during the rollout")] = 0
     control: ControlRow | None = None
     stranded: Annotated[
         tuple[str, ...],
         doc(
             "devices that cannot update until earlier waves report healthy; "
-            "a promote updates them, as does an abort during a rollback"
+            "promoting the rollout updates them, as does aborting a rollback"
         ),
     ] = ()
     units: tuple[UnitRow, ...] = ()

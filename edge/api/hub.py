@@ -19,12 +19,16 @@ class HubWord(Struct, frozen=True, kw_only=True):
     broker: str
     version: str = ""
     adopted: bool = False
-    asks_for: Annotated[str, doc("the documents that a restored hub requests from devices")] = ""
+    asks_for: Annotated[
+        str, doc("signed documents that the hub lost in a restore and requests from devices")
+    ] = ""
     schema: Annotated[Counter, doc("the highest document schema version the hub supports")] = 1
     learns_names: Annotated[
-        bool, doc("whether the hub adds its root-signed host name to its certificate")
+        bool, doc("whether the hub's TLS certificate includes the host name signed by the root key")
     ] = False
-    box: Annotated[str, doc("the hub's keys, encrypted to the root key, until backed up; PEM")] = ""
+    box: Annotated[
+        str, doc("the hub's private keys, encrypted to the root key (PEM); empty once backed up")
+    ] = ""
 
 
 class HubRow(Struct, frozen=True, kw_only=True):
@@ -63,7 +67,9 @@ class Result(Struct, frozen=True, kw_only=True):
     result: Annotated[str, Meta(extra_json_schema={"enum": ["accepted", "known", "refused"]})]
     reason: str = ""
     problem: str = ""
-    certificate: Annotated[str, doc("PEM, for a `member` or `certificate-request`")] = ""
+    certificate: Annotated[
+        str, doc("the issued certificate (PEM), for a `member` or `certificate-request` document")
+    ] = ""
 
 
 class Results(Struct, frozen=True, kw_only=True):
@@ -108,7 +114,8 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
     subject: str
     text: str
     happened_at: Annotated[
-        Timestamp, doc("by the hub's clock; offline devices report events late")
+        Timestamp,
+        doc("when the event happened, by the hub's clock; offline devices report events late"),
     ] = 0.0
     site: str = ""
     node: Annotated[str, doc("the acting or affected device; empty for the hub")] = ""
@@ -120,7 +127,7 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
     cause: Annotated[
         str,
         doc(
-            "the trigger: a document with its version, or the kind and "
+            "what caused the event: a document with its version, or the kind and "
             "subject of an earlier event on the same device"
         ),
     ] = ""

@@ -35,7 +35,10 @@ class LinkRow(Struct, frozen=True, kw_only=True):
 
     name: str
     shows: LinkScope
-    operator: Annotated[str, doc("the link's owner; removing that operator revokes the link")]
+    operator: Annotated[
+        str,
+        doc("the operator who owns the dashboard link; removing that operator revokes the link"),
+    ]
     made_at: Timestamp
     ends_at: Timestamp
 

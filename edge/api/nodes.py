@@ -81,7 +81,9 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     schema: Annotated[Counter, doc("the schema version the device supports, 0 if unknown")] = 0
     version: Annotated[str, doc("the device's edge-node version, empty if not reported")] = ""
     # Not in `facts`, where the first release's `edgectl` rejects unknown fields.
-    device_marks: Annotated[str, doc("short hashes of the /dev names not listed in full")] = ""
+    device_marks: Annotated[
+        str, doc("short hashes of the device's other /dev file names, to keep the report small")
+    ] = ""
     unlimited: Annotated[
         tuple[str, ...], doc("resources that the device's kernel cannot limit")
     ] = ()
@@ -114,7 +116,7 @@ class NeighbourRow(Struct, frozen=True, kw_only=True):
     site: str
     state: Annotated[str, doc("unknown, alive, suspect, dead or leaving")]
     path: Annotated[
-        str, doc("`peer` or `broker` if the neighbour is reachable only indirectly")
+        str, doc("what relays traffic if there is no direct route: `peer` or `broker`")
     ] = ""
     has_hub: Annotated[bool, doc("whether `peer` reports a hub connection")] = False
     reason: str = ""
@@ -137,7 +139,7 @@ class JobRow(Struct, frozen=True, kw_only=True, gc=False):
     took: Annotated[float, doc("duration of the last attempt in seconds")] = 0.0
     done_at: Timestamp = 0.0
     turn: Annotated[
-        str, doc("a workflow step's state in the newest run: `waiting`, `passed over`")
+        str, doc("a dependent job's state in the newest run: `waiting` or `passed over` (skipped)")
     ] = ""
 
 

@@ -27,7 +27,8 @@ class Telemetry(Struct, frozen=True, kw_only=True):
     at: Annotated[Timestamp, doc("time of the device's last metrics, 0 for never")]
     latest: dict[str, float] = {}
     series: Annotated[
-        dict[str, tuple[Point, ...]], doc("key → the last day's points, oldest first, with gaps")
+        dict[str, tuple[Point, ...]],
+        doc("metric name → the last day's points, oldest first, with gaps"),
     ] = {}
 
 

@@ -462,7 +462,7 @@ def explain(failure: Unplaced | Unmatched) -> str:
             state = failure.reasons[NodeName(node)]
             return (
                 f"{failure.slot} waits for {node}, which has its data ({state}); to"
-                f" start it elsewhere without that, drain {node} with --leave-data"
+                f" start it elsewhere without that data, drain {node} with --leave-data"
             )
         case Unplaced():
             subject = failure.slot

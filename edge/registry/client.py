@@ -266,7 +266,7 @@ class RegistryClient:
         proxy = proxies.choose(at.scheme, at.host, at.port, self._environment)
         if at.scheme == "http":
             if not self._access.is_plain:
-                raise WireError(f"cannot use {at} for {self.name}: not encrypted")
+                raise WireError(f"cannot use {at} for {self.name}: the connection is not encrypted")
             connection = HttpConnection(at, None, proxy)
         else:
             self._context = self._context or _context(self._access.ca)
@@ -315,7 +315,7 @@ class RegistryClient:
         try:
             token = msgspec.json.decode(content, type=_Token)
         except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-            raise WireError(f"cannot read the token of {at}: {error}") from error
+            raise WireError(f"cannot read the registry login token from {at}: {error}") from error
         return token.token or token.access_token
 
     def _basic(self) -> str:
@@ -361,5 +361,5 @@ def _context(ca: str) -> ssl.SSLContext:
             context.load_verify_locations(cadata=ca)
         except (ssl.SSLError, ValueError) as error:
             problem = f"cannot use the registry's CA certificate: {error}"
-            raise ConfigError(f"{problem}; give its certificate as PEM") from error
+            raise ConfigError(f"{problem}; give the CA certificate as PEM") from error
     return context

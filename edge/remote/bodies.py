@@ -186,7 +186,7 @@ def decode_body(body: str | bytes, shape: type[RequestT]) -> RequestT:
         return msgspec.json.decode(body, type=shape)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         problem = f"cannot read the request: {error}"
-        raise WireError(f"{problem}; is this device's edge-node older?") from error
+        raise WireError(f"{problem}; this device's edge-node may be older than edgectl") from error
 
 
 def slot_of(body: str) -> str:

@@ -126,9 +126,11 @@ class CallChannel(msgspec.Struct, kw_only=True):
         nonce = _nonce(number.rjust(SEQUENCE_NUMBER_BYTES), is_device=not self.is_device)
         content = self.key.open(nonce, box)
         if content is None:
-            raise WireError("cannot decrypt call data: it is not from the peer")
+            raise WireError(
+                "cannot decrypt remote call data: it is not from the peer of this session"
+            )
         if count > self._received:
-            raise WireError("cannot continue the call: some data was lost")
+            raise WireError("cannot continue the remote call: some data was lost")
         self._received += 1
         return content
 
@@ -144,7 +146,7 @@ class CallChannel(msgspec.Struct, kw_only=True):
         if kind == DATA_RECORD:
             self._granted -= chunk_cost(rest)
             if self._granted < 0:
-                raise WireError("cannot accept call data: flow control limit exceeded")
+                raise WireError("cannot accept remote call data: flow control limit exceeded")
             return DataChunk(rest)
         if kind == CREDIT_RECORD:
             self.send_credit = min(
@@ -160,7 +162,7 @@ def _end(kind: bytes, rest: bytes) -> CallEnd:
             return msgspec.json.decode(rest, type=CallEnd)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError("cannot read the result of the remote call") from error
-    raise WireError("cannot read call data: unknown message type")
+    raise WireError("cannot read remote call data: unknown message type")
 
 
 def _nonce(number: bytes, *, is_device: bool) -> bytes:

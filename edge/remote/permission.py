@@ -63,7 +63,7 @@ def verify_command(
     if isinstance(signed, Refused):
         raise TrustError(signed.reason, f"call rejected: {signed.problem}")
     if not isinstance(document, Command):
-        raise TrustError("wrong-kind", "call rejected: this is not a command")
+        raise TrustError("wrong-kind", "call rejected: the signed document is not a command")
     addressed_to = (document.fleet, document.device, document.nonce, document.key)
     if addressed_to != (ledger.fleet, ledger.me, nonce, key):
         raise TrustError(

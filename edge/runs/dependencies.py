@@ -126,8 +126,10 @@ def _find_split_run(
         runs = [workloads[each].run for each in roots]
         if len(roots) > 1 and not all(run and run.is_once for run in runs):
             both = " and ".join(sorted(roots))
-            problem = f"cannot wait for two runs at once: {both} start separately"
-            return DependencyProblem(name, 0, f"{problem}; make one of them need the other")
+            problem = f"cannot wait for two independent job runs at once: {both} start separately"
+            return DependencyProblem(
+                name, 0, f"{problem}; make one of them need the other in `needs`"
+            )
     return None
 
 
@@ -145,8 +147,8 @@ def _find_not_colocated(workloads: Mapping[str, Workload]) -> DependencyProblem 
         for position, entry in enumerate(workload.needs):
             other = parse_dependency(entry).workload
             if not is_colocated(workload, workloads[other]):
-                problem = f"cannot wait for {other}: it may be on another device"
-                advice = "write together = true at the top of the file"
+                problem = f"cannot wait for {other}: it may be on another device than this workload"
+                advice = "to co-locate them, write together = true at the top of the file"
                 return DependencyProblem(name, position, f"{problem}; {advice}")
     return None
 
@@ -178,13 +180,13 @@ def _dependency_problem(workload: Workload, need: Dependency, known: Mapping[str
     other = known.get(need.workload)
     if other is None:
         suggestion = closest_match(need.workload, known)
-        hint = f"did you mean {suggestion}?" if suggestion else "name a workload of this file"
+        hint = f"did you mean {suggestion}?" if suggestion else "name a workload of this manifest"
         return f"cannot wait for {need.workload}, which is not defined: {hint}"
     if need.outcome == "failed" and other.run is None:
         problem = f"cannot wait for {need.workload} to fail: it is not a job"
         return f"{problem}; write run = {{}} there"
     if workload.run is None and need.outcome == "failed":
-        return "cannot make a service wait for a failure: write run = {} for it"
+        return "cannot make a service wait for a failure: write run = {} to make it a job"
     if workload.run is None and other.run is not None and not other.run.is_once:
         problem = f"cannot make a service wait for {need.workload}, which has a trigger"
         return f"{problem}: it can only wait for a job with run = {{}}"

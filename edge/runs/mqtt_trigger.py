@@ -35,7 +35,7 @@ def parse_source(text: str) -> MessageSource:
     if parts.scheme != SCHEME or not host:
         raise ValueError(f"cannot subscribe to {text!r}: {URL_HINT}")
     if parts.username or parts.password or parts.query:
-        problem = "cannot use credentials or a query in the URL: workloads need none"
+        problem = "cannot use credentials or a query in the URL: workloads need no login"
         raise ValueError(f"{problem}; {URL_HINT}")
     topic = unquote(parts.path.removeprefix("/"))
     if parts.fragment or text.endswith("#"):  # a URL parser takes MQTT's wildcard for a fragment
@@ -51,7 +51,7 @@ def _filter_problem(topic: str) -> str:
         return f"it must have 1 to {TOPIC_MAX} bytes"
     levels = topic.split("/")
     if "#" in topic.removesuffix("#") or ("#" in topic and levels[-1] != "#"):
-        return "# must be the whole last level"
+        return "the wildcard # must be the whole last level of the topic"
     if any("+" in each and each != "+" for each in levels):
         return "+ must be a whole level"
     return ""

@@ -82,7 +82,7 @@ def schedule_problem(run: Run) -> str:
         return f"unknown time zone {run.zone!r}; write one such as Europe/Berlin"
     interval = _shortest_interval(schedule)
     if run.spread >= interval:
-        problem = f"spread ({run.spread:g} s) must be shorter than the time between"
+        problem = f"the start delay spread ({run.spread:g} s) must be shorter than the time between"
         return f"{problem} two runs ({interval:g} s)"
     return ""
 

@@ -50,7 +50,7 @@ class EgressPolicy(Struct, frozen=True, kw_only=True):
             if (address, port) in self.services:
                 return address, port
             problem = "the address is not a service that this workload may call"
-            remedy = "add `calls` here and `accepts` to the service"
+            remedy = "add `calls` to this workload and `accepts` to the service in their manifests"
         elif self.has_host_access:
             return address, port
         elif zone == "loopback" and port in self.published:
@@ -58,7 +58,7 @@ class EgressPolicy(Struct, frozen=True, kw_only=True):
         else:
             problem = "the device's own addresses are beyond the operator's scope"
             remedy = (
-                "leave the host out of a probe, name a broker by its workload, or have "
+                "omit the host from the health check, name a broker by its workload, or have "
                 "root run `edgectl operator add NAME … --host`"
             )
         denied = f"may not connect to port {port} of {address}: {problem}"

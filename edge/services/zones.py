@@ -32,7 +32,7 @@ class RedirectGuard:
         self._registry = self._registry or (address, port)
         if (address, port) != self._registry and zone_of(address) != "external":
             problem = f"the registry redirects to port {port} of {address}"
-            remedy = "use a registry that does not, or an operator with `--host`"
+            remedy = "use a registry without such redirects, or deploy as an operator with `--host`"
             text = f"{problem}, which is beyond the operator's scope; {remedy}"
             raise RequestError(HTTP_FORBIDDEN, "out-of-scope", text)
 

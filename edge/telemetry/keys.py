@@ -90,7 +90,7 @@ METRICS = (
     MetricDefinition(
         "net_rx_bytes",
         "bytes",
-        "received from the network since the start",
+        "bytes received from the network since the start",
         "last",
         "counter",
         DEVICE_AND_WORKLOAD,
@@ -98,7 +98,7 @@ METRICS = (
     MetricDefinition(
         "net_tx_bytes",
         "bytes",
-        "sent to the network since the start",
+        "bytes sent to the network since the start",
         "last",
         "counter",
         DEVICE_AND_WORKLOAD,
@@ -106,7 +106,7 @@ METRICS = (
     MetricDefinition(
         "disk_written_bytes",
         "bytes",
-        "written to disks since the start; writes wear out flash",
+        "bytes written to disks since the start; writes wear out flash",
         "last",
         "counter",
         DEVICE_AND_WORKLOAD,

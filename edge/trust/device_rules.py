@@ -146,7 +146,7 @@ def _check_reserved_name(context: VerificationInput, document: Member) -> Refuse
     if document.name not in NO_DEVICE or not context.ledger.counts_uses or context.is_held:
         return None
     problem = f"no device may be called {document.name!r}: brokers take it for the hub"
-    message = f"{problem}; choose another name with `edge-node run --name`"
+    message = f"{problem}; choose another device name with `edge-node run --name`"
     return Refused(reason="name-taken", problem=message)
 
 

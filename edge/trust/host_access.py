@@ -35,7 +35,7 @@ PATH_SHOWN_MAX = 64  # characters of a path in a message
 ProtectedFolderLookup = Callable[[str], str]
 """Maps a host path to the protected folder that contains it, or ""."""
 _ADVICE = (
-    "root can allow it with `edgectl operator add NAME … --host`, or an operator "
+    "the root key holder can allow it with `edgectl operator add NAME … --host`, or an operator "
     "without a scope can deploy it"
 )
 
@@ -82,7 +82,10 @@ def has_host_access(scope: Scope) -> bool:
 def host_access_problem(workload: Workload) -> str:
     """Return the error for a workload that needs host access, else ""."""
     request = next(_host_requests(workload), "")
-    return request and f"{request}, which needs host access, beyond the scope; {_ADVICE}"
+    return (
+        request
+        and f"{request}, which needs host access, beyond the scope of the operator; {_ADVICE}"
+    )
 
 
 def check_protected_mounts(
@@ -101,7 +104,7 @@ def check_protected_mounts(
 def _explain(workload: str, source: str, folder: str) -> str:
     location = "leads into other processes" if folder == PROC_FOLDER else f"is in {folder}"
     subject = f"workload.{workload}.volumes asks for {_short(source)}, which {location}"
-    return f"{subject}: no container may mount Tutti's or Podman's own folders; remove it"
+    return f"{subject}: no container may mount Tutti's or Podman's own folders; remove this volume"
 
 
 def _short(text: str) -> str:

@@ -80,6 +80,6 @@ def _future_dated(context: VerificationInput) -> Refused | None:
         return None
     problem = (
         f"the document is dated {ahead / CLOCK_SKEW_MAX:.0f} days ahead of this clock; "
-        "set the signer's clock, or this one, and sign it again"
+        "correct the signer's clock or this machine's, and sign it again"
     )
     return Refused(reason="future-dated", problem=problem)

@@ -151,7 +151,10 @@ def verify_secret(context: VerificationInput) -> Refused | None:
 def verify_integration(context: VerificationInput) -> Refused | None:
     """Verify a monitoring integration: it needs a fleet-wide operator, and is for the hub."""
     if context.ledger.me:
-        return Refused(reason="wrong-recipient", problem="only the hub accepts integrations")
+        return Refused(
+            reason="wrong-recipient",
+            problem="only the hub accepts monitoring integration documents, not a device",
+        )
     problem = "only a fleet-wide operator may add an integration, which can read all sites"
     return authority.authorise(context, authority.is_fleet_wide, problem)
 
@@ -172,7 +175,7 @@ def _rollout_problem(document: Deployment) -> str:
     The time zone is not checked, because known zones differ between machines.
     """
     if document.fallback and document.fallback >= document.version:
-        return f"revision {document.version} cannot roll back to {document.fallback}"
+        return f"revision {document.version} cannot roll back to revision {document.fallback}"
     rollout = document.rollout
     if rollout is None:
         return ""
@@ -184,7 +187,9 @@ def _check_voters_site(context: VerificationInput, document: Voters) -> Refused 
     ledger = context.ledger
     if not ledger.me or document.site == ledger.site_of(ledger.me):
         return None
-    return Refused(reason="wrong-recipient", problem=f"the document is for site {document.site}")
+    return Refused(
+        reason="wrong-recipient", problem=f"the document is for site {document.site}, not this one"
+    )
 
 
 def _check_voter_changes(context: VerificationInput, document: Voters) -> Refused | None:

@@ -50,7 +50,8 @@ def _check_plausible(document: Trust, generation: int) -> Refused | None:
     """Reject a key list that the root key's owner can only have signed by mistake."""
     if document.generation - generation > VERSION_JUMP_MAX:
         return Refused(
-            reason="counter-jump", problem="the hub generation number increases too much"
+            reason="counter-jump",
+            problem="the hub generation number increases too much in one trust document update",
         )
     operators = document.operators
     if operators and all(each.expires_at <= document.issued_at for each in operators):

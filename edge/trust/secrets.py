@@ -27,7 +27,7 @@ def doubt(ledger: Ledger, device: str) -> Refused | None:
         return Refused(reason="revoked", problem=f"{node} was revoked")
     for stream in ("trust", "revocation", f"member/{device}", f"node/{device}"):
         if ledger.is_hidden(stream):
-            problem = f"the newest {stream} was seen before, but is now missing"
+            problem = f"the newest version of document {stream} was seen before, but is now missing"
             return Refused(reason="rolled-back", problem=problem)
     return None
 
@@ -61,7 +61,9 @@ def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
         problem = f"no current operator approved {node} with these keys"
         return Refused(reason="wrong-member", problem=problem)
     if not scopes & {"", ledger.owner(_deployment_stream(name))}:
-        problem = f"{node} was approved by scope {min(scopes)!r} alone"
+        problem = (
+            f"{node} was approved by scope {min(scopes)!r} alone, which does not own the secret"
+        )
         return Refused(reason="out-of-scope", problem=problem)
     return None
 

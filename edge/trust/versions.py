@@ -53,7 +53,7 @@ def _format_counter(counter: tuple[int, ...]) -> str:
 
 def _conflict(document: Document) -> Refused:
     problem = f"{document.stream} {_format_counter(document.counter)} already exists"
-    advice = "sign the next version to resolve this"
+    advice = "sign the next version of the document to resolve this"
     return Refused(reason="conflict", problem=f"{problem} with different content; {advice}")
 
 

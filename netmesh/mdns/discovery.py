@@ -79,7 +79,7 @@ async def find_hubs(fleet: FleetName, *, within: float) -> tuple[str, ...]:
     result is empty if no hub responds.
     """
     if not names.is_name(fleet):
-        raise ConfigError(f"cannot look for hubs of {fleet!r}: {names.NAME_RULE}")
+        raise ConfigError(f"cannot look for hubs of {fleet!r}: a fleet name has {names.NAME_RULE}")
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-Pm", "netmesh.mdns.discovery", fleet, f"{within:g}"),
         stdin=asyncio.subprocess.DEVNULL,
