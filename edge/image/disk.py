@@ -12,7 +12,7 @@ from edge.image.layout.card import ConfigPartitionFiles
 from edge.image.layout.gpt import PartitionTable
 from edge.text_utils import decode_text
 
-REBUILD_HINT = "build it again with `edgectl image build`"
+REBUILD_HINT = "build the image again with `edgectl image build`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,7 +107,7 @@ def _rewrite_card(raw: Path, change: ConfigPartitionUpdate, now: float) -> Confi
     join = before.join if change.join is None else change.join
     network = before.network if change.network is None else change.network
     if not join and change.hubs:
-        raise ConfigError("cannot set a hub: the image has no join file; pass --join")
+        raise ConfigError("cannot set the hub address: the image has no join file; pass --join")
     new_card = ConfigPartitionFiles(
         join=card.prepare_join_file(join, change.hubs, now) if join else "",
         network=card.prepare_network_file(network or card.NETWORK_TEMPLATE, change.wifi),

@@ -92,7 +92,7 @@ def _open(device: Path) -> Iterator[int]:
     try:
         disk = os.open(device, os.O_RDWR | os.O_EXCL | os.O_CLOEXEC)
     except OSError as error:
-        in_use = "the disk is in use: a partition is mounted or belongs to a volume"
+        in_use = "the disk is in use: a partition is mounted or used by LVM or RAID"
         reason = in_use if error.errno == errno.EBUSY else error.strerror
         raise ImageError(f"cannot write to {device}: {reason}") from error
     try:

@@ -123,7 +123,7 @@ class QemuGuest:
             if not is_running or self._ends_within(POLL_INTERVAL):
                 break
         detail = f"after {seconds:g} s" if self.is_running else "(powered off)"
-        problem = f"cannot see {text!r} on the console of {self.folder.name} {detail}"
+        problem = f"{text!r} did not appear on the console of VM {self.folder.name} {detail}"
         raise ImageError(f"{problem}; last output:\n{self.console()[-MAX_ERROR_CHARS:]}")
 
     @property

@@ -58,7 +58,7 @@ def _install_advice(name: str, extra: str) -> str:
     problem, spec = f"cannot find the Python package {name}", f"'tutti-edge[{extra}]'"
     if find_spec("pip") is not None:
         return f"{problem}; install it with: {sys.executable} -m pip install {spec}"
-    advice = "create an environment that has it (docs/install.md, With pip)"
+    advice = "create an environment with that package (docs/install.md, With pip)"
     return f"{problem}; {advice}: pip install {spec}"
 
 

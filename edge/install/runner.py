@@ -28,7 +28,9 @@ def perform_steps(steps: Iterable[InstallStep], *, assume_yes: bool) -> None:
     packages = [name for step in todo if isinstance(step, InstallPackages) for name in step.names]
     question = f"Install the Debian packages {' '.join(packages)}?"
     if packages and not assume_yes and not confirm(question):
-        raise ConfigError("cannot continue without these packages; nothing was changed")
+        raise ConfigError(
+            "cannot continue without installing the required packages; nothing was changed"
+        )
     for step in todo:
         print_progress(str(step))
         system.perform_step(step)
@@ -41,6 +43,6 @@ def print_progress(text: str) -> None:
 def confirm(question: str) -> bool:
     """Ask a yes/no question; raise `ConfigError` without a terminal."""
     if not sys.stdin.isatty():
-        raise ConfigError(f"cannot ask without a terminal: {question} Pass --yes to confirm")
+        raise ConfigError(f"cannot prompt without a terminal: {question} Pass --yes to confirm")
     print(f"{question} [Y/n] ", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip().lower() in {"", "y", "yes"}

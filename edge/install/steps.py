@@ -92,7 +92,7 @@ class BackUpUnit:
     path: str
 
     def __str__(self) -> str:
-        return f"rename {self.path} to {self.path}{BACKUP_SUFFIX}: it hides the package's unit"
+        return f"rename {self.path} to {self.path}{BACKUP_SUFFIX}: it overrides the packaged unit"
 
 
 @dataclass(frozen=True, slots=True)

@@ -51,7 +51,7 @@ class LabController:
         state.check_name_claim(self.lab)
         existing = state.load_lab(self.lab.name, self.lab.home)
         if existing is not None and existing != self.lab:
-            problem = f"cannot bring up lab {self.lab.name}: the name is taken"
+            problem = f"cannot bring up lab {self.lab.name}: the name is taken by a different lab"
             raise LabError(f"{problem}; run `edgectl lab down` first, or use --name")
         with self._locked():
             state.claim_name(self.lab)

@@ -180,7 +180,7 @@ def _deploy(demo: DemoSession) -> None:
 
 
 def _secret(demo: DemoSession) -> None:
-    _narrate("3. Set a secret: encrypted here, for only the devices that need it.")
+    _narrate("3. Set a secret: edgectl encrypts it for only the devices that use it.")
     demo.edgectl("node", "label", "n1", "role=sensor")
     args = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
     demo.edgectl(*args, stdin=DEMO_SECRET)
@@ -207,12 +207,15 @@ def _crash(demo: DemoSession) -> None:
 
 def _deploy_shop(demo: DemoSession) -> str:
     """Deploy the demo's shop app, wait until it can fail over, and return its device."""
-    _narrate("5. Deploy a shop's till: one replica that may fail over.")
+    _narrate("5. Deploy a shop app: one replica that may fail over.")
     demo.edgectl("plan", "shop.toml")
     demo.edgectl("deploy", "shop.toml", "--yes")
     (row,) = json.loads(demo.query("ps", "shop", "-o", "json"))
     for node in demo.addresses:
-        _wait(partial(_can_fail_over, demo, node), f"the failover plan to reach {node}")
+        _wait(
+            partial(_can_fail_over, demo, node),
+            f"device {node} to receive its failover configuration",
+        )
     return str(row["node"])
 
 
@@ -226,11 +229,11 @@ def _fail_over(demo: DemoSession, owner: str) -> str:
     others = [each for each in demo.addresses if each != owner]
     successor = _wait(
         lambda: next((node for node in others if _fetch(demo.addresses[node], SHOP_PORT)), ""),
-        "another device to take over",
+        "the shop app to fail over to another device",
         HTTP_POLL_INTERVAL,
     )
     took = time.monotonic() - start
-    print(f"{successor} took over: the till is back {took:.2f} s after the power loss")
+    print(f"{successor} took over: the shop app is up {took:.2f} s after the power loss")
     demo.lab("exec", successor, "--", "edge-node", "events", "-n", "4")
     return successor
 
@@ -249,10 +252,10 @@ def _reconnect_hub(demo: DemoSession, successor: str) -> None:
     _narrate("8. Reconnect: the hub learns of the failover and moves nothing back.")
     demo.lab("heal", "hub")
     demo.lab("heal", "broker")
-    _wait(lambda: _till_device(demo) == successor, "the hub to see the failover")
+    _wait(lambda: _till_device(demo) == successor, "the hub to report the shop app's new device")
     demo.edgectl("ps", "shop")
     if not _fetch(demo.addresses[successor], SHOP_PORT):
-        raise DemoError(f"the till no longer responds on {successor}")
+        raise DemoError(f"the shop app no longer responds on {successor}")
 
 
 def _can_fail_over(demo: DemoSession, node: str) -> bool:

@@ -58,7 +58,7 @@ class FaultInjector:
         machines = [[self._lab.machine(name) for name in group] for group in groups]
         named = [machine.name for group in machines for machine in group]
         if len(set(named)) < len(named) or not all(machines):
-            raise LabError("cannot partition: a group is empty or repeats a machine")
+            raise LabError("cannot partition the network: a group is empty or repeats a machine")
         filters.partition(self._lab, machines)
 
     def freeze(self, name: str, title: str) -> None:

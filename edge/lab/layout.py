@@ -291,7 +291,9 @@ def free_subnet(taken: Collection[IPv4Network]) -> str:
         for subnet in IPv4Network(pool).subnets(new_prefix=PREFIX_LENGTH):
             if not any(subnet.overlaps(other) for other in taken):
                 return str(subnet)
-    raise LabError("cannot find a free subnet for the lab: all private ranges are routed")
+    raise LabError(
+        "cannot find a free subnet for the lab: all private ranges are in use on this host"
+    )
 
 
 def labs_dir(environ: Mapping[str, str]) -> Path:
@@ -304,7 +306,9 @@ def labs_dir(environ: Mapping[str, str]) -> Path:
     else:
         home = Path(environ.get("XDG_STATE_HOME") or "/var/lib") / "tutti" / "labs"
     if not home.is_absolute():
-        raise LabError(f"cannot keep labs in {home}: EDGE_LAB_HOME must be absolute")
+        raise LabError(
+            f"cannot keep labs in {home}: EDGE_LAB_HOME must be absolute, starting with /"
+        )
     return home
 
 

@@ -106,7 +106,9 @@ def _kill(machine: LabMachine, containers: frozenset[str]) -> frozenset[str]:
     if network is not None:
         if network == processes.namespace_id(switch.HOST_NETNS):
             path = machine.namespace_path
-            raise LabError(f"cannot kill {machine.name}: {path} is the host's network")
+            raise LabError(
+                f"cannot kill {machine.name}: {path} is the host's own network namespace"
+            )
         in_machine = processes.in_namespace(network)
         processes.freeze(in_machine)
         networks = processes.namespaces_in_use(in_machine)

@@ -95,7 +95,7 @@ def default_lab(current: str, home: Path) -> str:
         if candidate in labs:
             return candidate
     if len(labs) > 1:
-        raise LabError(f"cannot choose a lab: there are {', '.join(labs)}; add --name")
+        raise LabError(f"cannot choose a lab: several exist ({', '.join(labs)}); add --name")
     return labs[0] if labs else layout.DEFAULT_LAB_NAME
 
 
@@ -140,7 +140,9 @@ def check_name_claim(lab: LabLayout) -> None:
         return
     folder = Path(owner.decode(errors="replace"))
     if folder.exists():
-        problem = f"cannot use the lab name {lab.name}: it belongs to {folder}"
+        problem = (
+            f"cannot use the lab name {lab.name}: it belongs to {folder}, another lab's folder"
+        )
         raise LabError(f"{problem}; use --name, or EDGE_LAB_HOME={folder.parent}")
 
 
@@ -155,12 +157,14 @@ def _claim_path(lab: LabLayout) -> Path:
 def _decode(content: bytes, name: str, home: Path) -> LabLayout:
     record = msgspec.json.decode(content, type=LabRecord)
     if record.version != RECORD_VERSION or record.name != name:
-        raise StoreError(f"the file describes lab {record.name} in format version {record.version}")
+        raise StoreError(
+            f"lab.json has the wrong lab name ({record.name}) or version ({record.version})"
+        )
     nodes = tuple(NodeSpec(name=node, site=site) for node, site in record.nodes)
     if not all(layout.NODE_NAME_PATTERN.fullmatch(spec.name) for spec in nodes):
         raise StoreError("a node's name is not n1, n2, …")
     if not set(record.servers) <= layout.OPTIONAL_SERVER_OCTETS.keys():
-        raise StoreError("the file names an unknown server")
+        raise StoreError("lab.json lists an unknown server machine")
     return layout.plan_lab(name, record.subnet, nodes, home, record.servers)
 
 

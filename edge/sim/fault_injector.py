@@ -127,10 +127,10 @@ class SimFaultInjector:
         backup = self.kernel.random(f"spoil {node.name} {node.starts}").choice(choices)
         if backup is None:
             node.disk.content.files[STATE_FILE] = DAMAGED_CONTENT
-            node.log("old-disk", "loses its failover state: the file is damaged")
+            node.log("old-disk", "the device's failover state file is corrupted")
         else:
             node.disk.restore(backup)
-            node.log("old-disk", "has its disk restored from an old backup")
+            node.log("old-disk", "the device's disk is restored from an old backup")
 
     def _boot(self, node: SimDevice) -> None:
         rng = self.kernel.random(f"boot {node.name} {node.starts}")

@@ -53,7 +53,8 @@ class InvariantMonitor:
             before = seen.get(stream)
             if before is not None and head.counter < before:
                 self._report(
-                    node, f"the version of {stream} went back from {before} to {head.counter}"
+                    node,
+                    f"the version of document {stream} decreased from {before} to {head.counter}",
                 )
             seen[stream] = head.counter
 
@@ -66,7 +67,9 @@ class InvariantMonitor:
         seen = self._terms.setdefault(node.name, {})
         for slot, owner in saved.owners.items():
             if owner.term < seen.get(slot, 0):
-                self._report(node, f"the takeover counter of {slot} went back to {owner.term}")
+                self._report(
+                    node, f"the failover count of replica {slot} decreased to {owner.term}"
+                )
             seen[slot] = owner.term
 
     def _check_sizes(self, node: SimDevice, daemon: SimDaemon) -> None:

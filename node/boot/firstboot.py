@@ -28,7 +28,7 @@ CONFIG_PARTITION_DIR = "run/tutti/card"
 HOSTNAME_FILE = "var/lib/tutti-firstboot/name"
 CONFIG_STATUS_FILE = "run/tutti/card.json"
 """The file that reports a problem with the configuration partition to the console."""
-NO_CONFIG_PARTITION_MESSAGE = "the partition TUTTI cannot be read"
+NO_CONFIG_PARTITION_MESSAGE = "the configuration partition TUTTI cannot be read"
 HOSTNAME_HASH_BYTES = 4
 HOSTNAME_PATTERN = re.compile(r"tutti-[0-9a-f]{8}")
 

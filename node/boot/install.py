@@ -106,7 +106,7 @@ def _read_join_file(options: InstallOptions) -> str:
     if not has_enrolled(state):
         return text
     if (current := pinned_fleet(state)) != fleet:
-        problem = f"cannot join {fleet!r}: this device is in {current!r}"
+        problem = f"cannot join {fleet!r}: this device is in {current!r}, another fleet"
         raise ConfigError(f"{problem}; run `edge-node uninstall --purge` first")
     return ""
 

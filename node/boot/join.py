@@ -89,7 +89,9 @@ class UnattendedEnrolment:
             return device
         join, problem = self._read_join_file()
         if join is None:
-            raise problem or ConfigError("cannot join: there is no join file on the card")
+            raise problem or ConfigError(
+                "cannot join a fleet: there is no join file on the card or boot disk"
+            )
         device = open_device(self.settings, join, os.urandom, self.deps.clock)
         device.store.remove_temp_files()
         self._enrol(device, join)

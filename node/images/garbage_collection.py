@@ -175,7 +175,9 @@ class ImageCollector(Struct, kw_only=True):
         self._idle = {**self._idle, removal.image: now}
         names = self.pulled.images.get(removal.image, ())
         is_gone = await self.runtime.remove_image(removal.image, names)
-        result = "removed" if is_gone else "kept: the image has tags that Tutti did not create"
+        result = (
+            "removed" if is_gone else "not removed: the image has tags that Tutti did not create"
+        )
         self.agent.emit_event("image", removal.image, f"{result}; {removal.reason}")
         self._drop(removal.image)
 

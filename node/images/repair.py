@@ -125,7 +125,7 @@ class ImageRepairer(Struct, kw_only=True):
             known = {}
         recent = {each: at for each, at in known.items() if now < at + DAY}
         if image in recent:
-            problem = "cannot pull the image again: it was already repaired less than a day ago"
+            problem = "the image is corrupt again, although it was repaired less than a day ago"
             raise StoreError(f"{problem}; replace the disk of this device")
         checksum.write(path, msgspec.json.encode({**recent, image: now}))
 

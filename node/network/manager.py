@@ -104,7 +104,7 @@ class NetworkManager:
                 raise ConfigError(f"{hook_file} is missing")
             await asyncio.to_thread(self._firewall.open)
         except EdgeError as error:
-            problem = f"containers cannot call each other by name: {error}"
+            problem = f"DNS for containers is unavailable: {error}"
             text = f"{problem}; run `edge-node install` again"
             self._agent.emit_event("weak", "network", text)
             return

@@ -89,7 +89,7 @@ class WireGuardInterface:
         try:
             commands.run_checked("wireguard-go", self.name)
         except RuntimeFailure as error:
-            problem = f"this kernel has no WireGuard, and {error}"
+            problem = f"this kernel has no WireGuard, and the userspace fallback failed: {error}"
             raise RuntimeFailure(f"cannot reach other devices: {problem}") from error
 
     def _config(self, links: Iterable[TunnelPeer]) -> str:

@@ -31,7 +31,9 @@ def assemble_image(
     report("writing the partition table", 0.0)
     with parts.root.open("rb") as root:
         if root.read(len(SQUASHFS_MAGIC)) != SQUASHFS_MAGIC:
-            raise ImageError(f"cannot make an image of {parts.root}: it is not a squashfs")
+            raise ImageError(
+                f"cannot make an image of {parts.root}: it is not a squashfs file system"
+            )
     digest, size = tools.sha256_file(parts.root), parts.root.stat().st_size
     table = gpt.plan_partitions(parts.architecture, size, digest)
     with image.open("xb") as file:

@@ -89,7 +89,7 @@ def prepare_network_file(text: str, wifi: str = "") -> str:
     if not extra.wifi or extra != NetworkFile(wifi=extra.wifi):
         raise ConfigError("cannot use the Wi-Fi file: it must contain only [[wifi]] tables")
     if network.wifi:
-        problem = "the network file already has some Wi-Fi networks; list all in that file"
+        problem = "the network file already has some Wi-Fi networks; add the new ones to that file"
         raise ConfigError(f"cannot add the Wi-Fi networks: {problem}")
     merged = f"{text.rstrip()}\n\n{wifi.strip()}\n"
     networkfile.parse(merged)

@@ -41,7 +41,7 @@ def plan_guest_port(lab: LabLayout, number: int) -> GuestPort:
         LabError: the number is out of range.
     """
     if not 1 <= number <= MAX_GUESTS:
-        raise LabError(f"cannot attach guest {number}: guest numbers range from 1 to {MAX_GUESTS}")
+        raise LabError(f"cannot attach VM {number}: VM numbers range from 1 to {MAX_GUESTS}")
     address = lab.subnet[FIRST_GUEST_OCTET + number - 1]
     return GuestPort(
         tap=f"g{number}",
@@ -59,7 +59,7 @@ def attach_guest(lab: LabLayout, number: int) -> GuestPort:
     """
     port = plan_guest_port(lab, number)
     if not port.namespace.exists():
-        raise LabError(f"cannot attach a guest: lab {lab.name} is not up")
+        raise LabError(f"cannot attach a VM: lab {lab.name} is not up")
     _start_dhcp(lab)
     if port.tap not in switch.link_states(lab):
         switch.ip_batch(

@@ -102,7 +102,7 @@ class SimFailoverLoop(FailoverLoop):
             self.admit(slot, container, inspect).send(None)
         except StopIteration:
             return
-        raise RuntimeFailure(f"cannot start {slot}: the admission check would block")
+        raise RuntimeFailure(f"cannot start {slot}: the pre-start check would block the simulation")
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
         here, now = self.agent.observed, self.clock() + self.booted_at

@@ -173,4 +173,6 @@ class SimReconciler:
         if now < deadline:
             return False
         del self._vote_deadlines[note]
-        raise RuntimeFailure(f"cannot start {action.slot}: no quorum recorded the job attempt")
+        raise RuntimeFailure(
+            f"cannot start {action.slot}: a majority of devices did not confirm the job run"
+        )

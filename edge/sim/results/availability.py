@@ -126,7 +126,7 @@ def _down_reason(simulation: Simulation, slot: str) -> str:
     assigned = simulation.hub.state.placement.places.get(Slot(slot))
     node = simulation.nodes.get(assigned) if assigned else None
     if node is not None and not node.is_on:
-        return f"{node.name} is off and no other device may take {replica_of(Slot(slot))} over"
+        return f"{node.name} is powered off and replica {replica_of(Slot(slot))} cannot fail over"
     return "the replica has not started yet"
 
 

@@ -145,7 +145,9 @@ def find_early_steps(
             before = f"{deployment}/{need.workload}@{run.partition('@')[2]}"
             done_at = done.get((each.node, before), NEVER)
             if need.outcome == "done" and each.began_at < done_at:
-                violations.append(f"{run} began on {each.node} before {before} was done")
+                violations.append(
+                    f"job {run} started on {each.node} before its dependency {before} finished"
+                )
         if each.exit_code == 0 and each.ended_at is not None:
             done.setdefault((each.node, run), each.ended_at)
     return violations

@@ -66,7 +66,7 @@ def _heal(parsed: list[SimFault], text: str, nodes: Sequence[str]) -> None:
             parsed[index] = replace(fault, until=heal.at)
             healed += 1
     if not healed:
-        raise ConfigError(f"cannot heal {text}: no such link is cut at that time")
+        raise ConfigError(f"cannot restore network link {text}: no such link is cut at that time")
 
 
 def _ongoing(parsed: Sequence[SimFault], at: float) -> list[tuple[int, SimFault]]:

@@ -214,7 +214,7 @@ def _voter_changes(config: RandomFaultConfig, rng: Random) -> Iterable[SimFault]
 def _split_times(text: str) -> tuple[str, float, float | None]:
     subject, sign, when = text.rpartition("@")
     if not sign or not subject:
-        raise ConfigError(f"cannot read {text!r}: write WHAT@WHEN, such as n2@10s")
+        raise ConfigError(f"cannot read {text!r} as a fault: write TARGET@TIME, such as n2@10s")
     begin, sign, end = when.partition("-")
     at, until = parse_duration(begin), parse_duration(end) if sign else None
     if until is not None and until <= at:
@@ -224,4 +224,6 @@ def _split_times(text: str) -> tuple[str, float, float | None]:
 
 def _check_host(name: str, hosts: Sequence[str], text: str) -> None:
     if name not in hosts:
-        raise ConfigError(f"cannot read {text!r}: there is no {name!r} among {', '.join(hosts)}")
+        raise ConfigError(
+            f"cannot read {text!r}: there is no {name!r} among the hosts {', '.join(hosts)}"
+        )
