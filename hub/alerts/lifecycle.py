@@ -38,7 +38,10 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
         "edgectl get nodes",
     ),
     "work-unplaced": ("replicas cannot be scheduled", "edgectl ps"),
-    "data-left-behind": ("replicas run without their data", "edgectl doctor"),
+    "data-left-behind": (
+        "replicas run without their data, which is on another device",
+        "edgectl doctor",
+    ),
     "disk-filling": ("devices are low on disk space", "edgectl get nodes -o wide"),
     "flapping": ("devices or replicas are flapping", "edgectl events"),
     "certificate-ending": ("certificates or keys expire soon", "edgectl doctor"),

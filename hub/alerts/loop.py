@@ -56,7 +56,7 @@ class AlertEvaluator(Struct, kw_only=True):
             )
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
             self.writer.emit_event(
-                "damaged", ALERTS_META_KEY, "cannot read stored alerts; reset them"
+                "damaged", ALERTS_META_KEY, "cannot read stored alerts; starting with no alerts"
             )
             stored = AlertList()
         self.state = AlertState(alerts=stored)

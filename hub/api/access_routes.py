@@ -45,7 +45,7 @@ class DashboardLinkRoutes(Struct):
         """Create a dashboard share link. Its URL is returned only in this response."""
         operator = require_fleet_wide_operator(request, self._writer.state.ledger, "make a link")
         if not self._url:
-            problem = "the hub's shared dashboard is disabled: set `dashboard`"
+            problem = "the hub's shared dashboard is disabled: set `dashboard` in hub.toml"
             raise RequestError(HTTP_BAD_REQUEST, "no-dashboard", f"{problem} in its hub.toml")
         spec = await _read_link_request(request)
         secret = base64.b32encode(secrets.token_bytes(LINK_SECRET_BYTES)).decode().lower()
@@ -103,7 +103,9 @@ def require_fleet_wide_operator(request: Request, ledger: Ledger, action: str) -
     """Return the requesting operator's name; refuse one without fleet-wide permissions."""
     key = request.state.operator
     if key not in readers.fleet_wide_operator_keys(ledger):
-        problem = f"only an operator with no permission scope may {action}: it covers every site"
+        problem = (
+            f"only an operator with no permission scope may {action}: that access covers every site"
+        )
         raise RequestError(HTTP_FORBIDDEN, "out-of-scope", problem)
     return readers.operator_name(ledger, key)
 

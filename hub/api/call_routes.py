@@ -86,7 +86,7 @@ class RemoteCallRoutes:
             latest
             and schemas.reported_schema(latest.report.schemas) < REMOTE_CALL_MIN_SCHEMA_VERSION
         ):
-            problem = f"{node} is too old for remote calls; upgrade its edge-node"
+            problem = f"{node} is too old for remote calls (logs, exec, cp); upgrade its edge-node"
             raise RequestError(HTTP_CONFLICT, "too-old", problem)
 
     def _admit(self, frame: CallFrame, node: str, operator_key: str) -> None:
@@ -96,7 +96,7 @@ class RemoteCallRoutes:
             calls.open(frame.call, node, self.writer.clock())
             operators = trust.operators if trust else ()
             name = next((each.name for each in operators if each.key == operator_key), operator_key)
-            text = f"{name} opened a remote call (end-to-end encrypted)"
+            text = f"{name} opened a remote call such as logs or exec (end-to-end encrypted)"
             self.writer.emit_event("call", node, text, node=node, operator=name)
         else:
             calls.find(frame.call, node)

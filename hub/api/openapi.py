@@ -141,37 +141,48 @@ LIMIT_PARAM = _query("limit", Counter, "maximum number of devices")
 REMOTE_CALL_ERROR_STATUSES = (400, 404, 409)  # 409: the device is offline or too old
 PERMISSION_ERROR_STATUSES = (400, 403, 404)  # 403: the operator has a scope
 ROUTES: dict[tuple[str, str, str], JsonObject] = {
-    ("get", "/v1/hub", "hub"): _public("The hub's identity, addresses and version", HubWord),
-    ("get", "/v1/trust", "trust"): _public(
+    ("get", "/v1/hub", "get_hub_info"): _public(
+        "The hub's identity, addresses and version", HubWord
+    ),
+    ("get", "/v1/trust", "get_trust_documents"): _public(
         "Trust documents, oldest first",
         DocumentBatchSchema,
-        _query("since", Counter, "only versions after this one"),
+        _query("since", Counter, "only trust documents newer than this version"),
     ),
-    ("get", "/v1/revocation", "revocation"): _public(
-        "The newest revocation, for devices the broker refuses", DocumentBatchSchema
+    ("get", "/v1/revocation", "get_revocation_document"): _public(
+        "The latest revocation list, for devices that cannot connect to the MQTT broker",
+        DocumentBatchSchema,
     ),
     ("post", "/v1/documents", "submit_documents"): _submission(
-        "Submit signed documents; stops at the first refusal", 400, 403, 409
+        "Submit signed documents; stops at the first rejected document", 400, 403, 409
     ),
-    ("get", "/v1/documents", "documents"): _private(
-        "The newest document of each stream; header Tutti-Next is the next cursor",
+    ("get", "/v1/documents", "list_signed_documents"): _private(
+        "The latest version of each signed document; the Tutti-Next header is the page cursor",
         DocumentBatchSchema,
-        _query("prefix", str, "only streams whose name has this prefix"),
+        _query("prefix", str, "only documents whose name has this prefix"),
         AFTER_PARAM,
-        _header("Tutti-Deploying", "any value: a deploy is imminent, so devices prepare"),
+        _header(
+            "Tutti-Deploying", "set to any value before a deploy, so devices start Podman early"
+        ),
     ),
-    ("get", "/v1/challenge", "challenge"): _public(
-        "A nonce to sign, valid once, for a minute", Challenge
+    ("get", "/v1/challenge", "create_login_challenge"): _public(
+        "A login challenge: a single-use nonce to sign within a minute", Challenge
     ),
-    ("post", "/v1/sessions", "session"): _posted(
-        "Answer a challenge with a session document", SignedEnvelopeSchema, Token, 400, 403
+    ("post", "/v1/sessions", "create_session"): _posted(
+        "Log in: exchange a signed challenge for a session token",
+        SignedEnvelopeSchema,
+        Token,
+        400,
+        403,
     ),
-    ("get", "/v1/nodes", "nodes"): _polled("Devices, by name", Nodes, LIMIT_PARAM, AFTER_PARAM),
-    ("get", "/v1/nodes/{name}/telemetry", "telemetry"): _polled(
+    ("get", "/v1/nodes", "list_devices"): _polled(
+        "Devices, by name", Nodes, LIMIT_PARAM, AFTER_PARAM
+    ),
+    ("get", "/v1/nodes/{name}/telemetry", "get_device_metrics"): _polled(
         "A device's metrics",
         Telemetry,
         NAME_PARAM,
-        _query("keys", str, "comma-separated metrics whose 24-hour history to add"),
+        _query("keys", str, "comma-separated metric names for which to include 24-hour history"),
     ),
     ("get", "/v1/telemetry", "latest_metrics"): _private(
         "The latest metrics of devices, by name",
@@ -180,12 +191,12 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         LIMIT_PARAM,
         AFTER_PARAM,
     ),
-    ("get", "/v1/costs", "costs"): _private(
+    ("get", "/v1/costs", "get_traffic_and_flash_writes"): _private(
         "Network traffic and flash writes of each device", Costs
     ),
     ("post", "/v1/nodes/{name}/calls", "calls.send_frames"): {
         **_private(
-            "Send end-to-end encrypted frames to a device",
+            "Send the end-to-end encrypted data of a remote call to a device",
             Passed,
             NAME_PARAM,
             errors=REMOTE_CALL_ERROR_STATUSES,
@@ -193,44 +204,46 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         **_body(Outbound),
     },
     ("get", "/v1/nodes/{name}/calls/{call}", "calls.receive_frames"): _private(
-        "Receive the device's reply frames",
+        "Receive a device's replies to a remote call (logs, exec, cp)",
         Inbound,
         NAME_PARAM,
         _path("call"),
         _query("after", Counter, "only frames after this sequence number"),
-        _query("wait", float, f"seconds to wait for more, {WAIT_LIMIT_TEXT}"),
+        _query("wait", float, f"seconds to wait for more frames, {WAIT_LIMIT_TEXT}"),
         errors=REMOTE_CALL_ERROR_STATUSES,
     ),
-    ("get", "/v1/replicas", "replicas"): _polled(
-        "Replicas as assigned and reported",
+    ("get", "/v1/replicas", "list_replicas"): _polled(
+        "Replicas, with their assigned device and reported state",
         Replicas,
         _query("deployment", str, "of this deployment only"),
     ),
-    ("get", "/v1/deployments", "deployments"): _polled("A summary of each deployment", Deployments),
-    ("get", "/v1/deployments/{name}", "deployment"): _polled(
+    ("get", "/v1/deployments", "list_deployments"): _polled(
+        "A summary of each deployment", Deployments
+    ),
+    ("get", "/v1/deployments/{name}", "get_deployment_status"): _polled(
         "A deployment's status", Status, NAME_PARAM
     ),
-    ("get", "/v1/deployments/{name}/revisions", "revisions"): _private(
+    ("get", "/v1/deployments/{name}/revisions", "list_deployment_revisions"): _private(
         "A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME_PARAM
     ),
-    ("get", "/v1/deployments/{name}/revisions/{version}", "revision"): _private(
-        "The signed document of one revision",
+    ("get", "/v1/deployments/{name}/revisions/{version}", "get_deployment_revision"): _private(
+        "The signed document of one deployment revision",
         SignedEnvelopeSchema,
         NAME_PARAM,
         _path("version", Counter),
     ),
-    ("get", "/v1/rollouts/{name}", "rollout"): _polled(
+    ("get", "/v1/rollouts/{name}", "get_rollout_status"): _polled(
         "A rollout's status", RolloutRow, NAME_PARAM
     ),
-    ("get", "/v1/neighbours", "neighbours"): _polled(
+    ("get", "/v1/neighbours", "get_mesh_connectivity"): _polled(
         "Mesh connectivity, as reported by devices",
         Neighbours,
         _query("site", str, "only at this site"),
     ),
-    ("get", "/v1/vouchers", "vouchers"): _polled(
+    ("get", "/v1/vouchers", "list_join_tokens"): _polled(
         "Join tokens and how often they were used", Vouchers
     ),
-    ("get", "/v1/events", "events"): _private(
+    ("get", "/v1/events", "list_events"): _private(
         "Events, oldest first",
         Events,
         _query("after", Counter, "only events after this ID; default: the newest"),
@@ -240,16 +253,18 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         _query("deployment", str, "only of this deployment"),
         _query("kind", str, "only of this kind"),
         _query("since", Counter, "only events since this Unix time"),
-        _query("wait", float, f"seconds to wait for one, {WAIT_LIMIT_TEXT}"),
+        _query("wait", float, f"seconds to wait for a new event, {WAIT_LIMIT_TEXT}"),
     ),
-    ("get", "/v1/alerts", "alerts"): _polled("Active and recently ended alerts", Alerts),
-    ("get", "/v1/hubs", "hubs"): _private("The leader hub and its followers", Hubs),
-    ("get", "/v1/counters", "counters"): _private("Counts of refusals, by reason", Counters),
+    ("get", "/v1/alerts", "list_alerts"): _polled("Active and recently ended alerts", Alerts),
+    ("get", "/v1/hubs", "list_hubs"): _private("The leader hub and its followers", Hubs),
+    ("get", "/v1/counters", "get_rejection_counts"): _private(
+        "Counts of rejected requests and documents, by reason", Counters
+    ),
     ("post", "/v1/broker/checks", "check_broker"): _private(
-        "Test the broker; takes a few seconds", BrokerChecks, errors=(409,)
+        "Test the MQTT broker; takes a few seconds", BrokerChecks, errors=(409,)
     ),
-    ("get", "/v1/crl", "crl"): {
-        "summary": "The certificates that a broker has to refuse",
+    ("get", "/v1/crl", "get_crl"): {
+        "summary": "The certificate revocation list (CRL) for the MQTT broker",
         "responses": {
             "200": {
                 "description": "an X.509 revocation list",
@@ -270,16 +285,18 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         "Read-only MQTT certificates", Certificates
     ),
     ("delete", "/v1/certificates/{name}", "certificates.revoke"): _private(
-        "Revoke the certificates of a name",
+        "Revoke all read-only MQTT certificates with this name",
         Certificates,
         NAME_PARAM,
         errors=PERMISSION_ERROR_STATUSES,
     ),
     ("get", "/v1/integrations/revoked", "metrics.list_revoked"): _private(
-        "Integrations whose token is refused", RevokedIntegrations
+        "Integrations whose metrics token has been revoked", RevokedIntegrations
     ),
-    ("get", "/v1/packages", "packages"): _public("Packages for devices, by file name", Packages),
-    ("get", "/v1/packages/{name}", "package"): {
+    ("get", "/v1/packages", "list_device_packages"): _public(
+        "Packages for devices, by file name", Packages
+    ),
+    ("get", "/v1/packages/{name}", "download_device_package"): {
         "summary": "Download a package; verify its digest",
         "parameters": [NAME_PARAM],
         "responses": {

@@ -126,7 +126,7 @@ class Api:
                 endpoint = self.require_session(endpoint)
             self.app.router.add_route(path, endpoint, methods=[method])
 
-    async def hub(self, _request: Request) -> Response:
+    async def get_hub_info(self, _request: Request) -> Response:
         """Return the hub's identity, addresses and version (public)."""
         state = self._writer.state
         return requests.as_json(
@@ -145,11 +145,11 @@ class Api:
             )
         )
 
-    async def hubs(self, _request: Request) -> Response:
+    async def list_hubs(self, _request: Request) -> Response:
         """Return the leader hub and its followers."""
         return requests.as_json(Hubs(hubs=self._writer.hubs))
 
-    async def trust(self, request: Request) -> Response:
+    async def get_trust_documents(self, request: Request) -> Response:
         """Return the fleet's signed lists of operator and hub keys, after version ``since``."""
         since = requests.query_int(request, "since", 0)
         stored = self._writer.state.cache.trust_since(since)
@@ -157,14 +157,14 @@ class Api:
             envelope.bundle(each.envelope for each in stored), media_type=JSON_MEDIA_TYPE
         )
 
-    async def revocation(self, _request: Request) -> Response:
+    async def get_revocation_document(self, _request: Request) -> Response:
         """Return the revocation list; revoked devices cannot get it from the broker."""
         stored = self._writer.state.cache.get("revocation")
         return Response(
             envelope.bundle([stored.envelope] if stored else []), media_type=JSON_MEDIA_TYPE
         )
 
-    async def crl(self, request: Request) -> Response:
+    async def get_crl(self, request: Request) -> Response:
         """Return the certificate revocation list, regenerated daily and on every change."""
         self._admit(request)
         async with self._writer.committed_state() as state:
@@ -193,7 +193,7 @@ class Api:
             self._rate_limits.refund(address)
         return requests.as_json(Results(results=answer.results), answer.status)
 
-    async def documents(self, request: Request) -> Response:
+    async def list_signed_documents(self, request: Request) -> Response:
         """Return the latest version of each signed document, one batch per request."""
         if requests.DEPLOY_HINT_HEADER in request.headers:
             self._writer.queue.deploy_started.set()
@@ -204,14 +204,14 @@ class Api:
         headers = {"Tutti-Next": following} if following else {}
         return Response(body, media_type=JSON_MEDIA_TYPE, headers=headers)
 
-    async def challenge(self, request: Request) -> Response:
+    async def create_login_challenge(self, request: Request) -> Response:
         """Return a nonce that an operator signs to open a session."""
         self._admit(request)
         now = self._writer.clock()
         nonce = self._sessions.challenge(os.urandom(NONCE_RANDOM_BYTES), now)
         return requests.as_json(Challenge(nonce=nonce, hub=self._writer.state.hub))
 
-    async def session(self, request: Request) -> Response:
+    async def create_session(self, request: Request) -> Response:
         """Exchange a signed challenge for a session token."""
         address = self._admit(request)
         with self._bodies.reserve(address) as hold:
@@ -226,7 +226,7 @@ class Api:
         self._rate_limits.refund(address)
         return requests.as_json(Token(token=token, expires_in=TOKEN_TTL))
 
-    async def nodes(self, request: Request) -> Response:
+    async def list_devices(self, request: Request) -> Response:
         """Return one page of the device list, sorted by name."""
         after = requests.query_text(request, "after")
         fill = partial(rows.node_page, after=after, limit=_page_size(request))
@@ -234,7 +234,7 @@ class Api:
             request, lambda: self._pages.page(after, self._writer.clock(), fill)
         )
 
-    async def telemetry(self, request: Request) -> Response:
+    async def get_device_metrics(self, request: Request) -> Response:
         """Return a device's metrics."""
         name, keys = request.path_params["name"], requests.query_text(request, "keys")
         if name not in self._writer.state.ledger.names:
@@ -252,38 +252,38 @@ class Api:
 
         return requests.as_json(self._pages.page(after, self._writer.clock(), fill))
 
-    async def costs(self, _request: Request) -> Response:
+    async def get_traffic_and_flash_writes(self, _request: Request) -> Response:
         """Return each device's network traffic and flash writes."""
         result = telemetry_rows.traffic_and_flash_rows(
             self._view(), self._writer.history, self._writer.traffic
         )
         return requests.as_json(result)
 
-    async def replicas(self, request: Request) -> Response:
+    async def list_replicas(self, request: Request) -> Response:
         """List the replicas of one deployment, or of all deployments."""
         name = requests.query_text(request, "deployment")
         return await self._long_poll(
             request, lambda: Replicas(replicas=rows.replica_rows(self._view(), name))
         )
 
-    async def deployments(self, request: Request) -> Response:
+    async def list_deployments(self, request: Request) -> Response:
         """Return a summary of each deployment."""
         return await self._long_poll(
             request, lambda: Deployments(deployments=rows.deployment_rows(self._view()))
         )
 
-    async def deployment(self, request: Request) -> Response:
+    async def get_deployment_status(self, request: Request) -> Response:
         """Return a deployment's status."""
         return await self._long_poll(
             request, lambda: _find_deployment(request, rows.deployment_status, self._view())
         )
 
-    async def revisions(self, request: Request) -> Response:
+    async def list_deployment_revisions(self, request: Request) -> Response:
         """Return a deployment's stored revisions, oldest first."""
         history = self._writer.state.cache.history
         return requests.as_json(_find_deployment(request, rollout_rows.revision_rows, history))
 
-    async def revision(self, request: Request) -> Response:
+    async def get_deployment_revision(self, request: Request) -> Response:
         """Return the signed document of one revision of a deployment."""
         name, version = request.path_params["name"], request.path_params["version"]
         is_number = version.isascii() and version.isdigit()
@@ -295,7 +295,7 @@ class Api:
             )
         return Response(result.envelope, media_type=JSON_MEDIA_TYPE)
 
-    async def rollout(self, request: Request) -> Response:
+    async def get_rollout_status(self, request: Request) -> Response:
         """Return the status of a deployment's rollout."""
 
         def render() -> RolloutRow:
@@ -304,20 +304,20 @@ class Api:
 
         return await self._long_poll(request, render)
 
-    async def neighbours(self, request: Request) -> Response:
+    async def get_mesh_connectivity(self, request: Request) -> Response:
         """Return which devices can reach each other, at one site or at all sites."""
         site = requests.query_text(request, "site")
         return await self._long_poll(
             request, lambda: Neighbours(neighbours=rows.neighbour_rows(self._view(), site))
         )
 
-    async def vouchers(self, request: Request) -> Response:
+    async def list_join_tokens(self, request: Request) -> Response:
         """Return join tokens and how often they were used."""
         return await self._long_poll(
             request, lambda: Vouchers(vouchers=enrolment.join_token_rows(self._writer.state.ledger))
         )
 
-    async def events(self, request: Request) -> Response:
+    async def list_events(self, request: Request) -> Response:
         """Return events, oldest first.
 
         Without ``after`` these are the newest events; with it, the next ones after that
@@ -334,25 +334,25 @@ class Api:
             if result or not await self.poll.sleep_until_change(latest, ends_at):
                 return requests.as_json(Events(events=result))
 
-    async def alerts(self, request: Request) -> Response:
+    async def list_alerts(self, request: Request) -> Response:
         """Return the active and the recently ended alerts."""
         return await self._long_poll(request, lambda: self._writer.alerts)
 
-    async def counters(self, _request: Request) -> Response:
+    async def get_rejection_counts(self, _request: Request) -> Response:
         """Return the number of rejected requests and documents by reason, for `edgectl doctor`."""
         counters = dict(sorted(self._writer.backlog.counters.items()))
         return requests.as_json(Counters(counters=counters))
 
-    async def packages(self, _request: Request) -> Response:
+    async def list_device_packages(self, _request: Request) -> Response:
         """List the Debian packages that devices can download; needs no login."""
         return requests.as_json(Packages(packages=packages.list_packages(self._info.packages)))
 
-    async def package(self, request: Request) -> Response:
+    async def download_device_package(self, request: Request) -> Response:
         """Serve a device package (public, because a new device has no key yet)."""
         self._admit(request)
         result = packages.find(request.path_params["name"], self._info.packages)
         if result is None:
-            raise requests.not_found("there is no such package here; see /v1/packages")
+            raise requests.not_found("there is no such package on this hub; see /v1/packages")
         return FileResponse(result, media_type="application/vnd.debian.binary-package")
 
     async def openapi_document(self, _request: Request) -> Response:
@@ -376,7 +376,7 @@ class Api:
             session = token and self._sessions.find_session(token, ledger, self._writer.clock())
             if not session:
                 self._admit(request)
-                problem = "no valid session; sign a challenge to open one"
+                problem = "no valid session; log in by signing a nonce from /v1/challenge"
                 raise RequestError(HTTP_UNAUTHORISED, "no-session", problem)
             request.state.operator = session.key
             request.state.is_authorised = lambda: is_operator(

@@ -78,7 +78,9 @@ class Sessions:
 
     def _refusal(self, document: documents.Document, ledger: Ledger, now: float) -> Refused | None:
         if not isinstance(document, Session):
-            return Refused(reason="wrong-kind", problem="the login is not a challenge response")
+            return Refused(
+                reason="wrong-kind", problem="the login request is not a signed challenge response"
+            )
         if document.fleet != ledger.fleet:
             problem = f"the login is for fleet {document.fleet!r}, this is {ledger.fleet!r}"
             return Refused(reason="wrong-fleet", problem=problem)

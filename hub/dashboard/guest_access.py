@@ -38,7 +38,7 @@ ERROR_TITLES = {
     HTTP_FORBIDDEN: "Access denied",
     HTTP_TOO_MANY_REQUESTS: "Too many attempts",
 }
-CREATE_LINK_HINT = "an operator can create one with `edgectl dashboard --wall`"
+CREATE_LINK_HINT = "an operator can create a link with `edgectl dashboard --wall`"
 
 
 class GuestApp:

@@ -24,8 +24,8 @@ TOPIC_PARAMETERS = {
     "to": "name of the receiving device",
     "sender": "name of the sending device",
     "deployment": "name of the deployment",
-    "workload": "name of the workload in it",
-    "identity": "the alert's ID, as in its message",
+    "workload": "name of the workload within the deployment",
+    "identity": "the alert's ID, as in the message payload",
 }
 
 
@@ -61,7 +61,7 @@ def asyncapi_document() -> JsonObject:
             "securitySchemes": {
                 "certificate": {
                     "type": "X509",
-                    "description": "`edgectl mqtt certificate NAME` issues one",
+                    "description": "`edgectl mqtt certificate NAME` issues a client certificate",
                 }
             },
         },

@@ -103,7 +103,9 @@ def _bytes(text: str) -> JsonObject:
     return {"type": "string", "format": "binary", "description": text}
 
 
-REMOTE_CALL_FRAME_SCHEMA = _bytes("a frame: 16 bytes of call ID, one of kind, the rest encrypted")
+REMOTE_CALL_FRAME_SCHEMA = _bytes(
+    "a remote call frame: 16-byte call ID, 1-byte frame type, encrypted payload"
+)
 _hub_to_all = partial(MqttChannel, "hub", ("device", "dashboard"))
 _hub_to_device = partial(MqttChannel, "hub", ("device",))
 _hub_to_dashboard = partial(MqttChannel, "hub", ("dashboard",))
@@ -114,7 +116,7 @@ CHANNELS: Mapping[str, MqttChannel] = {
         "The highest schema version that hub and devices support.", schemas.Notice, is_retained=True
     ),
     "trust": _hub_to_all(
-        "The latest trust documents (keys and their rights), oldest first.",
+        "The latest trust documents (trusted keys and their permissions), oldest first.",
         _bundle(documents.Trust),
         is_retained=True,
     ),
@@ -127,7 +129,7 @@ CHANNELS: Mapping[str, MqttChannel] = {
         is_retained=True,
     ),
     "soon": _hub_to_all(
-        "A deploy is imminent, so devices start Podman early.",
+        "Notice of an upcoming deploy, so that devices can start Podman early.",
         {"type": "object", "description": "Empty"},
         qos=0,
     ),
@@ -166,15 +168,17 @@ CHANNELS: Mapping[str, MqttChannel] = {
         "The documents that the hub requested from this device.", _bundle(*kinds.STORED_TYPES)
     ),
     "secrets": _hub_to_device(
-        "Secrets, sealed to this device.", _bundle(documents.Secret), is_retained=True
+        "Secrets, encrypted for this device.", _bundle(documents.Secret), is_retained=True
     ),
     "report": _device_to_hub(
-        "A device's report: its facts, replicas and documents.",
+        "A device's report: its system information, replicas and document versions.",
         _schema_ref(documents.Report),
         is_retained=True,
     ),
     "status": _device_to_hub_and_dashboard(
-        "Whether a device is connected; its last will says offline.", NodeStatus, is_retained=True
+        "Whether a device is connected; its MQTT last will sets it offline.",
+        NodeStatus,
+        is_retained=True,
     ),
     "event": _device_to_hub("A device's events.", DeviceEvent),
     "telemetry_system": _device_to_hub_and_dashboard(
@@ -188,8 +192,8 @@ CHANNELS: Mapping[str, MqttChannel] = {
         _metrics_schema(
             "device",
             "workload",
-            at=Annotated[int, Meta(description="end of the window, in Unix time")],
-            for_s=Annotated[int, Meta(description="length of the window; in seconds")],
+            at=Annotated[int, Meta(description="end of the aggregation window, in Unix time")],
+            for_s=Annotated[int, Meta(description="length of the aggregation window, in seconds")],
             of=Annotated[str, Meta(description="deployment/workload, if any")],
         ),
     ),
@@ -200,7 +204,7 @@ CHANNELS: Mapping[str, MqttChannel] = {
         "A device's edge-node version, while Home Assistant is enabled.", Versions, is_retained=True
     ),
     "home_assistant": _hub_to_dashboard(
-        "A device's Home Assistant discovery message, while that is enabled.",
+        "A device's Home Assistant discovery message, while the integration is on.",
         {
             "type": "object",
             "description": "Home Assistant's device discovery payload",
@@ -214,8 +218,8 @@ CHANNELS: Mapping[str, MqttChannel] = {
     "mesh": MqttChannel(
         sender="device",
         receivers=("device",),
-        description="A datagram between neighbours that do not reach each other directly.",
-        payload=_bytes("21 bytes in clear, the rest is sealed for the receiver"),
+        description="A datagram relayed between devices that cannot reach each other directly.",
+        payload=_bytes("a 21-byte plaintext header, then data encrypted for the receiver"),
         content_type=BINARY_MEDIA_TYPE,
         qos=0,
     ),

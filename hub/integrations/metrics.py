@@ -31,7 +31,9 @@ NODE_CERTIFICATE_EXPIRY = Metric(
     "when the newest certificate of a device expires",
 )
 REPLICAS_EXPECTED = Metric("tutti_deployment_replicas_expected", "replicas assigned to a device")
-REPLICAS_HEALTHY = Metric("tutti_deployment_replicas_healthy", "replicas healthy at this revision")
+REPLICAS_HEALTHY = Metric(
+    "tutti_deployment_replicas_healthy", "healthy replicas of the deployment's current revision"
+)
 REPLICAS_UNSCHEDULABLE = Metric("tutti_deployment_replicas_unplaced", "unschedulable replicas")
 JOB_RUNNING = Metric("tutti_job_running", "whether the job is running")
 JOB_NEXT_RUN = Metric("tutti_job_next_run_timestamp_seconds", "when the job is next due to run")
@@ -44,7 +46,9 @@ JOB_LAST_SUCCESS = Metric(
 )
 HUB_INFO = Metric("tutti_hub_info", "release of the hub, always 1")
 HUB_REJECTIONS_TOTAL = Metric(
-    "tutti_hub_refused_total", "rejections since the hub started, by reason", kind="counter"
+    "tutti_hub_refused_total",
+    "requests and documents rejected since the hub started, by reason",
+    kind="counter",
 )
 
 

@@ -308,7 +308,9 @@ def _ed25519(raw: bytes) -> ed25519.Ed25519PublicKey:
     try:
         return ed25519.Ed25519PublicKey.from_public_bytes(raw)
     except ValueError as error:
-        raise ConfigError(f"cannot certify a key of {len(raw)} bytes") from error
+        raise ConfigError(
+            f"cannot certify a key of {len(raw)} bytes: expected a 32-byte Ed25519 key"
+        ) from error
 
 
 def _p256(key_pem: bytes) -> ec.EllipticCurvePrivateKey:

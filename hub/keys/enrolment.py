@@ -96,7 +96,7 @@ def cloned_key_warning(report: Report, newest: Report, last: ReportCounter | Non
         return None
     late, held = (f"{each.boot}.{each.seq}" for each in (report, newest))
     return (
-        f"{report.node} reports from two machines: {late} came after {held}, from "
+        f"{report.node} reports from two machines: report {late} came after {held}, from "
         "another start of the daemon; its key was copied: revoke it and enrol it again"
     )
 

@@ -89,7 +89,7 @@ def restore_backup(
     folder = database.parent
     if identity.exists(folder):
         problem = f"cannot restore a hub in {folder}: there is one already"
-        raise ConfigError(f"{problem}; stop it and move the folder aside first")
+        raise ConfigError(f"{problem}; stop that hub and move the folder aside first")
     files.make_folder(folder)
     revoked: tuple[str, ...] = ()
     with _translate_errors("write", database), _temp_folder(folder) as temp_folder:
@@ -180,7 +180,7 @@ def _check_replaceable(target: Path, key: bytes) -> None:
     except StoreError:
         is_ours = False
     if not is_ours:
-        problem = f"cannot write {target}: it is not a backup of this hub"
+        problem = f"cannot write {target}: the file exists and is not a backup of this hub"
         raise StoreError(f"{problem}; choose another name")
 
 

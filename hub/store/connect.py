@@ -44,12 +44,12 @@ def check_owner(name: str, meta: Mapping[str, str], key: str) -> None:
     if not meta.get(OWNER_META_KEY):
         problem = "it is empty"
         advice = f"remove `database` from {SETTINGS_FILE} and run `edge-hub move-database`, or"
-        advice += " fill it with `edge-hub restore`"
+        advice += " fill the database with `edge-hub restore`"
     elif meta[OWNER_META_KEY] != key:
         problem = "it belongs to a hub with other keys"
         advice = "use another database, or `edge-hub restore` that hub's backup here"
     elif meta.get(DB_STATUS_META_KEY) == DB_MOVED_AWAY:
-        problem = "its fleet was moved to another database"
+        problem = "this hub's fleet was moved to another database"
         advice = f"set the new database in {SETTINGS_FILE}, or remove this hub"
     else:
         return

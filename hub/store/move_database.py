@@ -62,8 +62,10 @@ def _lock_target(new: Database, old: Database, path: Path) -> Iterator[None]:
         except StoreAway as error:
             if new.engine.name != old.engine.name:
                 raise
-            problem = f"cannot move the fleet to {new.engine.name}: it is there already"
-            advice = f"for another password or options, edit {path}"
+            problem = (
+                f"cannot move the fleet to {new.engine.name}: the hub already uses that database"
+            )
+            advice = f"to change the database password or options, edit {path}"
             raise ConfigError(f"{problem}; {advice}") from error
         yield
 
@@ -73,7 +75,7 @@ def _updated_toml(config: Settings, target: str) -> bytes:
     path, state = config.state / SETTINGS_FILE, {"state": config.state}
     content = files.read(path, at_most=FILE_BYTES_MAX) or b""
     if settings.load({}, state, content).database != config.database:
-        problem = "cannot move a database that is set by a flag or a variable"
+        problem = "cannot move a database that is set by a flag or an environment variable"
         raise ConfigError(f"{problem}: write it into {path} first")
     other_lines = (
         line + b"\n"

@@ -96,7 +96,7 @@ class RecoveryTracker(Struct, kw_only=True):
         streams = kinds.in_verification_order(self.requests)
         streams += [f"the identity of {node}" for node in sorted(self.unknown_devices.waiting)]
         if not streams:
-            return "documents that more devices may hold" if self.is_active else ""
+            return "lost documents that more devices may hold" if self.is_active else ""
         return join_some(streams)
 
     def requested_streams(self, device: str) -> tuple[str, ...]:

@@ -107,7 +107,7 @@ def load(history: MetricsHistory, state: Path, now: float, log: LogFunction) -> 
                 for node, part in _parts(path, data, blocks):
                     history.restore(node, hour, part)
             except (StoreError, OSError, msgspec.MsgspecError) as error:
-                log(f"charts will miss an hour: cannot read {path}: {error}")
+                log(f"charts will miss an hour of metrics: cannot read {path}: {error}")
     history.rebuild_latest()
 
 

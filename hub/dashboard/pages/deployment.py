@@ -169,7 +169,7 @@ def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
     if unit.reason:
         return unit.reason
     if unit.healthy and unit.version == row.version:
-        return f"healthy on revision {row.version}, but not yet for long enough"
+        return f"healthy on revision {row.version}, but the bake time has not passed yet"
     return f"{unit.state or 'serving'}, revision {unit.version}" if unit.version else unit.state
 
 
@@ -192,7 +192,7 @@ def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
         text = f"Starts wave {row.wave + 1} now: {following} more update without waiting."
         if row.phase == "promotable":
             text = f"Switches to revision {new} and stops revision {old}."
-        yield action("Promote", f"do not wait for wave {row.wave}", text)
+        yield action("Promote", f"continue the rollout before wave {row.wave} is verified", text)
     if row.phase in ACTIVE_ROLLOUT_PHASES:
         text = f"{_replicas_verb(updated, 'rolls', 'roll')} back to revision {old}."
         yield action("Abort", f"roll back to revision {old}", f"{text} This cannot be undone.")

@@ -146,17 +146,21 @@ def _steps(device: DeviceSummary, row: NodeRow) -> Iterator[SuggestedAction]:
         text = "First compare the key fingerprint with the one on the device's own screen."
         yield action("Approve", "let the device run replicas", text)
     if device.state in {"dead", "offline"}:
-        text = "When the device is back, moved replicas stay where they have run longest."
-        yield SuggestedAction("Check", "power, network cable, device screen", text)
+        text = "When the device is back, each failed-over replica stays where it has run longest."
+        yield SuggestedAction("Check", "the device's power, network cable and screen", text)
     if row.scheduling != "active":
         yield action("Uncordon", "allow new replicas")
     elif device.state != "pending":
         yield action("Cordon", "schedule no new replicas")
     if row.reporting and row.scheduling != "drained" and device.replicas:
         movable = pluralise(sum(not each.is_bound for each in device.replicas), "replica")
-        yield action("Drain", "before repairs", f"{movable} can move; the others stop.")
+        yield action(
+            "Drain",
+            "before repairs",
+            f"{movable} can move to other devices; the other replicas stop.",
+        )
     secrets = pluralise(len(row.sealed), "secret")
-    advice = f" Rotate the {secrets} that it can read." if row.sealed else ""
+    advice = f" Rotate the {secrets} that this device can read." if row.sealed else ""
     yield action(
         "Revoke", "the device is gone for good", f"The fleet stops trusting the device.{advice}"
     )

@@ -99,7 +99,7 @@ def _dead(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
             text = f"{outage} until {back}{also}{where}. Check its power and network."
             brief = f"{outage}{also}."
         else:
-            covered = "a neighbour took over" if moved else "it had nothing to run"
+            covered = "a neighbour took over" if moved else "the device had no replicas to run"
             text, brief = f"No service is down: {covered}.", as_sentence(covered)
         yield AttentionItem(
             badge="down" if down else "warning",
@@ -297,7 +297,7 @@ def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionIt
             badge="inactive",
             title=f"{site} is under maintenance until {clock.exact_time(until)[:-3]}",
             href="",
-            text="Its alerts are silenced. To end maintenance early:",
+            text="The site's alerts are silenced. To end maintenance early:",
             advice=f"`edgectl maintenance {site} --end`",
         )
 

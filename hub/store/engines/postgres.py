@@ -80,7 +80,7 @@ class PostgresEngine:
         try:
             options: dict[str, Any] = {**CLIENT_CONNECTION_OPTIONS, **conninfo_to_dict(url)}
         except psycopg.Error:  # its message would contain the password
-            advice = "check what follows `?`, and percent-encode the password"
+            advice = "check the URL's options after `?`, and percent-encode the password"
             raise StoreError(f"cannot read {self.name}: {advice}") from None
         # Never use root's .pgpass: a command would then work while the service fails.
         options.setdefault("passfile", str(passwords))
@@ -181,11 +181,11 @@ class PostgresEngine:
             " current_setting('synchronous_commit')"
         )
         if process != self._raw.info.backend_pid:  # a pooler reports its own PID
-            problem = "a connection pooler is in between and would share the lock"
+            problem = "a connection pooler is in between and would share the leader lock among hubs"
             advice = "use PostgreSQL's own port; each hub needs one connection"
             raise StoreError(f"cannot use {self.name}: {problem}; {advice}")
         if encoding not in {"UTF8", "SQL_ASCII"}:
-            advice = "recreate it: createdb --encoding UTF8 --template template0"
+            advice = "recreate the database: createdb --encoding UTF8 --template template0"
             raise StoreError(f"cannot use {self.name}: it uses {encoding}; {advice}")
         durable = {"synchronous_commit": "on"} if synchronous == "off" else {}
         for name, value in (*SERVER_OPTIONS.items(), *durable.items()):
