@@ -206,7 +206,7 @@ def _broker(options: argparse.Namespace, config: Settings) -> int:
     print(export.write_files(options.folder, contents), file=sys.stderr)
     if product := export.UNTESTED_BROKERS.get(options.kind):
         problem = f"this configuration has not been tested against {product}"
-        remedy = "check it with `edgectl doctor --broker`"
+        remedy = "check the broker with `edgectl doctor --broker`"
         print(f"warning: {problem}; {remedy}", file=sys.stderr)
     return 0
 
@@ -239,7 +239,7 @@ def _backup(options: argparse.Namespace, config: Settings) -> int:
     from hub.store.connect import SQLITE_FILE
 
     backup.write_backup(config.state / SQLITE_FILE, options.file, config.database)
-    advice = "keep it secret: it contains the hub's private keys"
+    advice = "keep the backup secret: it contains the hub's private keys"
     print(f"wrote {options.file}; {advice}", file=sys.stderr)
     return 0
 
@@ -264,11 +264,11 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     )
     if revoked:
         why = "the backup cannot show which credentials were revoked after it was made"
-        advice = "create those you still need again, or restore with --keep-access"
+        advice = "recreate the revoked credentials below if needed, or restore with --keep-access"
         print(f"warning: {why}; {advice}", *revoked, sep="\n  ", file=sys.stderr)
     message = f"restored the hub in {config.state}, for {config.url}"
     if config.database:
-        message += "; a fleet already in its database was left unchanged"
+        message += "; any fleet data already in PostgreSQL was left unchanged"
     start = settings.command_line("run", config.state)
     print(f"{message}; start it with `{start}`", file=sys.stderr)
     return 0
@@ -307,7 +307,10 @@ def _certificate(options: argparse.Namespace, config: Settings) -> int:
     ends_at = certificate.install(config.state, options.chain, options.key, now)
     backup.chown_to_folder_owner(config.state)
     days = f"valid for {(ends_at - now) / DAY:.0f} days"
-    where = config.dashboard or f"no URL yet: set `dashboard` in {config.state / SETTINGS_FILE}"
+    where = (
+        config.dashboard
+        or f"the dashboard has no URL yet: set `dashboard` in {config.state / SETTINGS_FILE}"
+    )
     print(f"installed {options.chain}, {days}; used for {where}", file=sys.stderr)
     return 0
 
@@ -365,7 +368,7 @@ def _parse_root_fingerprint(text: str | None) -> str:
     match = ROOT_KEY_FINGERPRINT_PATTERN.fullmatch(text.strip().lower())
     if match is None:
         problem = f"cannot use --root {text!r}: expected sha256: and 64 hex digits"
-        raise ConfigError(f"{problem}; `edgectl fleet init` prints it")
+        raise ConfigError(f"{problem}; `edgectl fleet init` prints the root key's fingerprint")
     return f"sha256:{match[1]}"
 
 

@@ -102,7 +102,7 @@ async def run(settings: Settings) -> None:
                 must_restart = await run_hub(None)
             if not must_restart:
                 return
-            log("restarting with the keys of the hub that this one replaces")
+            log("restarting with the restored keys of the previous hub")
 
 
 async def _run_hub(settings: Settings, stop: asyncio.Event, leadership: Leadership | None) -> bool:

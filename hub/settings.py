@@ -209,9 +209,9 @@ def parse_database_url(text: object, source: str) -> str:
     if not isinstance(text, str) or not text.startswith(POSTGRES_SCHEMES):
         advice = "write postgresql://USER@HOST/NAME, or sqlite"
     elif not text.isprintable():
-        advice = "remove the line break or control character from it"
+        advice = "remove the line break or control character from the database URL"
     elif text.partition("?")[0].count("@") > 1 or re.search(r"://[^@?]*/[^?]*@", text):
-        advice = "in user and password write %40 for @ and %2F for /"
+        advice = "URL-encode the user name and password: %40 for @ and %2F for /"
     else:
         return text
     raise ConfigError(f"cannot use the database in {source}: {advice}")

@@ -33,7 +33,7 @@ def parser() -> argparse.ArgumentParser:
     init.add_argument(
         "--root",
         metavar="FINGERPRINT",
-        help="accept only the fleet with this root key; no one-time code is then needed",
+        help="accept only the fleet with this root key; replaces the one-time setup code",
     )
     run = commands.add_parser("run", help="run the hub in the foreground")
     status = commands.add_parser("status", help="show the hub's identity and fleet")
@@ -42,7 +42,7 @@ def parser() -> argparse.ArgumentParser:
         "test-alert", help="send a test alert to every receiver in alerts.toml"
     )
     backup = commands.add_parser("backup", help="back up the whole hub to one file")
-    backup.add_argument("file", type=Path, help="file to write; keep it secret")
+    backup.add_argument("file", type=Path, help="backup file to write; it contains private keys")
     restore = commands.add_parser("restore", help="restore a hub from a backup")
     restore.add_argument("file", type=Path, help="file from `edge-hub backup`")
     restore.add_argument(
@@ -78,7 +78,7 @@ def parser() -> argparse.ArgumentParser:
 
 def _add_broker(commands: Any) -> Any:  # noqa: ANN401 - argparse's type is private
     broker = commands.add_parser(
-        "broker", help="write the certificates and rules for an external MQTT broker"
+        "broker", help="write the certificates and ACL for an external MQTT broker"
     )
     broker.add_argument("folder", type=Path, help="output folder")
     help_text = "the broker's host names or addresses (default: from --broker)"

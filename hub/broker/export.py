@@ -72,7 +72,7 @@ def build_files(
     """Return an external broker's files by name; raise `ConfigError` if there is no fleet."""
     hub_state = state.load_state(hub_keys.key.public, database_thread.read_snapshot(store))
     if not hub_state.is_adopted:
-        problem = "cannot write rules for a broker: the hub belongs to no fleet yet"
+        problem = "cannot write the broker's ACL: the hub belongs to no fleet yet"
         raise ConfigError(f"{problem}; adopt it first")
     key = authority.generate_key()
     validity = Validity(not_before=authority.CA_VALID_FROM, not_after=now + SERVER_CERT_LIFETIME)
@@ -100,7 +100,7 @@ def render_config(product: str, broker: ExternalBroker) -> Mapping[str, str]:
         return {ACL_FILE: mosquitto_config.render_acl(broker.fleet, broker.viewers)}
     if not SAFE_PATH_PATTERN.fullmatch(broker.folder):
         problem = f"cannot use the folder {broker.folder!r} in a broker's settings"
-        raise ConfigError(f"{problem}: choose one of letters, digits and . _ + -")
+        raise ConfigError(f"{problem}: choose one of letters, digits and . _ + - only")
     return CONFIG_RENDERERS[product](broker)
 
 

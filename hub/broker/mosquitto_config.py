@@ -177,5 +177,5 @@ def _check_name(name: str, kind: str) -> FleetName:
 def _check_single_line(value: str, kind: str) -> str:
     if not value.isprintable() or value != value.strip():
         problem = f"cannot give the broker {kind} {value!r}"
-        raise ConfigError(f"{problem}: use printable characters and no outer spaces")
+        raise ConfigError(f"{problem}: use printable characters and no leading or trailing spaces")
     return value

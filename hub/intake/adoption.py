@@ -94,7 +94,9 @@ def adopt(request: AdoptionRequest, hub: AdoptableHub) -> AdoptionResult | Refus
 def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
     """Parse the first document of an adoption request, without verifying it yet."""
     if not envelopes:
-        return Refused(reason="malformed", problem="the request has no documents")
+        return Refused(
+            reason="malformed", problem="the request to attach the hub has no signed documents"
+        )
     try:
         sealed = envelope.decode(envelopes[0])
         document = documents.parse(sealed.payload_type, sealed.body)
@@ -102,7 +104,7 @@ def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
         return Refused(reason="malformed", problem=str(error))
     if isinstance(document, Trust):
         return document
-    return _refused("nobody has adopted this hub yet; run `edgectl hub adopt` first")
+    return _refused("this hub belongs to no fleet yet; run `edgectl hub adopt` first")
 
 
 def _check_authorised(anchor: str, code: str, meta: Mapping[str, str]) -> Refused | None:
@@ -115,7 +117,7 @@ def _check_authorised(anchor: str, code: str, meta: Mapping[str, str]) -> Refuse
     expected = meta.get(META_ADOPTION_CODE, "")
     if expected and hmac.compare_digest(expected.encode(), code.encode()):
         return None
-    return _refused("the one-time code is wrong; `edge-hub status` shows it")
+    return _refused("the one-time code is wrong; run `edge-hub status` to see the code")
 
 
 def _check_names_hub(ledger: Ledger, hub: AdoptableHub) -> Refused | None:

@@ -260,7 +260,7 @@ def _check_hub_policy(state: HubState, verdict: Accepted | Known, now: float) ->
     """Return a refusal if the hub's own policy rejects a validly signed document."""
     document = verdict.document
     if isinstance(document, Report):
-        problem = "a report is accepted only on its device's own MQTT topic"
+        problem = "a status report is accepted only on its device's own MQTT topic"
         return Refused(reason="wrong-kind", problem=problem, kind="report")
     if isinstance(document, Control) and isinstance(verdict, Accepted):
         return _check_not_aborted(state, document)
@@ -285,5 +285,5 @@ def _check_not_aborted(state: HubState, control: Control) -> Refused | None:
     if not is_aborted or control.action == "abort":
         return None
     aborted = f"revision {control.target} of {control.name} was aborted"
-    problem = f"{aborted}, which cannot be undone; deploy a newer one"
+    problem = f"{aborted}, which cannot be undone; deploy a newer revision"
     return Refused(reason="conflict", problem=problem, kind="control")

@@ -289,13 +289,13 @@ class MessageHandler(Struct, kw_only=True):
         restored = f"{node} reports from a restored disk"
         if state.recovery.boot_counters.get(device) != newest.boot:
             state.recovery.boot_counters[device] = newest.boot
-            text = f"{restored}: asked it to raise its boot counter above {newest.boot}"
+            text = f"{restored}: asked the device to raise its boot counter above {newest.boot}"
             event = Event(at=now, kind="restored", subject=node, text=text)
             return MessageEffects(node=node, events=(event,))
         self.stale_reports[device] += 1
         if self.stale_reports[device] != MAX_STALE_REPORTS:
             return NO_EFFECTS
-        text = f"{restored} and ignores the hub's correction: upgrade its edge-node"
+        text = f"{restored} and does not raise its boot counter: upgrade its edge-node"
         return _raise_alarm(state, report, text, now)
 
     def _clear_restored_disk(self, state: HubState, device: str) -> None:
@@ -411,7 +411,7 @@ def _record_load(
 
 def _decode(payload: bytes, limit: int, message_type: type[Decoded]) -> Decoded:
     if len(payload) > limit:
-        raise WireError(f"cannot read {len(payload)} bytes: {limit} are allowed")
+        raise WireError(f"cannot read a message of {len(payload)} bytes: the limit is {limit}")
     try:
         return msgspec.json.decode(payload, type=message_type)
     except (msgspec.MsgspecError, RecursionError, UnicodeError) as error:

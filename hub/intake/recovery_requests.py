@@ -62,11 +62,13 @@ class RecoveryCoordinator:
         expired = state.recovery.expire(state.cache, online, now)
         if expired.streams:
             count = pluralise(len(expired.streams), "document")
-            text = f"could not recover {count}, starting with {expired.streams[0]}"
+            text = f"could not recover {count} after the restore (first: {expired.streams[0]})"
             self._emit("lost", "hub", text)
             self._queue.publish(*names)
         for name in (*device_names(state, expired.distrusted), *unknown):
-            self._emit("doubted", name, "did not send the restored hub the documents it reported")
+            self._emit(
+                "doubted", name, "device did not return documents that the hub lost in a restore"
+            )
         self.update_pause(state)
 
     def on_documents(
@@ -91,7 +93,7 @@ class RecoveryCoordinator:
             sender.node, distrust_until, is_known=is_known
         )
         if not is_known:
-            self._emit("doubted", sender.node, "did not prove its identity")
+            self._emit("doubted", sender.node, "unknown device did not prove its identity")
             self.update_pause(state)
         return answered.report if is_known else None
 

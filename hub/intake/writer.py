@@ -105,7 +105,7 @@ class StateWriter:
         async with self._writing():
             pass
         for stream in self.state.damaged:
-            problem = f"ignoring the stored {stream}: it is damaged"
+            problem = f"ignoring the stored document {stream}: it is damaged"
             self.emit_event("damaged", stream, problem)
         self._after_trust()
 

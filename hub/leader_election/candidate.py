@@ -193,7 +193,7 @@ def _own_address(listen_host: str, database_side: str) -> str:
             address = socket.getaddrinfo(listen_host, None)[0][4][0]
             return proxy_protocol.normalise_address(str(address))
         except (OSError, UnicodeError) as error:
-            advice = "set `listen` to an address of this machine"
+            advice = "set `listen` in hub.toml to an address of this machine"
             raise ConfigError(f"cannot listen on {listen_host!r}; {advice}") from error
     candidates = [*addresses.ranked_addresses(netlink.read_network_state())]
     if database_side and not ip_address(database_side).is_loopback:

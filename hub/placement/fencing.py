@@ -75,7 +75,7 @@ def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:
     is_listed = any(each.slot == slot for each in plan.slots)
     if not is_listed and 2 * confirmed > len(voters.voters):
         return ""
-    return f"waits until most voters of site {site} (its lease quorum) know of the move"
+    return f"waits until a majority of site {site}'s lease quorum knows that the replica moves"
 
 
 def device_has_document(status: DeviceStatus, document: Document) -> bool:

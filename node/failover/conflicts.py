@@ -151,7 +151,7 @@ class ConflictResolver(Struct, kw_only=True):
         self.ownership.update_owner(slot, best.device, best.term)
         if owner in {"", best.device}:
             return []
-        text = f"now owned by {self.snapshot.name_of(best.device)} in term {best.term}"
+        text = f"replica now owned by {self.snapshot.name_of(best.device)} in term {best.term}"
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
     def _is_owner_stale(self, slot: Slot, owner: str) -> bool:
@@ -254,7 +254,7 @@ class ConflictResolver(Struct, kw_only=True):
         self.ownership.raise_term(slot, highest + 1)
         self.ownership.record_raise(slot, self.now)
         names = ", ".join(self.snapshot.name_of(each.device) for each in rivals)
-        text = f"kept here in term {highest + 1}; {names} was also running it"
+        text = f"this device keeps the replica (term {highest + 1}); {names} also ran a copy"
         return [FailoverEvent(kind="kept", subject=slot, text=text)]
 
     def _yield(self, slot: Slot, claim: OwnershipClaim, why: str) -> list[FailoverEvent]:

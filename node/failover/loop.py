@@ -256,19 +256,21 @@ class FailoverLoop:
         self.leases.ensure_running(self.clock())
         identity, pidfile = await inspect(container)
         if not await wait_until(self.clock, lambda: self.leases.is_guarded(self.clock())):
-            raise RuntimeFailure(f"cannot start {slot}: the lease guard is not running")
+            raise RuntimeFailure(f"cannot start {slot}: the lease watchdog is not running")
         held = self._lease_of(slot)  # it may have expired meanwhile
         self.leases.write(slot, held.kill_at, pidfile, identity)
         self._guarded[slot] = (pidfile, identity, held.kill_at)
         written_at = self.clock()
         if not await wait_until(self.clock, lambda: self.leases.has_seen(written_at)):
-            raise RuntimeFailure(f"cannot start {slot}: the lease guard has not read its lease")
+            raise RuntimeFailure(
+                f"cannot start {slot}: the lease watchdog has not read the lease file"
+            )
         leasing = self.failover.leasing
         if note:
             self.record_note(slot, note)
             if not await wait_until(self.clock, lambda: leasing.is_note_recorded(slot, note)):
                 problem = f"cannot start {slot}: too few quorum members recorded the job attempt"
-                raise RuntimeFailure(f"{problem}; do all of them run this release?")
+                raise RuntimeFailure(f"{problem}; upgrade edge-node on all quorum members")
         self._lease_of(slot)  # again: the guard may have been slow
 
     def record_note(self, slot: Slot, note: str) -> None:

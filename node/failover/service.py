@@ -78,7 +78,7 @@ class FailoverService:
         except OSError as error:
             port = self.settings.mesh_port
             problem = f"cannot listen for neighbours on UDP port {port}: {error}"
-            raise ConfigError(f"{problem}; set mesh_port on all devices") from error
+            raise ConfigError(f"{problem}; set another mesh_port on all devices") from error
         run = self.settings.run
         self.failover_loop = FailoverLoop(
             agent=self.agent,

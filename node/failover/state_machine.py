@@ -321,7 +321,7 @@ class FailoverMachine:
         if self._is_synced:
             return {}
         return {
-            slot: "checking whether another device runs it"
+            slot: "checking whether another device runs this replica"
             for slot in self._owned_slots(inputs)
             if not self._is_running(inputs, slot)
         }
@@ -456,7 +456,7 @@ class FailoverMachine:
         reached, site = inputs.view.reachable_count + 1, len(inputs.view.peers) + 1
         if not is_isolated:
             return [FailoverEvent(kind="brake", subject="site", text="takeovers are allowed again")]
-        text = f"takeovers suspended: only {reached} of {site} devices are reachable"
+        text = f"failover suspended: only {reached} of {site} devices are reachable"
         return [FailoverEvent(kind="brake", subject="site", text=text)]
 
     def _unschedulable_events(

@@ -97,7 +97,7 @@ def rank_candidates(
             continue
         problem = placement.reason(ask, node, device_loads.get(device, Load()))
         if movable.follows and device not in hosts:
-            problem = f"does not run {movable.follows[0]}, whose volume it shares"
+            problem = f"does not run {movable.follows[0]}, whose volume the replica needs"
         if problem:
             reasons[node.name] = problem
         else:

@@ -17,7 +17,7 @@ from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
 from node.rollout.update_permits import WAITING_FOR_PERMIT, LocalReplica, PermitInput, UpdatePermits
 
-PREPARING_WAIT_REASON = "waiting for its image and secrets"
+PREPARING_WAIT_REASON = "waiting for the replica's image and secrets"
 
 
 class MeshSender(Protocol):

@@ -168,7 +168,7 @@ def _start(argv: Sequence[str]) -> None:
             start_new_session=True,
         )
     except OSError as error:
-        raise StoreError(f"cannot start the lease guard process: {error}") from error
+        raise StoreError(f"cannot start the lease watchdog process: {error}") from error
     started.wait()
 
 

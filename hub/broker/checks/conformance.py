@@ -134,7 +134,7 @@ class CheckSuite(Struct, kw_only=True):
 
     async def _second_machine(self) -> CheckOutcome:
         if len(self.addresses) == 1:
-            return True, "skipped, only one broker address responds"
+            return True, "cluster check skipped: only one broker address responds"
         return await self._closes_first_connection(-1)
 
     async def _client_id(self) -> CheckOutcome:
@@ -155,7 +155,7 @@ class CheckSuite(Struct, kw_only=True):
             raise Unreachable("the broker lets every device read every topic")
         if "hub" in self.devices:
             return False, ""
-        return True, "the broker ignores case, but no device may be named hub"
+        return True, "the broker ignores case in user names; harmless, as 'hub' is a reserved name"
 
     async def _large_message(self) -> CheckOutcome:
         topic = topics.mesh(self.fleet, TEST_CLIENT_A, TEST_CLIENT_B)
@@ -174,7 +174,7 @@ class CheckSuite(Struct, kw_only=True):
         topic = topics.event(self.fleet, TEST_CLIENT_A)
         will = LastWill(topic=topic, payload=self._token(), retain=False)
         async with self._connect(TEST_CLIENT_A, index=-1, will=will) as client:
-            client.connection.end("closed to test the last will")
+            client.connection.end("connection closed to test the MQTT last will")
         return bool(await self.inbox.count(will.payload)), ""
 
     async def _retained(self) -> CheckOutcome:
@@ -191,7 +191,7 @@ class CheckSuite(Struct, kw_only=True):
             await self._publish([(each, b"") for each in messages], retain=True)
         detail = f"{max(counts)} of {len(tokens)} arrived"
         if min(counts) < max(counts):
-            detail += ", but not on every machine; the hub compensates for that"
+            detail += ", but not on every machine of the broker; the hub works around this"
         return max(counts) == len(tokens), detail
 
     async def _queue(self) -> CheckOutcome:

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from edge.api.broker import BrokerCheck
 
-INSTALL_ACL_ADVICE = "install the rules from `edge-hub broker FOLDER --for PRODUCT`"
+INSTALL_ACL_ADVICE = "install the ACL from `edge-hub broker FOLDER --for PRODUCT`"
 EXCLUSIVE_ACL_ADVICE = (
     f"{INSTALL_ACL_ADVICE}, and no others: acl_file (Mosquitto, VerneMQ), no_match = deny (EMQX), "
     "access_subscribe and access_publish (ejabberd)"
@@ -32,7 +32,9 @@ class CheckMessages(Struct, frozen=True):
 
 
 MESSAGES: Mapping[str, CheckMessages] = {
-    "hub-login": CheckMessages("the hub is logged in", "the hub is not logged in", LOGIN_ADVICE),
+    "hub-login": CheckMessages(
+        "the hub is logged in to the broker", "the hub is not logged in to the broker", LOGIN_ADVICE
+    ),
     "device-login": CheckMessages("a device can log in", "a device cannot log in", LOGIN_ADVICE),
     "no-certificate": CheckMessages(
         "login requires a certificate",
@@ -61,13 +63,13 @@ MESSAGES: Mapping[str, CheckMessages] = {
         EXCLUSIVE_ACL_ADVICE,
     ),
     "second-connection": CheckMessages(
-        "a second connection of a client closes the first",
+        "the broker closes a client's old connection when the client connects again",
         "a client can connect twice, so revoked devices cannot be disconnected",
         "allow one session for each client id: allow_multiple_sessions = off (VerneMQ)",
     ),
     "second-machine": CheckMessages(
         "a client is connected to one broker machine at a time",
-        "a client can use two machines, so revoked devices cannot be disconnected",
+        "a client can be on two broker nodes at once, so revoked devices cannot be evicted",
         CLUSTER_ADVICE,
     ),
     "client-id": CheckMessages(
@@ -76,9 +78,9 @@ MESSAGES: Mapping[str, CheckMessages] = {
         CLIENT_ID_ADVICE,
     ),
     "capitals": CheckMessages(
-        "no device can be mistaken for the hub",
-        "the broker ignores case, so the device named hub has the hub's rights",
-        "edgectl node revoke hub, and enrol it under another name",
+        "the broker cannot mistake a device's user name for the hub's",
+        "the broker ignores case in user names, so device 'hub' has the hub's permissions",
+        "run `edgectl node revoke hub`, then enrol that device under another name",
     ),
     "large-message": CheckMessages(
         "a message of 1 MiB arrives",
@@ -88,12 +90,12 @@ MESSAGES: Mapping[str, CheckMessages] = {
     ),
     "last-will": CheckMessages(
         "the hub is notified when a device's connection breaks",
-        "no last will arrives, so lost devices count as online",
+        "the broker sends no MQTT last will, so disconnected devices still appear online",
         f"allow last wills, and {INSTALL_ACL_ADVICE}",
     ),
     "retained": CheckMessages(
         "retained messages are kept",
-        "retained messages are missing, so dashboards that connect late see less",
+        "retained messages are missing, so new dashboards show incomplete data",
         "max_queued_messages (Mosquitto), retainer.enable (EMQX), max_online_messages "
         "(VerneMQ), match_retained_limit (ejabberd), retained-messages (HiveMQ)",
         "warning",
