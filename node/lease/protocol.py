@@ -430,7 +430,7 @@ class LeaseHolder(Struct, kw_only=True):
             return "this site has no lease quorum; set one with `edgectl site voters`"
         current = self.open_round
         granted = len(current.granted) if current else 0
-        text = f"waiting for the lease: {granted} of {_quorum(voters)} required votes"
+        text = f"waiting for the lease: {granted} of {_quorum(voters)} grants"
         denied = current.denied.values() if current else ()
         denials = sorted({each.why for each in denied})
         return f"{text} ({', '.join(denials)})" if denials else text
