@@ -39,7 +39,7 @@ MIN_RETRY_DELAY, MAX_RETRY_DELAY = 1.0, 60.0
 LEAVE_POLL_INTERVAL = 0.2
 """Seconds between checks whether all replicas have been handed over."""
 SETTING_FLAGS = {
-    "state": "folder for keys and documents (default /var/lib/tutti-node)",
+    "state": "folder for keys and signed config (default /var/lib/tutti-node)",
     "run": "folder for secrets and status (default /run/tutti-node)",
     "podman": "URL of Podman's API socket",
     "name": "node name to enrol with (default: the host name)",
@@ -94,7 +94,7 @@ def parser() -> argparse.ArgumentParser:
         ("events", _events, "show this device's event log"),
         ("renew", _renew, "renew this device's certificate now"),
         ("leave", _leave, "move replicas to neighbours before a shutdown"),
-        ("guard", _guard, "run the lease guard (started by systemd)"),
+        ("guard", _guard, "stop replicas whose lease expires (started by systemd)"),
         ("boot-ok", _boot_ok, "wait until this boot is healthy, then mark it as good"),
     ):
         commands.add_parser(name, help=text).set_defaults(command=function)
@@ -187,8 +187,8 @@ def _not_joined_error(path: Path | None, config: Settings) -> ConfigError:
     """Return the error for a device with neither a fleet nor a join file."""
     problem = f"cannot run: the device in {config.state} has not joined a fleet yet"
     if path is None:
-        return ConfigError(f"{problem}; run it with --join FILE once")
-    advice = "each device needs its own copy, and deletes it after joining"
+        return ConfigError(f"{problem}; run `edge-node run --join FILE` once")
+    advice = "each device needs its own copy of the join file, which is deleted after use"
     return ConfigError(f"{problem}, and there is no join file {path}; {advice}")
 
 
@@ -263,7 +263,7 @@ def _renew(_: argparse.Namespace, config: Settings) -> int:
         raise ConfigError(f"cannot renew: the device in {config.state} is not enrolled")
     learned: list[bytes] = []
     known = hub_discovery.configured_urls(config.hub, (), device.ledger)
-    last: EdgeError = Unreachable("cannot renew: no hub is known")
+    last: EdgeError = Unreachable("cannot renew the certificate: no hub URL is known; pass --hub")
     try:
         for url in hub_discovery.candidate_urls(device.ledger.fleet, known):
             try:
@@ -287,7 +287,7 @@ def _boot_ok(_: argparse.Namespace, config: Settings) -> int:
     from node.boot import bootcount
 
     if not bootcount.is_boot_counted(Path("/")):
-        print("edge-node: boot counting is not active; nothing to do", file=sys.stderr)
+        print("edge-node: boot counting is off; no need to mark this boot as good", file=sys.stderr)
         return 0
     bootcount.wait_until_stable(config, time.sleep)
     bootcount.mark_boot_good()

@@ -61,8 +61,8 @@ def read(run: Path) -> dict[str, Any]:
     """Return the daemon's status; raise `ConfigError` when it never ran here."""
     content = files.read(run / STATUS_FILE, at_most=MAX_STATUS_FILE_BYTES)
     if content is None:
-        problem = f"cannot read the status: no edge-node has written one in {run}"
-        raise ConfigError(f"{problem}; start it, or name its folder with --run")
+        problem = f"cannot read the status: edge-node has not written a status file in {run}"
+        raise ConfigError(f"{problem}; start edge-node, or pass its runtime folder with --run")
     return dict(msgspec.json.decode(content, type=dict[str, Any]))
 
 

@@ -310,7 +310,7 @@ def _signal_number(signal: str) -> int:
     number = SIGNALS.get(signal.removeprefix("SIG"), 0)
     if signal and not number:
         supported = ", ".join(SIGNALS)
-        raise ConfigError(f"cannot stop by signal {signal!r}: use one of {supported}")
+        raise ConfigError(f"unsupported stop signal {signal!r}: use one of {supported}")
     return number
 
 

@@ -40,7 +40,7 @@ def install(folder: Path) -> None:
         for name, source in sources.items():
             files.write(folder / name, Path(source).read_bytes(), mode=EXECUTABLE_MODE)
     except (OSError, subprocess.TimeoutExpired) as error:
-        problem = f"cannot copy the device's shell to {folder}: {error}"
+        problem = f"cannot copy the host's shell binary to {folder}: {error}"
         raise StoreError(problem) from error
 
 

@@ -219,7 +219,7 @@ class ImageVolumeMounts:
                 )
             elif container not in replaced:
                 problem = f"cannot inspect container {container[:12]} of {slot}"
-                raise RuntimeFailure(f"{problem}: it may be using the same volumes")
+                raise RuntimeFailure(f"{problem}: it may still use this replica's volumes")
         return list(siblings.values())
 
     def _containers(self, slot: str) -> list[str]:

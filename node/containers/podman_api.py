@@ -184,7 +184,7 @@ class PodmanApi:
     def _unreachable(self, cause: BaseException) -> Unreachable:
         advice = "is podman.socket enabled and started?"
         if shutil.which("podman") is None:
-            advice = "it is not installed: install the package podman"
+            advice = "Podman is not installed: install the package podman"
         return Unreachable(f"cannot reach Podman at {self.url}: {cause}; {advice}")
 
 

@@ -151,7 +151,7 @@ def _target(health: Health) -> str:
 def _error_text(error: OSError) -> str:
     """Return the kernel's error text, which asyncio replaces with its own."""
     if error.errno is None:
-        return "none of the host's addresses responds"
+        return "connection failed on every IP address of the host"
     return os.strerror(error.errno) if error.errno > 0 else str(error.strerror)
 
 

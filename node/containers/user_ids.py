@@ -57,7 +57,7 @@ def extract_single_file(archive: bytes) -> str:
                 if file is not None and member.size <= MAX_PASSWD_FILE_BYTES:
                     return file.read().decode("utf-8", "replace")
     except tarfile.TarError as error:
-        raise RuntimeFailure(f"cannot read a file of an image: {error}") from error
+        raise RuntimeFailure(f"cannot read a file from the container image: {error}") from error
     raise ConfigError("cannot set the owner of secrets: /etc/passwd is not readable")
 
 
@@ -75,7 +75,7 @@ def _find(text: str, word: str) -> list[str] | None:
 def _number(word: str, entry: list[str] | None, field: int, user: str) -> int:
     if not word.isdecimal() and entry is None:
         problem = f"cannot give secrets to user {user!r}: the image has no such user"
-        raise ConfigError(problem + "; use one it has, or a number")
+        raise ConfigError(problem + "; use a user from the image, or a numeric UID")
     number = int(word) if word.isdecimal() else int((entry or [])[field])
     if number > ID_MAX:
         raise ConfigError(f"cannot give secrets to user {user!r}: ID out of range")

@@ -179,8 +179,8 @@ class Vault:
 
     def _check(self) -> None:
         if not self._is_memory():
-            problem = f"cannot keep secrets in {self.root}: it is not in memory; "
-            raise ConfigError(problem + "mount a tmpfs there, or choose a folder on one")
+            problem = f"cannot keep secrets in {self.root}: the folder is on disk, not in memory; "
+            raise ConfigError(problem + "mount a tmpfs at that path, or choose a folder on a tmpfs")
 
     def _failure(self, verb: str, error: OSError) -> RuntimeFailure:
         return RuntimeFailure(f"cannot {verb} secrets in {self.root}: {error.strerror}")

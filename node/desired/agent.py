@@ -84,7 +84,9 @@ class Agent:
         self.rollouts = RolloutManager(device=self.device, emit_event=self.emit_event)
         self.rollouts.load()
         for name in self.device.store.damaged:
-            self.emit_event("damaged", name, "moved to damaged/; the hub will send it again")
+            self.emit_event(
+                "damaged", name, "corrupt file moved to damaged/; the hub will resend it"
+            )
         for name in self.device.store.repaired:
             self.emit_event("damaged", name, "restored from its copy")
         self._load_revisions()

@@ -229,7 +229,7 @@ def _is_dropped_by_rollback(
 
 
 def _refuse_removal(place: ReplicaPlace) -> Refused:
-    problem = f"cannot remove {place.slot}: no signed change allows the hub to do so"
+    problem = f"cannot remove {place.slot}: no operator has signed its removal"
     return Refused(reason="takes-away", problem=problem, kind="assignment")
 
 

@@ -126,7 +126,7 @@ class DocumentVerifier(Struct, kw_only=True):
         if isinstance(verdict, Refused) or self._is_allowed_kind(verdict):
             return verdict
         kind = documents.kind_of(type(verdict.document))
-        problem = f"a device does not accept a {kind} from others"
+        problem = f"devices do not accept incoming documents of kind {kind}"
         return Refused(reason="wrong-kind", problem=problem, kind=kind)
 
     def _check_locally(self, verdict: Verdict) -> Verdict:

@@ -63,7 +63,9 @@ def resolve_device(name: str, root: Path) -> ResolvedDevice | None:
         return ResolvedDevice(path=_host_path(str(path), root), nodes=nodes, is_folder=is_folder)
     if path.exists():
         problem = f"cannot pass {name} to a container: not a character device"
-        raise ConfigError(f"{problem}; mount it, and name its folder in `volumes`")
+        raise ConfigError(
+            f"{problem}; for a disk, mount it on the host and list the folder in `volumes`"
+        )
     return None
 
 

@@ -74,7 +74,7 @@ class Device(Struct, frozen=True, kw_only=True):
         me = self.identity
         document = self.store.document(f"secret/{name}/{me.device}")
         if not isinstance(document, Secret):
-            problem = f"cannot open secret {name}: its file is not on this disk"
+            problem = f"cannot decrypt secret {name}: its file is not on this disk"
             raise TrustError("not-sealed-to-us", problem)
         return trust.open_secret(document, me.seal, self.ledger)
 
@@ -129,7 +129,7 @@ def open_device(
     fleet, root = _anchor(folder)
     if not fleet:
         problem = f"cannot open {folder}: this device has not joined a fleet yet"
-        raise ConfigError(f"{problem}; run it with --join FILE once")
+        raise ConfigError(f"{problem}; run `edge-node run --join FILE` once")
     keys = identity.load(folder / KEYS_FILE) or identity.create(folder / KEYS_FILE, random)
     ledger = Ledger(fleet=fleet, anchor=root, me=keys.device)
     store = StateStore(folder)
@@ -190,4 +190,4 @@ def _pin_fleet(folder: Path, join: JoinFile) -> None:
         return
     if pinned[0] != join.fleet:
         problem = f"cannot join fleet {join.fleet!r}: this device is in {pinned[0]!r}"
-        raise ConfigError(f"{problem}; move {folder} aside to start over")
+        raise ConfigError(f"{problem}; move {folder} aside to join another fleet")

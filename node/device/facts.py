@@ -187,7 +187,7 @@ def find_podman_problem(
     podman_arch = str(host.get("arch") or "")
     if podman_arch and podman_arch != architecture.partition("/")[0]:
         problem = f"cannot run containers: Podman is built for {podman_arch}"
-        return f"{problem}, edge-node for {architecture}; install matching builds"
+        return f"{problem}, but edge-node for {architecture}; install both for the same CPU"
     version = str((info.get("version") or {}).get("Version") or "")
     major = int(digits) if (digits := version.partition(".")[0]).isdigit() else 0
     is_netavark = host.get("networkBackend") == "netavark"

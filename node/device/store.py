@@ -207,7 +207,7 @@ class StateStore:
         path = self.folder / "boot"
         content = files.read(path, at_most=32) or b"0"
         if not content.isdigit():
-            raise StoreError(f"cannot read the boot counter in {path}; write a higher number there")
+            raise StoreError(f"boot counter {path} is corrupt; set it above its last value")
         number = max(int(content), at_least_after) + 1
         files.write(path, b"%d" % number)
         return number

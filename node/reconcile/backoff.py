@@ -134,7 +134,7 @@ def min_uptime_reached_at(record: RestartRecord) -> float:
 def exit_reason(container: Container) -> str:
     """Return why a container last exited, as a message for users."""
     if container.is_lost:
-        return "the container's process is gone and Podman did not notice"
+        return "the container's process has exited, but Podman still lists it as running"
     return container.exit_reason or f"ended with exit code {container.exit_code}"
 
 

@@ -442,7 +442,9 @@ class Reconciler(Struct, kw_only=True):
             return
         known = (each.id for each in snapshot.containers)
         for orphan in processes.find_orphans(running, known):
-            self.agent.emit_event("orphan", orphan.name, "killed a container that Podman had lost")
+            self.agent.emit_event(
+                "orphan", orphan.name, "killed an orphaned container that Podman no longer lists"
+            )
             processes.kill_orphan(orphan)
 
     def _open_secrets(self, replica: Replica) -> dict[str, bytes]:

@@ -160,7 +160,7 @@ class BakeTracker(Struct):
         }
         self.state = msgspec.structs.replace(self.state, watched=watched)
         exhausted = [slot for slot, each in watched.items() if each.starts >= MAX_DAEMON_STARTS]
-        reason = f"device or daemon started {MAX_DAEMON_STARTS} times during its bake time"
+        reason = f"device or daemon started {MAX_DAEMON_STARTS} times before the revision passed"
         failed = (self.mark_failed(slot, reason, at) for slot in exhausted)
         return tuple(each for each in failed if each is not None)
 

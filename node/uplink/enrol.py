@@ -73,7 +73,7 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
     if name in NO_DEVICE:
         problem = f"cannot enrol as {name!r}: that name is reserved for the hub"
         raise ConfigError(f"{problem}; choose another with --name")
-    last: EdgeError = Unreachable("cannot enrol: no hub is known and mDNS found none")
+    last: EdgeError = Unreachable("cannot enrol: no hub URL is configured and mDNS found no hub")
     for url in hubs:
         try:
             _enrol_at(device, join, name, url)
@@ -221,7 +221,7 @@ def _expected_name(url: str, trust: Trust) -> str:
 def _verify_voucher(device: Device, join: JoinFile) -> Accepted | Known:
     verdict = judge(join.voucher, device.ledger, device.clock())
     if isinstance(verdict, Refused) or not isinstance(verdict.document, Voucher):
-        problem = verdict.problem if isinstance(verdict, Refused) else "it has no join token"
+        problem = verdict.problem if isinstance(verdict, Refused) else "the file has no join token"
         raise TrustError("unknown-voucher", f"cannot use the join file: {problem}")
     return verdict
 

@@ -37,7 +37,7 @@ class HubProxy(Struct, kw_only=True):
             hub = await self._listen(_hub, self.port)
             broker = await self._listen(_broker, self.port + 1)
         except OSError as error:
-            problem = f"cannot proxy neighbours to the hub: {error}"
+            problem = f"cannot start the hub proxy for neighbouring devices: {error}"
             self.agent.emit_event("weak", "network", problem)
             return
         async with hub, broker:
@@ -81,7 +81,7 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
     while chunk := await reader.read(CHUNK_BYTES):
         writer.write(chunk)
         await writer.drain()
-    raise EOFError("one side closed the connection")
+    raise EOFError("the neighbour or the hub closed the proxied connection")
 
 
 def _hub(site: HubSite) -> tuple[str, int]:
