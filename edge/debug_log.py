@@ -17,9 +17,11 @@ if TYPE_CHECKING:
     import logging
 
 LEVELS = ("info", "debug")
-VARIABLE = "EDGE_LOG_LEVEL"
+LOG_LEVEL_ENV_VAR = "EDGE_LOG_LEVEL"
 MAX_LINE_CHARS = 3000  # less than a page, which a writable pipe accepts without blocking
-OPTION_HELP = f"Use debug to log requests to stderr (default: ${VARIABLE}, or info)."
+LOG_LEVEL_OPTION_HELP = (
+    f"Use debug to log requests to stderr (default: ${LOG_LEVEL_ENV_VAR}, or info)."
+)
 
 _logger: "logging.Logger | None" = None
 
@@ -32,9 +34,9 @@ def configure(level: str | None, *, may_block: bool = True) -> None:
     because a stalled journal must not freeze it.
     """
     global _logger  # noqa: PLW0603 - one switch for the whole process
-    level = (level or os.environ.get(VARIABLE) or "info").lower()
+    level = (level or os.environ.get(LOG_LEVEL_ENV_VAR) or "info").lower()
     if level not in LEVELS:
-        sys.stderr.write(f"warning: ignoring {VARIABLE}={level!r}; use info or debug\n")
+        sys.stderr.write(f"warning: ignoring {LOG_LEVEL_ENV_VAR}={level!r}; use info or debug\n")
     _logger = None
     if level == "debug":
         import logging  # noqa: PLC0415 - see the module's docstring

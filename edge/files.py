@@ -33,7 +33,7 @@ def write(path: Path, content: bytes, *, mode: int = PRIVATE_MODE) -> None:
         raise StoreError(problem) from error
 
 
-def write_volatile(path: str, content: bytes) -> None:
+def write_without_fsync(path: str, content: bytes) -> None:
     """Atomically replace a file on a tmpfs, without fsync; raise `StoreError`.
 
     This takes a seventh of the time of `write`, and is meant for files that a single
@@ -82,7 +82,7 @@ def read(path: Path, *, at_most: int) -> bytes | None:
     return content
 
 
-def read_small(path: str) -> str:
+def read_small_file_or_empty(path: str) -> str:
     """Read a small file in /proc, /sys or a tmpfs; return "" on any error.
 
     This takes a third of the time of `Path.read_text`; devices poll dozens of files.
@@ -102,17 +102,19 @@ def read_small(path: str) -> str:
     return content.decode(errors="replace")
 
 
-def check_format(folder: Path, supported: int, program: str) -> None:
+def check_state_format_version(folder: Path, supported: int, program: str) -> None:
     """Raise `StoreError` if a state folder's format version is newer than ``supported``.
 
     A release that changes the format first writes the new number to the folder.
     """
     stored = (read(folder / FORMAT_FILE, at_most=FORMAT_MAX) or b"").strip()
     if stored.isdigit() and int(stored) > supported:
-        raise newer_format_error(folder, stored.decode(), supported, program)
+        raise newer_state_format_error(folder, stored.decode(), supported, program)
 
 
-def newer_format_error(path: Path | str, found: str, reads: object, program: str) -> StoreError:
+def newer_state_format_error(
+    path: Path | str, found: str, reads: object, program: str
+) -> StoreError:
     """Return the error for stored state whose format is too new for this release."""
     problem = f"cannot use {path}: it has format {found}, this {program} reads {reads}"
     advice = "install the newer release again, or restore a backup from before the upgrade"
@@ -130,7 +132,7 @@ def remove(path: Path) -> None:
         raise StoreError(f"cannot remove {path}: {error.strerror}") from error
 
 
-def remove_temporary(folder: Path) -> None:
+def remove_temporary_files(folder: Path) -> None:
     """Delete the temporary files of interrupted writes; call before writing there.
 
     Raises `StoreError`. A missing folder is ignored.

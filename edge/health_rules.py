@@ -21,7 +21,7 @@ class Diagnosis(NamedTuple):
     advice: str
 
 
-def check_operator_key(operator: str, seconds_left: float) -> Diagnosis | None:
+def check_operator_key_expiry(operator: str, seconds_left: float) -> Diagnosis | None:
     """Return a diagnosis if the operator's key has expired or expires soon."""
     if seconds_left > KEY_EXPIRY_WARNING:
         return None
@@ -31,13 +31,13 @@ def check_operator_key(operator: str, seconds_left: float) -> Diagnosis | None:
     )
 
 
-def missing_secret(name: str) -> Diagnosis:
+def diagnose_missing_secret(name: str) -> Diagnosis:
     """Return the diagnosis for a secret that a workload uses but that is not set."""
     advice = f"edgectl secret set {name} --from-file FILE"
     return Diagnosis(f"secret {name} is used but was never set", advice)
 
 
-def disk_advice(device: str) -> str:
+def low_disk_space_advice(device: str) -> str:
     """Return the advice for a device that is low on disk space."""
     return f"run `podman system df -v` on {device} to see what uses the space"
 

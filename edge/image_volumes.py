@@ -9,12 +9,12 @@ from collections.abc import Iterable
 from edge.model import Workload
 
 
-def normalize(path: str) -> str:
+def normalize_volume_path(path: str) -> str:
     """Return a `VOLUME` path as mounted: ``/data/`` and ``data`` are ``/data``."""
     return posixpath.normpath(f"/{path.lstrip('/')}")
 
 
-def unmounted_paths(workload: Workload, declared: Iterable[str]) -> tuple[str, ...]:
+def unmounted_volume_paths(workload: Workload, declared: Iterable[str]) -> tuple[str, ...]:
     """Return the image's `VOLUME` paths that the workload mounts nothing on.
 
     The device creates a volume for each. Only a volume or tmpfs on exactly the same
@@ -25,4 +25,8 @@ def unmounted_paths(workload: Workload, declared: Iterable[str]) -> tuple[str, .
         return ()
     covered = {each.target for each in workload.volumes}
     covered |= {each.target for each in workload.tmpfs}
-    return tuple(sorted({*map(normalize, declared)} - {*map(normalize, covered), "/"}))
+    return tuple(
+        sorted(
+            {*map(normalize_volume_path, declared)} - {*map(normalize_volume_path, covered), "/"}
+        )
+    )

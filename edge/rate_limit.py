@@ -36,6 +36,6 @@ class TokenBucket:
         self.tokens -= 1.0
         return True
 
-    def refund(self) -> None:
+    def refund_token(self) -> None:
         """Return one token to the bucket, for a request that should not count to the limit."""
         self.tokens = min(self.rate.burst, self.tokens + 1.0)

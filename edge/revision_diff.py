@@ -15,8 +15,8 @@ from edge import units
 from edge.documents import Deployment
 from edge.model import Image, Port, Serve, Tmpfs, Ulimit, Volume, Workload
 from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
-from edge.text_utils import join_some, pluralise
-from edge.units import exact_duration
+from edge.text_utils import join_truncated, pluralise
+from edge.units import format_exact_duration
 
 DiffKind = Literal["added", "removed", "changed"]
 DIGEST_CHARS_SHOWN = 12  # enough to compare by eye
@@ -106,13 +106,13 @@ def format_served_port(served: Serve) -> str:
 def format_volume(mount: Volume) -> str:
     """Format a volume mount in manifest syntax."""
     if mount.size:
-        return f"{mount.source}:{units.exact_size(mount.size)}"
+        return f"{mount.source}:{units.format_exact_size(mount.size)}"
     return f"{mount.source}:{mount.target}{':ro' if mount.read_only else ''}"
 
 
 def format_tmpfs(mount: Tmpfs) -> str:
     """Format a tmpfs mount in manifest syntax."""
-    size = f"size={units.exact_size(mount.size)}" if mount.size else ""
+    size = f"size={units.format_exact_size(mount.size)}" if mount.size else ""
     mode = f"mode={mount.mode:o}" if mount.mode else ""
     options = ",".join(filter(None, (size, mode, "exec" if mount.exec else "")))
     return f"{mount.target}:{options}" if options else mount.target
@@ -127,7 +127,7 @@ def format_ulimit(value: Ulimit) -> str:
 
 def format_wave(value: Wave) -> str:
     """Format a rollout wave: its named devices, then its percentage."""
-    names = join_some(value.nodes)
+    names = join_truncated(value.nodes)
     share = f"{units.format_number(value.share * 100 / WHOLE)}%" if value.share else ""
     return " and ".join(part for part in (names, share) if part) or "no devices"
 
@@ -186,7 +186,7 @@ def _entries(value: object) -> Iterator[tuple[str, object]]:
 def _format_value(path: str, value: object) -> str:
     """Format a value in manifest syntax, "" if it is not set."""
     if value is None or value in ((), ""):
-        return '""' if value == "" and path.partition(".")[0] in KEY_VALUE_TABLES else ""
+        return '""' if value == "" and path.partition(".")[0] in KEY_VALUE_MANIFEST_TABLES else ""
     if path.startswith(FILES_PATH_PREFIX):
         return _file(str(value))
     formatter = FORMATTERS_BY_PATH.get(path) or FORMATTERS_BY_TYPE.get(type(value))
@@ -208,7 +208,7 @@ def _unless_zero(formatter: Callable[[Any], str]) -> Callable[[Any], str]:
     return lambda value: formatter(value) if value else ""
 
 
-KEY_VALUE_TABLES = frozenset({"env", "require", "prefer", "secrets"})
+KEY_VALUE_MANIFEST_TABLES = frozenset({"env", "require", "prefer", "secrets"})
 """Tables in which an empty string is a real value, not an unset one."""
 FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = {
     Image: format_image,
@@ -222,10 +222,14 @@ FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = {
 }
 BYTE_SIZE_FIELD_PATHS = ("resources.memory", "resources.ephemeral_storage", "shm_size", "log.size")
 FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = {
-    **dict.fromkeys(BYTE_SIZE_FIELD_PATHS, _unless_zero(units.exact_size)),
+    **dict.fromkeys(BYTE_SIZE_FIELD_PATHS, _unless_zero(units.format_exact_size)),
     "resources.cpus": _unless_zero(units.format_number),
     "scale.cpu": "{}%".format,
-    **dict.fromkeys(("lease", "stop_after", "window.lasts", "window.spread"), exact_duration),
-    **dict.fromkeys(("health.every", "health.timeout", "health.start_period"), exact_duration),
-    **dict.fromkeys(("healthy_for", "progress_deadline", "keep_for"), exact_duration),
+    **dict.fromkeys(
+        ("lease", "stop_after", "window.lasts", "window.spread"), format_exact_duration
+    ),
+    **dict.fromkeys(
+        ("health.every", "health.timeout", "health.start_period"), format_exact_duration
+    ),
+    **dict.fromkeys(("healthy_for", "progress_deadline", "keep_for"), format_exact_duration),
 }

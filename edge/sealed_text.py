@@ -11,7 +11,7 @@ from edge.errors import TrustError
 from edge.model import SealedText
 
 
-def seal(text: str, readers: Iterable[str]) -> SealedText | None:
+def encrypt_text(text: str, readers: Iterable[str]) -> SealedText | None:
     """Encrypt text so that only the owners of the given public keys can read it.
 
     Returns None if the text is empty or there is no valid reader.
@@ -26,7 +26,7 @@ def seal(text: str, readers: Iterable[str]) -> SealedText | None:
     )
 
 
-def unseal(sealed: SealedText, public: str, opener: sealing.Opener) -> str:
+def decrypt_text(sealed: SealedText, public: str, opener: sealing.Opener) -> str:
     """Decrypt text that `seal` encrypted; ``public`` is the reader's public encryption key.
 
     Raises `TrustError` if the text was not sealed to this key, or is damaged.

@@ -13,11 +13,11 @@ _SYSTEM_FOLDERS = """
 /bin /boot /dev /etc /home /lib /lib64 /media /mnt /opt /proc /root /run /sbin /srv
 /sys /tmp /usr /usr/bin /usr/lib /usr/local /usr/sbin /var /var/lib
 """
-SYSTEM_FOLDERS = frozenset(_SYSTEM_FOLDERS.split())
+CONTAINER_SYSTEM_FOLDERS = frozenset(_SYSTEM_FOLDERS.split())
 """Folders that a container cannot run without, so no mount may hide them."""
 
 
-def readable_paths(workload: Workload) -> frozenset[str]:
+def world_readable_secret_paths(workload: Workload) -> frozenset[str]:
     """Return the secret files that every user in the container may read."""
     return frozenset(
         path
@@ -26,7 +26,7 @@ def readable_paths(workload: Workload) -> frozenset[str]:
     )
 
 
-def paths_needing_feature(workload: Workload) -> tuple[str, ...]:
+def singly_mounted_secret_paths(workload: Workload) -> tuple[str, ...]:
     """Return the secret files that must be mounted singly, not with their whole folder.
 
     Devices without `SECRET_FILES_FEATURE` always mount the folder, and so do virtual
@@ -37,7 +37,7 @@ def paths_needing_feature(workload: Workload) -> tuple[str, ...]:
     mounts = [each.target for each in workload.volumes]
     mounts += (each.target for each in workload.tmpfs)
     mounts += workload.files
-    readable = readable_paths(workload)
+    readable = world_readable_secret_paths(workload)
     paths = (each for each in workload.secrets.values() if each.startswith("/"))
     return tuple(sorted(path for path in paths if path in readable or _hides(path, mounts)))
 
@@ -46,4 +46,4 @@ def _hides(path: str, mounts: list[str]) -> bool:
     """Return whether the folder of ``path`` is a system folder or holds a mount."""
     folder = path.rpartition("/")[0]
     is_shared = any(f"{each}/".startswith(f"{folder}/") for each in mounts)
-    return is_shared or not folder or folder in SYSTEM_FOLDERS
+    return is_shared or not folder or folder in CONTAINER_SYSTEM_FOLDERS

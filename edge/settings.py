@@ -64,7 +64,7 @@ class SettingsReader:
             raise ConfigError(f"cannot use {unknown[0]!r} in {source}: expected one of {known}")
         return {key: self.check(key, value, source) for key, value in table.items()}
 
-    def unknown_variables(self, environment: Mapping[str, str]) -> tuple[str, ...]:
+    def unknown_env_var_messages(self, environment: Mapping[str, str]) -> tuple[str, ...]:
         """Return a message for each prefixed environment variable that names no setting."""
         known = sorted(name.upper() for name in self.names)
         suffixes = (e.removeprefix(self.prefix) for e in environment if e.startswith(self.prefix))
@@ -72,7 +72,7 @@ class SettingsReader:
         return tuple(_unknown_variable_message(self.prefix, suffix, known) for suffix in unknown)
 
 
-def update_text(text: str, values: Mapping[str, str]) -> str:
+def update_settings_text(text: str, values: Mapping[str, str]) -> str:
     """Return a settings file with these values set and all other lines unchanged."""
     assignment = re.compile(rf"\s*({'|'.join(map(re.escape, values))})\s*=")
     unchanged = [line for line in text.splitlines() if not values or not assignment.match(line)]
@@ -80,7 +80,7 @@ def update_text(text: str, values: Mapping[str, str]) -> str:
     return "".join(f"{line}\n" for line in (*unchanged, *lines))
 
 
-def invalid_setting(key: str, value: object, source: str, reason: str) -> ConfigError:
+def invalid_setting_error(key: str, value: object, source: str, reason: str) -> ConfigError:
     return ConfigError(f"cannot use {key} = {value!r} in {source}: {reason}")
 
 

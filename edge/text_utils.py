@@ -55,10 +55,10 @@ def explain_toml_error(text: str, error: ValueError) -> str:
     line, column = int(position[1]), int(position[2])
     if "key part" in message and _character_at(text, line, column) in {"", "}"}:
         return f"{message}; write an inline table on one line, without a trailing comma"
-    return message + pasted_character_hint(text, line, column)
+    return message + lookalike_character_hint(text, line, column)
 
 
-def pasted_character_hint(text: str, line: int, column: int) -> str:
+def lookalike_character_hint(text: str, line: int, column: int) -> str:
     """Return a hint for a stray character from copy and paste, else "".
 
     Web pages and documents use typographic spaces and quotes.
@@ -95,7 +95,7 @@ def sanitise_output(text: str) -> str:
     return replace_unprintable(shown)
 
 
-def one_line(text: str, at_most: int = LINE_LENGTH_MAX) -> str:
+def to_single_line(text: str, at_most: int = LINE_LENGTH_MAX) -> str:
     """Collapse text to one printable line of at most ``at_most`` characters.
 
     Runs of spaces are collapsed too, because a terminal would wrap them to a new line.
@@ -106,7 +106,9 @@ def one_line(text: str, at_most: int = LINE_LENGTH_MAX) -> str:
     return words if len(words) <= at_most else words[: at_most - 1] + ELLIPSIS
 
 
-def join_some(texts: Iterable[str], at_most: int = LIST_ITEMS_SHOWN, separator: str = ", ") -> str:
+def join_truncated(
+    texts: Iterable[str], at_most: int = LIST_ITEMS_SHOWN, separator: str = ", "
+) -> str:
     """Join the first items and add "and N more", unless only one would be left out."""
     items = list(texts)
     more = len(items) - at_most

@@ -10,10 +10,10 @@ KIB, MIB, GIB = 1024, 1024**2, 1024**3
 MINUTE, HOUR, DAY = 60.0, 3600.0, 86_400.0
 SIZE_UNITS = ((GIB, "GiB"), (MIB, "MiB"), (KIB, "KiB"))
 TIME_UNITS = ((3600, "h"), (60, "m"), (1, "s"))
-SHOW_DECIMAL_BELOW = 10  # larger numbers are shown without a decimal
+DECIMAL_DISPLAY_THRESHOLD = 10  # larger numbers are shown without a decimal
 
 
-def exact_size(count: int) -> str:
+def format_exact_size(count: int) -> str:
     """Format bytes in the largest unit that is exact: ``32MiB``."""
     for unit, name in SIZE_UNITS:
         if count and count % unit == 0:
@@ -21,7 +21,7 @@ def exact_size(count: int) -> str:
     return str(count)
 
 
-def exact_duration(seconds: float) -> str:
+def format_exact_duration(seconds: float) -> str:
     """Format seconds in the largest unit that is exact: ``90s``, ``500ms``."""
     for unit, name in TIME_UNITS:
         if seconds and seconds % unit == 0:
@@ -40,7 +40,7 @@ def format_number(value: float) -> str:
 def format_mib(count: int) -> str:
     """Format bytes as rounded MiB: ``0 MiB``, ``3.4 MiB``, ``120 MiB``."""
     mib = count / MIB
-    return f"{mib:.1f} MiB" if 0 < mib < SHOW_DECIMAL_BELOW else f"{mib:.0f} MiB"
+    return f"{mib:.1f} MiB" if 0 < mib < DECIMAL_DISPLAY_THRESHOLD else f"{mib:.0f} MiB"
 
 
 def format_size(count: float) -> str:
@@ -48,11 +48,11 @@ def format_size(count: float) -> str:
     for unit, name in SIZE_UNITS:
         if count >= unit:
             amount = count / unit
-            return f"{amount:.{int(amount < SHOW_DECIMAL_BELOW)}f} {name}"
+            return f"{amount:.{int(amount < DECIMAL_DISPLAY_THRESHOLD)}f} {name}"
     return f"{count:.0f} B"
 
 
-def format_restarts(reason: str, restarts: int) -> str:
+def format_reason_with_restarts(reason: str, restarts: int) -> str:
     """Join the reason why a replica is unhealthy with its restart count."""
     count = pluralise(restarts, "restart") if restarts else ""
     return ", ".join(filter(None, (reason, count)))

@@ -5,14 +5,14 @@ from urllib.parse import urlsplit
 from edge.model import Serve, Workload
 
 KVM_DEVICE = "/dev/kvm"
-DISKS_FOLDER = "/disks"
+DATA_DISKS_FOLDER = "/disks"
 """Where the QEMU container mounts the volumes, each holding one data disk."""
 QEMU_IMAGE = "tutti-qemu:1"
 """The name of the QEMU image. Its tag is raised when devices start it differently."""
 CONSOLE_PROGRAM = "/tutti/console"
 """The program in the QEMU image that opens the guest's console."""
 STOP_TIMEOUT = 60.0  # seconds; a whole system shuts down
-START_PERIOD = 300.0  # seconds; otherwise health probes would kill a booting guest
+HEALTH_CHECK_START_PERIOD = 300.0  # seconds; otherwise health probes would kill a booting guest
 HTTP_PORT = 80
 
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from hub.store.database import Database
 
 EXIT_FAILURE, EXIT_NOT_FOUND = 1, 3
-ADOPTION_CODE_BYTES = 15  # 120 bits, too many to guess
+ONE_TIME_CODE_BYTES = 15  # 120 bits, too many to guess
 ROOT_KEY_FINGERPRINT_PATTERN = re.compile(r"(?:sha256:)?([0-9a-f]{64})")
 PRIVATE_UMASK = 0o077  # new files are readable by their owner only
 CommandHandler = Callable[[argparse.Namespace, Settings], int]
@@ -36,7 +36,9 @@ def main(arguments: Sequence[str] | None = None) -> None:
     debug_log.configure(options.log_level, may_block=False)
     os.umask(PRIVATE_UMASK)
     try:
-        _check_unknown_variables(settings.SETTINGS_READER.unknown_variables(os.environ), options)
+        _check_unknown_variables(
+            settings.SETTINGS_READER.unknown_env_var_messages(os.environ), options
+        )
         flags = {name: getattr(options, name, None) for name in SETTING_FLAGS}
         code = COMMANDS[options.verb](options, settings.load(os.environ, flags))
     except* EdgeError as errors:
@@ -65,9 +67,9 @@ def _needs_hub(command: CommandHandler) -> CommandHandler:
     def run(options: argparse.Namespace, config: Settings) -> int:
         from hub.keys import identity
 
-        if identity.exists(config.state):
+        if identity.hub_identity_exists(config.state):
             return command(options, config)
-        remedy = f"run `{settings.command_line('init', config.state)}`"
+        remedy = f"run `{settings.format_edge_hub_command('init', config.state)}`"
         print(f"edge-hub: cannot find a hub in {config.state}; {remedy}", file=sys.stderr)
         return EXIT_NOT_FOUND
 
@@ -77,7 +79,7 @@ def _needs_hub(command: CommandHandler) -> CommandHandler:
 def _init(options: argparse.Namespace, config: Settings) -> int:
     """Create a hub in a folder that is empty or holds an unfinished one."""
     config, info = _create_hub(config, _parse_root_fingerprint(options.root))
-    start = settings.command_line("run", config.state)
+    start = settings.format_edge_hub_command("run", config.state)
     print(f"created a hub in {config.state}; start it with `{start}`", file=sys.stderr)
     _print_info(options, config, info)
     return 0
@@ -93,14 +95,14 @@ def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object
     from hub.store.records import WriteBatch
     from netmesh import addresses, netlink
 
-    local = addresses.ranked_addresses(netlink.read_network_state())
+    local = addresses.addresses_by_preference(netlink.read_network_state())
     config = _with_url(config, local)
     identity.create_certificates(config.state, config.certificate_names(local), time.time())
     files.remove(config.state / SQLITE_FILE)
-    code = "" if root else secrets.token_urlsafe(ADOPTION_CODE_BYTES)
+    code = "" if root else secrets.token_urlsafe(ONE_TIME_CODE_BYTES)
     with closing(connect.open_database(config)) as store:
-        connect.check_replaceable(store.engine.name, store.meta(), "")
-        key = identity.new_key()
+        connect.check_safe_to_overwrite(store.engine.name, store.meta(), "")
+        key = identity.generate_signing_key()
         owner = {connect.OWNER_META_KEY: key.public} if config.database else {}
         files.write(config.state / SETTINGS_FILE, settings.render_toml(config).encode())
         store.commit(
@@ -114,7 +116,7 @@ def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object
         )
     hub_keys = identity.write_signing_key(config.state, key)
     backup.chown_to_folder_owner(config.state)
-    return config, _hub_info(config, identity.fingerprint(hub_keys), code)
+    return config, _hub_info(config, identity.server_cert_fingerprint(hub_keys), code)
 
 
 def _install(options: argparse.Namespace, config: Settings) -> int:
@@ -164,7 +166,9 @@ def _status(options: argparse.Namespace, config: Settings) -> int:
         meta = store.meta()
     hub_keys = identity.load(config.state)
     info = _hub_info(
-        config, identity.fingerprint(hub_keys), meta.get(adoption.META_ADOPTION_CODE, "")
+        config,
+        identity.server_cert_fingerprint(hub_keys),
+        meta.get(adoption.META_ADOPTION_CODE, ""),
     )
     info["key"], info["fleet"] = hub_keys.key.public, meta.get(FLEET_NAME_META_KEY, "")
     info["database"], info["running"] = store.engine.name, _is_running(config)
@@ -199,10 +203,10 @@ def _broker(options: argparse.Namespace, config: Settings) -> int:
         hub_keys = identity.load(config.state)
         address = settings.parse_broker_url(config.broker_url)
         hosts = tuple(options.host or (address.host,))
-        request = export.ExportRequest(
+        request = export.BrokerExportOptions(
             folder=options.folder, hosts=hosts, port=address.port, product=options.kind
         )
-        contents = export.build_files(hub_keys, store, request, time.time())
+        contents = export.build_broker_config_files(hub_keys, store, request, time.time())
     print(export.write_files(options.folder, contents), file=sys.stderr)
     if product := export.UNTESTED_BROKERS.get(options.kind):
         problem = f"this configuration has not been tested against {product}"
@@ -249,7 +253,7 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     from hub.store import backup
     from hub.store.connect import SQLITE_FILE
 
-    contents = backup.read_files(options.file)
+    contents = backup.read_files_from_backup(options.file)
     flags = {name: getattr(options, name) for name in SETTING_FLAGS if name != "state"}
     overrides = {"state": config.state, **flags}
     config = settings.load(os.environ, overrides, contents.get(SETTINGS_FILE, b""))
@@ -269,7 +273,7 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     message = f"restored the hub in {config.state}, for {config.url}"
     if config.database:
         message += "; any fleet data already in PostgreSQL was left unchanged"
-    start = settings.command_line("run", config.state)
+    start = settings.format_edge_hub_command("run", config.state)
     print(f"{message}; start it with `{start}`", file=sys.stderr)
     return 0
 
@@ -282,7 +286,7 @@ def _move_database(options: argparse.Namespace, config: Settings) -> int:
     from hub.store import backup, move_database
 
     target = settings.parse_database_url(options.target, "the command line")
-    message = f"the fleet is in {settings.without_password(target) or 'SQLite'}"
+    message = f"the fleet is in {settings.redact_database_url(target) or 'SQLite'}"
     if target == config.database:
         print(f"{message} already", file=sys.stderr)
         return 0
@@ -290,7 +294,9 @@ def _move_database(options: argparse.Namespace, config: Settings) -> int:
         raise ConfigError("cannot move the database of a running hub: stop it first")
     with daemon.lock_state_folder(config.state):
         try:
-            old = move_database.move_data(config, target, identity.load(config.state).key.public)
+            old = move_database.move_to_new_database(
+                config, target, identity.load(config.state).key.public
+            )
         finally:
             backup.chown_to_folder_owner(config.state)
     print(f"{message} now, and {old} is no longer used; start the hub", file=sys.stderr)
@@ -304,7 +310,7 @@ def _certificate(options: argparse.Namespace, config: Settings) -> int:
     from hub.store import backup
 
     now = time.time()
-    ends_at = certificate.install(config.state, options.chain, options.key, now)
+    ends_at = certificate.install_certificate(config.state, options.chain, options.key, now)
     backup.chown_to_folder_owner(config.state)
     days = f"valid for {(ends_at - now) / DAY:.0f} days"
     where = (
@@ -320,7 +326,7 @@ def _pass_on(options: argparse.Namespace, config: Settings) -> int:
     from hub import daemon
 
     print(f"forwarding connections to {options.address}", file=sys.stderr)
-    asyncio.run(daemon.forward_connections(config, options.address))
+    asyncio.run(daemon.forward_to_moved_hub(config, options.address))
     return 0
 
 
@@ -333,7 +339,7 @@ def _open_database(config: Settings) -> Iterator["Database"]:
         if config.database:
             from hub.leader_election import candidate
 
-            candidate.check_database_owner(store, config)
+            candidate.verify_database_belongs_to_hub(store, config)
         yield store
 
 
@@ -358,7 +364,7 @@ def _with_url(config: Settings, local: tuple[str, ...]) -> Settings:
     api = config.api_address
     name = hostname.find_dns_name(local) if local and api.host in settings.WILDCARD_HOSTS else ""
     host = name or next(iter(config.listen_addresses(local)), settings.LOOPBACK[0])
-    return replace(config, url=f"https://{settings.url_host(host)}:{api.port}")
+    return replace(config, url=f"https://{settings.format_host_for_url(host)}:{api.port}")
 
 
 def _parse_root_fingerprint(text: str | None) -> str:

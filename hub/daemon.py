@@ -42,10 +42,10 @@ from hub.intake import adoption
 from hub.intake.work_queue import wait_for_event
 from hub.intake.writer import StateWriter
 from hub.keys import identity
-from hub.leader_election.candidate import LeaderCandidate, Leadership
+from hub.leader_election.candidate import ElectedLeaderContext, LeaderCandidate
 from hub.placement.gateways import RelayAddress
 from hub.relay import supervisor as relay
-from hub.settings import WILDCARD_HOSTS, Settings, command_line
+from hub.settings import WILDCARD_HOSTS, Settings, format_edge_hub_command
 from hub.store import connect
 from hub.store.database import Database
 from hub.store.database_thread import DatabaseThread
@@ -74,9 +74,9 @@ SCHEDULING_INTERVAL = 60.0
 """Seconds between scheduling decisions when nothing has changed."""
 MIN_SCHEDULING_DELAY = 0.1
 """Minimum seconds between a decision and the next one that a rollout requests."""
-RECOVERY_POLL_INTERVAL = 1.0
+RESTORE_STATUS_POLL_INTERVAL = 1.0
 """Seconds between checks whether a restored hub may resume signing."""
-SCHEDULING_PAUSE_FACTOR = 2.0
+SCHEDULER_IDLE_TO_BUSY_RATIO = 2.0
 """The pause after a background decision, as a multiple of the time it took."""
 RETRY_DELAY = 1.0
 
@@ -95,7 +95,7 @@ async def run(settings: Settings) -> None:
         while True:
             if settings.database:
                 candidate = LeaderCandidate(
-                    config=settings, lead=run_hub, check=check_clock, stop=stop, log=log
+                    config=settings, lead=run_hub, check=require_plausible_clock, stop=stop, log=log
                 )
                 must_restart = await candidate.run()
             else:
@@ -105,7 +105,9 @@ async def run(settings: Settings) -> None:
             log("restarting with the restored keys of the previous hub")
 
 
-async def _run_hub(settings: Settings, stop: asyncio.Event, leadership: Leadership | None) -> bool:
+async def _run_hub(
+    settings: Settings, stop: asyncio.Event, leadership: ElectedLeaderContext | None
+) -> bool:
     """Run the hub until it stops; return whether to restart it with restored keys.
 
     An operator sends such keys when this hub replaces a lost one.
@@ -116,8 +118,10 @@ async def _run_hub(settings: Settings, stop: asyncio.Event, leadership: Leadersh
         install_restored_keys(store, settings.state)
         hub_keys = identity.load(settings.state)
         if store.meta().get(connect.DB_STATUS_META_KEY):
-            connect.check_owner(store.engine.name, store.meta(), hub_keys.key.public)
-        local = addresses.ranked_addresses(netlink.read_network_state())
+            connect.check_database_belongs_to_hub(
+                store.engine.name, store.meta(), hub_keys.key.public
+            )
+        local = addresses.addresses_by_preference(netlink.read_network_state())
         hub_keys = identity.renew_server_certificate(
             hub_keys, settings.certificate_names(local), time.time()
         )
@@ -129,8 +133,8 @@ async def _run_hub(settings: Settings, stop: asyncio.Event, leadership: Leadersh
         writer.state.relay = (
             RelayAddress(host=relay_at.host, port=relay_at.port) if relay_at else None
         )
-        check_clock(writer.state, time.time())
-        storage.load(writer.history, settings.state, time.time(), log)
+        require_plausible_clock(writer.state, time.time())
+        storage.load_metrics_history(writer.history, settings.state, time.time(), log)
         # Exclude long-lived objects from garbage collection, which delays every response.
         gc.freeze()
         gc.set_threshold(GC_THRESHOLD)
@@ -148,7 +152,9 @@ def install_restored_keys(store: Database, folder: Path) -> None:
     if not meta.get(adoption.META_RESTORED_KEYS):
         return
     identity.import_keys(
-        folder, hubkeys.parse(meta[adoption.META_RESTORED_KEYS]), meta[adoption.META_RESTORED_CA]
+        folder,
+        hubkeys.parse_hub_keys(meta[adoption.META_RESTORED_KEYS]),
+        meta[adoption.META_RESTORED_CA],
     )
     owner = {connect.OWNER_META_KEY: identity.load(folder).key.public}
     store.commit(
@@ -156,13 +162,13 @@ def install_restored_keys(store: Database, folder: Path) -> None:
     )
 
 
-async def forward_connections(settings: Settings, target: str) -> None:
+async def forward_to_moved_hub(settings: Settings, target: str) -> None:
     """Forward connections to the hub's new machine until SIGTERM or SIGINT."""
     child_process.raise_open_file_limit(os.getpid(), MAX_OPEN_FILES)
     listeners = [settings.api_address]
     if settings.has_builtin_broker:
-        listeners.append(settings.builtin_broker)
-    await forwarding.run(listeners, target, _stop_signal())
+        listeners.append(settings.builtin_broker_address)
+    await forwarding.run_port_forwarding(listeners, target, _stop_signal())
 
 
 @contextmanager
@@ -176,12 +182,12 @@ def lock_state_folder(state: Path) -> Iterator[None]:
         problem = f"cannot run a hub from {state}: one is running already"
         raise ConfigError(problem) from error
     except FileNotFoundError as error:
-        init_command = command_line("init", state)
+        init_command = format_edge_hub_command("init", state)
         problem = f"cannot find a hub in {state}; run `{init_command}`"
         raise ConfigError(problem) from error
 
 
-def check_clock(state: HubState, now: float) -> None:
+def require_plausible_clock(state: HubState, now: float) -> None:
     """Refuse to start if the system clock is behind the latest time recorded in the fleet.
 
     With such a clock the broker rejects every client. One day is tolerated, because an operator's
@@ -195,7 +201,10 @@ def check_clock(state: HubState, now: float) -> None:
 
 
 async def _serve(
-    settings: Settings, writer: StateWriter, stop: asyncio.Event, leadership: Leadership | None
+    settings: Settings,
+    writer: StateWriter,
+    stop: asyncio.Event,
+    leadership: ElectedLeaderContext | None,
 ) -> None:
     hub_info = ApiInfo(
         url=settings.url,
@@ -206,31 +215,31 @@ async def _serve(
     )
     api = Api(writer, hub_info)
     dashboard = DashboardService(writer, api, hub_info)
-    context = identity.server_context(writer.identity)
+    context = identity.server_tls_context(writer.identity)
     address, counters = settings.api_address, writer.backlog.counters
     listener = leadership.listener if leadership else server.bind(address.host, address.port)
-    is_hub = leadership.is_hub if leadership else None
-    async with server.serving(api.app, listener, context, counters, is_hub=is_hub):
+    is_hub = leadership.is_known_hub_address if leadership else None
+    async with server.serve_https(api.app, listener, context, counters, is_hub=is_hub):
         log(f"serving {settings.url} from {settings.state}")
-        if not writer.state.is_adopted:
-            fingerprint = identity.fingerprint(writer.identity)
-            fingerprint += f":{writer.adoption_code}" if writer.adoption_code else ""
+        if not writer.state.is_trusted_by_fleet:
+            fingerprint = identity.server_cert_fingerprint(writer.identity)
+            fingerprint += f":{writer.one_time_setup_code}" if writer.one_time_setup_code else ""
             url = shlex.quote(settings.url)
             log(f"adopt it: edgectl hub adopt {url} --fingerprint {fingerprint}")
         link = HubMqttClient(writer=writer, settings=settings, rng=SystemRandom(), log=log)
-        link.check = leadership.heartbeat.confirm_lock if leadership else None
+        link.check = leadership.heartbeat.confirm_leader_lock_held if leadership else None
         async with asyncio.TaskGroup() as group:
             loops = (
                 _flush_loop(writer),
                 _decide_loop(writer),
                 _certificate_loop(writer, settings, context),
                 _announce_mdns(writer, settings),
-                alerts.run(writer, settings.state, log),
+                alerts.run_alert_evaluation(writer, settings.state, log),
                 storage.save_periodically(writer.history, settings.state, time.time, log),
                 link.run(),
-                dashboard.serve_shared(settings, log),
+                dashboard.serve_shared_dashboard(settings, log),
                 relay.run(writer, log),
-                *([leadership.track_hubs(writer)] if leadership else ()),
+                *([leadership.watch_hub_membership(writer)] if leadership else ()),
             )
             tasks = [group.create_task(loop) for loop in loops]
             await _wait_for_any(stop, writer.replaced)
@@ -270,15 +279,15 @@ async def _decide_loop(writer: StateWriter) -> None:
         await wait_for_event(due, next_scheduling_delay(writer))
         due.clear()
         started = loop.time()
-        if not await _try_step(writer.decide):
+        if not await _try_step(writer.run_scheduler):
             due.set()
-        await asyncio.sleep((loop.time() - started) * SCHEDULING_PAUSE_FACTOR)
+        await asyncio.sleep((loop.time() - started) * SCHEDULER_IDLE_TO_BUSY_RATIO)
 
 
 def next_scheduling_delay(writer: StateWriter) -> float:
     """Return the seconds until the next periodic scheduling decision."""
-    if writer.state.recovery.is_active:
-        return RECOVERY_POLL_INTERVAL
+    if writer.state.recovery.is_recovering:
+        return RESTORE_STATUS_POLL_INTERVAL
     at = writer.state.next_decision_at
     remaining = SCHEDULING_INTERVAL if at is None else at - writer.clock()
     return min(max(remaining, MIN_SCHEDULING_DELAY), SCHEDULING_INTERVAL)
@@ -296,15 +305,17 @@ async def _certificate_loop(
     while True:
         await wait_for_event(due, DAY)
         due.clear()
-        names = settings.certificate_names(addresses.ranked_addresses(netlink.read_network_state()))
-        names += signed_host_names(writer.state)
+        names = settings.certificate_names(
+            addresses.addresses_by_preference(netlink.read_network_state())
+        )
+        names += root_signed_hub_host_names(writer.state)
         writer.identity = identity.renew_server_certificate(writer.identity, names, time.time())
         identity.load_server_certificate(context, writer.identity)
         writer.queue.access_due.set()
         await _try_step(lambda: writer.database.delete_expired_certificates(time.time()))
 
 
-def signed_host_names(state: HubState) -> tuple[str, ...]:
+def root_signed_hub_host_names(state: HubState) -> tuple[str, ...]:
     """Return this hub's host names and addresses, as signed with the fleet's root key."""
     hubs = state.ledger.trust.hubs if state.ledger.trust else ()
     urls = [url for hub in hubs if hub.key == state.hub for url in (hub.url, hub.broker)]

@@ -5,7 +5,7 @@ from edge.install import extras
 
 def main() -> None:
     """Run `edge-hub`, or explain how to install its missing dependencies."""
-    with extras.MissingExtraHandler("edge-hub", "hub"):
+    with extras.MissingPipExtraHandler("edge-hub", "hub"):
         from hub import cli  # noqa: PLC0415 - this import is what may fail
 
         cli.main()

@@ -14,7 +14,7 @@ LOOKUP_TIMEOUT = 3.0  # seconds that a silent name server may delay `edge-hub in
 LOOKUP_COMMAND = ("getent", "-s", "hosts:dns", "ahosts")
 RESOLV_CONF = Path("/etc/resolv.conf")
 SYSTEMD_RESOLVER = "127.0.0.53"
-LOCAL_SUFFIXES = (".local", ".localdomain")
+LOCAL_DOMAIN_SUFFIXES = (".local", ".localdomain")
 
 
 def find_dns_name(addresses: Collection[str]) -> str:
@@ -40,5 +40,5 @@ def parse_getent(output: str, addresses: Collection[str]) -> str:
     resolved = {words[0] for words in lines if words}
     name = next((words[2] for words in lines if len(words) > 2), "")  # noqa: PLR2004
     name = name.rstrip(".").lower()
-    is_public = "." in name and not name.endswith(LOCAL_SUFFIXES)
+    is_public = "." in name and not name.endswith(LOCAL_DOMAIN_SUFFIXES)
     return name if is_public and resolved and resolved <= set(addresses) else ""

@@ -19,7 +19,7 @@ from hub.keys import identity
 from hub.settings import DEFAULT_STATE_FOLDER, LOOPBACK, WILDCARD_HOSTS, Settings
 
 PROGRAM, UNIT_NAME = "edge-hub", "edge-hub.service"
-UNIT_DIR = Path(__file__).parent / "systemd"
+SYSTEMD_UNIT_DIR = Path(__file__).parent / "systemd"
 PRIVATE_STATE_DIR = Path("/var/lib/private")
 """Where systemd keeps the state of a service with ``DynamicUser=``."""
 START_TIMEOUT, POLL_INTERVAL = 60.0, 0.2
@@ -42,35 +42,35 @@ def install(options: InstallOptions) -> None:
         raise ConfigError(
             f"cannot install a hub in {options.settings.state}: use {DEFAULT_STATE_FOLDER}"
         )
-    system.require_extra("hub")
-    system.require_world_readable(system.environment_path(PROGRAM), PROGRAM)
+    system.require_pip_extra("hub")
+    system.require_world_readable(system.python_environment_path(PROGRAM), PROGRAM)
     needs = _requirements()
     pending = steps.plan_install(needs, system.inspect_system(needs))
-    is_new = not identity.exists(DEFAULT_STATE_FOLDER)
+    is_new = not identity.hub_identity_exists(DEFAULT_STATE_FOLDER)
     init_step = f"create the hub's keys and database in {DEFAULT_STATE_FOLDER}"
-    starts = tuple(each for each in pending if isinstance(each, steps.StartUnit))
+    starts = tuple(each for each in pending if isinstance(each, steps.StartSystemdUnit))
     before = tuple(each for each in pending if each not in starts)
     if options.dry_run:
         keys = (init_step,) if is_new else ()
         runner.print_install_steps((*before, *keys, *starts), as_json=options.as_json)
         return
     system.require_root("install a hub")
-    runner.perform_steps(before, assume_yes=options.assume_yes)
+    runner.perform_install_steps(before, assume_yes=options.assume_yes)
     if is_new:
         runner.print_progress(init_step)
         options.initialise()
-    runner.perform_steps(starts, assume_yes=True)
+    runner.perform_install_steps(starts, assume_yes=True)
     if system.SYSTEMD_RUN_DIR.exists():
         _wait_until_listening(options.settings)
 
 
 def _requirements() -> InstallRequirements:
-    home = system.environment_path(PROGRAM)
-    text = steps.relocate_unit((UNIT_DIR / UNIT_NAME).read_text(), home)
+    home = system.python_environment_path(PROGRAM)
+    text = steps.rewrite_unit_for_venv((SYSTEMD_UNIT_DIR / UNIT_NAME).read_text(), home)
     return InstallRequirements(
         packages=packages.HUB_PACKAGES,
         units=(FileSpec(path=UNIT_NAME, text=text),),
-        links=system.command_links(PROGRAM, home),
+        links=system.command_symlinks(PROGRAM, home),
         services=(UNIT_NAME,),
     )
 
@@ -104,9 +104,9 @@ def uninstall(options: InstallOptions, *, purge: bool) -> None:
         return
     system.require_root("uninstall")
     question = f"Remove the hub's keys in {DEFAULT_STATE_FOLDER}? Without a backup they are lost."
-    if purge and not options.assume_yes and not runner.confirm(question):
+    if purge and not options.assume_yes and not runner.ask_for_confirmation(question):
         raise ConfigError("cancelled; nothing was changed")
-    runner.perform_steps(pending, assume_yes=True)
+    runner.perform_install_steps(pending, assume_yes=True)
     if not purge:
         runner.print_progress(f"kept {DEFAULT_STATE_FOLDER}; use --purge to remove it")
         return

@@ -13,7 +13,13 @@ from urllib.parse import urlsplit
 from edge import files
 from edge.errors import ConfigError
 from edge.names import HOST_SPELLING
-from edge.settings import FILE_BYTES_MAX, PORT_MAX, SettingsReader, invalid_setting, parse_number
+from edge.settings import (
+    FILE_BYTES_MAX,
+    PORT_MAX,
+    SettingsReader,
+    invalid_setting_error,
+    parse_number,
+)
 
 SETTINGS_FILE = "hub.toml"
 DEFAULT_STATE_FOLDER = Path("/var/lib/tutti-hub")
@@ -102,7 +108,7 @@ class Settings:
         return parse_host_port(self.listen, API_PORT)
 
     @property
-    def builtin_broker(self) -> HostPort:
+    def builtin_broker_address(self) -> HostPort:
         """Return where the built-in broker listens; by default on the API's host."""
         if self.broker_listen:
             return parse_host_port(self.broker_listen, BROKER_PORT)
@@ -115,7 +121,7 @@ class Settings:
         """Return the address that the hub uses to connect to the broker."""
         if self.broker:
             return parse_broker_url(self.broker)
-        builtin = self.builtin_broker
+        builtin = self.builtin_broker_address
         host = LOOPBACK[1] if builtin.host in WILDCARD_HOSTS else builtin.host
         return HostPort(host=host, port=builtin.port)
 
@@ -125,7 +131,7 @@ class Settings:
         if self.broker:
             return self.broker
         host = urlsplit(self.url).hostname or ""
-        return f"mqtts://{url_host(host)}:{self.builtin_broker.port}"
+        return f"mqtts://{format_host_for_url(host)}:{self.builtin_broker_address.port}"
 
     @property
     def relay_address(self) -> HostPort | None:
@@ -177,7 +183,7 @@ def render_toml(settings: Settings) -> str:
     return "".join(f"{k} = {_to_toml(getattr(settings, k))}\n" for k in changed if k != "state")
 
 
-def command_line(verb: str, state: Path) -> str:
+def format_edge_hub_command(verb: str, state: Path) -> str:
     """Return the shell command that runs ``edge-hub VERB`` on a state folder."""
     where = () if state == DEFAULT_STATE_FOLDER else ("--state", str(state))
     return shlex.join(("edge-hub", verb, *where))
@@ -217,13 +223,13 @@ def parse_database_url(text: object, source: str) -> str:
     raise ConfigError(f"cannot use the database in {source}: {advice}")
 
 
-def without_password(url: str) -> str:
+def redact_database_url(url: str) -> str:
     """Return a database URL without its password and options, safe for logs."""
     bare = re.split(r"[?& ]?\w*password=", url)[0]
     return re.sub(r"(://[^:@/]*):.*@", r"\1@", bare).partition("?")[0]
 
 
-def url_host(host: str) -> str:
+def format_host_for_url(host: str) -> str:
     """Return a host as written in a URL, with brackets around an IPv6 address."""
     return f"[{host}]" if ":" in host else host
 
@@ -250,7 +256,7 @@ def _parse_value(key: str, value: object, source: str) -> object:
         case "certificate_days":
             return _parse_days(value, source)
     if not isinstance(value, str) or not value.isprintable():
-        raise invalid_setting(key, value, source, "expected a string")
+        raise invalid_setting_error(key, value, source, "expected a string")
     return _parse_text(key, value, source)
 
 
@@ -271,7 +277,7 @@ def _parse_url(key: str, value: str, source: str) -> str:
     except ValueError:
         is_valid = False
     if value and (not is_valid or text != f"{parts.scheme}://{parts.netloc}"):
-        raise invalid_setting(key, value, source, f"write {scheme}://host:port")
+        raise invalid_setting_error(key, value, source, f"write {scheme}://host:port")
     return text
 
 
@@ -280,13 +286,13 @@ def _parse_words(key: str, value: object, source: str) -> tuple[str, ...]:
         return tuple(shlex.split(value))
     if isinstance(value, list) and all(isinstance(each, str) for each in value):
         return tuple(value)
-    raise invalid_setting(key, value, source, "expected a list of strings")
+    raise invalid_setting_error(key, value, source, "expected a list of strings")
 
 
 def _parse_flag(value: object, source: str) -> bool:
     word = str(value).lower()
     if word not in TRUE_WORDS | FALSE_WORDS:
-        raise invalid_setting("announce", value, source, "write true or false")
+        raise invalid_setting_error("announce", value, source, "write true or false")
     return word in TRUE_WORDS
 
 
@@ -294,7 +300,7 @@ def _parse_days(value: object, source: str) -> float:
     days = parse_number(value)
     if days <= 0.0:
         advice = "expected a positive number of days"
-        raise invalid_setting("certificate_days", value, source, advice)
+        raise invalid_setting_error("certificate_days", value, source, advice)
     return days
 
 

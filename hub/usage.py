@@ -72,7 +72,9 @@ def parser() -> argparse.ArgumentParser:
             command.add_argument(f"--{name.replace('_', '-')}", help=text)
     for command in (*configurable, uninstall):
         command.add_argument("-o", choices=("table", "json"), default="table", dest="o")
-        command.add_argument("--log-level", choices=debug_log.LEVELS, help=debug_log.OPTION_HELP)
+        command.add_argument(
+            "--log-level", choices=debug_log.LEVELS, help=debug_log.LOG_LEVEL_OPTION_HELP
+        )
     return top_level
 
 

@@ -12,7 +12,7 @@ from enum import IntEnum
 from msgspec import Struct
 
 IP_VERSION_6 = 6
-GUEST_PORT_KINDS = frozenset({"veth", "tun"})
+CONTAINER_VM_INTERFACE_KINDS = frozenset({"veth", "tun"})
 """Kinds of bridge ports that lead to containers and virtual machines."""
 TUNNEL_KINDS = frozenset({"wireguard", "ipip", "sit", "gre", "vti", "xfrm"})
 
@@ -57,7 +57,7 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """Indices of interfaces with a default route."""
 
 
-def ranked_addresses(state: NetworkState) -> tuple[str, ...]:
+def addresses_by_preference(state: NetworkState) -> tuple[str, ...]:
     """Return the addresses that other machines may reach, the likeliest first.
 
     IPv4 ranks above IPv6, because devices of the first release support only IPv4.
@@ -66,7 +66,7 @@ def ranked_addresses(state: NetworkState) -> tuple[str, ...]:
     ranks: dict[str, tuple[object, ...]] = {}
     for assigned in state.addresses:
         interface = interfaces.get(assigned.interface)
-        if interface is None or not is_usable(assigned.address):
+        if interface is None or not is_usable_by_peers(assigned.address):
             continue
         role = _role(interface, state)
         family = ipaddress.ip_address(assigned.address).version
@@ -84,24 +84,24 @@ def external_addresses(state: NetworkState) -> tuple[str, ...]:
     """
     guests = {each.index for each in state.interfaces if _role(each, state) is InterfaceRole.GUEST}
     inside = {each.address for each in state.addresses if each.interface in guests}
-    ranked = ranked_addresses(state)
+    ranked = addresses_by_preference(state)
     return tuple(each for each in ranked if each not in inside) or ranked
 
 
-def best_on_same_interface(state: NetworkState, address: str) -> str:
+def best_address_on_interface(state: NetworkState, address: str) -> str:
     """Return the preferred address on the same interface as ``address``, else ``address``.
 
     For a loopback address, this is the machine's best address.
     """
     interfaces = {each.interface for each in state.addresses if each.address == address}
     siblings = {each.address for each in state.addresses if each.interface in interfaces}
-    candidates = [each for each in ranked_addresses(state) if each in siblings]
-    if not candidates and not is_usable(address):
+    candidates = [each for each in addresses_by_preference(state) if each in siblings]
+    if not candidates and not is_usable_by_peers(address):
         candidates = list(external_addresses(state))
     return candidates[0] if candidates else address
 
 
-def is_usable(address: str) -> bool:
+def is_usable_by_peers(address: str) -> bool:
     """Return whether other machines can use an address: not loopback, multicast or scoped."""
     try:
         ip = ipaddress.ip_address(address)
@@ -117,5 +117,5 @@ def _role(interface: Interface, state: NetworkState) -> InterfaceRole:
     if interface.index in state.gateways:
         return InterfaceRole.GATEWAY
     ports = {each.kind for each in state.interfaces if each.master == interface.index}
-    is_inside = interface.kind == "bridge" and ports <= GUEST_PORT_KINDS
+    is_inside = interface.kind == "bridge" and ports <= CONTAINER_VM_INTERFACE_KINDS
     return InterfaceRole.GUEST if is_inside or interface.kind == "dummy" else InterfaceRole.LAN

@@ -11,7 +11,7 @@ from typing import Protocol
 
 from edge import sealing
 from edge.sealing import PairKey, Signer
-from netmesh.view import Roster
+from netmesh.view import SiteMemberList
 from netmesh.wire import AUTH_TAG_BYTES, HEADER_BYTES
 
 NONCE_PADDING = b"\0" * 4  # pads the 20 header bytes after the version to 24
@@ -20,7 +20,7 @@ NONCE_PADDING = b"\0" * 4  # pads the 20 header bytes after the version to 24
 class Cipher(Protocol):
     """Encrypts and authenticates datagrams, and signs gossip entries."""
 
-    def set_roster(self, roster: Roster) -> None:
+    def set_member_keys(self, roster: SiteMemberList) -> None:
         """Load the public keys of the site's devices, and drop all other keys."""
 
     def seal(self, device: str, header: bytes, plain: bytes) -> bytes:
@@ -32,11 +32,11 @@ class Cipher(Protocol):
     def sign(self, message: bytes) -> bytes:
         """Return this device's 64-byte signature."""
 
-    def is_signed(self, device: str, message: bytes, signature: bytes) -> bool:
+    def verify_signature(self, device: str, message: bytes, signature: bytes) -> bool:
         """Return whether ``signature`` over ``message`` is valid for a device of the site."""
 
 
-class PairCipher:
+class PairwiseKeyCipher:
     """The production cipher: a shared X25519 key per pair of devices."""
 
     def __init__(self, mesh: bytes, signer: Signer) -> None:
@@ -46,7 +46,7 @@ class PairCipher:
         self._keys: dict[str, tuple[str, PairKey]] = {}
         self._signers: Mapping[str, str] = {}
 
-    def set_roster(self, roster: Roster) -> None:
+    def set_member_keys(self, roster: SiteMemberList) -> None:
         """Derive a shared key with each device of the site, reusing unchanged keys."""
         before, self._keys = self._keys, {}
         self._signers = {member.device: member.sign for member in roster.members.values()}
@@ -73,7 +73,7 @@ class PairCipher:
         """Return the device's Ed25519 signature."""
         return self._signer.sign(message)
 
-    def is_signed(self, device: str, message: bytes, signature: bytes) -> bool:
+    def verify_signature(self, device: str, message: bytes, signature: bytes) -> bool:
         """Return whether the signature is valid for the device's known public key."""
         public = self._signers.get(device, "")
         return sealing.is_signed(public, message, sealing.to_text(signature))
@@ -91,7 +91,7 @@ class FakeCipher:
         self._device = device
         self._members: frozenset[str] = frozenset()
 
-    def set_roster(self, roster: Roster) -> None:
+    def set_member_keys(self, roster: SiteMemberList) -> None:
         """Store the list of the site's devices, whose datagrams are accepted."""
         self._members = frozenset(roster.members)
 
@@ -109,7 +109,7 @@ class FakeCipher:
         """Return a fake signature: a hash of the device id and the message."""
         return _fake_signature(self._device, message)
 
-    def is_signed(self, device: str, message: bytes, signature: bytes) -> bool:
+    def verify_signature(self, device: str, message: bytes, signature: bytes) -> bool:
         """Return whether the fake signature is that device's."""
         return signature == _fake_signature(device, message)
 

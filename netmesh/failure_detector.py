@@ -6,7 +6,7 @@
   (Wald's sequential test; the phi detector is similar). On a clean LAN a handful is
   enough, at 50 % loss it takes thirty. q is measured while the device is healthy, and
   is at least `LOSS_RATE_MIN`, because networks degrade without warning.
-* Declaring a device dead needs a score of `DEAD_THRESHOLD`, and a silence longer than a
+* Declaring a device dead needs a score of `DEAD_SCORE_THRESHOLD`, and a silence longer than a
   busy device's pause. That time is shorter if others suspect the device too, and longer
   if this device is running late (Lifeguard: local health, suspicion timeouts).
 """
@@ -16,7 +16,7 @@ from typing import Literal
 
 from msgspec import Struct, field
 
-PathKind = Literal["direct", "peer", "broker"]
+NetworkPathKind = Literal["direct", "peer", "broker"]
 
 LOSS_RATE_MIN = 0.05
 LOSS_RATE_MAX = 0.75
@@ -24,8 +24,8 @@ LOSS_AVERAGE_WEIGHT = 1 / 12  # of the newest probe in the moving average
 RTT_WEIGHT, RTT_DEVIATION_WEIGHT = 1 / 8, 1 / 4  # RFC 6298
 INITIAL_TIMEOUT = 0.3  # seconds, before any round trip was measured
 TIMEOUT_MIN, TIMEOUT_MAX = 0.05, 2.0
-SUSPECT_THRESHOLD = 6.0  # nats: 1 in 400
-DEAD_THRESHOLD = 20.0  # nats: 1 in 500,000,000, while probes fail independently
+SUSPECT_SCORE_THRESHOLD = 6.0  # nats: 1 in 400
+DEAD_SCORE_THRESHOLD = 20.0  # nats: 1 in 500,000,000, while probes fail independently
 DEAD_TIMEOUT_MIN = 0.8
 """Seconds for which a busy small device may be unresponsive although it is healthy."""
 DEAD_TIMEOUT_MAX = 1.2
@@ -33,13 +33,13 @@ DEAD_TIMEOUT_MAX = 1.2
 SUSPICION_CONFIRMATIONS = 2  # needed to reduce the dead timeout to its minimum
 PROBING_DURATION_MIN = 0.45  # seconds that this device must have probed without a reply
 PROBE_ROUND_INTERVAL_MIN = 0.06  # seconds between two rounds of probes
-MISSES_REQUIRED: dict[PathKind, int] = {"direct": 3, "peer": 3, "broker": 2}
+MISSES_REQUIRED: dict[NetworkPathKind, int] = {"direct": 3, "peer": 3, "broker": 2}
 """Unanswered probes required on each available path."""
-EXTRA_TIMEOUT: dict[PathKind, float] = {"direct": 0.0, "peer": 0.0, "broker": 0.25}
-HOPS: dict[PathKind, int] = {"direct": 1, "peer": 2, "broker": 2}
+EXTRA_TIMEOUT: dict[NetworkPathKind, float] = {"direct": 0.0, "peer": 0.0, "broker": 0.25}
+HOPS: dict[NetworkPathKind, int] = {"direct": 1, "peer": 2, "broker": 2}
 
 
-class LinkEstimate(Struct):
+class LinkQualityEstimate(Struct):
     """The estimated round-trip time and packet loss of a link."""
 
     rtt: float = 0.0
@@ -60,11 +60,11 @@ class LinkEstimate(Struct):
         self.rtt_deviation += RTT_DEVIATION_WEIGHT * (abs(seconds - self.rtt) - self.rtt_deviation)
         self.rtt += RTT_WEIGHT * (seconds - self.rtt)
 
-    def record_miss(self) -> None:
+    def record_missed_probe(self) -> None:
         """Record a probe that timed out."""
         self._count(1.0)
 
-    def timeout(self, via: PathKind = "direct") -> float:
+    def timeout(self, via: NetworkPathKind = "direct") -> float:
         """Return the probe timeout on a path, in seconds."""
         if not self.rtt:
             return INITIAL_TIMEOUT + EXTRA_TIMEOUT[via]
@@ -77,7 +77,7 @@ class LinkEstimate(Struct):
         self.loss = min(max(self.loss, LOSS_RATE_MIN), LOSS_RATE_MAX)
 
 
-class FailureCheck(Struct, kw_only=True):
+class PeerFailureCheck(Struct, kw_only=True):
     """The probing of one unresponsive device, until it replies or is declared dead."""
 
     began_at: float
@@ -90,7 +90,7 @@ class FailureCheck(Struct, kw_only=True):
     last_round_at: float = -math.inf
     """When the last round of probes was sent."""
     rounds: int = 0
-    unanswered: dict[PathKind, int] = field(default_factory=dict)
+    unanswered: dict[NetworkPathKind, int] = field(default_factory=dict)
     confirmed_by: set[str] = field(default_factory=set)
     is_suspect: bool = False
 
@@ -99,17 +99,17 @@ class FailureCheck(Struct, kw_only=True):
         self.began_at = now
         self.unanswered.clear()
 
-    def record_miss(self, via: PathKind) -> None:
+    def record_missed_probe(self, via: NetworkPathKind) -> None:
         """Count a probe that timed out."""
         self.unanswered[via] = self.unanswered.get(via, 0) + 1
 
-    def shift(self, seconds: float) -> None:
+    def postpone_timers(self, seconds: float) -> None:
         """Move the check's timers forward, so that a local pause does not count as silence."""
         self.began_at += seconds
         self.probing_since += seconds
 
     @property
-    def score(self) -> float:
+    def suspicion_score(self) -> float:
         """Return the failure score: -ln(probability that packet loss explains the misses)."""
         total = 0.0
         for via, count in self.unanswered.items():
@@ -118,39 +118,41 @@ class FailureCheck(Struct, kw_only=True):
         return total
 
 
-def is_suspect(check: FailureCheck) -> bool:
+def is_suspect(check: PeerFailureCheck) -> bool:
     """Return whether the device should be reported to others as suspect."""
-    return check.score >= SUSPECT_THRESHOLD and check.unanswered.get("direct", 0) > 1
+    return (
+        check.suspicion_score >= SUSPECT_SCORE_THRESHOLD and check.unanswered.get("direct", 0) > 1
+    )
 
 
-def is_dead(check: FailureCheck, silent_for: float, now: float, extra: float) -> bool:
+def is_dead(check: PeerFailureCheck, silent_for: float, now: float, extra: float) -> bool:
     """Return whether the silence, probing time and score all show a failure.
 
     ``extra`` adds seconds for a slow network or poor local health.
     """
     probed_for = now - check.began_at
     return (
-        silent_for >= silence_required(len(check.confirmed_by)) + extra
+        silent_for >= silence_before_dead(len(check.confirmed_by)) + extra
         and probed_for >= PROBING_DURATION_MIN + extra
-        and check.score >= DEAD_THRESHOLD
+        and check.suspicion_score >= DEAD_SCORE_THRESHOLD
     )
 
 
-def silence_required(confirmations: int) -> float:
+def silence_before_dead(confirmations: int) -> float:
     """Return the seconds of silence before a device is dead (Lifeguard, IV-B)."""
     share = math.log(confirmations + 1) / math.log(SUSPICION_CONFIRMATIONS + 1)
     span = DEAD_TIMEOUT_MAX - DEAD_TIMEOUT_MIN
     return max(DEAD_TIMEOUT_MIN, DEAD_TIMEOUT_MAX - span * share)
 
 
-def is_probed_enough(check: FailureCheck, paths: frozenset[PathKind]) -> bool:
+def has_enough_missed_probes(check: PeerFailureCheck, paths: frozenset[NetworkPathKind]) -> bool:
     """Return whether enough probes went unanswered on every available path."""
     return all(check.unanswered.get(via, 0) >= MISSES_REQUIRED[via] for via in paths)
 
 
-def describe(check: FailureCheck, silent_for: float) -> str:
+def describe_failure_evidence(check: PeerFailureCheck, silent_for: float) -> str:
     """Describe why a device is considered dead or suspect."""
-    labels: dict[PathKind, str] = {
+    labels: dict[NetworkPathKind, str] = {
         "direct": "directly",
         "peer": "through neighbours",
         "broker": "through the broker",

@@ -27,7 +27,7 @@ SIGNATURE_DOMAIN = b"tutti-rumour-v1"
 REPUBLISH_INTERVAL_MIN = 1.0  # seconds between responses to own stale entries
 
 
-class GossipFeed(Struct):
+class DeviceGossipEntries(Struct):
     """The gossip entries of one device, and their digest."""
 
     entries: dict[str, GossipEntry] = field(default_factory=dict)
@@ -48,7 +48,7 @@ class GossipFeed(Struct):
         if entry.key != HEARTBEAT_KEY:
             self.digest ^= _entry_hash(entry)
 
-    def make_room(self) -> bool:
+    def make_room_for_entry(self) -> bool:
         """Return whether another key fits; if full, evict the oldest deleted entry."""
         if len(self.entries) < ENTRIES_PER_DEVICE_MAX:
             return True
@@ -73,27 +73,27 @@ class GossipStore(Struct, kw_only=True):
     """Of this device's last entry; starts at the clock, and jumps past stale ones."""
     devices: dict[bytes, str] = field(default_factory=dict)
     """Device id hash → device id, for the whole roster including this device."""
-    feeds: dict[str, GossipFeed] = field(default_factory=dict)
+    feeds: dict[str, DeviceGossipEntries] = field(default_factory=dict)
     _pending: dict[tuple[bytes, str], _PendingGossip] = field(default_factory=dict)
     _next_supersede_at: float = float("-inf")
 
     def set_devices(self, devices: Iterable[str]) -> None:
         """Set the site's devices, and drop the gossip entries of all other devices."""
-        self.devices = {wire.id_hash(each): each for each in sorted({*devices, self.me})}
+        self.devices = {wire.hash_device_id(each): each for each in sorted({*devices, self.me})}
         known = set(self.devices.values())
         self.feeds = {name: feed for name, feed in self.feeds.items() if name in known}
 
     def announce(self, key: str, body: bytes) -> GossipEntry:
         """Publish a signed gossip entry about this device; an empty body deletes the entry."""
         self.sequence += 1
-        about = wire.id_hash(self.me)
+        about = wire.hash_device_id(self.me)
         message = _message(about, key, self.sequence, body)
         entry = GossipEntry(about, key, self.sequence, body, self.cipher.sign(message))
-        feed = self.feed(self.me)
+        feed = self.get_or_create_entries(self.me)
         if key not in feed.entries:
-            feed.make_room()
+            feed.make_room_for_entry()
         feed.put(entry)
-        self.spread(entry)
+        self.queue_for_piggybacking(entry)
         return entry
 
     def receive(self, entry: GossipEntry, now: float) -> bool:
@@ -101,7 +101,7 @@ class GossipStore(Struct, kw_only=True):
         device = self.devices.get(entry.about)
         if device is None:
             return False
-        feed = self.feed(device)
+        feed = self.get_or_create_entries(device)
         known = feed.entries.get(entry.key)
         if known is not None and known.sequence >= entry.sequence:
             return False
@@ -110,17 +110,17 @@ class GossipStore(Struct, kw_only=True):
         if device == self.me:
             self._supersede(entry, now)
             return False
-        if known is None and not feed.make_room():
+        if known is None and not feed.make_room_for_entry():
             return False
         feed.put(entry)
-        self.spread(entry)
+        self.queue_for_piggybacking(entry)
         return True
 
-    def feed(self, device: str) -> GossipFeed:
+    def get_or_create_entries(self, device: str) -> DeviceGossipEntries:
         """Return a device's collection of gossip entries, creating it if necessary."""
-        return self.feeds.setdefault(device, GossipFeed())
+        return self.feeds.setdefault(device, DeviceGossipEntries())
 
-    def spread(self, gossip: Gossip) -> None:
+    def queue_for_piggybacking(self, gossip: Gossip) -> None:
         """Queue gossip for piggybacking; heartbeats are sent directly instead."""
         if isinstance(gossip, GossipEntry) and gossip.key == HEARTBEAT_KEY:
             return
@@ -143,9 +143,9 @@ class GossipStore(Struct, kw_only=True):
                 del self._pending[key]
         return tuple(batch)
 
-    def values_of(self, device: str) -> Mapping[str, bytes]:
+    def values_of_device(self, device: str) -> Mapping[str, bytes]:
         """Return a device's current gossip values, by key."""
-        entries = self.feed(device).entries.values()
+        entries = self.get_or_create_entries(device).entries.values()
         return {
             each.key: each.body
             for each in entries
@@ -154,7 +154,7 @@ class GossipStore(Struct, kw_only=True):
 
     def current_entry(self, device: str, key: str) -> GossipEntry | None:
         """Return a device's entry for a key, unless it is withdrawn."""
-        entry = self.feed(device).entries.get(key)
+        entry = self.get_or_create_entries(device).entries.get(key)
         return entry if entry and entry.body else None
 
     @property
@@ -165,27 +165,31 @@ class GossipStore(Struct, kw_only=True):
             total ^= feed.digest
         return total
 
-    def digest_pages(self) -> Iterator[tuple[tuple[bytes, int], ...]]:
+    def paged_device_checksums(self) -> Iterator[tuple[tuple[bytes, int], ...]]:
         """Yield a checksum of each device's gossip entries, in pages that fit one datagram."""
-        listed = [(h, self.feed(d).digest) for h, d in sorted(self.devices.items())]
+        listed = [
+            (h, self.get_or_create_entries(d).digest) for h, d in sorted(self.devices.items())
+        ]
         for start in range(0, len(listed), wire.SYNC_DIGESTS_MAX):
             yield tuple(listed[start : start + wire.SYNC_DIGESTS_MAX])
 
-    def differing_entries(self, listed: Iterable[tuple[bytes, int]]) -> Iterator[GossipEntry]:
+    def entries_differing_from_peer(
+        self, listed: Iterable[tuple[bytes, int]]
+    ) -> Iterator[GossipEntry]:
         """Yield the gossip entries of each device whose checksum differs from a peer's."""
         for about, digest in listed:
             device = self.devices.get(about)
-            if device is not None and self.feed(device).digest != digest:
-                yield from self.entries_of(device)
+            if device is not None and self.get_or_create_entries(device).digest != digest:
+                yield from self.entries_of_device(device)
 
-    def entries_of(self, device: str) -> Iterator[GossipEntry]:
+    def entries_of_device(self, device: str) -> Iterator[GossipEntry]:
         """Yield all entries of a device, the newest first."""
-        entries = self.feed(device).entries.values()
+        entries = self.get_or_create_entries(device).entries.values()
         yield from sorted(entries, key=lambda each: -each.sequence)
 
     def _is_signed(self, device: str, entry: GossipEntry) -> bool:
         message = _message(entry.about, entry.key, entry.sequence, entry.body)
-        return self.cipher.is_signed(device, message, entry.signature)
+        return self.cipher.verify_signature(device, message, entry.signature)
 
     def _supersede(self, entry: GossipEntry, now: float) -> None:
         """Republish this device's entries above a stale one from before a restart."""
@@ -193,7 +197,7 @@ class GossipStore(Struct, kw_only=True):
             return
         self._next_supersede_at = now + REPUBLISH_INTERVAL_MIN
         self.sequence = max(self.sequence, entry.sequence)
-        own = self.feed(self.me).entries
+        own = self.get_or_create_entries(self.me).entries
         for key in sorted({*own, entry.key}):
             self.announce(key, own[key].body if key in own else b"")
 
@@ -206,8 +210,8 @@ def verify_heartbeat(beat: bytes, device: str, sign_key: str) -> int | None:
     """
     from edge import sealing  # noqa: PLC0415 - hubs need it, devices never
 
-    entry = wire.decode_entry(beat)
-    if entry is None or entry.key != HEARTBEAT_KEY or entry.about != wire.id_hash(device):
+    entry = wire.decode_gossip_entry(beat)
+    if entry is None or entry.key != HEARTBEAT_KEY or entry.about != wire.hash_device_id(device):
         return None
     message = _message(entry.about, entry.key, entry.sequence, entry.body)
     signature = sealing.to_text(entry.signature)

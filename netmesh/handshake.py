@@ -10,7 +10,7 @@ from random import Random
 from msgspec import Struct
 
 from netmesh.neighbour import BROKER_ROUTE, Neighbour, Route
-from netmesh.transport import MeshTransport, SendEffect
+from netmesh.transport import MeshTransport, SendInstruction
 from netmesh.wire import Hello
 
 RETRY_INTERVAL_MAX = 2.0  # seconds between handshakes with a missing member
@@ -30,11 +30,11 @@ class HandshakeSender(Struct, kw_only=True):
         for neighbour in self.neighbours.values():
             neighbour.retry_handshake(now)
 
-    def send_due(self, now: float, *, has_broker: bool) -> list[SendEffect]:
+    def send_due_handshakes(self, now: float, *, has_broker: bool) -> list[SendInstruction]:
         """Send the handshakes that are due."""
         missing = [n for n in self.neighbours.values() if not n.is_reachable]
         longest = max(RETRY_INTERVAL_MAX, RETRY_INTERVAL_PER_PEER * len(missing))
-        sent: list[SendEffect] = []
+        sent: list[SendInstruction] = []
         for neighbour in missing:
             if now < neighbour.handshake_at:
                 continue
@@ -43,7 +43,7 @@ class HandshakeSender(Struct, kw_only=True):
             sent += self._send_hello(neighbour, has_broker=has_broker)
         return sent
 
-    def _send_hello(self, target: Neighbour, *, has_broker: bool) -> list[SendEffect]:
+    def _send_hello(self, target: Neighbour, *, has_broker: bool) -> list[SendInstruction]:
         routes = [Route(via="direct", address=address) for address in target.candidate_addresses]
         if has_broker:
             routes.append(BROKER_ROUTE)

@@ -32,15 +32,15 @@ from netmesh.neighbour import (
     Route,
 )
 from netmesh.probing import PROBE_INTERVAL, Prober
-from netmesh.transport import MeshTransport, ReceivedDatagram, SendEffect
-from netmesh.view import Address, MeshView, Roster, RosterEntry
+from netmesh.transport import MeshTransport, ReceivedDatagram, SendInstruction
+from netmesh.view import Address, MeshView, SiteMemberEntry, SiteMemberList
 from netmesh.wire import GossipEntry, GossipOnly, Suspicion
 
 LOCAL_PAUSE_THRESHOLD = 0.15  # seconds of tick delay that count as a local pause
 LONG_PAUSE_THRESHOLD = 0.7  # seconds after which others may have declared this device dead
 HEARTBEAT_INTERVAL = 10.0  # seconds; only while this device cannot reach the hub
-HEARTBEAT_FORWARDERS = 2  # hub-connected neighbours that get each heartbeat
-ACKS_WHEN_SUSPECTED = 2  # replies to a ping from a member that suspects us
+HEARTBEAT_FORWARDER_COUNT = 2  # hub-connected neighbours that get each heartbeat
+ACK_COPIES_WHEN_SUSPECTED = 2  # replies to a ping from a member that suspects us
 SUSPICION_FANOUT = 8  # members that are sent a suspicion immediately
 GOSSIP_MISMATCH_GRACE, GOSSIP_SYNC_INTERVAL = 1.0, 3.0
 """Seconds that digests may differ while gossip spreads, and seconds between syncs."""
@@ -59,7 +59,7 @@ class ViewChanged(msgspec.Struct, frozen=True):
     """An output of the state machine: the site's membership view has changed."""
 
 
-MeshEffect = SendEffect | DeliverMessage | ViewChanged
+MeshIoAction = SendInstruction | DeliverMessage | ViewChanged
 VIEW_CHANGED = ViewChanged()
 
 
@@ -86,7 +86,7 @@ class Membership:
     cipher: Cipher
     rng: Random
     started_at: float
-    roster: Roster = field(default_factory=Roster)
+    roster: SiteMemberList = field(default_factory=SiteMemberList)
     neighbours: dict[str, Neighbour] = field(default_factory=dict)
     """Sorted by device id, so that random choices are reproducible."""
     gossip: GossipStore = field(init=False)
@@ -131,10 +131,10 @@ class Membership:
             soonest = min(soonest, due_at)
         return min(soonest, self._heartbeat_at)
 
-    def set_roster(self, roster: Roster, now: float) -> list[MeshEffect]:
+    def set_roster(self, roster: SiteMemberList, now: float) -> list[MeshIoAction]:
         """Set the site's members; those that remain keep their state."""
         self.roster = roster
-        self.cipher.set_roster(roster)
+        self.cipher.set_member_keys(roster)
         self.gossip.set_devices(roster.members)
         others = {d: e for d, e in roster.members.items() if d != self.me.device}
         for device in sorted(self.neighbours.keys() - others.keys()):
@@ -148,60 +148,60 @@ class Membership:
         self.transport.by_id_hash.update({n.id_hash: n for n in self.neighbours.values()})
         return [*self.tick(now), VIEW_CHANGED]
 
-    def suggest_address(self, device: str, address: Address, now: float) -> list[MeshEffect]:
+    def suggest_address(self, device: str, address: Address, now: float) -> list[MeshIoAction]:
         """Add an unverified address to try for a member."""
         neighbour = self.neighbours.get(device)
-        if neighbour is not None and neighbour.add_suggested_address(address):
+        if neighbour is not None and neighbour.add_unverified_address(address):
             neighbour.retry_handshake(now)
         return []
 
-    def receive(self, datagram: bytes, source: Address | None, now: float) -> list[MeshEffect]:
+    def receive(self, datagram: bytes, source: Address | None, now: float) -> list[MeshIoAction]:
         """Process a datagram; ``source`` is None if it came through the broker."""
         route = Route(via="direct", address=source) if source else BROKER_ROUTE
         return self._open(datagram, route, now)
 
-    def tick(self, now: float) -> list[MeshEffect]:
+    def tick(self, now: float) -> list[MeshIoAction]:
         """Run the probes, failure detection, handshakes and heartbeats that are due."""
         late = now - self.deadline
         if late > LOCAL_PAUSE_THRESHOLD:
             self._discount_pause(late, now)
-        effects: list[MeshEffect] = [*self.prober.advance(now)]
+        effects: list[MeshIoAction] = [*self.prober.process_probe_timeouts(now)]
         effects += self._detect_failures(now)
-        effects += self.prober.probe_next(now)
+        effects += self.prober.probe_next_peers(now)
         if self.settings.sends_handshakes:
-            effects += self.handshakes.send_due(now, has_broker=self.prober.has_broker)
+            effects += self.handshakes.send_due_handshakes(now, has_broker=self.prober.has_broker)
         return [*effects, *self._send_heartbeat(now)]
 
-    def announce(self, key: str, body: bytes, now: float) -> list[MeshEffect]:
+    def announce(self, key: str, body: bytes, now: float) -> list[MeshIoAction]:
         """Publish a gossip entry, and send it to all members at once."""
         entry = self.gossip.announce(key, body)
         return self._broadcast((entry,), now)
 
-    def withdraw(self, key: str, now: float) -> list[MeshEffect]:
+    def withdraw(self, key: str, now: float) -> list[MeshIoAction]:
         """Withdraw the gossip entry with this key."""
         if self.gossip.current_entry(self.me.device, key) is None:
             return []
         return self.announce(key, b"", now)
 
-    def send_message(self, device: str, body: bytes, now: float) -> list[MeshEffect]:
+    def send_message(self, device: str, body: bytes, now: float) -> list[MeshIoAction]:
         """Send a message of up to 600 bytes to one member; it may be lost."""
         neighbour = self.neighbours.get(device)
         if neighbour is None or not neighbour.has_session or len(body) > wire.APP_MESSAGE_BYTES_MAX:
             return []
         return [*self.transport.send(neighbour, wire.AppMessage(body), neighbour.route(now), 0)]
 
-    def leave(self, now: float) -> list[MeshEffect]:
+    def leave(self, now: float) -> list[MeshIoAction]:
         """Announce to all peers that this device is leaving the site mesh."""
         self.transport.flags |= wire.FLAG_LEAVING
         # Bound to this session, so that it no longer applies after a restart.
         return self.announce(LEAVING_KEY, self.transport.session, now)
 
-    def restart(self, now: float) -> list[MeshEffect]:
+    def restart(self, now: float) -> list[MeshIoAction]:
         """Announce that the daemon is only restarting; twice, in case one is lost."""
         self.transport.flags |= wire.FLAG_RESTARTING
         return [*self._broadcast((), now), *self._broadcast((), now)]
 
-    def set_links(self, *, hub: bool, broker: bool, now: float) -> list[MeshEffect]:
+    def set_hub_connectivity(self, *, hub: bool, broker: bool, now: float) -> list[MeshIoAction]:
         """Record whether the hub is reachable, and whether the broker is usable."""
         had_hub = bool(self.transport.flags & wire.FLAG_HUB_CONNECTED)
         if broker and not self.prober.has_broker:
@@ -218,11 +218,11 @@ class Membership:
         peers, values = {}, {}
         for device, neighbour in self.neighbours.items():
             beat = self.gossip.current_entry(device, HEARTBEAT_KEY)
-            peers[device] = neighbour.snapshot(wire.encode_entry(beat) if beat else b"")
-            values[device] = MappingProxyType(self.gossip.values_of(device))
+            peers[device] = neighbour.snapshot(wire.encode_gossip_entry(beat) if beat else b"")
+            values[device] = MappingProxyType(self.gossip.values_of_device(device))
         return MeshView(at=now, peers=MappingProxyType(peers), gossip=MappingProxyType(values))
 
-    def _add_member(self, entry: RosterEntry, now: float) -> None:
+    def _add_member(self, entry: SiteMemberEntry, now: float) -> None:
         known = self.neighbours.get(entry.device)
         if known is None or known.entry.mesh != entry.mesh:
             known = Neighbour(entry=entry, since=now, handshake_at=now)
@@ -234,14 +234,14 @@ class Membership:
 
     def _discount_pause(self, late: float, now: float) -> None:
         """Keep a local pause from counting against other members."""
-        self.prober.discount_pause(late)
+        self.prober.extend_deadlines_after_pause(late)
         if late > LONG_PAUSE_THRESHOLD:
             for neighbour in self.neighbours.values():
                 if neighbour.is_reachable:
                     neighbour.lost_at = now
 
-    def _open(self, datagram: bytes, route: Route, now: float) -> list[MeshEffect]:
-        opened = self.transport.open(datagram, route, now)
+    def _open(self, datagram: bytes, route: Route, now: float) -> list[MeshIoAction]:
+        opened = self.transport.decrypt_datagram(datagram, route, now)
         if not isinstance(opened, ReceivedDatagram):
             return [*opened]
         effects = self._record_contact(opened, now)
@@ -250,7 +250,7 @@ class Membership:
             effects += self._handle_gossip(opened.sender, gossip, now)
         return effects
 
-    def _record_contact(self, received: ReceivedDatagram, now: float) -> list[MeshEffect]:
+    def _record_contact(self, received: ReceivedDatagram, now: float) -> list[MeshIoAction]:
         """Record that a member is alive, whatever its datagram contains."""
         sender, payload = received.sender, received.payload
         before = (sender.state, sender.flags)
@@ -280,20 +280,20 @@ class Membership:
         if sender.failure_check is not None:
             sender.failure_check.is_suspect = False
 
-    def _sync_new_session(self, sender: Neighbour, route: Route, now: float) -> list[MeshEffect]:
+    def _sync_new_session(self, sender: Neighbour, route: Route, now: float) -> list[MeshIoAction]:
         """Sync gossip with a member that started a session; it does the same."""
-        own = self.gossip.entries_of(self.me.device)
-        effects: list[MeshEffect] = [*self.transport.send(sender, GossipOnly(), route)]
+        own = self.gossip.entries_of_device(self.me.device)
+        effects: list[MeshIoAction] = [*self.transport.send(sender, GossipOnly(), route)]
         effects += self.transport.send_gossip(sender, (each for each in own if each.body), now)
         return [*effects, *self._start_sync(sender, now)]
 
-    def _handle_body(self, received: ReceivedDatagram, now: float) -> list[MeshEffect]:
+    def _handle_body(self, received: ReceivedDatagram, now: float) -> list[MeshIoAction]:
         sender, body, route = received.sender, received.payload.body, received.route
-        effects: list[MeshEffect] = []
+        effects: list[MeshIoAction] = []
         match body:
             case wire.Ping():
                 effects += self._acknowledge(sender, body, route, now)
-                effects += self.prober.probe_early(now)
+                effects += self.prober.probe_if_nearly_due(now)
             case wire.Ack():
                 self.prober.record_reply(body.number, sender, now)
                 effects += self._check_digest(sender, body.digest, now)
@@ -305,7 +305,9 @@ class Membership:
             case wire.AppMessage():
                 effects.append(DeliverMessage(device=sender.device, body=body.body))
             case wire.SyncRequest():
-                entries = list(self.gossip.differing_entries(body.feeds))[:SYNC_ENTRIES_MAX]
+                entries = list(self.gossip.entries_differing_from_peer(body.feeds))[
+                    :SYNC_ENTRIES_MAX
+                ]
                 effects += self.transport.send_gossip(sender, entries, now)
             case _:
                 pass  # `Hello` and `GossipOnly`: the contact has been recorded already
@@ -313,15 +315,17 @@ class Membership:
 
     def _acknowledge(
         self, sender: Neighbour, ping: wire.Ping, route: Route, now: float
-    ) -> list[MeshEffect]:
+    ) -> list[MeshIoAction]:
         ack = wire.Ack(ping.number, self.gossip.digest)
         sent = self.transport.send(sender, ack, route)
         if ping.is_suspect:
-            for _ in range(ACKS_WHEN_SUSPECTED - 1):
+            for _ in range(ACK_COPIES_WHEN_SUSPECTED - 1):
                 sent += self.transport.send(sender, ack, route, 0)
         return [*sent, *self._check_digest(sender, ping.digest, now)]
 
-    def _forward(self, sender: Neighbour, request: wire.Forward, route: Route) -> list[SendEffect]:
+    def _forward(
+        self, sender: Neighbour, request: wire.Forward, route: Route
+    ) -> list[SendInstruction]:
         """Forward a datagram, but only to a member that is reachable from here."""
         target = self.transport.by_id_hash.get(request.to)
         if route.via == "peer" or target is None or target is sender:
@@ -332,13 +336,13 @@ class Membership:
 
     def _handle_gossip(
         self, sender: Neighbour, gossip: wire.Gossip, now: float
-    ) -> list[MeshEffect]:
+    ) -> list[MeshIoAction]:
         if isinstance(gossip, GossipEntry):
             is_new = self.gossip.receive(gossip, now)
             if is_new and gossip.key == LEAVING_KEY:
                 self._handle_leaving(gossip, now)
             return [VIEW_CHANGED] if is_new else []
-        if gossip.about == wire.id_hash(self.me.device):
+        if gossip.about == wire.hash_device_id(self.me.device):
             return self._refute(sender, gossip, now)
         suspect = self.transport.by_id_hash.get(gossip.about)
         if suspect is None or suspect is sender:
@@ -351,7 +355,7 @@ class Membership:
             member.set_state("leaving", "it is leaving", now)
             member.failure_check = None
 
-    def _refute(self, sender: Neighbour, suspicion: Suspicion, now: float) -> list[MeshEffect]:
+    def _refute(self, sender: Neighbour, suspicion: Suspicion, now: float) -> list[MeshIoAction]:
         """Refute a suspicion about this device with a higher incarnation number."""
         if suspicion.incarnation < self.transport.incarnation:
             return []
@@ -360,47 +364,51 @@ class Membership:
 
     def _check_suspicion(
         self, sender: Neighbour, suspect: Neighbour, gossip: Suspicion, now: float
-    ) -> list[SendEffect]:
+    ) -> list[SendInstruction]:
         """Probe a member that another suspects; a liar causes one check a second."""
         if gossip.incarnation < suspect.incarnation or not suspect.is_reachable:
             return []
-        sent: list[SendEffect] = []
+        sent: list[SendInstruction] = []
         is_due = now - suspect.suspicion_checked_at >= SUSPICION_PROBE_INTERVAL
         if suspect.failure_check is None and is_due:
             suspect.suspicion_checked_at = now
             sent = self.prober.start_failure_check(suspect, now)
-            self.gossip.spread(gossip)
+            self.gossip.queue_for_piggybacking(gossip)
         if suspect.failure_check is not None:
             suspect.failure_check.confirmed_by.add(sender.device)
         return sent
 
-    def _detect_failures(self, now: float) -> list[MeshEffect]:
-        effects: list[MeshEffect] = []
+    def _detect_failures(self, now: float) -> list[MeshIoAction]:
+        effects: list[MeshIoAction] = []
         for neighbour in self.neighbours.values():
             check = neighbour.failure_check
             if check is None or not neighbour.is_reachable:
                 continue
             silent_for = min(now - neighbour.heard_at, now - self.started_at)
             if self.prober.is_dead(neighbour, now):
-                neighbour.set_state("dead", failure_detector.describe(check, silent_for), now)
+                neighbour.set_state(
+                    "dead", failure_detector.describe_failure_evidence(check, silent_for), now
+                )
                 neighbour.lost_at = neighbour.handshake_at = now
                 neighbour.failure_check = None
                 effects.append(VIEW_CHANGED)
             elif not check.is_suspect and failure_detector.is_suspect(check):
                 check.is_suspect = True
-                neighbour.set_state("suspect", failure_detector.describe(check, silent_for), now)
+                neighbour.set_state(
+                    "suspect", failure_detector.describe_failure_evidence(check, silent_for), now
+                )
                 effects += [*self._spread_suspicion(neighbour, now), VIEW_CHANGED]
         return effects
 
-    def _spread_suspicion(self, suspect: Neighbour, now: float) -> list[SendEffect]:
+    def _spread_suspicion(self, suspect: Neighbour, now: float) -> list[SendInstruction]:
         """Gossip a suspicion, and send it to a few members at once."""
         suspicion = Suspicion(suspect.id_hash, suspect.incarnation)
-        self.gossip.spread(suspicion)
+        self.gossip.queue_for_piggybacking(suspicion)
         others = [n for n in self.neighbours.values() if n.state == "alive"]
         chosen = self.rng.sample(others, min(SUSPICION_FANOUT, len(others)))
         return self._send_gossip(chosen, (suspicion,), now)
 
-    def _check_digest(self, sender: Neighbour, digest: int, now: float) -> list[SendEffect]:
+    def _check_digest(self, sender: Neighbour, digest: int, now: float) -> list[SendInstruction]:
         """Sync with a member whose digest differs for longer than gossip takes."""
         if digest == self.gossip.digest:
             sender.differs_since = float("inf")
@@ -410,33 +418,35 @@ class Membership:
             return []
         return self._start_sync(sender, now)
 
-    def _start_sync(self, peer: Neighbour, now: float) -> list[SendEffect]:
+    def _start_sync(self, peer: Neighbour, now: float) -> list[SendInstruction]:
         peer.sync_at = now + GOSSIP_SYNC_INTERVAL
-        sent: list[SendEffect] = []
-        for page in self.gossip.digest_pages():
+        sent: list[SendInstruction] = []
+        for page in self.gossip.paged_device_checksums():
             sent += self.transport.send(peer, wire.SyncRequest(page), peer.route(now), 0)
         return sent
 
-    def _broadcast(self, gossip: tuple[wire.Gossip, ...], now: float) -> list[MeshEffect]:
+    def _broadcast(self, gossip: tuple[wire.Gossip, ...], now: float) -> list[MeshIoAction]:
         members = (n for n in self.neighbours.values() if n.has_session and n.is_reachable)
         return [*self._send_gossip(members, gossip, now)]
 
     def _send_gossip(
         self, members: Iterable[Neighbour], gossip: tuple[wire.Gossip, ...], now: float
-    ) -> list[SendEffect]:
-        sent: list[SendEffect] = []
+    ) -> list[SendInstruction]:
+        sent: list[SendInstruction] = []
         for member in members:
             sent += self.transport.send(member, GossipOnly(), member.route(now), 0, gossip)
         return sent
 
-    def _send_heartbeat(self, now: float) -> list[SendEffect]:
+    def _send_heartbeat(self, now: float) -> list[SendInstruction]:
         """Send a heartbeat to a few neighbours that can forward it to the hub."""
         if now < self._heartbeat_at:
             return []
         self._heartbeat_at = now + HEARTBEAT_INTERVAL
-        forwarders = [n for n in self.neighbours.values() if n.has_hub and n.is_reachable]
+        forwarders = [
+            n for n in self.neighbours.values() if n.is_connected_to_hub and n.is_reachable
+        ]
         if not forwarders:
             return []
         heartbeat = self.gossip.announce(HEARTBEAT_KEY, b"1")
-        chosen = self.rng.sample(forwarders, min(HEARTBEAT_FORWARDERS, len(forwarders)))
+        chosen = self.rng.sample(forwarders, min(HEARTBEAT_FORWARDER_COUNT, len(forwarders)))
         return self._send_gossip(chosen, (heartbeat,), now)

@@ -25,11 +25,11 @@ from netmesh.membership import (
     LocalMember,
     Membership,
     MembershipSettings,
-    MeshEffect,
+    MeshIoAction,
     ViewChanged,
 )
-from netmesh.transport import SendByBroker, SendDatagram
-from netmesh.view import Address, MeshView, Roster
+from netmesh.transport import SendDatagram, SendViaMqttBroker
+from netmesh.view import Address, MeshView, SiteMemberList
 
 DATAGRAMS_PER_TICK = 64
 RECEIVE_BUFFER_BYTES = 256 * 1024
@@ -38,12 +38,12 @@ RESTART_DELAY = 1.0  # seconds before a crashed state machine restarts
 QUEUED_REQUESTS_MAX = 4096
 IPV4_MAPPED_PREFIX = "::ffff:"  # on a dual-stack socket
 
-MeshRequest = Callable[[Membership, float], list[MeshEffect]]
+MeshRequest = Callable[[Membership, float], list[MeshIoAction]]
 MessageBatch = tuple[tuple[str, bytes], ...]
 """Received messages, as (sender's device id, body)."""
 
 
-def boot_time() -> float:
+def seconds_since_boot() -> float:
     """Return seconds since boot, sleep included; never jumps with the wall clock."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
@@ -116,14 +116,15 @@ class Mesh(Struct, kw_only=True):
             for descriptor in self._wakeup_pipe:
                 os.close(descriptor)
 
-    def set_roster(self, roster: Roster) -> None:
+    def set_roster(self, roster: SiteMemberList) -> None:
         """Set the site's members."""
         self._submit_persistent("roster", lambda machine, now: machine.set_roster(roster, now))
 
-    def set_links(self, *, hub: bool, broker: bool) -> None:
+    def set_hub_connectivity(self, *, hub: bool, broker: bool) -> None:
         """Set whether the hub is reachable, and whether the broker is usable."""
         self._submit_persistent(
-            "links", lambda machine, now: machine.set_links(hub=hub, broker=broker, now=now)
+            "links",
+            lambda machine, now: machine.set_hub_connectivity(hub=hub, broker=broker, now=now),
         )
 
     def announce(self, key: str, body: bytes) -> None:
@@ -139,11 +140,11 @@ class Mesh(Struct, kw_only=True):
         """Send one message of up to 600 bytes, best effort."""
         self._submit(lambda machine, now: machine.send_message(device, body, now))
 
-    def suggest_address(self, device: str, address: Address) -> None:
+    def add_candidate_address(self, device: str, address: Address) -> None:
         """Add an unverified address to try for a member."""
         self._submit(lambda machine, now: machine.suggest_address(device, address, now))
 
-    def receive_by_broker(self, datagram: bytes) -> None:
+    def receive_via_mqtt_broker(self, datagram: bytes) -> None:
         """Process a datagram that a member sent through the broker."""
         self._submit(lambda machine, now: machine.receive(datagram, None, now))
 
@@ -180,7 +181,7 @@ class Mesh(Struct, kw_only=True):
         """Create a state machine, and replay the persistent requests into it."""
         # Wall-clock milliseconds, so that gossip after a restart is newer than before.
         me = LocalMember(device=self.device, sequence=int(time.time() * 1000))
-        machine = Membership(me, MembershipSettings(), self.cipher, self.rng, boot_time())
+        machine = Membership(me, MembershipSettings(), self.cipher, self.rng, seconds_since_boot())
         self._requests.clear()
         self._requests.extend(request for _, request in sorted(self._persistent.items()))
         return machine
@@ -192,14 +193,16 @@ class Mesh(Struct, kw_only=True):
             item.register(self._open_socket, select.POLLIN)
         while not self._is_stopping:
             # A tick usually comes in time to refresh the view, saving a wake-up.
-            until = min(machine.deadline, viewed_at + 2 * VIEW_REFRESH_INTERVAL) - boot_time()
+            until = (
+                min(machine.deadline, viewed_at + 2 * VIEW_REFRESH_INTERVAL) - seconds_since_boot()
+            )
             ready = {item for item, _ in waiting.poll(max(0.0, until) * 1000)}
             if self._wakeup_pipe[0] in ready:  # drain first, so no later wake-up is lost
                 os.read(self._wakeup_pipe[0], 4096)
             effects = self._run_requests(machine)
             if self._open_socket.fileno() in ready:
                 effects += self._receive_datagrams(machine, incoming)
-            now = boot_time()
+            now = seconds_since_boot()
             if machine.deadline <= now:
                 effects += machine.tick(now)
             is_changed = any(isinstance(item, ViewChanged) for item in effects)
@@ -223,26 +226,26 @@ class Mesh(Struct, kw_only=True):
         is_mapped = self._is_dual and ":" not in host
         return (f"{IPV4_MAPPED_PREFIX}{host}", port) if is_mapped else address
 
-    def _run_requests(self, machine: Membership) -> list[MeshEffect]:
-        effects: list[MeshEffect] = []
+    def _run_requests(self, machine: Membership) -> list[MeshIoAction]:
+        effects: list[MeshIoAction] = []
         while self._requests:
-            effects += self._requests.popleft()(machine, boot_time())
+            effects += self._requests.popleft()(machine, seconds_since_boot())
         return effects
 
-    def _receive_datagrams(self, machine: Membership, incoming: select.poll) -> list[MeshEffect]:
-        effects: list[MeshEffect] = []
+    def _receive_datagrams(self, machine: Membership, incoming: select.poll) -> list[MeshIoAction]:
+        effects: list[MeshIoAction] = []
         for _ in range(DATAGRAMS_PER_TICK):
             try:
-                datagram, source = self._open_socket.recvfrom(wire.DATAGRAM_MAX + 1)
+                datagram, source = self._open_socket.recvfrom(wire.DATAGRAM_BYTES_MAX + 1)
             except OSError:  # an ICMP error for an earlier datagram
                 pass
             else:
-                effects += machine.receive(datagram, _source_address(source), boot_time())
+                effects += machine.receive(datagram, _source_address(source), seconds_since_boot())
             if not incoming.poll(0):  # cheaper than catching BlockingIOError
                 break
         return effects
 
-    def _perform(self, effects: list[MeshEffect]) -> None:
+    def _perform(self, effects: list[MeshIoAction]) -> None:
         for effect in effects:
             match effect:
                 case SendDatagram():
@@ -251,7 +254,7 @@ class Mesh(Struct, kw_only=True):
                         flags = socket.MSG_CONFIRM if effect.is_confirmed else 0
                         address = self._socket_address(effect.address)
                         self._open_socket.sendto(effect.datagram, flags, address)
-                case SendByBroker():
+                case SendViaMqttBroker():
                     self.callbacks.send_by_broker(effect.device, effect.datagram)
         messages = tuple((e.device, e.body) for e in effects if isinstance(e, DeliverMessage))
         if messages:

@@ -12,8 +12,8 @@ from msgspec import Struct, field
 
 from edge.rate_limit import RateLimit, TokenBucket
 from netmesh import wire
-from netmesh.failure_detector import FailureCheck, LinkEstimate, PathKind
-from netmesh.view import NEVER, Address, Peer, PeerPath, PeerState, RosterEntry
+from netmesh.failure_detector import LinkQualityEstimate, NetworkPathKind, PeerFailureCheck
+from netmesh.view import NEVER_TIMESTAMP, Address, Peer, PeerRouteKind, PeerState, SiteMemberEntry
 
 REPLAY_WINDOW = 64  # datagrams that may arrive out of order (RFC 6479)
 PAST_SESSIONS_MAX = 256  # ended sessions remembered per device, to reject them
@@ -33,7 +33,7 @@ class PeerSession(Struct):
     bucket: TokenBucket = field(default_factory=lambda: TokenBucket(DATAGRAM_RATE_LIMIT))
     """Limits the rate of the peer's datagrams."""
 
-    def is_fresh(self, session: bytes, count: int) -> bool:
+    def accept_unless_replayed(self, session: bytes, count: int) -> bool:
         """Record a datagram's counter; return False if it is a replay."""
         if session != self.id:
             if session in self.past:
@@ -54,7 +54,7 @@ class PeerSession(Struct):
 
 
 KNOWN_ADDRESSES_MAX = 6  # from the device itself or from the hub
-SUGGESTED_ADDRESSES_MAX = 4  # unverified; they never displace known ones
+UNVERIFIED_ADDRESSES_MAX = 4  # unverified; they never displace known ones
 DIRECT_ROUTE_STALE_AFTER = 3.0  # seconds without a direct reply until another path is preferred
 FIRST_HANDSHAKE_INTERVAL = 0.2  # seconds; doubled after each attempt
 REACHABLE_STATES = frozenset({"alive", "suspect"})
@@ -63,7 +63,7 @@ REACHABLE_STATES = frozenset({"alive", "suspect"})
 class Route(msgspec.Struct, frozen=True, kw_only=True):
     """A path to a device: direct, through a neighbour, or through the broker."""
 
-    via: PathKind
+    via: NetworkPathKind
     address: Address | None = None
     device: str = ""
 
@@ -74,19 +74,19 @@ BROKER_ROUTE = Route(via="broker")
 class Neighbour(Struct, kw_only=True):
     """The state, addresses and probe statistics of one other device."""
 
-    entry: RosterEntry
+    entry: SiteMemberEntry
     session: PeerSession = field(default_factory=PeerSession)
-    estimate: LinkEstimate = field(default_factory=LinkEstimate)
-    failure_check: FailureCheck | None = None
+    estimate: LinkQualityEstimate = field(default_factory=LinkQualityEstimate)
+    failure_check: PeerFailureCheck | None = None
     state: PeerState = "unknown"
-    since: float = NEVER
+    since: float = NEVER_TIMESTAMP
     reason: str = "not seen since startup"
-    heard_at: float = NEVER
-    answered_at: float = NEVER
-    answered_directly_at: float = NEVER
-    probed_directly_at: float = NEVER
-    lost_at: float = NEVER
-    path: PeerPath = ""
+    heard_at: float = NEVER_TIMESTAMP
+    answered_at: float = NEVER_TIMESTAMP
+    answered_directly_at: float = NEVER_TIMESTAMP
+    probed_directly_at: float = NEVER_TIMESTAMP
+    lost_at: float = NEVER_TIMESTAMP
+    path: PeerRouteKind = ""
     address: Address | None = None
     known_addresses: list[Address] = field(default_factory=list)
     suggested_addresses: list[Address] = field(default_factory=list)
@@ -96,10 +96,10 @@ class Neighbour(Struct, kw_only=True):
     incarnation: int = 0
     handshake_at: float = 0.0
     handshake_interval: float = FIRST_HANDSHAKE_INTERVAL
-    hello_replied_at: float = NEVER
-    suspicion_checked_at: float = NEVER
+    hello_replied_at: float = NEVER_TIMESTAMP
+    suspicion_checked_at: float = NEVER_TIMESTAMP
     differs_since: float = math.inf
-    sync_at: float = NEVER
+    sync_at: float = NEVER_TIMESTAMP
     _direct: Route | None = None
     """The cached direct route."""
 
@@ -111,7 +111,7 @@ class Neighbour(Struct, kw_only=True):
     @property
     def id_hash(self) -> bytes:
         """Return the hash of the neighbour's device id, which identifies it in datagrams."""
-        return wire.id_hash(self.entry.device)
+        return wire.hash_device_id(self.entry.device)
 
     @property
     def has_session(self) -> bool:
@@ -122,13 +122,13 @@ class Neighbour(Struct, kw_only=True):
         """Return whether the neighbour's state is alive or suspect, rather than dead."""
         return self.state in REACHABLE_STATES
 
-    def is_heard_at(self, address: Address) -> bool:
+    def is_alive_at_address(self, address: Address) -> bool:
         """Return whether the neighbour is alive and sends directly from this address."""
         is_direct = self.path == "direct" and self.address == address
         return is_direct and self.state == "alive"
 
     @property
-    def has_hub(self) -> bool:
+    def is_connected_to_hub(self) -> bool:
         """Return whether the neighbour reports that it is connected to the hub."""
         return bool(self.flags & wire.FLAG_HUB_CONNECTED)
 
@@ -162,12 +162,12 @@ class Neighbour(Struct, kw_only=True):
         self.known_addresses.insert(0, address)
         del self.known_addresses[KNOWN_ADDRESSES_MAX:]
 
-    def add_suggested_address(self, address: Address) -> bool:
+    def add_unverified_address(self, address: Address) -> bool:
         """Remember an unverified address; return whether it is new."""
         if address in self.candidate_addresses:
             return False
         self.suggested_addresses.insert(0, address)
-        del self.suggested_addresses[SUGGESTED_ADDRESSES_MAX:]
+        del self.suggested_addresses[UNVERIFIED_ADDRESSES_MAX:]
         return True
 
     def set_address(self, address: Address) -> None:
@@ -207,7 +207,7 @@ class Neighbour(Struct, kw_only=True):
             lost_at=self.lost_at,
             path=self.path,
             address=self.address,
-            has_hub=self.has_hub,
+            has_hub=self.is_connected_to_hub,
             reason=self.reason,
             round_trip=self.estimate.rtt,
             heartbeat=heartbeat,

@@ -14,10 +14,10 @@ from random import Random
 from msgspec import Struct, field
 
 from netmesh import failure_detector, wire
-from netmesh.failure_detector import FailureCheck, LinkEstimate, PathKind
+from netmesh.failure_detector import LinkQualityEstimate, NetworkPathKind, PeerFailureCheck
 from netmesh.neighbour import BROKER_ROUTE, Neighbour, Route
-from netmesh.transport import MeshTransport, SendEffect
-from netmesh.view import NEVER
+from netmesh.transport import MeshTransport, SendInstruction
+from netmesh.view import NEVER_TIMESTAMP
 from netmesh.wire import Ping
 
 PROBE_INTERVAL = 0.4
@@ -37,13 +37,13 @@ INDIRECT_ROUNDS, OTHER_ADDRESS_ROUNDS, BROKER_ROUNDS = 2, 3, 4
 """Every second round probes through neighbours, every third other addresses, etc."""
 LATE_REPLY_WINDOW = 4.0  # seconds for which a late reply is still accepted
 LOCAL_HEALTH_SCORE_MAX = 8.0
-TIMEOUT_PER_HEALTH_POINT = 0.15  # extra seconds of silence per point of bad local health
+TIMEOUT_PER_LOCAL_HEALTH_SCORE = 0.15  # extra seconds of silence per point of bad local health
 ISOLATED_AFTER, ISOLATED_PROBES = 0.4, 3
 """Seconds and probes without any reply, after which this device counts as isolated."""
-RESTART_GRACE = 15.0
+PEER_RESTART_GRACE_PERIOD = 15.0
 """Seconds of silence allowed to a device that announced a daemon restart, during which
 its containers keep running. A slow board takes five."""
-LOST_AFTER = 0.75
+CONTACT_LOST_TIMEOUT = 0.75
 """Seconds without a reply, during a failure check, after which contact counts as lost.
 
 It is less than any peer needs to declare this device dead.
@@ -68,7 +68,7 @@ class Prober(Struct, kw_only=True):
     """In the order of device ids."""
     next_at: float
     has_broker: bool = False
-    network: LinkEstimate = field(default_factory=LinkEstimate)
+    network: LinkQualityEstimate = field(default_factory=LinkQualityEstimate)
     """The loss rate over all probes to healthy devices."""
     health: float = 0.0
     """0 is healthy; each point lengthens the failure timeout."""
@@ -76,10 +76,10 @@ class Prober(Struct, kw_only=True):
     """Probes that have not timed out yet."""
     overdue: dict[int, PendingProbe] = field(default_factory=dict)
     """Probes that have timed out, roughly in the order of their deadlines."""
-    answered_at: float = NEVER
+    answered_at: float = NEVER_TIMESTAMP
     _number: int = 0
     _misses: int = 0
-    _missing_since: float = NEVER
+    _missing_since: float = NEVER_TIMESTAMP
     _queue: list[str] = field(default_factory=list)
 
     @property
@@ -90,21 +90,21 @@ class Prober(Struct, kw_only=True):
             soonest = min(soonest, probe.due_at)
         return soonest
 
-    def discount_pause(self, seconds: float) -> None:
+    def extend_deadlines_after_pause(self, seconds: float) -> None:
         """Extend all deadlines by the length of a local pause."""
         self.health = min(LOCAL_HEALTH_SCORE_MAX, self.health + 2)
         for probe in (*self.pending.values(), *self.overdue.values()):
             probe.due_at += seconds
         for neighbour in self.neighbours.values():
             if neighbour.failure_check is not None:
-                neighbour.failure_check.shift(seconds)
+                neighbour.failure_check.postpone_timers(seconds)
 
-    def probe_next(self, now: float) -> list[SendEffect]:
+    def probe_next_peers(self, now: float) -> list[SendInstruction]:
         """Send probes to the next devices in the rotation, if the probe interval has passed."""
         if now < self.next_at:
             return []
         self.next_at = max(self.next_at + PROBE_INTERVAL, now + PROBE_INTERVAL / 2)
-        sent: list[SendEffect] = []
+        sent: list[SendInstruction] = []
         for neighbour in self._pick(now):
             sent += self.probe(neighbour, neighbour.route(now), now)
             is_indirect = neighbour.route(now) is neighbour.indirect_route
@@ -112,7 +112,7 @@ class Prober(Struct, kw_only=True):
                 sent += self.probe(neighbour, neighbour.direct_route, now)
         return sent
 
-    def probe_early(self, now: float) -> list[SendEffect]:
+    def probe_if_nearly_due(self, now: float) -> list[SendInstruction]:
         """Send the next probes now if they are nearly due, to save a wake-up.
 
         If they are overdue, leave them to the next tick, which must see how late it is.
@@ -120,11 +120,11 @@ class Prober(Struct, kw_only=True):
         if not self.next_at - PROBE_INTERVAL / 2 <= now < self.next_at:
             return []
         self.next_at = now
-        sent = self.probe_next(now)
+        sent = self.probe_next_peers(now)
         self.next_at += TRIGGERED_PROBE_DELAY  # so that the same peer triggers the next probes too
         return sent
 
-    def probe(self, target: Neighbour, route: Route | None, now: float) -> list[SendEffect]:
+    def probe(self, target: Neighbour, route: Route | None, now: float) -> list[SendInstruction]:
         """Send one probe to a device on one route."""
         if route is None or not target.has_session:
             return []
@@ -160,19 +160,21 @@ class Prober(Struct, kw_only=True):
         sender.record_reply(probe.route, now)
         sender.failure_check = None
 
-    def start_failure_check(self, target: Neighbour, now: float) -> list[SendEffect]:
+    def start_failure_check(self, target: Neighbour, now: float) -> list[SendInstruction]:
         """Start probing an unresponsive device intensively."""
         if target.failure_check is None and target.is_reachable and target.has_session:
             loss = max(target.estimate.loss, self.network.loss)
             gap = max(failure_detector.PROBE_ROUND_INTERVAL_MIN, target.estimate.timeout() / 4)
-            target.failure_check = FailureCheck(began_at=now, probing_since=now, loss=loss, gap=gap)
+            target.failure_check = PeerFailureCheck(
+                began_at=now, probing_since=now, loss=loss, gap=gap
+            )
             return self._probe_round(target, target.failure_check, now)
         return []
 
-    def advance(self, now: float) -> list[SendEffect]:
+    def process_probe_timeouts(self, now: float) -> list[SendInstruction]:
         """Record timed-out probes, and probe each unresponsive device again."""
         self._forget(now)
-        sent: list[SendEffect] = []
+        sent: list[SendInstruction] = []
         due = [each for each in self.pending.items() if each[1].due_at <= now]
         for number, probe in due:
             self.overdue[number] = self.pending.pop(number)
@@ -194,14 +196,16 @@ class Prober(Struct, kw_only=True):
     def is_dead(self, target: Neighbour, now: float) -> bool:
         """Return whether an unresponsive device has missed enough probes to be declared dead."""
         check, silent_for = target.failure_check, now - target.heard_at
-        is_restarting = target.flags & wire.FLAG_RESTARTING and silent_for < RESTART_GRACE
+        is_restarting = (
+            target.flags & wire.FLAG_RESTARTING and silent_for < PEER_RESTART_GRACE_PERIOD
+        )
         if check is None or is_restarting:
             return False
-        extra = 2 * target.estimate.timeout() + self.health * TIMEOUT_PER_HEALTH_POINT
+        extra = 2 * target.estimate.timeout() + self.health * TIMEOUT_PER_LOCAL_HEALTH_SCORE
         is_silent = failure_detector.is_dead(check, silent_for, now, extra)
-        return is_silent and failure_detector.is_probed_enough(check, self._paths(target))
+        return is_silent and failure_detector.has_enough_missed_probes(check, self._paths(target))
 
-    def _record_miss(self, probe: PendingProbe, now: float) -> list[SendEffect]:
+    def _record_miss(self, probe: PendingProbe, now: float) -> list[SendInstruction]:
         """Record a probe that timed out."""
         target = self.neighbours.get(probe.device)
         if target is None or not target.is_reachable:
@@ -210,19 +214,19 @@ class Prober(Struct, kw_only=True):
             self._missing_since = probe.sent_at
         self._misses += 1
         self._check_isolation(now)
-        sent: list[SendEffect] = []
+        sent: list[SendInstruction] = []
         if target.failure_check is None and probe.sent_at >= target.answered_at:
             # Start the check first, so that it uses the loss rate before this miss.
             sent = self.start_failure_check(target, now)
         if target.failure_check is not None:
-            target.failure_check.record_miss(probe.route.via)
+            target.failure_check.record_missed_probe(probe.route.via)
             probed_for = now - target.failure_check.probing_since
-            is_lost = now - target.answered_at >= LOST_AFTER
+            is_lost = now - target.answered_at >= CONTACT_LOST_TIMEOUT
             if is_lost and probed_for >= failure_detector.PROBING_DURATION_MIN:
                 target.lost_at = now
         if probe.route.via == "direct":
-            target.estimate.record_miss()
-            self.network.record_miss()
+            target.estimate.record_missed_probe()
+            self.network.record_missed_probe()
         return sent
 
     def _check_isolation(self, now: float) -> None:
@@ -232,7 +236,9 @@ class Prober(Struct, kw_only=True):
                 if neighbour.is_reachable and now - neighbour.answered_at >= ISOLATED_AFTER:
                     neighbour.lost_at = now
 
-    def _probe_round(self, target: Neighbour, check: FailureCheck, now: float) -> list[SendEffect]:
+    def _probe_round(
+        self, target: Neighbour, check: PeerFailureCheck, now: float
+    ) -> list[SendInstruction]:
         """Send the next round of a failure check, on the paths that are due."""
         number = check.rounds
         check.rounds, check.last_round_at = number + 1, now
@@ -259,8 +265,8 @@ class Prober(Struct, kw_only=True):
             and each.indirect_route is None
         ]
 
-    def _paths(self, target: Neighbour) -> frozenset[PathKind]:
-        paths: set[PathKind] = {"direct"} if target.direct_route else set()
+    def _paths(self, target: Neighbour) -> frozenset[NetworkPathKind]:
+        paths: set[NetworkPathKind] = {"direct"} if target.direct_route else set()
         if self._forwarders(target):
             paths.add("peer")
         if self.has_broker:

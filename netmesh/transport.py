@@ -19,7 +19,7 @@ from netmesh.view import Address
 from netmesh.wire import DatagramHeader, Forward, Gossip, GossipOnly, Hello, MessageBody, Payload
 
 HELLO_REPLY_INTERVAL = 0.2  # seconds between replies to a wrong session id
-PIGGYBACK_BYTES = 420  # gossip added to another message
+PIGGYBACKED_GOSSIP_BYTES = 420  # gossip added to another message
 GOSSIP_DATAGRAM_BYTES = 900  # small enough for the datagram to be forwarded
 
 
@@ -32,14 +32,14 @@ class SendDatagram(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the device replies from there, so the kernel can skip ARP probes."""
 
 
-class SendByBroker(msgspec.Struct, frozen=True, kw_only=True):
+class SendViaMqttBroker(msgspec.Struct, frozen=True, kw_only=True):
     """An instruction to the I/O layer: send a datagram to a device through the MQTT broker."""
 
     datagram: bytes
     device: str
 
 
-SendEffect = SendDatagram | SendByBroker
+SendInstruction = SendDatagram | SendViaMqttBroker
 
 
 class ReceivedDatagram(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,9 +78,9 @@ class MeshTransport:
         to: Neighbour,
         body: MessageBody,
         route: Route | None,
-        room: int = PIGGYBACK_BYTES,
+        room: int = PIGGYBACKED_GOSSIP_BYTES,
         gossip: tuple[Gossip, ...] = (),
-    ) -> list[SendEffect]:
+    ) -> list[SendInstruction]:
         """Return the send instructions for a message to a peer; none if there is no route."""
         if route is None:
             return []
@@ -91,22 +91,24 @@ class MeshTransport:
         if forwarder is not None:
             return self.send(forwarder, Forward(to.id_hash, datagram), forwarder.direct_route, 0)
         if route.via == "broker":
-            return [SendByBroker(datagram=datagram, device=to.device)]
+            return [SendViaMqttBroker(datagram=datagram, device=to.device)]
         if not route.address:
             return []
-        is_confirmed = to.failure_check is None and to.is_heard_at(route.address)
+        is_confirmed = to.failure_check is None and to.is_alive_at_address(route.address)
         return [SendDatagram(datagram=datagram, address=route.address, is_confirmed=is_confirmed)]
 
-    def send_gossip(self, to: Neighbour, gossip: Iterable[Gossip], now: float) -> list[SendEffect]:
+    def send_gossip(
+        self, to: Neighbour, gossip: Iterable[Gossip], now: float
+    ) -> list[SendInstruction]:
         """Return the send instructions for this gossip, in as many datagrams as needed."""
-        sent: list[SendEffect] = []
+        sent: list[SendInstruction] = []
         for batch in _batches(gossip):
             sent += self.send(to, GossipOnly(), to.route(now), 0, batch)
         return sent
 
-    def open(
+    def decrypt_datagram(
         self, datagram: bytes, route: Route, now: float
-    ) -> ReceivedDatagram | list[SendEffect]:
+    ) -> ReceivedDatagram | list[SendInstruction]:
         """Decrypt and validate a datagram; if it is rejected, return any replies to send."""
         header = wire.decode_header(datagram)
         sender = self.by_id_hash.get(header.hint) if header else None
@@ -120,7 +122,7 @@ class MeshTransport:
             self.refused["other session"] += 1
             return self._reply_hello(sender, header.session, route, now)
         is_first = sender.session.id != header.session
-        if not sender.session.is_fresh(header.session, header.count):
+        if not sender.session.accept_unless_replayed(header.session, header.count):
             return self._refuse("replayed")
         if not sender.session.bucket.take(now):  # last, so replays cannot drain the bucket
             return self._refuse("flood")
@@ -128,7 +130,7 @@ class MeshTransport:
 
     def _reply_hello(
         self, to: Neighbour, session: bytes, route: Route, now: float
-    ) -> list[SendEffect]:
+    ) -> list[SendInstruction]:
         """Send this device's session id to a peer that used a wrong one.
 
         The datagram may be a replay, so only the time of this reply is recorded.
@@ -138,7 +140,7 @@ class MeshTransport:
         to.hello_replied_at = now
         datagram = self._datagram(to, Hello(), (), session)
         if route.via == "broker":
-            return [SendByBroker(datagram=datagram, device=to.device)]
+            return [SendViaMqttBroker(datagram=datagram, device=to.device)]
         if route.via == "direct" and route.address:
             return [SendDatagram(datagram=datagram, address=route.address)]
         forwarder = self.neighbours.get(route.device)
@@ -150,13 +152,15 @@ class MeshTransport:
         self, to: Neighbour, body: MessageBody, gossip: tuple[Gossip, ...], session: bytes
     ) -> bytes:
         payload = Payload(session, self.flags, self.incarnation, body, gossip)
-        header = DatagramHeader(hint=wire.id_hash(self.me), session=self.session, count=self.count)
+        header = DatagramHeader(
+            hint=wire.hash_device_id(self.me), session=self.session, count=self.count
+        )
         self.count += 1
         if self.count == 2**32:
             self.session, self.count = self.rng.randbytes(wire.SESSION_BYTES), 0
         return self.cipher.seal(to.device, wire.encode_header(header), wire.encode(payload))
 
-    def _refuse(self, reason: str) -> list[SendEffect]:
+    def _refuse(self, reason: str) -> list[SendInstruction]:
         self.refused[reason] += 1
         return []
 

@@ -12,13 +12,13 @@ from msgspec import Struct, field
 
 PeerState = Literal["unknown", "alive", "suspect", "dead", "leaving"]
 """``unknown`` means in the roster, but not seen since this device started."""
-PeerPath = Literal["direct", "peer", "broker", ""]
+PeerRouteKind = Literal["direct", "peer", "broker", ""]
 """How a peer was last reached; "" if it never was."""
 Address = tuple[str, int]
-NEVER = float("-inf")
+NEVER_TIMESTAMP = float("-inf")
 
 
-class RosterEntry(Struct, frozen=True, kw_only=True):
+class SiteMemberEntry(Struct, frozen=True, kw_only=True):
     """One member of a site: its id, name, keys and last known addresses."""
 
     device: str
@@ -31,11 +31,11 @@ class RosterEntry(Struct, frozen=True, kw_only=True):
     """Addresses to try first; only hints."""
 
 
-class Roster(Struct, frozen=True, kw_only=True):
+class SiteMemberList(Struct, frozen=True, kw_only=True):
     """The members of a site, including this device, by device id."""
 
     site: str = ""
-    members: Mapping[str, RosterEntry] = field(default_factory=lambda: MappingProxyType({}))
+    members: Mapping[str, SiteMemberEntry] = field(default_factory=lambda: MappingProxyType({}))
 
 
 class Peer(Struct, frozen=True, kw_only=True):
@@ -44,15 +44,15 @@ class Peer(Struct, frozen=True, kw_only=True):
     device: str
     name: str
     state: PeerState = "unknown"
-    since: float = NEVER
+    since: float = NEVER_TIMESTAMP
     """When the state began."""
-    heard_at: float = NEVER
+    heard_at: float = NEVER_TIMESTAMP
     """When its newest datagram arrived, on any path."""
-    answered_at: float = NEVER
+    answered_at: float = NEVER_TIMESTAMP
     """When it last replied to a probe, which proves two-way contact."""
-    lost_at: float = NEVER
+    lost_at: float = NEVER_TIMESTAMP
     """When two-way contact was last missing for longer than a pause explains."""
-    path: PeerPath = ""
+    path: PeerRouteKind = ""
     address: Address | None = None
     has_hub: bool = False
     """Whether it reports that it is connected to the hub."""

@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Meta
 
 PROTOCOL_VERSION = 1
-DATAGRAM_MAX = 1200  # bytes: fits the smallest MTU of IPv6 with room to spare
+DATAGRAM_BYTES_MAX = 1200  # bytes: fits the smallest MTU of IPv6 with room to spare
 ID_HASH_BYTES, SESSION_BYTES = 8, 8
 HEADER_BYTES = 1 + ID_HASH_BYTES + SESSION_BYTES + 4
 AUTH_TAG_BYTES = 16  # Poly1305
@@ -129,7 +129,7 @@ _entry_decoder = msgspec.msgpack.Decoder(GossipEntry)
 
 
 @lru_cache(maxsize=512)
-def id_hash(device: str) -> bytes:
+def hash_device_id(device: str) -> bytes:
     """Return the 8-byte hash that identifies a device in datagrams."""
     return hashlib.blake2b(device.encode(), digest_size=ID_HASH_BYTES).digest()
 
@@ -142,7 +142,7 @@ def encode_header(header: DatagramHeader) -> bytes:
 def decode_header(datagram: bytes) -> DatagramHeader | None:
     """Decode the unverified header; return None if it is not a mesh datagram."""
     shortest = HEADER_BYTES + AUTH_TAG_BYTES
-    if not shortest < len(datagram) <= DATAGRAM_MAX or datagram[0] != PROTOCOL_VERSION:
+    if not shortest < len(datagram) <= DATAGRAM_BYTES_MAX or datagram[0] != PROTOCOL_VERSION:
         return None
     middle, end = 1 + ID_HASH_BYTES, HEADER_BYTES - 4
     return DatagramHeader(
@@ -165,15 +165,15 @@ def decode(content: bytes) -> Payload | None:
         return None
 
 
-def encode_entry(entry: GossipEntry) -> bytes:
+def encode_gossip_entry(entry: GossipEntry) -> bytes:
     """Encode a single gossip entry, to be passed on outside the mesh."""
     return _encoder.encode(entry)
 
 
-def decode_entry(content: bytes) -> GossipEntry | None:
+def decode_gossip_entry(content: bytes) -> GossipEntry | None:
     """Decode a single gossip entry; return None if it is invalid."""
     try:
-        return _entry_decoder.decode(content[:DATAGRAM_MAX])
+        return _entry_decoder.decode(content[:DATAGRAM_BYTES_MAX])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
 

@@ -29,16 +29,16 @@ from edge.errors import (
 from edge.joinfile import JoinFile
 from node import settings, status
 from node.device import systemd
-from node.device.device import Device, is_bound_to_fleet, lock_state_folder, open_device
+from node.device.device import Device, is_bound_to_fleet, lock_state_folder, open_device_state
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery, spool
 
 FAILURE, NOT_ALLOWED, UNREACHABLE = 1, 4, 5
 MIN_RETRY_DELAY, MAX_RETRY_DELAY = 1.0, 60.0
 """Seconds between enrolment attempts; doubled each time, with jitter."""
-LEAVE_POLL_INTERVAL = 0.2
+HANDOVER_POLL_INTERVAL = 0.2
 """Seconds between checks whether all replicas have been handed over."""
-SETTING_FLAGS = {
+SETTINGS_CLI_FLAGS = {
     "state": "folder for keys and signed config (default /var/lib/tutti-node)",
     "run": "folder for secrets and status (default /run/tutti-node)",
     "podman": "URL of Podman's API socket",
@@ -50,11 +50,13 @@ SETTING_FLAGS = {
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run one command and exit with its code."""
-    options = parser().parse_args(arguments)
+    options = build_parser().parse_args(arguments)
     debug_log.configure(options.log_level, may_block=False)
     try:
-        _check_unknown_variables(settings.SETTINGS_READER.unknown_variables(os.environ), options)
-        flags = {name: getattr(options, name, None) for name in SETTING_FLAGS}
+        _check_unknown_variables(
+            settings.SETTINGS_READER.unknown_env_var_messages(os.environ), options
+        )
+        flags = {name: getattr(options, name, None) for name in SETTINGS_CLI_FLAGS}
         config = settings.load(options.config, os.environ, flags)
         code = options.command(options, config)
         sys.stdout.flush()
@@ -81,7 +83,7 @@ def _check_unknown_variables(unknown: Sequence[str], options: argparse.Namespace
         print(f"edge-node: warning: {problem}; ignoring it", file=sys.stderr)
 
 
-def parser() -> argparse.ArgumentParser:
+def build_parser() -> argparse.ArgumentParser:
     """Build the argument parser of `edge-node`."""
     root = argparse.ArgumentParser(
         prog="edge-node", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
@@ -121,7 +123,7 @@ def _add_install(commands: Any) -> None:  # noqa: ANN401 - argparse names no suc
     uninstall.set_defaults(command=_uninstall, join=None)
     for name in ("name", "hub", "uplink"):
         install.add_argument(
-            f"--{name}", help=f"{SETTING_FLAGS[name]}; saved in /etc/tutti/node.toml"
+            f"--{name}", help=f"{SETTINGS_CLI_FLAGS[name]}; saved in /etc/tutti/node.toml"
         )
     for command in (install, uninstall):
         command.add_argument(
@@ -135,14 +137,16 @@ def _add_install(commands: Any) -> None:  # noqa: ANN401 - argparse names no suc
 def _add_output(parser: argparse.ArgumentParser) -> None:
     formats = ("table", "json")
     parser.add_argument("-o", choices=formats, default="table", dest="output", help="output format")
-    parser.add_argument("--log-level", choices=debug_log.LEVELS, help=debug_log.OPTION_HELP)
+    parser.add_argument(
+        "--log-level", choices=debug_log.LEVELS, help=debug_log.LOG_LEVEL_OPTION_HELP
+    )
 
 
 def _add_common(parser: argparse.ArgumentParser) -> None:
     text = "settings file (default /etc/tutti/node.toml)"
     parser.add_argument("--config", type=Path, help=text)
     _add_output(parser)
-    for name, text in SETTING_FLAGS.items():
+    for name, text in SETTINGS_CLI_FLAGS.items():
         parser.add_argument(f"--{name}", help=text)
 
 
@@ -172,7 +176,7 @@ def _open_enrolled(options: argparse.Namespace, config: Settings) -> Device:
     join = _read_join_file(options.join)
     if join is None and not is_bound_to_fleet(config.state):
         raise _not_joined_error(options.join, config)
-    device = open_device(config, join, os.urandom, time.time)
+    device = open_device_state(config, join, os.urandom, time.time)
     device.store.remove_temp_files()
     if not device.is_enrolled:
         if join is None:
@@ -239,7 +243,7 @@ def _reexec() -> NoReturn:
 
 
 def _enrol(device: Device, join: JoinFile, config: Settings) -> None:
-    name = config.name or enrol.name_from_host(os.uname().nodename)
+    name = config.name or enrol.node_name_from_hostname(os.uname().nodename)
     pause = MIN_RETRY_DELAY
     while True:
         known = hub_discovery.configured_urls(config.hub, join.hubs, device.ledger)
@@ -258,7 +262,7 @@ def _enrol(device: Device, join: JoinFile, config: Settings) -> None:
 
 def _renew(_: argparse.Namespace, config: Settings) -> int:
     """Renew the certificate, and pass newly fetched documents to the daemon."""
-    device = open_device(config, None, os.urandom, time.time)
+    device = open_device_state(config, None, os.urandom, time.time)
     if not device.is_enrolled:
         raise ConfigError(f"cannot renew: the device in {config.state} is not enrolled")
     learned: list[bytes] = []
@@ -267,7 +271,7 @@ def _renew(_: argparse.Namespace, config: Settings) -> int:
     try:
         for url in hub_discovery.candidate_urls(device.ledger.fleet, known):
             try:
-                enrol.renew(device, url, learned)
+                enrol.renew_certificate(device, url, learned)
                 return 0
             except (Unreachable, TrustError) as error:
                 last = error
@@ -279,17 +283,17 @@ def _renew(_: argparse.Namespace, config: Settings) -> int:
 def _guard(_: argparse.Namespace, config: Settings) -> int:
     from node.lease import guard
 
-    command = guard.guard_command(config.run)
+    command = guard.watchdog_command(config.run)
     os.execv(command[0], command)  # noqa: S606 - a shell needs a tenth of Python's memory
 
 
 def _boot_ok(_: argparse.Namespace, config: Settings) -> int:
     from node.boot import bootcount
 
-    if not bootcount.is_boot_counted(Path("/")):
+    if not bootcount.is_boot_counting_active(Path("/")):
         print("edge-node: boot counting is off; no need to mark this boot as good", file=sys.stderr)
         return 0
-    bootcount.wait_until_stable(config, time.sleep)
+    bootcount.wait_for_stable_services(config, time.sleep)
     bootcount.mark_boot_good()
     print("edge-node: marked this boot as good", file=sys.stderr)
     return 0
@@ -328,7 +332,7 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
     print("edge-node: moving replicas to neighbours", file=sys.stderr)
     until, site = time.monotonic() + options.within, dict[str, Any]()
     while time.monotonic() < until:
-        time.sleep(LEAVE_POLL_INTERVAL)
+        time.sleep(HANDOVER_POLL_INTERVAL)
         site = status.read(config.run).get("site_view", {})
         if site.get("handed_over"):
             print("edge-node: no movable replicas are left on this device", file=sys.stderr)

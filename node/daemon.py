@@ -24,7 +24,7 @@ from edge.placement import volumes
 from edge.services import firewalls
 from node import status
 from node.containers import private_folders, processes
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
@@ -109,11 +109,11 @@ class _Daemon:
         )
         self.image_folder = settings.state
         """Podman's image folder; the state folder until Podman has reported it."""
-        self.hotplug = devfs.DeviceWatch(devfs.host_dev_folder())
+        self.hotplug = devfs.HotplugWatcher(devfs.host_dev_folder())
         self.host = self._build_host_config()
         self.custom_metrics = CustomMetricsServer(settings.state / endpoint.SOCKETS_FOLDER)
-        private = private_folders.from_settings(settings)
-        self.agent.intake.local_check = private.check_document
+        private = private_folders.private_folders_from_settings(settings)
+        self.agent.intake.local_check = private.check_deployment_mounts
         self.runtime = PodmanRuntime(settings.podman, self.host, private)
         self.volumes = VolumeInventory(
             settings.state, self.runtime.volumes, self._forget_jobs_that_filled
@@ -135,11 +135,11 @@ class _Daemon:
             wakeup=self.wakeup,
             report_due=self.report_due,
             rng=Random(),  # noqa: S311 - for jitter, not for security
-            on_mesh=self.failover.mesh.receive_by_broker,
-            on_call=self.calls.receive,
-            on_work=self.runtime.wake,
+            on_mesh=self.failover.mesh.receive_via_mqtt_broker,
+            on_call=self.calls.handle_incoming_frame,
+            on_work=self.runtime.activate_podman_service,
             on_state=self.failover.set_uplink_state,
-            proxies=self.failover.proxy_addresses,
+            proxies=self.failover.peer_hub_proxy_addresses,
         )
         self.reconciler = self._build_reconciler()
         self.functions = FunctionTriggers(
@@ -151,9 +151,9 @@ class _Daemon:
         self.telemetry = self._build_telemetry()
         self.renewal = CertificateRenewer(agent=self.agent, link=self.hub, settings=settings)
 
-    def _build_host_config(self) -> HostConfig:
+    def _build_host_config(self) -> ContainerHostSettings:
         state, run = self.settings.state, self.settings.run
-        return HostConfig(
+        return ContainerHostSettings(
             ulimits=processes.hard_ulimits(),
             fleet=self.device.ledger.fleet,
             node=self.device.name,
@@ -179,8 +179,10 @@ class _Daemon:
         self.failover.open()
         self.network.set_overlay(self._build_overlay())
         loop.add_signal_handler(signal.SIGUSR1, self.failover.leave)
-        await self.runtime.load()  # so that the first deploy does not wait for imports
-        await self.network.open(self.settings.hooks)
+        await (
+            self.runtime.preload_client_library()
+        )  # so that the first deploy does not wait for imports
+        await self.network.create_nftables_table(self.settings.hooks)
         await self._check_firewall()
         if "pids" in self.host.unlimited:
             self.agent.emit_event(
@@ -197,7 +199,7 @@ class _Daemon:
                     self.calls.run(self.hub),
                     self.reconciler.run(),
                     self.reconciler.storage.run(),
-                    self.reconciler.runs.outputs.run(self.wakeup.request_plan),
+                    self.reconciler.runs.outputs.run(self.wakeup.request_replan),
                     self.failover.run(self.hub),
                     self.network.run(),
                     self.functions.run(),
@@ -219,7 +221,7 @@ class _Daemon:
                 task.cancel()
         self.failover.close()
         with suppress(StoreError):  # at worst, the hub gets some events twice
-            self.agent.journal.save_sent()
+            self.agent.journal.save_last_sent_sequence()
 
     def _count_start(self) -> bool:
         """Increment the boot counter on disk; a failed write only delays status reports.
@@ -281,7 +283,7 @@ class _Daemon:
         """Record the image folder, whose disk is checked before a pull."""
         if store.is_dir() and store != self.image_folder:  # it may be hidden by the sandbox
             self.image_folder = store
-            self.wakeup.request_plan()
+            self.wakeup.request_replan()
 
     async def _write_status_loop(self) -> None:
         """Keep the status file up to date, independently of the hub connection."""
@@ -328,9 +330,9 @@ class _Daemon:
             self.agent,
             counter=(self.counters.boot, self.counters.next()),
             instance=self.counters.instance,
-            address=self.hub.address,
+            address=self.hub.local_ip_address,
             replicas=self._statuses(),
-            neighbours=self.failover.failover_loop.neighbours(),
+            neighbours=self.failover.failover_loop.neighbour_statuses(),
         )
         return await self.hub.send_report(structs.replace(report, volumes=stored))
 
@@ -352,8 +354,8 @@ class _Daemon:
         """Let the one-time jobs that populate a volume run again after that volume is removed."""
         deployment = self.agent.ledger.deployments.get(removed.deployment)
         workloads = deployment.workloads if deployment else ()
-        for job in volumes.seeding_jobs(workloads, removed.volume):
-            self.reconciler.runs.forget(removed.deployment, job)
+        for job in volumes.volume_init_jobs(workloads, removed.volume):
+            self.reconciler.runs.forget_job_runs(removed.deployment, job)
 
     def _refresh_facts(self) -> None:
         """Re-read the device's hardware and open ports; postpone it while containers change.
@@ -369,10 +371,10 @@ class _Daemon:
             self._facts_later.cancel()
         self._facts_later, self._has_read_facts = None, True
         with suppress(EdgeError):  # keep the previous facts
-            current = facts.collect_facts(self.image_folder, self.reconciler.own_ports)
+            current = facts.collect_facts(self.image_folder, self.reconciler.published_host_ports)
             before = self.agent.facts
             current = structs.replace(current, trouble=before.trouble, firewall=before.firewall)
-            self.agent.facts = facts.ignore_small_disk_change(before, current)
+            self.agent.facts = facts.ignore_small_free_disk_change(before, current)
 
     def _report_facts(self) -> None:
         """Trigger a status report, which also performs the postponed hardware and port scan."""
@@ -382,16 +384,16 @@ class _Daemon:
     def _statuses(self) -> tuple[ReplicaStatus, ...]:
         """Return the status of every replica assigned to this device."""
         statuses = self.reconciler.statuses
-        return (*statuses, *self.agent.intake.rejected_statuses(statuses))
+        return (*statuses, *self.agent.intake.rejected_replica_statuses(statuses))
 
     async def _before_start(self, slot: Slot, container: str, note: str) -> None:
-        self.custom_metrics.open()  # before the container connects to it
-        await self.failover.admit(slot, container, note)
-        await self.network.admit(slot, container)
+        self.custom_metrics.open_workload_sockets()  # before the container connects to it
+        await self.failover.check_container_may_start(slot, container, note)
+        await self.network.route_traffic_to_container(slot, container)
 
     def _build_telemetry(self) -> MetricsReporter:
-        self.custom_metrics.sweep(self.agent.ledger.deployments)
-        self.custom_metrics.open()  # running containers are waiting for it
+        self.custom_metrics.remove_unused_socket_folders(self.agent.ledger.deployments)
+        self.custom_metrics.open_workload_sockets()  # running containers are waiting for it
         collector = MetricsCollector(
             cores=self.agent.facts.cpus,
             disk=lambda: self.image_folder,
@@ -422,13 +424,13 @@ class _Daemon:
             )
             self._check_hotplug()
             self.runtime.logs.rotate()
-            self.agent.check_clock()
-            self.failover.exchange.tick(has_hub=self.hub.is_connected)
-            if learned := spool.take_documents(self.settings.run):
+            self.agent.handle_clock_jump()
+            self.failover.exchange.start_sync_if_due(has_hub=self.hub.is_connected)
+            if learned := spool.read_and_delete_documents(self.settings.run):
                 self.hub.receive_documents(learned)
             needs_resend = self.agent.retry_after_store_error()
             if needs_resend:
-                self.wakeup.request_observation()
+                self.wakeup.request_container_refresh()
             if needs_resend or self.hub.needs_reconnect:
                 await self.hub.reconnect()
 
@@ -436,7 +438,7 @@ class _Daemon:
         """Report hotplugged devices, and wake the containers that wait for them."""
         if self.hotplug.has_changed():
             self.report_due.set()
-            self.wakeup.request_observation()
+            self.wakeup.request_container_refresh()
 
     def _build_overlay(self) -> OverlayNetwork:
         """Return the component that handles traffic to and from other devices."""
@@ -444,7 +446,7 @@ class _Daemon:
             agent=self.agent,
             mesh=self.failover.mesh,
             port=self.settings.mesh_port,
-            slot_owner=self.failover.slot_owner,
+            slot_owner=self.failover.replica_owner_id,
             wake=self.wakeup.traffic.set,
         )
 
@@ -472,7 +474,7 @@ class _Daemon:
             wakeup=self.wakeup,
             report_due=self.report_due,
             before_start=self._before_start,
-            record_job_note=self.failover.record_note,
+            record_job_note=self.failover.record_job_run,
             before_stop=self.network.drain,
         )
         return assembly.build_reconciler(dependencies)

@@ -12,12 +12,18 @@ from typing import Literal, get_args
 from edge import files
 from edge.errors import ConfigError
 from edge.install import oci_hook
-from edge.settings import FILE_BYTES_MAX, PORT_MAX, SettingsReader, invalid_setting, parse_number
+from edge.settings import (
+    FILE_BYTES_MAX,
+    PORT_MAX,
+    SettingsReader,
+    invalid_setting_error,
+    parse_number,
+)
 
 DEFAULT_SETTINGS_FILE = Path("/etc/tutti/node.toml")
 ENV_PREFIX = "EDGE_NODE_"
-Uplink = Literal["lan", "wan", "metered"]
-GuardMode = Literal["process", "unit"]
+UplinkType = Literal["lan", "wan", "metered"]
+LeaseGuardMode = Literal["process", "unit"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,9 +93,9 @@ class Settings:
     """
     hub: str = ""
     """``https://host:port``; defaults to the join file, the fleet's signed hub list or mDNS."""
-    uplink: Uplink = "lan"
+    uplink: UplinkType = "lan"
     """The bandwidth profile; ``metered`` sends telemetry only every six hours."""
-    guard: GuardMode = "process"
+    guard: LeaseGuardMode = "process"
     """What starts the lease guard: the daemon (``process``) or systemd (``unit``)."""
     mesh_port: int = 8445
     """The UDP port of the mesh; it must be the same on all devices of a site."""
@@ -140,25 +146,25 @@ def _parse_setting(key: str, value: object, source: str) -> object:
         return _parse_amount(key, value, source, "bytes")
     if key == "mesh_port":
         return _parse_port(key, value, source)
-    choices = {"uplink": tuple(UPLINK_PROFILES), "guard": get_args(GuardMode)}.get(key)
+    choices = {"uplink": tuple(UPLINK_PROFILES), "guard": get_args(LeaseGuardMode)}.get(key)
     if choices and value not in choices:
         raise ConfigError(f"cannot use {key} {value!r} in {source}: use {' or '.join(choices)}")
     if not isinstance(value, str):
-        raise invalid_setting(key, value, source, "expected a string")
+        raise invalid_setting_error(key, value, source, "expected a string")
     return value
 
 
 def _parse_port(key: str, value: object, source: str) -> int:
     text = str(value)
     if not text.isascii() or not text.isdigit() or not 0 < int(text[:6]) <= PORT_MAX:
-        raise invalid_setting(key, value, source, f"give 1 to {PORT_MAX}")
+        raise invalid_setting_error(key, value, source, f"give 1 to {PORT_MAX}")
     return int(text)
 
 
 def _parse_amount(key: str, value: object, source: str, unit: str) -> float:
     amount = parse_number(value)
     if amount < 0.0:
-        raise invalid_setting(key, value, source, f"give {unit}")
+        raise invalid_setting_error(key, value, source, f"give {unit}")
     return amount
 
 

@@ -43,7 +43,9 @@ def build_status(agent: Agent, hub: str, replicas: Iterable[ReplicaStatus]) -> d
             {"slot": slot, "version": each.version, "healthy_for": bake.criteria[slot].healthy_for}
             for slot, each in sorted(bake.state.watched.items())
         ],
-        "bad": [{**msgspec.to_builtins(e), "log": bake.last_lines(e)} for e in bake.failures()],
+        "bad": [
+            {**msgspec.to_builtins(e), "log": bake.failure_log_tail(e)} for e in bake.failures()
+        ],
         "refusals": dict(agent.intake.refusals),
     }
 
@@ -113,7 +115,8 @@ def format_status(status: dict[str, Any]) -> str:
         lines.append(f"podman  {status['trouble']}")
     if firewall := status.get("firewall"):
         lines.append(
-            f"net     {firewalls.describe_problem(firewall)}: {firewalls.fix_command(firewall)}"
+            f"net     {firewalls.describe_blocking_firewall(firewall)}:"
+            f" {firewalls.allow_containers_command(firewall)}"
         )
     for replica in status["replicas"]:
         health = "healthy" if replica.get("healthy") else "not healthy"

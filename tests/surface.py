@@ -166,7 +166,7 @@ def _mqtt() -> Iterator[str]:
 
 
 def _container() -> Iterator[str]:
-    spec = container_spec.render(a_replica(), HOST)
+    spec = container_spec.build_podman_spec(a_replica(), HOST)
     yield from (f"container label {each}" for each in spec["labels"])
     yield from (f"container variable {each}" for each in spec["env"])
 

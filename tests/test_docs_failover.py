@@ -52,9 +52,9 @@ def test_a_paused_machine_still_considers_its_lease_valid():
     _request_lease(paused, all_voters, voters, 0.0)
     paused_at = 1.0
     _request_lease(other, all_voters, voters, 20.0)
-    assert other.held(20.0) is not None
-    assert paused.held(paused_at) is not None
-    assert paused.held(20.0) is None
+    assert other.valid_lease(20.0) is not None
+    assert paused.valid_lease(paused_at) is not None
+    assert paused.valid_lease(20.0) is None
 
 
 def _request_lease(holder, all_voters, voters, now):

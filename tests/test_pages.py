@@ -58,7 +58,7 @@ def test_each_toml_example_parses(place: str, text: str) -> None:
         assert settings.load({}, {}, text.encode()) != settings.Settings()
         return
     if "[webhook." in text:
-        assert receivers.parse(text.encode(), place)
+        assert receivers.parse_receivers(text.encode(), place)
         return
     if "name = " not in text.partition("[")[0]:
         missing = WHOLE if "[workload." not in text else WHOLE.partition("[")[0]

@@ -1,6 +1,6 @@
 """Shell completion from locally cached names, without the hub or a prompt.
 
-Imported when the user presses Tab (`edge.ctl.options.completer`). Unreadable files give
+Imported when the user presses Tab (`edge.ctl.options.make_shell_completer`). Unreadable files give
 no completions.
 """
 
@@ -31,8 +31,8 @@ def _cached_names(ctx: click.Context) -> CompletionNames:
 
 def _machines(ctx: click.Context) -> Iterable[str]:
     home = layout.labs_dir(os.environ)
-    name = ctx.params.get("name") or state.default_lab(
-        contexts.selected_name(contexts.load()), home
+    name = ctx.params.get("name") or state.default_lab_name(
+        contexts.selected_context_name(contexts.load()), home
     )
     lab = state.load_lab(str(name), home)
     return [machine.name for machine in lab.machines] if lab else ()

@@ -16,14 +16,14 @@ from edge.api.hub import Event, HubRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.voter_status import VoterStatus
 from edge.ctl.output import tables
-from edge.ctl.output.findings import Finding, passed, problem, warning
+from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
 from edge.documents import schemas
-from edge.documents.voices import PLAN_MEMBERS_MAX
+from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
 from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
 from edge.placement.left_behind import LeftBehindVolume
 from edge.services import firewalls
-from edge.text_utils import join_some, pluralise
+from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
 
 CERTIFICATE_EXPIRY_WARNING = 14 * DAY  # the hub renews long before this
@@ -79,11 +79,11 @@ def _key(fleet: DoctorInput) -> Iterator[Finding]:
     name, ends = fleet.operator, fleet.key_ends_at
     if ends is None:
         text = "this machine's key is not a trusted operator key"
-        yield problem("key", text, "edgectl operator add, on the machine with the root key")
-    elif diagnosis := health_rules.check_operator_key(name, ends - fleet.now):
-        yield (problem if ends <= fleet.now else warning)("key", *diagnosis)
+        yield problem_finding("key", text, "edgectl operator add, on the machine with the root key")
+    elif diagnosis := health_rules.check_operator_key_expiry(name, ends - fleet.now):
+        yield (problem_finding if ends <= fleet.now else warning_finding)("key", *diagnosis)
     else:
-        yield passed("key", f"key of {name} expires in {_format_days(ends - fleet.now)}")
+        yield passed_finding("key", f"key of {name} expires in {_format_days(ends - fleet.now)}")
 
 
 def _certificate(fleet: DoctorInput) -> Iterator[Finding]:
@@ -93,29 +93,29 @@ def _certificate(fleet: DoctorInput) -> Iterator[Finding]:
     text = f"hub certificate expires in {_format_days(ends - fleet.now)}"
     if ends <= fleet.now + CERTIFICATE_EXPIRY_WARNING:
         advice = "check the hub's log: it should have renewed the certificate"
-        yield warning("certificate", text, advice)
+        yield warning_finding("certificate", text, advice)
     else:
-        yield passed("certificate", text)
+        yield passed_finding("certificate", text)
 
 
 def _hubs(fleet: DoctorInput) -> Iterator[Finding]:
     for hub in fleet.hubs:
         text = f"{hub.summary}, for {tables.format_age(hub.since, fleet.now)}"
         if hub.role == "silent":
-            yield warning("hubs", text, "on that hub: systemctl restart edge-hub")
+            yield warning_finding("hubs", text, "on that hub: systemctl restart edge-hub")
         else:
-            yield passed("hubs", text if fleet.hubs[1:] else f"{text}; no standby")
+            yield passed_finding("hubs", text if fleet.hubs[1:] else f"{text}; no standby")
 
 
 def _recovery(fleet: DoctorInput) -> Iterator[Finding]:
     if fleet.hub_asks_for:
         text = f"the hub is paused while it recovers {fleet.hub_asks_for} from the devices"
         advice = "wait a minute; then redeploy any deployment that `edgectl events` reports as lost"
-        yield warning("hub", text, advice)
+        yield warning_finding("hub", text, advice)
     if not fleet.are_hub_keys_backed_up:
         text = "the hub's keys are not backed up: if its disk fails, devices must re-enrol"
         advice = "edgectl hub adopt URL --fingerprint F, as shown by edge-hub status"
-        yield warning("hub", text, advice)
+        yield warning_finding("hub", text, advice)
 
 
 def _clock(fleet: DoctorInput) -> Iterator[Finding]:
@@ -125,25 +125,29 @@ def _clock(fleet: DoctorInput) -> Iterator[Finding]:
     if abs(skew) > CLOCK_SKEW_MAX:
         side = "ahead of" if skew > 0 else "behind"
         text = f"the hub's clock is {abs(skew):.0f} s {side} this machine's"
-        yield warning("clock", text, f"on the machine that is wrong: {CLOCK_SYNC_COMMAND}")
+        yield warning_finding("clock", text, f"on the machine that is wrong: {CLOCK_SYNC_COMMAND}")
     else:
-        yield passed("clock", "the clocks of the hub and this machine are in sync")
+        yield passed_finding("clock", "the clocks of the hub and this machine are in sync")
 
 
 def _broker(fleet: DoctorInput) -> Iterator[Finding]:
     messages = [e.text for e in fleet.events if e.subject == "broker" and not e.node]
     if messages and MQTT5_REQUIRED_MESSAGE in messages[-1]:
-        yield problem("broker", MQTT5_REQUIRED_MESSAGE, "edge-hub broker FOLDER --for PRODUCT")
+        yield problem_finding(
+            "broker", MQTT5_REQUIRED_MESSAGE, "edge-hub broker FOLDER --for PRODUCT"
+        )
     elif fleet.broker_problem:
         advice = "start the broker or the hub that runs it; workloads keep running"
-        yield problem("broker", fleet.broker_problem, advice)
+        yield problem_finding("broker", fleet.broker_problem, advice)
     else:
-        yield passed("broker", "reachable, with a valid fleet certificate")
+        yield passed_finding("broker", "reachable, with a valid fleet certificate")
 
 
-def broker_finding(check: BrokerCheck) -> Finding:
+def broker_test_to_finding(check: BrokerCheck) -> Finding:
     """Convert the result of one of the hub's broker tests to a finding."""
-    make_finding = {"ok": passed, "problem": problem}.get(check.level, warning)
+    make_finding = {"ok": passed_finding, "problem": problem_finding}.get(
+        check.level, warning_finding
+    )
     return make_finding("broker", check.text, check.advice)
 
 
@@ -153,7 +157,7 @@ def _documents(fleet: DoctorInput) -> Iterator[Finding]:
         "after a hub restore, the rest is recovered from the devices"
     )
     for text in fleet.documents[:MAX_LISTED_ITEMS]:
-        yield warning("documents", text, advice)
+        yield warning_finding("documents", text, advice)
 
 
 ADVICE_BY_DEVICE_STATE = {
@@ -176,25 +180,25 @@ def _nodes(fleet: DoctorInput) -> Iterator[Finding]:
         if matching:
             names = " ".join(matching) if len(matching) <= MAX_LISTED_ITEMS else "NAME"
             advice = next_step.replace("NAME", names)
-            yield warning("devices", f"{_list_names(matching)} {state}", advice)
+            yield warning_finding("devices", f"{_list_names(matching)} {state}", advice)
     for row in fleet.nodes:
         if row.alarm:
             advice = f"edgectl node revoke {row.name}, then enrol the genuine device again"
-            yield problem("devices", f"{row.name}: {row.alarm}", advice)
+            yield problem_finding("devices", f"{row.name}: {row.alarm}", advice)
     members = [row for row in fleet.nodes if row.state != "revoked"]
     ready = sum(row.state == "ready" for row in members)
     if members:
-        yield passed("devices", f"{ready} of {len(members)} are ready")
+        yield passed_finding("devices", f"{ready} of {len(members)} are ready")
     else:
         advice = "create a join file with edgectl token create"
-        yield warning("devices", "no device has joined this hub", advice)
+        yield warning_finding("devices", "no device has joined this hub", advice)
 
 
 def _not_ready(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices that cannot run containers, each with its own reason."""
     not_ready = [row for row in fleet.nodes if row.state == "not ready"]
     for row in not_ready[:MAX_LISTED_ITEMS]:
-        yield problem(
+        yield problem_finding(
             "devices",
             f"{row.name} is not ready: {row.reason}",
             "fix the reported problem on the device",
@@ -204,15 +208,19 @@ def _not_ready(fleet: DoctorInput) -> Iterator[Finding]:
 def _firewalls(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices on which another firewall drops container traffic."""
     for row in [each for each in fleet.nodes if each.firewall][:MAX_LISTED_ITEMS]:
-        text = f"{row.name}: {firewalls.describe_problem(row.firewall)}"
-        yield problem("devices", text, f"on it: {firewalls.fix_command(row.firewall)}")
+        text = f"{row.name}: {firewalls.describe_blocking_firewall(row.firewall)}"
+        yield problem_finding(
+            "devices", text, f"on it: {firewalls.allow_containers_command(row.firewall)}"
+        )
 
 
 def _disks(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices with a full disk, where replicas may fail at any time."""
     full = [(row.name, tables.disk_warning(row)) for row in fleet.nodes]
     for name, what in [each for each in full if each[1]][:MAX_LISTED_ITEMS]:
-        yield problem("devices", f"{name}: {what}", health_rules.disk_advice(name))
+        yield problem_finding(
+            "devices", f"{name}: {what}", health_rules.low_disk_space_advice(name)
+        )
 
 
 def _alerts(fleet: DoctorInput) -> Iterator[Finding]:
@@ -221,12 +229,14 @@ def _alerts(fleet: DoctorInput) -> Iterator[Finding]:
     alerts = [alert for alert in fleet.alerts if alert.kind != "data-left-behind"]
     for alert in alerts[:MAX_LISTED_ITEMS]:
         text = f"{alert.text}, since {tables.format_time(alert.began_at)}"
-        yield warning("alerts", text, alert.advice)
+        yield warning_finding("alerts", text, alert.advice)
     if len(alerts) > MAX_LISTED_ITEMS:
-        yield warning("alerts", f"and {len(alerts) - MAX_LISTED_ITEMS} more", "edgectl alerts")
+        yield warning_finding(
+            "alerts", f"and {len(alerts) - MAX_LISTED_ITEMS} more", "edgectl alerts"
+        )
     for site, until in sorted(fleet.maintenance.items()):
         text = f"silenced at site {site} until {tables.format_time(until)}"
-        yield warning("alerts", text, f"edgectl maintenance {site} --end")
+        yield warning_finding("alerts", text, f"edgectl maintenance {site} --end")
 
 
 def _sites(fleet: DoctorInput) -> Iterator[Finding]:
@@ -236,18 +246,18 @@ def _sites(fleet: DoctorInput) -> Iterator[Finding]:
         if row.state not in {"revoked", "pending"} and row.schema:
             sites.setdefault(row.site, []).append(row)
     for site, rows in sorted(sites.items()):
-        limit = schemas.max_plan_members(row.schema for row in rows)
+        limit = schemas.max_failover_plan_devices(row.schema for row in rows)
         if len(rows) <= limit:
             continue
-        old = [row.name for row in rows if schemas.max_plan_members([row.schema]) == limit]
+        old = [row.name for row in rows if schemas.max_failover_plan_devices([row.schema]) == limit]
         excess = f"{len(rows) - limit} of {len(rows)} devices have no neighbours to monitor them"
         text = f"site {site}: {excess}, so their replicas cannot fail over"
         advice = f"enrol some devices at another site: {limit} devices is the limit per site"
-        if limit < PLAN_MEMBERS_MAX:
+        if limit < FAILOVER_PLAN_DEVICES_MAX:
             advice = (
                 f"upgrade edge-node on {_list_names(old)}: it supports {limit} devices per site"
             )
-        yield warning("sites", text, advice)
+        yield warning_finding("sites", text, advice)
 
 
 UNSCHEDULABLE_ADVICE = (
@@ -256,12 +266,12 @@ UNSCHEDULABLE_ADVICE = (
 )
 
 
-QUOTED_COMMAND = re.compile(r"`(edgectl [^`]+)`")
+QUOTED_COMMAND_PATTERN = re.compile(r"`(edgectl [^`]+)`")
 
 
-def extract_advice(text: str, default: str) -> str:
+def extract_suggested_command(text: str, default: str) -> str:
     """Return the `edgectl` command quoted in a message, or the default advice."""
-    match = QUOTED_COMMAND.search(text)
+    match = QUOTED_COMMAND_PATTERN.search(text)
     return match[1] if match else default
 
 
@@ -272,26 +282,26 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
         place = f" on {row.node}" if row.node else ""
         text = f"{name}{place} {row.state}: {row.reason or 'not healthy'}"
         advice = f"edgectl describe node {row.node}" if row.node else UNSCHEDULABLE_ADVICE
-        yield problem("replicas", text, extract_advice(row.reason, advice))
+        yield problem_finding("replicas", text, extract_suggested_command(row.reason, advice))
     if len(unhealthy) > MAX_LISTED_ITEMS:
         text = f"and {len(unhealthy) - MAX_LISTED_ITEMS} more that are not healthy"
-        yield problem("replicas", text, "edgectl ps")
+        yield problem_finding("replicas", text, "edgectl ps")
     if not unhealthy:
         count = pluralise(len(fleet.replicas), "replica")
-        yield passed("replicas", f"{count}, all healthy" if fleet.replicas else "none")
+        yield passed_finding("replicas", f"{count}, all healthy" if fleet.replicas else "none")
 
 
 def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
     for volume in fleet.left_behind[:MAX_LISTED_ITEMS]:
         remove = f"`edgectl volumes remove {volume.name}` deletes the volume if it is not needed"
-        yield problem("volumes", f"{volume.summary}; {remove}", volume.command)
+        yield problem_finding("volumes", f"{volume.summary}; {remove}", volume.command)
     if len(fleet.left_behind) > MAX_LISTED_ITEMS:
         text = f"and {len(fleet.left_behind) - MAX_LISTED_ITEMS} more volumes that were left behind"
-        yield problem("volumes", text, "edgectl volumes")
+        yield problem_finding("volumes", text, "edgectl volumes")
     if fleet.detached:
         text = f"no replica mounts the data in {_list_names(fleet.detached)} any more"
         advice = "add the volume to `volumes` in the manifest, or edgectl volumes remove"
-        yield warning("volumes", text, advice)
+        yield warning_finding("volumes", text, advice)
 
 
 def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
@@ -299,18 +309,18 @@ def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
     for name, why in refused[:MAX_LISTED_ITEMS]:
         text = f"{name} keeps running, but its next revision would be refused: {why}"
         advice = f"fix this before you deploy {name} again; new devices cannot run it until then"
-        yield warning("deployments", text, advice)
+        yield warning_finding("deployments", text, advice)
     if len(refused) > MAX_LISTED_ITEMS:
         names = _list_names(name for name, _ in refused[MAX_LISTED_ITEMS:])
         text = f"the next revision of {names} would also be refused"
-        yield warning("deployments", text, "edgectl plan FILE shows the reason")
+        yield warning_finding("deployments", text, "edgectl plan FILE shows the reason")
 
 
 DROPPED_EVENTS_COUNTER = "event: too-many"
 """Counts events dropped because a device sent too many; this is not a fault."""
 
 
-REVOKED_REASON = "revoked"
+REVOKED_DEVICE_REJECTION = "revoked"
 """The rejection reason for messages from a revoked device, which are expected."""
 
 
@@ -319,30 +329,32 @@ def _refusals(fleet: DoctorInput) -> Iterator[Finding]:
     counts = {
         name: count
         for name, count in fleet.counters.items()
-        if count and name != DROPPED_EVENTS_COUNTER and not name.endswith(f": {REVOKED_REASON}")
+        if count
+        and name != DROPPED_EVENTS_COUNTER
+        and not name.endswith(f": {REVOKED_DEVICE_REJECTION}")
     }
     if not counts:
         return
     refused = (each.text for each in fleet.events if each.kind == "refused")
-    last = [text for text in refused if not text.startswith(f"{REVOKED_REASON}:")][-1:]
+    last = [text for text in refused if not text.startswith(f"{REVOKED_DEVICE_REJECTION}:")][-1:]
     text = f"{sum(counts.values())} since the hub started ({_list_names(counts)})"
     suffix = "".join(f", the last: {each}" for each in last)
-    yield warning(
+    yield warning_finding(
         "refusals", text + suffix, "find the sender of the rejected messages with edgectl events"
     )
 
 
 def _secrets(fleet: DoctorInput) -> Iterator[Finding]:
     for name in fleet.missing_secrets:
-        yield problem("secrets", *health_rules.missing_secret(name))
+        yield problem_finding("secrets", *health_rules.diagnose_missing_secret(name))
     for name, devices in sorted(fleet.unsealed_secrets.items()):
         text = f"{name} is not sealed to {_list_names(devices)}"
-        yield problem("secrets", text, "edgectl secret sync")
+        yield problem_finding("secrets", text, "edgectl secret sync")
 
 
 def _logins(fleet: DoctorInput) -> Iterator[Finding]:
     for name, why in sorted(fleet.refused_logins.items()):
-        yield problem("registries", why, f"edgectl registry login {name}")
+        yield problem_finding("registries", why, f"edgectl registry login {name}")
 
 
 def _voters(fleet: DoctorInput) -> Iterator[Finding]:
@@ -352,13 +364,13 @@ def _voters(fleet: DoctorInput) -> Iterator[Finding]:
         offline = sorted(set(voting.voters) - online)
         if not voting.version:
             text = f"site {site} has no voters, so its strict-failover replicas do not run"
-            yield problem("voters", text, f"{advice} --set N1,N2,N3")
+            yield problem_finding("voters", text, f"{advice} --set N1,N2,N3")
         elif len(voting.voters) - len(offline) < voting.majority:
             text = f"site {site}: {_list_names(offline)} unreachable"
-            yield warning("voters", f"{text}, {voting.majority} needed for a lease", advice)
+            yield warning_finding("voters", f"{text}, {voting.majority} needed for a lease", advice)
         for gone in voting.gone:
             text = f"site {site}: voter {gone} is not an approved device of the site"
-            yield warning("voters", text, f"{advice} --remove {gone}")
+            yield warning_finding("voters", text, f"{advice} --remove {gone}")
 
 
 _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
@@ -386,7 +398,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
 
 
 def _list_names(names: Iterable[str]) -> str:
-    return join_some(sorted(names), MAX_LISTED_ITEMS)
+    return join_truncated(sorted(names), MAX_LISTED_ITEMS)
 
 
 def _format_days(seconds: float) -> str:

@@ -15,7 +15,7 @@ from edge.ctl.options import GlobalOptions
 from edge.ctl.output import live, terminal
 
 Row = TypeVar("Row")
-FetchRows = Callable[[str, float], tuple[Sequence[Row] | None, str]]
+RowFetcher = Callable[[str, float], tuple[Sequence[Row] | None, str]]
 """Takes an ETag and seconds to wait; returns rows (None if unchanged) and ETag."""
 WATCH_IGNORED_FIELDS = frozenset({"last_seen"})
 """Fields whose changes ``--watch`` ignores."""
@@ -25,10 +25,10 @@ WATCH_OPTION = click.option(
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Listing(Generic[Row]):
+class ListCommandCallbacks(Generic[Row]):
     """The callbacks of a list command: fetch its rows, and format them as JSON or a table."""
 
-    fetch: FetchRows[Row]
+    fetch: RowFetcher[Row]
     data: Callable[[Row], Mapping[str, Any]]
     table: Callable[[Sequence[Row]], str]
     """Formats a header line and one line for each row."""
@@ -36,7 +36,7 @@ class Listing(Generic[Row]):
     """The fields that identify a row."""
 
 
-def show(opts: GlobalOptions, listing: Listing[Row], *, is_watched: bool) -> None:
+def show(opts: GlobalOptions, listing: ListCommandCallbacks[Row], *, is_watched: bool) -> None:
     """Print the rows, then keep printing changes if ``is_watched``."""
     if is_watched:
         _watch(opts, listing)
@@ -57,12 +57,12 @@ def diff_row_keys(
     return changed, [key for key in before if key not in after]
 
 
-def _watch(opts: GlobalOptions, listing: Listing[Row]) -> None:
+def _watch(opts: GlobalOptions, listing: ListCommandCallbacks[Row]) -> None:
     from edge.ctl.deploy.watch import LONG_POLL_SECONDS, REDRAW_INTERVAL, LongPoller
 
     watch = LongPoller(listing.fetch, None)
     is_drawn = sys.stdout.isatty() and not opts.is_json
-    screen = live.TerminalView(sys.stdout) if is_drawn else None
+    screen = live.TerminalProgressView(sys.stdout) if is_drawn else None
     log = _ChangeLog(opts, listing)
     rows: Sequence[Row] | None = None
     while True:
@@ -77,7 +77,7 @@ def _watch(opts: GlobalOptions, listing: Listing[Row]) -> None:
 class _ChangeLog(Generic[Row]):
     """Prints each row to stdout when it is new or changed."""
 
-    def __init__(self, opts: GlobalOptions, listing: Listing[Row]) -> None:
+    def __init__(self, opts: GlobalOptions, listing: ListCommandCallbacks[Row]) -> None:
         self._opts = opts
         self._listing = listing
         self._seen: dict[object, object] | None = None
@@ -92,7 +92,7 @@ class _ChangeLog(Generic[Row]):
             terminal.print_data(titles)
         line_by_key = dict(zip(map(self._key, rows), lines, strict=True))
         for key in changed:
-            data = self._opts.format_line(listing.data(known[key]))
+            data = self._opts.format_stream_item(listing.data(known[key]))
             terminal.print_data(data if self._opts.is_json else line_by_key[key])
         for key in removed:
             terminal.print_message(f"{key} was removed")

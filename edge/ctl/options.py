@@ -54,7 +54,7 @@ class GlobalOptions(NamedTuple):
 
         self.print_result(data, tables.format_table(titles, rows))
 
-    def format_line(self, value: object) -> str:
+    def format_stream_item(self, value: object) -> str:
         """Format one item of a stream on one line; in YAML, as a list item."""
         from edge.ctl.output import tables
 
@@ -126,7 +126,7 @@ class SelectorParam(click.ParamType[dict[str, str]]):
 SELECTOR_PARAM = SelectorParam()
 
 
-def completer(kind: str) -> Callable[..., list[str]]:
+def make_shell_completer(kind: str) -> Callable[..., list[str]]:
     """Return click's shell completion callback for one kind of name, such as ``nodes``."""
 
     def ask(ctx: click.Context, _: click.Parameter, prefix: str) -> list[str]:
@@ -137,7 +137,10 @@ def completer(kind: str) -> Callable[..., list[str]]:
     return ask
 
 
-COMPLETE_NODES, COMPLETE_DEPLOYMENTS = completer("nodes"), completer("deployments")
+COMPLETE_NODES, COMPLETE_DEPLOYMENTS = (
+    make_shell_completer("nodes"),
+    make_shell_completer("deployments"),
+)
 output_option = click.option(
     "-o",
     "--output",
@@ -150,14 +153,14 @@ log_level_option = click.option(
     type=click.Choice(debug_log.LEVELS),
     expose_value=False,
     callback=lambda _ctx, _param, level: debug_log.configure(level) if level else None,
-    help=debug_log.OPTION_HELP,
+    help=debug_log.LOG_LEVEL_OPTION_HELP,
 )
 """Takes effect as soon as it is parsed."""
 context_option = click.option(
     "--context",
     "context_name",
     metavar="NAME",
-    shell_complete=completer("contexts"),
+    shell_complete=make_shell_completer("contexts"),
     help="Context (fleet) to use.",
 )
 

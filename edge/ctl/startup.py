@@ -19,7 +19,7 @@ def run_command() -> None:
     """Run the command in ``sys.argv`` in this process."""
     gc.set_threshold(GC_THRESHOLD)
     sys.setswitchinterval(THREAD_SWITCH_INTERVAL)
-    with extras.MissingExtraHandler("edgectl", "cli"):
+    with extras.MissingPipExtraHandler("edgectl", "cli"):
         _prefetch(sys.argv[1:])
         from edge.ctl import main
 
@@ -34,12 +34,14 @@ def _prefetch(args: Sequence[str]) -> None:
         return
     if any(arg.startswith(("--context", "--log-level", "--help", "-h")) for arg in args):
         return
-    if debug_log.VARIABLE in os.environ:  # the log is not on yet, and would miss this request
+    if (
+        debug_log.LOG_LEVEL_ENV_VAR in os.environ
+    ):  # the log is not on yet, and would miss this request
         return
     extras.import_msgspec()
     from edge.ctl.fleet import prefetch
 
     if is_deploy:
-        prefetch.start_for_deploy(None)
+        prefetch.prefetch_deploy_requests(None)
     else:
-        prefetch.start_for_nodes(None)
+        prefetch.prefetch_device_list(None)

@@ -13,10 +13,10 @@ import msgspec
 
 from edge.documents.base import struct_fields
 
-Part = TypeVar("Part")
+DocumentPartT = TypeVar("DocumentPartT")
 
 
-def canonicalise(part: Part) -> Part:
+def canonicalise(part: DocumentPartT) -> DocumentPartT:
     """Replace values equal to a default with the default object, and -0.0 with 0.0."""
     if isinstance(part, float):
         return part or 0.0  # type: ignore[return-value]  # a float stays a float

@@ -78,7 +78,7 @@ def _parse_leniently(body: bytes, shape: type[Document], error: Exception) -> Do
     """Decode the known parts of a newer status report; else raise `WireError`."""
     if shape in TOLD:
         try:
-            return lenient.decode_known(body, shape)
+            return lenient.decode_known_fields(body, shape)
         except (*DECODE_ERRORS, LookupError) as other:
             error = other
     reason = envelope.excerpt(error)

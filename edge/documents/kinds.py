@@ -18,7 +18,7 @@ RESERVED = ("config", "claim", "grant")
 """Kinds reserved for future features; they are rejected until then."""
 
 
-class StoredKind(Struct, frozen=True, kw_only=True):
+class StoredDocumentKind(Struct, frozen=True, kw_only=True):
     """The storage rules for one kind of signed document, such as ``deployment``."""
 
     types: tuple[type[Document], ...]
@@ -28,37 +28,41 @@ class StoredKind(Struct, frozen=True, kw_only=True):
     """Whether a device stores a second copy of its own, as part of its identity."""
 
 
-STORED_KINDS: Mapping[str, StoredKind] = MappingProxyType(
+STORED_KINDS: Mapping[str, StoredDocumentKind] = MappingProxyType(
     {
         # The whole chain of trust, against which everything else is verified.
-        "trust": StoredKind(types=(root_signed.Trust,), versions=KEEP_ALL_VERSIONS, is_vital=True),
-        "revocation": StoredKind(types=(operator_signed.Revocation,)),
-        "voucher": StoredKind(
+        "trust": StoredDocumentKind(
+            types=(root_signed.Trust,), versions=KEEP_ALL_VERSIONS, is_vital=True
+        ),
+        "revocation": StoredDocumentKind(types=(operator_signed.Revocation,)),
+        "voucher": StoredDocumentKind(
             types=(operator_signed.Voucher,), versions=KEEP_ALL_VERSIONS, is_vital=True
         ),
-        "member": StoredKind(types=(voices.Member,), versions=KEEP_ALL_VERSIONS, is_vital=True),
-        "node": StoredKind(types=(operator_signed.Node,), is_vital=True),
-        "voters": StoredKind(types=(operator_signed.Voters,)),
-        "maintenance": StoredKind(types=(operator_signed.Maintenance,)),
-        "site": StoredKind(types=(operator_signed.SiteSettings,)),
+        "member": StoredDocumentKind(
+            types=(voices.Member,), versions=KEEP_ALL_VERSIONS, is_vital=True
+        ),
+        "node": StoredDocumentKind(types=(operator_signed.Node,), is_vital=True),
+        "voters": StoredDocumentKind(types=(operator_signed.Voters,)),
+        "maintenance": StoredDocumentKind(types=(operator_signed.Maintenance,)),
+        "site": StoredDocumentKind(types=(operator_signed.SiteSettings,)),
         # Enough for history and rollback.
-        "deployment": StoredKind(
+        "deployment": StoredDocumentKind(
             types=(operator_signed.Deployment, operator_signed.Tombstone), versions=10
         ),
         # An aborted rollout stays aborted, whatever commands follow.
-        "control": StoredKind(types=(operator_signed.Control,), versions=10),
-        "secret": StoredKind(types=(operator_signed.Secret,)),
-        "assignment": StoredKind(types=(voices.Assignment,)),
-        "plan": StoredKind(types=(voices.Plan,)),
-        "beacon": StoredKind(types=(voices.Beacon,)),
-        "integration": StoredKind(types=(operator_signed.Integration,)),
+        "control": StoredDocumentKind(types=(operator_signed.Control,), versions=10),
+        "secret": StoredDocumentKind(types=(operator_signed.Secret,)),
+        "assignment": StoredDocumentKind(types=(voices.Assignment,)),
+        "plan": StoredDocumentKind(types=(voices.Plan,)),
+        "beacon": StoredDocumentKind(types=(voices.Beacon,)),
+        "integration": StoredDocumentKind(types=(operator_signed.Integration,)),
     }
 )
 """Keyed by the first segment of the stream name."""
-STORED_TYPES = tuple(shape for kind in STORED_KINDS.values() for shape in kind.types)
+STORED_DOCUMENT_TYPES = tuple(shape for kind in STORED_KINDS.values() for shape in kind.types)
 """The stored document types, which a device accepts from outside."""
 SIGNED_TYPES: tuple[type[Document], ...] = (
-    *STORED_TYPES,
+    *STORED_DOCUMENT_TYPES,
     voices.Report,
     voices.CertificateRequest,
     operator_signed.Session,
@@ -69,14 +73,14 @@ SIGNED_TYPES: tuple[type[Document], ...] = (
 _RANKS = {prefix: rank for rank, prefix in enumerate(STORED_KINDS)}
 
 
-def verification_rank(stream: str) -> int:
+def verification_order_index(stream: str) -> int:
     """Return the position of a document's kind in the order of verification."""
     return _RANKS[stream.partition("/")[0]]
 
 
 def in_verification_order(streams: Iterable[str]) -> list[str]:
     """Sort document names so that each follows the documents needed to verify it."""
-    return sorted(streams, key=lambda each: (verification_rank(each), each))
+    return sorted(streams, key=lambda each: (verification_order_index(each), each))
 
 
 def versions_to_keep(stream: str) -> int:

@@ -16,7 +16,7 @@ UNKNOWN_ENUM_VALUE = "unknown"
 """Replaces an unknown enum value, in the enums that have this member."""
 
 
-def decode_known(body: bytes, struct_type: type[StructT]) -> StructT:
+def decode_known_fields(body: bytes, struct_type: type[StructT]) -> StructT:
     """Decode the known parts of ``body``; other problems raise msgspec's errors.
 
     Raises `LookupError` for an unknown enum value that cannot be skipped.

@@ -16,16 +16,16 @@ from msgspec import NODEFAULT, Struct, structs
 
 from edge.documents import kinds, voices
 from edge.documents.base import struct_fields
-from edge.documents.voices import PLAN_MEMBERS_MAX, PLAN_MEMBERS_MAX_V1, Report
+from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX, FAILOVER_PLAN_DEVICES_MAX_V1, Report
 from edge.model import Since
 
-Part = TypeVar("Part", bound=msgspec.Struct)
+DocumentPartT = TypeVar("DocumentPartT", bound=msgspec.Struct)
 
 FIRST_SCHEMA = 1
 """The schema version that every release supports."""
-RELEASE_PREFIX = "edge-node/"
-FEATURE_PREFIX = "feature/"
-RELEASE_CACHE_SIZE = 16
+RELEASE_CAPABILITY_PREFIX = "edge-node/"
+FEATURE_CAPABILITY_PREFIX = "feature/"
+PARSED_VERSION_CACHE_SIZE = 16
 """With more releases than this in a fleet, each device's report is parsed again."""
 StructTypes = frozenset[type[msgspec.Struct]]
 
@@ -88,16 +88,16 @@ def _find_features(shapes: Iterable[type[msgspec.Struct]]) -> dict[SchemaFeature
     return features
 
 
-LARGE_SITES_FEATURE = SchemaFeature(voices.Plan, "members", length=PLAN_MEMBERS_MAX_V1)
+LARGE_SITES_FEATURE = SchemaFeature(voices.Plan, "members", length=FAILOVER_PLAN_DEVICES_MAX_V1)
 DEVICE_NUMBER_FEATURE = SchemaFeature(voices.SiteMember, "number")
 PER_SITE_REPLICA_FEATURE = SchemaFeature(voices.PlanSlot, "slot", text="~")
-FEATURE_SCHEMAS = _find_features(kinds.SIGNED_TYPES)
+SCHEMA_VERSION_BY_FEATURE = _find_features(kinds.SIGNED_TYPES)
 """Feature → the schema version that introduced it."""
 
 
 def newest_schema() -> int:
     """Return the highest schema version that this release supports."""
-    return max(FEATURE_SCHEMAS.values(), default=FIRST_SCHEMA)
+    return max(SCHEMA_VERSION_BY_FEATURE.values(), default=FIRST_SCHEMA)
 
 
 def supported_schemas() -> range:
@@ -107,14 +107,16 @@ def supported_schemas() -> range:
 
 def required_schema(part: msgspec.Struct) -> tuple[int, str]:
     """Return the lowest schema version that can encode a struct, and the field needing it."""
-    used = _used((part,), _searches(tuple(FEATURE_SCHEMAS)))
-    return max(((FEATURE_SCHEMAS[each], each.name) for each in used), default=(FIRST_SCHEMA, ""))
+    used = _used((part,), _searches(tuple(SCHEMA_VERSION_BY_FEATURE)))
+    return max(
+        ((SCHEMA_VERSION_BY_FEATURE[each], each.name) for each in used), default=(FIRST_SCHEMA, "")
+    )
 
 
-def max_plan_members(numbers: Iterable[int]) -> int:
+def max_failover_plan_devices(numbers: Iterable[int]) -> int:
     """Return how many devices a site's failover plan may list, given their schema versions."""
-    are_new = all(number >= FEATURE_SCHEMAS[LARGE_SITES_FEATURE] for number in numbers)
-    return PLAN_MEMBERS_MAX if are_new else PLAN_MEMBERS_MAX_V1
+    are_new = all(number >= SCHEMA_VERSION_BY_FEATURE[LARGE_SITES_FEATURE] for number in numbers)
+    return FAILOVER_PLAN_DEVICES_MAX if are_new else FAILOVER_PLAN_DEVICES_MAX_V1
 
 
 def encode_capabilities(
@@ -127,13 +129,17 @@ def encode_capabilities(
     evidence.
     """
     numbers = (str(number),) if number > FIRST_SCHEMA else ()
-    program = (f"{RELEASE_PREFIX}{release}",) if release else ()
-    return (*numbers, *program, *(FEATURE_PREFIX + each for each in features))
+    program = (f"{RELEASE_CAPABILITY_PREFIX}{release}",) if release else ()
+    return (*numbers, *program, *(FEATURE_CAPABILITY_PREFIX + each for each in features))
 
 
 def reported_features(entries: Iterable[str]) -> tuple[str, ...]:
     """Return the optional feature names that a device lists in `Report.schemas`."""
-    return tuple(e.removeprefix(FEATURE_PREFIX) for e in entries if e.startswith(FEATURE_PREFIX))
+    return tuple(
+        e.removeprefix(FEATURE_CAPABILITY_PREFIX)
+        for e in entries
+        if e.startswith(FEATURE_CAPABILITY_PREFIX)
+    )
 
 
 def reported_schema(entries: Iterable[str]) -> int:
@@ -141,20 +147,20 @@ def reported_schema(entries: Iterable[str]) -> int:
     return _parse_schema(tuple(entries))
 
 
-@lru_cache(maxsize=RELEASE_CACHE_SIZE)
+@lru_cache(maxsize=PARSED_VERSION_CACHE_SIZE)
 def _parse_schema(entries: tuple[str, ...]) -> int:
     return max((int(word) for word in entries if word.isdecimal()), default=FIRST_SCHEMA)
 
 
-def reported_release(entries: Iterable[str]) -> str:
+def reported_edge_node_version(entries: Iterable[str]) -> str:
     """Return a device's edge-node version from `Report.schemas`, or ""."""
     return _parse_release(tuple(entries))
 
 
-@lru_cache(maxsize=RELEASE_CACHE_SIZE)
+@lru_cache(maxsize=PARSED_VERSION_CACHE_SIZE)
 def _parse_release(entries: tuple[str, ...]) -> str:
-    releases = (entry for entry in entries if entry.startswith(RELEASE_PREFIX))
-    return next(releases, "").removeprefix(RELEASE_PREFIX)
+    releases = (entry for entry in entries if entry.startswith(RELEASE_CAPABILITY_PREFIX))
+    return next(releases, "").removeprefix(RELEASE_CAPABILITY_PREFIX)
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True):
@@ -166,12 +172,12 @@ class Notice(msgspec.Struct, frozen=True, kw_only=True):
     """The version that the hub itself supports; 0 from older hubs."""
 
 
-def encode_notice(number: int) -> bytes:
+def encode_schema_announcement(number: int) -> bytes:
     """Encode the hub's announcement of the schema version that reports must use."""
     return msgspec.json.encode(Notice(schema=number, hub=newest_schema()))
 
 
-def decode_notice(payload: bytes) -> Notice:
+def decode_schema_announcement(payload: bytes) -> Notice:
     """Decode a hub's schema announcement; assume version 1 if it is unreadable."""
     try:
         announced = msgspec.json.decode(payload, type=Notice)
@@ -188,19 +194,19 @@ def downgrade_report(report: Report, supported: Notice) -> Report:
 
     The hub would assume that a replica missing from the report is not running.
     """
-    downgraded = downgrade(report, supported.schema)
+    downgraded = downgrade_to_schema(report, supported.schema)
     is_whole = len(downgraded.replicas) == len(report.replicas)
-    return downgraded if is_whole else downgrade(report, supported.hub)
+    return downgraded if is_whole else downgrade_to_schema(report, supported.hub)
 
 
-def downgrade(document: Part, number: int) -> Part:
+def downgrade_to_schema(document: DocumentPartT, number: int) -> DocumentPartT:
     """Remove the parts of a document that need a higher schema version.
 
     Use this only for status reports: removing part of an instruction changes its
     meaning.
     """
-    newer = [feature for feature, since in FEATURE_SCHEMAS.items() if since > number]
-    return cast("Part", _without_features(document, newer)) if newer else document
+    newer = [feature for feature, since in SCHEMA_VERSION_BY_FEATURE.items() if since > number]
+    return cast("DocumentPartT", _without_features(document, newer)) if newer else document
 
 
 def _without_features(part: object, newer: Sequence[SchemaFeature]) -> object:

@@ -9,11 +9,11 @@ from edge.documents.base import Document, Id, SecretName, Subject
 from edge.model import Since
 from edge.names import Counter, HostText, KeyText, Name, Seconds, ServiceName, Short, SlotName
 
-PLAN_MEMBERS_MAX_V1 = 100
+FAILOVER_PLAN_DEVICES_MAX_V1 = 100
 """The most devices in a site plan of schema 1; more need schema 2."""
-PLAN_MEMBERS_MAX = 250
-GATEWAYS_MAX = 256
-VOLUMES_MAX = 512
+FAILOVER_PLAN_DEVICES_MAX = 250
+SITE_GATEWAYS_MAX = 256
+REPORTED_VOLUMES_MAX = 512
 """Volumes in one report."""
 
 DEVICE_NUMBER_MAX = 65_535
@@ -67,7 +67,8 @@ class Report(Document, frozen=True, tag="report"):
     passed_on: Annotated[bool, Since(6)] = False
     """Whether it reaches the hub through a neighbour's proxy."""
     volumes: Annotated[
-        Annotated[tuple[model.VolumeStatus, ...], Meta(max_length=VOLUMES_MAX)] | None, Since(10)
+        Annotated[tuple[model.VolumeStatus, ...], Meta(max_length=REPORTED_VOLUMES_MAX)] | None,
+        Since(10),
     ] = None
     """None if the device cannot list them. Every reader of schema 10 skips unknown
     fields of a report, so this one needs no number of its own."""
@@ -194,11 +195,11 @@ class Plan(Document, frozen=True, tag="plan"):
     seq: Counter
     members: Annotated[
         tuple[SiteMember, ...],
-        Meta(max_length=PLAN_MEMBERS_MAX),
-        Since(2, length=PLAN_MEMBERS_MAX_V1),
+        Meta(max_length=FAILOVER_PLAN_DEVICES_MAX),
+        Since(2, length=FAILOVER_PLAN_DEVICES_MAX_V1),
     ] = ()
     slots: Annotated[tuple[PlanSlot, ...], Meta(max_length=1024)] = ()
-    doors: Annotated[tuple[Door, ...], Meta(max_length=GATEWAYS_MAX), Since(6)] = ()
+    doors: Annotated[tuple[Door, ...], Meta(max_length=SITE_GATEWAYS_MAX), Since(6)] = ()
 
     @property
     def stream(self) -> str:

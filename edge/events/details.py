@@ -16,7 +16,7 @@ EVENT_BYTES_MAX = 2048
 KIND_MAX, SUBJECT_MAX = 64, 256
 DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control", "secret"})
 """Stream kinds whose second path segment is a deployment name."""
-Short = Annotated[str, Meta(max_length=SUBJECT_MAX)]
+ShortText = Annotated[str, Meta(max_length=SUBJECT_MAX)]
 
 
 class DeviceEventFields(TypedDict, total=False):
@@ -49,16 +49,16 @@ class EventFields(DeviceEventFields, total=False):
 class EventDetails(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The structured fields of a device's event, as stored and sent."""
 
-    peer: Short = ""
+    peer: ShortText = ""
     version: Counter = 0
     term: Counter = 0
-    cause: Short = ""
-    operator: Short = ""
+    cause: ShortText = ""
+    operator: ShortText = ""
     dead_after: Seconds = 0.0
     taken_after: Seconds = 0.0
     served_after: Seconds = 0.0
-    run: Short = ""
-    outcome: Short = ""
+    run: ShortText = ""
+    outcome: ShortText = ""
     attempt: Counter = 0
     code: Counter = 0
     took: Seconds = 0.0
@@ -69,12 +69,12 @@ class DeviceEvent(EventDetails, frozen=True, kw_only=True, omit_defaults=True):
 
     at: Annotated[Seconds, Meta(description="event time by the device's clock")]
     kind: Annotated[str, Meta(max_length=KIND_MAX)]
-    subject: Short
+    subject: ShortText
     text: Annotated[str, Meta(max_length=EVENT_BYTES_MAX)]
     ago: Annotated[Seconds, Meta(description="seconds between the event and this message")] = 0.0
 
 
-def fields_from_subject(subject: str) -> EventFields:
+def parse_event_subject(subject: str) -> EventFields:
     """Derive the replica ID and deployment name from an event's subject."""
     if SLOT.fullmatch(subject):
         return EventFields(slot=subject, deployment=deployment_of(subject))

@@ -17,12 +17,12 @@ from edge.image.layout import compression
 from edge.image.layout.assemble import ProgressCallback, assemble_image
 from edge.image.layout.card import ConfigPartitionFiles
 
-PROGRESS_AFTER_PARTS_BUILT = 0.85
+PROGRESS_AFTER_ROOTFS_BUILT = 0.85
 """Fraction of the build that is done once the image parts exist."""
 DEFAULT_WORK_DIR = "/var/tmp"  # noqa: S108 - only a random subdirectory is used
 """Where images are built unless TMPDIR is set. A build is too large for a tmpfs."""
 PACKAGES_SUFFIX, SBOM_SUFFIX, CHECKSUM_SUFFIX = ".packages", ".spdx.json", ".sha256"
-EMULATION_HINT = (
+CPU_EMULATION_HINT = (
     "install the Debian packages qemu-user-static and arch-test; "
     "if systemd is not running, also run as root: "
     "mount -t binfmt_misc binfmt_misc /proc/sys/fs/binfmt_misc && "
@@ -53,17 +53,17 @@ def build_image(
         ImageError: a tool is missing or failed. Temporary files are removed.
     """
     check_output_path(output)
-    check_emulation(recipe.architecture)
-    with work_directory() as folder:
+    check_cpu_emulation(recipe.architecture)
+    with temporary_build_dir() as folder:
         (folder / "stage").mkdir()
         parts = debian.build_image_parts(
             recipe,
             options,
             folder / "stage",
-            scale_progress(report, 0.0, PROGRESS_AFTER_PARTS_BUILT),
+            scaled_progress_callback(report, 0.0, PROGRESS_AFTER_ROOTFS_BUILT),
         )
         return write_image(
-            parts, card, output, scale_progress(report, PROGRESS_AFTER_PARTS_BUILT, 1.0)
+            parts, card, output, scaled_progress_callback(report, PROGRESS_AFTER_ROOTFS_BUILT, 1.0)
         )
 
 
@@ -75,7 +75,7 @@ def check_output_path(output: Path) -> None:
         raise ImageError(f"cannot write {output}: its folder is not writable")
 
 
-def check_emulation(architecture: Architecture) -> None:
+def check_cpu_emulation(architecture: Architecture) -> None:
     """Fail early if this machine cannot run programs of ``architecture``.
 
     Debian packages run their own programs during installation. For another
@@ -90,7 +90,7 @@ def check_emulation(architecture: Architecture) -> None:
     try:
         tools.run_command("arch-test", architecture)
     except ImageError as error:
-        problem = f"cannot build for {architecture} on this {native} machine: {EMULATION_HINT}"
+        problem = f"cannot build for {architecture} on this {native} machine: {CPU_EMULATION_HINT}"
         raise ImageError(problem) from error
 
 
@@ -98,24 +98,26 @@ def write_image(
     parts: ImageParts, card: ConfigPartitionFiles, output: Path, report: ProgressCallback
 ) -> BuildResult:
     """Assemble a disk image at ``output``; write its checksum, package list and SBOM."""
-    with work_directory() as folder, compression.atomic_output(output) as part:
+    with temporary_build_dir() as folder, compression.atomic_output_file(output) as part:
         if output.suffix == compression.ZSTD_SUFFIX:
             raw = folder / "raw.img"
-            assemble_image(parts, card, raw, scale_progress(report, 0.0, 0.3))
-            compression.compress(raw, part, scale_progress(report, 0.3, 1.0))
+            assemble_image(parts, card, raw, scaled_progress_callback(report, 0.0, 0.3))
+            compression.compress(raw, part, scaled_progress_callback(report, 0.3, 1.0))
         else:
             assemble_image(parts, card, part, report)
     sidecars = {PACKAGES_SUFFIX: parts.packages, SBOM_SUFFIX: parts.sbom}
     for suffix, source in sidecars.items():
-        path = sidecar_path(output, suffix)
-        with compression.atomic_output(path, compression.PUBLIC_FILE_MODE) as part:
+        path = companion_file_path(output, suffix)
+        with compression.atomic_output_file(path, compression.PUBLIC_FILE_MODE) as part:
             shutil.copyfile(source, part)
     digest = write_checksum(output)
     return BuildResult(
         image=output,
         bytes=output.stat().st_size,
         sha256=digest,
-        sidecar_files=tuple(sidecar_path(output, each) for each in (*sidecars, CHECKSUM_SUFFIX)),
+        sidecar_files=tuple(
+            companion_file_path(output, each) for each in (*sidecars, CHECKSUM_SUFFIX)
+        ),
     )
 
 
@@ -124,18 +126,20 @@ def write_checksum(image: Path) -> str:
     digest = tools.sha256_file(image)
     text = f"{digest}  {image.name}\n"
     files.write(
-        sidecar_path(image, CHECKSUM_SUFFIX), text.encode(), mode=compression.PUBLIC_FILE_MODE
+        companion_file_path(image, CHECKSUM_SUFFIX),
+        text.encode(),
+        mode=compression.PUBLIC_FILE_MODE,
     )
     return digest
 
 
-def sidecar_path(image: Path, suffix: str) -> Path:
+def companion_file_path(image: Path, suffix: str) -> Path:
     """Return the path of a file that accompanies an image, such as its SBOM."""
     return image.with_name(image.name + suffix)
 
 
 @contextmanager
-def work_directory() -> Iterator[Path]:
+def temporary_build_dir() -> Iterator[Path]:
     """Yield a temporary directory, which is removed even after Ctrl-C."""
     parent = os.environ.get("TMPDIR", DEFAULT_WORK_DIR)
     try:
@@ -152,7 +156,9 @@ def work_directory() -> Iterator[Path]:
             raise ImageError(f"cannot build in {parent}: {error}") from error
 
 
-def scale_progress(report: ProgressCallback, first: float, last: float) -> ProgressCallback:
+def scaled_progress_callback(
+    report: ProgressCallback, first: float, last: float
+) -> ProgressCallback:
     """Return a callback that scales a step's progress (0 to 1) to ``first``…``last``."""
 
     def report_step(activity: str, fraction: float) -> None:

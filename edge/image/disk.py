@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from edge.errors import ConfigError, ImageError
-from edge.image.build import scale_progress, work_directory
+from edge.image.build import scaled_progress_callback, temporary_build_dir
 from edge.image.content import tools
 from edge.image.layout import assemble, card, compression, fat, gpt
 from edge.image.layout.assemble import ProgressCallback
@@ -12,7 +12,7 @@ from edge.image.layout.card import ConfigPartitionFiles
 from edge.image.layout.gpt import PartitionTable
 from edge.text_utils import decode_text
 
-REBUILD_HINT = "build the image again with `edgectl image build`"
+REBUILD_IMAGE_HINT = "build the image again with `edgectl image build`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,11 +46,12 @@ def read_partition_table(image: Path) -> PartitionTable:
         raise ImageError(f"cannot use {image}: it is not a Tutti image ({problem})")
     if gpt.CONFIG_PARTITION_NAME not in names:
         raise ImageError(
-            f"cannot use {image}: partition {gpt.CONFIG_PARTITION_NAME} is missing; {REBUILD_HINT}"
+            f"cannot use {image}: partition {gpt.CONFIG_PARTITION_NAME}"
+            f" is missing; {REBUILD_IMAGE_HINT}"
         )
     end = max(each.start + each.size for each in table.partitions)
     if image.stat().st_size < end:
-        raise ImageError(f"cannot use {image}: the file is truncated; {REBUILD_HINT}")
+        raise ImageError(f"cannot use {image}: the file is truncated; {REBUILD_IMAGE_HINT}")
     return table
 
 
@@ -60,7 +61,7 @@ def read_config_partition(image: Path, table: PartitionTable) -> ConfigPartition
     Raises:
         ImageError: the partition is damaged.
     """
-    volume = fat.partition_volume(image, table[gpt.CONFIG_PARTITION_NAME], 0)
+    volume = fat.fat_volume_in_partition(image, table[gpt.CONFIG_PARTITION_NAME], 0)
     try:
         join = decode_text(fat.read_file(volume, card.JOIN_FILE) or b"")
         network = decode_text(fat.read_file(volume, card.NETWORK_FILE) or b"")
@@ -85,18 +86,18 @@ def configure_image(
     """
     if not compression.is_compressed(image):
         report("copying", 0.0)
-        with compression.atomic_output(image) as part:
+        with compression.atomic_output_file(image) as part:
             read_partition_table(image)
             tools.run_command("cp", "--sparse=always", image, part)
             return _rewrite_card(part, change, now)
     with (
-        work_directory() as folder,
-        compression.atomic_output(image) as part,
+        temporary_build_dir() as folder,
+        compression.atomic_output_file(image) as part,
     ):
         raw = folder / "raw.img"
-        compression.decompress(image, raw, scale_progress(report, 0.0, 0.3))
+        compression.decompress(image, raw, scaled_progress_callback(report, 0.0, 0.3))
         new_card = _rewrite_card(raw, change, now)
-        compression.compress(raw, part, scale_progress(report, 0.3, 1.0))
+        compression.compress(raw, part, scaled_progress_callback(report, 0.3, 1.0))
         return new_card
 
 
@@ -110,7 +111,7 @@ def _rewrite_card(raw: Path, change: ConfigPartitionUpdate, now: float) -> Confi
         raise ConfigError("cannot set the hub address: the image has no join file; pass --join")
     new_card = ConfigPartitionFiles(
         join=card.prepare_join_file(join, change.hubs, now) if join else "",
-        network=card.prepare_network_file(network or card.NETWORK_TEMPLATE, change.wifi),
+        network=card.prepare_network_file(network or card.NETWORK_FILE_TEMPLATE, change.wifi),
     )
     assemble.write_config_partition(new_card, raw, table, int(now))
     return new_card

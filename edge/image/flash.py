@@ -16,11 +16,11 @@ from typing import IO
 
 from edge.errors import ImageError
 from edge.image import target
-from edge.image.build import scale_progress
+from edge.image.build import scaled_progress_callback
 from edge.image.content import tools
 from edge.image.layout import gpt
 from edge.image.layout.assemble import ProgressCallback
-from edge.image.layout.gpt import BACKUP_TABLE_BYTES, FIRST_PARTITION_OFFSET
+from edge.image.layout.gpt import BACKUP_GPT_BYTES, FIRST_PARTITION_OFFSET
 from edge.image.target import BlockDevice
 from edge.units import MIB
 
@@ -65,7 +65,7 @@ def _probe_contents(device: Path) -> tuple[str, ...]:
     return (" ".join(output.decode(errors="replace").split()),)
 
 
-def flash(raw: Path, device: Path, report: ProgressCallback) -> str:
+def flash_image_to_disk(raw: Path, device: Path, report: ProgressCallback) -> str:
     """Write a raw image to a disk, sync and verify it; return its SHA-256.
 
     Raises:
@@ -73,8 +73,10 @@ def flash(raw: Path, device: Path, report: ProgressCallback) -> str:
     """
     try:
         with _open(device) as disk, raw.open("rb") as image:
-            written = _write(image, disk, scale_progress(report, 0.0, PROGRESS_AFTER_WRITE))
-            report_verified = scale_progress(report, PROGRESS_AFTER_WRITE, 1.0)
+            written = _write(
+                image, disk, scaled_progress_callback(report, 0.0, PROGRESS_AFTER_WRITE)
+            )
+            report_verified = scaled_progress_callback(report, PROGRESS_AFTER_WRITE, 1.0)
             read = _read_digest(disk, raw.stat().st_size, report_verified)
             _try_ioctl(disk, BLKRRPART)
     except OSError as error:
@@ -106,8 +108,8 @@ def _write(image: IO[bytes], disk: int, report: ProgressCallback) -> str:
     end = os.lseek(disk, 0, os.SEEK_END)
     # Erase the old table and its backup, which would be used if the new one is damaged.
     os.pwrite(disk, bytes(FIRST_PARTITION_OFFSET), 0)
-    if end >= size + BACKUP_TABLE_BYTES:
-        os.pwrite(disk, bytes(BACKUP_TABLE_BYTES), end - BACKUP_TABLE_BYTES)
+    if end >= size + BACKUP_GPT_BYTES:
+        os.pwrite(disk, bytes(BACKUP_GPT_BYTES), end - BACKUP_GPT_BYTES)
     os.fsync(disk)
     head = image.read(FIRST_PARTITION_OFFSET)
     digest, offset, count = hashlib.sha256(head), len(head), 0

@@ -59,7 +59,9 @@ class VmFiles:
     console: str
 
 
-def build_command(hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] = ()) -> list[str]:
+def build_qemu_command(
+    hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] = ()
+) -> list[str]:
     """Return the QEMU command, with QMP on its stdin and stdout.
 
     ``prefix`` is a command that enters a namespace first. QEMU is killed when its

@@ -59,7 +59,7 @@ class QemuGuest:
         if self.is_running:
             return
         self._prepare()
-        command = qemu_command.build_command(self.hardware, self._files, self._prefix)
+        command = qemu_command.build_qemu_command(self.hardware, self._files, self._prefix)
         qemu = qemu_command.QEMU_PROGRAMS[self.hardware.architecture]
         for program in (command[0], *self._prefix[:1], qemu):
             tools.find_program(program)
@@ -70,7 +70,7 @@ class QemuGuest:
                 stdin=subprocess.PIPE,
                 stdout=qmp_log,
                 stderr=log,
-                env=tools.clean_environment(),
+                env=tools.reproducible_environment(),
                 start_new_session=True,
             )
         if self._ends_within(QEMU_START_CHECK_DELAY):

@@ -11,7 +11,7 @@ from edge.units import MIB
 LSBLK_COLUMNS = "NAME,TYPE,SIZE,MODEL,TRAN,RO,FSTYPE,LABEL,PARTLABEL,MOUNTPOINTS,LOG-SEC"
 WHOLE_DISK_TYPES = frozenset({"disk", "loop"})
 """The lsblk types that are a whole disk rather than a partition."""
-SYSTEM_MOUNTS = frozenset({"/", "/boot", "/boot/efi", "/usr", "/var", "/home", "[SWAP]"})
+SYSTEM_MOUNT_POINTS = frozenset({"/", "/boot", "/boot/efi", "/usr", "/var", "/home", "[SWAP]"})
 MIN_STATE_PARTITION_SIZE = 640 * MIB
 """Space for the state partition: 512 MiB, plus an eighth of the total as spare."""
 GIGABYTE = 1e9
@@ -63,7 +63,7 @@ def flash_refusal_reason(target: BlockDevice, image_bytes: int) -> str:
 
 
 def _busy_reason(target: BlockDevice) -> str:
-    if system := sorted(SYSTEM_MOUNTS & set(target.mounted)):
+    if system := sorted(SYSTEM_MOUNT_POINTS & set(target.mounted)):
         return f"this machine runs from that disk ({', '.join(system)})"
     if target.mounted:
         mounts = ", ".join(sorted(target.mounted))

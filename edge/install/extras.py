@@ -9,7 +9,7 @@ from importlib.util import find_spec
 
 TUTTI_PACKAGES = ("edge", "hub", "netmesh", "node")
 """Tutti's own top-level packages."""
-MODULES_BY_EXTRA = {
+MODULES_BY_PIP_EXTRA = {
     "cli": ("click", "cryptography", "sqlalchemy", "tomli", "yaml"),
     "hub": (
         *("alembic", "cryptography", "jinja2", "paho", "sqlalchemy", "starlette"),
@@ -20,7 +20,7 @@ MODULES_BY_EXTRA = {
 """The modules that Tutti imports from each extra. The lab needs all three extras."""
 
 
-class MissingExtraHandler:
+class MissingPipExtraHandler:
     """Context manager that exits with a pip install hint if a dependency is missing."""
 
     def __init__(self, program: str, extra: str) -> None:
@@ -40,15 +40,15 @@ def explain_import_error(error: Exception, extra: str) -> str:
     name = (module or "").partition(".")[0]
     if not name or name in TUTTI_PACKAGES:
         return ""
-    is_own = name in MODULES_BY_EXTRA[extra] or not any(
-        name in each for each in MODULES_BY_EXTRA.values()
+    is_own = name in MODULES_BY_PIP_EXTRA[extra] or not any(
+        name in each for each in MODULES_BY_PIP_EXTRA.values()
     )
-    return _install_advice(name, extra if is_own else ",".join(MODULES_BY_EXTRA))
+    return _install_advice(name, extra if is_own else ",".join(MODULES_BY_PIP_EXTRA))
 
 
-def explain_missing_extras(*extras: str) -> str:
+def explain_missing_pip_extras(*extras: str) -> str:
     """Return a pip install hint if a module of these pip extras is missing, else ""."""
-    modules = (name for extra in extras for name in MODULES_BY_EXTRA[extra])
+    modules = (name for extra in extras for name in MODULES_BY_PIP_EXTRA[extra])
     name = next((each for each in modules if find_spec(each) is None), "")
     return _install_advice(name, ",".join(extras)) if name else ""
 

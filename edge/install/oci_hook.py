@@ -5,7 +5,7 @@ Standard library only, because every `edge-node` command imports it.
 
 import json
 
-ADDRESS_ANNOTATION = "tutti.address"
+CONTAINER_IP_ANNOTATION = "tutti.address"
 """The annotation that holds a container's address and triggers the hook."""
 HOOKS_DIR = "/usr/share/containers/oci/hooks.d"
 """The directory in which every Podman version looks for hooks."""
@@ -20,7 +20,7 @@ def render_hook_json(site: str = __file__.rpartition("/edge/")[0]) -> str:
         "version": "1.0.0",
         # Run through sh, because some installers drop the executable bit.
         "hook": {"path": "/bin/sh", "args": ["sh", f"{site}/{HOOK_SCRIPT_PATH}"]},
-        "when": {"annotations": {f"^{ADDRESS_ANNOTATION.replace('.', '[.]')}$": "."}},
+        "when": {"annotations": {f"^{CONTAINER_IP_ANNOTATION.replace('.', '[.]')}$": "."}},
         "stages": ["createRuntime"],
     }
     return json.dumps(config, indent=2) + "\n"

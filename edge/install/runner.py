@@ -18,7 +18,7 @@ def print_install_steps(steps: Iterable[object], *, as_json: bool) -> None:
     print("\n".join(lines) or "nothing to do")
 
 
-def perform_steps(steps: Iterable[InstallStep], *, assume_yes: bool) -> None:
+def perform_install_steps(steps: Iterable[InstallStep], *, assume_yes: bool) -> None:
     """Print and perform each step. Finished steps are not undone if one fails.
 
     Raises:
@@ -27,20 +27,20 @@ def perform_steps(steps: Iterable[InstallStep], *, assume_yes: bool) -> None:
     todo = tuple(steps)
     packages = [name for step in todo if isinstance(step, InstallPackages) for name in step.names]
     question = f"Install the Debian packages {' '.join(packages)}?"
-    if packages and not assume_yes and not confirm(question):
+    if packages and not assume_yes and not ask_for_confirmation(question):
         raise ConfigError(
             "cannot continue without installing the required packages; nothing was changed"
         )
     for step in todo:
         print_progress(str(step))
-        system.perform_step(step)
+        system.perform_install_step(step)
 
 
 def print_progress(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
-def confirm(question: str) -> bool:
+def ask_for_confirmation(question: str) -> bool:
     """Ask a yes/no question; raise `ConfigError` without a terminal."""
     if not sys.stdin.isatty():
         raise ConfigError(f"cannot prompt without a terminal: {question} Pass --yes to confirm")

@@ -7,8 +7,8 @@ The result is the list of remaining install steps, which is empty if the machine
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-ADMIN_UNIT_DIR = "/etc/systemd/system"
-PACKAGE_UNIT_DIR = "/usr/lib/systemd/system"
+ETC_SYSTEMD_UNIT_DIR = "/etc/systemd/system"
+PACKAGED_SYSTEMD_UNIT_DIR = "/usr/lib/systemd/system"
 """Where systemd finds units. The administrator's override those of packages."""
 DEFAULT_VENV = "/opt/tutti"
 """The Python environment that the unit files name; `relocate_unit` changes it."""
@@ -30,7 +30,7 @@ class InstallRequirements:
     """What a program needs on its machine.
 
     ``packages`` maps Debian packages to programs or files; if one of those exists, the
-    package counts as installed. ``units`` have paths relative to `ADMIN_UNIT_DIR`.
+    package counts as installed. ``units`` have paths relative to `ETC_SYSTEMD_UNIT_DIR`.
     ``services`` are enabled and started. So are ``shared_services``, but other programs
     use them too, so uninstalling leaves them running.
     """
@@ -75,7 +75,7 @@ class WriteFile:
 
 
 @dataclass(frozen=True, slots=True)
-class CreateLink:
+class CreateSymlink:
     """Step: create a symbolic link."""
 
     path: str
@@ -86,7 +86,7 @@ class CreateLink:
 
 
 @dataclass(frozen=True, slots=True)
-class BackUpUnit:
+class BackUpUnitFile:
     """Install step: rename a systemd unit file that overrides the packaged one."""
 
     path: str
@@ -114,7 +114,7 @@ class ReloadSystemd:
 
 
 @dataclass(frozen=True, slots=True)
-class StartUnit:
+class StartSystemdUnit:
     """Step: enable and start a unit, or restart it if its unit file has changed."""
 
     unit: str
@@ -126,7 +126,7 @@ class StartUnit:
 
 
 @dataclass(frozen=True, slots=True)
-class StopUnit:
+class StopSystemdUnit:
     """Step: stop and disable a unit."""
 
     unit: str
@@ -138,51 +138,53 @@ class StopUnit:
 InstallStep = (
     InstallPackages
     | WriteFile
-    | CreateLink
-    | BackUpUnit
+    | CreateSymlink
+    | BackUpUnitFile
     | RemoveFile
     | ReloadSystemd
-    | StartUnit
-    | StopUnit
+    | StartSystemdUnit
+    | StopSystemdUnit
 )
 
 
 def plan_install(needs: InstallRequirements, state: SystemState) -> tuple[InstallStep, ...]:
     """Return the remaining install steps, in order."""
     units = tuple(_unit_steps(needs, state))
-    changed = {each.path if isinstance(each, BackUpUnit) else each.file.path for each in units}
+    changed = {each.path if isinstance(each, BackUpUnitFile) else each.file.path for each in units}
     services = (*needs.shared_services, *needs.services)
-    outdated = {each for each in services if f"{ADMIN_UNIT_DIR}/{each}" in changed}
+    outdated = {each for each in services if f"{ETC_SYSTEMD_UNIT_DIR}/{each}" in changed}
     return (
         *((InstallPackages(state.missing_packages),) if state.missing_packages else ()),
         *(WriteFile(each) for each in needs.files if state.files.get(each.path) != each),
         *(
-            CreateLink(path, to)
+            CreateSymlink(path, to)
             for path, to in sorted(needs.links.items())
             if state.links.get(path) != to
         ),
         *units,
         *((ReloadSystemd(),) if units else ()),
         *(
-            StartUnit(unit, restart=unit in outdated & state.started)
+            StartSystemdUnit(unit, restart=unit in outdated & state.started)
             for unit in services
             if unit in outdated or unit not in state.started
         ),
     )
 
 
-def _unit_steps(needs: InstallRequirements, state: SystemState) -> Iterator[BackUpUnit | WriteFile]:
+def _unit_steps(
+    needs: InstallRequirements, state: SystemState
+) -> Iterator[BackUpUnitFile | WriteFile]:
     """Yield the steps that update outdated systemd unit files.
 
     A unit that a Debian package provides needs no copy in /etc.
     """
     for unit in needs.units:
-        path = f"{ADMIN_UNIT_DIR}/{unit.path}"
-        packaged = state.files.get(f"{PACKAGE_UNIT_DIR}/{unit.path}")
+        path = f"{ETC_SYSTEMD_UNIT_DIR}/{unit.path}"
+        packaged = state.files.get(f"{PACKAGED_SYSTEMD_UNIT_DIR}/{unit.path}")
         installed = state.files.get(path)
         if packaged is not None and packaged.text == unit.text:
             if installed is not None:
-                yield BackUpUnit(path)
+                yield BackUpUnitFile(path)
         elif installed is None or installed.text != unit.text:
             yield WriteFile(FileSpec(path=path, text=unit.text))
 
@@ -193,10 +195,10 @@ def plan_uninstall(needs: InstallRequirements, state: SystemState) -> tuple[Inst
     Debian packages stay installed, and services that other programs use keep running.
     """
     links = (path for path, to in needs.links.items() if state.links.get(path) == to)
-    units = (f"{ADMIN_UNIT_DIR}/{each.path}" for each in needs.units)
+    units = (f"{ETC_SYSTEMD_UNIT_DIR}/{each.path}" for each in needs.units)
     unit_files = [path for path in units if path in state.files]
     return (
-        *(StopUnit(unit) for unit in reversed(needs.services) if unit in state.started),
+        *(StopSystemdUnit(unit) for unit in reversed(needs.services) if unit in state.started),
         *(RemoveFile(path) for path in unit_files),
         *((ReloadSystemd(),) if unit_files else ()),
         *(RemoveFile(each.path) for each in needs.files if each.path in state.files),
@@ -204,6 +206,6 @@ def plan_uninstall(needs: InstallRequirements, state: SystemState) -> tuple[Inst
     )
 
 
-def relocate_unit(text: str, home: str) -> str:
+def rewrite_unit_for_venv(text: str, home: str) -> str:
     """Rewrite a unit file for the Python environment at ``home``."""
     return text.replace(f"{DEFAULT_VENV}/", f"{home}/")

@@ -42,13 +42,13 @@ def require_root(verb: str) -> None:
         raise ConfigError(f"cannot {verb} without root: run it again with sudo")
 
 
-def require_extra(name: str) -> None:
+def require_pip_extra(name: str) -> None:
     """Raise `ConfigError` if a Python package of this pip extra is missing."""
-    if advice := extras.explain_missing_extras(name):
+    if advice := extras.explain_missing_pip_extras(name):
         raise ConfigError(f"cannot install: {advice}")
 
 
-def environment_path(program: str) -> str:
+def python_environment_path(program: str) -> str:
     """Return the path of the Python environment that ``program`` is installed in.
 
     Raises `ConfigError` if a systemd unit could not start it from there.
@@ -76,7 +76,7 @@ def require_world_readable(venv: str, program: str) -> None:
             raise ConfigError(f"{problem}; run `chmod -R go+rX {venv}`")
 
 
-def command_links(program: str, venv: str) -> dict[str, str]:
+def command_symlinks(program: str, venv: str) -> dict[str, str]:
     """Return the symlink that puts ``program`` on the PATH, if one is needed."""
     path, target = Path(LOCAL_BIN) / program, Path(venv) / "bin" / program
     for folder in SEARCH_PATH.split(":"):
@@ -88,7 +88,7 @@ def command_links(program: str, venv: str) -> dict[str, str]:
 
 def inspect_system(needs: InstallRequirements) -> SystemState:
     """Return which of the required packages, files and services this machine has."""
-    folders = (steps.ADMIN_UNIT_DIR, steps.PACKAGE_UNIT_DIR)
+    folders = (steps.ETC_SYSTEMD_UNIT_DIR, steps.PACKAGED_SYSTEMD_UNIT_DIR)
     paths = [file.path for file in needs.files]
     paths += [f"{folder}/{unit.path}" for folder in folders for unit in needs.units]
     services = (*needs.shared_services, *needs.services)
@@ -144,7 +144,7 @@ def _is_started(unit: str) -> bool:
     return is_enabled and _call("systemctl", "is-active", unit).stdout.strip() in ACTIVE_UNIT_STATES
 
 
-def perform_step(step: InstallStep) -> None:
+def perform_install_step(step: InstallStep) -> None:
     """Perform an install step; raise `ConfigError` or `StoreError` on failure."""
     match step:
         case steps.InstallPackages():
@@ -153,18 +153,18 @@ def perform_step(step: InstallStep) -> None:
             path = Path(file.path)
             path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
             files.write(path, file.text.encode(), mode=file.mode)
-        case steps.CreateLink():
+        case steps.CreateSymlink():
             _link(step)
-        case steps.BackUpUnit(path=path):
+        case steps.BackUpUnitFile(path=path):
             Path(path).replace(path + steps.BACKUP_SUFFIX)
         case steps.RemoveFile(path=path):
             files.remove(Path(path))
         case steps.ReloadSystemd():
             _systemctl_if_booted("daemon-reload")
-        case steps.StartUnit():
+        case steps.StartSystemdUnit():
             run_command("systemctl", "--quiet", "enable", step.unit)
             _systemctl_if_booted("restart" if step.restart else "start", step.unit)
-        case steps.StopUnit():
+        case steps.StopSystemdUnit():
             run_command("systemctl", "--quiet", "disable", step.unit)
             _systemctl_if_booted("stop", step.unit)
         case _:
@@ -187,7 +187,7 @@ def _install(names: tuple[str, ...]) -> None:
     run_command("apt-get", "install", *options, *names, show_output=True)
 
 
-def _link(step: steps.CreateLink) -> None:
+def _link(step: steps.CreateSymlink) -> None:
     path = Path(step.path)
     if path.exists() and not path.is_symlink():
         problem = f"cannot link {path} to {step.target}: a file with that name exists"
@@ -213,7 +213,7 @@ def run_command(*argv: str, show_output: bool = False) -> str:
 
 
 @contextmanager
-def podman_service(socket: Path) -> Iterator[str]:
+def temporary_podman_service(socket: Path) -> Iterator[str]:
     """Run a private Podman API service and yield its URL; raise `ConfigError`.
 
     podman.socket may not be running yet, or systemd may not be running at all.

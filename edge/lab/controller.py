@@ -48,13 +48,13 @@ class LabController:
         If that fails for a new lab, the lab is removed again.
         """
         programs.check_requirements()
-        state.check_name_claim(self.lab)
+        state.check_lab_name_available(self.lab)
         existing = state.load_lab(self.lab.name, self.lab.home)
         if existing is not None and existing != self.lab:
             problem = f"cannot bring up lab {self.lab.name}: the name is taken by a different lab"
             raise LabError(f"{problem}; run `edgectl lab down` first, or use --name")
         with self._locked():
-            state.claim_name(self.lab)
+            state.reserve_lab_name(self.lab)
             try:
                 self._up()
                 if existing is None:
@@ -67,10 +67,10 @@ class LabController:
     def down(self) -> None:
         """Remove the lab with all its processes, namespaces and files, if it exists.
 
-        Create the controller with the layout from `edge.lab.state.recover_layout`, which works
-        even if ``lab.json`` is missing or damaged.
+        Create the controller with the layout from `edge.lab.state.layout_of_crashed_lab`, which
+        works even if ``lab.json`` is missing or damaged.
         """
-        state.check_name_claim(self.lab)
+        state.check_lab_name_available(self.lab)
         with self._locked():
             self._down()
 
@@ -81,7 +81,7 @@ class LabController:
             if self._is_powered(machine):
                 raise LabError(f"cannot boot {name}: it is already on; kill it first")
             self._boot(machine)
-            sockets.ensure_listening(self.lab)
+            sockets.ensure_podman_sockets(self.lab)
         return machine
 
     def kill(self, name: str) -> None:
@@ -92,21 +92,21 @@ class LabController:
 
     def cut(self, name: str) -> None:
         """Disconnect a machine's network link."""
-        switch.set_link(self.lab, self._powered(name), up=False)
+        switch.set_machine_link_state(self.lab, self._powered(name), up=False)
 
     def heal(self, name: str) -> None:
         """Reconnect a machine's network link and end its packet loss."""
         machine = self._powered(name)
-        filters.set_loss(self.lab, machine, 0)
-        switch.set_link(self.lab, machine, up=True)
+        filters.set_packet_loss(self.lab, machine, 0)
+        switch.set_machine_link_state(self.lab, machine, up=True)
 
-    def set_loss(self, name: str, percent: float) -> None:
+    def set_packet_loss(self, name: str, percent: float) -> None:
         """Drop ``percent`` of the packets in each direction; 0 ends the loss."""
-        filters.set_loss(self.lab, self.lab.machine(name), percent)
+        filters.set_packet_loss(self.lab, self.lab.machine(name), percent)
 
-    def statuses(self) -> tuple[MachineStatus, ...]:
+    def machine_statuses(self) -> tuple[MachineStatus, ...]:
         """Return the current state of every machine."""
-        ports, losses = switch.port_states(self.lab), filters.loss_percentages(self.lab)
+        ports, losses = switch.port_states(self.lab), filters.packet_loss_by_machine(self.lab)
         return tuple(
             MachineStatus(
                 machine=machine,
@@ -117,7 +117,7 @@ class LabController:
             for machine in self.lab.machines
         )
 
-    def command_prefix(self, name: str) -> tuple[str, ...]:
+    def machine_exec_prefix(self, name: str) -> tuple[str, ...]:
         """Return the arguments to put before a command to run it on a lab machine."""
         return ("nsenter", f"--net={self._powered(name).namespace_path}")
 
@@ -140,16 +140,16 @@ class LabController:
         process = processes.start_detached(
             argv, environ=environ, log=self.log_path(name, title), namespace=machine.namespace_path
         )
-        processes.save_record(self._record(name, title), process)
+        processes.save_process_record(self._record(name, title), process)
         return process.pid
 
     def stop_process(self, name: str, title: str, *, within: float = STOP_TIMEOUT) -> None:
         """Stop a process that `start` launched, if running: SIGTERM, then SIGKILL."""
-        processes.stop_recorded(self._record(name, title), within=within)
+        processes.stop_recorded_process(self._record(name, title), within=within)
 
     def pid_of(self, name: str, title: str) -> int | None:
         """Return the PID of a process from `start`, or None if it has exited."""
-        process = processes.load_record(self._record(name, title))
+        process = processes.load_process_record(self._record(name, title))
         return process.pid if process else None
 
     def log_path(self, name: str, title: str) -> Path:
@@ -159,12 +159,12 @@ class LabController:
     def _up(self) -> None:
         state.save_lab(self.lab)
         switch.create_switch(self.lab)
-        hosts.add_entries(self.lab)
+        hosts.add_etc_hosts_entries(self.lab)
         server.start(self.lab)
         for machine in self.lab.machines:
             if not self._is_powered(machine):
                 self._boot(machine)
-        sockets.ensure_listening(self.lab)
+        sockets.ensure_podman_sockets(self.lab)
         server.wait_until_ready(self.lab)
         sample_images.push_sample_images(self.lab)
 
@@ -174,16 +174,16 @@ class LabController:
         power.power_on(self.lab, machine)
 
     def _down(self) -> None:
-        sockets.stop(self.lab)
+        sockets.stop_socket_activator(self.lab)
         for machine in self.lab.machines:
             power.power_off(self.lab, machine)
         server.stop(self.lab)
         switch.remove_switch(self.lab)
-        hosts.remove_entries(self.lab)
+        hosts.remove_etc_hosts_entries(self.lab)
         # Unmount first, or removing the folders would also empty the mounts.
         power.unmount(self.lab.run, self.lab.folder)
         shutil.rmtree(self.lab.run, ignore_errors=True)
-        state.release_name(self.lab)
+        state.release_lab_name(self.lab)
         try:
             shutil.rmtree(self.lab.folder)
         except OSError as error:
@@ -199,7 +199,7 @@ class LabController:
         return machine
 
     def _record(self, name: str, title: str) -> Path:
-        return self.lab.process_dir / f"{name}.{title}"
+        return self.lab.pid_records_dir / f"{name}.{title}"
 
     @contextmanager
     def _locked(self) -> Iterator[None]:

@@ -77,7 +77,7 @@ class DemoSession:
         home = {"EDGE_HOME": str(folder / "home"), "EDGE_LAB_HOME": str(folder / "labs")}
         self.environment = {**os.environ, **home}
 
-    def query(self, *args: str) -> str:
+    def run_edgectl_silently(self, *args: str) -> str:
         """Run an edgectl command silently; return its output, or "" if it fails."""
         result = subprocess.run(
             [*EDGECTL_COMMAND, *args],
@@ -89,16 +89,16 @@ class DemoSession:
         )
         return "" if result.returncode else result.stdout
 
-    def lab(self, verb: str, *args: str) -> str:
+    def run_lab_command(self, verb: str, *args: str) -> str:
         """Print and run an `edgectl lab` command for this lab."""
-        return self.edgectl("lab", verb, "--name", self.name, *args)
+        return self.run_edgectl("lab", verb, "--name", self.name, *args)
 
     def write_manifest(self, name: str, text: str) -> None:
         """Write a manifest, with this lab's registry filled in."""
         path = self.folder / name
         path.write_text(text.replace("REGISTRY", self.registry))
 
-    def edgectl(self, *args: str, stdin: str | None = None) -> str:
+    def run_edgectl(self, *args: str, stdin: str | None = None) -> str:
         """Print and run an edgectl command; return its output, or raise `DemoError`."""
         shown = " ".join(("edgectl", *args)) + (" <<< …" if stdin is not None else "")
         print(f"\n\033[1m$ {shown}\033[0m", flush=True)
@@ -145,8 +145,8 @@ def _run_steps(demo: DemoSession) -> None:
     demo.write_manifest("sensor.toml", SENSOR_MANIFEST)
     demo.write_manifest("shop.toml", SHOP_MANIFEST)
     _narrate("1. Start a lab: registry, broker, hub and three self-enrolling devices.")
-    demo.lab("up", "--subnet", demo.subnet, "--nodes", "3")
-    demo.edgectl("get", "nodes")
+    demo.run_lab_command("up", "--subnet", demo.subnet, "--nodes", "3")
+    demo.run_edgectl("get", "nodes")
     _deploy(demo)
     _secret(demo)
     _crash(demo)
@@ -154,15 +154,17 @@ def _run_steps(demo: DemoSession) -> None:
     successor = _fail_over(demo, owner)
     _offline_reboot(demo, owner)
     _reconnect_hub(demo, successor)
-    demo.edgectl("delete", "sensor")
-    demo.edgectl("ps")
+    demo.run_edgectl("delete", "sensor")
+    demo.run_edgectl("ps")
 
 
 def _pause_for_user(demo: DemoSession) -> None:
     """Wait for Enter before cleaning up, if the demo runs in a terminal."""
     if os.environ.get("CI") or not (sys.stdin.isatty() and sys.stdout.isatty()):
         return
-    status = json.loads(demo.query("lab", "status", "--name", demo.name, "-o", "json"))
+    status = json.loads(
+        demo.run_edgectl_silently("lab", "status", "--name", demo.name, "-o", "json")
+    )
     _narrate(f"Open the dashboard: {status['dashboard']}")
     print("Try `edgectl` in another terminal with these variables:")
     for name in ("EDGE_HOME", "EDGE_LAB_HOME"):
@@ -172,21 +174,21 @@ def _pause_for_user(demo: DemoSession) -> None:
 
 def _deploy(demo: DemoSession) -> None:
     _narrate("2. Deploy: you sign it, the hub schedules it, each device verifies it.")
-    demo.edgectl("plan", "web.toml")
-    demo.edgectl("deploy", "web.toml", "--yes")
-    demo.edgectl("ps")
+    demo.run_edgectl("plan", "web.toml")
+    demo.run_edgectl("deploy", "web.toml", "--yes")
+    demo.run_edgectl("ps")
     for node, address in demo.addresses.items():
         print(f"{node} responds: {_await_response(address)}")
 
 
 def _secret(demo: DemoSession) -> None:
     _narrate("3. Set a secret: edgectl encrypts it for only the devices that use it.")
-    demo.edgectl("node", "label", "n1", "role=sensor")
+    demo.run_edgectl("node", "label", "n1", "role=sensor")
     args = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
-    demo.edgectl(*args, stdin=DEMO_SECRET)
-    demo.edgectl("deploy", "sensor.toml", "--yes")
+    demo.run_edgectl(*args, stdin=DEMO_SECRET)
+    demo.run_edgectl("deploy", "sensor.toml", "--yes")
     read = f"podman exec {_container('sensor')} cat /run/secrets/token"
-    inside = demo.lab("exec", "n1", "--", "sh", "-c", f"{read}; echo")
+    inside = demo.run_lab_command("exec", "n1", "--", "sh", "-c", f"{read}; echo")
     if inside.strip() != DEMO_SECRET:
         raise DemoError("the container cannot read its secret")
     leaks = _files_containing(demo.folder, DEMO_SECRET.encode())
@@ -199,7 +201,7 @@ def _crash(demo: DemoSession) -> None:
     _narrate("4. Crash a container: n2 restarts its web server after a kill -9.")
     find = f"podman inspect -f '{{{{.State.Pid}}}}' {_container('web')}"
     kill = f"kill -9 $({find})"
-    demo.lab("exec", "n2", "--", "sh", "-c", kill)
+    demo.run_lab_command("exec", "n2", "--", "sh", "-c", kill)
     start = time.monotonic()
     response = _await_response(demo.addresses["n2"])
     print(f"n2 responds again after {time.monotonic() - start:.2f} s: {response}")
@@ -208,9 +210,9 @@ def _crash(demo: DemoSession) -> None:
 def _deploy_shop(demo: DemoSession) -> str:
     """Deploy the demo's shop app, wait until it can fail over, and return its device."""
     _narrate("5. Deploy a shop app: one replica that may fail over.")
-    demo.edgectl("plan", "shop.toml")
-    demo.edgectl("deploy", "shop.toml", "--yes")
-    (row,) = json.loads(demo.query("ps", "shop", "-o", "json"))
+    demo.run_edgectl("plan", "shop.toml")
+    demo.run_edgectl("deploy", "shop.toml", "--yes")
+    (row,) = json.loads(demo.run_edgectl_silently("ps", "shop", "-o", "json"))
     for node in demo.addresses:
         _wait(
             partial(_can_fail_over, demo, node),
@@ -222,9 +224,9 @@ def _deploy_shop(demo: DemoSession) -> str:
 def _fail_over(demo: DemoSession, owner: str) -> str:
     """Stop hub and broker, power off the shop app's device, and return its new device."""
     _narrate(f"6. Fail over: hub and broker go offline, then {owner} loses power.")
-    demo.lab("cut", "hub")
-    demo.lab("cut", "broker")
-    demo.lab("kill", owner)
+    demo.run_lab_command("cut", "hub")
+    demo.run_lab_command("cut", "broker")
+    demo.run_lab_command("kill", owner)
     start = time.monotonic()
     others = [each for each in demo.addresses if each != owner]
     successor = _wait(
@@ -234,26 +236,26 @@ def _fail_over(demo: DemoSession, owner: str) -> str:
     )
     took = time.monotonic() - start
     print(f"{successor} took over: the shop app is up {took:.2f} s after the power loss")
-    demo.lab("exec", successor, "--", "edge-node", "events", "-n", "4")
+    demo.run_lab_command("exec", successor, "--", "edge-node", "events", "-n", "4")
     return successor
 
 
 def _offline_reboot(demo: DemoSession, node: str) -> None:
     _narrate(f"7. Reboot: {node} powers on while hub and broker are still offline.")
-    demo.lab("boot", node)
+    demo.run_lab_command("boot", node)
     start = time.monotonic()
     response = _await_response(demo.addresses[node])
     took = time.monotonic() - start
     print(f"{node} runs its web server again, {took:.1f} s later: {response}")
-    demo.lab("exec", node, "--", "edge-node", "status")
+    demo.run_lab_command("exec", node, "--", "edge-node", "status")
 
 
 def _reconnect_hub(demo: DemoSession, successor: str) -> None:
     _narrate("8. Reconnect: the hub learns of the failover and moves nothing back.")
-    demo.lab("heal", "hub")
-    demo.lab("heal", "broker")
+    demo.run_lab_command("heal", "hub")
+    demo.run_lab_command("heal", "broker")
     _wait(lambda: _till_device(demo) == successor, "the hub to report the shop app's new device")
-    demo.edgectl("ps", "shop")
+    demo.run_edgectl("ps", "shop")
     if not _fetch(demo.addresses[successor], SHOP_PORT):
         raise DemoError(f"the shop app no longer responds on {successor}")
 
@@ -261,7 +263,7 @@ def _reconnect_hub(demo: DemoSession, successor: str) -> None:
 def _can_fail_over(demo: DemoSession, node: str) -> bool:
     """Return whether a device sees its peers and knows which device runs the shop app."""
     args = ("lab", "exec", "--name", demo.name, node, "--", "edge-node", "status")
-    view = json.loads(demo.query(*args, "-o", "json") or "{}").get("site_view", {})
+    view = json.loads(demo.run_edgectl_silently(*args, "-o", "json") or "{}").get("site_view", {})
     alive = [each for each in view.get("peers", ()) if each["state"] == "alive"]
     slots = [each["slot"] for each in view.get("slots", ()) if each["holder"]]
     return len(alive) == len(demo.addresses) - 1 and "shop/till.1" in slots
@@ -272,7 +274,7 @@ def _till_device(demo: DemoSession) -> str:
 
     Returns "" unless there is exactly one.
     """
-    rows = json.loads(demo.query("ps", "shop", "-o", "json") or "[]")
+    rows = json.loads(demo.run_edgectl_silently("ps", "shop", "-o", "json") or "[]")
     nodes = [str(row["node"]) for row in rows if row["healthy"]]
     return nodes[0] if len(rows) == 1 and nodes else ""
 
@@ -320,7 +322,7 @@ def _files_containing(folder: Path, needle: bytes) -> list[str]:
 def _clean_up(demo: DemoSession) -> None:
     _narrate("Cleaning up.")
     try:
-        demo.lab("down")
+        demo.run_lab_command("down")
     except DemoError as error:
         print(f"demo: {error}", file=sys.stderr)
     shutil.rmtree(demo.folder, ignore_errors=True)

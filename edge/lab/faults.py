@@ -14,7 +14,7 @@ from edge.lab import processes
 from edge.lab.controller import LabController
 from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.network import delay, filters
-from edge.lab.network.filters import Direction
+from edge.lab.network.filters import TrafficDirection
 
 CPU_HOG_PROCESS_NAME = "hog"
 CPU_HOG_SECONDS = 30.0
@@ -37,13 +37,13 @@ class FaultInjector:
         self._controller = controller
         self._lab: LabLayout = controller.lab
 
-    def one_way(self, name: str, direction: Direction) -> None:
+    def block_one_direction(self, name: str, direction: TrafficDirection) -> None:
         """Drop all frames that a machine sends (``out``) or receives (``in``)."""
-        filters.block_direction(self._lab, self._lab.machine(name), direction)
+        filters.block_traffic_direction(self._lab, self._lab.machine(name), direction)
 
     def delay(self, name: str, least: float, most: float) -> None:
         """Delay each frame by ``least`` to ``most`` seconds; 0 removes the delay."""
-        self._controller.command_prefix(name)  # raises if the machine is off
+        self._controller.machine_exec_prefix(name)  # raises if the machine is off
         machine = self._lab.machine(name)
         if most > 0:
             delay.set_delay(self._lab, machine, least, most)
@@ -59,7 +59,7 @@ class FaultInjector:
         named = [machine.name for group in machines for machine in group]
         if len(set(named)) < len(named) or not all(machines):
             raise LabError("cannot partition the network: a group is empty or repeats a machine")
-        filters.partition(self._lab, machines)
+        filters.partition_network(self._lab, machines)
 
     def freeze(self, name: str, title: str) -> None:
         """Suspend a program with SIGSTOP. Its machine's kernel keeps responding."""
@@ -69,7 +69,7 @@ class FaultInjector:
         """Resume a frozen program. A running one is not affected."""
         os.kill(self._pid(name, title), signal.SIGCONT)
 
-    def hog(self, name: str, loops: int, seconds: float = CPU_HOG_SECONDS) -> None:
+    def start_cpu_hog(self, name: str, loops: int, seconds: float = CPU_HOG_SECONDS) -> None:
         """Run busy loops on a lab machine, at normal priority, to load the host's CPUs."""
         self._controller.stop_process(name, CPU_HOG_PROCESS_NAME)
         argv = ("sh", "-c", CPU_HOG_SCRIPT, "sh", str(loops), f"{seconds:g}")
@@ -78,8 +78,8 @@ class FaultInjector:
     def heal(self, name: str, title: str) -> None:
         """End all injected faults of a lab machine, but do not power it back on."""
         machine = self._lab.machine(name)
-        filters.unblock_directions(self._lab, machine)
-        filters.remove_from_partition(self._lab, machine)
+        filters.unblock_traffic_directions(self._lab, machine)
+        filters.remove_from_network_partition(self._lab, machine)
         delay.remove_delay(self._lab, machine)
         self._controller.stop_process(name, CPU_HOG_PROCESS_NAME)
         self._controller.heal(name)
@@ -91,19 +91,19 @@ class FaultInjector:
 
         ``titles`` maps each machine to the name of its program.
         """
-        filters.end_partition(self._lab)
-        for status in self._controller.statuses():
+        filters.end_network_partition(self._lab)
+        for status in self._controller.machine_statuses():
             name = status.machine.name
             if status.powered:
                 self.heal(name, titles.get(name, ""))
             else:
-                filters.unblock_directions(self._lab, status.machine)
-                filters.set_loss(self._lab, status.machine, 0)
+                filters.unblock_traffic_directions(self._lab, status.machine)
+                filters.set_packet_loss(self._lab, status.machine, 0)
 
-    def describe(self, titles: dict[str, str]) -> dict[str, tuple[str, ...]]:
+    def describe_active_faults(self, titles: dict[str, str]) -> dict[str, tuple[str, ...]]:
         """Describe each machine's faults, except packet loss and power loss."""
         blocked = filters.blocked_directions(self._lab)
-        groups = filters.partition_groups(self._lab)
+        groups = filters.network_partition_groups(self._lab)
 
         def faults_of(machine: LabMachine, title: str) -> Iterable[str]:
             if direction := blocked.get(machine.port):

@@ -34,31 +34,31 @@ route all the others.
 """
 DEFAULT_SITE = "lab"
 DEFAULT_NODE_COUNT = 3
-HUB_MACHINE = "hub"
-BROKER_MACHINE = "broker"
-DATABASE_MACHINE = "db"
+HUB_MACHINE_NAME = "hub"
+BROKER_MACHINE_NAME = "broker"
+DATABASE_MACHINE_NAME = "db"
 LAN = "lan"
 REGISTRY_PORT = 5000
 RUN_DIR = Path("/run/tutti")  # fixed, because a Unix socket path has at most 108 bytes
 
-PREFIX_LENGTH = 24
-HOST_OCTET = 1
-HUB_OCTET = 2
-BROKER_OCTET = 3
-SWITCH_OCTET = 4  # used only with guests, as the DHCP server's address
-OPTIONAL_SERVER_OCTETS = {"hub2": 5, "hub3": 6, DATABASE_MACHINE: 7, "broker2": 8}
+SUBNET_PREFIX_LENGTH = 24
+HOST_IP_OCTET = 1
+HUB_IP_OCTET = 2
+BROKER_IP_OCTET = 3
+SWITCH_IP_OCTET = 4  # used only with guests, as the DHCP server's address
+OPTIONAL_SERVER_IP_OCTETS = {"hub2": 5, "hub3": 6, DATABASE_MACHINE_NAME: 7, "broker2": 8}
 """Machines that a lab has only on request, with their last address octet."""
 MAX_HUBS = 3
-FIRST_NODE_OCTET = 11
-FIRST_GUEST_OCTET = 231
-LAST_OCTET = 254  # .255 is the broadcast address
-MAX_NODES = FIRST_GUEST_OCTET - FIRST_NODE_OCTET
-MAX_GUESTS = LAST_OCTET - FIRST_GUEST_OCTET + 1
+FIRST_NODE_IP_OCTET = 11
+FIRST_VM_IP_OCTET = 231
+LAST_USABLE_IP_OCTET = 254  # .255 is the broadcast address
+MAX_NODES = FIRST_VM_IP_OCTET - FIRST_NODE_IP_OCTET
+MAX_VMS = LAST_USABLE_IP_OCTET - FIRST_VM_IP_OCTET + 1
 # Interface names have at most 15 characters, and the host's is called <lab>-lan.
 LAB_NAME_PATTERN = re.compile(r"[a-z][a-z0-9]{0,10}")
 RESERVED_LAB_NAMES = frozenset({"netns", "cni"})  # Podman's own namespaces: netns-<uuid>
-DELAY_PATTERN = re.compile(r"(?P<least>\d{1,6})(ms)?(-(?P<most>\d{1,6})ms)?")
-MAX_DELAY = 60.0  # seconds
+NETWORK_DELAY_PATTERN = re.compile(r"(?P<least>\d{1,6})(ms)?(-(?P<most>\d{1,6})ms)?")
+MAX_NETWORK_DELAY = 60.0  # seconds
 MS_PER_SECOND = 1000
 NODE_NAME_PATTERN = re.compile(r"n[1-9][0-9]{0,2}")
 
@@ -95,7 +95,7 @@ class LabMachine:
     @property
     def has_podman(self) -> bool:
         """Whether the machine runs containers: nodes do, hub and broker do not."""
-        return self.name not in (HUB_MACHINE, BROKER_MACHINE, *OPTIONAL_SERVER_OCTETS)
+        return self.name not in (HUB_MACHINE_NAME, BROKER_MACHINE_NAME, *OPTIONAL_SERVER_IP_OCTETS)
 
     @property
     def namespace_path(self) -> Path:
@@ -108,32 +108,32 @@ class LabMachine:
         return self.folder / "state"
 
     @property
-    def etc(self) -> Path:
+    def podman_config_dir(self) -> Path:
         """Podman's configuration folder, which is also its home directory."""
         return self.folder / "etc"
 
     @property
     def runtime(self) -> Path:
         """The machine's own OCI runtime command (runc or crun with its own root)."""
-        return self.etc / "runtime"
+        return self.podman_config_dir / "runtime"
 
     @property
-    def store(self) -> Path:
+    def podman_storage_dir(self) -> Path:
         """Podman's ``--root``: images and containers."""
         return self.folder / "containers"
 
     @property
-    def networks(self) -> Path:
+    def podman_networks_dir(self) -> Path:
         """The folder with the machine's Podman network definitions."""
         return self.folder / "networks"
 
     @property
-    def runroot(self) -> Path:
+    def podman_runroot(self) -> Path:
         """Podman's ``--runroot``."""
         return self.run / "run"
 
     @property
-    def tmpdir(self) -> Path:
+    def podman_tmpdir(self) -> Path:
         """Podman's ``--tmpdir``; conmon's exit files are in ``exits`` below it."""
         return self.run / "tmp"
 
@@ -152,7 +152,7 @@ class LabLayout:
     node_specs: tuple[NodeSpec, ...]
     home: Path
     servers: tuple[str, ...] = ()
-    """The `OPTIONAL_SERVER_OCTETS` that this lab has."""
+    """The `OPTIONAL_SERVER_IP_OCTETS` that this lab has."""
 
     @property
     def folder(self) -> Path:
@@ -165,12 +165,12 @@ class LabLayout:
         return RUN_DIR / self.name
 
     @property
-    def record_file(self) -> Path:
+    def definition_file(self) -> Path:
         """The file that stores the lab's definition."""
         return self.folder / "lab.json"
 
     @property
-    def process_dir(self) -> Path:
+    def pid_records_dir(self) -> Path:
         """The folder with one PID record for each process that the lab started."""
         return self.folder / "processes"
 
@@ -185,19 +185,19 @@ class LabLayout:
         return self.folder / "registry"
 
     @property
-    def lan(self) -> str:
+    def switch_namespace(self) -> str:
         """The name of the bridge's network namespace, and of the host's veth into it."""
         return f"{self.name}-{LAN}"
 
     @property
     def host_address(self) -> str:
         """The host's address in the lab, which is every machine's default gateway."""
-        return str(self.subnet[HOST_OCTET])
+        return str(self.subnet[HOST_IP_OCTET])
 
     @property
     def host_mac(self) -> str:
         """The MAC of the host's interface into the lab."""
-        return mac_address(self.subnet[HOST_OCTET])
+        return mac_address(self.subnet[HOST_IP_OCTET])
 
     @property
     def registry(self) -> str:
@@ -207,32 +207,32 @@ class LabLayout:
     @property
     def hub(self) -> LabMachine:
         """The machine that runs ``edge-hub``."""
-        return self._machine(HUB_MACHINE, HUB_OCTET)
+        return self._machine(HUB_MACHINE_NAME, HUB_IP_OCTET)
 
     @property
     def broker(self) -> LabMachine:
         """The machine that runs a separate MQTT broker."""
-        return self._machine(BROKER_MACHINE, BROKER_OCTET)
+        return self._machine(BROKER_MACHINE_NAME, BROKER_IP_OCTET)
 
     @property
     def nodes(self) -> tuple[LabMachine, ...]:
         """The machines that run containers, in the order of their numbers."""
         return tuple(
-            self._machine(node.name, FIRST_NODE_OCTET + int(node.name[1:]) - 1, node.site)
+            self._machine(node.name, FIRST_NODE_IP_OCTET + int(node.name[1:]) - 1, node.site)
             for node in self.node_specs
         )
 
     @property
     def machines(self) -> tuple[LabMachine, ...]:
         """All machines: hub, broker, further servers, nodes."""
-        servers = (self._machine(name, OPTIONAL_SERVER_OCTETS[name]) for name in self.servers)
+        servers = (self._machine(name, OPTIONAL_SERVER_IP_OCTETS[name]) for name in self.servers)
         return (self.hub, self.broker, *servers, *self.nodes)
 
     def machines_of_kind(self, kind: str) -> tuple[LabMachine, ...]:
         """Return the lab's machines of one kind: hubs, brokers or database."""
         return tuple(each for each in self.machines if each.name.startswith(kind))
 
-    def server_host(self, kind: str) -> str:
+    def hub_or_broker_host(self, kind: str) -> str:
         """Return the hub's or broker's address, or a host name if there are several."""
         first, *others = self.machines_of_kind(kind)
         return f"{kind}.{self.name}.tutti.test" if others else first.address
@@ -266,7 +266,7 @@ def mac_address(address: IPv4Address) -> str:
     return ":".join(f"{byte:02x}" for byte in (0x02, 0x54, *address.packed))
 
 
-def plan_lab(
+def build_lab_layout(
     name: str, subnet: str, nodes: tuple[NodeSpec, ...], home: Path, servers: tuple[str, ...] = ()
 ) -> LabLayout:
     """Validate a lab's definition and return its layout, or raise `LabError`."""
@@ -285,10 +285,10 @@ def check_lab_name(name: str) -> None:
         raise LabError(f"cannot name a lab {name!r}: use {rule}")
 
 
-def free_subnet(taken: Collection[IPv4Network]) -> str:
+def find_free_subnet(taken: Collection[IPv4Network]) -> str:
     """Return the first unused subnet, preferring the default one."""
     for pool in SUBNET_POOLS:
-        for subnet in IPv4Network(pool).subnets(new_prefix=PREFIX_LENGTH):
+        for subnet in IPv4Network(pool).subnets(new_prefix=SUBNET_PREFIX_LENGTH):
             if not any(subnet.overlaps(other) for other in taken):
                 return str(subnet)
     raise LabError(
@@ -331,16 +331,16 @@ def parse_nodes(count: int | None, sites: str | None) -> tuple[NodeSpec, ...]:
     )
 
 
-def parse_servers(hubs: int, database: str | None, broker: str | None) -> tuple[str, ...]:
+def parse_server_options(hubs: int, database: str | None, broker: str | None) -> tuple[str, ...]:
     """Return the extra servers for ``--hubs``, ``--database`` and ``--broker``."""
     if not 1 <= hubs <= MAX_HUBS:
         raise LabError(f"cannot create {hubs} hubs: a lab has 1 to {MAX_HUBS}")
     if hubs > 1 and database == "sqlite":
         raise LabError("cannot share SQLite among hubs: use --database postgresql")
     return (
-        *(f"{HUB_MACHINE}{number}" for number in range(2, hubs + 1)),
-        *([DATABASE_MACHINE] if hubs > 1 or database == "postgresql" else ()),
-        *([f"{BROKER_MACHINE}2"] if broker == "cluster" else ()),
+        *(f"{HUB_MACHINE_NAME}{number}" for number in range(2, hubs + 1)),
+        *([DATABASE_MACHINE_NAME] if hubs > 1 or database == "postgresql" else ()),
+        *([f"{BROKER_MACHINE_NAME}2"] if broker == "cluster" else ()),
     )
 
 
@@ -357,13 +357,13 @@ def parse_percent(text: str) -> float:
 
 def parse_delay(text: str) -> tuple[float, float]:
     """Parse ``50ms-250ms`` or ``100ms`` into minimum and maximum seconds."""
-    parts = DELAY_PATTERN.fullmatch(text)
+    parts = NETWORK_DELAY_PATTERN.fullmatch(text)
     if parts is None:
         raise LabError(f"cannot delay by {text!r}: use 100ms, 50ms-250ms, or 0")
     least = float(parts["least"]) / MS_PER_SECOND
     most = float(parts["most"] or parts["least"]) / MS_PER_SECOND
-    if most < least or most > MAX_DELAY:
-        span = f"at most {MAX_DELAY:g} s, with the smaller value first"
+    if most < least or most > MAX_NETWORK_DELAY:
+        span = f"at most {MAX_NETWORK_DELAY:g} s, with the smaller value first"
         raise LabError(f"cannot delay by {text!r}: use {span}")
     return least, most
 
@@ -392,7 +392,7 @@ def _network(subnet: str) -> IPv4Network:
         network = IPv4Network(subnet)
     except ValueError as error:
         raise LabError(f"cannot use subnet {subnet!r}: {error}") from error
-    if network.prefixlen != PREFIX_LENGTH or not network.is_private:
+    if network.prefixlen != SUBNET_PREFIX_LENGTH or not network.is_private:
         problem = f"cannot use subnet {subnet}: a lab needs a private /24"
         raise LabError(f"{problem}, such as {DEFAULT_SUBNET}")
     return network

@@ -21,7 +21,7 @@ from edge.install import oci_hook
 from edge.lab import programs
 from edge.lab.layout import LabLayout, LabMachine
 
-SCRIPT_MODE = 0o755
+SCRIPT_FILE_MODE = 0o755
 CGROUP_ROOT = Path("/sys/fs/cgroup")
 # Where the host's own hard limits are low, Podman's default of a million is refused.
 ULIMITS = ("nofile=1024:1024", "nproc=4096:4096")
@@ -37,19 +37,22 @@ def write_config(lab: LabLayout, machine: LabMachine) -> None:
     runtime = find_oci_runtime()
     driver = _storage_driver(lab)
     script = f'#!/bin/sh\nexec {runtime} --root {machine.run / "oci"} "$@"\n'
-    files.write(machine.runtime, script.encode(), mode=SCRIPT_MODE)
-    files.write(machine.etc / CONTAINERS_CONF, _containers_conf(machine, runtime.name).encode())
-    files.write(machine.etc / STORAGE_CONF, _storage_conf(machine, driver).encode())
+    files.write(machine.runtime, script.encode(), mode=SCRIPT_FILE_MODE)
+    files.write(
+        machine.podman_config_dir / CONTAINERS_CONF,
+        _containers_conf(machine, runtime.name).encode(),
+    )
+    files.write(machine.podman_config_dir / STORAGE_CONF, _storage_conf(machine, driver).encode())
     registries = f'[[registry]]\nlocation = "{lab.registry}"\ninsecure = true\n'
-    files.write(machine.etc / REGISTRIES_CONF, registries.encode())
-    policy = machine.etc / ".config" / "containers" / "policy.json"
+    files.write(machine.podman_config_dir / REGISTRIES_CONF, registries.encode())
+    policy = machine.podman_config_dir / ".config" / "containers" / "policy.json"
     files.write(policy, json.dumps(ACCEPT_ANY_IMAGE_POLICY).encode())
     files.write(hooks_dir(machine) / oci_hook.HOOK_FILE_NAME, oci_hook.render_hook_json().encode())
 
 
 def hooks_dir(machine: LabMachine) -> Path:
     """Return the machine's OCI hooks directory."""
-    return machine.etc / "hooks.d"
+    return machine.podman_config_dir / "hooks.d"
 
 
 def podman_command(machine: LabMachine) -> tuple[str, ...]:
@@ -60,16 +63,16 @@ def podman_command(machine: LabMachine) -> tuple[str, ...]:
     # Not `ip netns exec`, which remounts /sys and hides the cgroups.
     enter = ("nsenter", f"--net={machine.namespace_path}")
     variables = (f"{key}={value}" for key, value in podman_environment(machine).items())
-    return (*enter, "env", "--ignore-environment", *variables, *base_args(machine))
+    return (*enter, "env", "--ignore-environment", *variables, *podman_global_args(machine))
 
 
-def base_args(machine: LabMachine) -> tuple[str, ...]:
+def podman_global_args(machine: LabMachine) -> tuple[str, ...]:
     """Return Podman's arguments for a lab machine, without environment or nsenter."""
     return (
         "podman",
-        f"--root={machine.store}",
-        f"--runroot={machine.runroot}",
-        f"--tmpdir={machine.tmpdir}",
+        f"--root={machine.podman_storage_dir}",
+        f"--runroot={machine.podman_runroot}",
+        f"--tmpdir={machine.podman_tmpdir}",
     )
 
 
@@ -77,10 +80,10 @@ def podman_environment(machine: LabMachine) -> dict[str, str]:
     """Return the environment that points Podman at the machine's configuration."""
     return {
         "PATH": programs.SEARCH_PATH,
-        "HOME": str(machine.etc),
-        "CONTAINERS_CONF": str(machine.etc / CONTAINERS_CONF),
-        "CONTAINERS_STORAGE_CONF": str(machine.etc / STORAGE_CONF),
-        "CONTAINERS_REGISTRIES_CONF": str(machine.etc / REGISTRIES_CONF),
+        "HOME": str(machine.podman_config_dir),
+        "CONTAINERS_CONF": str(machine.podman_config_dir / CONTAINERS_CONF),
+        "CONTAINERS_STORAGE_CONF": str(machine.podman_config_dir / STORAGE_CONF),
+        "CONTAINERS_REGISTRIES_CONF": str(machine.podman_config_dir / REGISTRIES_CONF),
     }
 
 
@@ -89,7 +92,7 @@ def container_ids(machine: LabMachine) -> frozenset[str]:
     # Use the folder names, not Podman's index, so that this works on a broken store.
     return frozenset(
         folder.name
-        for folder in machine.store.glob("*-containers/*")
+        for folder in machine.podman_storage_dir.glob("*-containers/*")
         if len(folder.name) == CONTAINER_ID_LENGTH and folder.is_dir()
     )
 
@@ -143,7 +146,7 @@ runtime = "{runtime}"
 
 [network]
 network_backend = "netavark"
-network_config_dir = {json.dumps(str(machine.networks))}
+network_config_dir = {json.dumps(str(machine.podman_networks_dir))}
 """
 
 
@@ -151,6 +154,6 @@ def _storage_conf(machine: LabMachine, driver: str) -> str:
     return f"""\
 [storage]
 driver = "{driver}"
-graphroot = {json.dumps(str(machine.store))}
-runroot = {json.dumps(str(machine.runroot))}
+graphroot = {json.dumps(str(machine.podman_storage_dir))}
+runroot = {json.dumps(str(machine.podman_runroot))}
 """

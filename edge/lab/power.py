@@ -48,9 +48,9 @@ def power_off(lab: LabLayout, machine: LabMachine) -> None:
     with _pin_namespace(path) as network:
         _clear(lab, machine)
         if network is not None:  # processes that were entering during the first kill
-            enters = processes.entering_namespace(path, network)
-            inside = processes.in_namespace(network)
-            processes.kill_matching(lambda pid: enters(pid) or inside(pid))
+            enters = processes.match_nsenter_processes(path, network)
+            inside = processes.match_network_namespace(network)
+            processes.kill_matching_processes(lambda pid: enters(pid) or inside(pid))
 
 
 @contextmanager
@@ -70,7 +70,7 @@ def _pin_namespace(path: Path) -> Iterator[NetnsId | None]:
 
 def _clear(lab: LabLayout, machine: LabMachine) -> None:
     if machine.port in switch.port_states(lab):
-        switch.set_link(lab, machine, up=False)
+        switch.set_machine_link_state(lab, machine, up=False)
     containers = podman.container_ids(machine)
     for name in _kill(machine, containers):
         switch.remove_namespace(name)
@@ -109,14 +109,14 @@ def _kill(machine: LabMachine, containers: frozenset[str]) -> frozenset[str]:
             raise LabError(
                 f"cannot kill {machine.name}: {path} is the host's own network namespace"
             )
-        in_machine = processes.in_namespace(network)
-        processes.freeze(in_machine)
+        in_machine = processes.match_network_namespace(network)
+        processes.suspend_matching_processes(in_machine)
         networks = processes.namespaces_in_use(in_machine)
         namespaces = switch.podman_namespace_names(networks)
         namespaces |= switch.container_namespaces(machine)
-        processes.kill_matching(in_machine)
+        processes.kill_matching_processes(in_machine)
     if containers:
-        processes.kill_matching(processes.in_containers(containers))
+        processes.kill_matching_processes(processes.match_container_processes(containers))
     return namespaces
 
 

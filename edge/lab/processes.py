@@ -27,7 +27,9 @@ PROC_DIR = Path("/proc")
 # mistaken for the program. setsid --fork reparents it to init, so no command has to
 # wait for it. --default-signal undoes the shell's ignoring of Ctrl-C in background
 # jobs, which containers would inherit.
-LAUNCH_SCRIPT = 'exec 3>&1 </dev/null >>"$0" 2>&1; echo $$ >&3; exec env --default-signal "$@" 3>&-'
+DETACHED_LAUNCH_SCRIPT = (
+    'exec 3>&1 </dev/null >>"$0" 2>&1; echo $$ >&3; exec env --default-signal "$@" 3>&-'
+)
 NETNS_GLOBS = ("task/*/ns/net", "fd/*")
 CONTAINER_CGROUP_PATTERN = re.compile(r"libpod-([0-9a-f]{64})")
 KILL_TIMEOUT = 5.0  # a killed process is gone in milliseconds unless a disk hangs
@@ -61,16 +63,16 @@ def start_detached(
         LabError: it could not be started, or exited immediately.
     """
     inside = ("nsenter", f"--net={namespace}") if namespace else ()
-    launch = ("setsid", "--fork", "sh", "-c", LAUNCH_SCRIPT, str(log), *inside, *argv)
+    launch = ("setsid", "--fork", "sh", "-c", DETACHED_LAUNCH_SCRIPT, str(log), *inside, *argv)
     log.parent.mkdir(parents=True, exist_ok=True)
     output = _launch(launch, {"PATH": programs.SEARCH_PATH, **environ})
-    process = identify_process(int(output)) if output.strip().isdigit() else None
+    process = read_process_identity(int(output)) if output.strip().isdigit() else None
     if process is None:
         raise LabError(f"cannot start {' '.join(argv)}: see {log}")
     return process
 
 
-def identify_process(pid: int) -> ProcessRecord | None:
+def read_process_identity(pid: int) -> ProcessRecord | None:
     """Return a process's PID, start time and boot ID, or None if it has exited."""
     fields = _stat_fields(pid)
     if not fields or fields[0] == "Z":
@@ -94,15 +96,15 @@ def _stat_fields(pid: int) -> list[str]:
 
 def is_alive(process: ProcessRecord) -> bool:
     """Return whether the recorded process still runs, and not another with its PID."""
-    return identify_process(process.pid) == process
+    return read_process_identity(process.pid) == process
 
 
-def save_record(path: Path, process: ProcessRecord) -> None:
+def save_process_record(path: Path, process: ProcessRecord) -> None:
     """Save a process record, so that a later command can find the process."""
     files.write(path, msgspec.json.encode(process))
 
 
-def load_record(path: Path) -> ProcessRecord | None:
+def load_process_record(path: Path) -> ProcessRecord | None:
     """Return the process recorded in ``path`` if it is still running, else None.
 
     A damaged record counts as none; such a process is found by its namespace instead.
@@ -115,9 +117,9 @@ def load_record(path: Path) -> ProcessRecord | None:
     return process if process and is_alive(process) else None
 
 
-def stop_recorded(path: Path, *, within: float) -> None:
+def stop_recorded_process(path: Path, *, within: float) -> None:
     """Terminate the process recorded in ``path``, if it is running, and remove the record."""
-    if process := load_record(path):
+    if process := load_process_record(path):
         terminate(process, within=within)
     files.remove(path)
 
@@ -134,7 +136,7 @@ def terminate(process: ProcessRecord, *, within: float) -> None:
         os.close(descriptor)
 
 
-def kill_matching(matches: ProcessFilter, *, within: float = KILL_TIMEOUT) -> None:
+def kill_matching_processes(matches: ProcessFilter, *, within: float = KILL_TIMEOUT) -> None:
     """SIGKILL all matching processes, including those they start meanwhile.
 
     Returns when only zombies are left, which init may take seconds to reap and which
@@ -146,7 +148,7 @@ def kill_matching(matches: ProcessFilter, *, within: float = KILL_TIMEOUT) -> No
     """
     seen: dict[int, float] = {}
     deadline = time.monotonic() + within
-    while pids := [pid for pid in _all_pids() if matches(pid) and identify_process(pid)]:
+    while pids := [pid for pid in _all_pids() if matches(pid) and read_process_identity(pid)]:
         now = time.monotonic()
         seen = {pid: seen.get(pid, now) for pid in pids}
         if now > deadline:
@@ -157,7 +159,7 @@ def kill_matching(matches: ProcessFilter, *, within: float = KILL_TIMEOUT) -> No
         _kill(pids, matches)
 
 
-def freeze(matches: ProcessFilter) -> None:
+def suspend_matching_processes(matches: ProcessFilter) -> None:
     """SIGSTOP all matching processes, so that they can be inspected."""
     for pid in _all_pids():
         descriptor = _open(pid) if matches(pid) else None
@@ -176,27 +178,27 @@ def namespaces_in_use(matches: ProcessFilter) -> frozenset[NetnsId]:
     return frozenset[NetnsId]().union(*per_process)
 
 
-def in_namespace(network: NetnsId) -> ProcessFilter:
+def match_network_namespace(network: NetnsId) -> ProcessFilter:
     """Return a filter for the processes in this network namespace."""
     return lambda pid: namespace_id(PROC_DIR / str(pid) / "ns" / "net") == network
 
 
-def entering_namespace(path: Path, network: NetnsId) -> ProcessFilter:
+def match_nsenter_processes(path: Path, network: NetnsId) -> ProcessFilter:
     """Return a filter for `nsenter` processes that are about to enter a network namespace.
 
     Apply this filter before `in_namespace`, which then finds those that have entered in the
     meantime.
     """
-    named = with_arguments(f"--net={path}")
+    named = match_process_arguments(f"--net={path}")
     return lambda pid: named(pid) and network in _networks(pid)
 
 
-def in_containers(containers: frozenset[str]) -> ProcessFilter:
+def match_container_processes(containers: frozenset[str]) -> ProcessFilter:
     """Return a filter for the processes in these containers' cgroups (full IDs)."""
     return lambda pid: not containers.isdisjoint(_containers_of(pid))
 
 
-def with_arguments(*args: str) -> ProcessFilter:
+def match_process_arguments(*args: str) -> ProcessFilter:
     """Return a filter for the processes that have all of these arguments.
 
     It finds the lab's registry and socket service, whose arguments name the lab.

@@ -58,7 +58,7 @@ def check_requirements() -> None:
     """Raise `LabError` unless this runs as root and all tools are installed."""
     if os.geteuid() != 0:
         raise LabError("cannot build a lab: it needs root privileges; run the command with sudo")
-    if advice := extras.explain_missing_extras(*extras.MODULES_BY_EXTRA):
+    if advice := extras.explain_missing_pip_extras(*extras.MODULES_BY_PIP_EXTRA):
         raise LabError(f"cannot build a lab, which needs all pip extras: {advice}")
     if missing := system.missing_packages(REQUIRED_PACKAGES):
         install = f"apt-get install --no-install-recommends {' '.join(missing)}"

@@ -23,7 +23,7 @@ from edge.errors import LabError
 from edge.lab import podman, processes, state
 from edge.lab.layout import LabLayout, LabMachine
 
-ACTIVATOR_MODULE = "edge.lab.sockets"
+SOCKET_ACTIVATOR_MODULE = "edge.lab.sockets"
 LISTEN_FD = 3  # sd_listen_fds(3): the first descriptor handed over
 LISTEN_BACKLOG = 128
 # Seconds before a failed service may start again, so that it cannot hog a core.
@@ -32,16 +32,16 @@ START_TIMEOUT = 10.0
 POLL_INTERVAL = 0.005
 STOP_TIMEOUT = 3.0
 # The shell exports its PID, then execs nsenter, which execs Podman with that PID.
-LAUNCH_SCRIPT = 'export LISTEN_PID=$$; exec "$@"'
+PODMAN_LAUNCH_SCRIPT = 'export LISTEN_PID=$$; exec "$@"'
 
 
-def ensure_listening(lab: LabLayout) -> None:
+def ensure_podman_sockets(lab: LabLayout) -> None:
     """Make sure that the Podman API socket of every powered-on node is listening.
 
     Raises:
         LabError: a socket did not appear; the message names the log.
     """
-    process = processes.load_record(_record(lab))
+    process = processes.load_process_record(_record(lab))
     if process is not None:
         os.kill(process.pid, signal.SIGHUP)
     else:
@@ -54,10 +54,12 @@ def ensure_listening(lab: LabLayout) -> None:
             time.sleep(POLL_INTERVAL)
 
 
-def stop(lab: LabLayout) -> None:
+def stop_socket_activator(lab: LabLayout) -> None:
     """Stop the lab's Podman socket activator, even if its PID file was lost."""
-    processes.stop_recorded(_record(lab), within=STOP_TIMEOUT)
-    processes.kill_matching(processes.with_arguments(ACTIVATOR_MODULE, lab.name, str(lab.home)))
+    processes.stop_recorded_process(_record(lab), within=STOP_TIMEOUT)
+    processes.kill_matching_processes(
+        processes.match_process_arguments(SOCKET_ACTIVATOR_MODULE, lab.name, str(lab.home))
+    )
 
 
 @dataclass(slots=True, kw_only=True)
@@ -74,7 +76,7 @@ class PodmanListener:
     started: float = 0.0
     resume_at: float | None = None
 
-    def is_stale(self) -> bool:
+    def is_socket_file_stale(self) -> bool:
         """Return whether the socket file was removed or replaced, as by a power loss."""
         return processes.namespace_id(self.machine.socket) != self.identity  # device and inode
 
@@ -110,7 +112,7 @@ class SocketActivator:
     def _sync_listeners(self) -> None:
         """Drop the sockets of machines that lost power, and add missing ones."""
         for name, listener in list(self._listeners.items()):
-            if listener.is_stale():
+            if listener.is_socket_file_stale():
                 self._pause(listener)
                 listener.socket.close()
                 del self._listeners[name]
@@ -122,7 +124,7 @@ class SocketActivator:
 
     def _serve(self, listener: PodmanListener) -> None:
         self._pause(listener)
-        if listener.is_stale():
+        if listener.is_socket_file_stale():
             return  # the machine lost power, and a SIGHUP will follow
         listener.service = _launch(self._lab, listener)
         listener.started = time.monotonic()
@@ -175,11 +177,11 @@ def _start(lab: LabLayout) -> None:
         machine.socket.unlink(missing_ok=True)  # left by a process that was killed
     source_root = Path(__file__).parents[2]  # contains the package `edge`
     process = processes.start_detached(
-        (sys.executable, "-Pm", ACTIVATOR_MODULE, lab.name, str(lab.home)),
+        (sys.executable, "-Pm", SOCKET_ACTIVATOR_MODULE, lab.name, str(lab.home)),
         environ={"PYTHONPATH": str(source_root), "LANG": "C.UTF-8"},
         log=_log(lab),
     )
-    processes.save_record(_record(lab), process)
+    processes.save_process_record(_record(lab), process)
 
 
 def _powered(lab: LabLayout) -> list[LabMachine]:
@@ -207,7 +209,15 @@ def _launch(lab: LabLayout, listener: PodmanListener) -> int:
     append = os.O_WRONLY | os.O_CREAT | os.O_APPEND
     return os.posix_spawn(
         "/bin/sh",
-        ("sh", "-c", LAUNCH_SCRIPT, "sh", *enter, *podman.base_args(machine), *service),
+        (
+            "sh",
+            "-c",
+            PODMAN_LAUNCH_SCRIPT,
+            "sh",
+            *enter,
+            *podman.podman_global_args(machine),
+            *service,
+        ),
         {**podman.podman_environment(machine), "LISTEN_FDS": "1"},
         file_actions=[
             (os.POSIX_SPAWN_DUP2, listener.socket.fileno(), LISTEN_FD),
@@ -229,7 +239,7 @@ def _reap_child() -> int | None:
 
 
 def _record(lab: LabLayout) -> Path:
-    return lab.process_dir / "sockets"
+    return lab.pid_records_dir / "sockets"
 
 
 def _log(lab: LabLayout) -> Path:

@@ -20,7 +20,7 @@ from edge.units import KIB
 MAX_LAB_RECORD_BYTES = 64 * KIB  # 220 nodes with the longest site names fit three times
 NETNS_DIR = Path("/run/netns")
 # Size limit of /run/tutti/<lab>.home, which names the folder that owns a lab name.
-MAX_NAME_CLAIM_BYTES = 4096
+MAX_NAME_LOCK_FILE_BYTES = 4096
 
 
 class LabRecord(
@@ -35,19 +35,19 @@ class LabRecord(
     servers: tuple[str, ...] = ()
 
 
-RECORD_VERSION = 1
+LAB_FILE_FORMAT_VERSION = 1
 
 
 def save_lab(lab: LabLayout) -> None:
     """Write the lab's definition to ``lab.json``, durably."""
     record = LabRecord(
-        version=RECORD_VERSION,
+        version=LAB_FILE_FORMAT_VERSION,
         name=lab.name,
         subnet=str(lab.subnet),
         nodes=tuple((node.name, node.site) for node in lab.node_specs),
         servers=lab.servers,
     )
-    files.write(lab.record_file, msgspec.json.encode(record))
+    files.write(lab.definition_file, msgspec.json.encode(record))
 
 
 def load_lab(name: str, home: Path) -> LabLayout | None:
@@ -81,7 +81,7 @@ def used_subnets(home: Path) -> tuple[IPv4Network, ...]:
     return tuple(networks)
 
 
-def default_lab(current: str, home: Path) -> str:
+def default_lab_name(current: str, home: Path) -> str:
     """Return the lab that a command without ``--name`` refers to.
 
     That is the lab named like the current context, else the one with the default name,
@@ -99,7 +99,7 @@ def default_lab(current: str, home: Path) -> str:
     return labs[0] if labs else layout.DEFAULT_LAB_NAME
 
 
-def recover_layout(name: str, home: Path) -> LabLayout:
+def layout_of_crashed_lab(name: str, home: Path) -> LabLayout:
     """Return a layout with every machine that a crashed lab may have left behind.
 
     It combines ``lab.json`` with the existing namespaces and folders. The subnet may be wrong, but
@@ -111,16 +111,16 @@ def recover_layout(name: str, home: Path) -> LabLayout:
         recorded = None
     nodes = {node.name: node for node in recorded.node_specs} if recorded else {}
     traces = _leftover_machines(name, home) | set(recorded.servers if recorded else ())
-    servers = tuple(each for each in layout.OPTIONAL_SERVER_OCTETS if each in traces)
+    servers = tuple(each for each in layout.OPTIONAL_SERVER_IP_OCTETS if each in traces)
     for node_name in sorted(filter(layout.NODE_NAME_PATTERN.fullmatch, traces)):
         nodes.setdefault(node_name, NodeSpec(name=node_name, site=layout.DEFAULT_SITE))
     if not nodes:
         nodes["n1"] = NodeSpec(name="n1", site=layout.DEFAULT_SITE)
     subnet = str(recorded.subnet) if recorded else layout.DEFAULT_SUBNET
-    return layout.plan_lab(name, subnet, tuple(nodes.values()), home, servers)
+    return layout.build_lab_layout(name, subnet, tuple(nodes.values()), home, servers)
 
 
-def claim_name(lab: LabLayout) -> None:
+def reserve_lab_name(lab: LabLayout) -> None:
     """Reserve the lab's name on this host for its state folder.
 
     Namespaces and sockets are host-wide, but state folders are configurable. Two labs
@@ -129,13 +129,13 @@ def claim_name(lab: LabLayout) -> None:
     Raises:
         LabError: the name belongs to another folder that still exists.
     """
-    check_name_claim(lab)
+    check_lab_name_available(lab)
     files.write(_claim_path(lab), bytes(lab.folder))
 
 
-def check_name_claim(lab: LabLayout) -> None:
+def check_lab_name_available(lab: LabLayout) -> None:
     """Raise `LabError` if a lab in another state folder already uses this lab's name."""
-    owner = files.read(_claim_path(lab), at_most=MAX_NAME_CLAIM_BYTES)
+    owner = files.read(_claim_path(lab), at_most=MAX_NAME_LOCK_FILE_BYTES)
     if owner is None or owner == bytes(lab.folder):
         return
     folder = Path(owner.decode(errors="replace"))
@@ -146,7 +146,7 @@ def check_name_claim(lab: LabLayout) -> None:
         raise LabError(f"{problem}; use --name, or EDGE_LAB_HOME={folder.parent}")
 
 
-def release_name(lab: LabLayout) -> None:
+def release_lab_name(lab: LabLayout) -> None:
     files.remove(_claim_path(lab))
 
 
@@ -156,16 +156,16 @@ def _claim_path(lab: LabLayout) -> Path:
 
 def _decode(content: bytes, name: str, home: Path) -> LabLayout:
     record = msgspec.json.decode(content, type=LabRecord)
-    if record.version != RECORD_VERSION or record.name != name:
+    if record.version != LAB_FILE_FORMAT_VERSION or record.name != name:
         raise StoreError(
             f"lab.json has the wrong lab name ({record.name}) or version ({record.version})"
         )
     nodes = tuple(NodeSpec(name=node, site=site) for node, site in record.nodes)
     if not all(layout.NODE_NAME_PATTERN.fullmatch(spec.name) for spec in nodes):
         raise StoreError("a node's name is not n1, n2, …")
-    if not set(record.servers) <= layout.OPTIONAL_SERVER_OCTETS.keys():
+    if not set(record.servers) <= layout.OPTIONAL_SERVER_IP_OCTETS.keys():
         raise StoreError("lab.json lists an unknown server machine")
-    return layout.plan_lab(name, record.subnet, nodes, home, record.servers)
+    return layout.build_lab_layout(name, record.subnet, nodes, home, record.servers)
 
 
 def _leftover_machines(name: str, home: Path) -> set[str]:

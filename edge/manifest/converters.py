@@ -171,7 +171,7 @@ def parse_tmpfs(value: object) -> Tmpfs:
     )
 
 
-def parse_group(value: object) -> str:
+def parse_unix_group(value: object) -> str:
     """Return a group name or group id inside the container."""
     if isinstance(value, int) and not isinstance(value, bool) and value >= 0:
         return str(value)
@@ -198,7 +198,7 @@ def parse_ip_address(value: object) -> str:
         raise invalid_value_error(text, 'write an address such as "192.0.2.10"') from None
 
 
-def parse_alias(value: object) -> str:
+def parse_dns_alias(value: object) -> str:
     """Return a DNS alias; unlike a workload name it may contain ``_``."""
     text = scalars.parse_text(value, HOST_NAME_MAX)
     if not re.fullmatch(_ALIAS, text) or text.isdecimal() or text == "localhost":
@@ -228,14 +228,14 @@ def parse_label(value: object) -> tuple[str, str]:
     return key, label_text
 
 
-def parse_every_selector(value: object) -> str:
+def parse_every_setting(value: object) -> str:
     """Parse ``every``, which runs one replica per matching device or per site.
 
     The value is a label ``"key=value"``, ``"site"``, or ``"*"`` for all devices.
     """
     if value == "all":
         raise invalid_value_error(value, 'write "*" for all devices, "site" for one in each site')
-    if value not in (slot_kinds.EVERY_DEVICE, slot_kinds.EVERY_SITE):
+    if value not in (slot_kinds.ONE_REPLICA_PER_DEVICE, slot_kinds.ONE_REPLICA_PER_SITE):
         parse_label(value)
     return str(value)
 
@@ -275,14 +275,14 @@ def parse_env_value(value: object) -> str:
     return scalars.parse_text(value)
 
 
-def parse_argument(value: object) -> str:
+def parse_command_argument(value: object) -> str:
     """Return one argument of a command."""
     if isinstance(value, (bool, int, float)):
         raise invalid_value_error(value, f'arguments must be strings, write "{quote_value(value)}"')
     return scalars.parse_text(value)
 
 
-def parse_device(value: object) -> str:
+def parse_device_file_path(value: object) -> str:
     """Return a device mapping in the canonical form of `edge.placement.device_files`."""
     text = scalars.parse_text(value)
     mapping = device_files.parse_mapping(text)

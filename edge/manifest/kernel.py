@@ -27,9 +27,9 @@ _SYSCTL = (
     r"(?a)(?:net|fs\.mqueue)(?:\.[A-Za-z0-9_-]+)+"
     r"|kernel\.(?:msgmax|msgmnb|msgmni|sem|shmall|shmmax|shmmni|shm_rmid_forced)"
 )
-CAPABILITIES = frozenset(_CAPABILITIES.split())
-SIGNALS = frozenset(f"SIG{name}" for name in model.SIGNALS)
-ULIMITS = frozenset(_ULIMITS.split())
+LINUX_CAPABILITY_NAMES = frozenset(_CAPABILITIES.split())
+LINUX_SIGNAL_NAMES = frozenset(f"SIG{name}" for name in model.SIGNALS)
+ULIMIT_NAMES = frozenset(_ULIMITS.split())
 ULIMIT_UNLIMITED = -1
 ULIMIT_MAX = 2**53 - 1
 
@@ -39,19 +39,19 @@ def parse_capability(value: object) -> str:
     word = scalars.parse_text(value).upper().removeprefix("CAP_")
     if word == "ALL":
         raise invalid_value_error(value, "list each capability that the workload needs")
-    return _require(word, CAPABILITIES, value, "a Linux capability such as NET_ADMIN")
+    return _require(word, LINUX_CAPABILITY_NAMES, value, "a Linux capability such as NET_ADMIN")
 
 
 def parse_signal(value: object) -> str:
     """Return a signal's name in upper case with ``SIG``."""
     word = "SIG" + scalars.parse_text(value).upper().removeprefix("SIG")
-    return _require(word, SIGNALS, value, "a signal such as SIGTERM")
+    return _require(word, LINUX_SIGNAL_NAMES, value, "a signal such as SIGTERM")
 
 
 def parse_ulimit_name(value: object) -> str:
     """Return a ulimit name, spelled as in Docker."""
     word = scalars.parse_text(value)
-    return _require(word, ULIMITS, value, f"one of {', '.join(sorted(ULIMITS))}")
+    return _require(word, ULIMIT_NAMES, value, f"one of {', '.join(sorted(ULIMIT_NAMES))}")
 
 
 def parse_ulimit(value: object) -> int:
@@ -76,7 +76,7 @@ def parse_sysctl_value(value: object) -> str:
     return text
 
 
-def ulimit_exceeds(limit: int, other: int) -> bool:
+def ulimit_exceeds_limit(limit: int, other: int) -> bool:
     """Return whether ``limit`` is higher than ``other``; -1 is the highest."""
     return other != ULIMIT_UNLIMITED and (limit == ULIMIT_UNLIMITED or limit > other)
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from edge.manifest import converters
 from edge.manifest.fields import Place, TomlTable, convert_or_raise_at
 from edge.model import Tmpfs, Volume
-from edge.secret_files import SYSTEM_FOLDERS
+from edge.secret_files import CONTAINER_SYSTEM_FOLDERS
 
 PODMAN_MANAGED_FILES = frozenset({"/etc/hosts", "/etc/resolv.conf", "/etc/hostname"})
 """Files that Podman generates for each container."""
@@ -103,7 +103,7 @@ def _check_file(file: str, files: list[str], targets: list[str], place: Place) -
 
 def _check_folder(file: str, place: Place) -> None:
     folder = _folder(file)
-    if not folder or folder in SYSTEM_FOLDERS or _is_kernel_path(folder):
+    if not folder or folder in CONTAINER_SYSTEM_FOLDERS or _is_kernel_path(folder):
         problem = f"cannot keep a secret in {folder or '/'}: that would hide it"
         raise place.error(f"{problem}; write a path such as /run/secrets/token")
 
@@ -131,7 +131,7 @@ def _is_inside(path: str, folder: str) -> bool:
 
 def is_system_path(path: str) -> bool:
     """Return whether mounting over ``path`` would break a container."""
-    return path in SYSTEM_FOLDERS or _is_kernel_path(path)
+    return path in CONTAINER_SYSTEM_FOLDERS or _is_kernel_path(path)
 
 
 def _is_kernel_path(path: str) -> bool:

@@ -118,9 +118,9 @@ def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
         return ""
     from edge.runs import mqtt_trigger  # noqa: PLC0415 - few manifests have a function
 
-    source = mqtt_trigger.parse_source(function.run.topic)
+    source = mqtt_trigger.parse_trigger_url(function.run.topic)
     host = source.host
-    if source.is_address:
+    if source.has_non_service_host:
         return ""
     known = {draft.partition("/")[2] for draft in function.calls}
     for draft in drafts:
@@ -172,7 +172,7 @@ def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | 
             labels = f"{key}={value}, where {first.name} asks for {first.require[key]}"
             return "require", f"cannot require {labels}"
     for port in other.ports:
-        if any(ports.conflicts(port, each) for each in first.ports):
+        if any(ports.ports_conflict(port, each) for each in first.ports):
             return ("ports", f"cannot publish port {ports.format_port(port)} as {first.name} does")
     return None
 
@@ -190,8 +190,8 @@ def _resolve_needs(drafts: list[Draft], root: TomlTable, *, is_together: bool) -
         for name, each in written.items()
         if isinstance(each, dict) and not each.keys() & set(dependencies.PLACEMENT_FIELDS)
     ]
-    workloads = dependencies.inherit_placement({d.name: d.template for d in drafts}, unplaced)
-    if fault := dependencies.find_problem(workloads, is_together=is_together):
+    workloads = dependencies.inherit_job_placement({d.name: d.template for d in drafts}, unplaced)
+    if fault := dependencies.find_invalid_dependency(workloads, is_together=is_together):
         at = root.place.at("workload", fault.workload, "needs", fault.position)
         raise at.error(fault.problem)
     return [replace(each, template=workloads[each.name]) for each in drafts]
@@ -220,5 +220,5 @@ def _syntax_error(error: tomli.TOMLDecodeError, source: Source) -> ManifestError
     problem = f"cannot read this as TOML: {error.msg}, column {error.colno}"
     if _DUPLICATE.search(error.msg):
         problem = f"cannot use one name twice: {error.msg}, column {error.colno}"
-    problem += text_utils.pasted_character_hint(source.text, error.lineno, error.colno)
+    problem += text_utils.lookalike_character_hint(source.text, error.lineno, error.colno)
     return ManifestError(problem, file=source.file, line=error.lineno)

@@ -11,7 +11,7 @@ from edge.placement import ports
 from edge.rollout import crontab
 from edge.units import DAY, GIB, HOUR, KIB, MIB
 
-MEMORY_MIN = MIB  # less means a missing unit, as no program fits
+MIN_MEMORY_LIMIT_BYTES = MIB  # less means a missing unit, as no program fits
 CPUS_MIN = 0.01  # the kernel's smallest quota: 1 ms in a period of 100 ms
 CPUS_MAX = 4096.0
 PIDS_MAX = 2**22  # Linux's own limit, PID_MAX_LIMIT
@@ -70,7 +70,7 @@ def read_command(table: TomlTable, key: str) -> tuple[str, ...]:
         advice = 'no shell runs commands; write a list such as ["sh", "-c", "…"]'
         raise place.error(f"cannot use {scalars.quote_value(value)}: {advice}")
     return tuple(
-        convert_or_raise_at(item, converters.parse_argument, place.at(index))
+        convert_or_raise_at(item, converters.parse_command_argument, place.at(index))
         for index, item in enumerate(expect_list(value, place))
     )
 
@@ -80,7 +80,7 @@ def read_resources(table: TomlTable) -> Resources:
     default = Resources()
     inner = table.subtable("resources", toml_keys_of_struct(Resources) | STORAGE_KEY_HINTS)
     return Resources(
-        memory=inner.read("memory", scalars.size_parser(MEMORY_MIN), default.memory),
+        memory=inner.read("memory", scalars.size_parser(MIN_MEMORY_LIMIT_BYTES), default.memory),
         cpus=inner.read("cpus", scalars.number_parser(CPUS_MIN, CPUS_MAX), default.cpus),
         pids=inner.read("pids", scalars.int_parser(1, PIDS_MAX), default.pids),
         ephemeral_storage=inner.read(
@@ -106,7 +106,7 @@ def _seccomp(value: object) -> bool:
     return scalars.parse_bool(value)
 
 
-def read_health(table: TomlTable) -> Health | None:
+def read_health_check(table: TomlTable) -> Health | None:
     """Return a workload's health check, None if it has none."""
     if "health" not in table:
         return None
@@ -119,7 +119,7 @@ def read_health(table: TomlTable) -> Health | None:
     if probes != ["command"] and table.content.get("network") == "none":
         problem = 'cannot probe over the network with network = "none"'
         raise inner.error(probes[0], f"{problem}: write health = {{ command = [ … ] }}")
-    default_start = virtual_machines.START_PERIOD if "disk" in table else 0.0
+    default_start = virtual_machines.HEALTH_CHECK_START_PERIOD if "disk" in table else 0.0
     return Health(
         http=inner.read("http", converters.parse_http_probe, ""),
         tcp=inner.read("tcp", converters.parse_tcp_probe, ""),
@@ -161,7 +161,7 @@ def read_job_settings(table: TomlTable) -> Run | None:
     if job.at:
         from edge.runs import schedule  # noqa: PLC0415 - few manifests have a schedule
 
-        if reason := schedule.schedule_problem(job):
+        if reason := schedule.schedule_validation_error(job):
             key = "spread" if job.spread else "at"
             raise inner.error(key, f"cannot use this schedule: {reason}")
     for key, why in KEYS_INVALID_FOR_JOBS.items():
@@ -214,7 +214,7 @@ def _topic(value: object) -> str:
     from edge.runs import mqtt_trigger  # noqa: PLC0415 - few manifests have a function
 
     text = scalars.parse_text(value)
-    mqtt_trigger.parse_source(text)
+    mqtt_trigger.parse_trigger_url(text)
     return text
 
 
@@ -267,9 +267,9 @@ def _served(value: object) -> Serve | None:
     return None if value == EXPOSED_PORTS_KEYWORD else converters.parse_service_port(value)
 
 
-def read_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
+def read_dns_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
     """Return the additional DNS names of a service."""
-    names = table.read_list("aliases", converters.parse_alias)
+    names = table.read_list("aliases", converters.parse_dns_alias)
     if names and not _has_port(table):
         problem = "cannot have aliases without a port"
         raise table.error("aliases", f"{problem}: write serves = [ … ] as well")
@@ -283,7 +283,7 @@ def read_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
 def read_extra_hosts(table: TomlTable) -> dict[str, str]:
     """Return extra /etc/hosts entries for a container, as name → address."""
     return table.read_map(
-        "hosts", converters.parse_alias, converters.parse_ip_address, MAX_HOSTS_ENTRIES
+        "hosts", converters.parse_dns_alias, converters.parse_ip_address, MAX_HOSTS_ENTRIES
     )
 
 

@@ -12,11 +12,11 @@ from edge.model import Volume, Workload
 from edge.placement import slot_kinds
 from edge.placement.substitution import NODE_LABEL
 from edge.units import MIB
-from edge.virtual_machines import DISKS_FOLDER, QEMU_IMAGE
+from edge.virtual_machines import DATA_DISKS_FOLDER, QEMU_IMAGE
 
-MEMORY_MIN = 16 * MIB  # anything less is a unit mistake
+MIN_VM_MEMORY_BYTES = 16 * MIB  # anything less is a unit mistake
 MAX_DISK_SERIAL_CHARS = 20  # characters; virtio's limit for a disk's serial number
-DISKS_MAX = 16  # each takes one of the 32 slots of the guest's PCI bus
+MAX_VM_DISKS = 16  # each takes one of the 32 slots of the guest's PCI bus
 _SET_BY_GUEST = "the VM's operating system controls this setting; remove this key"
 _NO_ENV = "environment variables cannot be passed to a VM"
 UNSUPPORTED_KEYS = {
@@ -50,8 +50,8 @@ def images(table: TomlTable) -> tuple[str, str]:
 def read_disks(table: TomlTable) -> tuple[Volume, ...]:
     """Return a guest's data disks; each is stored in a volume of the same name."""
     disks = table.read_list("volumes", _parse_disk)
-    if len(disks) > DISKS_MAX:
-        problem = f"cannot give a VM {len(disks)} disks: at most {DISKS_MAX}"
+    if len(disks) > MAX_VM_DISKS:
+        problem = f"cannot give a VM {len(disks)} disks: at most {MAX_VM_DISKS}"
         raise table.error("volumes", problem)
     for index, disk in enumerate(disks):
         if any(disk.source == other.source for other in disks[:index]):
@@ -71,14 +71,14 @@ def _parse_disk(value: object) -> Volume:
             value, f"a disk's name has at most {MAX_DISK_SERIAL_CHARS} characters"
         )
     rounded = -(-scalars.size_parser(MIB)(size) // MIB) * MIB
-    return Volume(source=name, target=f"{DISKS_FOLDER}/{name}", size=rounded)
+    return Volume(source=name, target=f"{DATA_DISKS_FOLDER}/{name}", size=rounded)
 
 
-def check_guest(table: TomlTable, workload: Workload) -> None:
+def check_vm_settings(table: TomlTable, workload: Workload) -> None:
     """Raise for a value that is valid for a container but not for a guest."""
     at = table.place.at
-    if workload.resources.memory < MEMORY_MIN:
-        problem = f"cannot boot a VM with less than {MEMORY_MIN // MIB}MiB of memory"
+    if workload.resources.memory < MIN_VM_MEMORY_BYTES:
+        problem = f"cannot boot a VM with less than {MIN_VM_MEMORY_BYTES // MIB}MiB of memory"
         advice = 'write resources = { memory = "512MiB" }'
         raise at("resources", "memory").error(f"{problem}: {advice}")
     if workload.network == "host":
@@ -121,4 +121,4 @@ def _share_devices(first: Workload, second: Workload) -> bool:
     if NODE_LABEL in first.require:
         return first.require[NODE_LABEL] == second.require.get(NODE_LABEL)
     ours, theirs = ((each.every, each.require, each.sites) for each in (first, second))
-    return ours == theirs and first.every not in {"", slot_kinds.EVERY_SITE}
+    return ours == theirs and first.every not in {"", slot_kinds.ONE_REPLICA_PER_SITE}

@@ -83,7 +83,7 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
         image=UNRESOLVED_IMAGE,
         replicas=_replicas(table),
         scale=_scale(table),
-        every=table.read("every", converters.parse_every_selector, ""),
+        every=table.read("every", converters.parse_every_setting, ""),
         failover=_failover(table),
         rejoin=_rejoin(table),
         lease=_lease(table),
@@ -100,11 +100,11 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
         network=table.read("network", scalars.choice_parser(NETWORK_CHOICES), "bridge"),
         ports=_ports(table),
         volumes=mounts.read_volumes(table),
-        devices=table.read_list("devices", converters.parse_device),
+        devices=table.read_list("devices", converters.parse_device_file_path),
         secrets=mounts.read_secrets(table),
         resources=sections.read_resources(table),
         security=sections.read_security(table),
-        health=sections.read_health(table),
+        health=sections.read_health_check(table),
         run=sections.read_job_settings(table),
         needs=sections.read_dependencies(table, name),
         hours=sections.read_operating_hours(table),
@@ -116,7 +116,7 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
         shm_size=table.read("shm_size", scalars.size_parser(MIN_SHM_BYTES), 0),
         ulimits=_ulimits(table),
         sysctls=_sysctls(table),
-        groups=table.read_list("groups", converters.parse_group),
+        groups=table.read_list("groups", converters.parse_unix_group),
         hostname=table.read("hostname", converters.parse_hostname, ""),
         hosts=sections.read_extra_hosts(table),
         log=sections.read_log_settings(table),
@@ -169,7 +169,7 @@ def _with_boot_disk(table: TomlTable, template: Workload) -> Workload:
         return template
     from edge.manifest import virtual_machines  # noqa: PLC0415 - rarely needed
 
-    virtual_machines.check_guest(table, template)
+    virtual_machines.check_vm_settings(table, template)
     return msgspec.structs.replace(template, disk=UNRESOLVED_IMAGE)
 
 
@@ -178,7 +178,7 @@ def _with_service_fields(table: TomlTable, template: Workload, deployment: str) 
     return msgspec.structs.replace(
         template,
         serves=sections.read_service_ports(table, template.name),
-        aliases=sections.read_aliases(table, template.name),
+        aliases=sections.read_dns_aliases(table, template.name),
         calls=sections.read_allowed_egress(table, deployment),
         accepts=sections.read_allowed_ingress(table, deployment),
         publish=sections.read_port_publish_mode(table),
@@ -227,7 +227,10 @@ def _percent(value: object) -> int:
 
 
 def _failover(table: TomlTable) -> Failover:
-    if table.read("every", converters.parse_every_selector, "") in {"", slot_kinds.EVERY_SITE}:
+    if table.read("every", converters.parse_every_setting, "") in {
+        "",
+        slot_kinds.ONE_REPLICA_PER_SITE,
+    }:
         return table.read("failover", scalars.choice_parser(FAILOVER_CHOICES), "available")
     if table.read("failover", scalars.choice_parser(FAILOVER_CHOICES), "none") != "none":
         problem = "cannot fail over a workload that runs on `every` matching device"
@@ -253,7 +256,7 @@ def _lease(table: TomlTable) -> float:
 def _require(table: TomlTable) -> dict[str, str]:
     """Return the device labels that a workload requires; reject one that contradicts `every`."""
     labels = _labels(table, "require")
-    every = table.read("every", converters.parse_every_selector, "")
+    every = table.read("every", converters.parse_every_setting, "")
     key, has_label, word = every.partition("=")
     if has_label and labels.get(key, word) != word:
         is_list = isinstance(table.content["require"], list)
@@ -304,7 +307,7 @@ def _ulimits(table: TomlTable) -> dict[str, Ulimit]:
             soft = pair.read("soft", kernel.parse_ulimit, hard)
         else:
             soft = hard = convert_or_raise_at(value, kernel.parse_ulimit, place)
-        if kernel.ulimit_exceeds(soft, hard):
+        if kernel.ulimit_exceeds_limit(soft, hard):
             raise place.error(f"cannot set soft limit {soft} above hard limit {hard}")
         limits[name] = Ulimit(soft=soft, hard=hard)
     return limits
@@ -325,7 +328,9 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
         raise table.error("ports", f'{problem}; with network = "host" all are open')
     network = table.content.get("network", "bridge")
     http = sections.read_http_port(table) if published else 0
-    if network != "bridge" and not all(ports.is_function_port(each, http) for each in published):
+    if network != "bridge" and not all(
+        ports.is_http_trigger_port(each, http) for each in published
+    ):
         why = (
             "all ports are already open on the host network"
             if network == "host"
@@ -336,10 +341,10 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
     earlier: tuple[Port, ...] = ()
     for index, item in enumerate(items):
         for port in item:
-            if any(ports.conflicts(port, other) for other in earlier):
+            if any(ports.ports_conflict(port, other) for other in earlier):
                 problem = f"cannot publish port {ports.format_port(port)} of the device twice"
                 raise table.place.at("ports", index).error(problem)
-            if ports.is_function_port(port, http) and port.host < ports.FUNCTION_PORT_MIN:
+            if ports.is_http_trigger_port(port, http) and port.host < ports.FUNCTION_PORT_MIN:
                 problem = f"cannot open port {port.host} of a device for a function"
                 usual = f'"{ports.SUGGESTED_PORT}:{http}"'
                 advice = f"use {ports.FUNCTION_PORT_MIN} or higher, such as {usual}"

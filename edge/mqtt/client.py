@@ -201,7 +201,7 @@ class MqttClient:
             return await self._serve(connection, settings)
         finally:
             self._connection = None
-            connection.end("closed by this client")
+            connection.close_and_wake_waiters("closed by this client")
 
     async def _serve(self, connection: MqttConnection, settings: MqttSettings) -> Disconnected:
         if await connection.connect() is None:

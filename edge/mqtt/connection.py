@@ -29,18 +29,18 @@ from paho.mqtt.subscribeoptions import SubscribeOptions
 from edge.debug_log import debug
 from edge.errors import WireError
 from edge.mqtt import dial
-from edge.mqtt.dial import CertificateCheck, DialTarget, LimitedSocket
+from edge.mqtt.dial import CertificateCheck, DialTarget, ReadSizeLimitedSocket
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE, Disconnected, MqttMessage, PublishResult
 
-READS_BEFORE_YIELD = 32  # packets read before yielding to other tasks
+SOCKET_READS_BEFORE_YIELD = 32  # packets read before yielding to other tasks
 DISCONNECT_TIMEOUT = 1.0  # seconds to send the DISCONNECT packet
 UNSENT_PACKETS_MAX = 1024  # packets paho may hold for a broker that does not read
 PACKET_OVERHEAD = 64  # bytes: fixed header, lengths, packet id, properties
 # Reason codes, MQTT 5.0 section 2.4: failures start at FAILURE.
 FAILURE_REASON_CODE, SESSION_TAKEN_OVER, DISCONNECT_WITH_WILL = 0x80, 0x8E, 0x04
-UNSUPPORTED_VERSION = 0x84
+UNSUPPORTED_VERSION_CODE = 0x84
 ACCESS_DENIED_CODES = frozenset({0x85, 0x86, 0x87, 0x8A, 0x8C, 0x98})
-TLS_ALERT = "ALERT_"  # in OpenSSL's error when the peer rejects our certificate
+TLS_ALERT_ERROR_MARKER = "ALERT_"  # in OpenSSL's error when the peer rejects our certificate
 
 ResultT = TypeVar("ResultT")
 
@@ -135,7 +135,7 @@ class MqttConnection:
         self._slots = asyncio.Semaphore(settings.in_flight)
         self._packet_max = settings.packet_max
         self._timer: asyncio.TimerHandle | None = None
-        self._socket = LimitedSocket(sock, read_max=settings.packet_max)
+        self._socket = ReadSizeLimitedSocket(sock, read_max=settings.packet_max)
         self._descriptor = sock.fileno()
         self._client = _Client(settings, self._socket)
         self._listen()
@@ -201,14 +201,14 @@ class MqttConnection:
         reason_code = ReasonCode(PacketTypes.DISCONNECT, identifier=code)
         self._perform(lambda: self._client.disconnect(reason_code))
         await asyncio.wait({self.ended}, timeout=DISCONNECT_TIMEOUT)
-        self.end("closed by this client")
+        self.close_and_wake_waiters("closed by this client")
 
-    def end(self, reason: str, code: int = 0) -> None:
+    def close_and_wake_waiters(self, reason: str, code: int = 0) -> None:
         """Close the socket and wake all waiters; only the first call has an effect."""
         if self.ended.done():
             return
         debug("mqtt", "disconnected: %s", reason)
-        is_refusal = code in ACCESS_DENIED_CODES or TLS_ALERT in reason
+        is_refusal = code in ACCESS_DENIED_CODES or TLS_ALERT_ERROR_MARKER in reason
         is_takeover = code == SESSION_TAKEN_OVER
         self.ended.set_result(
             Disconnected(reason=reason, is_refusal=is_refusal, is_takeover=is_takeover)
@@ -253,7 +253,7 @@ class MqttConnection:
             await asyncio.wait({future}, timeout=self._settings.response_timeout)
             if not future.done() and moved == self._socket.bytes_moved:
                 seconds = f"{self._settings.response_timeout:g} s"
-                self.end(f"cannot reach the broker: no response in {seconds}")
+                self.close_and_wake_waiters(f"cannot reach the broker: no response in {seconds}")
         return future.result()
 
     def _perform(self, step: Callable[[], object]) -> bool:
@@ -261,18 +261,18 @@ class MqttConnection:
         try:
             step()
         except Exception as error:  # noqa: BLE001 - hostile bytes: paho raises anything
-            self.end(f"cannot understand the broker: {error!r}")
+            self.close_and_wake_waiters(f"cannot understand the broker: {error!r}")
         if self._client.is_abused():
-            self.end("cannot use the broker: it sends unrequested packets")
+            self.close_and_wake_waiters("cannot use the broker: it sends unrequested packets")
         return not self.ended.done()
 
     def _on_readable(self) -> None:
         # With a large queue, keep reading: a hub that takes reports one at a time wakes
         # all its loops for each. Count messages, not reads, because in one read paho
         # takes as many packets as there are unacknowledged publishes.
-        has_room = self._settings.queue_max > 2 * READS_BEFORE_YIELD
-        enough = self._messages + (READS_BEFORE_YIELD if has_room else 0)
-        for remaining in reversed(range(READS_BEFORE_YIELD)):
+        has_room = self._settings.queue_max > 2 * SOCKET_READS_BEFORE_YIELD
+        enough = self._messages + (SOCKET_READS_BEFORE_YIELD if has_room else 0)
+        for remaining in reversed(range(SOCKET_READS_BEFORE_YIELD)):
             moved = self._socket.bytes_moved
             if not self._perform(self._client.loop_read):
                 return
@@ -303,8 +303,8 @@ class MqttConnection:
         properties: object,
     ) -> None:
         if code.is_failure or self._connack.done():
-            reason = MQTT5_REQUIRED_MESSAGE if code.value == UNSUPPORTED_VERSION else code
-            self.end(f"cannot log in to the broker: {reason}", code.value)
+            reason = MQTT5_REQUIRED_MESSAGE if code.value == UNSUPPORTED_VERSION_CODE else code
+            self.close_and_wake_waiters(f"cannot log in to the broker: {reason}", code.value)
             return
         broker_max = getattr(properties, "MaximumPacketSize", self._packet_max)
         self._packet_max = min(self._packet_max, broker_max)
@@ -324,7 +324,7 @@ class MqttConnection:
             reason = "closed by this client"
         else:
             reason = ": ".join(filter(None, ("connection lost", self._socket.failure)))
-        self.end(reason, code.value)
+        self.close_and_wake_waiters(reason, code.value)
 
     def _on_message(self, _: mqtt.Client, __: object, message: mqtt.MQTTMessage) -> None:
         self._messages += 1
@@ -333,7 +333,9 @@ class MqttConnection:
         content = MqttMessage(topic=message.topic, payload=payload, retain=retain)
         received = ReceivedPacket(message=content, packet=message.mid, qos=message.qos)
         if not self._connack.done() or not self._receive(self, received):
-            self.end("cannot use the broker: it sends more messages than allowed")
+            self.close_and_wake_waiters(
+                "cannot use the broker: it sends more messages than allowed"
+            )
 
     def _on_publish(
         self, _: mqtt.Client, __: object, packet: int, code: ReasonCode, ___: object
@@ -368,7 +370,7 @@ class MqttConnection:
 class _Client(mqtt.Client):
     """A paho client on a socket that asyncio opened; paho's own connect would block."""
 
-    def __init__(self, settings: MqttSettings, opened: LimitedSocket) -> None:
+    def __init__(self, settings: MqttSettings, opened: ReadSizeLimitedSocket) -> None:
         super().__init__(
             CallbackAPIVersion.VERSION2,
             client_id=settings.client_id,
@@ -386,5 +388,5 @@ class _Client(mqtt.Client):
         """Return whether paho is piling up QoS 2 messages or unsent packets."""
         return bool(self._in_messages) or len(self._out_packet) > UNSENT_PACKETS_MAX
 
-    def _create_socket(self) -> LimitedSocket:
+    def _create_socket(self) -> ReadSizeLimitedSocket:
         return self._opened

@@ -39,7 +39,7 @@ class DialTarget(NamedTuple):
     """Maps each resolved address to the one to connect to, or raises `TrustError`."""
 
 
-class LimitedSocket:
+class ReadSizeLimitedSocket:
     """A non-blocking socket that refuses reads larger than ``read_max``.
 
     paho reads the rest of a packet in one call, so an oversized packet is rejected here
@@ -107,7 +107,7 @@ async def open_socket(
     """
     endpoint = f"{target.host}:{target.port}"
     last_error: EdgeError = Unreachable(f"cannot resolve {target.host}: no address")
-    for family, address in await resolve(target, within):
+    for family, address in await resolve_broker_addresses(target, within):
         debug("mqtt", "connecting to %s at %s", endpoint, address[0])
         try:
             async with asyncio.timeout(within):
@@ -130,7 +130,7 @@ def local_address(sock: socket.socket) -> str:
     return str(name[0]) if isinstance(name, tuple) else ""
 
 
-async def resolve(target: DialTarget, within: float) -> list[_Resolved]:
+async def resolve_broker_addresses(target: DialTarget, within: float) -> list[_Resolved]:
     """Return the addresses to try; raise `TrustError` if ``target.route`` denies all."""
     resolved = await _resolve(target.host, target.port, within)
     if target.route is None:

@@ -36,7 +36,7 @@ from edge.placement.filters import Ask
 from edge.placement.locality import VolumeIndex
 from edge.placement.spread import spread_replicas
 from edge.placement.views import Held, Load, NodeView
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 
 class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
@@ -84,13 +84,13 @@ class _Group(msgspec.Struct, frozen=True, kw_only=True):
     def is_follower(self) -> bool:
         """Return whether the workload is a job that must run on a service's device."""
         job = self.ask.workload
-        services = volumes.followed_services(self.sharers, job)
+        services = volumes.services_sharing_volume(self.sharers, job)
         return bool(services) and not slot_kinds.is_per_device(job)
 
     @property
     def order(self) -> int:
         """Return the scheduling priority: replicas with the fewest candidates go first."""
-        return "@~.".index(slot_kinds.slot_separator(self.ask.workload))
+        return "@~.".index(slot_kinds.replica_id_separator(self.ask.workload))
 
 
 class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
@@ -116,7 +116,7 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         self.loads[name].add(slot, request.workload)
         self.places[slot] = name
         for each in request.beside:  # rarely any, and there may be 100,000 slots
-            sibling = colocation.sibling_slot(slot, each)
+            sibling = colocation.colocated_replica_id(slot, each)
             self.loads[name].add(sibling, each.workload)
             self.places[sibling] = name
 
@@ -124,14 +124,14 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         """Record replica placements whose resources are already reserved."""
         self.places.update(places)
         for slot, name in places.items() if ask.beside else ():
-            self.places.update((each, name) for each, _ in colocation.colocated_slots(ask, slot))
+            self.places.update((each, name) for each, _ in colocation.colocated_replicas(ask, slot))
 
     def previous_node(self, slot: Slot, ask: Ask) -> NodeName | None:
         """Return the device that has this replica, or most of its co-located replicas."""
         if not ask.beside:
             held = self.current.get(slot)
             return held.node if held else None
-        previous = [self.current.get(each) for each, _ in colocation.colocated_slots(ask, slot)]
+        previous = [self.current.get(each) for each, _ in colocation.colocated_replicas(ask, slot)]
         nodes = Counter(each.node for each in previous if each)
         return max(nodes, key=lambda name: (nodes[name], name), default=None)
 
@@ -197,7 +197,7 @@ def _sharers(request: Request, workload: Workload) -> tuple[Workload, ...]:
 
 def _slots(ask: Ask, nodes: NodesByName) -> Mapping[Slot, NodesByName]:
     deployment, workload = ask.deployment, ask.workload
-    match slot_kinds.slot_separator(workload):
+    match slot_kinds.replica_id_separator(workload):
         case "@":
             return {
                 node_slot(deployment, workload.name, name): {name: node}
@@ -255,7 +255,7 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
     """Place jobs next to their services, or by their data if no service is placed."""
     for group in groups:
         ask = group.ask
-        services = volumes.followed_services(group.sharers, ask.workload)
+        services = volumes.services_sharing_volume(group.sharers, ask.workload)
         hosts = fleet.hosts(ask.deployment, services)
         beside = {
             slot: near
@@ -265,7 +265,7 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
         alone = {s: nodes for s, nodes in group.slots.items() if s not in beside}
         tied = _Group(ask=_tied(ask), slots=beside)
         _keep_in_place(fleet, [tied])
-        names = join_some(each.name for each in services)
+        names = join_truncated(each.name for each in services)
         for slot in [slot for slot in beside if slot not in fleet.places]:
             here = [fleet.places[each] for each in beside if each in fleet.places]
             fleet.settle(ask, spread_replicas(tied.ask, [slot], beside[slot], fleet.loads, here))
@@ -296,7 +296,7 @@ def _keep_in_place(fleet: _Fleet, groups: list[_Group]) -> None:
 
 def _is_moved(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> bool:
     """Return whether an operator moves a replica to a device that can take it."""
-    target = locality.requested_move(ask, slot)
+    target = locality.requested_move_target(ask, slot)
     if target is None or target == name or target not in fleet.nodes:
         return False
     fresh = fleet.groups[ask.deployment, ask.workload.name].ask
@@ -308,9 +308,9 @@ def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
     if ask.workload.failover != "none" or slot_kinds.is_per_device(ask.workload):
         return False
     name = fleet.previous_node(slot, ask)
-    if name is None or volumes.is_abandoned(fleet.nodes[name]):
+    if name is None or volumes.may_leave_data_behind(fleet.nodes[name]):
         return False
-    members = colocation.colocated_slots(ask, slot)
+    members = colocation.colocated_replicas(ask, slot)
     return any(volumes.data_on_node(fleet.nodes[name], s, e.workload) for s, e in members)
 
 
@@ -333,7 +333,7 @@ def _with_previous(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> Ask:
         replace(member, was=was.workload)
         if (was := fleet.current.get(each)) and was.node == name
         else member
-        for each, member in colocation.colocated_slots(ask, slot)
+        for each, member in colocation.colocated_replicas(ask, slot)
     )
     return replace(first, beside=tuple(others))
 
@@ -344,7 +344,7 @@ def _fill(fleet: _Fleet, group: _Group) -> None:
     if not new:
         return
     shared = fleet.hosts(ask.deployment, group.sharers)
-    match slot_kinds.slot_separator(ask.workload):
+    match slot_kinds.replica_id_separator(ask.workload):
         case ".":
             _fill_among(fleet, group, list(group.slots), fleet.nodes, shared)
         case "~":
@@ -367,7 +367,7 @@ def _fill_among(
     """Place replicas with the same candidate devices: by their data, else spread out."""
     ask, new = group.ask, [slot for slot in slots if slot not in fleet.places]
     occupied = {fleet.places[slot] for slot in slots if slot in fleet.places}
-    located = fleet.data.locate(ask, new, nodes, occupied=occupied, shared=shared)
+    located = fleet.data.locate_replica_data(ask, new, nodes, occupied=occupied, shared=shared)
     for slot, location in located.items():
         _place_at_data(fleet, ask, slot, location)
     # Prefer devices that can also run its jobs.
@@ -379,7 +379,9 @@ def _fill_among(
             fleet.settle(ask, spread_replicas(ask, new, candidates, fleet.loads, here))
 
 
-def _place_at_data(fleet: _Fleet, ask: Ask, slot: Slot, location: locality.DataLocation) -> None:
+def _place_at_data(
+    fleet: _Fleet, ask: Ask, slot: Slot, location: locality.ReplicaDataLocation
+) -> None:
     name, is_fixed = location.node, ask.workload.failover == "none"
     if location.is_renamed and is_fixed:
         ask = _tied(ask)
@@ -389,7 +391,7 @@ def _place_at_data(fleet: _Fleet, ask: Ask, slot: Slot, location: locality.DataL
     elif is_fixed and location.is_required:
         ask = _with_previous(fleet, ask, slot, name)
         why = fleet.reason(_tied(ask) if ask.stays else ask, name) or why
-        is_away = not ask.stays and filters.unavailable_reason(ask, fleet.nodes[name])
+        is_away = not ask.stays and filters.node_unavailable_reason(ask, fleet.nodes[name])
         fleet.blocked[slot] = Unplaced(
             slot=slot,
             reasons={name: why if is_away else f"the replica's data is on this device, but {why}"},
@@ -412,14 +414,14 @@ def _unplaced(fleet: _Fleet, group: _Group) -> Iterator[Unplaced]:
     missing = [slot for slot in group.slots if slot not in fleet.places]
     if not missing:
         return
-    is_shared = slot_kinds.slot_separator(group.ask.workload) == "."
+    is_shared = slot_kinds.replica_id_separator(group.ask.workload) == "."
     shared = _reasons(fleet, group.ask, fleet.nodes) if is_shared else {}
     for slot in missing:
         names, ask = group.slots[slot], group.ask
         if slot_kinds.is_per_device(ask.workload):
             ask = _with_previous(fleet, ask, slot, *names)
         reasons = shared if is_shared else _reasons(fleet, ask, names)
-        for each, _ in colocation.colocated_slots(ask, slot):
+        for each, _ in colocation.colocated_replicas(ask, slot):
             blocked = fleet.blocked.get(slot) or Unplaced(slot=slot, reasons=reasons)
             yield replace(blocked, slot=each)
 
@@ -475,5 +477,5 @@ def explain(failure: Unplaced | Unmatched) -> str:
         by_reason.setdefault(why, []).append(name)
     if not by_reason:
         return f"cannot place {subject}: the fleet has no devices yet"
-    parts = [f"{why} ({join_some(names)})" for why, names in by_reason.items()]
+    parts = [f"{why} ({join_truncated(names)})" for why, names in by_reason.items()]
     return f"cannot place {subject}: {'; '.join(parts)}"

@@ -64,14 +64,14 @@ def _numbers(workload: Workload) -> Iterable[int]:
     return (0,) if workload.every else range(1, workload.replicas + 1)
 
 
-def colocated_slots(request: Ask, slot: Slot) -> Iterator[tuple[Slot, Ask]]:
+def colocated_replicas(request: Ask, slot: Slot) -> Iterator[tuple[Slot, Ask]]:
     """Yield the IDs and scheduling requests of a replica and those co-located with it."""
     yield slot, request
     for member in request.beside:
-        yield sibling_slot(slot, member), member
+        yield colocated_replica_id(slot, member), member
 
 
-def sibling_slot(slot: Slot, other: Ask) -> Slot:
+def colocated_replica_id(slot: Slot, other: Ask) -> Slot:
     """Return the ID of the replica of ``other`` that must share a device with ``slot``."""
     _, separator, suffix = parts_of(slot)
     name = f"{other.workload.name}{separator}{other.copy or suffix}"
@@ -84,7 +84,7 @@ def replica_number(slot: str) -> int:
     return int(suffix) if separator == "." else 0
 
 
-def group_key(slot: str) -> str:
+def colocation_group_key(slot: str) -> str:
     """Return a key that is the same for all replicas that must share a device."""
     _, separator, suffix = parts_of(slot)
     return separator if separator == "." else f"{separator}{suffix}"

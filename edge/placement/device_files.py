@@ -21,17 +21,17 @@ COMMON_DEVICE_PATTERN = re.compile(
     r"|gpiochip[0-9]+|(dri/)?renderD[0-9]+|(snd/)?pcm[0-9A-Za-z]+|kvm)"
 )
 """Names that a report lists in full, since the first release."""
-ALWAYS_PRESENT_PATTERN = re.compile(
+ALWAYS_PRESENT_DEVICE_PATTERN = re.compile(
     r"/dev/(null|zero|full|u?random|kmsg|mem|port|console|ptmx|tty[0-9]*|vcs[au]?[0-9]*"
     r"|std(in|out|err))"
 )
 """Names that every Linux machine has, and that are therefore not reported."""
-HASH_LENGTH = 3  # base64 characters: 18 bits
+DEVICE_NAME_HASH_LENGTH = 3  # base64 characters: 18 bits
 DEVICE_NAME_HASHES_MAX = 1024
 """The most hashes in a report; only large machines have more device files."""
-TOO_MANY_HASHES = "*"
+HASH_OVERFLOW_MARKER = "*"
 """Reported instead of hashes by a machine with more than `DEVICE_NAME_HASHES_MAX` names."""
-FULL_ACCESS = "rwm"
+FULL_DEVICE_PERMISSIONS = "rwm"
 _ENTRY = re.compile(r"(?P<source>/.+?)(?::(?P<inside>/[^:]*))?(?::(?P<access>[rwm]{1,3}))?")
 
 
@@ -50,22 +50,24 @@ def parse_mapping(entry: str) -> DeviceMapping:
     """Parse one entry of a workload's ``devices``."""
     match = _ENTRY.fullmatch(entry)
     if match is None:
-        return DeviceMapping(entry, entry, FULL_ACCESS)
+        return DeviceMapping(entry, entry, FULL_DEVICE_PERMISSIONS)
     source = match["source"]
-    return DeviceMapping(source, match["inside"] or source, match["access"] or FULL_ACCESS)
+    return DeviceMapping(
+        source, match["inside"] or source, match["access"] or FULL_DEVICE_PERMISSIONS
+    )
 
 
 def format_mapping(device: DeviceMapping) -> str:
     """Return the shortest ``devices`` entry for a mapping."""
     inside = f":{device.inside}" if device.inside != device.source else ""
-    access = f":{device.access}" if set(device.access) != set(FULL_ACCESS) else ""
+    access = f":{device.access}" if set(device.access) != set(FULL_DEVICE_PERMISSIONS) else ""
     return f"{device.source}{inside}{access}"
 
 
-def hash_names(names: Iterable[str]) -> str:
+def hash_device_file_names(names: Iterable[str]) -> str:
     """Return short hashes of /dev file names, concatenated for a device's status report."""
     hashes = sorted({_hash(each) for each in names})
-    return "".join(hashes) if len(hashes) <= DEVICE_NAME_HASHES_MAX else TOO_MANY_HASHES
+    return "".join(hashes) if len(hashes) <= DEVICE_NAME_HASHES_MAX else HASH_OVERFLOW_MARKER
 
 
 def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
@@ -74,15 +76,22 @@ def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
     ``listed`` are the names that it reports in full, ``hashes`` those of all others.
     """
     name = parse_mapping(entry).source
-    if name in listed or ALWAYS_PRESENT_PATTERN.fullmatch(name) or hashes == TOO_MANY_HASHES:
+    if (
+        name in listed
+        or ALWAYS_PRESENT_DEVICE_PATTERN.fullmatch(name)
+        or hashes == HASH_OVERFLOW_MARKER
+    ):
         return None
     if not hashes and not COMMON_DEVICE_PATTERN.fullmatch(name):
         return f"does not report whether it has {name}: upgrade its edge-node"
-    reported = (hashes[i : i + HASH_LENGTH] for i in range(0, len(hashes), HASH_LENGTH))
+    reported = (
+        hashes[i : i + DEVICE_NAME_HASH_LENGTH]
+        for i in range(0, len(hashes), DEVICE_NAME_HASH_LENGTH)
+    )
     return None if _hash(name) in reported else f"has no {name}"
 
 
-def available_paths(
+def available_device_paths(
     entries: Iterable[str], listed: Collection[str], hashes: str
 ) -> tuple[str, ...]:
     """Return the sorted host paths of the entries that a machine can provide."""
@@ -92,4 +101,4 @@ def available_paths(
 
 def _hash(name: str) -> str:
     digest = hashlib.sha256(name.encode()).digest()
-    return base64.urlsafe_b64encode(digest)[:HASH_LENGTH].decode()
+    return base64.urlsafe_b64encode(digest)[:DEVICE_NAME_HASH_LENGTH].decode()

@@ -85,7 +85,7 @@ def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
     return None
 
 
-def unavailable_reason(ask: Ask, node: NodeView) -> str | None:
+def node_unavailable_reason(ask: Ask, node: NodeView) -> str | None:
     """Return why a device currently accepts no new replicas at all, or None."""
     reasons = (test(ask, node, Load()) for test in (_scheduled, _is_reporting, _can_run_containers))
     return next(filter(None, reasons), None)
@@ -104,7 +104,11 @@ def _reason_for_all(ask: Ask, node: NodeView, load: Load) -> str | None:
 
 
 def _required_labels(workload: Workload) -> Iterable[tuple[str, str]]:
-    if workload.every not in {"", slot_kinds.EVERY_DEVICE, slot_kinds.EVERY_SITE}:
+    if workload.every not in {
+        "",
+        slot_kinds.ONE_REPLICA_PER_DEVICE,
+        slot_kinds.ONE_REPLICA_PER_SITE,
+    }:
         key, _, value = workload.every.partition("=")
         yield key, value
     if workload.require:
@@ -161,7 +165,10 @@ def _supports_platform(label: str, image: Image, node: NodeView) -> str | None:
     platform = platforms.select_platform(image.platforms, node.architecture)
     if platform is None:
         return f"{label} has no {node.architecture}" if node.is_known else None
-    if platforms.is_unresolved(platform) and 0 < node.schema < platforms.UNRESOLVED_IMAGE_ID_SCHEMA:
+    if (
+        platforms.lacks_image_id(platform)
+        and 0 < node.schema < platforms.UNRESOLVED_IMAGE_ID_SCHEMA
+    ):
         before = f"images signed before the fleet had {node.architecture}"
         return f"its edge-node is too old for {before}: upgrade it"
     is_old = 0 < node.schema < platforms.CPU_VARIANT_FALLBACK_SCHEMA
@@ -214,10 +221,10 @@ def _has_ports(ask: Ask, _node: NodeView, load: Load) -> str | None:
 def _has_foreign_ports(ask: Ask, node: NodeView, _load: Load) -> str | None:
     own = ask.was.ports if ask.was else ()
     # A function that was signed without `ports` still uses one.
-    function_ports = ports.function_ports(ask.was) if ask.was else ()
+    function_ports = ports.http_trigger_host_ports(ask.was) if ask.was else ()
     for port in ask.workload.ports:
-        is_busy = any(ports.conflicts(port, busy) for busy in node.ports)
-        is_own = port in own or any(ports.conflicts(port, each) for each in function_ports)
+        is_busy = any(ports.ports_conflict(port, busy) for busy in node.ports)
+        is_own = port in own or any(ports.ports_conflict(port, each) for each in function_ports)
         if is_busy and not is_own:
             return f"port {ports.format_port(port)} is taken by a program of the device"
     return None

@@ -35,7 +35,7 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
         return f"edgectl volumes reattach {self.name}"
 
 
-def find_left_behind(
+def find_left_behind_volumes(
     deployments: Mapping[str, Deployment],
     nodes: Iterable[NodeView],
     places: Mapping[Slot, NodeName],
@@ -57,7 +57,9 @@ def find_left_behind(
             continue
         if not volume.from_image:
             name = deployment.name
-            owners = [e.name for e in volumes.volume_owners(deployment.workloads, volume.volume)]
+            owners = [
+                e.name for e in volumes.workloads_owning_volume(deployment.workloads, volume.volume)
+            ]
             if any((name, owner, node.name) in present for owner in owners):
                 continue
             if workload_of(slot) not in owners:
@@ -71,7 +73,7 @@ def find_left_behind(
     return tuple(sorted(left, key=lambda each: each.name))
 
 
-def detached_volumes(
+def unused_image_volumes(
     deployments: Mapping[str, Deployment], nodes: Iterable[NodeView]
 ) -> tuple[str, ...]:
     """Return image (`VOLUME`) volumes left unused by a rename or a replacement volume."""

@@ -21,14 +21,14 @@ from edge.placement import colocation, filters, volumes
 from edge.placement.filters import Ask
 from edge.placement.views import Held, NodeView
 
-MOVE_LABEL_PREFIX = "tutti.move."
+REPLICA_MOVE_LABEL_PREFIX = "tutti.move."
 """Keys of `Workload.prefer` that move one replica to a device, once. They are labels
 and not a field, because older devices refuse deployments with unknown fields."""
 
 NodesByName = Mapping[NodeName, NodeView]
 
 
-class DataLocation(Struct, frozen=True, kw_only=True):
+class ReplicaDataLocation(Struct, frozen=True, kw_only=True):
     """The device that has a replica's data."""
 
     node: NodeName
@@ -39,28 +39,28 @@ class DataLocation(Struct, frozen=True, kw_only=True):
     """Whether the replica runs there already, under another name."""
 
 
-def with_move(workload: Workload, slot: str, node: str, revision: int) -> Workload:
+def with_replica_move_request(workload: Workload, slot: str, node: str, revision: int) -> Workload:
     """Return a copy of the workload, marked to move one of its replicas to ``node``."""
-    move = {f"{MOVE_LABEL_PREFIX}{revision}.{parts_of(slot)[2]}": node}
+    move = {f"{REPLICA_MOVE_LABEL_PREFIX}{revision}.{parts_of(slot)[2]}": node}
     return replace(workload, prefer={**workload.prefer, **move})
 
 
-def without_moves(workload: Workload) -> Workload:
+def without_move_requests(workload: Workload) -> Workload:
     """Return a workload without its replica move markers, so that no move is repeated."""
     labels = workload.prefer.items()
-    others = {key: value for key, value in labels if not key.startswith(MOVE_LABEL_PREFIX)}
+    others = {key: value for key, value in labels if not key.startswith(REPLICA_MOVE_LABEL_PREFIX)}
     return replace(workload, prefer=others)
 
 
-def requested_move(ask: Ask, slot: Slot) -> NodeName | None:
+def requested_move_target(ask: Ask, slot: Slot) -> NodeName | None:
     """Return the device that an operator asked to move a replica to, if still pending."""
     if not ask.workload.prefer and not ask.beside:
         return None
-    for member_slot, member in colocation.colocated_slots(ask, slot):
+    for member_slot, member in colocation.colocated_replicas(ask, slot):
         for key, node in member.workload.prefer.items():
             is_done = member.was is not None and key in member.was.prefer
             is_own = key.rpartition(".")[2] == parts_of(member_slot)[2]
-            if key.startswith(MOVE_LABEL_PREFIX) and is_own and not is_done:
+            if key.startswith(REPLICA_MOVE_LABEL_PREFIX) and is_own and not is_done:
                 return NodeName(node)
     return None
 
@@ -91,7 +91,7 @@ class VolumeIndex:
                     key = (deployment, parts_of(slot)[2])
                     self._removed.setdefault(key, []).append(held)
 
-    def locate(
+    def locate_replica_data(
         self,
         ask: Ask,
         slots: Sequence[Slot],
@@ -99,13 +99,13 @@ class VolumeIndex:
         *,
         occupied: Collection[NodeName],
         shared: Collection[NodeName],
-    ) -> dict[Slot, DataLocation]:
+    ) -> dict[Slot, ReplicaDataLocation]:
         """Return which of ``nodes`` has the data of each replica that has data.
 
         ``occupied`` devices have a replica of this workload already. On ``shared``
         devices, another workload mounts one of its volumes.
         """
-        located: dict[Slot, DataLocation] = {}
+        located: dict[Slot, ReplicaDataLocation] = {}
         displaced: set[Slot] = set()
         for slot in slots:
             for location in self._own_data(ask, slot):
@@ -118,23 +118,23 @@ class VolumeIndex:
         remaining = [slot for slot in slots if slot not in located]
         free = self._free(ask, nodes, taken, shared) if remaining else ()
         for slot, name in zip(remaining, free, strict=False):
-            located[slot] = DataLocation(node=name, is_required=name not in shared)
+            located[slot] = ReplicaDataLocation(node=name, is_required=name not in shared)
         for slot in displaced & located.keys():
             located[slot] = replace(located[slot], is_required=False)
         return located
 
-    def _own_data(self, ask: Ask, slot: Slot) -> Iterator[DataLocation]:
+    def _own_data(self, ask: Ask, slot: Slot) -> Iterator[ReplicaDataLocation]:
         """Yield the devices on which this replica has data, the newest first."""
-        if target := requested_move(ask, slot):
-            yield DataLocation(node=target)
-        members = colocation.colocated_slots(ask, slot)
+        if target := requested_move_target(ask, slot):
+            yield ReplicaDataLocation(node=target)
+        members = colocation.colocated_replicas(ask, slot)
         yield from self._history([(name, member.workload) for name, member in members])
 
-    def last_location(self, slot: Slot, workload: Workload) -> NodeName | None:
+    def newest_data_location(self, slot: Slot, workload: Workload) -> NodeName | None:
         """Return the device with a replica's newest data, even if it cannot run there."""
         return next((each.node for each in self._history([(slot, workload)])), None)
 
-    def _history(self, members: Sequence[tuple[Slot, Workload]]) -> Iterator[DataLocation]:
+    def _history(self, members: Sequence[tuple[Slot, Workload]]) -> Iterator[ReplicaDataLocation]:
         for member, workload in members:
             if member not in self._current and workload.volumes:
                 yield from self._renamed(member, workload)
@@ -143,19 +143,19 @@ class VolumeIndex:
             name = held.node if held else self._last.get(member)
             node = self._nodes.get(name) if name else None
             if node is not None and volumes.data_on_node(node, member, workload):
-                yield DataLocation(node=node.name)
+                yield ReplicaDataLocation(node=node.name)
         for member, workload in members:
             for name in self._used_by.get(member, ()):
                 stored = self._nodes[name].volumes or ()
-                if any(volumes.is_mounted(each, member, workload) for each in stored):
-                    yield DataLocation(node=name)
+                if any(volumes.replica_mounts_volume(each, member, workload) for each in stored):
+                    yield ReplicaDataLocation(node=name)
 
-    def _renamed(self, slot: Slot, workload: Workload) -> Iterator[DataLocation]:
+    def _renamed(self, slot: Slot, workload: Workload) -> Iterator[ReplicaDataLocation]:
         sources = {volume.source for volume in workload.volumes}
         for held in self._removed.get((deployment_of(slot), parts_of(slot)[2]), ()):
             data = volumes.data_on_node(self._nodes[held.node], slot, held.workload)
             if sources.intersection(data):
-                yield DataLocation(node=held.node, is_renamed=True)
+                yield ReplicaDataLocation(node=held.node, is_renamed=True)
 
     def _free(
         self,
@@ -195,7 +195,7 @@ class VolumeIndex:
 
 def _is_allowed(ask: Ask, node: NodeView) -> bool:
     """Return whether operators still want this workload on a device."""
-    if not node.ready or volumes.is_abandoned(node):
+    if not node.ready or volumes.may_leave_data_behind(node):
         return False
     return not any(
         filters.eligible(each.workload, site=node.site, labels=node.labels)

@@ -46,7 +46,7 @@ def images_to_pull(workload: Workload, architecture: str) -> dict[str, tuple[Ima
     return images
 
 
-def unresolved_platform(architecture: str, manifest: str) -> PlatformImage:
+def platform_without_image_id(architecture: str, manifest: str) -> PlatformImage:
     """Return a platform entry without an image ID, for an architecture no device has.
 
     The manifest contains the ID, so signing its digest covers the ID too. The digest is
@@ -55,16 +55,16 @@ def unresolved_platform(architecture: str, manifest: str) -> PlatformImage:
     return PlatformImage(architecture=architecture, manifest=manifest, image_id=manifest)
 
 
-def is_unresolved(platform: PlatformImage) -> bool:
+def lacks_image_id(platform: PlatformImage) -> bool:
     """Return whether a platform image was signed by manifest digest only."""
     return platform.image_id == platform.manifest
 
 
-def with_image_ids(image: Image, ids: Mapping[str, str]) -> Image:
+def with_resolved_image_ids(image: Image, ids: Mapping[str, str]) -> Image:
     """Fill in an image's unresolved IDs; ``ids`` maps manifest digests to image IDs."""
     platforms = tuple(
         msgspec.structs.replace(each, image_id=ids[each.manifest])
-        if is_unresolved(each) and each.manifest in ids
+        if lacks_image_id(each) and each.manifest in ids
         else each
         for each in image.platforms
     )

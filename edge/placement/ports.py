@@ -11,7 +11,7 @@ FUNCTION_PORT_MIN, SUGGESTED_PORT = 1024, 8080
 """The lowest port that edge-node may listen on, and the one suggested instead."""
 
 
-def conflicts(first: Port, second: Port) -> bool:
+def ports_conflict(first: Port, second: Port) -> bool:
     """Return whether two published ports need the same port of a device."""
     if (first.host, first.protocol) != (second.host, second.protocol):
         return False
@@ -24,25 +24,31 @@ def format_port(port: Port) -> str:
     return f"{port.host}/{port.protocol}"
 
 
-def function_port(workload: Workload) -> int:
+def http_trigger_service_port(workload: Workload) -> int:
     """Return the service port of a function's HTTP trigger, or 0 for none."""
     run = workload.run
     return run.http if run and run.http_private else 0
 
 
-def function_ports(workload: Workload) -> tuple[Port, ...]:
+def http_trigger_host_ports(workload: Workload) -> tuple[Port, ...]:
     """Return the host ports on which a POST triggers a function."""
     run = workload.run
     if run and run.http and not run.http_private:
         return (Port(host=run.http, container=run.http),)
-    return tuple(e for e in workload.ports if is_function_port(e, function_port(workload)))
+    return tuple(
+        e for e in workload.ports if is_http_trigger_port(e, http_trigger_service_port(workload))
+    )
 
 
 def container_ports(workload: Workload) -> tuple[Port, ...]:
     """Return the host ports that are forwarded to a workload's containers."""
-    return tuple(e for e in workload.ports if not is_function_port(e, function_port(workload)))
+    return tuple(
+        e
+        for e in workload.ports
+        if not is_http_trigger_port(e, http_trigger_service_port(workload))
+    )
 
 
-def is_function_port(port: Port, http: int) -> bool:
+def is_http_trigger_port(port: Port, http: int) -> bool:
     """Return whether a published port maps to a function's ``run.http`` port."""
     return (port.container, port.protocol) == (http, "tcp")

@@ -45,7 +45,7 @@ def with_replica_counts(deployment: Deployment, counts: ReplicaCounts) -> Deploy
     return replace(deployment, workloads=tuple(workloads))
 
 
-def at_max_scale(deployment: Deployment) -> Deployment:
+def with_max_replica_count(deployment: Deployment) -> Deployment:
     """Return a deployment with every workload at its maximum replica count."""
     maxima = {
         f"{deployment.name}/{e.name}": slot_kinds.max_replicas(e) for e in deployment.workloads

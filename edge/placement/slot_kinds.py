@@ -7,22 +7,22 @@ moves. ``broker~shop-7`` belongs to a site and moves among its devices.
 from edge.model import Workload
 from edge.names import parts_of
 
-EVERY_DEVICE = "*"
+ONE_REPLICA_PER_DEVICE = "*"
 """The value of ``every`` for one replica on each device."""
-EVERY_SITE = "site"
+ONE_REPLICA_PER_SITE = "site"
 """The value of ``every`` for one replica at each site."""
 
 
-def slot_separator(workload: Workload) -> str:
+def replica_id_separator(workload: Workload) -> str:
     """Return the separator in a workload's replica IDs: ``.``, ``@`` or ``~``."""
     if not workload.every:
         return "."
-    return "~" if workload.every == EVERY_SITE else "@"
+    return "~" if workload.every == ONE_REPLICA_PER_SITE else "@"
 
 
 def describe_replicas(workload: Workload) -> str:
     """Describe how many replicas a workload has, for messages."""
-    match slot_separator(workload):
+    match replica_id_separator(workload):
         case "@":
             return "one for every device"
         case "~":
@@ -35,18 +35,18 @@ def describe_replicas(workload: Workload) -> str:
 
 def is_per_device(workload: Workload) -> bool:
     """Return whether each replica is bound to one device, like a DaemonSet's."""
-    return slot_separator(workload) == "@"
+    return replica_id_separator(workload) == "@"
 
 
-def has_slot_kind(workload: Workload, slot: str) -> bool:
+def matches_replica_id_format(workload: Workload, slot: str) -> bool:
     """Return whether a replica ID is of the workload's kind: numbered, per-device or per-site."""
-    return parts_of(slot)[1] == slot_separator(workload)
+    return parts_of(slot)[1] == replica_id_separator(workload)
 
 
-def has_slot(workload: Workload, slot: str) -> bool:
+def workload_has_replica(workload: Workload, slot: str) -> bool:
     """Return whether a replica ID belongs to the workload, within its replica limit."""
     name, separator, suffix = parts_of(slot)
-    if name != workload.name or separator != slot_separator(workload):
+    if name != workload.name or separator != replica_id_separator(workload):
         return False
     return separator != "." or int(suffix) <= max_replicas(workload)
 
@@ -56,11 +56,11 @@ def max_replicas(workload: Workload) -> int:
     return workload.scale.max if workload.scale else workload.replicas
 
 
-def is_autoscaled_slot(workload: Workload, slot: str) -> bool:
+def is_autoscaled_replica(workload: Workload, slot: str) -> bool:
     """Return whether a replica's number is above the minimum, so autoscaling controls it."""
-    if workload.scale is None or not has_slot(workload, slot):
+    if workload.scale is None or not workload_has_replica(workload, slot):
         return False
-    return slot_separator(workload) == "." and int(parts_of(slot)[2]) > workload.replicas
+    return replica_id_separator(workload) == "." and int(parts_of(slot)[2]) > workload.replicas
 
 
 def is_allowed_at_site(slot: str, site: str) -> bool:

@@ -16,7 +16,7 @@ from edge.placement import colocation, filters
 from edge.placement.filters import Ask
 from edge.placement.views import Load, NodeView, free_memory
 
-NodeRank = tuple[int, int, int, int, NodeName]
+NodeSortKey = tuple[int, int, int, int, NodeName]
 
 
 def spread_replicas(
@@ -33,7 +33,7 @@ def spread_replicas(
     not fit, neither do those after it.
     """
     counts = Counter(occupied)
-    sites: dict[SiteName, list[NodeRank]] = {}  # a heap of eligible devices per site
+    sites: dict[SiteName, list[NodeSortKey]] = {}  # a heap of eligible devices per site
 
     def add_if_eligible(node: NodeView) -> None:
         if filters.reason(ask, node, loads[node.name]) is None:
@@ -52,7 +52,7 @@ def spread_replicas(
         site_count, (*_, name), site = heapq.heappop(queue)
         heapq.heappop(sites[site])
         places[slot] = name
-        for member_slot, member in colocation.colocated_slots(ask, slot):
+        for member_slot, member in colocation.colocated_replicas(ask, slot):
             loads[name].add(member_slot, member.workload)
         counts[name] += 1
         add_if_eligible(nodes[name])
@@ -61,7 +61,7 @@ def spread_replicas(
     return places
 
 
-def _rank(ask: Ask, node: NodeView, load: Load, count: int) -> NodeRank:
+def _rank(ask: Ask, node: NodeView, load: Load, count: int) -> NodeSortKey:
     """Return a device's sort key; the smallest is the best."""
     preferred = sum(
         node.labels.get(key) == value

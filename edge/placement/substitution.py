@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from edge.model import Workload
 
 SITE_LABEL, NODE_LABEL = "site", "node"
-PLACEHOLDER = re.compile(r"@(@?)\{([^{}\n]*)\}")
+LABEL_PLACEHOLDER_PATTERN = re.compile(r"@(@?)\{([^{}\n]*)\}")
 
 
 def referenced_labels(texts: Iterable[str]) -> tuple[str, ...]:
@@ -20,17 +20,17 @@ def referenced_labels(texts: Iterable[str]) -> tuple[str, ...]:
 
     An escaped placeholder counts as `NODE_LABEL`, so that the text is still processed.
     """
-    matches = (mark for text in texts for mark in PLACEHOLDER.finditer(text))
+    matches = (mark for text in texts for mark in LABEL_PLACEHOLDER_PATTERN.finditer(text))
     return tuple(sorted({NODE_LABEL if mark[1] else mark[2] for mark in matches}))
 
 
-def substitute(text: str, values: Mapping[str, str]) -> str:
+def substitute_labels(text: str, values: Mapping[str, str]) -> str:
     """Replace placeholders with their values; leave unknown ones unchanged."""
 
     def value(mark: re.Match[str]) -> str:
         return mark[0][1:] if mark[1] else values.get(mark[2], mark[0])
 
-    return PLACEHOLDER.sub(value, text)
+    return LABEL_PLACEHOLDER_PATTERN.sub(value, text)
 
 
 def missing_label(workload: Workload, labels: Mapping[str, str]) -> str:
@@ -39,13 +39,13 @@ def missing_label(workload: Workload, labels: Mapping[str, str]) -> str:
     return next((each for each in required if each not in labels), "")
 
 
-def substitute_workload(workload: Workload, values: Mapping[str, str]) -> Workload:
+def substitute_workload_labels(workload: Workload, values: Mapping[str, str]) -> Workload:
     """Return a workload with a device's label values substituted in its env and files."""
     if not workload.values:
         return workload
     return replace(
         workload,
-        env={name: substitute(text, values) for name, text in workload.env.items()},
-        files={path: substitute(text, values) for path, text in workload.files.items()},
+        env={name: substitute_labels(text, values) for name, text in workload.env.items()},
+        files={path: substitute_labels(text, values) for path, text in workload.files.items()},
         values=(),
     )

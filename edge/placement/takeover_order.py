@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping
 from edge.names import NodeName, Slot
 
 
-def sort_candidates(
+def sort_failover_candidates(
     slot: Slot,
     candidates: Iterable[str],
     owners: Mapping[Slot, str],
@@ -35,11 +35,11 @@ def sort_candidates(
 
     def sort_key(device: str) -> tuple[int, bytes, str]:
         device_id = device if device_ids is None else device_ids.get(NodeName(device), "")
-        return replicas[device], rendezvous_weight(slot, device_id), device
+        return replicas[device], rendezvous_hash(slot, device_id), device
 
     return tuple(sorted(candidates, key=sort_key))
 
 
-def rendezvous_weight(slot: str, device_id: str) -> bytes:
+def rendezvous_hash(slot: str, device_id: str) -> bytes:
     """Return the rendezvous hash of a replica and a device; the smallest takes over first."""
     return hashlib.sha256(f"{slot}\n{device_id}".encode()).digest()

@@ -102,7 +102,7 @@ class Load:
     def holder(self, port: Port) -> Slot | None:
         """Return the ID of the replica whose published port conflicts with ``port``, if any."""
         for other, slot in self.ports.get((port.host, port.protocol), ()):
-            if ports.conflicts(port, other):
+            if ports.ports_conflict(port, other):
                 return slot
         return None
 

@@ -7,7 +7,7 @@ from edge.names import deployment_of
 from edge.placement.views import NodeView
 from edge.runs import dependencies
 
-LEAVE_DATA_LABEL = "tutti.leave-data"
+DRAIN_LEAVE_DATA_LABEL = "tutti.leave-data"
 """The label that `edgectl node drain --leave-data` sets. It is a label and not a field
 of the node document, because older devices refuse documents with unknown fields."""
 
@@ -18,18 +18,18 @@ def named_volumes(workload: Workload) -> frozenset[str]:
     return frozenset(source for source in sources if not source.startswith("/"))
 
 
-def writable_sources(workload: Workload) -> tuple[str, ...]:
+def writable_mount_sources(workload: Workload) -> tuple[str, ...]:
     """Return the named volumes and host paths that a workload may write to."""
     return tuple(sorted({v.source for v in workload.volumes if not v.read_only}))
 
 
-def volume_owners(workloads: Iterable[Workload], volume: str) -> tuple[Workload, ...]:
+def workloads_owning_volume(workloads: Iterable[Workload], volume: str) -> tuple[Workload, ...]:
     """Return the services that mount a named volume, or its jobs if no service does."""
     users = tuple(each for each in workloads if volume in named_volumes(each))
     return tuple(each for each in users if each.run is None) or users
 
 
-def followed_services(workloads: Iterable[Workload], job: Workload) -> tuple[Workload, ...]:
+def services_sharing_volume(workloads: Iterable[Workload], job: Workload) -> tuple[Workload, ...]:
     """Return the services that a job shares a named volume with, and so runs beside."""
     mounted = named_volumes(job) if job.run else frozenset()
     if not mounted:
@@ -37,7 +37,7 @@ def followed_services(workloads: Iterable[Workload], job: Workload) -> tuple[Wor
     return tuple(e for e in workloads if e.run is None and mounted & named_volumes(e))
 
 
-def seeding_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[str]:
+def volume_init_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[str]:
     """Return the run-once jobs that write to ``volume`` (if not given, to any volume).
 
     Their result stays on their device, so they do not count as done on another one. All
@@ -47,14 +47,16 @@ def seeding_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[s
     writers = [
         name
         for name, job in jobs.items()
-        if any(volume in {"", source} for source in writable_sources(job))
+        if any(volume in {"", source} for source in writable_mount_sources(job))
     ]
-    roots = {dependencies.root_job(name, jobs) for name in writers}
+    roots = {dependencies.first_job_of_workflow(name, jobs) for name in writers}
     once = {name for name in roots if (run := jobs[name].run) and run.is_once}
-    return frozenset(name for name in jobs if once and dependencies.root_job(name, jobs) in once)
+    return frozenset(
+        name for name in jobs if once and dependencies.first_job_of_workflow(name, jobs) in once
+    )
 
 
-def is_mounted(volume: VolumeStatus, slot: str, workload: Workload) -> bool:
+def replica_mounts_volume(volume: VolumeStatus, slot: str, workload: Workload) -> bool:
     """Return whether a replica would mount this volume if it ran on its device."""
     if volume.from_image and volume.slot == slot:
         return True
@@ -66,13 +68,13 @@ def data_on_node(node: NodeView, slot: str, workload: Workload) -> tuple[str, ..
 
     A device that reports no volumes is assumed to have all that the workload names.
     """
-    paths = {source for source in writable_sources(workload) if source.startswith("/")}
+    paths = {source for source in writable_mount_sources(workload) if source.startswith("/")}
     if node.volumes is None:
         return tuple(sorted(paths | named_volumes(workload)))
-    stored = {v.volume for v in node.volumes if is_mounted(v, slot, workload)}
+    stored = {v.volume for v in node.volumes if replica_mounts_volume(v, slot, workload)}
     return tuple(sorted(paths | stored))
 
 
-def is_abandoned(node: NodeView) -> bool:
+def may_leave_data_behind(node: NodeView) -> bool:
     """Return whether an operator allows replicas to leave this device without their data."""
-    return node.scheduling == "drained" and LEAVE_DATA_LABEL in node.labels
+    return node.scheduling == "drained" and DRAIN_LEAVE_DATA_LABEL in node.labels

@@ -52,10 +52,10 @@ class RegistryAccess(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
         return self == RegistryAccess(registry=self.registry)
 
 
-ANONYMOUS = RegistryAccess()
+ANONYMOUS_ACCESS = RegistryAccess()
 
 
-def login_prefixes(image: str) -> tuple[str, ...]:
+def credential_lookup_prefixes(image: str) -> tuple[str, ...]:
     """Return the image name prefixes under which to look up credentials, longest first.
 
     ``ghcr.io/team-a/till`` → itself, ``ghcr.io/team-a``, ``ghcr.io``. Some registries
@@ -65,7 +65,7 @@ def login_prefixes(image: str) -> tuple[str, ...]:
     return tuple("/".join(segments[:count]) for count in range(len(segments), 0, -1))
 
 
-def select_access(
+def select_registry_access(
     image: str, known: Callable[[str], RegistryAccess | None]
 ) -> RegistryAccess | None:
     """Return the access settings for an image, or None if there are none.
@@ -73,7 +73,7 @@ def select_access(
     The login with the longest prefix wins. A registry's mirror also applies to longer
     prefixes.
     """
-    candidates = (known(prefix) for prefix in login_prefixes(image))
+    candidates = (known(prefix) for prefix in credential_lookup_prefixes(image))
     logins = [each for each in candidates if each is not None and not each.is_logged_out]
     if not logins:
         return None
@@ -99,7 +99,7 @@ def select_access_for_scopes(
         is_foreign = owner and any(scope != owner for scope in scopes)
         return None if is_foreign else known(prefix)
 
-    return select_access(image, preferred) or select_access(image, known)
+    return select_registry_access(image, preferred) or select_registry_access(image, known)
 
 
 def registry_of(prefix: str) -> str:
@@ -107,23 +107,23 @@ def registry_of(prefix: str) -> str:
     return prefix.partition("/")[0]
 
 
-def secret_name(registry: str) -> str:
+def login_secret_name(registry: str) -> str:
     """Return the name of the secret that holds the login for an image prefix."""
     readable = re.sub("[^a-z0-9]+", "-", registry.lower()).strip("-")[:NAME_PREFIX_MAX]
     digest = hashlib.sha256(registry.lower().encode()).hexdigest()[:NAME_HASH_DIGITS]
     return f"{LOGIN_SECRET_PREFIX}/{readable}-{digest}".replace("/-", "/")
 
 
-def is_secret_name(name: str) -> bool:
+def is_login_secret_name(name: str) -> bool:
     """Return whether a secret is a registry login rather than a deployment's."""
     return name.startswith(f"{LOGIN_SECRET_PREFIX}/")
 
 
-def encode(access: RegistryAccess) -> bytes:
+def encode_registry_access(access: RegistryAccess) -> bytes:
     return msgspec.json.encode(access)
 
 
-def decode(content: bytes) -> RegistryAccess:
+def decode_registry_access(content: bytes) -> RegistryAccess:
     """Decode stored access settings; raise `WireError` if they are invalid."""
     try:
         return msgspec.json.decode(content, type=RegistryAccess)
@@ -137,7 +137,7 @@ def api_host(registry: str) -> str:
     return DOCKER_HUB_HOST if registry == DOCKER_HUB else registry
 
 
-def repository(registry: str, name: str) -> str:
+def repository_path(registry: str, name: str) -> str:
     """Return an image's repository path; Docker Hub's official ones are in library/."""
     is_short = registry == DOCKER_HUB and "/" not in name
     return f"{DOCKER_HUB_NAMESPACE}/{name}" if is_short else name

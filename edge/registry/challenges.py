@@ -26,7 +26,7 @@ class AuthChallenge(msgspec.Struct, frozen=True, kw_only=True):
     parameters: Mapping[str, str]
 
 
-def parse(headers: Iterable[str]) -> tuple[AuthChallenge, ...]:
+def parse_auth_challenges(headers: Iterable[str]) -> tuple[AuthChallenge, ...]:
     """Parse all challenges of a response, in order; invalid text is skipped."""
     challenges: list[tuple[str, dict[str, str]]] = []
     for header in headers:
@@ -41,7 +41,9 @@ def parse(headers: Iterable[str]) -> tuple[AuthChallenge, ...]:
     return tuple(AuthChallenge(scheme=name, parameters=values) for name, values in challenges)
 
 
-def choose(challenges: Iterable[AuthChallenge], *, has_login: bool) -> AuthChallenge | None:
+def choose_auth_challenge(
+    challenges: Iterable[AuthChallenge], *, has_login: bool
+) -> AuthChallenge | None:
     """Choose a bearer token, which may be anonymous, or else basic authentication."""
     offered = tuple(challenges)
     usable = [each for each in offered if each.scheme == BEARER and each.parameters.get("realm")]

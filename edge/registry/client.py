@@ -15,7 +15,7 @@ Every failure is one of:
   of ``not-found``, ``login-needed`` (no credentials), ``login-refused`` (wrong
   credentials), ``wants-tls`` or ``refused``;
 * `TemporaryError`, to retry after ``retry_after`` seconds: a rate limit, a server
-  error, or `Unreachable` for a broken connection (`NoTls` for a server without TLS);
+  error, or `Unreachable` for a broken connection (`ServerLacksTlsError` for a server without TLS);
 * `TrustError` for its certificate, `WireError` for an invalid response, and
   `ConfigError` for an unusable proxy or CA certificate.
 
@@ -35,7 +35,7 @@ import msgspec
 
 from edge.errors import ConfigError, Unreachable, WireError
 from edge.registry import challenges, error_responses
-from edge.registry.access import ANONYMOUS, RegistryAccess, api_host
+from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess, api_host
 from edge.registry.challenges import BASIC, AuthChallenge
 from edge.registry.connection import (
     HttpConnection,
@@ -65,7 +65,7 @@ MANIFEST_TYPES = (
     "application/vnd.docker.distribution.manifest.v2+json",
 )
 ACCEPT_HEADER = ", ".join((*INDEX_MEDIA_TYPES, *MANIFEST_TYPES))
-SKIP_CHUNK_BYTES = 65536  # per read when skipping ahead, if a registry ignores Range
+BLOB_SKIP_CHUNK_BYTES = 65536  # per read when skipping ahead, if a registry ignores Range
 
 
 class RawManifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -110,7 +110,7 @@ class RegistryClient:
     def __init__(
         self,
         name: str,
-        access: RegistryAccess = ANONYMOUS,
+        access: RegistryAccess = ANONYMOUS_ACCESS,
         environment: Mapping[str, str] = os.environ,
         check_peer: Callable[[str, int], None] | None = None,
     ) -> None:
@@ -164,7 +164,7 @@ class RegistryClient:
             media_type = response.header("Content-Type").partition(";")[0].strip()
             return RawManifest(body=response.read_body(), media_type=media_type)
 
-    def small_blob(self, repository: str, digest: str) -> bytes:
+    def fetch_small_blob(self, repository: str, digest: str) -> bytes:
         """Fetch a small blob, such as an image's configuration, into memory."""
         with self._request(
             "GET", _api_path(repository, "blobs", digest), repository, {}
@@ -172,7 +172,7 @@ class RegistryClient:
             return response.read_body()
 
     @contextmanager
-    def blob(self, repository: str, digest: str, offset: int = 0) -> Iterator[BlobReader]:
+    def open_blob(self, repository: str, digest: str, offset: int = 0) -> Iterator[BlobReader]:
         """Open a blob for reading from an offset; at its end the reader is empty."""
         path = _api_path(repository, "blobs", digest)
         headers = {"Range": f"bytes={offset}-"} if offset else {}
@@ -263,7 +263,7 @@ class RegistryClient:
                 connection.close()
 
     def _connect(self, at: Origin) -> HttpConnection:
-        proxy = proxies.choose(at.scheme, at.host, at.port, self._environment)
+        proxy = proxies.choose_proxy(at.scheme, at.host, at.port, self._environment)
         if at.scheme == "http":
             if not self._access.is_plain:
                 raise WireError(f"cannot use {at} for {self.name}: the connection is not encrypted")
@@ -273,7 +273,7 @@ class RegistryClient:
             connection = HttpConnection(at, self._context, proxy)
         if self._check_peer and not proxy:
             try:
-                self._check_peer(*connection.peer)
+                self._check_peer(*connection.peer_address)
             except BaseException:
                 connection.close()
                 raise
@@ -282,7 +282,9 @@ class RegistryClient:
     def _log_in(self, headers: tuple[str, ...], repository: str) -> None:
         """Store the Authorization header that the challenge requires."""
         has_login = self._access.has_login
-        challenge = challenges.choose(challenges.parse(headers), has_login=has_login)
+        challenge = challenges.choose_auth_challenge(
+            challenges.parse_auth_challenges(headers), has_login=has_login
+        )
         self._logins.pop(repository, None)
         if challenge is None:
             raise error_responses.login_error(self._login_name, has_login=has_login)
@@ -349,7 +351,7 @@ def _blob_reader(response: RegistryResponse, offset: int) -> BlobReader:
             raise WireError("cannot read a blob: the registry sent the wrong range")
         return BlobReader(response, offset, int(total) if total.isdecimal() else None)
     blob = BlobReader(response, 0, int(length) if length.isdecimal() else None)
-    while blob.at < offset and blob.read(min(SKIP_CHUNK_BYTES, offset - blob.at)):
+    while blob.at < offset and blob.read(min(BLOB_SKIP_CHUNK_BYTES, offset - blob.at)):
         continue
     return blob
 

@@ -24,7 +24,7 @@ RequestBody = bytes | Iterable[bytes] | None
 """An iterable body must be repeatable, since the request may be sent again."""
 
 
-class NoTls(Unreachable):
+class ServerLacksTlsError(Unreachable):
     """The server responds but does not use TLS; it may be meant for plain HTTP."""
 
 
@@ -111,18 +111,18 @@ class HttpConnection:
         if proxy and context is None:  # a plain proxy is sent the absolute URL
             self._headers, self._prefix = proxy.headers, str(at)
         self._inner = client.new_connection(at.host, at.port, context, proxy, CONNECT_TIMEOUT)
-        self._inner.response_class = client.TimedResponse
+        self._inner.response_class = client.DeadlineHttpResponse
         via = f" through the proxy {proxy.host}:{proxy.port}" if proxy else ""
         with self._closing_on_error(f"cannot reach {at}{via}"):
             try:
-                with client.as_trust_error(at):
+                with client.translate_certificate_errors(at):
                     self._inner.connect()
             except ssl.SSLError as error:
                 problem = f"cannot connect to {at}: it does not use TLS"
-                raise NoTls(f"{problem} ({error.reason or error})") from error
+                raise ServerLacksTlsError(f"{problem} ({error.reason or error})") from error
 
     @property
-    def peer(self) -> tuple[str, int]:
+    def peer_address(self) -> tuple[str, int]:
         """Return the address and port it is connected to; raise `Unreachable`."""
         with _errors(self.at):
             address, port, *_ = self._inner.sock.getpeername()
@@ -146,7 +146,7 @@ class HttpConnection:
     @contextmanager
     def _closing_on_error(self, problem: str) -> Iterator[None]:
         try:
-            with client.as_unreachable(problem, ValueError):
+            with client.translate_network_errors(problem, ValueError):
                 yield
         except EdgeError:
             self.close()
@@ -154,4 +154,4 @@ class HttpConnection:
 
 
 def _errors(at: Origin) -> AbstractContextManager[None]:
-    return client.as_unreachable(f"cannot get a response from {at}", ValueError)
+    return client.translate_network_errors(f"cannot get a response from {at}", ValueError)

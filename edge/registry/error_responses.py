@@ -104,4 +104,4 @@ def _error_message(body: bytes) -> str:
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return ""
     message = next((each.message for each in parsed.errors if each.message), parsed.details)
-    return text_utils.one_line(message, ERROR_MESSAGE_LENGTH_MAX).rstrip(".")
+    return text_utils.to_single_line(message, ERROR_MESSAGE_LENGTH_MAX).rstrip(".")

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from edge.registry.access import RegistryAccess, repository
+from edge.registry.access import RegistryAccess, repository_path
 
 
 class PullSource(NamedTuple):
@@ -22,7 +22,7 @@ class PullSource(NamedTuple):
 
 def pull_sources(registry: str, name: str, access: RegistryAccess) -> tuple[PullSource, ...]:
     """Return where to pull the repository ``name`` from, in order of preference."""
-    path = repository(registry, name)
+    path = repository_path(registry, name)
     upstream = PullSource(registry, path, access)
     if access.mirror is None:
         return (upstream,)
@@ -30,15 +30,17 @@ def pull_sources(registry: str, name: str, access: RegistryAccess) -> tuple[Pull
     return PullSource(host, f"{folder}/{path}" if folder else path, access.mirror), upstream
 
 
-def with_mirror(access: RegistryAccess, mirror: str, login: RegistryAccess) -> RegistryAccess:
+def access_with_mirror(
+    access: RegistryAccess, mirror: str, login: RegistryAccess
+) -> RegistryAccess:
     """Return a registry's access settings with a mirror that uses ``login``."""
     mirror_access = msgspec.structs.replace(login, registry=mirror, mirror=None)
     return msgspec.structs.replace(access, mirror=mirror_access)
 
 
-def with_mirror_login(access: RegistryAccess, login: RegistryAccess) -> RegistryAccess:
+def access_with_mirror_login(access: RegistryAccess, login: RegistryAccess) -> RegistryAccess:
     """Update the login of a registry's mirror, if ``login`` is for that mirror."""
     mirror = access.mirror
     if mirror is None or mirror.registry.partition("/")[0] != login.registry:
         return access
-    return with_mirror(access, mirror.registry, login)
+    return access_with_mirror(access, mirror.registry, login)

@@ -57,16 +57,16 @@ class RunJobRequest(ReplicaRequest, frozen=True):
     """The run whose message is replayed."""
 
 
-class CopyOutRequest(ReplicaRequest, frozen=True):
+class CopyFromContainerRequest(ReplicaRequest, frozen=True):
     """Send a file or folder of a container, as a tar archive."""
 
     path: FilePath
 
 
-class CopyInRequest(ReplicaRequest, frozen=True):
+class CopyToContainerRequest(ReplicaRequest, frozen=True):
     """Extract a tar archive into a container.
 
-    The device first sends a `CopyTarget`. The archive has a single top-level name.
+    The device first sends a `CopyDestinationInfo`. The archive has a single top-level name.
     """
 
     path: FilePath
@@ -133,14 +133,14 @@ class ReplicaLogsRequest(DeviceLogsRequest, frozen=True, kw_only=True):
     slot: SlotName
 
 
-class DescribeRequest(Value, frozen=True):
+class DeviceDiagnosticsRequest(Value, frozen=True):
     """Send the device's diagnostics for a bug report, as one JSON object."""
 
     events: Counter = 0
     """How many of its newest events to include."""
 
 
-class CopyTarget(Value, frozen=True):
+class CopyDestinationInfo(Value, frozen=True):
     """Information about the destination path of an `edgectl cp`, sent by the device."""
 
     is_folder: bool = False
@@ -180,7 +180,7 @@ class ConnectionAttempts(msgspec.Struct, frozen=True, kw_only=True):
     tried: tuple[ConnectionAttempt, ...] = ()
 
 
-def decode_body(body: str | bytes, shape: type[RequestT]) -> RequestT:
+def decode_request_body(body: str | bytes, shape: type[RequestT]) -> RequestT:
     """Decode a request body; raise `WireError` if it does not match ``shape``."""
     try:
         return msgspec.json.decode(body, type=shape)
@@ -189,7 +189,7 @@ def decode_body(body: str | bytes, shape: type[RequestT]) -> RequestT:
         raise WireError(f"{problem}; this device's edge-node may be older than edgectl") from error
 
 
-def slot_of(body: str) -> str:
+def target_replica_id(body: str) -> str:
     """Return the ID of the replica that a remote call's request body targets."""
 
     class _Any(msgspec.Struct):

@@ -17,7 +17,7 @@ from edge.sealing import PairKey
 
 FLOW_WINDOW_BYTES = 128 * 1024
 """Bytes in flight in one direction: half a second on a mobile link."""
-CHUNK_MAX = 16 * 1024
+CHUNK_BYTES_MAX = 16 * 1024
 """Bytes per chunk; a deployment waits behind at most one."""
 CHUNK_OVERHEAD = 32
 """Bytes charged per chunk on top of its content, since empty ones use memory too."""
@@ -26,7 +26,7 @@ NONCE_PADDING = bytes(24 - 1 - SEQUENCE_NUMBER_BYTES)  # to libsodium's 24 bytes
 DATA_RECORD, CREDIT_RECORD, FINISH_RECORD, END_RECORD = b"d", b"c", b"f", b"e"
 
 
-class CallEnd(msgspec.Struct, frozen=True, kw_only=True):
+class RemoteCallResult(msgspec.Struct, frozen=True, kw_only=True):
     """The outcome of a remote call (exec, logs…); an empty ``reason`` means success."""
 
     reason: str = ""
@@ -39,7 +39,7 @@ class DataChunk(msgspec.Struct, frozen=True):
     content: bytes
 
 
-class CreditGranted(msgspec.Struct, frozen=True):
+class FlowCreditGranted(msgspec.Struct, frozen=True):
     """Flow control event: the peer has room for more data."""
 
 
@@ -47,21 +47,21 @@ class EndOfStream(msgspec.Struct, frozen=True):
     """The peer will send no more data, but still receives."""
 
 
-ChannelEvent = DataChunk | CreditGranted | EndOfStream | CallEnd
+ChannelEvent = DataChunk | FlowCreditGranted | EndOfStream | RemoteCallResult
 
 
 def split_chunks(content: bytes) -> Iterator[bytes]:
     """Split content into chunks; empty content yields one empty chunk."""
-    for offset in range(0, max(len(content), 1), CHUNK_MAX):
-        yield content[offset : offset + CHUNK_MAX]
+    for offset in range(0, max(len(content), 1), CHUNK_BYTES_MAX):
+        yield content[offset : offset + CHUNK_BYTES_MAX]
 
 
-def chunk_cost(chunk: bytes) -> int:
+def chunk_flow_credit_cost(chunk: bytes) -> int:
     """Return how much flow control credit a chunk uses."""
     return len(chunk) + CHUNK_OVERHEAD
 
 
-class CallChannel(msgspec.Struct, kw_only=True):
+class RemoteCallChannel(msgspec.Struct, kw_only=True):
     """One end of the encrypted stream of a remote call (exec, logs…).
 
     ``is_device`` is part of the nonce, so a message cannot be reflected to its sender.
@@ -80,21 +80,21 @@ class CallChannel(msgspec.Struct, kw_only=True):
 
     def can_send(self, chunk: bytes) -> bool:
         """Return whether flow control allows sending this chunk now."""
-        return self.send_credit >= chunk_cost(chunk)
+        return self.send_credit >= chunk_flow_credit_cost(chunk)
 
     def encode_chunk(self, content: bytes) -> bytes:
         """Encrypt a chunk of the stream; check `can_send` first."""
-        self.send_credit -= chunk_cost(content)
+        self.send_credit -= chunk_flow_credit_cost(content)
         return self.seal(DATA_RECORD + content)
 
-    def consume(self, chunk: bytes) -> bytes:
+    def mark_chunk_read(self, chunk: bytes) -> bytes:
         """Record that a chunk was read; return a flow control message if one is due, else b""."""
-        self._consumed += chunk_cost(chunk)
+        self._consumed += chunk_flow_credit_cost(chunk)
         if self._consumed < FLOW_WINDOW_BYTES // 4:
             return b""
-        return self.encode_credit()
+        return self.encode_flow_credit()
 
-    def encode_credit(self) -> bytes:
+    def encode_flow_credit(self) -> bytes:
         """Return an encrypted flow control message; with zero credit it is a keepalive."""
         amount, self._consumed = self._consumed, 0
         self._granted += amount
@@ -104,7 +104,7 @@ class CallChannel(msgspec.Struct, kw_only=True):
         """Return the encrypted message that no more data will be sent."""
         return self.seal(FINISH_RECORD)
 
-    def encode_end(self, outcome: CallEnd) -> bytes:
+    def encode_call_result(self, outcome: RemoteCallResult) -> bytes:
         """Return the encrypted message that ends the remote call and gives its outcome."""
         return self.seal(END_RECORD + msgspec.json.encode(outcome))
 
@@ -114,7 +114,7 @@ class CallChannel(msgspec.Struct, kw_only=True):
         self._sent += 1
         return number + self.key.seal(_nonce(number, is_device=self.is_device), content)
 
-    def open(self, record: bytes) -> bytes | None:
+    def decrypt_record(self, record: bytes) -> bytes | None:
         """Decrypt a record from the peer; return None for a duplicate.
 
         Raises `WireError` if it is not authentic or follows a gap.
@@ -139,12 +139,12 @@ class CallChannel(msgspec.Struct, kw_only=True):
 
         Raises `WireError` for a protocol violation, which ends the call.
         """
-        content = self.open(record)
+        content = self.decrypt_record(record)
         if content is None:
             return None
         kind, rest = content[:1], content[1:]
         if kind == DATA_RECORD:
-            self._granted -= chunk_cost(rest)
+            self._granted -= chunk_flow_credit_cost(rest)
             if self._granted < 0:
                 raise WireError("cannot accept remote call data: flow control limit exceeded")
             return DataChunk(rest)
@@ -152,14 +152,14 @@ class CallChannel(msgspec.Struct, kw_only=True):
             self.send_credit = min(
                 self.send_credit + int.from_bytes(rest, "big"), FLOW_WINDOW_BYTES
             )
-            return CreditGranted()
+            return FlowCreditGranted()
         return EndOfStream() if kind == FINISH_RECORD else _end(kind, rest)
 
 
-def _end(kind: bytes, rest: bytes) -> CallEnd:
+def _end(kind: bytes, rest: bytes) -> RemoteCallResult:
     try:
         if kind == END_RECORD:
-            return msgspec.json.decode(rest, type=CallEnd)
+            return msgspec.json.decode(rest, type=RemoteCallResult)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError("cannot read the result of the remote call") from error
     raise WireError("cannot read remote call data: unknown message type")

@@ -14,7 +14,7 @@ import msgspec
 from edge.errors import WireError
 
 CALL_ID_BYTES = 16
-FRAME_MAX = 64 * 1024
+FRAME_BYTES_MAX = 64 * 1024
 """Bytes; the largest frame holds a signed command, base64-encoded twice."""
 LENGTH_PREFIX_BYTES = 4
 CLIENT_HELLO_FRAME, DEVICE_HELLO_FRAME, ENCRYPTED_FRAME, UNKNOWN_CALL_FRAME = 1, 2, 3, 4
@@ -23,7 +23,7 @@ FRAME_KINDS = frozenset(
 )
 
 
-class CallFrame(msgspec.Struct, frozen=True, kw_only=True):
+class RemoteCallFrame(msgspec.Struct, frozen=True, kw_only=True):
     """One message of a remote call, as hub and broker forward it."""
 
     call: bytes
@@ -31,25 +31,25 @@ class CallFrame(msgspec.Struct, frozen=True, kw_only=True):
     content: bytes
 
 
-def encode(frame: CallFrame) -> bytes:
+def encode(frame: RemoteCallFrame) -> bytes:
     return frame.call + bytes([frame.kind]) + frame.content
 
 
-def decode(data: bytes) -> CallFrame:
+def decode(data: bytes) -> RemoteCallFrame:
     """Decode a frame; raise `WireError` if it is invalid."""
-    if not CALL_ID_BYTES < len(data) <= FRAME_MAX or data[CALL_ID_BYTES] not in FRAME_KINDS:
+    if not CALL_ID_BYTES < len(data) <= FRAME_BYTES_MAX or data[CALL_ID_BYTES] not in FRAME_KINDS:
         raise WireError(f"cannot read a frame of {len(data)} bytes: it is invalid")
-    return CallFrame(
+    return RemoteCallFrame(
         call=data[:CALL_ID_BYTES], kind=data[CALL_ID_BYTES], content=data[CALL_ID_BYTES + 1 :]
     )
 
 
-def pack(frames: Iterable[bytes]) -> bytes:
+def pack_frames(frames: Iterable[bytes]) -> bytes:
     """Concatenate frames into one body, each prefixed with its length."""
     return b"".join(len(each).to_bytes(LENGTH_PREFIX_BYTES, "big") + each for each in frames)
 
 
-def unpack(body: bytes) -> tuple[bytes, ...]:
+def unpack_frames(body: bytes) -> tuple[bytes, ...]:
     """Split a body into frames; raise `WireError` if it is truncated."""
     frames, offset = [], 0
     while offset < len(body):

@@ -37,12 +37,12 @@ class EphemeralKey:
         return PairKey(self._private, public)
 
 
-def encode_greeting(own_key: EphemeralKey) -> bytes:
+def encode_operator_hello(own_key: EphemeralKey) -> bytes:
     """Return the operator's first handshake message."""
     return sealing.from_text(own_key.public)
 
 
-def decode_greeting(content: bytes) -> str:
+def decode_operator_hello(content: bytes) -> str:
     """Return the operator's ephemeral key; raise `TrustError` if it is invalid."""
     public = sealing.to_text(content)
     if len(content) != KEY_BYTES or not sealing.can_seal(public):
@@ -52,13 +52,13 @@ def decode_greeting(content: bytes) -> str:
     return public
 
 
-def encode_introduction(call: bytes, peer_key: str, own_key: EphemeralKey, signer: Signer) -> bytes:
+def encode_device_hello(call: bytes, peer_key: str, own_key: EphemeralKey, signer: Signer) -> bytes:
     """Return the device's handshake reply: its ephemeral key, signed for this session."""
     signature = signer.sign(_transcript(call, peer_key, own_key.public))
     return sealing.from_text(own_key.public) + signature
 
 
-def verify_introduction(call: bytes, own_key: EphemeralKey, content: bytes, device: str) -> str:
+def verify_device_hello(call: bytes, own_key: EphemeralKey, content: bytes, device: str) -> str:
     """Return the device's ephemeral key; raise `TrustError` if it is forged."""
     peer_key = sealing.to_text(content[:KEY_BYTES])
     signature = sealing.to_text(content[KEY_BYTES:])

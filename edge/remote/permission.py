@@ -13,9 +13,9 @@ from edge import documents, envelope
 from edge.documents import Command, Scope
 from edge.errors import TrustError, WireError
 from edge.model import Workload
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from edge.trust import Ledger, Refused, authority, host_access
-from edge.trust.authority import ScopeCheck
+from edge.trust.authority import OperatorScopeCheck
 from edge.trust.rule_input import VerificationInput
 
 
@@ -30,7 +30,7 @@ class VerifiedCommand:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CallTarget:
+class RemoteCallTarget:
     """The deployment and workload that a remote call accesses."""
 
     deployment: str
@@ -43,7 +43,7 @@ class CallTarget:
         return self.workload is not None and bool(host_access.host_access_problem(self.workload))
 
 
-def verify_command(
+def verify_signed_command(
     data: bytes, ledger: Ledger, now: float, *, nonce: str, key: str
 ) -> VerifiedCommand:
     """Verify that operators signed a command for this device and this call.
@@ -59,7 +59,7 @@ def verify_command(
     context = VerificationInput(
         document=document, digest=sealed.digest, signers=signers, ledger=ledger, now=now
     )
-    signed = authority.valid_operators(ledger, signers, context.validity_time)
+    signed = authority.verified_signing_operators(ledger, signers, context.key_expiry_check_time)
     if isinstance(signed, Refused):
         raise TrustError(signed.reason, f"call rejected: {signed.problem}")
     if not isinstance(document, Command):
@@ -69,42 +69,42 @@ def verify_command(
         raise TrustError(
             "wrong-recipient", "call rejected: the command was signed for another session"
         )
-    names = join_some(each.name for each in signed)
+    names = join_truncated(each.name for each in signed)
     return VerifiedCommand(command=document, operators=names, context=context)
 
 
-def require_authorised(permission: VerifiedCommand, subject: CallTarget | None) -> None:
+def require_authorised(permission: VerifiedCommand, subject: RemoteCallTarget | None) -> None:
     """Raise `TrustError` unless enough signers may access the target workload or device."""
     ledger = permission.context.ledger
     if subject is None:
-        covers: ScopeCheck = authority.is_fleet_wide
+        covers: OperatorScopeCheck = authority.is_fleet_wide_scope
         problem = "only an operator with fleet-wide permissions may do this"
     else:
         covers = _scope_check(ledger, subject)
         suffix = f"/{subject.workload.name}" if subject.workload else ""
         problem = f"{subject.deployment}{suffix} is beyond the scope"
         problem += ", or has host access" if subject.needs_host_access else ""
-    refused = authority.authorise(permission.context, covers, problem)
+    refused = authority.authorise_document(permission.context, covers, problem)
     if refused is not None:
         raise TrustError(refused.reason, f"call rejected: {refused.problem}")
 
 
-def is_authorised(permission: VerifiedCommand, subject: CallTarget) -> bool:
+def is_authorised(permission: VerifiedCommand, subject: RemoteCallTarget) -> bool:
     """Return whether `require_authorised` would succeed."""
     covers = _scope_check(permission.context.ledger, subject)
-    return authority.authorise(permission.context, covers, "") is None
+    return authority.authorise_document(permission.context, covers, "") is None
 
 
-def _scope_check(ledger: Ledger, subject: CallTarget) -> ScopeCheck:
+def _scope_check(ledger: Ledger, subject: RemoteCallTarget) -> OperatorScopeCheck:
     owner = ledger.owner(f"deployment/{subject.deployment}")
     source = ledger.word_on(ledger.me)
     site, labels = (source.site, source.labels) if source else ("", {})
     is_confined = not subject.needs_host_access
 
     def covers(scope: Scope) -> bool:
-        if authority.is_fleet_wide(scope):
+        if authority.is_fleet_wide_scope(scope):
             return True
-        is_own = owner == scope.name and authority.covers_device(scope, site, labels)
+        is_own = owner == scope.name and authority.scope_covers_device(scope, site, labels)
         return is_own and (is_confined or host_access.has_host_access(scope))
 
     return covers

@@ -16,7 +16,7 @@ containers are identified by their encoded spec."""
 PLACEHOLDER_IMAGE = Image(reference="", digest="", platforms=())
 
 
-def keeps_container(old: Workload, new: Workload) -> bool:
+def can_keep_container(old: Workload, new: Workload) -> bool:
     """Return whether every device can keep its ``old`` container for ``new``.
 
     The new image may support additional architectures.

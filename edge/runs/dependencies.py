@@ -13,8 +13,8 @@ from msgspec import structs
 from edge.model import Workload
 from edge.text_utils import closest_match
 
-Outcome = Literal["done", "failed"]
-FAILED_SUFFIX = ":failed"
+JobOutcome = Literal["done", "failed"]
+ON_FAILURE_DEPENDENCY_SUFFIX = ":failed"
 PLACEMENT_FIELDS = ("replicas", "every", "failover", "rejoin", "require", "prefer", "sites")
 """The workload fields that determine its placement."""
 
@@ -23,12 +23,12 @@ class Dependency(NamedTuple):
     """One entry of ``needs``: a workload, and the outcome to wait for."""
 
     workload: str
-    outcome: Outcome = "done"
+    outcome: JobOutcome = "done"
 
 
 def parse_dependency(entry: str) -> Dependency:
     """Parse one entry of ``needs``."""
-    name = entry.removesuffix(FAILED_SUFFIX)
+    name = entry.removesuffix(ON_FAILURE_DEPENDENCY_SUFFIX)
     return Dependency(name, "failed" if name != entry else "done")
 
 
@@ -38,7 +38,7 @@ def job_dependencies(workload: Workload, jobs: Iterable[str]) -> tuple[Dependenc
     return tuple(need for each in workload.needs if (need := parse_dependency(each))[0] in known)
 
 
-def is_step(workload: Workload, jobs: Iterable[str]) -> bool:
+def is_workflow_step(workload: Workload, jobs: Iterable[str]) -> bool:
     """Return whether a workload is a step: a job that depends on another job."""
     return workload.run is not None and bool(job_dependencies(workload, jobs))
 
@@ -92,7 +92,7 @@ class DependencyProblem(NamedTuple):
     problem: str
 
 
-def find_problem(
+def find_invalid_dependency(
     workloads: Mapping[str, Workload], *, is_together: bool
 ) -> DependencyProblem | None:
     """Return the first invalid dependency among a manifest's workloads, or None.
@@ -104,7 +104,7 @@ def find_problem(
         for position, need in enumerate(map(parse_dependency, workload.needs)):
             if problem := _dependency_problem(workload, need, workloads):
                 return DependencyProblem(name, position, problem)
-        if is_step(workload, job_names) and workload.run and not workload.run.is_once:
+        if is_workflow_step(workload, job_names) and workload.run and not workload.run.is_once:
             key = "at" if workload.run.at else "called"
             problem = "cannot have both `needs` and its own trigger"
             return DependencyProblem(name, 0, f"{problem}: remove `{key}`")
@@ -122,7 +122,7 @@ def _find_split_run(
     """Find a step whose dependencies are never part of the same run."""
     for name, workload in workloads.items():
         needed = job_dependencies(workload, job_names)
-        roots = {root_job(each.workload, workloads) for each in needed}
+        roots = {first_job_of_workflow(each.workload, workloads) for each in needed}
         runs = [workloads[each].run for each in roots]
         if len(roots) > 1 and not all(run and run.is_once for run in runs):
             both = " and ".join(sorted(roots))
@@ -133,7 +133,7 @@ def _find_split_run(
     return None
 
 
-def root_job(name: str, workloads: Mapping[str, Workload]) -> str:
+def first_job_of_workflow(name: str, workloads: Mapping[str, Workload]) -> str:
     """Return the first job of the workflow (chain of dependent jobs) that a job is in."""
     unvisited = {other for other, each in workloads.items() if each.run is not None}
     while before := job_dependencies(workloads[name], unvisited):
@@ -153,7 +153,7 @@ def _find_not_colocated(workloads: Mapping[str, Workload]) -> DependencyProblem 
     return None
 
 
-def inherit_placement(
+def inherit_job_placement(
     workloads: Mapping[str, Workload], unplaced: Iterable[str]
 ) -> dict[str, Workload]:
     """Make each dependent job inherit the scheduling settings of the first job it needs.

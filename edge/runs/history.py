@@ -11,7 +11,7 @@ RUN_EVENT_KIND = "run"
 FAILED_OUTCOMES = frozenset({"failed", "interrupted"})
 
 
-class RunRow(Struct, frozen=True, kw_only=True):
+class JobRunRow(Struct, frozen=True, kw_only=True):
     """One job run on one device, as of its latest event."""
 
     run: str
@@ -33,14 +33,14 @@ class RunRow(Struct, frozen=True, kw_only=True):
         return self.outcome in FAILED_OUTCOMES
 
 
-def runs_from_events(events: Iterable[Event]) -> tuple[RunRow, ...]:
+def job_runs_from_events(events: Iterable[Event]) -> tuple[JobRunRow, ...]:
     """Return one row per job run, from its latest event, oldest first."""
-    last: dict[tuple[str, str], RunRow] = {}
+    last: dict[tuple[str, str], JobRunRow] = {}
     for event in sort_chronologically(e for e in events if e.kind == RUN_EVENT_KIND):
         # A missed run has no name, so each such event gets its own row.
         key = (event.run or str(event.id), event.node)
         last.pop(key, None)
-        last[key] = RunRow(
+        last[key] = JobRunRow(
             run=event.run or event.slot,
             node=event.node,
             site=event.site,

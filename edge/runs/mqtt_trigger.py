@@ -8,11 +8,11 @@ from urllib.parse import unquote, urlsplit
 
 DEFAULT_PORT = 1883
 SCHEME = "mqtt"
-TOPIC_MAX = 1024
-URL_HINT = 'write "mqtt://broker/press/+/done"'
+TOPIC_BYTES_MAX = 1024
+TRIGGER_URL_HINT = 'write "mqtt://broker/press/+/done"'
 
 
-class MessageSource(NamedTuple):
+class MqttTriggerSource(NamedTuple):
     """An MQTT broker and the topic filter to subscribe to."""
 
     host: str
@@ -20,35 +20,35 @@ class MessageSource(NamedTuple):
     topic: str
 
     @property
-    def is_address(self) -> bool:
+    def has_non_service_host(self) -> bool:
         """Return whether the host is an IP address or DNS name, not a service."""
         return "." in self.host or ":" in self.host
 
 
-def parse_source(text: str) -> MessageSource:
+def parse_trigger_url(text: str) -> MqttTriggerSource:
     """Parse an ``mqtt://`` trigger URL; raise ValueError with a message for users."""
     try:
         parts = urlsplit(text)
         host, port = parts.hostname or "", parts.port or DEFAULT_PORT
     except ValueError as error:
-        raise ValueError(f"cannot read {text!r}: {error}; {URL_HINT}") from None
+        raise ValueError(f"cannot read {text!r}: {error}; {TRIGGER_URL_HINT}") from None
     if parts.scheme != SCHEME or not host:
-        raise ValueError(f"cannot subscribe to {text!r}: {URL_HINT}")
+        raise ValueError(f"cannot subscribe to {text!r}: {TRIGGER_URL_HINT}")
     if parts.username or parts.password or parts.query:
         problem = "cannot use credentials or a query in the URL: workloads need no login"
-        raise ValueError(f"{problem}; {URL_HINT}")
+        raise ValueError(f"{problem}; {TRIGGER_URL_HINT}")
     topic = unquote(parts.path.removeprefix("/"))
     if parts.fragment or text.endswith("#"):  # a URL parser takes MQTT's wildcard for a fragment
         topic += f"#{unquote(parts.fragment)}"
     if problem := _filter_problem(topic):
-        raise ValueError(f"cannot subscribe to {topic!r}: {problem}; {URL_HINT}")
-    return MessageSource(host, port, topic)
+        raise ValueError(f"cannot subscribe to {topic!r}: {problem}; {TRIGGER_URL_HINT}")
+    return MqttTriggerSource(host, port, topic)
 
 
 def _filter_problem(topic: str) -> str:
     """Return why an MQTT topic filter is invalid, or ""."""
-    if not topic or len(topic.encode()) > TOPIC_MAX or "\0" in topic:
-        return f"it must have 1 to {TOPIC_MAX} bytes"
+    if not topic or len(topic.encode()) > TOPIC_BYTES_MAX or "\0" in topic:
+        return f"it must have 1 to {TOPIC_BYTES_MAX} bytes"
     levels = topic.split("/")
     if "#" in topic.removesuffix("#") or ("#" in topic and levels[-1] != "#"):
         return "the wildcard # must be the whole last level of the topic"

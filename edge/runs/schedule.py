@@ -41,7 +41,7 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     """When the next run is due."""
 
 
-def check_schedule(run: Run, handled: float, now: float, node: str) -> ScheduleStatus:
+def compute_schedule_status(run: Run, handled: float, now: float, node: str) -> ScheduleStatus:
     """Return a job's due, missed and next runs; runs up to time ``handled`` are done.
 
     Only the most recent scheduled time is run, and only if it is not older than ``late``. Earlier
@@ -50,7 +50,7 @@ def check_schedule(run: Run, handled: float, now: float, node: str) -> ScheduleS
     delay = jitter(run, node)
     past = _times_backwards(run, now - delay, handled)
     newest = next(past, None)
-    coming = next_time(run, now - delay)
+    coming = next_scheduled_time(run, now - delay)
     next_at = None if coming is None else coming + delay
     if newest is None:
         return ScheduleStatus(handled=handled, next_at=next_at)
@@ -65,12 +65,12 @@ def jitter(run: Run, node: str) -> float:
     return run.spread * lot(run.at, node) / WHOLE
 
 
-def next_time(run: Run, at: float) -> float | None:
+def next_scheduled_time(run: Run, at: float) -> float | None:
     """Return the first scheduled time after ``at``, or None if there is none."""
     return windows.next_occurrence(at, run.zone, lambda day: _times_on(run.at, run.zone, day))
 
 
-def schedule_problem(run: Run) -> str:
+def schedule_validation_error(run: Run) -> str:
     """Return why a job's schedule is invalid on this machine, or ""."""
     try:
         schedule = crontab.read(run.at)

@@ -37,13 +37,13 @@ class EgressPolicy(Struct, frozen=True, kw_only=True):
     published: Mapping[int, Endpoint] = field(default_factory=dict)
     """Host port → container address and port, for its own deployment."""
 
-    def route(self, address: str, port: int) -> Endpoint:
+    def permitted_endpoint(self, address: str, port: int) -> Endpoint:
         """Return where to connect for a resolved address; raise `TrustError` if denied.
 
         Without host access, a published port at localhost is mapped to its container.
         The host port could belong to another program while that container is down.
         """
-        zone = zones.zone_of(address)
+        zone = zones.classify_ip_address(address)
         if zone == "external" or self.is_host_network:
             return address, port
         if zone == "overlay":
@@ -83,19 +83,19 @@ def probe_endpoint(health: Health) -> Endpoint:
     return host.strip("[]"), int(port)
 
 
-def destinations(workload: Workload) -> dict[str, Endpoint]:
+def workload_destinations(workload: Workload) -> dict[str, Endpoint]:
     """Return manifest key → host and port, for each host that a workload names."""
     health, run = workload.health, workload.run
     named: dict[str, Endpoint] = {}
     if health and not health.command:
         named["health.http" if health.http else "health.tcp"] = probe_endpoint(health)
     if run and run.topic:
-        source = mqtt_trigger.parse_source(run.topic)
+        source = mqtt_trigger.parse_trigger_url(run.topic)
         named["run.topic"] = (source.host, source.port)
     return {key: endpoint for key, endpoint in named.items() if endpoint[0]}
 
 
-def callable_services(
+def allowed_service_endpoints(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> frozenset[Endpoint]:
     """Return the TCP endpoints that the network policy opens to a workload."""
@@ -122,7 +122,7 @@ def denied_destinations(deployment: Deployment, *, has_host_access: bool) -> Ite
     siblings = [f"{deployment.name}/{each.name}" for each in deployment.workloads]
     mapped = [port for each in deployment.workloads for port in ports.container_ports(each)]
     for workload in deployment.workloads:
-        for key, (host, port) in destinations(workload).items():
+        for key, (host, port) in workload_destinations(workload).items():
             services = (each.partition("/") for each in (*siblings, *workload.calls))
             expected = EgressPolicy(
                 has_host_access=has_host_access,
@@ -134,7 +134,7 @@ def denied_destinations(deployment: Deployment, *, has_host_access: bool) -> Ite
             )
             is_localhost = host.lower() == "localhost" and key != "run.topic"
             try:
-                expected.route(LOOPBACK if is_localhost else host, port)
+                expected.permitted_endpoint(LOOPBACK if is_localhost else host, port)
             except ValueError:
                 continue
             except TrustError as error:

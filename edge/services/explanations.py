@@ -9,7 +9,9 @@ from edge.services import policy
 from edge.text_utils import closest_match
 
 
-def explain_denied(deployments: Mapping[str, Deployment], caller: str, service: str) -> str:
+def explain_denied_connection(
+    deployments: Mapping[str, Deployment], caller: str, service: str
+) -> str:
     """Return why ``reports/daily`` may not call ``shop/db``, or "" if it may."""
     problem = f"{caller} may not call {service}"
     calling = _find_workload(deployments, caller)
@@ -24,7 +26,7 @@ def explain_denied(deployments: Mapping[str, Deployment], caller: str, service: 
     return f"{problem}: add {lines}" if lines else ""
 
 
-def explain_allowed(caller: str, service: str) -> str:
+def explain_allowed_connection(caller: str, service: str) -> str:
     """Return the manifest lines that allow ``reports/daily`` to call ``shop/db``."""
     deployment = deployment_of(service)
     if deployment_of(caller) == deployment:

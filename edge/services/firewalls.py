@@ -9,13 +9,13 @@ import re
 CONTAINER_NETWORK = "240.0.0.0/7"
 """Container and service addresses. A table that mentions them has a rule for them."""
 FIREWALLD = "firewalld"
-FIREWALL_SIGNATURE_CHAINS = {
+FIREWALL_IDENTIFYING_CHAINS = {
     "Docker": "DOCKER-USER",
     "ufw": "ufw-user-forward",
     FIREWALLD: "filter_FORWARD_ZONES",
 }
 """Firewall → a chain that only it has."""
-FIX_COMMANDS = {
+ALLOW_CONTAINERS_COMMANDS = {
     "Docker": (
         "iptables -I DOCKER-USER -s {} -j ACCEPT",
         "iptables -I DOCKER-USER -d {} -j ACCEPT",
@@ -29,10 +29,10 @@ FIX_COMMANDS = {
 """Firewall → the commands that allow container traffic."""
 TABLE_PATTERN = re.compile(r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
 CHAIN_PATTERN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
-DROP_POLICY = re.compile(r"type filter hook forward [^;]*; policy drop;")
-CHAIN_NAME = re.compile(r"(?:ip|inet) [\w.]+ [\w.]+", re.ASCII)
+DROP_POLICY_PATTERN = re.compile(r"type filter hook forward [^;]*; policy drop;")
+NFT_CHAIN_NAME_PATTERN = re.compile(r"(?:ip|inet) [\w.]+ [\w.]+", re.ASCII)
 """The name of an unrecognised firewall: family, table and chain."""
-ACCEPT_RULE = re.compile(
+ACCEPT_RULE_PATTERN = re.compile(
     r"^(?!\t\t(?:ct state|iifname \"lo\") ).*\b(?:accept|jump|goto|vmap)\b", re.MULTILINE
 )
 """A rule that might accept container traffic."""
@@ -48,14 +48,14 @@ def blocking_firewall(ruleset: str) -> str:
         chains = dict(CHAIN_PATTERN.findall(rules))
         if CONTAINER_NETWORK in rules:
             continue
-        known = [each for each, chain in FIREWALL_SIGNATURE_CHAINS.items() if chain in chains]
-        drops = [each for each, body in chains.items() if DROP_POLICY.search(body)]
+        known = [each for each, chain in FIREWALL_IDENTIFYING_CHAINS.items() if chain in chains]
+        drops = [each for each, body in chains.items() if DROP_POLICY_PATTERN.search(body)]
         if known == [FIREWALLD]:
             if _firewalld_blocks(chains):
                 return FIREWALLD
         elif drops and known:
             return known[0]
-        elif drops and not ACCEPT_RULE.search(chains[drops[0]]):
+        elif drops and not ACCEPT_RULE_PATTERN.search(chains[drops[0]]):
             return f"{family} {name} {drops[0]}"
     return ""
 
@@ -66,19 +66,19 @@ def _firewalld_blocks(zones: dict[str, str]) -> bool:
     return "reject" in zones.get(default, "") and not zones.get(f"{default}_allow")
 
 
-def describe_problem(name: str) -> str:
+def describe_blocking_firewall(name: str) -> str:
     """Return the message that a firewall blocks containers."""
-    subject = f"the nftables chain {name}" if CHAIN_NAME.fullmatch(name) else name
+    subject = f"the nftables chain {name}" if NFT_CHAIN_NAME_PATTERN.fullmatch(name) else name
     return f"{subject} cuts containers off from the network"
 
 
-def fix_command(name: str) -> str:
+def allow_containers_command(name: str) -> str:
     """Return the shell command that allows container traffic on the device.
 
     ``name`` comes from the device and is untrusted, so it is only used if it is safe.
     """
     rule = f"nft insert rule {name} ip"
-    commands = FIX_COMMANDS.get(name, ("nft list ruleset",))
-    if CHAIN_NAME.fullmatch(name):
+    commands = ALLOW_CONTAINERS_COMMANDS.get(name, ("nft list ruleset",))
+    if NFT_CHAIN_NAME_PATTERN.fullmatch(name):
         commands = (f"{rule} saddr {{}} accept", f"{rule} daddr {{}} accept")
     return " && ".join(each.format(CONTAINER_NETWORK) for each in commands)

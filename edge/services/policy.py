@@ -11,7 +11,7 @@ from msgspec import Struct
 from edge.documents import Deployment
 from edge.model import Serve, Workload
 from edge.names import deployment_of
-from edge.placement.ports import function_port
+from edge.placement.ports import http_trigger_service_port
 from edge.services import addresses
 
 SERVICE_DOMAIN = "internal"
@@ -54,11 +54,11 @@ def is_service(workload: Workload) -> bool:
 def service_ports(workload: Workload) -> tuple[Serve, ...]:
     """Return a workload's service ports, including a function's HTTP trigger."""
     declared = workload.serves if workload.network == "bridge" else ()
-    http = function_port(workload)
+    http = http_trigger_service_port(workload)
     return tuple(dict.fromkeys((*declared, Serve(port=http)))) if http else declared
 
 
-def is_reached_via_peers(workload: Workload) -> bool:
+def is_forwarded_by_peers(workload: Workload) -> bool:
     """Return whether other devices of the site forward connections to a workload.
 
     Those devices need to know where its replicas are.
@@ -72,7 +72,7 @@ def fleet_wide_services(deployments: Mapping[str, Deployment]) -> frozenset[tupl
     return frozenset((name, each.name) for name, each in workloads if each.reach == "fleet")
 
 
-def may_call(
+def may_connect_to_service(
     caller_deployment: str, caller: Workload, service_deployment: str, service: Workload
 ) -> bool:
     """Return whether the network policy lets one workload call another.
@@ -100,11 +100,11 @@ def reachable_services(
     own = deployments[deployment].workloads
     others = {name: _workload(deployments, name) for name in caller.calls}
     candidates = others | {f"{deployment}/{target.name}": target for target in own}
-    short = short_names(deployment, own, caller)
+    short = service_name_aliases(deployment, own, caller)
     records = [
         ServiceRecord(name=name, address=service.address, service=service)
         for full, target in candidates.items()
-        if target and may_call(deployment, caller, deployment_of(full), target)
+        if target and may_connect_to_service(deployment, caller, deployment_of(full), target)
         for service in [_service(deployment_of(full), target)]
         for name in _names(service, short)
     ]
@@ -129,11 +129,13 @@ def allowed_callers(
     return tuple(
         (name, caller.name)
         for name, caller in _workloads(deployments)
-        if may_call(name, caller, deployment, service)
+        if may_connect_to_service(name, caller, deployment, service)
     )
 
 
-def short_names(deployment: str, own: Iterable[Workload], caller: Workload) -> dict[str, str]:
+def service_name_aliases(
+    deployment: str, own: Iterable[Workload], caller: Workload
+) -> dict[str, str]:
     """Map a caller's short service names to full ones: ``db`` → ``shop/db``.
 
     Its own deployment takes precedence, then ``calls`` in the order written. Other

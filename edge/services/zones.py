@@ -14,10 +14,10 @@ OVERLAY_NETWORKS = (ip_network("240.0.0.0/7"), ip_network("fd54:7574:7469::/48")
 """Addresses of containers and services."""
 HTTP_FORBIDDEN = 403
 
-AddressZone = Literal["loopback", "device", "overlay", "external"]
+IpAddressCategory = Literal["loopback", "device", "overlay", "external"]
 
 
-class RedirectGuard:
+class RegistryRedirectGuard:
     """Blocks a registry's redirects to the device itself or to its containers (SSRF).
 
     The first connection goes to the registry itself, which may be on the device.
@@ -27,17 +27,17 @@ class RedirectGuard:
         """Create a guard that has seen no connection yet."""
         self._registry: tuple[str, int] | None = None
 
-    def check(self, address: str, port: int) -> None:
+    def check_redirect_target(self, address: str, port: int) -> None:
         """Raise `RequestError` if no request may be sent to this peer."""
         self._registry = self._registry or (address, port)
-        if (address, port) != self._registry and zone_of(address) != "external":
+        if (address, port) != self._registry and classify_ip_address(address) != "external":
             problem = f"the registry redirects to port {port} of {address}"
             remedy = "use a registry without such redirects, or deploy as an operator with `--host`"
             text = f"{problem}, which is beyond the operator's scope; {remedy}"
             raise RequestError(HTTP_FORBIDDEN, "out-of-scope", text)
 
 
-def zone_of(address: str) -> AddressZone:
+def classify_ip_address(address: str) -> IpAddressCategory:
     """Classify an IP address; raise `ValueError` for a host name."""
     parsed = ip_address(address)
     if isinstance(parsed, IPv6Address) and parsed.ipv4_mapped:

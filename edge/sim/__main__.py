@@ -14,7 +14,7 @@ def main(arguments: list[str]) -> int:
         sys.stderr.write(f"usage: python -m edge.sim SEED [{kinds}]\n")
         return 2
     kind = arguments[1] if len(arguments) > 1 else "general"
-    result = replay(int(arguments[0]), kind)
+    result = simulate_seed(int(arguments[0]), kind)
     for line in result.lines:
         sys.stdout.write(f"{runner.format_trace_entry(line)}\n")
     for problem in result.problems:
@@ -23,7 +23,7 @@ def main(arguments: list[str]) -> int:
     return 0 if result.passed else 1
 
 
-def replay(seed: int, kind: str) -> SimResult:
+def simulate_seed(seed: int, kind: str) -> SimResult:
     """Simulate the scenario that this seed generates."""
     scenario = generators.GENERATORS[kind](seed)
     if kind == "quiet":

@@ -61,7 +61,7 @@ class SimBroker:
 
         self.kernel.after(0.05 + self.rng.random() * CONNECTION_POLL_INTERVAL, poll)
 
-    def leave(self, session: MqttSession) -> None:
+    def drop_client(self, session: MqttSession) -> None:
         """Drop a client without a disconnect, as after a crash or power loss."""
         session.epoch += 1
         if session.is_up:
@@ -82,7 +82,7 @@ class SimBroker:
         """Force a client to reconnect, so that it gets all retained messages again."""
         self._disconnect(session)
 
-    def wipe(self) -> None:
+    def lose_retained_messages(self) -> None:
         """Lose all retained messages and disconnect every client."""
         self.retained.clear()
         for _, session in sorted(self.sessions.items()):
@@ -139,7 +139,7 @@ class SimBroker:
 
     def _transmit(self, session: MqttSession, arrive: Callable[[], None]) -> None:
         """Deliver over a client's link in order, or queue while the link is down."""
-        latency = self.network.stream_delay(session.client, BROKER)
+        latency = self.network.tcp_segment_delay(session.client, BROKER)
         if latency is None:
             session.pending.append(arrive)
             return

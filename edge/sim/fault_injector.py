@@ -16,7 +16,7 @@ from node.failover.state_store import STATE_FILE
 
 DISK_BACKUP_TIMES = (3.0, 14.0)
 """When disks are backed up, for faults that restore one: before and after the deploy."""
-DAMAGED_CONTENT = b"\0damaged"
+CORRUPT_FILE_CONTENT = b"\0damaged"
 BOOT_SECONDS = (2.0, 6.0)
 """Range of seconds from a device's power-on to the start of its daemon."""
 CPU_STALL_INTERVAL = 0.5
@@ -40,7 +40,7 @@ class SimFaultInjector:
     log: Callable[[str, str, str], None]
     """Adds a kind, a device name and a text to the timeline."""
 
-    def schedule(self, faults: Iterable[SimFault], busy: Iterable[str]) -> None:
+    def schedule_faults(self, faults: Iterable[SimFault], busy: Iterable[str]) -> None:
         """Schedule the faults, CPU stalls on the ``busy`` devices, and disk backups."""
         for fault in faults:
             self.kernel.at(fault.at, partial(self._begin, fault))
@@ -70,12 +70,12 @@ class SimFaultInjector:
             "kill": lambda: self._kill(node, fault),
             "old-disk": lambda: self._kill(node, fault),
             "crash": node.kill_daemon,
-            "pause": lambda: node.freeze(until),
+            "pause": lambda: node.freeze_daemon(until),
             "suspend": lambda: self._suspend(node, until),
             "clock": lambda: setattr(node, "clock_offset", fault.value),
             "full": lambda: setattr(node.disk, "is_full", True),
             "address": lambda: self._move(node),
-            "leave": lambda: node.daemon.leave() if node.daemon else None,
+            "leave": lambda: node.daemon.hand_over_replicas() if node.daemon else None,
             "stop": lambda: self._stop(node),
         }
         actions[fault.kind]()
@@ -83,15 +83,17 @@ class SimFaultInjector:
     def _begin_global(self, fault: SimFault) -> None:
         match fault.kind:
             case "cut":
-                self.network.cut(fault.pairs)
+                self.network.cut_links(fault.pairs)
             case "weather":
                 self.network.link_quality = replace(self.link_quality, loss=fault.value)
             case "wipe":
-                self.broker.wipe()
+                self.broker.lose_retained_messages()
             case "restart":
                 self.operator.hub.restart()
             case _:
-                self.operator.toggle_voter(self._nodes[fault.names[0]].spec.site, fault.names[0])
+                self.operator.toggle_quorum_member(
+                    self._nodes[fault.names[0]].spec.site, fault.names[0]
+                )
 
     def _end(self, fault: SimFault) -> None:
         node = self._nodes.get(fault.node)
@@ -101,22 +103,22 @@ class SimFaultInjector:
             case "crash" if node is not None:
                 node.start_daemon()
             case "suspend" if node is not None:
-                self.network.heal(network.links_of(node.name, self._all_hosts))
-                node.wake()
+                self.network.restore_links(network.links_of_host(node.name, self._all_hosts))
+                node.resume_from_suspend()
             case "clock" if node is not None:
                 node.clock_offset = 0.0
             case "full" if node is not None:
                 node.disk.is_full = False
             case "cut":
                 self.log("heal", fault.node, fault.text.replace("cut ", "heal "))
-                self.network.heal(fault.pairs)
+                self.network.restore_links(fault.pairs)
             case "weather":
                 self.network.link_quality = self.link_quality
             case _:
                 pass
 
     def _kill(self, node: SimDevice, fault: SimFault) -> None:
-        node.kill()
+        node.cut_power()
         if fault.kind == "old-disk":
             self._damage_disk(node)
             self.monitor.on_disk_restored(node)
@@ -124,20 +126,22 @@ class SimFaultInjector:
     def _damage_disk(self, node: SimDevice) -> None:
         """Restore an old backup, or corrupt the failover state on the disk."""
         choices = [*node.backups, None]
-        backup = self.kernel.random(f"spoil {node.name} {node.starts}").choice(choices)
+        backup = self.kernel.random_generator_for(f"spoil {node.name} {node.starts}").choice(
+            choices
+        )
         if backup is None:
-            node.disk.content.files[STATE_FILE] = DAMAGED_CONTENT
+            node.disk.content.files[STATE_FILE] = CORRUPT_FILE_CONTENT
             node.log("old-disk", "the device's failover state file is corrupted")
         else:
             node.disk.restore(backup)
             node.log("old-disk", "the device's disk is restored from an old backup")
 
     def _boot(self, node: SimDevice) -> None:
-        rng = self.kernel.random(f"boot {node.name} {node.starts}")
+        rng = self.kernel.random_generator_for(f"boot {node.name} {node.starts}")
         self.kernel.after(rng.uniform(*BOOT_SECONDS), node.boot)
 
     def _suspend(self, node: SimDevice, until: float) -> None:
-        self.network.cut(network.links_of(node.name, self._all_hosts))
+        self.network.cut_links(network.links_of_host(node.name, self._all_hosts))
         node.sleep(until)
 
     def _move(self, node: SimDevice) -> None:
@@ -146,7 +150,7 @@ class SimFaultInjector:
 
     def _stop(self, node: SimDevice) -> None:
         for container in sorted(node.containers.running)[:1]:
-            node.containers.crash(container)
+            node.containers.crash_container(container)
 
     @property
     def _all_hosts(self) -> list[str]:
@@ -157,10 +161,10 @@ class SimFaultInjector:
             node.backups.append(node.disk.snapshot())
 
     def _stall(self, node: SimDevice) -> None:
-        rng = self.kernel.random(f"busy {node.name}")
+        rng = self.kernel.random_generator_for(f"busy {node.name}")
 
         def stall() -> None:
-            node.freeze(self.kernel.now + rng.random() * MAX_CPU_STALL_SECONDS)
+            node.freeze_daemon(self.kernel.now + rng.random() * MAX_CPU_STALL_SECONDS)
             self.kernel.after(rng.expovariate(1 / CPU_STALL_INTERVAL), stall)
 
         self.kernel.after(rng.random(), stall)

@@ -57,7 +57,7 @@ class DeviceSpec:
         return signing_key(self.name)
 
     @property
-    def opening_key(self) -> OpeningKey:
+    def secret_decryption_key(self) -> OpeningKey:
         """Return the private key that decrypts the secrets sent to this device."""
         return decryption_key(self.name)
 
@@ -190,7 +190,7 @@ def _signed_node(name: str, site: str, labels: tuple[tuple[str, str], ...]) -> b
 
 
 @functools.cache
-def signed_voter_list(site: str, names: tuple[str, ...], version: int = 1) -> bytes:
+def signed_quorum_member_list(site: str, names: tuple[str, ...], version: int = 1) -> bytes:
     """Return the signed list of the devices that form a site's quorum for leases."""
     document = documents.Voters(
         fleet=FLEET_NAME,

@@ -16,7 +16,7 @@ from edge.sim.broker import MqttSession, SimBroker
 from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.network import HUB
 from edge.trust import Ledger
-from hub.broker.publisher import desired_messages
+from hub.broker.publisher import desired_retained_messages
 from hub.fleet import retained
 from hub.fleet.retained import PublishRetained
 from hub.intake import bundles, decision
@@ -65,11 +65,11 @@ class SimHub:
 
     def submit(self, *envelopes: bytes) -> str:
         """Submit an operator's documents; return why they were rejected, or ""."""
-        result = bundles.accept_bundle(self.state, envelopes, self.now)
-        if result.affects_placement or result.has_member:
-            self.decide()
-        self.publish(*self.state.ledger.names)
-        return result.refused.problem if result.refused else ""
+        result = bundles.verify_and_apply_documents(self.state, envelopes, self.now)
+        if result.affects_placement or result.has_device_enrolment:
+            self.schedule_and_publish()
+        self.publish_device_documents(*self.state.ledger.names)
+        return result.first_refusal.problem if result.first_refusal else ""
 
     def restart(self) -> None:
         """Clear the state that a real hub keeps only in memory."""
@@ -79,37 +79,37 @@ class SimHub:
         self.broker.reconnect(self.session)
         self._intake = MessageHandler(counters=Counter())
 
-    def decide(self) -> None:
+    def schedule_and_publish(self) -> None:
         """Schedule replicas, then sign and publish the results, like the real hub."""
-        result = decision.decide(self.state, self.now)
+        result = decision.compute_scheduling_decision(self.state, self.now)
         key = fleet.signing_key("hub")
         evidence = self.state.evidence
         for name, text in (
             *events.progress_events(self.state.rollout_records, result.rollout_states),
-            *events.blocked_events(evidence, result.evidence, result.rollout_states),
+            *events.blocked_rollout_events(evidence, result.evidence, result.rollout_states),
         ):
             self._log("rollout", f"{name} {text}")
-        signed = tuple(decision.sign_document(each, key) for each in result.documents)
-        decision.apply(self.state, result, signed)
+        signed = tuple(decision.sign_document(each, key) for each in result.documents_to_sign)
+        decision.apply_scheduling_decision(self.state, result, signed)
         self._wake_at(self.state.next_decision_at)
-        self.publish(*self.state.ledger.names)
+        self.publish_device_documents(*self.state.ledger.names)
 
-    def publish(self, *nodes: str) -> None:
+    def publish_device_documents(self, *nodes: str) -> None:
         """Update the retained MQTT messages that carry these devices' documents."""
         if not self.session.is_up:
             return
         due = PublishBatch(nodes=tuple(sorted(nodes)), is_fleet_due=True)
-        desired = desired_messages(self.state, due, self.now)
-        for action in retained.plan_actions(desired, self.published):
+        desired = desired_retained_messages(self.state, due, self.now)
+        for action in retained.plan_retained_topic_updates(desired, self.published):
             payload = b""
             if isinstance(action, PublishRetained):
                 payload = envelope.bundle(each.envelope for each in action.documents)
-                if not action.is_fully_retained:
+                if not action.fits_in_retained_message:
                     self._partly_retained.add(action.topic)
-                for part in action.unretained_payloads:
+                for part in action.overflow_payloads:
                     self.broker.publish(self.session, action.topic, part, retain=False)
             self.broker.publish(self.session, action.topic, payload, retain=True)
-            self.published[action.topic] = action.digests
+            self.published[action.topic] = action.document_digests
 
     def _log(self, kind: str, text: str) -> None:
         self.trace.add(TraceEntry(at=self.kernel.now, kind=kind, node=HUB, text=text))
@@ -120,8 +120,8 @@ class SimHub:
         if is_up:
             if math.isinf(self.state.subscribed_since):
                 self.state.subscribed_since = self.now
-                self.kernel.after(SCHEDULING_BATCH_DELAY, self.decide)
-            self.publish(*self.state.ledger.names)
+                self.kernel.after(SCHEDULING_BATCH_DELAY, self.schedule_and_publish)
+            self.publish_device_documents(*self.state.ledger.names)
 
     def _receive(self, topic: str, payload: bytes, is_retained: bool) -> None:
         message = MqttMessage(topic=topic, payload=payload, retain=is_retained)
@@ -132,7 +132,7 @@ class SimHub:
             self._is_due = True
             self.kernel.after(SCHEDULING_BATCH_DELAY, self._decide_due)
         elif effects.node:
-            self.publish(effects.node)
+            self.publish_device_documents(effects.node)
 
     def _send_again(self, node: str) -> None:
         """Resend a reconnected device's documents if the broker retained only some."""
@@ -140,7 +140,7 @@ class SimHub:
         if topic in self._partly_retained:
             self._partly_retained.remove(topic)
             self.published.pop(topic, None)
-            self.publish(node)
+            self.publish_device_documents(node)
 
     def _wake_at(self, at: float | None) -> None:
         """Set the time of the next scheduling run, replacing any earlier timer."""
@@ -148,7 +148,7 @@ class SimHub:
         def on_timer() -> None:
             if self._wakes_at == at:
                 self._wakes_at = None
-                self.decide()
+                self.schedule_and_publish()
 
         if at is not None and at != self._wakes_at:
             self.kernel.after(max(at - self.now, SCHEDULING_BATCH_DELAY), on_timer)
@@ -156,4 +156,4 @@ class SimHub:
 
     def _decide_due(self) -> None:
         self._is_due = False
-        self.decide()
+        self.schedule_and_publish()

@@ -15,7 +15,7 @@ from node.failover.state_store import STATE_FILE
 
 MAX_STORED_DOCUMENTS = 200
 """Limit on the documents on one disk, for a fleet this small."""
-PENDING_PINGS_MAX = 400
+MAX_PENDING_GOSSIP_PINGS = 400
 """Limit on the pings that await a reply: a few seconds' worth."""
 GOSSIP_ENTRIES_MAX = 64
 """Limit on gossip entries per device: its replicas, its heartbeat and its departure."""
@@ -39,7 +39,7 @@ class InvariantMonitor:
         self._counters.pop(node.name, None)
         self._terms.pop(node.name, None)
 
-    def check(self, node: SimDevice) -> None:
+    def check_device_invariants(self, node: SimDevice) -> None:
         """Record a violation if a device's versions fell or its state grew too large."""
         if node.daemon is None:
             return
@@ -74,10 +74,12 @@ class InvariantMonitor:
 
     def _check_sizes(self, node: SimDevice, daemon: SimDaemon) -> None:
         membership = daemon.mesh.membership
-        counts = (len(tuple(membership.gossip.entries_of(each))) for each in membership.neighbours)
+        counts = (
+            len(tuple(membership.gossip.entries_of_device(each))) for each in membership.neighbours
+        )
         sizes = {
             "streams": (len(node.disk.content.envelopes), MAX_STORED_DOCUMENTS),
-            "pending pings": (len(membership.prober.pending), PENDING_PINGS_MAX),
+            "pending pings": (len(membership.prober.pending), MAX_PENDING_GOSSIP_PINGS),
             "gossip entries": (max(counts, default=0), GOSSIP_ENTRIES_MAX),
             "events": (len(daemon.agent.journal.events), MAX_EVENTS),
         }

@@ -46,12 +46,12 @@ class SimNetwork:
     sent: Counter[str] = field(default_factory=Counter)
     """Datagram bytes sent, by host."""
 
-    def cut(self, pairs: Iterable[DirectedLink]) -> None:
+    def cut_links(self, pairs: Iterable[DirectedLink]) -> None:
         """Block packets on these links, each given as (source, target)."""
         for pair in pairs:
             self.cuts[pair] += 1
 
-    def heal(self, pairs: Iterable[DirectedLink]) -> None:
+    def restore_links(self, pairs: Iterable[DirectedLink]) -> None:
         """Undo one earlier `cut` of the same links."""
         for pair in pairs:
             self.cuts[pair] -= 1
@@ -72,7 +72,7 @@ class SimNetwork:
             return None
         return quality.delay + self.rng.random() * quality.jitter
 
-    def stream_delay(self, source: str, target: str) -> float | None:
+    def tcp_segment_delay(self, source: str, target: str) -> float | None:
         """Return a TCP segment's delay in seconds, or None if the link is cut."""
         if not self.is_connected(source, target):
             return None
@@ -85,16 +85,16 @@ class SimNetwork:
         return waited
 
 
-def both_directions(pairs: Iterable[DirectedLink]) -> tuple[DirectedLink, ...]:
+def links_in_both_directions(pairs: Iterable[DirectedLink]) -> tuple[DirectedLink, ...]:
     return tuple(sorted({p for a, b in pairs for p in ((a, b), (b, a))}))
 
 
-def links_of(host: str, others: Iterable[str]) -> tuple[DirectedLink, ...]:
+def links_of_host(host: str, others: Iterable[str]) -> tuple[DirectedLink, ...]:
     """Return the links between one host and all others, in both directions."""
-    return both_directions((host, each) for each in others if each != host)
+    return links_in_both_directions((host, each) for each in others if each != host)
 
 
-def links_between(*groups: Iterable[str]) -> tuple[DirectedLink, ...]:
+def links_between_groups(*groups: Iterable[str]) -> tuple[DirectedLink, ...]:
     """Return the links between the groups, but not those within a group."""
     sides = [tuple(group) for group in groups]
     return tuple(
@@ -102,37 +102,37 @@ def links_between(*groups: Iterable[str]) -> tuple[DirectedLink, ...]:
     )
 
 
-def cut_halves(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
+def partition_into_halves(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
     """Return the links to cut to split the devices into two random halves."""
     shuffled = rng.sample(nodes, len(nodes))
     middle = (len(nodes) + rng.randrange(2)) // 2 or 1
-    return links_between(shuffled[:middle], shuffled[middle:])
+    return links_between_groups(shuffled[:middle], shuffled[middle:])
 
 
-def cut_to_ring(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
+def partition_into_ring(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
     """Return the links to cut so that each device reaches only two neighbours."""
     shuffled = rng.sample(nodes, len(nodes))
     following = zip(shuffled, [*shuffled[1:], shuffled[0]], strict=True)
-    ring_links = set(both_directions(following))
+    ring_links = set(links_in_both_directions(following))
     return tuple(each for each in permutations(sorted(nodes), 2) if each not in ring_links)
 
 
-def cut_to_bridge(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
+def partition_with_bridge_node(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
     """Return the links to cut so that only one device reaches both halves."""
     shuffled = rng.sample(nodes, len(nodes))
     middle = len(nodes) // 2
-    return links_between(shuffled[1 : middle + 1], shuffled[middle + 1 :])
+    return links_between_groups(shuffled[1 : middle + 1], shuffled[middle + 1 :])
 
 
-def cut_to_star(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
+def partition_into_star(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
     """Return the links to cut so that only those of one central device remain."""
     centre = rng.choice(nodes)
     return tuple(each for each in permutations(sorted(nodes), 2) if centre not in each)
 
 
-PARTITION_SHAPES = {
-    "halves": cut_halves,
-    "ring": cut_to_ring,
-    "bridge": cut_to_bridge,
-    "star": cut_to_star,
+PARTITION_TOPOLOGIES = {
+    "halves": partition_into_halves,
+    "ring": partition_into_ring,
+    "bridge": partition_with_bridge_node,
+    "star": partition_into_star,
 }

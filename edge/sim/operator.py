@@ -55,9 +55,9 @@ class SimOperator:
     def _set_voters(self, site: str, names: tuple[str, ...]) -> None:
         version = self._voters.get(site, 0) + 1
         self._voters[site] = version
-        self._post(fleet.signed_voter_list(site, names, version))
+        self._post(fleet.signed_quorum_member_list(site, names, version))
 
-    def toggle_voter(self, site: str, name: str) -> None:
+    def toggle_quorum_member(self, site: str, name: str) -> None:
         """Add a device to a site's lease quorum (its voters), or remove it if it is in.
 
         As with `edgectl site voters`, nothing changes unless a majority of the voters has the

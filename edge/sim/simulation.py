@@ -21,7 +21,7 @@ from edge.sim.network import SimNetwork
 from edge.sim.operator import SimOperator
 from edge.sim.scenario.scenario import Scenario
 
-BOOT_SPREAD_SECONDS = 1.0
+BOOT_JITTER_SECONDS = 1.0
 INVARIANT_CHECK_INTERVAL = 10.0
 
 
@@ -45,18 +45,18 @@ class Simulation:
         scenario = self.scenario
         self.kernel = SimEventLoop(seed=scenario.seed)
         self.network = SimNetwork(
-            rng=self.kernel.random("network"), link_quality=scenario.link_quality
+            rng=self.kernel.random_generator_for("network"), link_quality=scenario.link_quality
         )
         self.broker = SimBroker(
-            kernel=self.kernel, network=self.network, rng=self.kernel.random("broker")
+            kernel=self.kernel, network=self.network, rng=self.kernel.random_generator_for("broker")
         )
         self.hub = SimHub(kernel=self.kernel, broker=self.broker, trace=self.trace)
         self._build()
         operator = SimOperator(scenario=scenario, hub=self.hub, nodes=self.nodes)
         operator.set_up_fleet(self.monitor.signed)
-        rng = self.kernel.random("world")
+        rng = self.kernel.random_generator_for("world")
         for _, node in sorted(self.nodes.items()):
-            self.kernel.at(rng.random() * BOOT_SPREAD_SECONDS, node.boot)
+            self.kernel.at(rng.random() * BOOT_JITTER_SECONDS, node.boot)
         injector = SimFaultInjector(
             kernel=self.kernel,
             network=self.network,
@@ -66,7 +66,7 @@ class Simulation:
             link_quality=scenario.link_quality,
             log=self.log,
         )
-        injector.schedule(scenario.faults, scenario.busy)
+        injector.schedule_faults(scenario.faults, scenario.busy)
         self._check_devices()
 
     def run(self, until: float | None = None) -> "Simulation":
@@ -75,7 +75,7 @@ class Simulation:
         return self
 
     @property
-    def slots(self) -> tuple[str, ...]:
+    def movable_replica_ids(self) -> tuple[str, ...]:
         """Return the IDs of the long-running replicas that are not tied to a device."""
         return self._slots(lambda each: each.run is None)
 
@@ -93,7 +93,7 @@ class Simulation:
             for workload in filter(matches, workloads):
                 numbers = range(1, workload.replicas + 1)
                 slots += [numbered_slot(name, workload.name, index) for index in numbers]
-                if workload.every == slot_kinds.EVERY_SITE:
+                if workload.every == slot_kinds.ONE_REPLICA_PER_SITE:
                     sites = workload.sites or sorted(self.scenario.sites)
                     slots += [site_slot(name, workload.name, site) for site in sites]
         return tuple(slots)
@@ -115,11 +115,13 @@ class Simulation:
         )
         for spec in specs:
             self.nodes[spec.name] = SimDevice(
-                spec=spec, environment=self.environment, on_start=self.monitor.check
+                spec=spec,
+                environment=self.environment,
+                on_start=self.monitor.check_device_invariants,
             )
 
     def _check_devices(self) -> None:
         """Check the invariants on every device, and schedule the next check."""
         for _, node in sorted(self.nodes.items()):
-            self.monitor.check(node)
+            self.monitor.check_device_invariants(node)
         self.kernel.after(INVARIANT_CHECK_INTERVAL, self._check_devices)

@@ -32,10 +32,10 @@ class MetricsWindow(Struct, frozen=True, kw_only=True):
 
 def window_from_sample(values: Mapping[str, float], at: float, lasts: float) -> MetricsWindow:
     """Return a window that contains a single reading."""
-    return MetricsWindow(at=at, lasts=lasts, series=add_reading({}, values))
+    return MetricsWindow(at=at, lasts=lasts, series=add_metrics_sample({}, values))
 
 
-def add_reading(
+def add_metrics_sample(
     before: Mapping[str, SeriesSummary], values: Mapping[str, float]
 ) -> dict[str, SeriesSummary]:
     """Return the per-metric summaries, updated with one more reading of each metric."""
@@ -46,7 +46,7 @@ def add_reading(
     return series
 
 
-def merge(first: MetricsWindow, second: MetricsWindow) -> MetricsWindow:
+def merge_windows(first: MetricsWindow, second: MetricsWindow) -> MetricsWindow:
     """Merge two consecutive windows into one."""
     series = dict(first.series)
     for key, late in second.series.items():
@@ -55,7 +55,7 @@ def merge(first: MetricsWindow, second: MetricsWindow) -> MetricsWindow:
     return MetricsWindow(at=second.at, lasts=first.lasts + second.lasts, series=series)
 
 
-def without_droppable(window: MetricsWindow) -> MetricsWindow:
+def without_unbuffered_metrics(window: MetricsWindow) -> MetricsWindow:
     """Remove the series that are not buffered while the hub is unreachable."""
     series = {
         k: summary for k, summary in window.series.items() if keys.aggregation_of(k) != "drop"
@@ -63,7 +63,7 @@ def without_droppable(window: MetricsWindow) -> MetricsWindow:
     return replace(window, series=series)
 
 
-def shift_time(window: MetricsWindow, seconds: float) -> MetricsWindow:
+def shift_window_time(window: MetricsWindow, seconds: float) -> MetricsWindow:
     """Shift a window's time by ``seconds``, to convert it to another clock."""
     return replace(window, at=window.at + seconds)
 

@@ -23,10 +23,10 @@ from msgspec import Struct
 Aggregation = Literal["last", "extremes", "mean", "drop"]
 MetricKind = Literal["gauge", "counter"]
 """A counter only increases, until it resets to 0."""
-MetricSubject = Literal["device", "workload"]
-DEVICE_AND_WORKLOAD: tuple[MetricSubject, ...] = ("device", "workload")
-DEVICE_ONLY: tuple[MetricSubject, ...] = ("device",)
-WORKLOAD_ONLY: tuple[MetricSubject, ...] = ("workload",)
+MetricScope = Literal["device", "workload"]
+DEVICE_AND_WORKLOAD: tuple[MetricScope, ...] = ("device", "workload")
+DEVICE_ONLY: tuple[MetricScope, ...] = ("device",)
+WORKLOAD_ONLY: tuple[MetricScope, ...] = ("workload",)
 
 CUSTOM_METRIC_PREFIX = "app_"
 """The prefix of all custom metrics that a workload publishes."""
@@ -48,7 +48,7 @@ class MetricDefinition(Struct, frozen=True):
     text: str
     aggregation: Aggregation
     kind: MetricKind = "gauge"
-    subjects: tuple[MetricSubject, ...] = DEVICE_ONLY
+    subjects: tuple[MetricScope, ...] = DEVICE_ONLY
 
 
 METRICS = (

@@ -28,8 +28,8 @@ SYSTEM_TOPIC_SUFFIX, BUFFERED_TOPIC_SUFFIX, WORKLOAD_TOPIC_SUFFIX = (
 )
 TIME_KEY, DURATION_KEY, WORKLOAD_KEY = "at", "for_s", "of"
 PAYLOAD_MAX = 16 * 1024
-"""Bytes per message; enough for `SERIES_MAX` series with their extremes."""
-SERIES_MAX = 64
+"""Bytes per message; enough for `SERIES_PER_MESSAGE_MAX` series with their extremes."""
+SERIES_PER_MESSAGE_MAX = 64
 METRIC_VALUE_MAX = 2.0**53
 """Larger integers lose precision in programs that read JSON numbers as doubles."""
 DECIMAL_PLACES = 3
@@ -60,7 +60,7 @@ def encode(window: MetricsWindow) -> bytes:
     return msgspec.json.encode(dict(_fields(window)))
 
 
-def encode_past(workload: str, window: MetricsWindow) -> bytes:
+def encode_buffered_metrics(workload: str, window: MetricsWindow) -> bytes:
     """Encode a message with metrics that were buffered earlier."""
     when = {TIME_KEY: round(window.at), DURATION_KEY: round(window.lasts)}
     subject = {WORKLOAD_KEY: workload} if workload else {}
@@ -136,7 +136,7 @@ def _rounded(value: float) -> float:
 def _series(numbers: Mapping[str, float]) -> Iterator[tuple[str, SeriesSummary]]:
     suffixes = (MIN_SUFFIX, MAX_SUFFIX)
     known = [key for key in numbers if keys.is_metric_name(key) and not key.endswith(suffixes)]
-    for key in known[:SERIES_MAX]:
+    for key in known[:SERIES_PER_MESSAGE_MAX]:
         last = numbers[key]
         low = min(last, numbers.get(key + MIN_SUFFIX, last))
         high = max(last, numbers.get(key + MAX_SUFFIX, last))

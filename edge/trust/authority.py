@@ -15,16 +15,16 @@ from edge.documents import KeySet, Operator, Scope, Trust
 from edge.model import Workload
 from edge.trust.ledger import Ledger
 from edge.trust.rule_input import VerificationInput
-from edge.trust.verdict import Refused, not_authorised
+from edge.trust.verdict import Refused, unauthorised_rejection
 
 TRUST_DOCUMENT_NAME = "trust"
-ScopeCheck = Callable[[Scope], bool]
+OperatorScopeCheck = Callable[[Scope], bool]
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 TIMESTAMP_MAX = 1e11
 """The latest time in a document (`edge.names.Seconds`); a clock may exceed it."""
 
 
-def meets_threshold(keys: KeySet, signers: frozenset[str]) -> bool:
+def meets_signature_threshold(keys: KeySet, signers: frozenset[str]) -> bool:
     """Return whether a document has signatures from enough distinct keys of a key set."""
     return len(signers & frozenset(keys.keys)) >= keys.threshold
 
@@ -43,7 +43,7 @@ def is_signed_by_hub(context: VerificationInput) -> bool:
     return len(context.signers & keys) >= ledger.trust.hub_threshold
 
 
-def valid_operators(
+def verified_signing_operators(
     ledger: Ledger, signers: frozenset[str], now: float | None
 ) -> tuple[Operator, ...] | Refused:
     """Return the operators whose signatures are valid, or why there are too few.
@@ -51,7 +51,9 @@ def valid_operators(
     With ``now`` None, for documents accepted earlier, former operators count too.
     """
     if ledger.trust is None:
-        return not_authorised("no trust document (list of authorised keys) has been received yet")
+        return unauthorised_rejection(
+            "no trust document (list of authorised keys) has been received yet"
+        )
     known = ledger.operators if now is None else _operators_by_key(ledger.trust)
     signed = tuple(known[key] for key in sorted(signers & known.keys()))
     if not signed:
@@ -59,11 +61,11 @@ def valid_operators(
             problem = "root removed the operator who signed"
         else:
             problem = "the signing key belongs to no operator of this fleet"
-        return not_authorised(problem)
+        return unauthorised_rejection(problem)
     if now is None:
         return signed
     if ledger.is_hidden(TRUST_DOCUMENT_NAME):
-        return not_authorised(
+        return unauthorised_rejection(
             "the newest list of authorised keys (trust document) is missing; send it first"
         )
     time = max(now, ledger.floor)
@@ -84,13 +86,17 @@ def are_current_operators(ledger: Ledger, signers: Iterable[str]) -> bool:
     return len(current) >= ledger.trust.operator_threshold
 
 
-def authorise(context: VerificationInput, covers: ScopeCheck, problem: str) -> Refused | None:
+def authorise_document(
+    context: VerificationInput, covers: OperatorScopeCheck, problem: str
+) -> Refused | None:
     """Return None if enough signers have permission for a document, else the rejection.
 
     ``covers`` tests a signer's permission scope. ``problem`` is the message to use if operators
     signed but lack permission.
     """
-    signed = valid_operators(context.ledger, context.signers, context.validity_time)
+    signed = verified_signing_operators(
+        context.ledger, context.signers, context.key_expiry_check_time
+    )
     if isinstance(signed, Refused):
         return signed
     if context.was_accepted or context.ledger.trust is None:
@@ -101,7 +107,9 @@ def authorise(context: VerificationInput, covers: ScopeCheck, problem: str) -> R
     return Refused(reason="out-of-scope", problem=problem)
 
 
-def signers_cover(ledger: Ledger, scope: str, signers: Iterable[str], covers: ScopeCheck) -> bool:
+def signers_still_authorised(
+    ledger: Ledger, scope: str, signers: Iterable[str], covers: OperatorScopeCheck
+) -> bool:
     """Return whether the signers of an accepted document are still authorised.
 
     ``scope`` is the document's; only an unscoped operator signs for "". The fleet may have
@@ -115,14 +123,14 @@ def signers_cover(ledger: Ledger, scope: str, signers: Iterable[str], covers: Sc
     return bool(granted) and sum(granted) >= min(threshold, len(granted))
 
 
-def covers_device(scope: Scope, site: str, labels: Mapping[str, str]) -> bool:
+def scope_covers_device(scope: Scope, site: str, labels: Mapping[str, str]) -> bool:
     """Return whether an operator's permission scope includes a device's site and labels."""
     if scope.sites and site not in scope.sites:
         return False
     return scope.labels.items() <= labels.items()
 
 
-def covers_workload(scope: Scope, workload: Workload) -> bool:
+def scope_covers_workload(scope: Scope, workload: Workload) -> bool:
     """Return whether a workload can run only on devices in an operator's permission scope."""
     if scope.sites and not (workload.sites and frozenset(workload.sites) <= frozenset(scope.sites)):
         return False
@@ -133,7 +141,7 @@ def covers_workload(scope: Scope, workload: Workload) -> bool:
     return scope.labels.items() <= required.items()
 
 
-def covers_name(scope: Scope, owner: str | None, name: str) -> bool:
+def may_sign_for_scope(scope: Scope, owner: str | None, name: str) -> bool:
     """Return whether an operator with ``scope`` may sign a document for scope ``name``.
 
     ``owner`` is the permission scope that owns the document now, or None if there is none. A
@@ -142,7 +150,7 @@ def covers_name(scope: Scope, owner: str | None, name: str) -> bool:
     return not scope.name or (scope.name == name and owner in {None, name})
 
 
-def is_fleet_wide(scope: Scope) -> bool:
+def is_fleet_wide_scope(scope: Scope) -> bool:
     """Return whether an operator's permissions cover the whole fleet (an unnamed scope)."""
     return not scope.name
 
@@ -160,7 +168,7 @@ def _too_few(
         problem = f"operator key {expired.name!r} expired on {expiry}; today is {today}"
         advice = "renew the key with the fleet's root key, unless this clock is wrong"
         return Refused(reason="expired", problem=f"{problem}: {advice}")
-    return not_authorised(f"{trust.operator_threshold} operators must sign")
+    return unauthorised_rejection(f"{trust.operator_threshold} operators must sign")
 
 
 def _format_date(at: float) -> str:

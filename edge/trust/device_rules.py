@@ -23,7 +23,7 @@ from edge.text_utils import pluralise
 from edge.trust import authority
 from edge.trust.ledger import Enrolled
 from edge.trust.rule_input import VerificationInput, VerificationRule
-from edge.trust.verdict import Refused, not_authorised
+from edge.trust.verdict import Refused, unauthorised_rejection
 
 READ_ONLY_CLIENT_PREFIX = "view."
 """The subject prefix of read-only certificates; no device name contains a dot."""
@@ -40,7 +40,7 @@ def device_id(sign_key: str) -> DeviceId:
     return DeviceId(f"d-{digest[:DEVICE_ID_DIGITS]}")
 
 
-def verify_member(context: VerificationInput) -> Refused | None:
+def verify_device_enrolment(context: VerificationInput) -> Refused | None:
     """Verify a device's enrolment record against its chain of signatures.
 
     The chain is: fleet root key → operator → join token → join key and device key.
@@ -48,7 +48,7 @@ def verify_member(context: VerificationInput) -> Refused | None:
     document = cast("Member", context.document)
     ledger = context.ledger
     refused = _check_any_member(context, document)
-    if refused or context.is_known:
+    if refused or context.matches_newest_accepted:
         return refused
     if ledger.is_hidden("revocation"):
         problem = "the newest revocation list was seen before, but is now missing"
@@ -74,13 +74,13 @@ def _check_member_limit(context: VerificationInput) -> Refused | None:
 def _check_any_member(context: VerificationInput, document: Member) -> Refused | None:
     """Apply the checks that both new and known enrolment records must pass."""
     ledger = context.ledger
-    if ledger.is_revoked(document.device) and not context.is_replay:
+    if ledger.is_revoked(document.device) and not context.is_reloaded_from_storage:
         return Refused(reason="revoked", problem=f"{document.name} was revoked")
     if refused := _check_name_is_free(context, document):
         return refused
     if document.keys.sign not in context.signers:
-        return not_authorised("the enrolment record is not signed by the device")
-    if document.voucher not in ledger.vouchers and not context.is_replay:
+        return unauthorised_rejection("the enrolment record is not signed by the device")
+    if document.voucher not in ledger.vouchers and not context.is_reloaded_from_storage:
         problem = f"no operator of this fleet signed join token {document.voucher}"
         return Refused(reason="unknown-voucher", problem=problem)
     return None
@@ -97,7 +97,11 @@ def _check_name_is_free(context: VerificationInput, document: Member) -> Refused
     is_successor = voucher is not None and voucher.replaces == name
     if holder == document.device or (is_successor and ledger.is_revoked(holder)):
         return None
-    if context.is_replay and ledger.revocation and _is_listed(ledger.revocation, document):
+    if (
+        context.is_reloaded_from_storage
+        and ledger.revocation
+        and _is_listed(ledger.revocation, document)
+    ):
         return None  # it had the name before
     problem = f"the name {name!r} belongs to {holder}"
     advice = f"create its token with `edgectl token create --replaces {name}`"
@@ -121,22 +125,22 @@ def _check_member_update(context: VerificationInput, before: Enrolled) -> Refuse
         problem = "a device cannot change its name or its join token"
         return Refused(reason="wrong-member", problem=problem)
     if before.member.keys.sign not in context.signers:
-        return not_authorised("the key change is not signed by the device's previous key")
+        return unauthorised_rejection("the key change is not signed by the device's previous key")
     return None
 
 
 def _check_new_member(context: VerificationInput, voucher: Voucher | None) -> Refused | None:
     """Verify a new enrolment; when reloading from disk, its join token may be damaged."""
     document = cast("Member", context.document)
-    if context.is_replay and document.version > 1:
+    if context.is_reloaded_from_storage and document.version > 1:
         return None  # the earlier versions, which had the chain, were not stored
     if document.device != device_id(document.keys.sign):
         return Refused(reason="wrong-device", problem="the device id does not match its key")
     if voucher is None:
         return None
     if voucher.key not in context.signers:
-        return not_authorised("the enrolment record is not signed by the join token's key")
-    if context.is_replay:
+        return unauthorised_rejection("the enrolment record is not signed by the join token's key")
+    if context.is_reloaded_from_storage:
         return None
     return _voucher_refusal(context, voucher) or _check_reserved_name(context, document)
 
@@ -165,7 +169,7 @@ def _voucher_refusal(context: VerificationInput, voucher: Voucher) -> Refused | 
         problem = "the join token is expired or not yet valid"
         return Refused(reason="voucher-closed", problem=problem)
     signers = ledger.signed.get(voucher.stream, frozenset())
-    if isinstance(authority.valid_operators(ledger, signers, context.time), Refused):
+    if isinstance(authority.verified_signing_operators(ledger, signers, context.time), Refused):
         problem = "the join token's signer is no longer authorised: create a new one"
         return Refused(reason="voucher-closed", problem=problem)
     if len(ledger.uses.get(voucher.id, ())) >= voucher.uses:
@@ -182,7 +186,7 @@ def _weak_key(document: Member) -> Refused | None:
     return Refused(reason="malformed", problem="one of the device's keys is insecure")
 
 
-def verify_report(context: VerificationInput) -> Refused | None:
+def verify_status_report(context: VerificationInput) -> Refused | None:
     """Verify that a status report is signed by the key that its device enrolled with."""
     document = cast("Report", context.document)
     return _from_device(context, document.device, document.node)
@@ -197,16 +201,16 @@ def verify_certificate_request(context: VerificationInput) -> Refused | None:
     if not document.subject.startswith(READ_ONLY_CLIENT_PREFIX):
         device = context.ledger.names.get(document.subject, "")
         return _from_device(context, device, document.subject)
-    signed = authority.valid_operators(context.ledger, context.signers, context.now)
+    signed = authority.verified_signing_operators(context.ledger, context.signers, context.now)
     if isinstance(signed, Refused):
         return signed
-    if any(authority.is_fleet_wide(each.scope) for each in signed):
+    if any(authority.is_fleet_wide_scope(each.scope) for each in signed):
         return None
     problem = "only a fleet-wide operator may request a read-only certificate"
     return Refused(reason="out-of-scope", problem=problem)
 
 
-def verify_assignment(context: VerificationInput) -> Refused | None:
+def verify_replica_assignment(context: VerificationInput) -> Refused | None:
     """Verify that a replica assignment is for this device and from the current hub."""
     document = cast("Assignment", context.document)
     enrolled = context.ledger.members.get(document.device)
@@ -216,7 +220,7 @@ def verify_assignment(context: VerificationInput) -> Refused | None:
     return _from_hub(context, document.generation)
 
 
-def verify_plan(context: VerificationInput) -> Refused | None:
+def verify_failover_plan(context: VerificationInput) -> Refused | None:
     """Verify a site's failover plan from the hub; a device accepts only its own site's."""
     document = cast("Plan", context.document)
     ledger = context.ledger
@@ -234,14 +238,14 @@ def verify_plan(context: VerificationInput) -> Refused | None:
     return _from_hub(context, document.generation)
 
 
-def verify_beacon(context: VerificationInput) -> Refused | None:
+def verify_hub_heartbeat(context: VerificationInput) -> Refused | None:
     """Verify that a hub heartbeat is signed by the current hub."""
     return _from_hub(context, cast("Beacon", context.document).generation)
 
 
 def _from_hub(context: VerificationInput, generation: int) -> Refused | None:
     if not authority.is_signed_by_hub(context):
-        return not_authorised("the document is not signed by a hub of this fleet")
+        return unauthorised_rejection("the document is not signed by a hub of this fleet")
     trusted = context.ledger.trust
     if context.was_accepted or (trusted and generation == trusted.generation):
         return None
@@ -257,17 +261,17 @@ def _from_device(context: VerificationInput, device: str, name: str) -> Refused 
     if context.ledger.is_revoked(device):
         return Refused(reason="revoked", problem=f"{name} was revoked")
     if enrolled.member.keys.sign not in context.signers:
-        return not_authorised(f"the document is not signed by {name}")
+        return unauthorised_rejection(f"the document is not signed by {name}")
     return None
 
 
 RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(
     {
-        Member: verify_member,
-        Report: verify_report,
+        Member: verify_device_enrolment,
+        Report: verify_status_report,
         CertificateRequest: verify_certificate_request,
-        Assignment: verify_assignment,
-        Plan: verify_plan,
-        Beacon: verify_beacon,
+        Assignment: verify_replica_assignment,
+        Plan: verify_failover_plan,
+        Beacon: verify_hub_heartbeat,
     }
 )

@@ -31,7 +31,7 @@ _RUN = re.compile(r"/var/run(?=/|$)")  # a link to /run since 2011
 _PROCESS = re.compile(r"/proc/(?:\d+|self|thread-self)/(?:task|root|cwd|exe|fd|map_files)(?:/|$)")
 """Links in /proc into a process's view, through which any file can be reached."""
 PROC_FOLDER = "/proc"
-PATH_SHOWN_MAX = 64  # characters of a path in a message
+PATH_DISPLAY_LENGTH_MAX = 64  # characters of a path in a message
 ProtectedFolderLookup = Callable[[str], str]
 """Maps a host path to the protected folder that contains it, or ""."""
 _ADVICE = (
@@ -43,7 +43,7 @@ _ADVICE = (
 def protected_folder_of(path: str, folders: Iterable[str] = PROTECTED_FOLDERS) -> str:
     """Return the protected folder that is or contains a path, or ""."""
     name = normalise_path(path)
-    matches = (each for each in folders if is_within(name, each))
+    matches = (each for each in folders if is_path_within_folder(name, each))
     return PROC_FOLDER if _PROCESS.match(name) else next(matches, "")
 
 
@@ -52,7 +52,7 @@ def normalise_path(path: str) -> str:
     return _RUN.sub("/run", posixpath.normpath(f"/{path.lstrip('/')}"), count=1)
 
 
-def is_within(path: str, folder: str) -> bool:
+def is_path_within_folder(path: str, folder: str) -> bool:
     """Return whether a path is the folder itself or inside it."""
     return path == folder or path.startswith(f"{folder.rstrip('/')}/")
 
@@ -108,7 +108,7 @@ def _explain(workload: str, source: str, folder: str) -> str:
 
 
 def _short(text: str) -> str:
-    return repr(text[:PATH_SHOWN_MAX])
+    return repr(text[:PATH_DISPLAY_LENGTH_MAX])
 
 
 def _host_requests(workload: Workload) -> Iterator[str]:

@@ -41,7 +41,7 @@ class HubKeys:
         return sealing.to_text(self.sign + self.ca)
 
 
-def parse(text: str) -> HubKeys:
+def parse_hub_keys(text: str) -> HubKeys:
     """Parse `HubKeys.text`; raise `TrustError` for anything else."""
     try:
         return _split(sealing.from_text(text))
@@ -49,13 +49,13 @@ def parse(text: str) -> HubKeys:
         raise _unusable() from error
 
 
-def seal(keys: HubKeys, root: KeySet) -> str:
+def encrypt_hub_key_backup(keys: HubKeys, root: KeySet) -> str:
     """Encrypt the hub's private keys to each of the fleet's root keys; return PEM."""
     boxes = (sealing.seal(sealing.exchange_of(each), keys.sign + keys.ca) for each in root.keys)
     return "".join(f"{PEM_BEGIN}{base64.encodebytes(each).decode()}{PEM_END}" for each in boxes)
 
 
-def unseal(text: str, root: Opener) -> HubKeys | None:
+def decrypt_hub_key_backup(text: str, root: Opener) -> HubKeys | None:
     """Decrypt the hub key backup in PEM text (`Trust.ca`); return None if there is none.
 
     Raises `TrustError` if this root key cannot decrypt them.
@@ -77,7 +77,7 @@ def ca_certificate(text: str) -> str:
     return text.partition(PEM_BEGIN)[0]
 
 
-def has_sealed_keys(text: str) -> bool:
+def has_hub_key_backup(text: str) -> bool:
     """Return whether PEM text (`Trust.ca`) contains the encrypted backup of the hub's keys."""
     return PEM_BEGIN in text
 

@@ -23,7 +23,11 @@ from edge.trust.verdict import Accepted, Known, Refused, Verdict
 CLOCK_SKEW_MAX = 86_400.0
 """Seconds that a signer's clock may be ahead: enough for any time zone taken as UTC."""
 RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(
-    {documents.Trust: root_rules.verify_trust, **operator_rules.RULES, **device_rules.RULES}
+    {
+        documents.Trust: root_rules.verify_trust_document,
+        **operator_rules.RULES,
+        **device_rules.RULES,
+    }
 )
 
 
@@ -47,7 +51,7 @@ def judge(data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = Fal
     if refused := _refusal(context):
         kind = documents.kind_of(type(document))
         return Refused(reason=refused.reason, problem=refused.problem, kind=kind)
-    verdict = Known if context.is_known else Accepted
+    verdict = Known if context.matches_newest_accepted else Accepted
     return verdict(document=document, digest=digest, envelope=data, signers=signers)
 
 
@@ -66,7 +70,7 @@ def _refusal(context: VerificationInput) -> Refused | None:
     head = ledger.head(document.stream)
     if head is None and context.now is None:
         return None  # from local storage: it got here in steps within the limit
-    return versions.check_version(document, context.digest, head)
+    return versions.check_document_version(document, context.digest, head)
 
 
 def _future_dated(context: VerificationInput) -> Refused | None:

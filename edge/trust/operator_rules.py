@@ -25,7 +25,7 @@ from edge.model import Workload
 from edge.names import is_label
 from edge.rollout import waves, windows
 from edge.trust import authority, host_access
-from edge.trust.authority import ScopeCheck
+from edge.trust.authority import OperatorScopeCheck
 from edge.trust.ledger import Enrolled
 from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Refused
@@ -37,7 +37,7 @@ def verify_revocation(context: VerificationInput) -> Refused | None:
     """Verify a revocation list: it needs a fleet-wide operator, and may only add entries."""
     document = cast("Revocation", context.document)  # the rule table pairs kind and rule
     problem = "only a fleet-wide operator may revoke devices or join tokens"
-    refused = authority.authorise(context, authority.is_fleet_wide, problem)
+    refused = authority.authorise_document(context, authority.is_fleet_wide_scope, problem)
     before = context.ledger.revocation
     if refused or context.was_accepted or before is None:
         return refused
@@ -48,7 +48,7 @@ def verify_revocation(context: VerificationInput) -> Refused | None:
     return None if is_superset else Refused(reason="rolled-back", problem="it drops entries")
 
 
-def verify_voucher(context: VerificationInput) -> Refused | None:
+def verify_join_token(context: VerificationInput) -> Refused | None:
     """Verify a join token: its signer has permission, and its time window is valid.
 
     A device that the hub forgot may resubmit its token even if the signer is no longer authorised.
@@ -60,11 +60,11 @@ def verify_voucher(context: VerificationInput) -> Refused | None:
     if document.closes_at <= document.opens_at:
         return Refused(reason="malformed", problem="the join token expires before it becomes valid")
     reach = _devices_check(document.scope, (document.site, document.labels))
-    refused = authority.authorise(context, reach, _device_scope_problem(document.site))
+    refused = authority.authorise_document(context, reach, _device_scope_problem(document.site))
     return refused or _check_labels(document.labels)
 
 
-def verify_node(context: VerificationInput) -> Refused | None:
+def verify_device_approval(context: VerificationInput) -> Refused | None:
     """Verify an operator's approval and labels for an enrolled device.
 
     The operator's scope must cover the device both before *and* after the change, or an operator
@@ -73,17 +73,17 @@ def verify_node(context: VerificationInput) -> Refused | None:
     """
     document = cast("Node", context.document)
     reach = _node_scope_check(context, document)
-    refused = authority.authorise(context, reach, _device_scope_problem(document.site))
+    refused = authority.authorise_document(context, reach, _device_scope_problem(document.site))
     refused = refused or _check_labels(document.labels)
     return refused if refused or context.was_accepted else _wrong_member(context, document)
 
 
-def verify_voters(context: VerificationInput) -> Refused | None:
+def verify_lease_quorum(context: VerificationInput) -> Refused | None:
     """Verify a site's list of lease quorum members; each version changes at most one."""
     document = cast("Voters", context.document)
     reach = _devices_check(document.scope, (document.site, {}))
     problem = f"the lease quorum of site {document.site!r} is beyond the scope of the operator"
-    refused = authority.authorise(context, reach, problem)
+    refused = authority.authorise_document(context, reach, problem)
     if refused or context.was_accepted:
         return refused
     return _check_voters_site(context, document) or _check_voter_changes(context, document)
@@ -93,7 +93,7 @@ def verify_site_document(context: VerificationInput) -> Refused | None:
     """Verify a maintenance window or site settings: the signer needs access to the site."""
     document = cast("Maintenance | SiteSettings", context.document)
     reach = _devices_check(document.scope, (document.site, {}))
-    return authority.authorise(
+    return authority.authorise_document(
         context, reach, f"site {document.site!r} is beyond the scope of the operator"
     )
 
@@ -107,30 +107,30 @@ def verify_deployment(context: VerificationInput) -> Refused | None:
     if problem := _rollout_problem(document):
         return Refused(reason="malformed", problem=problem)
     owns = _owns(context, document.stream, document.scope)
-    refused = authority.authorise(context, owns, _ownership_problem(document.stream))
+    refused = authority.authorise_document(context, owns, _ownership_problem(document.stream))
     if not (refused or context.was_accepted or context.is_held):
         refused = host_access.check_protected_mounts(document)
     for workload in document.workloads:
-        covers = partial(authority.covers_workload, workload=workload)
+        covers = partial(authority.scope_covers_workload, workload=workload)
         beyond = f"workload {workload.name!r} could run on devices beyond the scope of the operator"
         reach = _both(owns, covers)
-        refused = refused or authority.authorise(context, reach, beyond)
+        refused = refused or authority.authorise_document(context, reach, beyond)
         refused = refused or _host_problem(context, reach, workload)
     return refused
 
 
-def verify_tombstone(context: VerificationInput) -> Refused | None:
+def verify_deployment_deletion(context: VerificationInput) -> Refused | None:
     """Verify a deletion: an operator who may deploy under a name may delete it."""
     document = cast("Tombstone", context.document)
     owns = _owns(context, document.stream, document.scope)
-    return authority.authorise(context, owns, _ownership_problem(document.stream))
+    return authority.authorise_document(context, owns, _ownership_problem(document.stream))
 
 
-def verify_control(context: VerificationInput) -> Refused | None:
+def verify_rollout_command(context: VerificationInput) -> Refused | None:
     """Verify a rollout command: it needs the same permissions as the deployment."""
     document = cast("Control", context.document)
     owns = _owns(context, f"deployment/{document.name}", document.scope)
-    return authority.authorise(context, owns, _ownership_problem(document.stream))
+    return authority.authorise_document(context, owns, _ownership_problem(document.stream))
 
 
 def verify_secret(context: VerificationInput) -> Refused | None:
@@ -142,13 +142,13 @@ def verify_secret(context: VerificationInput) -> Refused | None:
     owner = f"deployment/{document.name.partition('/')[0]}"
     stream = owner if context.ledger.owner(owner) is not None else document.stream
     owns = _owns(context, stream, document.scope)
-    refused = authority.authorise(context, owns, _ownership_problem(document.name))
+    refused = authority.authorise_document(context, owns, _ownership_problem(document.name))
     if refused or context.ledger.me in {"", document.recipient}:
         return refused
     return Refused(reason="wrong-recipient", problem=f"it is for {document.recipient}")
 
 
-def verify_integration(context: VerificationInput) -> Refused | None:
+def verify_monitoring_integration(context: VerificationInput) -> Refused | None:
     """Verify a monitoring integration: it needs a fleet-wide operator, and is for the hub."""
     if context.ledger.me:
         return Refused(
@@ -156,17 +156,17 @@ def verify_integration(context: VerificationInput) -> Refused | None:
             problem="only the hub accepts monitoring integration documents, not a device",
         )
     problem = "only a fleet-wide operator may add an integration, which can read all sites"
-    return authority.authorise(context, authority.is_fleet_wide, problem)
+    return authority.authorise_document(context, authority.is_fleet_wide_scope, problem)
 
 
 def _host_problem(
-    context: VerificationInput, reach: ScopeCheck, workload: Workload
+    context: VerificationInput, reach: OperatorScopeCheck, workload: Workload
 ) -> Refused | None:
     """Reject a workload that needs host access which its signers do not have."""
     problem = "" if context.is_held else host_access.host_access_problem(workload)
     if not problem:
         return None
-    return authority.authorise(context, _both(reach, host_access.has_host_access), problem)
+    return authority.authorise_document(context, _both(reach, host_access.has_host_access), problem)
 
 
 def _rollout_problem(document: Deployment) -> str:
@@ -209,13 +209,13 @@ def _check_voter_changes(context: VerificationInput, document: Voters) -> Refuse
     return Refused(reason="out-of-limits", problem=problem)
 
 
-def _node_scope_check(context: VerificationInput, document: Node) -> ScopeCheck:
+def _node_scope_check(context: VerificationInput, document: Node) -> OperatorScopeCheck:
     after = (document.site, document.labels)
     if context.ledger.me not in {"", document.device}:
         return _devices_check(document.scope, after)
     before = context.ledger.word_on(document.device)
     if before is None:
-        return authority.is_fleet_wide
+        return authority.is_fleet_wide_scope
     return _devices_check(document.scope, (before.site, before.labels), after)
 
 
@@ -240,17 +240,19 @@ def _approves_member(context: VerificationInput, document: Node, enrolled: Enrol
     return enrolled.digest == document.member or is_later
 
 
-def _devices_check(name: str, *devices: SiteAndLabels) -> ScopeCheck:
+def _devices_check(name: str, *devices: SiteAndLabels) -> OperatorScopeCheck:
     """Return the check that a scope may sign as ``name`` and covers all these devices."""
-    may_sign = partial(authority.covers_name, owner=None, name=name)
-    return _both(may_sign, lambda scope: all(authority.covers_device(scope, *e) for e in devices))
+    may_sign = partial(authority.may_sign_for_scope, owner=None, name=name)
+    return _both(
+        may_sign, lambda scope: all(authority.scope_covers_device(scope, *e) for e in devices)
+    )
 
 
-def _owns(context: VerificationInput, stream: str, name: str) -> ScopeCheck:
-    return partial(authority.covers_name, owner=context.ledger.owner(stream), name=name)
+def _owns(context: VerificationInput, stream: str, name: str) -> OperatorScopeCheck:
+    return partial(authority.may_sign_for_scope, owner=context.ledger.owner(stream), name=name)
 
 
-def _both(first: ScopeCheck, second: ScopeCheck) -> ScopeCheck:
+def _both(first: OperatorScopeCheck, second: OperatorScopeCheck) -> OperatorScopeCheck:
     return lambda scope: first(scope) and second(scope)
 
 
@@ -273,15 +275,15 @@ def _ownership_problem(stream: str) -> str:
 RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(
     {
         Revocation: verify_revocation,
-        Voucher: verify_voucher,
-        Node: verify_node,
-        Voters: verify_voters,
+        Voucher: verify_join_token,
+        Node: verify_device_approval,
+        Voters: verify_lease_quorum,
         Maintenance: verify_site_document,
         SiteSettings: verify_site_document,
         Deployment: verify_deployment,
-        Tombstone: verify_tombstone,
-        Control: verify_control,
+        Tombstone: verify_deployment_deletion,
+        Control: verify_rollout_command,
         Secret: verify_secret,
-        Integration: verify_integration,
+        Integration: verify_monitoring_integration,
     }
 )

@@ -13,23 +13,25 @@ from edge.names import is_label
 from edge.trust import authority
 from edge.trust.ledger import Ledger, root_fingerprint
 from edge.trust.rule_input import VerificationInput
-from edge.trust.verdict import Refused, not_authorised
+from edge.trust.verdict import Refused, unauthorised_rejection
 from edge.trust.versions import VERSION_JUMP_MAX
 
 
-def verify_trust(context: VerificationInput) -> Refused | None:
+def verify_trust_document(context: VerificationInput) -> Refused | None:
     """Verify an update of the fleet's list of authorised keys against the previous version.
 
     The first version is verified against the expected fingerprint of the root keys.
     """
     document = cast("Trust", context.document)
     current = context.ledger.trust
-    if not authority.meets_threshold(document.root, context.signers):
-        return not_authorised("the fleet's key list is not signed by the root keys that it names")
+    if not authority.meets_signature_threshold(document.root, context.signers):
+        return unauthorised_rejection(
+            "the fleet's key list is not signed by the root keys that it names"
+        )
     if current is None:
         return _check_anchor(document, context.ledger) or _check_plausible(document, 0)
-    if not authority.meets_threshold(current.root, context.signers):
-        return not_authorised("the fleet's key list is not signed by the current root keys")
+    if not authority.meets_signature_threshold(current.root, context.signers):
+        return unauthorised_rejection("the fleet's key list is not signed by the current root keys")
     if document.generation < current.generation:
         return Refused(
             reason="rolled-back", problem="the fleet's key list goes back to an earlier hub"
@@ -43,7 +45,7 @@ def _check_anchor(document: Trust, ledger: Ledger) -> Refused | None:
     problem = (
         f"the root key fingerprint is {root_fingerprint(document.root)}, expected {ledger.anchor}"
     )
-    return not_authorised(problem)
+    return unauthorised_rejection(problem)
 
 
 def _check_plausible(document: Trust, generation: int) -> Refused | None:

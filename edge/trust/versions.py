@@ -24,7 +24,7 @@ Root resets them by raising the generation.
 """
 
 
-def check_version(document: Document, digest: str, head: Head | None) -> Refused | None:
+def check_document_version(document: Document, digest: str, head: Head | None) -> Refused | None:
     """Return why a document's version is rejected, or None if it is new or known."""
     counter = document.counter
     held = head.counter if head else (0,) * len(counter)

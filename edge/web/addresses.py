@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from queue import Empty, SimpleQueue
 
-ATTEMPT_DELAY = 0.25  # seconds
+CONNECTION_ATTEMPT_DELAY = 0.25  # seconds
 
 
 def resolve(host: str, port: int) -> tuple[str, ...]:
@@ -22,7 +22,7 @@ def resolve(host: str, port: int) -> tuple[str, ...]:
     return unique if len(unique) > 1 else (host,)
 
 
-def connect_first(
+def connect_to_first_reachable(
     addresses: Sequence[str], connect: Callable[[str], socket.socket]
 ) -> socket.socket:
     """Return the first connection to succeed, or raise the most useful error."""
@@ -45,7 +45,7 @@ def connect_first(
         if untried:
             threading.Thread(target=attempt, args=(untried.pop(0),), daemon=True).start()
         with suppress(Empty):
-            result = results.get(timeout=ATTEMPT_DELAY if untried else None)
+            result = results.get(timeout=CONNECTION_ATTEMPT_DELAY if untried else None)
             if not isinstance(result, OSError):
                 return result
             errors.append(result)

@@ -1,7 +1,7 @@
 """The HTTP client for hubs, registries and webhooks, built on `http.client`.
 
 A socket timeout restarts with each read, so a server that sends a byte now and then
-could block a caller for hours. There are two remedies. `TimedResponse` applies the
+could block a caller for hours. There are two remedies. `DeadlineHttpResponse` applies the
 timeout to the whole response and extends it as data arrives, so that a long response
 may come over a slow link. `deadline` puts a fixed limit on a whole connection.
 """
@@ -42,7 +42,7 @@ class ByteSource(Protocol):
         """Release the socket."""
 
 
-class TimedReader(io.RawIOBase):
+class DeadlineReader(io.RawIOBase):
     """Reads from a stream, and raises `TimeoutError` once its deadline has passed."""
 
     def __init__(
@@ -82,21 +82,21 @@ class TimedReader(io.RawIOBase):
         super().close()
 
 
-class TimedResponse(http.client.HTTPResponse):
+class DeadlineHttpResponse(http.client.HTTPResponse):
     """An HTTP response to which the socket's timeout applies as a whole."""
 
     def __init__(self, sock: socket.socket, debuglevel: int = 0, method: str | None = None) -> None:
         """Start the timeout; the request has just been sent."""
         super().__init__(sock, debuglevel, method)
-        self.reader: TimedReader | None = None
+        self.reader: DeadlineReader | None = None
         if (timeout := sock.gettimeout()) is not None:
-            self.reader = TimedReader(self.fp.detach(), sock.settimeout, timeout)
+            self.reader = DeadlineReader(self.fp.detach(), sock.settimeout, timeout)
             self.fp = io.BufferedReader(self.reader)
 
 
 def use_idle_timeout(response: http.client.HTTPResponse, seconds: float) -> None:
     """Let the rest of a response take any time, unless it stalls for ``seconds``."""
-    if isinstance(response, TimedResponse) and response.reader is not None:
+    if isinstance(response, DeadlineHttpResponse) and response.reader is not None:
         response.reader.use_idle_timeout(seconds)
 
 
@@ -150,7 +150,7 @@ def read_body(response: http.client.HTTPResponse, limit: int, server: object) ->
 
 
 @contextmanager
-def deadline(sock: socket.socket, seconds: float) -> Iterator[None]:
+def connection_deadline(sock: socket.socket, seconds: float) -> Iterator[None]:
     """Shut a connection down after ``seconds``, however much data still arrives."""
     expired = threading.Event()
     # A duplicate: TLS takes over the original, and its `shutdown` drops to plain text.
@@ -176,7 +176,7 @@ def deadline(sock: socket.socket, seconds: float) -> Iterator[None]:
 
 
 @contextmanager
-def as_trust_error(server: object) -> Iterator[None]:
+def translate_certificate_errors(server: object) -> Iterator[None]:
     """Raise `TrustError` if the server's certificate fails verification."""
     try:
         yield
@@ -186,7 +186,7 @@ def as_trust_error(server: object) -> Iterator[None]:
 
 
 @contextmanager
-def as_unreachable(problem: str, *also: type[Exception]) -> Iterator[None]:
+def translate_network_errors(problem: str, *also: type[Exception]) -> Iterator[None]:
     """Raise `Unreachable` for network errors, and for the error types in ``also``."""
     caught: tuple[type[Exception], ...] = (*NETWORK_ERRORS, *also)
     try:

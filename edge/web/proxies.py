@@ -27,7 +27,7 @@ class Proxy(msgspec.Struct, frozen=True, kw_only=True):
     headers: Mapping[str, str]
 
 
-def choose(scheme: str, host: str, port: int, environment: Mapping[str, str]) -> Proxy | None:
+def choose_proxy(scheme: str, host: str, port: int, environment: Mapping[str, str]) -> Proxy | None:
     """Return the proxy for a server, or None for a direct connection.
 
     Raises `ConfigError` if the variable is not an HTTP proxy URL.

@@ -7,13 +7,13 @@ the rules therefore use its last reported disk space and clock skew.
 from collections.abc import Iterator
 
 from edge import placement
-from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND, disk_advice
+from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND, low_disk_space_advice
 from edge.model import WELL
 from edge.names import deployment_of
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from edge.units import DAY, MIB
 from hub.alerts.inputs import AlertInput
-from hub.alerts.models import AlertFinding
+from hub.alerts.models import DetectedProblem
 from hub.fleet.devices import DeviceStatus
 
 DEVICE_DOWN_ALERT_DELAYS = {"dead": 60.0, "offline": 300.0}
@@ -37,11 +37,11 @@ CLOCK_ALERT_DELAY = 600.0
 """Seconds. NTP needs time after a boot without a battery-backed clock."""
 
 
-def check_devices_down(snapshot: AlertInput) -> Iterator[AlertFinding]:
+def check_devices_down(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield unreachable devices whose replicas are not known to run elsewhere."""
     running = _running_slots(snapshot)
-    for device in snapshot.members:
-        link = snapshot.connectivity(device)
+    for device in snapshot.approved_devices:
+        link = snapshot.device_connectivity(device)
         assignment = snapshot.view.assignments.get(device.device)
         if (
             link.state not in DEVICE_DOWN_ALERT_DELAYS
@@ -55,20 +55,20 @@ def check_devices_down(snapshot: AlertInput) -> Iterator[AlertFinding]:
         if not lost:
             continue
         state = "is dead" if link.state == "dead" else "is unreachable"
-        yield AlertFinding(
+        yield DetectedProblem(
             kind="device-gone",
             subject=device.name,
             site=device.site,
-            text=f"{device.name} {state}, and no other device runs {join_some(lost)}",
+            text=f"{device.name} {state}, and no other device runs {join_truncated(lost)}",
             advice=f"edgectl describe node {device.name}",
             delay=DEVICE_DOWN_ALERT_DELAYS[link.state],
         )
 
 
-def check_unschedulable(snapshot: AlertInput) -> Iterator[AlertFinding]:
+def check_unschedulable(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield replicas that cannot be scheduled on any device."""
     for replica in snapshot.view.placement.unplaced:
-        yield AlertFinding(
+        yield DetectedProblem(
             kind="work-unplaced",
             subject=replica.slot,
             text=placement.explain(replica),
@@ -77,11 +77,11 @@ def check_unschedulable(snapshot: AlertInput) -> Iterator[AlertFinding]:
         )
 
 
-def check_data_left_behind(snapshot: AlertInput) -> Iterator[AlertFinding]:
+def check_data_left_behind(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield replicas that run on a different device than their volume."""
     for volume in snapshot.view.left_behind:
         device = snapshot.view.statuses.get(volume.node)
-        yield AlertFinding(
+        yield DetectedProblem(
             kind="data-left-behind",
             subject=volume.slot,
             site=device.site if device else "",
@@ -90,9 +90,9 @@ def check_data_left_behind(snapshot: AlertInput) -> Iterator[AlertFinding]:
         )
 
 
-def check_disk_space(snapshot: AlertInput) -> Iterator[AlertFinding]:
+def check_disk_space(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield devices that are low on disk space."""
-    for device in snapshot.members:
+    for device in snapshot.approved_devices:
         facts = device.latest.facts if device.latest else None
         if facts is None or not facts.disk_total:
             continue
@@ -103,22 +103,22 @@ def check_disk_space(snapshot: AlertInput) -> Iterator[AlertFinding]:
         if facts.disk >= low * DISK_ALERT_HYSTERESIS:
             continue
         name, free = device.name, facts.disk // MIB
-        yield AlertFinding(
+        yield DetectedProblem(
             kind="disk-filling",
             subject=name,
             site=device.site,
             text=f"the disk of {name} has {free} of {facts.disk_total // MIB} MiB left",
-            advice=disk_advice(name),
+            advice=low_disk_space_advice(name),
             only_sustains=facts.disk >= low or not device.is_reporting,
         )
 
 
-def check_flapping(snapshot: AlertInput) -> Iterator[AlertFinding]:
+def check_flapping(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield devices that keep reconnecting and replicas that keep restarting."""
-    for device in snapshot.members:
+    for device in snapshot.approved_devices:
         count = snapshot.reconnects.get(device.name, 0)
         if count:
-            yield AlertFinding(
+            yield DetectedProblem(
                 kind="flapping",
                 subject=device.name,
                 site=device.site,
@@ -129,13 +129,13 @@ def check_flapping(snapshot: AlertInput) -> Iterator[AlertFinding]:
         yield from _restarting_replicas(snapshot, device)
 
 
-def _restarting_replicas(snapshot: AlertInput, device: DeviceStatus) -> Iterator[AlertFinding]:
+def _restarting_replicas(snapshot: AlertInput, device: DeviceStatus) -> Iterator[DetectedProblem]:
     report = device.latest.report if device.latest else None
     for replica in report.replicas if report else ():
         subject = f"{replica.slot} on {device.name}"
         count = snapshot.restarts.get(subject, 0)
         if count:
-            yield AlertFinding(
+            yield DetectedProblem(
                 kind="flapping",
                 subject=subject,
                 site=device.site,
@@ -145,15 +145,15 @@ def _restarting_replicas(snapshot: AlertInput, device: DeviceStatus) -> Iterator
             )
 
 
-def check_clock_skew(snapshot: AlertInput) -> Iterator[AlertFinding]:
+def check_clock_skew(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield devices whose clock differs from the hub's."""
-    for device in snapshot.members:
+    for device in snapshot.approved_devices:
         ahead = snapshot.clock_skews.get(device.name, 0.0)
         if abs(ahead) < CLOCK_SKEW_RESOLVE_THRESHOLD:
             continue
         side, skew = "ahead" if ahead > 0 else "behind", abs(ahead)
         amount = f"{skew:.0f} s" if skew < 2 * DAY else f"{skew / DAY:.0f} days"
-        yield AlertFinding(
+        yield DetectedProblem(
             kind="clock-wrong",
             subject=device.name,
             site=device.site,
@@ -168,8 +168,9 @@ def _running_slots(snapshot: AlertInput) -> frozenset[str]:
     """Return the IDs of the replicas that run on a reachable device."""
     return frozenset(
         replica.slot
-        for device in snapshot.members
-        if device.latest and snapshot.connectivity(device).state not in DEVICE_DOWN_ALERT_DELAYS
+        for device in snapshot.approved_devices
+        if device.latest
+        and snapshot.device_connectivity(device).state not in DEVICE_DOWN_ALERT_DELAYS
         for replica in device.latest.report.replicas
         if replica.state in WELL
     )

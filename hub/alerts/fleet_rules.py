@@ -4,11 +4,11 @@ from collections.abc import Iterator
 
 from edge import health_rules
 from edge.health_rules import format_expiry
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import DAY
 from hub.alerts.inputs import AlertInput
-from hub.alerts.models import AlertFinding
+from hub.alerts.models import DetectedProblem
 from hub.keys.enrolment import IssuedCertificate
 
 MQTT_CERT_WARNING_PERIOD = 14 * DAY
@@ -16,25 +16,25 @@ DEVICE_CERT_WARNING_FRACTION = 0.25
 """Of the certificate's lifetime. Devices start renewing when a third is left."""
 PROMOTION_ALERT_DELAY = DAY
 """Seconds that a rollout may wait for promotion: the operator may be asleep."""
-ALERT_DELAY = 60.0
+FLEET_ALERT_DELAY = 60.0
 
 
-def check_certificates(snapshot: AlertInput) -> Iterator[AlertFinding]:
+def check_certificate_expiry(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield device and read-only MQTT certificates that are overdue for renewal."""
-    for device in snapshot.members:
+    for device in snapshot.approved_devices:
         newest = _newest_certificate(snapshot, device.name)
         if newest is None:
             continue
         life, left = (newest.not_after - newest.issued_at, newest.not_after - snapshot.now)
         if left < life * DEVICE_CERT_WARNING_FRACTION:
             what, where = f"the certificate of {device.name}", f"on {device.name}"
-            yield AlertFinding(
+            yield DetectedProblem(
                 kind="certificate-ending",
                 subject=device.name,
                 site=device.site,
                 text=f"{what} {format_expiry(left)}: not renewed",
                 advice=f"{where}: edge-node status, then journalctl -u edge-node",
-                delay=ALERT_DELAY,
+                delay=FLEET_ALERT_DELAY,
                 only_sustains=not device.is_reporting,  # it renews when it is back
             )
     for subject in sorted(snapshot.view.issued):
@@ -44,7 +44,7 @@ def check_certificates(snapshot: AlertInput) -> Iterator[AlertFinding]:
         left = newest.not_after - snapshot.now
         if 0.0 < left < min(MQTT_CERT_WARNING_PERIOD, (newest.not_after - newest.issued_at) / 2):
             name = subject.removeprefix(READ_ONLY_CLIENT_PREFIX)
-            yield AlertFinding(
+            yield DetectedProblem(
                 kind="certificate-ending",
                 subject=f"dashboard {name}",
                 text=f"the certificate of dashboard {name} {format_expiry(left)}",
@@ -52,13 +52,13 @@ def check_certificates(snapshot: AlertInput) -> Iterator[AlertFinding]:
             )
 
 
-def check_operator_keys(snapshot: AlertInput) -> Iterator[AlertFinding]:
+def check_operator_keys(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield operators whose key expires soon, after which they cannot sign."""
     trust = snapshot.view.ledger.trust
     for operator in trust.operators if trust else ():
         left = operator.expires_at - snapshot.now
-        if diagnosis := health_rules.check_operator_key(operator.name, left):
-            yield AlertFinding(
+        if diagnosis := health_rules.check_operator_key_expiry(operator.name, left):
+            yield DetectedProblem(
                 kind="certificate-ending",
                 subject=f"operator {operator.name}",
                 text=diagnosis.summary,
@@ -66,13 +66,13 @@ def check_operator_keys(snapshot: AlertInput) -> Iterator[AlertFinding]:
             )
 
 
-def check_rollouts(snapshot: AlertInput) -> Iterator[AlertFinding]:
+def check_stuck_rollouts(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield rollouts that need an operator to continue."""
     for name, rollout in sorted(snapshot.rollouts.items()):
         memory, stranded = rollout.step.memory, snapshot.stranded.get(name, ())
         what = f"revision {rollout.scope.version} of {name}"
         why = f": {memory.reason}" if memory.reason else ""
-        text, after = "", ALERT_DELAY
+        text, after = "", FLEET_ALERT_DELAY
         if memory.phase == "paused" and memory.paused:
             text = f"{what} is paused{why}"
         elif memory.phase == "promotable":
@@ -80,9 +80,9 @@ def check_rollouts(snapshot: AlertInput) -> Iterator[AlertFinding]:
         elif memory.phase == "failed":
             text = f"{what} failed and was rolled back{why}"
         elif stranded:
-            text = f"{what} is stuck on {join_some(stranded)}: no valid health report is left"
+            text = f"{what} is stuck on {join_truncated(stranded)}: no valid health report is left"
         if text:
-            yield AlertFinding(
+            yield DetectedProblem(
                 kind="rollout-stuck",
                 subject=name,
                 text=text,
@@ -91,10 +91,10 @@ def check_rollouts(snapshot: AlertInput) -> Iterator[AlertFinding]:
             )
 
 
-def check_secrets(snapshot: AlertInput) -> Iterator[AlertFinding]:
+def check_undecryptable_secrets(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield secrets that a workload uses but no device can decrypt."""
     ledger, sealed = snapshot.view.ledger, snapshot.view.sealed
-    available = {name for each in snapshot.members for name in sealed.get(each.device, ())}
+    available = {name for each in snapshot.approved_devices for name in sealed.get(each.device, ())}
     for deployment in sorted(ledger.deployments.values(), key=lambda each: each.name):
         names = {name for each in deployment.workloads for name in each.secrets}
         for full in sorted(f"{deployment.name}/{name}" for name in names):
@@ -103,9 +103,13 @@ def check_secrets(snapshot: AlertInput) -> Iterator[AlertFinding]:
             text = f"secret {full} is not encrypted for any device"
             advice = "edgectl secret sync"
             if full not in ledger.secrets:
-                text, advice = health_rules.missing_secret(full)
-            yield AlertFinding(
-                kind="secret-unsealed", subject=full, text=text, advice=advice, delay=ALERT_DELAY
+                text, advice = health_rules.diagnose_missing_secret(full)
+            yield DetectedProblem(
+                kind="secret-unsealed",
+                subject=full,
+                text=text,
+                advice=advice,
+                delay=FLEET_ALERT_DELAY,
             )
 
 

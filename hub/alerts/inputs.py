@@ -31,13 +31,13 @@ class AlertInput(Struct, frozen=True, kw_only=True):
     """Device name → seconds that its clock is ahead."""
     maintenance_sites: frozenset[str] = frozenset()
 
-    def connectivity(self, device: DeviceStatus) -> Connectivity:
+    def device_connectivity(self, device: DeviceStatus) -> Connectivity:
         """Return a device's connection state."""
         unknown = Connectivity(state="heard" if device.is_reporting else "offline")
         return self.view.connectivity.get(NodeName(device.name), unknown)
 
     @property
-    def members(self) -> tuple[DeviceStatus, ...]:
+    def approved_devices(self) -> tuple[DeviceStatus, ...]:
         """Return the approved devices that are not revoked, sorted by name."""
         statuses = self.view.statuses.values()
         return tuple(e for e in statuses if e.is_approved and not e.is_revoked)

@@ -1,10 +1,10 @@
 """The alert state machine: debounces, groups and resolves the problems that alert rules find.
 
-- A problem (an `AlertFinding`) must persist for its rule's delay before it starts an alert, and be
-  absent for `RESOLVE_DELAY` before it resolves. A flapping condition is therefore one alert.
-- Problems of one kind that start within `GROUP_WINDOW` of each other share an alert, however many
-  devices they affect. Later ones start a new alert, because the person who handled the first has
-  not seen them.
+- A problem (a `DetectedProblem`) must persist for its rule's delay before it starts an alert, and
+  be absent for `RESOLVE_DELAY` before it resolves. A flapping condition is therefore one alert.
+- Problems of one kind that start within `ALERT_GROUPING_WINDOW` of each other share an alert,
+  however many devices they affect. Later ones start a new alert, because the person who handled the
+  first has not seen them.
 - Notifications go out shortly after an alert starts, when its extent is known. An alert that ends
   before then notifies nobody.
 
@@ -16,12 +16,12 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct, field, structs
 
-from edge.text_utils import join_some
-from hub.alerts.models import Alert, AlertFinding, AlertKind, AlertList
+from edge.text_utils import join_truncated
+from hub.alerts.models import Alert, AlertKind, AlertList, DetectedProblem
 
 RESOLVE_DELAY = 120.0
 """Seconds without the finding before it resolves; a device reboots in one minute."""
-GROUP_WINDOW = 600.0
+ALERT_GROUPING_WINDOW = 600.0
 """Seconds within which findings count as having one cause.
 
 A broker drops a silent connection after 1.5 keepalive intervals, and those differ
@@ -31,7 +31,7 @@ NOTIFY_DELAY = 30.0
 """Seconds from the start of an alert until its notification."""
 ENDED_ALERTS_MAX = 100
 
-FindingKey = tuple[AlertKind, str]
+AlertKindAndSubject = tuple[AlertKind, str]
 GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "device-gone": (
         "devices are down or unreachable, and their replicas run nowhere else",
@@ -56,13 +56,15 @@ class AlertState(Struct, frozen=True, kw_only=True):
     """The alerts and their debounce timers, carried between evaluations."""
 
     alerts: AlertList = field(default_factory=AlertList)
-    pending_since: Mapping[FindingKey, float] = field(default_factory=dict)
+    pending_since: Mapping[AlertKindAndSubject, float] = field(default_factory=dict)
     """When each finding that has no alert yet first appeared."""
-    absent_since: Mapping[FindingKey, float] = field(default_factory=dict)
+    absent_since: Mapping[AlertKindAndSubject, float] = field(default_factory=dict)
     """When each finding of an open alert disappeared."""
 
 
-def next_alert_state(state: AlertState, findings: Iterable[AlertFinding], now: float) -> AlertState:
+def next_alert_state(
+    state: AlertState, findings: Iterable[DetectedProblem], now: float
+) -> AlertState:
     """Return the next state of all alerts, given the problems that the rules detect now."""
     current = {(each.kind, each.subject): each for each in findings}
     alerting = {(a.kind, s) for a in state.alerts.open for s in a.subjects}
@@ -90,7 +92,10 @@ def next_alert_state(state: AlertState, findings: Iterable[AlertFinding], now: f
 
 
 def _update(
-    alert: Alert, current: Mapping[FindingKey, AlertFinding], resolved: set[FindingKey], now: float
+    alert: Alert,
+    current: Mapping[AlertKindAndSubject, DetectedProblem],
+    resolved: set[AlertKindAndSubject],
+    now: float,
 ) -> Alert:
     """Update an open alert: notify when due, and end it once all its problems have resolved."""
     subjects = tuple(each for each in alert.subjects if (alert.kind, each) not in resolved)
@@ -103,7 +108,7 @@ def _update(
     return _with_summary(updated, active) if has_text else updated
 
 
-def _start_or_extend(alerts: list[Alert], due: list[AlertFinding], now: float) -> list[Alert]:
+def _start_or_extend(alerts: list[Alert], due: list[DetectedProblem], now: float) -> list[Alert]:
     """Add newly detected problems to an open alert of the same cause, or start a new alert."""
     result = list(alerts)
     for kind in dict.fromkeys(each.kind for each in due):
@@ -118,27 +123,27 @@ def _start_or_extend(alerts: list[Alert], due: list[AlertFinding], now: float) -
 
 
 def _has_same_cause(alert: Alert, kind: AlertKind, now: float) -> bool:
-    is_near = abs(now - alert.joined_at) <= GROUP_WINDOW
+    is_near = abs(now - alert.joined_at) <= ALERT_GROUPING_WINDOW
     return alert.kind == kind and not alert.ended_at and is_near
 
 
-def _add_findings(alert: Alert, findings: list[AlertFinding], now: float) -> Alert:
+def _add_findings(alert: Alert, findings: list[DetectedProblem], now: float) -> Alert:
     names = sorted({*alert.subjects, *(each.subject for each in findings)})
     sites = sorted({*alert.sites, *(each.site for each in findings if each.site)})
     extended = structs.replace(alert, subjects=tuple(names), sites=tuple(sites), joined_at=now)
     return _with_summary(extended, findings)
 
 
-def _with_summary(alert: Alert, findings: list[AlertFinding]) -> Alert:
+def _with_summary(alert: Alert, findings: list[DetectedProblem]) -> Alert:
     text, advice = summarise_alert(alert.kind, alert.subjects, findings)
     return structs.replace(alert, text=text, advice=advice)
 
 
 def summarise_alert(
-    kind: AlertKind, subjects: Sequence[str], findings: Sequence[AlertFinding]
+    kind: AlertKind, subjects: Sequence[str], findings: Sequence[DetectedProblem]
 ) -> tuple[str, str]:
     """Return an alert's summary and suggested fix, given the objects that it affects."""
     if len(subjects) == 1 and len(findings) == 1:
         return findings[0].text, findings[0].advice
     summary, advice = GROUP_SUMMARIES[kind]
-    return f"{len(subjects)} {summary}: {join_some(subjects)}", advice
+    return f"{len(subjects)} {summary}: {join_truncated(subjects)}", advice

@@ -14,7 +14,7 @@ from msgspec import Struct, field
 from edge.api.alerts import AlertRow, Alerts
 from edge.errors import StoreError
 from edge.events.details import EventFields
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from hub.alerts import inputs, lifecycle, rules
 from hub.alerts.inputs import AlertInput, WindowedCounters
 from hub.alerts.lifecycle import AlertState
@@ -24,7 +24,7 @@ from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 from hub.store.state import HubState
 
-ALERTS_META_KEY = "alerts"
+STORED_ALERTS_DB_KEY = "alerts"
 """Key of the stored alerts in the database's metadata."""
 CLOCK_OFFSET_METRIC = "clock_offset_s"
 """The device metric for how far the hub's clock is ahead of the device's."""
@@ -48,15 +48,17 @@ class AlertEvaluator(Struct, kw_only=True):
     """The alerts as last published. ``unwritten`` holds what is not yet committed."""
     unwritten: Mapping[str, str] = field(default_factory=dict)
 
-    def load(self) -> None:
+    def load_stored_alerts(self) -> None:
         """Load the stored alerts; start with none if they are corrupt."""
         try:
             stored = msgspec.json.decode(
-                self.writer.get_meta(ALERTS_META_KEY) or "{}", type=AlertList
+                self.writer.get_db_metadata(STORED_ALERTS_DB_KEY) or "{}", type=AlertList
             )
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
             self.writer.emit_event(
-                "damaged", ALERTS_META_KEY, "cannot read stored alerts; starting with no alerts"
+                "damaged",
+                STORED_ALERTS_DB_KEY,
+                "cannot read stored alerts; starting with no alerts",
             )
             stored = AlertList()
         self.state = AlertState(alerts=stored)
@@ -67,7 +69,7 @@ class AlertEvaluator(Struct, kw_only=True):
         state, now = self.writer.state, self.writer.clock()
         if is_ready_to_evaluate(state, now):
             self.state = lifecycle.next_alert_state(
-                self.state, rules.evaluate(self._snapshot(now)), now
+                self.state, rules.evaluate_alert_rules(self._snapshot(now)), now
             )
         if self.state.alerts != self.published:
             self._notify()
@@ -82,9 +84,9 @@ class AlertEvaluator(Struct, kw_only=True):
             change = "ended" if alert.ended_at else "began"
             text = f"{alert.kind} {change}: {alert.text}"
             parts = _event_fields(alert, self.writer.state)
-            self.writer.emit_event("alert", join_some(alert.subjects), text, **parts)
+            self.writer.emit_event("alert", join_truncated(alert.subjects), text, **parts)
         self.unwritten = {
-            ALERTS_META_KEY: msgspec.json.encode(alerts).decode(),
+            STORED_ALERTS_DB_KEY: msgspec.json.encode(alerts).decode(),
             **self.enqueue(tuple(alert.row for alert in changed)),
         }
         self._publish()
@@ -95,14 +97,14 @@ class AlertEvaluator(Struct, kw_only=True):
             alerts=tuple(each.row for each in alerts.open),
             ended=tuple(each.row for each in alerts.ended),
         )
-        self.writer.queue.publish_fleet()
+        self.writer.queue.queue_fleet_wide_messages()
         self.writer.changes.notify()
 
     def _snapshot(self, now: float) -> AlertInput:
         state = self.writer.state
         view = state.view(now)
         names: Iterable[str] = view.statuses
-        reconnects = {name: self.writer.reconnects.get(name, 0) for name in names}
+        reconnects = {name: self.writer.reconnect_counts_by_device.get(name, 0) for name in names}
         self.reconnects = inputs.update_counters(self.reconnects, reconnects, now)
         self.restarts = inputs.update_counters(self.restarts, _restarts(state), now)
         return AlertInput(
@@ -121,13 +123,13 @@ class AlertEvaluator(Struct, kw_only=True):
         return -self.writer.history.latest(node).get(CLOCK_OFFSET_METRIC, 0.0)
 
 
-async def run(writer: StateWriter, folder: Path, log: LogFunction) -> None:
+async def run_alert_evaluation(writer: StateWriter, folder: Path, log: LogFunction) -> None:
     """Evaluate alerts until cancelled, notifying the receivers in ``folder``'s alerts.toml."""
     await writer.adopted.wait()
     delivery = AlertNotifier(writer=writer, folder=folder, log=log)
-    delivery.load()
+    delivery.load_outbox()
     evaluator = AlertEvaluator(writer=writer, enqueue=delivery.enqueue)
-    evaluator.load()
+    evaluator.load_stored_alerts()
     async with asyncio.TaskGroup() as group:
         group.create_task(delivery.run())
         while True:
@@ -141,7 +143,7 @@ async def run(writer: StateWriter, folder: Path, log: LogFunction) -> None:
 def is_ready_to_evaluate(state: HubState, now: float) -> bool:
     """Return whether the hub knows which devices are online."""
     is_past_grace = now - state.subscribed_since >= STARTUP_GRACE
-    return state.is_adopted and is_past_grace and not state.recovery.is_active
+    return state.is_trusted_by_fleet and is_past_grace and not state.recovery.is_recovering
 
 
 def alerts_to_notify(before: AlertList, after: AlertList) -> tuple[Alert, ...]:

@@ -23,7 +23,7 @@ AlertKind = Literal[
 """Kinds are only ever added: external programs match on them."""
 
 
-class AlertFinding(msgspec.Struct, frozen=True, kw_only=True):
+class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
     """One problem that an alert rule detected, or one that has not yet cleared."""
 
     kind: AlertKind

@@ -18,10 +18,10 @@ from edge.trust import Ledger
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from hub.api import requests
 from hub.api.requests import HTTP_BAD_REQUEST, HTTP_CONFLICT, HTTP_FORBIDDEN
-from hub.fleet.rate_limits import Quota, Reservation
+from hub.fleet.rate_limits import QuotaReservation, ResourceQuota
 from hub.intake.writer import StateWriter
 from hub.keys import links, readers, viewers
-from hub.keys.links import GuestLink
+from hub.keys.links import DashboardShareLink
 
 LINK_REQUEST_MAX_BYTES = 4096  # bytes
 LINK_SECRET_BYTES = 10
@@ -50,16 +50,16 @@ class DashboardLinkRoutes(Struct):
         spec = await _read_link_request(request)
         secret = base64.b32encode(secrets.token_bytes(LINK_SECRET_BYTES)).decode().lower()
         now = self._writer.clock()
-        link = GuestLink(
+        link = DashboardShareLink(
             name=spec.name,
-            digest=links.digest(secret),
+            digest=links.hash_share_link_secret(secret),
             shows=spec.shows,
             key=request.state.operator,
             made_at=now,
             ends_at=now + spec.lasts,
         )
-        await self._writer.update_meta(
-            links.SHARE_LINKS_META_KEY, lambda _: self._encode_with(link)
+        await self._writer.update_db_metadata(
+            links.SHARE_LINKS_DB_KEY, lambda _: self._encode_with(link)
         )
         text = f"created a read-only dashboard link that shows {link.shows}"
         self._writer.emit_event("link", link.name, text, operator=operator)
@@ -70,18 +70,18 @@ class DashboardLinkRoutes(Struct):
         """Revoke a dashboard share link; browsers that use it lose access."""
         operator = require_fleet_wide_operator(request, self._writer.state.ledger, "revoke a link")
         name = request.path_params["name"]
-        await self._writer.update_meta(
-            links.SHARE_LINKS_META_KEY, lambda _: self._encode_without(name)
+        await self._writer.update_db_metadata(
+            links.SHARE_LINKS_DB_KEY, lambda _: self._encode_without(name)
         )
         self._writer.changes.notify()
         self._writer.emit_event("link", name, "the dashboard link was revoked", operator=operator)
         return await self.list(request)
 
-    def _valid_links(self) -> tuple[GuestLink, ...]:
-        stored = links.parse(self._writer.get_meta(links.SHARE_LINKS_META_KEY))
-        return links.valid_links(stored, self._writer.state.ledger, self._writer.clock())
+    def _valid_links(self) -> tuple[DashboardShareLink, ...]:
+        stored = links.decode_share_links(self._writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
+        return links.valid_share_links(stored, self._writer.state.ledger, self._writer.clock())
 
-    def _encode_with(self, link: GuestLink) -> str:
+    def _encode_with(self, link: DashboardShareLink) -> str:
         valid = self._valid_links()
         if any(each.name == link.name for each in valid):
             problem = f"link {link.name!r} already exists; revoke it or use --name"
@@ -89,14 +89,14 @@ class DashboardLinkRoutes(Struct):
         if len(valid) >= links.SHARE_LINKS_MAX:
             problem = f"there are {len(valid)} dashboard links already; revoke some"
             raise RequestError(HTTP_BAD_REQUEST, "too-many", problem)
-        return links.encode((*valid, link))
+        return links.encode_share_links((*valid, link))
 
     def _encode_without(self, name: str) -> str:
         valid = self._valid_links()
         remaining = [each for each in valid if each.name != name]
         if len(remaining) == len(valid):
             raise requests.not_found(f"there is no dashboard link {name[:63]!r}")
-        return links.encode(remaining)
+        return links.encode_share_links(remaining)
 
 
 def require_fleet_wide_operator(request: Request, ledger: Ledger, action: str) -> str:
@@ -111,12 +111,14 @@ def require_fleet_wide_operator(request: Request, ledger: Ledger, action: str) -
 
 
 async def _read_link_request(request: Request) -> LinkWish:
-    no_quota = Reservation(Quota(total_max=0, sender_max=0), "")  # too small to need a memory quota
+    no_quota = QuotaReservation(
+        ResourceQuota(total_max=0, sender_max=0), ""
+    )  # too small to need a memory quota
     body = await requests.read_body(request, LINK_REQUEST_MAX_BYTES, no_quota)
     try:
         return msgspec.json.decode(body, type=LinkWish)
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise requests.malformed(str(error)) from error
+        raise requests.malformed_request_error(str(error)) from error
 
 
 class CertificateRoutes(Struct):
@@ -143,9 +145,9 @@ class CertificateRoutes(Struct):
             if not issued:
                 problem = f"there is no MQTT certificate {name[:63]!r}"
                 raise requests.not_found(f"{problem}; see `edgectl mqtt list`")
-            return viewers.add_revoked(stored, issued)
+            return viewers.add_revoked_keys(stored, issued)
 
-        await writer.update_meta(viewers.REVOKED_META_KEY, add_revoked)
+        await writer.update_db_metadata(viewers.REVOKED_META_KEY, add_revoked)
         writer.queue.access_due.set()
         writer.emit_event("access", name, "revoked the MQTT certificate", operator=operator)
         return await self.list(request)

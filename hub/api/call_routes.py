@@ -16,18 +16,18 @@ from edge.api.calls import Inbound, Outbound, Passed
 from edge.documents import schemas
 from edge.errors import RequestError, WireError
 from edge.remote import frames
-from edge.remote.frames import CallFrame
+from edge.remote.frames import RemoteCallFrame
 from hub.api import requests
 from hub.api.polling import LongPoller
 from hub.api.requests import HTTP_CONFLICT
-from hub.calls.mailboxes import OutgoingFrame
-from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, Quota
+from hub.calls.mailboxes import OutgoingRemoteCallFrame
+from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, ResourceQuota
 from hub.intake.writer import StateWriter
 
-BODY_MAX = 512 * 1024  # bytes: several of the largest frames, in base64
+REQUEST_BODY_MAX_BYTES = 512 * 1024  # bytes: several of the largest frames, in base64
 REMOTE_CALL_MIN_SCHEMA_VERSION = 5
 """The first schema version in which devices answer remote calls."""
-ONLINE_CHECK_INTERVAL = 1.0
+DEVICE_ONLINE_CHECK_INTERVAL = 1.0
 """Seconds within which a waiting caller learns that the device disconnected."""
 
 
@@ -37,7 +37,7 @@ class RemoteCallRoutes:
 
     writer: StateWriter
     poll: LongPoller
-    bodies: Quota
+    bodies: ResourceQuota
 
     async def send_frames(self, request: Request) -> Response:
         """Forward a remote call's data frames to a device; the first frame opens the call."""
@@ -45,19 +45,23 @@ class RemoteCallRoutes:
         self._require_callable(node)
         address = request.client.host if request.client else ""
         with self.bodies.reserve(address) as reservation:
-            decoded = _decode_frames(await requests.read_body(request, BODY_MAX, reservation))
+            decoded = _decode_frames(
+                await requests.read_body(request, REQUEST_BODY_MAX_BYTES, reservation)
+            )
             for frame in decoded:
                 self._admit(frame, node, request.state.operator)
-                outgoing = OutgoingFrame(node, frames.encode(frame))
+                outgoing = OutgoingRemoteCallFrame(node, frames.encode(frame))
                 await self.writer.calls.to_devices.put(outgoing)
         return requests.as_json(Passed(frames=len(decoded)))
 
     async def receive_frames(self, request: Request) -> Response:
         """Return the device's new replies to a remote call, long-polling if there are none."""
         node, number = (request.path_params[each] for each in ("name", "call"))
-        after = requests.query_int(request, "after", 0)
+        after = requests.get_int_query_param(request, "after", 0)
         loop, calls = asyncio.get_running_loop(), self.writer.calls
-        ends_at = loop.time() + min(requests.wait_seconds(request), MAX_LONG_POLL_SECONDS)
+        ends_at = loop.time() + min(
+            requests.parse_long_poll_timeout(request), MAX_LONG_POLL_SECONDS
+        )
         call = _parse_call_id(number)
         while True:
             self._require_callable(node)
@@ -69,7 +73,7 @@ class RemoteCallRoutes:
             if remaining <= 0 or self.poll.is_closing:
                 return requests.as_json(Inbound(last=mailbox.last))
             with suppress(TimeoutError):
-                async with asyncio.timeout(min(remaining, ONLINE_CHECK_INTERVAL)):
+                async with asyncio.timeout(min(remaining, DEVICE_ONLINE_CHECK_INTERVAL)):
                     await mailbox.has_frames.wait()
 
     def _require_callable(self, node: str) -> None:
@@ -89,7 +93,7 @@ class RemoteCallRoutes:
             problem = f"{node} is too old for remote calls (logs, exec, cp); upgrade its edge-node"
             raise RequestError(HTTP_CONFLICT, "too-old", problem)
 
-    def _admit(self, frame: CallFrame, node: str, operator_key: str) -> None:
+    def _admit(self, frame: RemoteCallFrame, node: str, operator_key: str) -> None:
         """Open a new remote call and log its operator, or check that the frame's call exists."""
         calls, trust = self.writer.calls, self.writer.state.ledger.trust
         if frame.kind == frames.CLIENT_HELLO_FRAME:
@@ -102,16 +106,18 @@ class RemoteCallRoutes:
             calls.find(frame.call, node)
 
 
-def _decode_frames(body: bytes) -> tuple[CallFrame, ...]:
+def _decode_frames(body: bytes) -> tuple[RemoteCallFrame, ...]:
     try:
         outbound = msgspec.json.decode(body, type=Outbound)
         return tuple(map(frames.decode, outbound.frames))
     except (msgspec.MsgspecError, UnicodeError, RecursionError, WireError) as error:
-        raise requests.malformed(f"invalid call frames: {error}") from error
+        raise requests.malformed_request_error(f"invalid call frames: {error}") from error
 
 
 def _parse_call_id(text: str) -> bytes:
     try:
         return bytes.fromhex(text)
     except ValueError as error:
-        raise requests.malformed("a remote call ID must be 32 hexadecimal digits") from error
+        raise requests.malformed_request_error(
+            "a remote call ID must be 32 hexadecimal digits"
+        ) from error

@@ -16,10 +16,10 @@ from hub.api import requests, rows
 from hub.api.requests import HTTP_UNAUTHORISED
 from hub.intake.writer import StateWriter
 from hub.integrations import metrics, tokens
-from hub.integrations.exposition import CONTENT_TYPE, Exposition
-from hub.store.credentials import REVOKED_TOKENS_META_KEY
+from hub.integrations.exposition import CONTENT_TYPE, PrometheusExposition
+from hub.store.credentials import REVOKED_TOKENS_DB_KEY
 
-DEVICES_PER_BATCH = 50
+DEVICES_PER_RENDER_BATCH = 50
 """Devices rendered before yielding to the event loop: about 5 ms."""
 
 
@@ -33,8 +33,11 @@ class MetricsRoutes(Struct):
     async def scrape(self, request: Request) -> Response:
         """Return the metrics if the request has a valid token."""
         token = requests.bearer_token(request)
-        ledger, revoked = self._writer.state.ledger, self._writer.get_meta(REVOKED_TOKENS_META_KEY)
-        if token is None or not tokens.find_integration(token, ledger, revoked):
+        ledger, revoked = (
+            self._writer.state.ledger,
+            self._writer.get_db_metadata(REVOKED_TOKENS_DB_KEY),
+        )
+        if token is None or not tokens.find_integration_by_token(token, ledger, revoked):
             self._admit(request)
             problem = "no integration has this token: see `edgectl integrations`"
             raise RequestError(HTTP_UNAUTHORISED, "no-token", problem)
@@ -43,23 +46,26 @@ class MetricsRoutes(Struct):
 
     async def list_revoked(self, _request: Request) -> Response:
         """Return the names of the enabled integrations whose metrics token has been revoked."""
-        ledger, revoked = self._writer.state.ledger, self._writer.get_meta(REVOKED_TOKENS_META_KEY)
+        ledger, revoked = (
+            self._writer.state.ledger,
+            self._writer.get_db_metadata(REVOKED_TOKENS_DB_KEY),
+        )
         return requests.as_json(
             RevokedIntegrations(names=tokens.revoked_integration_names(ledger, revoked))
         )
 
-    async def _exposition(self) -> Exposition:
-        exposition, view = Exposition(), self._writer.state.view(self._writer.clock())
-        metrics.add_hub(exposition, self._version, self._writer.backlog.counters)
-        metrics.add_deployments(exposition, rows.deployment_rows(view))
+    async def _exposition(self) -> PrometheusExposition:
+        exposition, view = PrometheusExposition(), self._writer.state.view(self._writer.clock())
+        metrics.add_hub_metrics(exposition, self._version, self._writer.backlog.counters)
+        metrics.add_deployment_metrics(exposition, rows.deployment_rows(view))
         for count, (name, device) in enumerate(view.statuses.items()):
             if not device.is_revoked:
                 expiries = (each.not_after for each in view.issued.get(name, ()))
                 latest = self._writer.history.latest(name)
                 row = rows.node_row(view, device)
-                metrics.add_node(exposition, row, latest, max(expiries, default=0.0))
+                metrics.add_device_metrics(exposition, row, latest, max(expiries, default=0.0))
                 if device.latest:
-                    metrics.add_jobs(exposition, row, device.latest.report.replicas)
-            if count % DEVICES_PER_BATCH == 0:
+                    metrics.add_job_metrics(exposition, row, device.latest.report.replicas)
+            if count % DEVICES_PER_RENDER_BATCH == 0:
                 await asyncio.sleep(0)
         return exposition

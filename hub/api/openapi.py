@@ -43,7 +43,7 @@ class Bundle(msgspec.Struct):
 
 DocumentBatchSchema = Annotated[Bundle, Meta(description=f"at most {envelope.BUNDLE_MAX} bytes")]
 SESSION: list[JsonObject] = [{"session": []}]
-WAIT_LIMIT_TEXT = f"{MAX_LONG_POLL_SECONDS:g} at most"
+LONG_POLL_LIMIT_TEXT = f"{MAX_LONG_POLL_SECONDS:g} at most"
 
 
 @cache
@@ -116,7 +116,7 @@ def _private(
 
 def _polled(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
     """Describe a long-polling route that requires an operator session."""
-    wait = _query("wait", float, f"seconds to wait for a change, {WAIT_LIMIT_TEXT}")
+    wait = _query("wait", float, f"seconds to wait for a change, {LONG_POLL_LIMIT_TEXT}")
     etag = _header("If-None-Match", "the ETag of the previous response; 304 if nothing changed")
     described = _private(summary, schema, *parameters, wait, etag)
     described["responses"]["304"] = {"description": "nothing changed"}
@@ -135,8 +135,8 @@ def _submission(summary: str, *statuses: int) -> JsonObject:
     return described
 
 
-NAME_PARAM = _path("name")
-AFTER_PARAM = _query("after", str, "pagination cursor: start after this name")
+NAME_PATH_PARAM = _path("name")
+PAGINATION_CURSOR_PARAM = _query("after", str, "pagination cursor: start after this name")
 LIMIT_PARAM = _query("limit", Counter, "maximum number of devices")
 REMOTE_CALL_ERROR_STATUSES = (400, 404, 409)  # 409: the device is offline or too old
 PERMISSION_ERROR_STATUSES = (400, 403, 404)  # 403: the operator has a scope
@@ -160,7 +160,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         "The latest version of each signed document; the Tutti-Next header is the page cursor",
         DocumentBatchSchema,
         _query("prefix", str, "only documents whose name has this prefix"),
-        AFTER_PARAM,
+        PAGINATION_CURSOR_PARAM,
         _header(
             "Tutti-Deploying", "set to any value before a deploy, so devices start Podman early"
         ),
@@ -176,12 +176,12 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         403,
     ),
     ("get", "/v1/nodes", "list_devices"): _polled(
-        "Devices, by name", Nodes, LIMIT_PARAM, AFTER_PARAM
+        "Devices, by name", Nodes, LIMIT_PARAM, PAGINATION_CURSOR_PARAM
     ),
     ("get", "/v1/nodes/{name}/telemetry", "get_device_metrics"): _polled(
         "A device's metrics",
         Telemetry,
-        NAME_PARAM,
+        NAME_PATH_PARAM,
         _query("keys", str, "comma-separated metric names for which to include 24-hour history"),
     ),
     ("get", "/v1/telemetry", "latest_metrics"): _private(
@@ -189,7 +189,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         Figures,
         _query("keys", str, "only these metrics, comma-separated"),
         LIMIT_PARAM,
-        AFTER_PARAM,
+        PAGINATION_CURSOR_PARAM,
     ),
     ("get", "/v1/costs", "get_traffic_and_flash_writes"): _private(
         "Network traffic and flash writes of each device", Costs
@@ -198,7 +198,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         **_private(
             "Send the end-to-end encrypted data of a remote call to a device",
             Passed,
-            NAME_PARAM,
+            NAME_PATH_PARAM,
             errors=REMOTE_CALL_ERROR_STATUSES,
         ),
         **_body(Outbound),
@@ -206,10 +206,10 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ("get", "/v1/nodes/{name}/calls/{call}", "calls.receive_frames"): _private(
         "Receive a device's replies to a remote call (logs, exec, cp)",
         Inbound,
-        NAME_PARAM,
+        NAME_PATH_PARAM,
         _path("call"),
         _query("after", Counter, "only frames after this sequence number"),
-        _query("wait", float, f"seconds to wait for more frames, {WAIT_LIMIT_TEXT}"),
+        _query("wait", float, f"seconds to wait for more frames, {LONG_POLL_LIMIT_TEXT}"),
         errors=REMOTE_CALL_ERROR_STATUSES,
     ),
     ("get", "/v1/replicas", "list_replicas"): _polled(
@@ -221,19 +221,19 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         "A summary of each deployment", Deployments
     ),
     ("get", "/v1/deployments/{name}", "get_deployment_status"): _polled(
-        "A deployment's status", Status, NAME_PARAM
+        "A deployment's status", Status, NAME_PATH_PARAM
     ),
     ("get", "/v1/deployments/{name}/revisions", "list_deployment_revisions"): _private(
-        "A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME_PARAM
+        "A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME_PATH_PARAM
     ),
     ("get", "/v1/deployments/{name}/revisions/{version}", "get_deployment_revision"): _private(
         "The signed document of one deployment revision",
         SignedEnvelopeSchema,
-        NAME_PARAM,
+        NAME_PATH_PARAM,
         _path("version", Counter),
     ),
     ("get", "/v1/rollouts/{name}", "get_rollout_status"): _polled(
-        "A rollout's status", RolloutRow, NAME_PARAM
+        "A rollout's status", RolloutRow, NAME_PATH_PARAM
     ),
     ("get", "/v1/neighbours", "get_mesh_connectivity"): _polled(
         "Mesh connectivity, as reported by devices",
@@ -253,7 +253,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         _query("deployment", str, "only of this deployment"),
         _query("kind", str, "only of this kind"),
         _query("since", Counter, "only events since this Unix time"),
-        _query("wait", float, f"seconds to wait for a new event, {WAIT_LIMIT_TEXT}"),
+        _query("wait", float, f"seconds to wait for a new event, {LONG_POLL_LIMIT_TEXT}"),
     ),
     ("get", "/v1/alerts", "list_alerts"): _polled("Active and recently ended alerts", Alerts),
     ("get", "/v1/hubs", "list_hubs"): _private("The leader hub and its followers", Hubs),
@@ -279,7 +279,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         "security": SESSION,
     },
     ("delete", "/v1/links/{name}", "links.revoke"): _private(
-        "Revoke a link", Links, NAME_PARAM, errors=PERMISSION_ERROR_STATUSES
+        "Revoke a link", Links, NAME_PATH_PARAM, errors=PERMISSION_ERROR_STATUSES
     ),
     ("get", "/v1/certificates", "certificates.list"): _private(
         "Read-only MQTT certificates", Certificates
@@ -287,7 +287,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ("delete", "/v1/certificates/{name}", "certificates.revoke"): _private(
         "Revoke all read-only MQTT certificates with this name",
         Certificates,
-        NAME_PARAM,
+        NAME_PATH_PARAM,
         errors=PERMISSION_ERROR_STATUSES,
     ),
     ("get", "/v1/integrations/revoked", "metrics.list_revoked"): _private(
@@ -298,7 +298,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ),
     ("get", "/v1/packages/{name}", "download_device_package"): {
         "summary": "Download a package; verify its digest",
-        "parameters": [NAME_PARAM],
+        "parameters": [NAME_PATH_PARAM],
         "responses": {
             "200": {
                 "description": "the file",

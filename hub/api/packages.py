@@ -22,7 +22,7 @@ def list_packages(folders: Iterable[Path]) -> tuple[str, ...]:
     return tuple(sorted(name for name in names if PACKAGE_NAME_PATTERN.fullmatch(name)))
 
 
-def find(name: str, folders: Iterable[Path]) -> Path | None:
+def find_package_file(name: str, folders: Iterable[Path]) -> Path | None:
     """Return a package's path, or None if the name is invalid or not found."""
     if not PACKAGE_NAME_PATTERN.fullmatch(name):
         return None

@@ -20,19 +20,19 @@ from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS
 from hub.intake.work_queue import ChangeNotifier
 from hub.store.state import FleetView
 
-REFRESH_INTERVAL = 5.0
+LONG_POLL_REFRESH_INTERVAL = 5.0
 """Seconds between renders without a change: timeouts also change device states."""
-RENDER_THROTTLE_FACTOR = 10.0
+PAUSE_TO_RENDER_TIME_RATIO = 10.0
 """The pause after a render, as a multiple of the time that the render took."""
 SLEEP_MAX_SECONDS = 1.0
 """Seconds per sleep, so that the hub can always shut down within two seconds."""
-QUEUE_WAIT_MAX = 3.0
+RENDER_QUEUE_WAIT_MAX_SECONDS = 3.0
 """Seconds that a poll waits for its turn at most: ten renders of 10,000 devices."""
-PAGE_SNAPSHOT_TTL = 5.0
+PAGINATION_SNAPSHOT_TTL = 5.0
 """Seconds for which later pages of a list reuse the first page's snapshot."""
 ETAG_HEX_DIGITS = 32
 
-Page = TypeVar("Page", Nodes, Figures)
+DevicePageT = TypeVar("DevicePageT", Nodes, Figures)
 
 
 class BodyWithEtag(Struct, frozen=True, kw_only=True):
@@ -58,9 +58,11 @@ class DevicePaginator:
         self._snapshot_at = 0.0
         self._next = ""
 
-    def page(self, after: str, now: float, fill: Callable[[FleetView], Page]) -> Page:
+    def page(self, after: str, now: float, fill: Callable[[FleetView], DevicePageT]) -> DevicePageT:
         """Return the page of devices after the name ``after``; ``fill`` builds the page."""
-        is_continuation = after == self._next and 0 <= now - self._snapshot_at < PAGE_SNAPSHOT_TTL
+        is_continuation = (
+            after == self._next and 0 <= now - self._snapshot_at < PAGINATION_SNAPSHOT_TTL
+        )
         if self._view is None or not is_continuation:
             self._view, self._snapshot_at = self._snapshot(), now
         page = fill(self._view)
@@ -92,9 +94,9 @@ class LongPoller(Struct, kw_only=True):
         while True:
             if known_etag:
                 await self._wait_for_turn()
-            latest, began = self.changes.next_change(), loop.time()
+            latest, began = self.changes.next_change_event(), loop.time()
             result = encode_with_etag(render())
-            self._pause = (loop.time() - began) * RENDER_THROTTLE_FACTOR
+            self._pause = (loop.time() - began) * PAUSE_TO_RENDER_TIME_RATIO
             self._next_at = max(self._next_at, loop.time() + self._pause)
             if result.tag != known_etag or not await self.sleep_until_change(latest, ends_at):
                 return result
@@ -102,7 +104,7 @@ class LongPoller(Struct, kw_only=True):
     async def _wait_for_turn(self) -> None:
         """Wait until this long poll may build its response; polls are spaced out in time."""
         clock = asyncio.get_running_loop().time
-        begins_at = min(max(clock(), self._next_at), clock() + QUEUE_WAIT_MAX)
+        begins_at = min(max(clock(), self._next_at), clock() + RENDER_QUEUE_WAIT_MAX_SECONDS)
         self._next_at = begins_at + self._pause
         while not self.is_closing:
             await asyncio.sleep(min(begins_at - clock(), SLEEP_MAX_SECONDS))
@@ -118,7 +120,7 @@ class LongPoller(Struct, kw_only=True):
         if remaining <= 0 or self.is_closing:
             return False
         with suppress(TimeoutError):
-            async with asyncio.timeout(min(remaining, REFRESH_INTERVAL)):
+            async with asyncio.timeout(min(remaining, LONG_POLL_REFRESH_INTERVAL)):
                 await latest.wait()
         return True
 

@@ -15,7 +15,7 @@ from starlette.routing import Match, Route
 from edge.api.hub import Error, Problem
 from edge.errors import RequestError
 from edge.events.query import EventFilter
-from hub.fleet.rate_limits import Reservation, rate_limit_key
+from hub.fleet.rate_limits import QuotaReservation, rate_limit_key
 
 HTTP_OK, HTTP_NOT_MODIFIED = 200, 304
 HTTP_BAD_REQUEST, HTTP_UNAUTHORISED, HTTP_FORBIDDEN, HTTP_NOT_FOUND, HTTP_METHOD_NOT_ALLOWED = (
@@ -28,7 +28,7 @@ HTTP_BAD_REQUEST, HTTP_UNAUTHORISED, HTTP_FORBIDDEN, HTTP_NOT_FOUND, HTTP_METHOD
 HTTP_REQUEST_TIMEOUT, HTTP_CONFLICT, HTTP_TOO_LARGE, HTTP_TOO_MANY_REQUESTS = 408, 409, 413, 429
 HTTP_INTERNAL_ERROR, HTTP_UNAVAILABLE = 500, 503
 JSON_MEDIA_TYPE = "application/json"
-DEPLOY_HINT_HEADER = "tutti-deploying"
+UPCOMING_DEPLOY_HEADER = "tutti-deploying"
 """Header with which a client announces that a deploy follows this read."""
 BODY_TIMEOUT = 30.0
 """Seconds for a body to arrive: enough for a bundle at 300 kbit/s."""
@@ -48,7 +48,7 @@ def not_found(problem: str) -> RequestError:
     return RequestError(HTTP_NOT_FOUND, "not-found", problem)
 
 
-def malformed(problem: str) -> RequestError:
+def malformed_request_error(problem: str) -> RequestError:
     return RequestError(HTTP_BAD_REQUEST, "malformed", problem)
 
 
@@ -92,7 +92,7 @@ def error_response(status: int, reason: str, problem: str) -> Response:
     return as_json(Error(error=Problem(reason=reason, problem=problem)), status)
 
 
-async def read_body(request: Request, limit: int, quota: Reservation) -> bytes:
+async def read_body(request: Request, limit: int, quota: QuotaReservation) -> bytes:
     """Read the request body, refusing it as soon as it exceeds the limit in bytes.
 
     Bytes beyond `QUOTA_EXEMPT_BODY_BYTES` count against the shared memory quota.
@@ -105,7 +105,7 @@ async def read_body(request: Request, limit: int, quota: Reservation) -> bytes:
                 if len(content) > limit:
                     problem = f"the body is larger than {limit} bytes"
                     raise RequestError(HTTP_TOO_LARGE, "too-large", problem)
-                if len(content) > QUOTA_EXEMPT_BODY_BYTES and not quota.grow(len(part)):
+                if len(content) > QUOTA_EXEMPT_BODY_BYTES and not quota.try_reserve_more(len(part)):
                     problem = "too many uploads are in progress; try again in a moment"
                     raise RequestError(HTTP_UNAVAILABLE, "busy", problem)
     except TimeoutError as error:
@@ -114,7 +114,7 @@ async def read_body(request: Request, limit: int, quota: Reservation) -> bytes:
     return bytes(content)
 
 
-def client_key(request: Request) -> str:
+def client_rate_limit_key(request: Request) -> str:
     """Return the key under which the client's address is rate-limited."""
     return rate_limit_key(request.client.host if request.client else "")
 
@@ -125,39 +125,39 @@ def bearer_token(request: Request) -> str | None:
     return token.strip() if scheme.lower() == "bearer" else None
 
 
-def query_text(request: Request, name: str) -> str:
+def get_query_param(request: Request, name: str) -> str:
     """Return a query parameter, or "" if it is absent."""
     return request.query_params.get(name, "")
 
 
-def query_int(request: Request, name: str, default: int) -> int:
+def get_int_query_param(request: Request, name: str, default: int) -> int:
     """Return a query parameter as a non-negative integer."""
-    value = query_text(request, name)
+    value = get_query_param(request, name)
     if not value:
         return default
     if not (value.isascii() and value.isdigit() and len(value) <= QUERY_INT_MAX_DIGITS):
-        raise malformed(f"{name} must be a number, not {value[:32]!r}")
+        raise malformed_request_error(f"{name} must be a number, not {value[:32]!r}")
     return int(value)
 
 
 def event_filter(request: Request) -> EventFilter:
     """Return the event filter given in the query."""
     return EventFilter(
-        site=query_text(request, "site"),
-        node=query_text(request, "node"),
-        deployment=query_text(request, "deployment"),
-        kind=query_text(request, "kind"),
-        since=float(query_int(request, "since", 0)),
+        site=get_query_param(request, "site"),
+        node=get_query_param(request, "node"),
+        deployment=get_query_param(request, "deployment"),
+        kind=get_query_param(request, "kind"),
+        since=float(get_int_query_param(request, "since", 0)),
     )
 
 
-def wait_seconds(request: Request) -> float:
+def parse_long_poll_timeout(request: Request) -> float:
     """Return the long poll timeout that the client requested, in seconds."""
-    value = query_text(request, "wait") or "0"
+    value = get_query_param(request, "wait") or "0"
     try:
         seconds = float(value)
     except ValueError:
         seconds = -1.0
     if not 0.0 <= seconds <= WAIT_PARAM_MAX_SECONDS:
-        raise malformed(f"wait must be in seconds, not {value[:32]!r}")
+        raise malformed_request_error(f"wait must be in seconds, not {value[:32]!r}")
     return seconds

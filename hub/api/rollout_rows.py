@@ -18,7 +18,7 @@ from hub.fleet.revisions import RevisionHistory
 from hub.placement.assignments import CurrentPlacement
 from hub.rollouts import units
 from hub.rollouts.manager import RolloutState
-from hub.rollouts.models import Phase, RolloutReplica, RolloutStep, StoredRolloutProgress
+from hub.rollouts.models import Phase, RolloutReplica, RolloutStepResult, StoredRolloutProgress
 from hub.rollouts.units import RolloutSpec
 from hub.store.state import FleetView, HubState
 
@@ -37,7 +37,7 @@ class RolloutSnapshot(Struct, frozen=True, kw_only=True):
     """Deployment → devices that update only after an operator's signed order."""
 
 
-def take_snapshot(state: HubState, now: float) -> RolloutSnapshot:
+def take_rollout_snapshot(state: HubState, now: float) -> RolloutSnapshot:
     """Return a snapshot of the fleet and its rollouts as of ``now``."""
     view, ledger = state.view(now), state.ledger
     return RolloutSnapshot(
@@ -54,7 +54,7 @@ def take_snapshot(state: HubState, now: float) -> RolloutSnapshot:
     )
 
 
-def rollout_row(snapshot: RolloutSnapshot, name: str) -> RolloutRow | None:
+def build_rollout_status(snapshot: RolloutSnapshot, name: str) -> RolloutRow | None:
     """Return a deployment's rollout status, or None if it does not exist."""
     newest = snapshot.fleet.ledger.deployments.get(name)
     if newest is None:
@@ -87,7 +87,7 @@ def rollout_row(snapshot: RolloutSnapshot, name: str) -> RolloutRow | None:
     )
 
 
-def revision_rows(history: RevisionHistory, name: str) -> tuple[Revision, ...]:
+def list_deployment_revisions(history: RevisionHistory, name: str) -> tuple[Revision, ...]:
     """Return a deployment's stored revisions, oldest first."""
     documents = [document.document for document in history.revisions(name)]
     newest = max((document.version for document in documents), default=0)
@@ -129,7 +129,7 @@ def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
     }
 
 
-def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) -> RolloutStep:
+def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) -> RolloutStepResult:
     """Return the progress of a deployment that updates everywhere at once.
 
     It stays in progress if it has a revision to roll back to, or if no replica is online.
@@ -147,10 +147,12 @@ def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) ->
         reason=f"{bad.slot} failed on {bad.node}: {bad.reason}" if bad else "",
     )
     unavailable = sum(not unit.healthy for unit in online)
-    return RolloutStep(memory=memory, versions={}, unavailable=unavailable, allowed=len(online))
+    return RolloutStepResult(
+        memory=memory, versions={}, unavailable=unavailable, allowed=len(online)
+    )
 
 
-def _unit(unit: RolloutReplica, step: RolloutStep) -> UnitRow:
+def _unit(unit: RolloutReplica, step: RolloutStepResult) -> UnitRow:
     return UnitRow(
         slot=unit.slot,
         node=unit.node,

@@ -50,7 +50,7 @@ from hub.api.requests import (
     JSON_MEDIA_TYPE,
 )
 from hub.api.sessions import NONCE_RANDOM_BYTES, TOKEN_TTL, Sessions, is_operator
-from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, Quota, RateLimiter
+from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, RateLimiter, ResourceQuota
 from hub.intake.bundles import HTTP_STATUSES
 from hub.intake.writer import StateWriter
 from hub.integrations import asyncapi
@@ -73,8 +73,8 @@ REVISION_MAX_DIGITS = 16
 SESSION_TOKEN_BYTES = 32
 
 Endpoint = Callable[[Request], Awaitable[Response]]
-Source = TypeVar("Source")
-Row = TypeVar("Row")
+SourceT = TypeVar("SourceT")
+RowT = TypeVar("RowT")
 
 
 class ApiInfo(Struct, frozen=True, kw_only=True):
@@ -101,7 +101,9 @@ class Api:
         self._info = info
         self._pages = DevicePaginator(self._view)
         self._rate_limits = RateLimiter(rate=rate_limit)
-        self._bodies = Quota(total_max=BUFFERED_BODY_BYTES_MAX, sender_max=CLIENT_BODY_BYTES_MAX)
+        self._bodies = ResourceQuota(
+            total_max=BUFFERED_BODY_BYTES_MAX, sender_max=CLIENT_BODY_BYTES_MAX
+        )
         self._sessions = Sessions(
             secret=os.urandom(SESSION_TOKEN_BYTES), hub=writer.identity.key.public
         )
@@ -137,11 +139,11 @@ class Api:
                 url=self._info.url,
                 broker=self._info.broker,
                 version=self._info.version,
-                adopted=state.is_adopted,
+                adopted=state.is_trusted_by_fleet,
                 asks_for=state.recovery.summary,
                 schema=schemas.newest_schema(),
                 learns_names=True,
-                box=self._writer.sealed_keys,
+                box=self._writer.encrypted_private_keys,
             )
         )
 
@@ -151,8 +153,8 @@ class Api:
 
     async def get_trust_documents(self, request: Request) -> Response:
         """Return the fleet's signed lists of operator and hub keys, after version ``since``."""
-        since = requests.query_int(request, "since", 0)
-        stored = self._writer.state.cache.trust_since(since)
+        since = requests.get_int_query_param(request, "since", 0)
+        stored = self._writer.state.cache.trust_documents_after(since)
         return Response(
             envelope.bundle(each.envelope for each in stored), media_type=JSON_MEDIA_TYPE
         )
@@ -171,7 +173,10 @@ class Api:
             now = self._writer.clock()
             serials = state.revoked_serials(now)
         if (key := (serials, now // DAY)) != self._crl[0]:
-            self._crl = key, authority.crl(self._writer.identity.ca, serials, now, number=int(now))
+            self._crl = (
+                key,
+                authority.build_crl(self._writer.identity.ca, serials, now, number=int(now)),
+            )
         return Response(self._crl[1], media_type="application/x-pem-file")
 
     async def check_broker(self, _request: Request) -> Response:
@@ -190,14 +195,14 @@ class Api:
             body = await requests.read_body(request, envelope.BUNDLE_MAX, hold)
             answer = await self._writer.submit(body, code, keys, certificate)
         if all(each.result == "accepted" for each in answer.results):
-            self._rate_limits.refund(address)
+            self._rate_limits.refund_token(address)
         return requests.as_json(Results(results=answer.results), answer.status)
 
     async def list_signed_documents(self, request: Request) -> Response:
         """Return the latest version of each signed document, one batch per request."""
-        if requests.DEPLOY_HINT_HEADER in request.headers:
+        if requests.UPCOMING_DEPLOY_HEADER in request.headers:
             self._writer.queue.deploy_started.set()
-        prefix, after = (requests.query_text(request, name) for name in ("prefix", "after"))
+        prefix, after = (requests.get_query_param(request, name) for name in ("prefix", "after"))
         await self._writer.roll_back()  # or edgectl would cache a lost revision
         result, following = self._writer.state.cache.page(prefix, after)
         body = envelope.bundle(each.envelope for each in result)
@@ -220,23 +225,23 @@ class Api:
         ledger, now = self._writer.state.ledger, self._writer.clock()
         refused = self._sessions.open(body, token, ledger, now)
         if refused is not None:
-            self._writer.backlog.record_refusal(refused, now)
+            self._writer.backlog.record_rejected_message(refused, now)
             status = HTTP_STATUSES.get(refused.reason, HTTP_FORBIDDEN)
             raise RequestError(status, refused.reason, refused.problem)
-        self._rate_limits.refund(address)
+        self._rate_limits.refund_token(address)
         return requests.as_json(Token(token=token, expires_in=TOKEN_TTL))
 
     async def list_devices(self, request: Request) -> Response:
         """Return one page of the device list, sorted by name."""
-        after = requests.query_text(request, "after")
-        fill = partial(rows.node_page, after=after, limit=_page_size(request))
+        after = requests.get_query_param(request, "after")
+        fill = partial(rows.paginate_devices, after=after, limit=_page_size(request))
         return await self._long_poll(
             request, lambda: self._pages.page(after, self._writer.clock(), fill)
         )
 
     async def get_device_metrics(self, request: Request) -> Response:
         """Return a device's metrics."""
-        name, keys = request.path_params["name"], requests.query_text(request, "keys")
+        name, keys = request.path_params["name"], requests.get_query_param(request, "keys")
         if name not in self._writer.state.ledger.names:
             raise requests.not_found(f"there is no device {name[:63]!r}")
         render = partial(telemetry_rows.device_metrics, self._writer.history, name, keys)
@@ -244,7 +249,10 @@ class Api:
 
     async def latest_metrics(self, request: Request) -> Response:
         """Return the latest metrics of devices, by name."""
-        after, keys = requests.query_text(request, "after"), requests.query_text(request, "keys")
+        after, keys = (
+            requests.get_query_param(request, "after"),
+            requests.get_query_param(request, "keys"),
+        )
         history, limit = self._writer.history, _page_size(request)
 
         def fill(view: FleetView) -> Figures:
@@ -261,7 +269,7 @@ class Api:
 
     async def list_replicas(self, request: Request) -> Response:
         """List the replicas of one deployment, or of all deployments."""
-        name = requests.query_text(request, "deployment")
+        name = requests.get_query_param(request, "deployment")
         return await self._long_poll(
             request, lambda: Replicas(replicas=rows.replica_rows(self._view(), name))
         )
@@ -281,7 +289,9 @@ class Api:
     async def list_deployment_revisions(self, request: Request) -> Response:
         """Return a deployment's stored revisions, oldest first."""
         history = self._writer.state.cache.history
-        return requests.as_json(_find_deployment(request, rollout_rows.revision_rows, history))
+        return requests.as_json(
+            _find_deployment(request, rollout_rows.list_deployment_revisions, history)
+        )
 
     async def get_deployment_revision(self, request: Request) -> Response:
         """Return the signed document of one revision of a deployment."""
@@ -299,16 +309,16 @@ class Api:
         """Return the status of a deployment's rollout."""
 
         def render() -> RolloutRow:
-            snapshot = rollout_rows.take_snapshot(self._writer.state, self._writer.clock())
-            return _find_deployment(request, rollout_rows.rollout_row, snapshot)
+            snapshot = rollout_rows.take_rollout_snapshot(self._writer.state, self._writer.clock())
+            return _find_deployment(request, rollout_rows.build_rollout_status, snapshot)
 
         return await self._long_poll(request, render)
 
     async def get_mesh_connectivity(self, request: Request) -> Response:
         """Return which devices can reach each other, at one site or at all sites."""
-        site = requests.query_text(request, "site")
+        site = requests.get_query_param(request, "site")
         return await self._long_poll(
-            request, lambda: Neighbours(neighbours=rows.neighbour_rows(self._view(), site))
+            request, lambda: Neighbours(neighbours=rows.mesh_connectivity_rows(self._view(), site))
         )
 
     async def list_join_tokens(self, request: Request) -> Response:
@@ -323,13 +333,13 @@ class Api:
         Without ``after`` these are the newest events; with it, the next ones after that
         ID.
         """
-        is_following = bool(requests.query_text(request, "after"))
-        after = requests.query_int(request, "after", 0) if is_following else None
+        is_following = bool(requests.get_query_param(request, "after"))
+        after = requests.get_int_query_param(request, "after", 0) if is_following else None
         limit, query = _page_size(request), requests.event_filter(request)
-        wait = min(requests.wait_seconds(request), MAX_LONG_POLL_SECONDS)
+        wait = min(requests.parse_long_poll_timeout(request), MAX_LONG_POLL_SECONDS)
         ends_at = asyncio.get_running_loop().time() + wait
         while True:
-            latest = self._writer.changes.next_change()
+            latest = self._writer.changes.next_change_event()
             result = await self._writer.database.events(after, limit, query)
             if result or not await self.poll.sleep_until_change(latest, ends_at):
                 return requests.as_json(Events(events=result))
@@ -350,7 +360,7 @@ class Api:
     async def download_device_package(self, request: Request) -> Response:
         """Serve a device package (public, because a new device has no key yet)."""
         self._admit(request)
-        result = packages.find(request.path_params["name"], self._info.packages)
+        result = packages.find_package_file(request.path_params["name"], self._info.packages)
         if result is None:
             raise requests.not_found("there is no such package on this hub; see /v1/packages")
         return FileResponse(result, media_type="application/vnd.debian.binary-package")
@@ -388,7 +398,7 @@ class Api:
 
     def _admit(self, request: Request) -> str:
         """Return the client's rate limit key; raise if it is over the limit."""
-        address = requests.client_key(request)
+        address = requests.client_rate_limit_key(request)
         if not self._rate_limits.take(address, asyncio.get_running_loop().time()):
             self._writer.backlog.counters["request: too-many"] += 1
             problem = "too many requests were refused recently; wait a moment"
@@ -401,7 +411,7 @@ class Api:
     async def _long_poll(self, request: Request, render: Callable[[], object]) -> Response:
         """Return the rendered body with its ETag, or 304 if the client already has it."""
         etag = request.headers.get("if-none-match", "")
-        wait = requests.wait_seconds(request) if etag else 0.0
+        wait = requests.parse_long_poll_timeout(request) if etag else 0.0
         result = await self.poll.wait_for_change(render, etag, wait)
         if result.tag == etag:
             return Response(status_code=HTTP_NOT_MODIFIED, headers={"ETag": etag})
@@ -409,12 +419,12 @@ class Api:
 
 
 def _page_size(request: Request) -> int:
-    return max(min(requests.query_int(request, "limit", PAGE_SIZE_MAX), PAGE_SIZE_MAX), 1)
+    return max(min(requests.get_int_query_param(request, "limit", PAGE_SIZE_MAX), PAGE_SIZE_MAX), 1)
 
 
 def _find_deployment(
-    request: Request, find: Callable[[Source, str], Row | None], source: Source
-) -> Row:
+    request: Request, find: Callable[[SourceT, str], RowT | None], source: SourceT
+) -> RowT:
     """Look up the deployment that the path names; raise a 404 error if there is none."""
     name = request.path_params["name"]
     if is_name(name) and (row := find(source, name)):

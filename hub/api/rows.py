@@ -35,9 +35,9 @@ from edge.documents import schemas
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from hub.api import takeover_reasons
-from hub.api.takeover_reasons import TakeoverCandidates
+from hub.api.takeover_reasons import FailoverCandidates
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.neighbours import Connectivity
 from hub.store.state import FleetView
@@ -47,11 +47,11 @@ FAILOVER_DEVICE_STATES = frozenset({"dead", "leaving"})
 DEFAULT_CONNECTIVITY = {True: Connectivity(state="heard"), False: Connectivity(state="offline")}
 """Whether a device reports → its connection state if no neighbour mentions it."""
 LEGACY_DEVICE_INFO_FIELDS = frozenset(Facts.__struct_fields__) - {
-    each.field for each in schemas.FEATURE_SCHEMAS if each.shape is Facts
+    each.field for each in schemas.SCHEMA_VERSION_BY_FEATURE if each.shape is Facts
 }
 
 
-def node_page(view: FleetView, after: str, limit: int) -> Nodes:
+def paginate_devices(view: FleetView, after: str, limit: int) -> Nodes:
     """Return up to ``limit`` devices whose names sort after ``after``."""
     names = [name for name in view.statuses if name > after]
     return Nodes(
@@ -66,7 +66,7 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
     facts = device.latest.facts if device.latest else None
     member = view.ledger.members[device.device]
     document = view.ledger.nodes.get(device.device)
-    link = connectivity(view, device)
+    link = device_connectivity(view, device)
     issued = (each.issued_at for each in view.issued.get(device.name, ()))
     return NodeRow(
         name=device.name,
@@ -91,10 +91,10 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         node_version=document.version if document else 0,
         held={each.stream: each.version for each in report.held} if report else {},
         alarm=view.alarms.get(device.device, ""),
-        reason=link.reason or view.alarms.get(device.device, "") or device.trouble,
+        reason=link.reason or view.alarms.get(device.device, "") or device.not_ready_reason,
         joined_at=min(issued, default=0.0),
         schema=device.schema,
-        version=device.release,
+        version=device.agent_version,
         volumes=_volumes(device),
         former_slots=tuple(view.former_slots.get(device.name, ())),
         features=schemas.reported_features(report.schemas) if report else (),
@@ -107,7 +107,7 @@ def _volumes(device: DeviceStatus) -> tuple[VolumeStatusRow, ...] | None:
     return tuple(VolumeStatusRow(**structs.asdict(each)) for each in device.volumes)
 
 
-def neighbour_rows(view: FleetView, site: str = "") -> tuple[NeighbourRow, ...]:
+def mesh_connectivity_rows(view: FleetView, site: str = "") -> tuple[NeighbourRow, ...]:
     """Return which devices can reach each other, at one site or at all, sorted by name."""
     return tuple(
         NeighbourRow(
@@ -194,7 +194,7 @@ def deployment_rows(view: FleetView) -> tuple[DeploymentRow, ...]:
         assignment = view.assignments.get(device.device)
         for place in assignment.replicas if assignment else ():
             expected[place.deployment] += 1
-        if not _is_unreachable(device, connectivity(view, device)):
+        if not _is_unreachable(device, device_connectivity(view, device)):
             for slot, status in _reported(device).items():
                 healthy[deployment_of(slot), status.version] += status.healthy
     return tuple(
@@ -226,7 +226,7 @@ def device_state(device: DeviceStatus, link: Connectivity) -> str:
     return own if is_settled else link.state
 
 
-def connectivity(view: FleetView, device: DeviceStatus) -> Connectivity:
+def device_connectivity(view: FleetView, device: DeviceStatus) -> Connectivity:
     """Return a device's connection state, with the observations that it is based on."""
     return view.connectivity.get(device.name) or DEFAULT_CONNECTIVITY[device.is_reporting]
 
@@ -239,13 +239,13 @@ def _revisions(statuses: Iterable[ReplicaStatus]) -> dict[str, int]:
 
 
 def _on_node(
-    view: FleetView, device: DeviceStatus, prefix: str, candidates: Mapping[str, TakeoverCandidates]
+    view: FleetView, device: DeviceStatus, prefix: str, candidates: Mapping[str, FailoverCandidates]
 ) -> Iterator[ReplicaRow]:
     assignment = view.assignments.get(device.device)
     report = device.latest.report if device.latest else None
     wanted = {each.slot: each for each in assignment.replicas} if assignment else {}
     reported = _reported(device)
-    link = connectivity(view, device)
+    link = device_connectivity(view, device)
     is_unreachable = _is_unreachable(device, link)
     alarm = view.alarms.get(device.device, "")
     for slot in {**reported, **wanted}:
@@ -304,7 +304,7 @@ def _mark_unknown(row: ReplicaRow, link: Connectivity, stuck: str) -> ReplicaRow
     return structs.replace(row, state="unknown", healthy=False, reason=reason)
 
 
-def _takeover_candidates(view: FleetView) -> dict[str, TakeoverCandidates]:
+def _takeover_candidates(view: FleetView) -> dict[str, FailoverCandidates]:
     """Return the devices available for failover at each site that has a down or drained device."""
     gone = {
         name for name, link in view.connectivity.items() if link.state in FAILOVER_DEVICE_STATES
@@ -318,19 +318,19 @@ def _takeover_candidates(view: FleetView) -> dict[str, TakeoverCandidates]:
         is_online = device.is_reporting and not device.is_revoked
         if is_online and device.site in remaining and name not in gone:
             remaining[device.site].append(device)
-    inputs = takeover_reasons.TakeoverInput(
+    inputs = takeover_reasons.FailoverEligibilityInput(
         deployments=view.ledger.deployments, assignments=view.assignments, sealed=view.sealed
     )
-    return {site: TakeoverCandidates(neighbours, inputs) for site, neighbours in remaining.items()}
+    return {site: FailoverCandidates(neighbours, inputs) for site, neighbours in remaining.items()}
 
 
-def _takeover_problem(candidates: TakeoverCandidates, slot: Slot, drained: str = "") -> str:
+def _takeover_problem(candidates: FailoverCandidates, slot: Slot, drained: str = "") -> str:
     """Return why a replica cannot fail over to any candidate device, or "" if it can.
 
     ``drained`` names the replica's current device, if that device is still running.
     """
     reasons = sorted(candidates.reasons(slot, is_drained=bool(drained)).items())
-    return join_some((f"{n}: {why}" for n, why in reasons if n != drained), separator="; ")
+    return join_truncated((f"{n}: {why}" for n, why in reasons if n != drained), separator="; ")
 
 
 def _unscheduled_row(view: FleetView, unplaced: Unplaced) -> ReplicaRow:

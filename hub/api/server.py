@@ -26,7 +26,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from edge.debug_log import debug
 from edge.errors import ConfigError
-from hub.api.connections.listener import IsHubAddress, TlsListener
+from hub.api.connections.listener import HubAddressPredicate, TlsListener
 from hub.api.requests import BODY_TIMEOUT
 from hub.fleet.rate_limits import ConnectionLimits
 
@@ -35,12 +35,12 @@ KEEPALIVE_TIMEOUT = 75
 SHUTDOWN_TIMEOUT = 1
 """Seconds for requests to finish when the hub shuts down."""
 REQUEST_HEAD_MAX_BYTES = 16 * 1024  # bytes of a request's line and headers
-DEFAULT_LIMITS = ConnectionLimits()
+DEFAULT_CONNECTION_LIMITS = ConnectionLimits()
 LISTEN_BACKLOG = 1024  # connections the kernel holds while the loop is busy
 
 
 # ASGI: (scope, receive, send); only the two libraries need to agree on the types.
-Application = Callable[[Any, Any, Any], Awaitable[None]]
+AsgiApplication = Callable[[Any, Any, Any], Awaitable[None]]
 
 
 class _TimeoutProtocol(H11Protocol):
@@ -106,7 +106,7 @@ class _Server(uvicorn.Server):
         self.ready.set()
 
 
-async def _log_responses(application: Application, scope: Any, receive: Any, send: Any) -> None:  # noqa: ANN401 - ASGI
+async def _log_responses(application: AsgiApplication, scope: Any, receive: Any, send: Any) -> None:  # noqa: ANN401 - ASGI
     """Log each response with its route's pattern, since a path may contain a token."""
 
     async def log_and_send(message: dict[str, object]) -> None:
@@ -141,14 +141,14 @@ def bind(address: str, port: int) -> socket.socket:
 
 
 @asynccontextmanager
-async def serving(  # noqa: PLR0913 - the application, its socket and its limits
-    application: Application,
+async def serve_https(  # noqa: PLR0913 - the application, its socket and its limits
+    application: AsgiApplication,
     listening: socket.socket,
     context: ssl.SSLContext,
     counters: Counter[str],
-    limits: ConnectionLimits = DEFAULT_LIMITS,
+    limits: ConnectionLimits = DEFAULT_CONNECTION_LIMITS,
     *,
-    is_hub: IsHubAddress | None = None,
+    is_hub: HubAddressPredicate | None = None,
 ) -> AsyncIterator[None]:
     """Serve HTTPS until the ``async with`` block ends; ``counters`` counts refused connections."""
     config = uvicorn.Config(

@@ -23,7 +23,7 @@ from edge.trust import Ledger, Refused, authority
 
 NONCE_TTL = 60.0
 TOKEN_TTL = 900.0  # fifteen minutes; edgectl renews it without a prompt
-TOKENS_MAX = 1024
+SESSION_TOKENS_MAX = 1024
 NONCE_RANDOM_BYTES = 16
 NONCE_EXPIRY_BYTES = 8
 NONCE_HMAC_BYTES = 16
@@ -61,7 +61,7 @@ class Sessions:
             document = documents.parse(sealed.payload_type, sealed.body)
         except WireError as error:
             return Refused(reason="malformed", problem=str(error))
-        operators = authority.valid_operators(ledger, signers, now)
+        operators = authority.verified_signing_operators(ledger, signers, now)
         if isinstance(operators, Refused):
             return operators
         refused = self._refusal(document, ledger, now)
@@ -107,7 +107,7 @@ class Sessions:
 
     def _remember(self, token: str, key: str, now: float) -> None:
         live = {key: each for key, each in self.sessions.items() if each.ends_at > now}
-        while len(live) >= TOKENS_MAX:
+        while len(live) >= SESSION_TOKENS_MAX:
             del live[next(iter(live))]
         live[_digest(token)] = OperatorSession(key=key, ends_at=now + TOKEN_TTL)
         self.sessions = live

@@ -18,7 +18,7 @@ from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
 
-class TakeoverInput(Struct, frozen=True, kw_only=True):
+class FailoverEligibilityInput(Struct, frozen=True, kw_only=True):
     """The deployments, replica placements and secrets that decide whether failover is possible."""
 
     deployments: Mapping[str, Deployment]
@@ -28,10 +28,12 @@ class TakeoverInput(Struct, frozen=True, kw_only=True):
     """Device id → names of the secrets sealed to it."""
 
 
-class TakeoverCandidates:
+class FailoverCandidates:
     """A site's devices that are available for failover; results are cached, for speed at scale."""
 
-    def __init__(self, neighbours: Iterable[DeviceStatus], inputs: TakeoverInput) -> None:
+    def __init__(
+        self, neighbours: Iterable[DeviceStatus], inputs: FailoverEligibilityInput
+    ) -> None:
         """Collect the replicas and resource load of each candidate device."""
         self._inputs = inputs
         self._held: set[Slot] = set()
@@ -72,7 +74,7 @@ class TakeoverCandidates:
         return reasons
 
 
-def _slots_on(device: DeviceStatus, inputs: TakeoverInput) -> frozenset[Slot]:
+def _slots_on(device: DeviceStatus, inputs: FailoverEligibilityInput) -> frozenset[Slot]:
     """Return the IDs of the replicas that a device runs or is assigned."""
     assignment = inputs.assignments.get(device.device)
     report = device.latest.report if device.latest else None
@@ -81,7 +83,7 @@ def _slots_on(device: DeviceStatus, inputs: TakeoverInput) -> frozenset[Slot]:
     return frozenset(map(Slot, assigned + running))
 
 
-def _load(held: Iterable[Slot], inputs: TakeoverInput) -> Load:
+def _load(held: Iterable[Slot], inputs: FailoverEligibilityInput) -> Load:
     load = Load()
     for slot in sorted(held):
         workload = moves.workload_spec_for_replica(inputs.deployments, slot)

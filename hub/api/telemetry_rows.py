@@ -18,7 +18,7 @@ SERIES_PER_RESPONSE_MAX = 32
 def device_metrics(history: MetricsHistory, node: str, keys: str) -> Telemetry:
     """Return a device's latest metrics, and 24 hours of those in the comma-separated ``keys``."""
     requested = dict.fromkeys(key for key in keys.split(",") if key)
-    series = history.last_day(node, list(requested)[:SERIES_PER_RESPONSE_MAX])
+    series = history.points_of_last_day(node, list(requested)[:SERIES_PER_RESPONSE_MAX])
     return Telemetry(
         node=node,
         at=history.last_measured_at(node),
@@ -41,11 +41,11 @@ def latest_metrics(
 
     def row(status: DeviceStatus) -> FiguresRow:
         name = status.name
-        latest, rates = history.latest(name), history.rates(name)
+        latest, rates = history.latest(name), history.network_traffic_rates(name)
         return FiguresRow(
             node=name,
             site=status.site,
-            state=rows.device_state(status, rows.connectivity(view, status)),
+            state=rows.device_state(status, rows.device_connectivity(view, status)),
             at=history.last_measured_at(name),
             latest={key: latest[key] for key in sorted(_select_keys(latest, wanted))},
             speeds={key: rates[key] for key in sorted(_select_keys(rates, wanted))},

@@ -22,7 +22,7 @@ from hub.fleet.devices import DeviceStatus
 PERCENT = 100
 
 
-class ScaleStatus(Struct, frozen=True, kw_only=True):
+class AutoscalerStatus(Struct, frozen=True, kw_only=True):
     """The autoscaler's latest decision for one workload."""
 
     workload: Workload
@@ -39,15 +39,15 @@ class ScaleStatus(Struct, frozen=True, kw_only=True):
         """Return how many replicas to schedule, before a revision's min-max range applies."""
         return self.highest_slot if self.size == self.previous else self.size
 
-    def describe(self, now: float) -> str:
+    def format_scale_summary(self, now: float) -> str:
         """Format the replica count, the range and the CPU utilisation."""
-        usage, maximum = self.tracker.utilisation(now), slot_kinds.max_replicas(self.workload)
+        usage, maximum = self.tracker.cpu_utilisation(now), slot_kinds.max_replicas(self.workload)
         text = f"{self.size} of {self.workload.replicas}\N{EN DASH}{maximum}"
         text += "" if usage is None else f", {usage * PERCENT:.0f} %"
         return f"{text}; {self.obstacle}" if self.obstacle else text
 
 
-ScaleStatuses = Mapping[str, ScaleStatus]
+AutoscalerStatusByWorkload = Mapping[str, AutoscalerStatus]
 """The autoscaler's status for each workload, keyed by ``deployment/workload``."""
 
 
@@ -76,8 +76,8 @@ class _Replica(Struct, frozen=True, gc=False):
 
 
 def decide_replica_counts(
-    inputs: AutoscalerInput, before: ScaleStatuses, now: float
-) -> dict[str, ScaleStatus]:
+    inputs: AutoscalerInput, before: AutoscalerStatusByWorkload, now: float
+) -> dict[str, AutoscalerStatus]:
     """Return the new replica count of every autoscaled workload."""
     ranged = {
         f"{name}/{each.name}": (deployment, each, each.scale)
@@ -85,7 +85,7 @@ def decide_replica_counts(
         for each in deployment.workloads
         if each.scale and each.resources.cpus
     }
-    decisions: dict[str, ScaleStatus] = {}
+    decisions: dict[str, AutoscalerStatus] = {}
     for name, replicas in _assigned_replicas(inputs, ranged).items() if ranged else ():
         deployment, workload, scale = ranged[name]
         tracker = _tracker_for(before.get(name), workload, scale, replicas)
@@ -94,17 +94,19 @@ def decide_replica_counts(
         is_changing = deployment.name in inputs.rolling or any(
             each.place.version != deployment.version for each in replicas if each.node.is_reporting
         )
-        change = 0 if is_changing else _allowed_change(tracker.recommendation(now), replicas)
+        change = (
+            0 if is_changing else _allowed_change(tracker.recommended_replica_change(now), replicas)
+        )
         size = replica_counts.clamp_replicas(workload, previous + change)
-        decisions[name] = ScaleStatus(
+        decisions[name] = AutoscalerStatus(
             workload=workload, tracker=tracker, highest_slot=highest, previous=previous, size=size
         )
     return decisions
 
 
 def drop_unschedulable_replicas(
-    scales: ScaleStatuses, placed: Placement
-) -> tuple[ScaleStatuses, Placement]:
+    scales: AutoscalerStatusByWorkload, placed: Placement
+) -> tuple[AutoscalerStatusByWorkload, Placement]:
     """Drop the replicas that the autoscaler added but that fit on no device.
 
     Returns the updated autoscaler statuses and placement.
@@ -113,7 +115,7 @@ def drop_unschedulable_replicas(
     for entry in placed.unplaced:
         name = f"{deployment_of(entry.slot)}/{workload_of(entry.slot)}"
         scaling = decisions.get(name)
-        if scaling and slot_kinds.is_autoscaled_slot(scaling.workload, entry.slot):
+        if scaling and slot_kinds.is_autoscaled_replica(scaling.workload, entry.slot):
             size = min(scaling.size, scaling.previous)
             decisions[name] = structs.replace(scaling, size=size, obstacle=explain(entry))
         else:
@@ -122,11 +124,11 @@ def drop_unschedulable_replicas(
 
 
 def scaling_events(
-    before: ScaleStatuses, after: ScaleStatuses, now: float
+    before: AutoscalerStatusByWorkload, after: AutoscalerStatusByWorkload, now: float
 ) -> Iterator[tuple[str, str]]:
     """Yield (workload, event text) for each workload that scales or cannot scale."""
     for name, scaling in after.items():
-        usage = scaling.tracker.utilisation(now)
+        usage = scaling.tracker.cpu_utilisation(now)
         if usage is None:
             continue
         why = f"CPU usage is {usage * PERCENT:.0f} %"
@@ -148,7 +150,7 @@ def _assigned_replicas(inputs: AutoscalerInput, names: Iterable[str]) -> dict[st
 
 
 def _tracker_for(
-    before: ScaleStatus | None, workload: Workload, scale: Scale, replicas: list[_Replica]
+    before: AutoscalerStatus | None, workload: Workload, scale: Scale, replicas: list[_Replica]
 ) -> LoadTracker:
     """Return a workload's CPU load tracker; a new one if its replicas have changed."""
     online = Counter(str(each.node.name) for each in replicas if each.node.is_reporting)

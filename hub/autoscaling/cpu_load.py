@@ -15,7 +15,7 @@ from msgspec import Struct, field
 
 SCALE_UP_DELAY = 90.0
 SCALE_DOWN_DELAY = 1800.0
-SCALE_DOWN_MARGIN = 0.8
+SCALE_DOWN_TARGET_FRACTION = 0.8
 """Fraction of the target to stay below, so that scaling down is not undone at once."""
 SAMPLE_MAX_AGE = 1500.0
 """Seconds for which a sample counts; a ``wan`` device reports every ten minutes."""
@@ -44,11 +44,14 @@ class LoadTracker(Struct, kw_only=True):
     _since: float = 0.0
     _until: float = 0.0
 
-    def record(self, node: str, cores: float, now: float) -> bool:
+    def record_cpu_usage(self, node: str, cores: float, now: float) -> bool:
         """Record a device's CPU usage; return whether there is a new recommendation."""
         if node not in self.replicas:
             return False
-        previous, was_known = self.recommendation(now), self.utilisation(now) is not None
+        previous, was_known = (
+            self.recommended_replica_change(now),
+            self.cpu_utilisation(now) is not None,
+        )
         sample = CpuSample(now, min(max(cores, 0.0), self.replicas[node] * self.cpus))
         self._cores += sample.cores - self._samples.pop(node, CpuSample(0.0, 0.0)).cores
         self._samples[node] = sample
@@ -58,9 +61,9 @@ class LoadTracker(Struct, kw_only=True):
         elif trend != self._trend:
             self._since = self._until  # a sample averages the time before it
         self._trend, self._until = trend, now
-        return self.recommendation(now) not in {0, previous}
+        return self.recommended_replica_change(now) not in {0, previous}
 
-    def utilisation(self, now: float) -> float | None:
+    def cpu_utilisation(self, now: float) -> float | None:
         """Return the fraction of CPU in use; None unless all devices have reported."""
         if not self._samples or len(self._samples) < len(self.replicas):
             return None
@@ -68,16 +71,16 @@ class LoadTracker(Struct, kw_only=True):
             return None
         return max(self._cores, 0.0) / (sum(self.replicas.values()) * self.cpus)
 
-    def recommendation(self, now: float) -> int:
+    def recommended_replica_change(self, now: float) -> int:
         """Return 1 to add a replica, -1 to remove one, or 0."""
         delay = SCALE_UP_DELAY if self._trend > 0 else SCALE_DOWN_DELAY
         is_due = self._until - self._since >= delay
-        return self._trend if is_due and self.utilisation(now) is not None else 0
+        return self._trend if is_due and self.cpu_utilisation(now) is not None else 0
 
     def _current_trend(self, now: float) -> int:
-        usage, count = self.utilisation(now), sum(self.replicas.values())
+        usage, count = self.cpu_utilisation(now), sum(self.replicas.values())
         if usage is None:
             return 0
         if usage > self.target:
             return 1
-        return -1 if usage * count < SCALE_DOWN_MARGIN * self.target * (count - 1) else 0
+        return -1 if usage * count < SCALE_DOWN_TARGET_FRACTION * self.target * (count - 1) else 0

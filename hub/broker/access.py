@@ -29,14 +29,14 @@ from hub.keys.enrolment import IssuedCertificate
 from hub.store.state import HubState
 
 CRL_RENEW_INTERVAL = DAY
-RETRY_DELAY = 1.0
+DISCONNECT_RETRY_DELAY = 1.0
 """Seconds before a failed eviction is retried."""
 REVOCATION_NOTICE_TIMEOUT = 2.0
 """Seconds allowed for delivering a revocation before the connection is closed."""
-DASHBOARD_DISCONNECT_INTERVAL = 300.0
+REVOKED_CLIENT_EVICT_INTERVAL = 300.0
 """Seconds between evictions of revoked dashboards at an external broker. Reloading its
 revocation list does not close a connection that was opened just before."""
-CRL = "crl.pem"
+CRL_FILE = "crl.pem"
 
 
 class BrokerEndpoint(Struct, frozen=True, kw_only=True):
@@ -56,7 +56,7 @@ def broker_credentials(writer: StateWriter, state: HubState, now: float) -> Brok
         ca=hub_keys.ca_pem,
         certificate=hub_keys.server,
         key=hub_keys.server_key,
-        crl=authority.crl(hub_keys.ca, serials, now, number=int(now)),
+        crl=authority.build_crl(hub_keys.ca, serials, now, number=int(now)),
         viewers=valid_dashboard_clients(state, now),
     )
 
@@ -92,20 +92,20 @@ class AccessController(Struct, kw_only=True):
         """Update broker access after each revocation or new dashboard, and periodically."""
         due = self.writer.queue.access_due
         due.set()
-        interval = CRL_RENEW_INTERVAL if self.endpoint.mosquitto else DASHBOARD_DISCONNECT_INTERVAL
+        interval = CRL_RENEW_INTERVAL if self.endpoint.mosquitto else REVOKED_CLIENT_EVICT_INTERVAL
         while True:
             await wait_for_event(due, interval)
             due.clear()
-            if await self.reconcile():
+            if await self.enforce_revocations():
                 due.set()
-            await asyncio.sleep(RETRY_DELAY if due.is_set() else 0)
+            await asyncio.sleep(DISCONNECT_RETRY_DELAY if due.is_set() else 0)
 
-    async def reconcile(self) -> frozenset[str]:
+    async def enforce_revocations(self) -> frozenset[str]:
         """Update the CRL and disconnect revoked clients; return the names where that failed."""
         intruders, self.writer.queue.revoked_online = self.writer.queue.revoked_online, set()
         self.evicted -= intruders
         for name in intruders:  # its cluster node may lack the revocation
-            self.writer.queue.publish_to_connected(name)
+            self.writer.queue.queue_reconnected_device(name)
         async with self.writer.committed_state() as state:
             now = self.writer.clock()
             revoked_names = enrolment.revoked_device_names(state.ledger)
@@ -113,7 +113,7 @@ class AccessController(Struct, kw_only=True):
             serials = state.revoked_serials(now)
             today = int(now // CRL_RENEW_INTERVAL)
             server = self.writer.identity.server
-            valid, revoked = valid_dashboard_clients(state, now), state.revoked_viewers(now)
+            valid, revoked = valid_dashboard_clients(state, now), state.revoked_read_only_certs(now)
             key = (serials, valid, today, server)
             is_changed = key != self.applied_key
             credentials = broker_credentials(self.writer, state, now) if is_changed else None
@@ -121,7 +121,7 @@ class AccessController(Struct, kw_only=True):
             # Deliver the revocation first: only the device itself can stop its workloads.
             await wait_for_event(self.writer.queue.fleet_published, REVOCATION_NOTICE_TIMEOUT)
         if credentials is not None:
-            files.write(self.folder / CRL, credentials.crl)
+            files.write(self.folder / CRL_FILE, credentials.crl)
             if self.endpoint.mosquitto is not None:
                 await self.endpoint.mosquitto.reload(credentials)
             self.applied_key = key
@@ -158,7 +158,7 @@ class AccessController(Struct, kw_only=True):
         self.evicted.add(name)
         self.writer.emit_event("revoked", name, "disconnected from the broker")
         # The eviction publishes its last will; clear its retained messages again.
-        self.writer.queue.republish(name)
+        self.writer.queue.queue_forced_republish(name)
         return True
 
     async def _disconnect(self, name: str, now: float) -> bool:
@@ -167,7 +167,7 @@ class AccessController(Struct, kw_only=True):
         context = tls.identified_context(hub_keys.ca_pem, login.certificate, login.key)
         endpoint = self.endpoint
         try:
-            await mosquitto.evict(
+            await mosquitto.disconnect_client(
                 endpoint.host, endpoint.port, name, tls=context, judge=endpoint.verify
             )
         except (Unreachable, TrustError) as error:

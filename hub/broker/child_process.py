@@ -23,7 +23,7 @@ PROC = Path("/proc")
 PROC_STAT_START_TIME_FIELD = 19  # proc(5): field 22 of stat, counted from after the ")" of the name
 PID_FILE_MAX_BYTES = 64  # bytes: two numbers
 STOP_TIMEOUT = 5.0  # seconds from SIGTERM to SIGKILL
-SIGTERM_INTERVAL = 0.5
+SIGTERM_RESEND_INTERVAL = 0.5
 POLL_INTERVAL = 0.02
 
 
@@ -53,7 +53,7 @@ def wrap_to_die_with_parent(argv: tuple[str, ...], account: str = "") -> tuple[s
     return (*wrapper, "--", *argv)
 
 
-def can_use_account(account: str, folder: Path) -> bool:
+def can_run_as_account(account: str, folder: Path) -> bool:
     """Return whether we can switch to ``account`` and it can access ``folder``."""
     if os.geteuid() != 0 or account not in {entry.pw_name for entry in pwd.getpwall()}:
         return False
@@ -61,7 +61,7 @@ def can_use_account(account: str, folder: Path) -> bool:
     return all(parent.stat().st_mode & 0o001 for parent in parents)
 
 
-def grant_access(path: Path, account: str, *, as_owner: bool) -> None:
+def grant_path_to_account(path: Path, account: str, *, as_owner: bool) -> None:
     """Set the group of ``path`` to the account's, and optionally the owner too.
 
     An empty account changes nothing. Symlinks are not followed.
@@ -106,7 +106,7 @@ async def stop_process(
     process: asyncio.subprocess.Process, *, within: float = STOP_TIMEOUT
 ) -> None:
     """Stop a child with repeated SIGTERM, and with SIGKILL after ``within`` seconds."""
-    for _ in range(max(1, round(within / SIGTERM_INTERVAL))):
+    for _ in range(max(1, round(within / SIGTERM_RESEND_INTERVAL))):
         if process.returncode is not None:
             return
         # Repeated, because Mosquitto ignores a signal that arrives while it starts.
@@ -114,7 +114,7 @@ async def stop_process(
         # This task is already cancelled, and `asyncio.timeout` in Debian 12's Python
         # (3.11.2) would cancel it a second time.
         with suppress(TimeoutError):
-            await asyncio.wait_for(process.wait(), SIGTERM_INTERVAL)
+            await asyncio.wait_for(process.wait(), SIGTERM_RESEND_INTERVAL)
     with suppress(ProcessLookupError):
         process.kill()
     await process.wait()

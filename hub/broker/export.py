@@ -25,7 +25,7 @@ from hub.keys.identity import SERVER_CERT_LIFETIME, HubIdentity
 from hub.store import database_thread, state
 from hub.store.database import Database
 
-OMITTED_CONFIG_PREFIXES = ("#", "log_", "persistence", "autosave")
+OMITTED_MOSQUITTO_OPTIONS = ("#", "log_", "persistence", "autosave")
 """Lines omitted for an external Mosquitto: logging and persistence are its
 administrator's choice, and may be set only once."""
 
@@ -33,7 +33,7 @@ administrator's choice, and may be set only once."""
 def _mosquitto_files(broker: ExternalBroker) -> Mapping[str, str]:
     builtin = mosquitto_config.render_config(BrokerSettings(folder=broker.folder, port=broker.port))
     lines = (
-        e for e in builtin.splitlines(keepends=True) if not e.startswith(OMITTED_CONFIG_PREFIXES)
+        e for e in builtin.splitlines(keepends=True) if not e.startswith(OMITTED_MOSQUITTO_OPTIONS)
     )
     return {
         CONFIG_FILE: "".join(lines),
@@ -50,13 +50,16 @@ CONFIG_RENDERERS = {
 }
 UNTESTED_BROKERS = {"emqx": "EMQX", "vernemq": "VerneMQ", "hivemq": "HiveMQ"}
 """Brokers that have never been run with the generated configuration."""
-USER_EDITED_FILES = {CONFIG_FILE, *(each.CONFIG_FILE for each in (emqx, vernemq, hivemq, ejabberd))}
+NEVER_OVERWRITTEN_FILES = {
+    CONFIG_FILE,
+    *(each.CONFIG_FILE for each in (emqx, vernemq, hivemq, ejabberd)),
+}
 """Configuration files that an administrator may have edited; never overwritten."""
 SAFE_PATH_PATTERN = re.compile(r"[A-Za-z0-9/._+-]+")
 """A path that needs no quoting in any broker's configuration format."""
 
 
-class ExportRequest(Struct, frozen=True, kw_only=True):
+class BrokerExportOptions(Struct, frozen=True, kw_only=True):
     """The options of ``edge-hub broker``: the output folder and the target MQTT broker."""
 
     folder: Path
@@ -66,12 +69,12 @@ class ExportRequest(Struct, frozen=True, kw_only=True):
     """If empty, only Mosquitto's access rules are written, without settings."""
 
 
-def build_files(
-    hub_keys: HubIdentity, store: Database, request: ExportRequest, now: float
+def build_broker_config_files(
+    hub_keys: HubIdentity, store: Database, request: BrokerExportOptions, now: float
 ) -> Mapping[str, bytes]:
     """Return an external broker's files by name; raise `ConfigError` if there is no fleet."""
     hub_state = state.load_state(hub_keys.key.public, database_thread.read_snapshot(store))
-    if not hub_state.is_adopted:
+    if not hub_state.is_trusted_by_fleet:
         problem = "cannot write the broker's ACL: the hub belongs to no fleet yet"
         raise ConfigError(f"{problem}; adopt it first")
     key = authority.generate_key()
@@ -86,10 +89,10 @@ def build_files(
     return {
         mosquitto_config.CA_FILE: hub_keys.ca_pem,
         mosquitto_config.KEY_FILE: key,
-        mosquitto_config.CERT_FILE: authority.issue_server(
+        mosquitto_config.CERT_FILE: authority.issue_server_certificate(
             hub_keys.ca, request.hosts, key, validity
         ),
-        mosquitto_config.CRL_FILE: authority.crl(hub_keys.ca, serials, now, number=int(now)),
+        mosquitto_config.CRL_FILE: authority.build_crl(hub_keys.ca, serials, now, number=int(now)),
         **{name: text.encode() for name, text in render_config(request.product, target).items()},
     }
 
@@ -106,7 +109,9 @@ def render_config(product: str, broker: ExternalBroker) -> Mapping[str, str]:
 
 def write_files(folder: Path, contents: Mapping[str, bytes]) -> str:
     """Write the files and return a summary for the user."""
-    existing = [name for name in contents if name in USER_EDITED_FILES and (folder / name).exists()]
+    existing = [
+        name for name in contents if name in NEVER_OVERWRITTEN_FILES and (folder / name).exists()
+    ]
     to_write = sorted(contents.keys() - existing)
     for name in to_write:
         files.write(folder / name, contents[name])

@@ -27,7 +27,7 @@ from hub.keys import enrolment, identity
 from hub.settings import Settings
 
 BROKER_FOLDER = "broker"
-SIGNED_TIMESTAMP_INTERVAL = 1800.0
+TIMESTAMP_SIGNING_INTERVAL = 1800.0
 """Seconds between the hub's signed timestamps (beacons), which show its state is current.
 
 Storing one writes 200 kB to a device's flash; an idle device writes nothing else.
@@ -42,9 +42,9 @@ SESSION_EXPIRY = 3600
 """Seconds for which the broker queues device messages while the hub is down."""
 MAX_UNACKED_MESSAGES = 128
 """Unacknowledged messages the broker may send; each takes the hub about 0.3 ms."""
-PODMAN_WAKE_INTERVAL = 3.0
+PODMAN_PREWARM_INTERVAL = 3.0
 """Seconds between wake-up messages to devices; Podman's service stays up for five."""
-PODMAN_WAKE_MAX_DEVICES = 250
+PODMAN_PREWARM_MAX_FLEET_SIZE = 250
 """Largest fleet that gets wake-up messages.
 
 Each costs every device 60 bytes and a tenth of a second, even if the deploy does not
@@ -88,7 +88,7 @@ class HubMqttClient:
         )
         if builtin is not None:  # a freshly started broker has no old connections
             evictor.evicted.update(enrolment.revoked_device_names(self.writer.state.ledger))
-            revoked = self.writer.state.revoked_viewers(self.writer.clock())
+            revoked = self.writer.state.revoked_read_only_certs(self.writer.clock())
             evictor.evicted_serials.update(each.serial for each in revoked)
         async with asyncio.TaskGroup() as tasks:
             if builtin is not None:
@@ -100,19 +100,24 @@ class HubMqttClient:
                 tasks.create_task(checks.run())
                 calls = self._forward_calls(broker)
                 timers = self._beacon_loop(), self._wake_devices(broker), calls
-                for loop in (evictor.run(), publisher.run(), publisher.retry_unanswered(), *timers):
+                for loop in (
+                    evictor.run(),
+                    publisher.run(),
+                    publisher.republish_to_silent_devices(),
+                    *timers,
+                ):
                     tasks.create_task(loop)
                 await broker.subscribe(*topics.for_hub(self._fleet))
                 await broker.subscribe(topics.telemetry(self._fleet), qos=0)
                 async for event in broker:
                     if isinstance(event, MqttMessage) and event.topic.endswith("/documents"):
                         await self._receive_documents(event)
-                    elif not checks.consume(event):
+                    elif not checks.consume_test_message(event):
                         self._handle_event(event, publisher, builtin)
 
     async def _receive_documents(self, message: MqttMessage) -> None:
         try:
-            await self.writer.recover_documents(message)
+            await self.writer.accept_returned_documents(message)
         except StoreError as error:
             self.log(str(error))  # the device is asked again
 
@@ -165,7 +170,7 @@ class HubMqttClient:
                     break
                 await asyncio.sleep(REMOTE_CALL_RETRY_DELAY)
             if not delivery:
-                self.writer.calls.close(outgoing.frame[: frames.CALL_ID_BYTES])
+                self.writer.calls.close_buffer(outgoing.frame[: frames.CALL_ID_BYTES])
 
     async def _wake_devices(self, broker: MqttClient) -> None:
         """Ask devices to start Podman's service early, while `edgectl deploy` is starting."""
@@ -173,24 +178,24 @@ class HubMqttClient:
         while True:
             await is_deploying.wait()
             is_deploying.clear()
-            if len(self.writer.state.ledger.names) <= PODMAN_WAKE_MAX_DEVICES:
+            if len(self.writer.state.ledger.names) <= PODMAN_PREWARM_MAX_FLEET_SIZE:
                 await broker.publish(topics.soon(self._fleet), b"{}", qos=0)
-                await asyncio.sleep(PODMAN_WAKE_INTERVAL)
+                await asyncio.sleep(PODMAN_PREWARM_INTERVAL)
 
     async def _beacon_loop(self) -> None:
         while True:
             try:
-                await self.writer.sign_beacon()
+                await self.writer.sign_freshness_timestamp()
             except StoreError as error:
                 self.log(str(error))
                 await asyncio.sleep(RETRY_DELAY)
             else:
-                await asyncio.sleep(SIGNED_TIMESTAMP_INTERVAL)
+                await asyncio.sleep(TIMESTAMP_SIGNING_INTERVAL)
 
     async def _builtin_broker(self) -> Mosquitto | None:
         if not self.settings.has_builtin_broker:
             return None
-        address = self.settings.builtin_broker
+        address = self.settings.builtin_broker_address
         config = mosquitto_config.BrokerSettings(
             folder=str(self.settings.state / BROKER_FOLDER), port=address.port, address=address.host
         )
@@ -207,7 +212,7 @@ class HubMqttClient:
             host=address.host,
             port=address.port,
             client_id=HUB_IDENTITY,
-            tls=identity.broker_context(self.writer.identity, now),
+            tls=identity.broker_client_tls_context(self.writer.identity, now),
             check_certificate=self._verify_certificate,
             clean_start=False,
             session_for=SESSION_EXPIRY,

@@ -25,7 +25,7 @@ from edge.mqtt.messages import Question
 from edge.names import FleetName, NodeName
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.document_cache import (
-    SEPARATOR_BYTES,
+    JSON_COMMA_BYTES,
     CachedDocument,
     DocumentCache,
     documents_within_size_limit,
@@ -33,7 +33,7 @@ from hub.fleet.document_cache import (
 from hub.fleet.retained import RetainedMessage
 from hub.rollouts.health_reports import HealthReportsForDevice
 
-RETAINED_TRUST_DOCUMENTS = 8
+MAX_RETAINED_TRUST_VERSIONS = 8
 """Versions of the fleet's signed key list kept on the broker; older ones come by HTTPS."""
 (
     PUBLISH_ORDER_FIRST,
@@ -47,7 +47,7 @@ RETAINED_TRUST_DOCUMENTS = 8
 """The order in which retained messages are published."""
 RESOLVED_ALERT_TTL = 3600.0
 """Seconds for which a resolved alert stays retained, for clients that connect late."""
-DEPLOYMENT_PREFIX = "deployment/"
+DEPLOYMENT_DOCUMENT_PREFIX = "deployment/"
 NO_HEALTH_REPORTS = HealthReportsForDevice()
 
 
@@ -59,7 +59,10 @@ def fleet_wide_messages(
     They carry the status report format, the trusted keys, the revocations and the hub's signed
     timestamp. ``schema`` is the highest schema number that the hub and all devices support.
     """
-    notice, trust = schemas.encode_notice(schema), cache.newest_trust(RETAINED_TRUST_DOCUMENTS)
+    notice, trust = (
+        schemas.encode_schema_announcement(schema),
+        cache.newest_trust_documents(MAX_RETAINED_TRUST_VERSIONS),
+    )
     revocation = _cached_documents(cache, ["revocation"])
     beacon = _cached_documents(cache, ["beacon"])
     return (
@@ -80,7 +83,7 @@ def messages_after_reconnect(
     On the fleet's topics, every device would receive them for each one that connects. The hub's
     signed timestamp (beacon) is omitted: the next one is published anyway.
     """
-    trust = cache.newest_trust(RETAINED_TRUST_DOCUMENTS)
+    trust = cache.newest_trust_documents(MAX_RETAINED_TRUST_VERSIONS)
     for documents in (trust, _cached_documents(cache, ["revocation"])):
         if documents:
             yield (topics.desired(fleet, node), envelope.bundle(e.envelope for e in documents))
@@ -118,10 +121,12 @@ def messages_for_device(
     owners = (_owner(stream) for stream in sorted(held) if stream.startswith("secret/"))
     deleted = (owner for owner in owners if _is_deleted(cache, owner))
     streams = dict.fromkeys((*streams, *deleted))
-    documents = with_rollback_revisions(cache, _cached_documents(cache, streams))
-    missing = missing_documents([*status.filter_readable(documents), *evidence.documents], held)
+    documents = prepend_rollback_revisions(cache, _cached_documents(cache, streams))
+    missing = documents_missing_on_device(
+        [*status.filter_by_supported_schema(documents), *evidence.documents], held
+    )
     last = _cached_documents(cache, [f"assignment/{status.device}"])
-    reserved = sum(len(each.envelope) + SEPARATOR_BYTES for each in last)
+    reserved = sum(len(each.envelope) + JSON_COMMA_BYTES for each in last)
     desired = RetainedMessage(
         topic=topics.desired(fleet, status.name),
         documents=(*documents_within_size_limit(missing, reserved, len(last)), *last),
@@ -136,7 +141,7 @@ def documents_on_device(report: Report | None) -> dict[str, Held]:
     return {each.stream: each for each in report.held} if report else {}
 
 
-def missing_documents(
+def documents_missing_on_device(
     documents: Iterable[CachedDocument], held: Mapping[str, Held]
 ) -> Iterator[CachedDocument]:
     """Yield the documents that a device lacks or has in an older version, given ``held``."""
@@ -146,7 +151,7 @@ def missing_documents(
             yield document
 
 
-def with_rollback_revisions(
+def prepend_rollback_revisions(
     cache: DocumentCache, documents: Iterable[CachedDocument]
 ) -> Iterator[CachedDocument]:
     """Yield the documents, with each deployment preceded by its rollback revision.
@@ -170,9 +175,9 @@ def _needed_streams(device: str, assigned: list[str], report: Report | None) -> 
     running = [each.deployment for each in report.replicas] if report else []
     streams = [
         f"node/{device}",
-        *(f"{DEPLOYMENT_PREFIX}{name}" for name in assigned),
-        *sorted({f"{DEPLOYMENT_PREFIX}{name}" for name in running}),
-        *sorted(stream for stream in held if stream.startswith(DEPLOYMENT_PREFIX)),
+        *(f"{DEPLOYMENT_DOCUMENT_PREFIX}{name}" for name in assigned),
+        *sorted({f"{DEPLOYMENT_DOCUMENT_PREFIX}{name}" for name in running}),
+        *sorted(stream for stream in held if stream.startswith(DEPLOYMENT_DOCUMENT_PREFIX)),
     ]
     return dict.fromkeys(streams)
 
@@ -191,7 +196,9 @@ def _secrets(
     current = [document for document in sealed if not _is_deleted(cache, _owner(document.stream))]
     return RetainedMessage(
         topic=topics.secrets(fleet, status.name),
-        documents=documents_within_size_limit(missing_documents(sorted(current, key=order), held)),
+        documents=documents_within_size_limit(
+            documents_missing_on_device(sorted(current, key=order), held)
+        ),
         # Secrets of deleted deployments must not be delivered again on a reconnect.
         surplus=frozenset(held[e.stream].digest for e in current if e.stream in held),
         rank=PUBLISH_ORDER_SECRETS,
@@ -200,7 +207,7 @@ def _secrets(
 
 def _owner(secret: str) -> str:
     """Return the document name of the deployment that a secret belongs to."""
-    return f"{DEPLOYMENT_PREFIX}{secret.split('/')[1]}"
+    return f"{DEPLOYMENT_DOCUMENT_PREFIX}{secret.split('/')[1]}"
 
 
 def _is_deleted(cache: DocumentCache, stream: str) -> bool:

@@ -39,17 +39,17 @@ PROGRAM, ACCOUNT = "mosquitto", "mosquitto"  # as in Debian's package
 PID_FILE = "pid"
 READY_LOG_SUFFIX = "running"  # the last word of "mosquitto version 2.0.11 running"
 RELOADED_LOG_LINE = "Reloading config."
-DATABASE_ERROR = "open database"  # "Error: Couldn't open database."
+DATABASE_ERROR_LOG_TEXT = "open database"  # "Error: Couldn't open database."
 # Signals sent from outside; an exit by any other signal is a crash.
-EXTERNAL_SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGKILL, signal.SIGUSR1}
+NON_CRASH_SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGKILL, signal.SIGUSR1}
 LOG_LINES_MAX, MAX_LOG_LINE_LENGTH = 50, 512
 CORRUPT_DATABASE_PREFIX = f"{DATABASE_FILE}.corrupt-"
-CORRUPT_FILES_MAX = 3
+MAX_CORRUPT_DATABASES_KEPT = 3
 RESTART_DELAY_MIN, RESTART_DELAY_MAX = 0.1, 10.0
 BACKOFF_RESET_AFTER = 30.0  # seconds of uptime that reset the restart delay
 RELOAD_TIMEOUT = 2.0
 CLIENT_DISCONNECT_TIMEOUT = 2.0  # seconds per step; a revocation may take five in total
-SPARE_DESCRIPTORS = 200  # open files in addition to the connections
+SPARE_FILE_DESCRIPTORS = 200  # open files in addition to the connections
 MAX_FILE_BYTES = 16 * MIB  # a revocation list of 400,000 certificates
 PRIVATE_FILE_MODE, GROUP_FILE_MODE = 0o600, 0o640
 GROUP_FOLDER_MODE, PRIVATE_FOLDER_MODE = 0o750, 0o700
@@ -100,7 +100,9 @@ class Mosquitto:
         self._log = log
         self._folder = Path(settings.config.folder)
         self._account = ""
-        if settings.command == (PROGRAM,) and child_process.can_use_account(ACCOUNT, self._folder):
+        if settings.command == (PROGRAM,) and child_process.can_run_as_account(
+            ACCOUNT, self._folder
+        ):
             self._account = ACCOUNT
         self._reloaded = asyncio.Event()
         self._process: asyncio.subprocess.Process | None = None
@@ -150,7 +152,7 @@ class Mosquitto:
                 async with asyncio.timeout(RELOAD_TIMEOUT):
                     await self._reloaded.wait()
 
-    def save(self) -> None:
+    def save_retained_messages(self) -> None:
         """Have the broker write its retained messages to disk soon."""
         self._signal(signal.SIGUSR1)
 
@@ -187,7 +189,7 @@ class Mosquitto:
         except OSError as error:
             raise ConfigError(f"cannot start the broker: {error}") from error
         connections = self._settings.config.limits.connections_max
-        child_process.raise_open_file_limit(process.pid, connections + SPARE_DESCRIPTORS)
+        child_process.raise_open_file_limit(process.pid, connections + SPARE_FILE_DESCRIPTORS)
         return process
 
     async def _read_output(self, output: asyncio.StreamReader) -> None:
@@ -246,17 +248,19 @@ class Mosquitto:
         ):
             folder.mkdir(mode=PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
             folder.chmod(mode)
-            child_process.grant_access(folder, self._account, as_owner=folder.name == STATE_FOLDER)
+            child_process.grant_path_to_account(
+                folder, self._account, as_owner=folder.name == STATE_FOLDER
+            )
 
     def _write(self, path: Path, content: bytes) -> None:
         if files.read(path, at_most=MAX_FILE_BYTES) != content:
             files.write(path, content, mode=GROUP_FILE_MODE if self._account else PRIVATE_FILE_MODE)
-        child_process.grant_access(path, self._account, as_owner=False)
+        child_process.grant_path_to_account(path, self._account, as_owner=False)
 
     def _is_database_failure(self, code: int) -> bool:
         """Return whether an exit during start-up was likely caused by its database."""
-        crashed = code < 0 and -code not in EXTERNAL_SIGNALS
-        return crashed or any(DATABASE_ERROR in line for line in self.lines)
+        crashed = code < 0 and -code not in NON_CRASH_SIGNALS
+        return crashed or any(DATABASE_ERROR_LOG_TEXT in line for line in self.lines)
 
     def _move_database(self) -> None:
         """Move the unloadable database aside, keeping the newest few for diagnosis."""
@@ -268,7 +272,7 @@ class Mosquitto:
         older = sorted(int(suffix) for suffix in suffixes if suffix.isdigit())
         number = older[-1] + 1 if older else 1
         database.rename(database.with_name(f"{CORRUPT_DATABASE_PREFIX}{number}"))
-        for old in older[: -CORRUPT_FILES_MAX + 1]:
+        for old in older[: -MAX_CORRUPT_DATABASES_KEPT + 1]:
             files.remove(database.with_name(f"{CORRUPT_DATABASE_PREFIX}{old}"))
         self.corrupt_count += 1
         self._log_line(
@@ -276,7 +280,7 @@ class Mosquitto:
         )
 
 
-async def evict(
+async def disconnect_client(
     host: str, port: int, name: str, *, tls: ssl.SSLContext, judge: CertificateCheck | None = None
 ) -> None:
     """Make any MQTT broker disconnect the client ``name`` and drop its session.
@@ -303,4 +307,4 @@ async def evict(
             raise Unreachable(f"cannot close the connection of {name}: {reason}")
         await client.disconnect(with_will=False)
     finally:
-        client.end("closed by the hub")
+        client.close_and_wake_waiters("closed by the hub")

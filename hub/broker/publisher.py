@@ -18,10 +18,10 @@ from edge.documents import schemas
 from edge.mqtt.events import PublishResult
 from edge.names import FleetName, NodeName
 from hub.broker import messages, site_messages
-from hub.broker.reply_tracker import ReplyTracker
+from hub.broker.reply_tracker import DeviceReplyTracker
 from hub.broker.site_messages import FailoverPlanDocuments
 from hub.fleet import devices, retained
-from hub.fleet.retained import ClearRetained, PublishRetained, RetainedAction, RetainedMessage
+from hub.fleet.retained import ClearRetained, PublishRetained, RetainedMessage, RetainedTopicUpdate
 from hub.intake.work_queue import PublishBatch
 from hub.intake.writer import StateWriter
 from hub.integrations import home_assistant
@@ -61,7 +61,7 @@ class Publisher:
         self._writer = writer
         self._client = client
         self._is_builtin = is_builtin
-        self._replies = ReplyTracker()
+        self._replies = DeviceReplyTracker()
         self._schema = schemas.FIRST_SCHEMA
         """The schema number last announced as supported by all devices."""
 
@@ -69,36 +69,38 @@ class Publisher:
         """Queue every topic again, because the broker may have lost its data."""
         self.published.clear()
         self._writer.queue.publish(*self._writer.state.ledger.names)
-        self._writer.queue.publish_fleet()
+        self._writer.queue.queue_fleet_wide_messages()
 
     async def run(self) -> None:
         """Publish queued topics until cancelled."""
         while True:
             await self._writer.queue.publish_due.wait()
-            await self.publish_due()
+            await self.publish_queued_topics()
 
-    async def retry_unanswered(self) -> None:
+    async def republish_to_silent_devices(self) -> None:
         """Republish the messages of devices that have not replied, until cancelled."""
         while not self._is_builtin:
             await asyncio.sleep(RETRY_CHECK_INTERVAL)
             state, now = self._writer.state, self._writer.clock()
-            for node in self._replies.overdue(state.ledger.names, state.signals, now):
-                self._writer.queue.publish_to_connected(node)
+            for node in self._replies.devices_with_overdue_reply(
+                state.ledger.names, state.device_liveness_data, now
+            ):
+                self._writer.queue.queue_reconnected_device(node)
 
-    async def publish_due(self) -> None:
+    async def publish_queued_topics(self) -> None:
         """Publish the topics that are queued now."""
-        due = self._writer.queue.take_batch()
+        due = self._writer.queue.take_publish_batch()
         for batch in due.split(NODES_PER_BATCH):
             async with self._writer.committed_state() as state:
                 fleet, now = FleetName(state.ledger.fleet), self._writer.clock()
                 self._invalidate(fleet, batch)
-                desired = desired_messages(state, batch, now)
+                desired = desired_retained_messages(state, batch, now)
                 if batch.is_fleet_due:
                     desired += tuple(
                         messages.dashboard_alert_messages(fleet, self._writer.alerts, now)
                     )
                 desired += tuple(self._for_home_assistant(state, batch))
-                actions = retained.plan_actions(desired, self.published)
+                actions = retained.plan_retained_topic_updates(desired, self.published)
                 direct = self._for_reconnected(state, batch, due.connected)
                 self._replies.expect_reply(self._expected_to_reply(fleet, actions), now)
             await asyncio.gather(*(self._send_unretained(*each) for each in direct))
@@ -121,7 +123,9 @@ class Publisher:
             for message in messages.messages_after_reconnect(fleet, node, state.cache, self._schema)
         ]
 
-    def _expected_to_reply(self, fleet: FleetName, sent: Iterable[RetainedAction]) -> Iterator[str]:
+    def _expected_to_reply(
+        self, fleet: FleetName, sent: Iterable[RetainedTopicUpdate]
+    ) -> Iterator[str]:
         """Yield the devices that should answer these messages with a status report."""
         for action in () if self._is_builtin else sent:
             node, leaf = topics.parse_node(fleet, action.topic) or ("", "")
@@ -135,7 +139,7 @@ class Publisher:
         ledger = state.ledger
         for name in nodes:
             now, metrics = self._writer.clock(), self._writer.history.latest(name)
-            if node := devices.device_status(ledger, state.signals, name, now):
+            if node := devices.device_status(ledger, state.device_liveness_data, name, now):
                 yield from home_assistant.retained_messages(ledger, node, metrics, __version__)
 
     def _invalidate(self, fleet: FleetName, due: PublishBatch) -> None:
@@ -148,14 +152,14 @@ class Publisher:
             if topic in self._partly_retained:
                 self.published.pop(topic, None)
 
-    async def _perform(self, action: RetainedAction) -> None:
+    async def _perform(self, action: RetainedTopicUpdate) -> None:
         self._partly_retained.discard(action.topic)
         match action:
             case PublishRetained():
                 payload = action.payload
-                if not action.is_fully_retained:
+                if not action.fits_in_retained_message:
                     self._partly_retained.add(action.topic)
-                for batch in action.unretained_payloads:
+                for batch in action.overflow_payloads:
                     if await self._send_unretained(action.topic, batch) is PublishResult.OFFLINE:
                         self.published.pop(action.topic, None)
                         return
@@ -166,7 +170,7 @@ class Publisher:
         if delivery is PublishResult.OFFLINE:
             self.published.pop(action.topic, None)
             return
-        self.published[action.topic] = action.digests
+        self.published[action.topic] = action.document_digests
         if delivery is PublishResult.REFUSED:
             # Retrying on this connection would not help; the next connection retries.
             problem = f"cannot publish {len(payload)} bytes: the broker refused the message"
@@ -184,7 +188,9 @@ class Publisher:
             self._writer.traffic.count(node, leaf, len(topic) + len(payload))
 
 
-def desired_messages(state: HubState, due: PublishBatch, now: float) -> tuple[RetainedMessage, ...]:
+def desired_retained_messages(
+    state: HubState, due: PublishBatch, now: float
+) -> tuple[RetainedMessage, ...]:
     """Return the retained message that each queued MQTT topic should have."""
     fleet = FleetName(state.ledger.fleet)
     desired: list[RetainedMessage] = []
@@ -194,11 +200,11 @@ def desired_messages(state: HubState, due: PublishBatch, now: float) -> tuple[Re
     source = FailoverPlanDocuments(
         fleet=fleet, ledger=state.ledger, cache=state.cache, dependencies=state.plan_dependencies
     )
-    sources = state.evidence_sources
+    sources = state.rollout_health_sources
     for node in due.nodes:
-        status = devices.device_status(state.ledger, state.signals, node, now)
-        if status is None and state.recovery.unknown_devices.was_asked(node):
-            streams = state.recovery.unknown_devices.requested_streams(node)
+        status = devices.device_status(state.ledger, state.device_liveness_data, node, now)
+        if status is None and state.recovery.unknown_devices.was_sent_document_request(node):
+            streams = state.recovery.unknown_devices.requested_document_names(node)
             desired.append(_recovery_request(fleet, NodeName(node), streams))
         if status is not None:
             assignment = state.assignments.get(status.device)
@@ -209,7 +215,7 @@ def desired_messages(state: HubState, due: PublishBatch, now: float) -> tuple[Re
         if status is not None and not status.is_revoked:
             plan = state.ledger.plans.get(status.site)
             desired.append(site_messages.failover_plan_message(source, status, plan))
-            streams = state.recovery.requested_streams(status.device)
+            streams = state.recovery.requested_document_names(status.device)
             boot = state.recovery.boot_counters.get(status.device, 0)
             desired.append(_recovery_request(fleet, status.name, streams, boot))
     return tuple(desired)

@@ -9,13 +9,13 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
 
-from hub.fleet.devices import DeviceSignals
+from hub.fleet.devices import DeviceLivenessData
 
 REPLY_TIMEOUTS = (20.0, 60.0, 300.0)
 """Seconds to wait for each reply; the first ends before a device counts as offline."""
 
 
-class ReplyTracker(Struct):
+class DeviceReplyTracker(Struct):
     """Tracks the devices whose status report the hub awaits; the caller supplies the time."""
 
     sent_at: dict[str, float] = field(default_factory=dict)
@@ -26,8 +26,8 @@ class ReplyTracker(Struct):
         """Record that the hub now expects a status report from each of these devices."""
         self.sent_at.update(dict.fromkeys(nodes, now))
 
-    def overdue(
-        self, ids: Mapping[str, str], signals: DeviceSignals, now: float
+    def devices_with_overdue_reply(
+        self, ids: Mapping[str, str], signals: DeviceLivenessData, now: float
     ) -> tuple[str, ...]:
         """Return the devices whose reply is overdue; ``ids`` maps names to device ids."""
         to_retry: list[str] = []
@@ -42,7 +42,7 @@ class ReplyTracker(Struct):
         return tuple(to_retry)
 
 
-def _is_settled(device: str, signals: DeviceSignals, asked_at: float) -> bool:
+def _is_settled(device: str, signals: DeviceLivenessData, asked_at: float) -> bool:
     """Return whether a device is offline or has replied since the hub asked.
 
     A retained message may be old, so it is no reply.

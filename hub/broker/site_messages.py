@@ -22,7 +22,7 @@ from hub.broker import messages
 from hub.fleet import document_cache
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.document_cache import (
-    SEPARATOR_BYTES,
+    JSON_COMMA_BYTES,
     CachedDocument,
     DocumentCache,
     documents_within_size_limit,
@@ -31,7 +31,7 @@ from hub.fleet.retained import RetainedMessage
 
 LARGE_SITE_DEVICE_COUNT = 60
 """Site size, in devices, above which the broker retains only the failover plan itself."""
-MAX_REDUNDANT_DOCUMENTS = 10
+MAX_ALREADY_DELIVERED_DOCUMENTS = 10
 """Documents that may stay retained with a failover plan although the device has them.
 
 Each costs a kilobyte of broker memory, and of traffic on every new connection.
@@ -71,12 +71,14 @@ def failover_plan_message(
     streams = (
         ()
         if is_listed and has_digests
-        else document_cache.device_identity_documents(source.ledger, plan)
+        else document_cache.identity_document_names(source.ledger, plan)
     )
-    candidates = status.filter_readable(_possibly_missing(source, plan, streams, has_digests))
-    missing = tuple(messages.missing_documents(candidates, held))
+    candidates = status.filter_by_supported_schema(
+        _possibly_missing(source, plan, streams, has_digests)
+    )
+    missing = tuple(messages.documents_missing_on_device(candidates, held))
     fitted = documents_within_size_limit(
-        iter(missing), len(signed_plan.envelope) + SEPARATOR_BYTES, 1
+        iter(missing), len(signed_plan.envelope) + JSON_COMMA_BYTES, 1
     )
     is_retained = len(plan.members) <= LARGE_SITE_DEVICE_COUNT and fitted == missing
     return RetainedMessage(
@@ -84,7 +86,7 @@ def failover_plan_message(
         documents=(*missing, signed_plan) if is_retained else (signed_plan,),
         unretained=() if is_retained else missing,
         surplus=frozenset(each.digest for each in held.values()) | has_digests,
-        surplus_max=MAX_REDUNDANT_DOCUMENTS if is_retained else math.inf,
+        surplus_max=MAX_ALREADY_DELIVERED_DOCUMENTS if is_retained else math.inf,
         rank=messages.PUBLISH_ORDER_PLAN
         if _is_strict(source.ledger, plan)
         else messages.PUBLISH_ORDER_LATER,
@@ -129,4 +131,4 @@ def _possibly_missing(
     )
     documents = (source.cache.get(stream) for stream in streams)
     new = (each for each in documents if each and each.digest not in has_digests)
-    return messages.with_rollback_revisions(source.cache, new)
+    return messages.prepend_rollback_revisions(source.cache, new)

@@ -12,23 +12,23 @@ from dataclasses import dataclass, field
 from edge.errors import RequestError
 from edge.remote import frames
 
-CONCURRENT_CALLS_MAX = 1024
+CONCURRENT_REMOTE_CALLS_MAX = 1024
 """Concurrent calls of all operators.
 
 Full mailboxes take 512 MiB in total; ones that are being read take a few MiB.
 """
-MAILBOX_MAX_BYTES = 512 * 1024
+REPLY_BUFFER_MAX_BYTES = 512 * 1024
 """Bytes per mailbox: more than a device may have in flight."""
-IDLE_TIMEOUT = 90.0
+REMOTE_CALL_IDLE_TIMEOUT = 90.0
 """Seconds without a fetch until a call is abandoned; a poll waits at most 60."""
-RECONNECT_GRACE = 3.0
+DEVICE_RECONNECT_GRACE = 3.0
 """Maximum seconds between a device connecting and announcing that it is online."""
 OUTGOING_QUEUE_MAX = 64
 HTTP_NOT_FOUND, HTTP_UNAVAILABLE = 404, 503
 
 
 @dataclass(slots=True, kw_only=True)
-class Mailbox:
+class RemoteCallReplyBuffer:
     """The buffer of a device's unacknowledged reply frames for one remote call (exec, logs)."""
 
     node: str
@@ -42,31 +42,33 @@ class Mailbox:
 
 
 @dataclass(frozen=True, slots=True)
-class OutgoingFrame:
+class OutgoingRemoteCallFrame:
     """A data frame of a remote call (exec, logs) that is queued for sending to a device."""
 
     node: str
     frame: bytes
 
 
-class Mailboxes:
+class RemoteCallReplyBuffers:
     """The reply buffers of all remote calls (exec, logs) that this hub relays to devices."""
 
     def __init__(self) -> None:
-        self.boxes: dict[bytes, Mailbox] = {}
-        self.to_devices: asyncio.Queue[OutgoingFrame] = asyncio.Queue(OUTGOING_QUEUE_MAX)
+        self.boxes: dict[bytes, RemoteCallReplyBuffer] = {}
+        self.to_devices: asyncio.Queue[OutgoingRemoteCallFrame] = asyncio.Queue(OUTGOING_QUEUE_MAX)
 
     def open(self, call: bytes, node: str, now: float) -> None:
         """Create a remote call's reply buffer; raise `RequestError` if too many calls are open."""
         abandoned = [k for k, mailbox in self.boxes.items() if _is_abandoned(mailbox, now)]
         for call_id in abandoned:
-            self.close(call_id)
-        if len(self.boxes) >= CONCURRENT_CALLS_MAX:
-            problem = f"{CONCURRENT_CALLS_MAX} remote calls are already open; try again later"
+            self.close_buffer(call_id)
+        if len(self.boxes) >= CONCURRENT_REMOTE_CALLS_MAX:
+            problem = (
+                f"{CONCURRENT_REMOTE_CALLS_MAX} remote calls are already open; try again later"
+            )
             raise RequestError(HTTP_UNAVAILABLE, "busy", problem)
-        self.boxes.setdefault(call, Mailbox(node=node, opened_at=now, fetched_at=now))
+        self.boxes.setdefault(call, RemoteCallReplyBuffer(node=node, opened_at=now, fetched_at=now))
 
-    def close(self, call: bytes) -> None:
+    def close_buffer(self, call: bytes) -> None:
         """Remove a remote call's reply buffer, and wake any request that waits on it."""
         mailbox = self.boxes.pop(call, None)
         if mailbox is not None:
@@ -79,10 +81,10 @@ class Mailboxes:
         the new connection.
         """
         for call, mailbox in list(self.boxes.items()):
-            if mailbox.node == node and now - mailbox.opened_at > RECONNECT_GRACE:
-                self.close(call)
+            if mailbox.node == node and now - mailbox.opened_at > DEVICE_RECONNECT_GRACE:
+                self.close_buffer(call)
 
-    def find(self, call: bytes, node: str) -> Mailbox:
+    def find(self, call: bytes, node: str) -> RemoteCallReplyBuffer:
         """Return a remote call's reply buffer; raise `RequestError` if there is none."""
         mailbox = self.boxes.get(call)
         if mailbox is None or mailbox.node != node:
@@ -96,8 +98,8 @@ class Mailboxes:
         mailbox = self.boxes.get(call)
         if mailbox is None or mailbox.node != node:
             return False
-        if mailbox.size + len(payload) > MAILBOX_MAX_BYTES:
-            self.close(call)
+        if mailbox.size + len(payload) > REPLY_BUFFER_MAX_BYTES:
+            self.close_buffer(call)
             return False
         mailbox.waiting.append(payload)
         mailbox.last += 1
@@ -105,7 +107,7 @@ class Mailboxes:
         mailbox.has_frames.set()
         return True
 
-    def fetch(self, mailbox: Mailbox, after: int, now: float) -> tuple[bytes, ...]:
+    def fetch(self, mailbox: RemoteCallReplyBuffer, after: int, now: float) -> tuple[bytes, ...]:
         """Return the reply frames after sequence number ``after``, and discard the earlier ones."""
         mailbox.fetched_at = now
         while mailbox.waiting and mailbox.last - len(mailbox.waiting) < after:
@@ -115,5 +117,5 @@ class Mailboxes:
         return tuple(mailbox.waiting)
 
 
-def _is_abandoned(mailbox: Mailbox, now: float) -> bool:
-    return not 0.0 <= now - mailbox.fetched_at < IDLE_TIMEOUT
+def _is_abandoned(mailbox: RemoteCallReplyBuffer, now: float) -> bool:
+    return not 0.0 <= now - mailbox.fetched_at < REMOTE_CALL_IDLE_TIMEOUT

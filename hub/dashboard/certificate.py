@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from edge import files, tls
 from edge.errors import ConfigError
 from hub.api import server
-from hub.api.server import Application
+from hub.api.server import AsgiApplication
 from hub.settings import Settings
 
 CERTIFICATE_FILE, PRIVATE_KEY_FILE = "dashboard.pem", "dashboard.key"
@@ -26,7 +26,7 @@ RELOAD_INTERVAL = 30.0
 DEFAULT_HTTPS_PORT = 443
 
 
-def install(folder: Path, certificate: Path, key: Path, now: float) -> float:
+def install_certificate(folder: Path, certificate: Path, key: Path, now: float) -> float:
     """Copy a certificate and its key into the hub's folder; return its expiry.
 
     Raises `ConfigError` and changes nothing if browsers could not use them.
@@ -43,8 +43,11 @@ def install(folder: Path, certificate: Path, key: Path, now: float) -> float:
     return expires_at
 
 
-async def serve(
-    application: Application, settings: Settings, counters: Counter[str], log: Callable[[str], None]
+async def serve_dashboard_over_tls(
+    application: AsgiApplication,
+    settings: Settings,
+    counters: Counter[str],
+    log: Callable[[str], None],
 ) -> None:
     """Serve the dashboard until cancelled, once a certificate is available."""
     context, logged = _context(), ""
@@ -55,7 +58,7 @@ async def serve(
         await asyncio.sleep(RELOAD_INTERVAL)
     port = urlsplit(settings.dashboard).port or DEFAULT_HTTPS_PORT
     listening = server.bind(settings.api_address.host, port)
-    async with server.serving(application, listening, context, counters):
+    async with server.serve_https(application, listening, context, counters):
         log(f"serving the dashboard at {settings.dashboard}")
         await _reload_on_change(context, settings.state, log)
 

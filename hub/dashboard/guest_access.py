@@ -22,26 +22,26 @@ from hub.api.requests import (
     HTTP_INTERNAL_ERROR,
     HTTP_TOO_MANY_REQUESTS,
     HTTP_UNAUTHORISED,
-    client_key,
+    client_rate_limit_key,
 )
 from hub.api.routes import Endpoint
 from hub.dashboard.routes import HTML_MEDIA_TYPE, PAGE_HEADERS, Dashboard
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
 from hub.keys import links
-from hub.keys.links import GuestLink
+from hub.keys.links import DashboardShareLink
 
 GUEST_COOKIE_NAME = "__Host-tutti"
 """Browsers accept a ``__Host-`` cookie only from this exact host, and over TLS."""
-ERROR_TITLES = {
+ERROR_PAGE_TITLES = {
     HTTP_UNAUTHORISED: "A dashboard link is required",
     HTTP_FORBIDDEN: "Access denied",
     HTTP_TOO_MANY_REQUESTS: "Too many attempts",
 }
-CREATE_LINK_HINT = "an operator can create a link with `edgectl dashboard --wall`"
+CREATE_SHARE_LINK_HINT = "an operator can create a link with `edgectl dashboard --wall`"
 
 
-class GuestApp:
+class SharedDashboardApp:
     """The ASGI application that serves the dashboard to holders of a share link."""
 
     def __init__(
@@ -57,8 +57,8 @@ class GuestApp:
         self._monotonic = monotonic
         self.app = Starlette(
             routes=[
-                Route(f"{SHARE_LINK_PATH_PREFIX}{{secret}}", self.enter),
-                *dashboard.routes(self.require_link),
+                Route(f"{SHARE_LINK_PATH_PREFIX}{{secret}}", self.log_in_with_share_link),
+                *dashboard.routes(self.require_share_link),
             ],
             exception_handlers={
                 HTTPException: _refused,
@@ -69,45 +69,47 @@ class GuestApp:
         # It would redirect `/wall/` to whatever Host header the request has.
         self.app.router.redirect_slashes = False
 
-    async def enter(self, request: Request) -> Response:
+    async def log_in_with_share_link(self, request: Request) -> Response:
         """Store a share link's secret in a browser cookie that lasts until the link expires."""
         secret = request.path_params["secret"]
         link = self._link(request, secret)
         max_age = int(link.ends_at - self._writer.clock())
         cookie = f"{GUEST_COOKIE_NAME}={secret}; Path=/; Max-Age={max_age}"
         headers = {**PAGE_HEADERS, "Set-Cookie": f"{cookie}; Secure; HttpOnly; SameSite=Lax"}
-        body = pages.redirect_page(links.home_path(link))
+        body = pages.redirect_page(links.share_link_home_path(link))
         return Response(body, media_type=HTML_MEDIA_TYPE, headers=headers)
 
-    def require_link(self, endpoint: Endpoint) -> Endpoint:
+    def require_share_link(self, endpoint: Endpoint) -> Endpoint:
         """Wrap an endpoint so that it requires a share link that grants access to the page."""
 
         async def guarded(request: Request) -> Response:
             secret = pages.cookie_value(request.headers.get("cookie", ""), GUEST_COOKIE_NAME)
             link = self._link(request, secret)
-            if not links.allows_path(link, request.scope["path"]):
-                problem = f"this dashboard link only gives access to {links.home_path(link)}"
+            if not links.share_link_allows_path(link, request.scope["path"]):
+                problem = (
+                    f"this dashboard link only gives access to {links.share_link_home_path(link)}"
+                )
                 raise RequestError(HTTP_FORBIDDEN, "not-shown", problem)
             request.state.is_authorised = lambda: self._find(secret) is not None
             return await endpoint(request)
 
         return guarded
 
-    def _link(self, request: Request, secret: str) -> GuestLink:
+    def _link(self, request: Request, secret: str) -> DashboardShareLink:
         """Return the share link that has this secret; rate-limit clients with invalid secrets."""
         link = self._find(secret) if secret else None
         if link is not None:
             return link
-        if not self._rate_limits.take(client_key(request), self._monotonic()):
+        if not self._rate_limits.take(client_rate_limit_key(request), self._monotonic()):
             problem = "too many invalid dashboard links were tried; wait a moment"
             raise RequestError(HTTP_TOO_MANY_REQUESTS, "too-many", problem)
         reason = "the link is expired, revoked or invalid" if secret else "no link given"
-        raise RequestError(HTTP_UNAUTHORISED, "no-link", f"{reason}; {CREATE_LINK_HINT}")
+        raise RequestError(HTTP_UNAUTHORISED, "no-link", f"{reason}; {CREATE_SHARE_LINK_HINT}")
 
-    def _find(self, secret: str) -> GuestLink | None:
-        stored = links.parse(self._writer.get_meta(links.SHARE_LINKS_META_KEY))
+    def _find(self, secret: str) -> DashboardShareLink | None:
+        stored = links.decode_share_links(self._writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
         now, ledger = self._writer.clock(), self._writer.state.ledger
-        return links.find(links.valid_links(stored, ledger, now), secret)
+        return links.find_share_link_by_secret(links.valid_share_links(stored, ledger, now), secret)
 
 
 async def _refused(_request: Request, error: Exception) -> Response:
@@ -116,7 +118,7 @@ async def _refused(_request: Request, error: Exception) -> Response:
         status = error.status
     elif isinstance(error, HTTPException):
         status = error.status_code
-    title = ERROR_TITLES.get(status, "Page not found")
+    title = ERROR_PAGE_TITLES.get(status, "Page not found")
     return _page(status, title, f"Cannot show this page: {error}.")
 
 

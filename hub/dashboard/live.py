@@ -11,7 +11,7 @@ import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 
-from hub.api.polling import REFRESH_INTERVAL, RENDER_THROTTLE_FACTOR, LongPoller
+from hub.api.polling import LONG_POLL_REFRESH_INTERVAL, PAUSE_TO_RENDER_TIME_RATIO, LongPoller
 
 RENDER_INTERVAL_MIN = 1.0
 """Seconds between two renders of a page; people cannot read faster."""
@@ -20,7 +20,7 @@ SUBSCRIBERS_MAX = 500
 KEEPALIVE_EVENT = b": nothing new\n\n"
 """Sent periodically, so that each end notices when the other is gone."""
 
-PAGE_GONE_EVENT = b"event: gone\ndata: the page\n\n"
+PAGE_DELETED_SSE_EVENT = b"event: gone\ndata: the page\n\n"
 """The final event when a page no longer exists, such as a deleted deployment's."""
 
 HtmlByElementId = Mapping[str, str]
@@ -46,7 +46,7 @@ class LivePage:
     def is_stale(self, now: float) -> bool:
         """Return whether the page needs rendering again, after a fleet change or as time passes."""
         has_changed = self.changed is None or self.changed.is_set()
-        return has_changed or now >= self.rendered_at + REFRESH_INTERVAL
+        return has_changed or now >= self.rendered_at + LONG_POLL_REFRESH_INTERVAL
 
     def update(self, parts: HtmlByElementId) -> None:
         """Store the page's newly rendered HTML elements."""
@@ -55,7 +55,7 @@ class LivePage:
             name: (self._changed_in(name, element), element) for name, element in parts.items()
         }
 
-    def events_since(self, generation: int) -> bytes:
+    def sse_events_since(self, generation: int) -> bytes:
         """Return SSE events for the HTML elements changed after render number ``generation``."""
         new = (element for at, element in self.parts.values() if at > generation)
         return b"".join(format_sse(element) for element in new) or KEEPALIVE_EVENT
@@ -101,9 +101,9 @@ class LiveUpdates:
             while is_authorised():
                 await self._refresh(view, path, query)
                 if not view.parts:
-                    yield PAGE_GONE_EVENT
+                    yield PAGE_DELETED_SSE_EVENT
                     return
-                yield view.events_since(sent)
+                yield view.sse_events_since(sent)
                 sent = view.generation
                 assert view.changed is not None  # noqa: S101 - it was refreshed
                 await self._poll.sleep_until_change(view.changed, math.inf)
@@ -122,6 +122,6 @@ class LiveUpdates:
                 return
             begins_at = max(view.rendered_at + RENDER_INTERVAL_MIN, self._free_at)
             await asyncio.sleep(max(begins_at - clock(), 0.0))
-            view.changed, view.rendered_at = self._poll.changes.next_change(), clock()
+            view.changed, view.rendered_at = self._poll.changes.next_change_event(), clock()
             view.update(await self._render(path, query))
-            self._free_at = clock() + (clock() - view.rendered_at) * RENDER_THROTTLE_FACTOR
+            self._free_at = clock() + (clock() - view.rendered_at) * PAUSE_TO_RENDER_TIME_RATIO

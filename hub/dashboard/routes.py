@@ -20,7 +20,12 @@ from starlette.routing import Route
 
 from edge.errors import RequestError
 from edge.web import pages as web
-from hub.api.polling import REFRESH_INTERVAL, RENDER_THROTTLE_FACTOR, SLEEP_MAX_SECONDS, LongPoller
+from hub.api.polling import (
+    LONG_POLL_REFRESH_INTERVAL,
+    PAUSE_TO_RENDER_TIME_RATIO,
+    SLEEP_MAX_SECONDS,
+    LongPoller,
+)
 from hub.api.requests import (
     HTTP_BAD_REQUEST,
     HTTP_FORBIDDEN,
@@ -48,38 +53,40 @@ AuthDecorator = Callable[[Endpoint], Endpoint]
 """Wraps an endpoint in an access check that sets ``request.state.is_authorised``."""
 
 
-RenderPage = Callable[[str, str, Any, float], RenderedPage | None]
+PageRenderer = Callable[[str, str, Any, float], RenderedPage | None]
 """Renders the page for a path and query, from a snapshot, at a given time."""
-Snapshot = TypeVar("Snapshot")
+SnapshotT = TypeVar("SnapshotT")
 
 
-class SnapshotCache(Generic[Snapshot]):
+class SnapshotCache(Generic[SnapshotT]):
     """Caches the fleet snapshot, and limits rebuilding it to 10 % of the hub's time."""
 
     def __init__(
-        self, changes: ChangeNotifier, take_snapshot: Callable[[], Awaitable[Snapshot]]
+        self, changes: ChangeNotifier, take_snapshot: Callable[[], Awaitable[SnapshotT]]
     ) -> None:
         self._changes = changes
         self._take_snapshot = take_snapshot
         self._lock = asyncio.Lock()
         self._changed: asyncio.Event | None = None
-        self._snapshot: Snapshot | None = None
+        self._snapshot: SnapshotT | None = None
         self._made_at = self._next_at = -math.inf
 
-    async def get(self) -> Snapshot:
+    async def get(self) -> SnapshotT:
         """Return the cached fleet snapshot, rebuilding it first if that is due."""
         clock = asyncio.get_running_loop().time
         async with self._lock:
             if self._snapshot is None or self._is_due(clock()):
-                self._changed, self._made_at = self._changes.next_change(), clock()
+                self._changed, self._made_at = self._changes.next_change_event(), clock()
                 self._snapshot = await self._take_snapshot()
-                pause = (clock() - self._made_at) * RENDER_THROTTLE_FACTOR
+                pause = (clock() - self._made_at) * PAUSE_TO_RENDER_TIME_RATIO
                 self._next_at = clock() + min(pause, SLEEP_MAX_SECONDS)
             return self._snapshot
 
     def _is_due(self, now: float) -> bool:
         has_changed = self._changed is None or self._changed.is_set()
-        return now >= self._next_at and (has_changed or now >= self._made_at + REFRESH_INTERVAL)
+        return now >= self._next_at and (
+            has_changed or now >= self._made_at + LONG_POLL_REFRESH_INTERVAL
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,7 +103,7 @@ class Dashboard:
 
     def __init__(
         self,
-        render: RenderPage,
+        render: PageRenderer,
         take_snapshot: Callable[[], Awaitable[object]],
         poll: LongPoller,
         clock: Callable[[], float],
@@ -115,13 +122,13 @@ class Dashboard:
 
     def routes(self, guard: AuthDecorator) -> list[Route]:
         """Return the dashboard's routes, with each page wrapped in the access check ``guard``."""
-        page, live = guard(self.page), guard(self.live)
+        page, live = guard(self.page), guard(self.stream_live_updates)
         return [
             Route("/", page),
             *(Route(f"/{section}", page) for section in web.DASHBOARD_SECTIONS),
             *(Route(f"/{section}/{{name}}", page) for section in web.DASHBOARD_SECTIONS),
             Route(f"{web.LIVE_PREFIX}/{{path:path}}", live),
-            Route(f"{web.STATIC_PREFIX}/{{name}}", self.file),
+            Route(f"{web.STATIC_PREFIX}/{{name}}", self.serve_static_file),
         ]
 
     async def page(self, request: Request) -> Response:
@@ -132,7 +139,7 @@ class Dashboard:
             raise _not_found(path)
         return Response(page.page, page.status, media_type=HTML_MEDIA_TYPE, headers=PAGE_HEADERS)
 
-    async def live(self, request: Request) -> Response:
+    async def stream_live_updates(self, request: Request) -> Response:
         """Stream a page's updates for as long as the browser is connected."""
         path, query = _path_and_query(request)
         path = path.removeprefix(web.LIVE_PREFIX)
@@ -147,7 +154,7 @@ class Dashboard:
             events, media_type=SSE_MEDIA_TYPE, headers=PAGE_HEADERS | NO_PROXY_BUFFERING_HEADERS
         )
 
-    async def file(self, request: Request) -> Response:
+    async def serve_static_file(self, request: Request) -> Response:
         """Serve a static file. It holds no secrets, so it needs no login."""
         static = self._files.get(request.path_params["name"])
         if static is None:

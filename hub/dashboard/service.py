@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 
 from hub.api.routes import RATE_LIMIT, Api, ApiInfo
 from hub.dashboard import certificate
-from hub.dashboard.guest_access import GuestApp
+from hub.dashboard.guest_access import SharedDashboardApp
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
+from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
 from hub.dashboard.pages import render_page
 from hub.dashboard.routes import Dashboard
 from hub.fleet.rate_limits import RateLimiter
@@ -29,18 +29,18 @@ class DashboardService:
         self._dashboard = Dashboard(render_page, self._take_snapshot, api.poll, writer.clock)
         api.app.router.routes += self._dashboard.routes(api.require_session)
 
-    async def serve_shared(self, settings: Settings, log: Callable[[str], None]) -> None:
+    async def serve_shared_dashboard(self, settings: Settings, log: Callable[[str], None]) -> None:
         """Serve the dashboard to guests with a share link, if configured, until cancelled."""
         if not settings.dashboard:
             return
         rate_limits, clock = (RateLimiter(rate=RATE_LIMIT), asyncio.get_running_loop().time)
-        guests = GuestApp(self._writer, self._dashboard, rate_limits, clock)
+        guests = SharedDashboardApp(self._writer, self._dashboard, rate_limits, clock)
         counters = self._writer.backlog.counters
-        await certificate.serve(guests.app, settings, counters, log)
+        await certificate.serve_dashboard_over_tls(guests.app, settings, counters, log)
 
     async def _take_snapshot(self) -> DashboardSnapshot:
         now = self._writer.clock()
-        extras = SnapshotExtras(
+        extras = ExtraDashboardData(
             version=self._info.version,
             url=self._info.url,
             hubs=self._writer.hubs,

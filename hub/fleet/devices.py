@@ -44,7 +44,7 @@ class HasSchemaVersion(Protocol):
         """Return the schema version that a reader of this document must support."""
 
 
-Readable = TypeVar("Readable", bound=HasSchemaVersion)
+VersionedDocumentT = TypeVar("VersionedDocumentT", bound=HasSchemaVersion)
 
 
 class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
@@ -60,7 +60,7 @@ class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
     """The neighbours that the report does not list as alive."""
 
 
-class Presence(Struct, frozen=True, kw_only=True, gc=False):
+class DeviceOnlineState(Struct, frozen=True, kw_only=True, gc=False):
     """Whether a device's last live MQTT message showed it online, and when."""
 
     is_online: bool
@@ -96,10 +96,10 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
             return "offline"
         if self.scheduling != "active":
             return self.scheduling
-        return "not ready" if self.trouble else "ready"
+        return "not ready" if self.not_ready_reason else "ready"
 
     @property
-    def trouble(self) -> str:
+    def not_ready_reason(self) -> str:
         """Return why the device cannot run containers, or "" if it can."""
         facts = self.latest.facts if self.latest else None
         return facts.trouble if facts else ""
@@ -115,13 +115,15 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
         return self.latest.report.volumes if self.latest else None
 
     @property
-    def release(self) -> str:
+    def agent_version(self) -> str:
         """Return the device's edge-node version, or "" until it reports one."""
-        return schemas.reported_release(self.latest.report.schemas) if self.latest else ""
+        return schemas.reported_edge_node_version(self.latest.report.schemas) if self.latest else ""
 
-    def filter_readable(self, documents: Iterable[Readable]) -> Iterator[Readable]:
+    def filter_by_supported_schema(
+        self, documents: Iterable[VersionedDocumentT]
+    ) -> Iterator[VersionedDocumentT]:
         """Yield the documents whose schema the device fully supports."""
-        return filter_readable(documents, self.schema or schemas.FIRST_SCHEMA)
+        return filter_by_supported_schema(documents, self.schema or schemas.FIRST_SCHEMA)
 
     @property
     def all_labels(self) -> dict[str, str]:
@@ -129,12 +131,12 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
         return {**self.labels, **self.facts_labels}
 
 
-class DeviceSignals(Struct, frozen=True, kw_only=True):
+class DeviceLivenessData(Struct, frozen=True, kw_only=True):
     """The liveness data that the hub has received: reports and broker presence."""
 
     reports: Mapping[str, ReceivedReport] = field(default_factory=dict)
     """Each device's latest status report, by device id."""
-    presence: Mapping[str, Presence] = field(default_factory=dict)
+    presence: Mapping[str, DeviceOnlineState] = field(default_factory=dict)
     """Whether the broker showed each device online, by device id."""
     broker_since: float = 0.0
     """When the broker last started with no clients connected; 0.0 if unknown."""
@@ -142,7 +144,9 @@ class DeviceSignals(Struct, frozen=True, kw_only=True):
     """When the hub subscribed; infinite while it has not, 0.0 if it always was."""
 
 
-def filter_readable(documents: Iterable[Readable], schema: int) -> Iterator[Readable]:
+def filter_by_supported_schema(
+    documents: Iterable[VersionedDocumentT], schema: int
+) -> Iterator[VersionedDocumentT]:
     """Yield the documents that a device with this schema number can read."""
     return (each for each in documents if each.schema <= schema)
 
@@ -160,7 +164,7 @@ def common_schema_version(ledger: Ledger, reports: Mapping[str, ReceivedReport])
     return min((schemas.newest_schema(), *supported))
 
 
-def record_report(
+def to_received_report(
     report: Report, at: float, facts: Facts | None, previous: ReceivedReport | None = None
 ) -> ReceivedReport:
     """Return the record to keep for a device's status report.
@@ -188,7 +192,7 @@ def _intern(neighbour: Neighbour) -> Neighbour:
 
 
 def device_statuses(
-    ledger: Ledger, signals: DeviceSignals, now: float
+    ledger: Ledger, signals: DeviceLivenessData, now: float
 ) -> dict[NodeName, DeviceStatus]:
     """Return the status of every enrolled device, keyed and sorted by name.
 
@@ -202,7 +206,7 @@ def device_statuses(
     return {each.name: each for each in sorted(statuses, key=lambda each: each.name)}
 
 
-def online_status_known_at(ledger: Ledger, signals: DeviceSignals) -> float:
+def time_when_liveness_is_known(ledger: Ledger, signals: DeviceLivenessData) -> float:
     """Return when the hub will know which devices are online; 0.0 if it does.
 
     A restarted hub assumes that every device with a recent report is online, until its
@@ -215,7 +219,7 @@ def online_status_known_at(ledger: Ledger, signals: DeviceSignals) -> float:
 
 
 def device_status(
-    ledger: Ledger, signals: DeviceSignals, name: str, now: float
+    ledger: Ledger, signals: DeviceLivenessData, name: str, now: float
 ) -> DeviceStatus | None:
     """Return the status of the device with this name, if any."""
     enrolled = ledger.member_named(name)
@@ -264,7 +268,7 @@ def to_scheduler_node(
 
 
 def _build_status(
-    ledger: Ledger, member: Member, signals: DeviceSignals, now: float
+    ledger: Ledger, member: Member, signals: DeviceLivenessData, now: float
 ) -> DeviceStatus:
     node = ledger.nodes.get(member.device)
     operator_info = ledger.word_on(member.device)

@@ -16,7 +16,7 @@ from edge.trust import Ledger
 from edge.units import KIB
 from hub.fleet.revisions import RevisionHistory, revision_kept_for_rollback
 
-SEPARATOR_BYTES = 1
+JSON_COMMA_BYTES = 1
 BATCH_OVERHEAD_BYTES = len(b'{"documents":[]}')
 MAX_BATCH_BYTES = envelope.BUNDLE_MAX - 8 * KIB
 """Bytes available to a batch of documents; the rest is for the topic and the MQTT header."""
@@ -37,7 +37,7 @@ class CachedDocument(Struct, frozen=True, kw_only=True, gc=False):
     """The schema number that a device needs to read it."""
 
     @property
-    def is_intact(self) -> bool:
+    def matches_digest(self) -> bool:
         """Return whether the document's signed content matches its recorded digest."""
         try:
             sealed = envelope.decode(self.envelope)
@@ -96,7 +96,7 @@ class DocumentCache(Struct):
             schema=schemas.required_schema(revision.document)[0],
         )
 
-    def trust_since(self, version: int) -> tuple[CachedDocument, ...]:
+    def trust_documents_after(self, version: int) -> tuple[CachedDocument, ...]:
         """Return the versions of the fleet's signed key list after ``version``.
 
         They are sorted oldest first, and limited to what fits in one message.
@@ -111,7 +111,7 @@ class DocumentCache(Struct):
             if isinstance(document, Trust):
                 yield document
 
-    def newest_trust(self, count: int) -> tuple[CachedDocument, ...]:
+    def newest_trust_documents(self, count: int) -> tuple[CachedDocument, ...]:
         """Return the last ``count`` versions of the fleet's signed key list.
 
         They are sorted oldest first, and limited to what fits in one message.
@@ -135,7 +135,7 @@ def documents_within_size_limit(
     room = MAX_BATCH_BYTES - BATCH_OVERHEAD_BYTES - reserved
     selected: list[CachedDocument] = []
     for cached in candidates:
-        room -= len(cached.envelope) + SEPARATOR_BYTES
+        room -= len(cached.envelope) + JSON_COMMA_BYTES
         if room < 0 or len(selected) + count >= envelope.BUNDLE_COUNT_MAX:
             break
         selected.append(cached)
@@ -149,7 +149,7 @@ def split_into_batches(
     bundles: list[list[CachedDocument]] = []
     remaining = 0
     for cached in documents:
-        remaining -= len(cached.envelope) + SEPARATOR_BYTES
+        remaining -= len(cached.envelope) + JSON_COMMA_BYTES
         if not bundles or remaining < 0:
             bundles.append([])
             remaining = size - len(cached.envelope)
@@ -167,7 +167,7 @@ def failover_plan_dependencies(ledger: Ledger, cache: DocumentCache, plan: Plan)
         **{f"member/{each.device}": each.member_version for each in plan.members},
         **{f"node/{each.device}": each.node_version for each in plan.members},
     }
-    documents = (cache.get(stream) for stream in device_identity_documents(ledger, plan))
+    documents = (cache.get(stream) for stream in identity_document_names(ledger, plan))
     return frozenset(
         cached.digest
         for cached in documents
@@ -175,7 +175,7 @@ def failover_plan_dependencies(ledger: Ledger, cache: DocumentCache, plan: Plan)
     )
 
 
-def device_identity_documents(ledger: Ledger, plan: Plan) -> Iterable[str]:
+def identity_document_names(ledger: Ledger, plan: Plan) -> Iterable[str]:
     """Return the names of the documents that identify a failover plan's devices.
 
     They are in the order in which they must be verified.

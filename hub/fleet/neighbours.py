@@ -42,7 +42,7 @@ class ForwardedHeartbeat(Struct, frozen=True, kw_only=True):
     """When its sequence number last rose, by the hub's clock; 0.0 for never."""
 
 
-def new_heartbeats(
+def new_forwarded_heartbeats(
     beats: Mapping[str, ForwardedHeartbeat], ledger: Ledger, report: Report, at: float
 ) -> dict[str, ForwardedHeartbeat]:
     """Return the new heartbeats that a device's status report forwards for its neighbours.
@@ -95,7 +95,7 @@ class Connectivity(Struct, frozen=True, kw_only=True, gc=False):
 CONNECTED = Connectivity(state="heard")
 
 
-class NeighbourObservation(Struct, frozen=True, kw_only=True):
+class PeerLivenessReport(Struct, frozen=True, kw_only=True):
     """One device's report about a neighbour."""
 
     observer: NodeName
@@ -110,12 +110,12 @@ class _Site(Struct, kw_only=True):
     """A site's devices by id, with the observations that matter."""
 
     devices: dict[str, DeviceStatus] = field(default_factory=dict)
-    observations: dict[str, list[NeighbourObservation]] = field(default_factory=dict)
+    observations: dict[str, list[PeerLivenessReport]] = field(default_factory=dict)
     connected: dict[str, DeviceStatus] = field(default_factory=dict)
     """The devices that are connected to the hub."""
 
 
-def connectivity(
+def connectivity_by_device(
     statuses: Mapping[NodeName, DeviceStatus], beats: Mapping[str, ForwardedHeartbeat], now: float
 ) -> dict[NodeName, Connectivity]:
     """Return the connectivity of every device, by name."""
@@ -152,7 +152,7 @@ def _collect_observations(site: _Site) -> None:
             subject = site.devices.get(neighbour.device)
             if subject is None or (neighbour.state == "alive" and subject.is_reporting):
                 continue
-            observation = NeighbourObservation(
+            observation = PeerLivenessReport(
                 observer=status.name,
                 neighbour=neighbour,
                 device=status.device,
@@ -180,7 +180,7 @@ def _exclude_dead(site: _Site) -> None:
 
 
 def _is_reported_dead(
-    status: DeviceStatus, reports: Iterable[NeighbourObservation], others: int
+    status: DeviceStatus, reports: Iterable[PeerLivenessReport], others: int
 ) -> bool:
     """Return whether most ``others`` report a device dead, and it has sent nothing since."""
     dead = [each for each in reports if each.neighbour.state == "dead"]
@@ -191,7 +191,7 @@ def _is_reported_dead(
     )
 
 
-def _disconnected_state(reports: list[NeighbourObservation], *, is_proven: bool) -> Connectivity:
+def _disconnected_state(reports: list[PeerLivenessReport], *, is_proven: bool) -> Connectivity:
     """Classify a device that is not connected to the hub."""
     alive = _observers(reports, {"alive", "suspect"})
     if is_proven:
@@ -209,7 +209,7 @@ def _disconnected_state(reports: list[NeighbourObservation], *, is_proven: bool)
     return Connectivity(state="offline")
 
 
-def _connected_state(reports: list[NeighbourObservation], others: Sequence[str]) -> Connectivity:
+def _connected_state(reports: list[PeerLivenessReport], others: Sequence[str]) -> Connectivity:
     """Classify a connected device; ``others`` are the devices it cannot reach."""
     if not (reports or others):
         return CONNECTED  # the common case
@@ -272,11 +272,11 @@ def _reachable(first: str, among: set[str], broken: set[frozenset[str]]) -> set[
     return part
 
 
-def _observers(reports: Iterable[NeighbourObservation], states: Iterable[str]) -> list[str]:
+def _observers(reports: Iterable[PeerLivenessReport], states: Iterable[str]) -> list[str]:
     return [each.observer for each in reports if each.neighbour.state in states]
 
 
-def _reason(reports: Iterable[NeighbourObservation]) -> str:
+def _reason(reports: Iterable[PeerLivenessReport]) -> str:
     reasons = [each.neighbour.reason for each in reports if each.neighbour.reason]
     return f" ({reasons[0]})" if reasons else ""
 

@@ -2,7 +2,7 @@
 
 `RateLimiter` has a token bucket per sender. When its table is full, the least recently
 seen sender is dropped, which only gives it a full bucket. ``now`` is monotonic, in
-seconds. `Quota` limits what senders hold at once: connections, or bytes in memory.
+seconds. `ResourceQuota` limits what senders hold at once: connections, or bytes in memory.
 """
 
 import ipaddress
@@ -69,14 +69,14 @@ class RateLimiter(Struct):
         self.buckets[sender] = bucket
         return bucket.take(now)
 
-    def refund(self, sender: str) -> None:
+    def refund_token(self, sender: str) -> None:
         """Refund the token of a request that turned out to be legitimate."""
         bucket = self.buckets.get(sender)
         if bucket is not None:
-            bucket.refund()
+            bucket.refund_token()
 
 
-class Quota(Struct, kw_only=True):
+class ResourceQuota(Struct, kw_only=True):
     """Limits how much of a resource, such as memory, clients may hold in total and each."""
 
     total_max: int
@@ -85,15 +85,15 @@ class Quota(Struct, kw_only=True):
     """Amount held by each sender; senders that hold nothing are absent."""
     total: int = 0
 
-    def reserve(self, sender: str) -> "Reservation":
+    def reserve(self, sender: str) -> "QuotaReservation":
         """Start tracking a client's use of the quota, at zero; use as a context manager."""
-        return Reservation(self, sender)
+        return QuotaReservation(self, sender)
 
 
-class Reservation:
+class QuotaReservation:
     """A client's share of a connection or memory quota, released when its ``with`` ends."""
 
-    def __init__(self, quota: Quota, sender: str) -> None:
+    def __init__(self, quota: ResourceQuota, sender: str) -> None:
         self._quota = quota
         self._sender = sender
         self._amount = 0
@@ -105,7 +105,7 @@ class Reservation:
         """Release the whole reservation."""
         self._change(-self._amount)
 
-    def grow(self, amount: int) -> bool:
+    def try_reserve_more(self, amount: int) -> bool:
         """Reserve ``amount`` more of the quota; return False if that would exceed a limit."""
         held = self._quota.held.get(self._sender, 0) + amount
         if held > self._quota.sender_max or self._quota.total + amount > self._quota.total_max:

@@ -22,7 +22,7 @@ from edge import envelope
 from edge.units import KIB
 from hub.fleet.document_cache import CachedDocument, split_into_batches
 
-UNRETAINED_CHUNK_BYTES = 128 * KIB
+NON_RETAINED_MESSAGE_BYTES = 128 * KIB
 """Size of an unretained message; small, so that later messages are not held up."""
 
 
@@ -43,7 +43,7 @@ class RetainedMessage(Struct, frozen=True, kw_only=True):
     """Order of sending; lower is earlier."""
 
     @property
-    def digests(self) -> tuple[str, ...]:
+    def document_digests(self) -> tuple[str, ...]:
         """Return the digest of each document in the message, in order."""
         if self.text:
             return (hashlib.sha256(self.text).hexdigest(),)
@@ -54,21 +54,21 @@ class PublishRetained(Struct, frozen=True, kw_only=True):
     """The action of setting a retained message."""
 
     topic: str
-    digests: tuple[str, ...]
+    document_digests: tuple[str, ...]
     """The digests that count as published on the topic afterwards."""
     documents: tuple[CachedDocument, ...] = ()
     unretained: tuple[CachedDocument, ...] = ()
     text: bytes = b""
 
     @property
-    def is_fully_retained(self) -> bool:
+    def fits_in_retained_message(self) -> bool:
         """Return whether the whole content is retained, with no part sent unretained."""
-        return len(self.digests) == len(self.documents) or bool(self.text)
+        return len(self.document_digests) == len(self.documents) or bool(self.text)
 
     @property
-    def unretained_payloads(self) -> Iterator[bytes]:
+    def overflow_payloads(self) -> Iterator[bytes]:
         """Yield the payloads that are too large to retain; they are sent once, first."""
-        for part in split_into_batches(self.unretained, UNRETAINED_CHUNK_BYTES):
+        for part in split_into_batches(self.unretained, NON_RETAINED_MESSAGE_BYTES):
             yield envelope.bundle(each.envelope for each in part)
 
     @property
@@ -83,19 +83,19 @@ class ClearRetained(Struct, frozen=True, kw_only=True):
     topic: str
 
     @property
-    def digests(self) -> tuple[str, ...]:
+    def document_digests(self) -> tuple[str, ...]:
         """Return no document digests, because a cleared topic holds no documents."""
         return ()
 
 
-RetainedAction = PublishRetained | ClearRetained
-PublishedDigests = Mapping[str, tuple[str, ...]]
+RetainedTopicUpdate = PublishRetained | ClearRetained
+DocumentDigestsByTopic = Mapping[str, tuple[str, ...]]
 """Topic → digests of the documents it holds; absent means unknown."""
 
 
-def plan_actions(
-    desired: tuple[RetainedMessage, ...], published: PublishedDigests
-) -> tuple[RetainedAction, ...]:
+def plan_retained_topic_updates(
+    desired: tuple[RetainedMessage, ...], published: DocumentDigestsByTopic
+) -> tuple[RetainedTopicUpdate, ...]:
     """Return the actions that give every topic its desired content."""
     ordered = sorted(desired, key=lambda each: (each.rank, each.topic))
     return tuple(
@@ -105,12 +105,12 @@ def plan_actions(
     )
 
 
-def _action(desired: RetainedMessage, published: tuple[str, ...]) -> RetainedAction:
-    if not desired.digests:
+def _action(desired: RetainedMessage, published: tuple[str, ...]) -> RetainedTopicUpdate:
+    if not desired.document_digests:
         return ClearRetained(topic=desired.topic)
     return PublishRetained(
         topic=desired.topic,
-        digests=desired.digests,
+        document_digests=desired.document_digests,
         documents=desired.documents,
         unretained=tuple(each for each in desired.unretained if each.digest not in published),
         text=desired.text,
@@ -120,7 +120,7 @@ def _action(desired: RetainedMessage, published: tuple[str, ...]) -> RetainedAct
 def _is_satisfied(desired: RetainedMessage, published: tuple[str, ...] | None) -> bool:
     if published is None:
         return False
-    digests = desired.digests
+    digests = desired.document_digests
     if published == digests:
         return True
     surplus = frozenset(published) - frozenset(digests)

@@ -32,7 +32,7 @@ META_RESTORED_KEYS, META_RESTORED_CA = "restored keys", "restored ca"
 """Keys in the meta table that hold a lost hub's keys and CA until the next start."""
 
 
-class AdoptionRequest(Struct, frozen=True, kw_only=True):
+class AttachHubToFleetRequest(Struct, frozen=True, kw_only=True):
     """An operator's request to attach a new hub to a fleet (adoption)."""
 
     envelopes: Sequence[bytes]
@@ -40,7 +40,7 @@ class AdoptionRequest(Struct, frozen=True, kw_only=True):
     now: float
 
 
-class AdoptableHub(Struct, frozen=True, kw_only=True):
+class HubAwaitingFleet(Struct, frozen=True, kw_only=True):
     """A hub that is joining a fleet: its key, its CA and the values that ``init`` stored."""
 
     key: str
@@ -49,14 +49,14 @@ class AdoptableHub(Struct, frozen=True, kw_only=True):
     meta: Mapping[str, str]
 
 
-class AdoptionResult(Struct, frozen=True, kw_only=True):
+class AttachHubToFleetResult(Struct, frozen=True, kw_only=True):
     """The result of attaching a hub to a fleet: the fleet's verified chain of key lists."""
 
     ledger: Ledger
     chain: tuple[Accepted, ...]
 
     @property
-    def ca(self) -> str:
+    def ca_certificate(self) -> str:
         """Return the CA certificate in the fleet's newest signed key list."""
         return self.ledger.trust.ca if self.ledger.trust else ""
 
@@ -70,7 +70,9 @@ class AdoptionResult(Struct, frozen=True, kw_only=True):
         }
 
 
-def adopt(request: AdoptionRequest, hub: AdoptableHub) -> AdoptionResult | Refused:
+def attach_hub_to_fleet(
+    request: AttachHubToFleetRequest, hub: HubAwaitingFleet
+) -> AttachHubToFleetResult | Refused:
     """Verify a request to attach this hub to a fleet; return the result or the refusal."""
     first = _parse_first(request.envelopes)
     if isinstance(first, Refused):
@@ -88,7 +90,9 @@ def adopt(request: AdoptionRequest, hub: AdoptableHub) -> AdoptionResult | Refus
             return _refused("the request may contain only trust documents (signed key lists)")
         ledger.record(verdict)
         chain.append(verdict)
-    return _check_names_hub(ledger, hub) or AdoptionResult(ledger=ledger, chain=tuple(chain))
+    return _check_names_hub(ledger, hub) or AttachHubToFleetResult(
+        ledger=ledger, chain=tuple(chain)
+    )
 
 
 def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
@@ -120,7 +124,7 @@ def _check_authorised(anchor: str, code: str, meta: Mapping[str, str]) -> Refuse
     return _refused("the one-time code is wrong; run `edge-hub status` to see the code")
 
 
-def _check_names_hub(ledger: Ledger, hub: AdoptableHub) -> Refused | None:
+def _check_names_hub(ledger: Ledger, hub: HubAwaitingFleet) -> Refused | None:
     trust = ledger.trust
     if trust is None or all(each.key != hub.key for each in trust.hubs):
         return _refused(f"the fleet's signed key list does not name this hub, {hub.key}")

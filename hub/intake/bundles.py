@@ -40,7 +40,7 @@ from hub.store.state import HubState
 KINDS_TRIGGERING_SCHEDULING = (Deployment, Tombstone, Control, Node, Secret, Revocation, Trust)
 """Document kinds that trigger a scheduling decision before the sender gets a reply."""
 
-UNRECOVERABLE_DOCUMENT_KINDS = (Report, CertificateRequest, Session)
+NON_REPLAYABLE_DOCUMENT_KINDS = (Report, CertificateRequest, Session)
 """Document kinds that are valid only when first sent, and so are never recovered."""
 
 HTTP_STATUSES: Mapping[str, int] = {
@@ -59,31 +59,31 @@ class CertificateSubject(Struct, frozen=True, kw_only=True):
     key: str
 
 
-class BundleResult(Struct, frozen=True, kw_only=True):
+class DocumentBatchResult(Struct, frozen=True, kw_only=True):
     """The verification result of each document in a batch; the last may be a refusal."""
 
     verdicts: tuple[Accepted | Known | Refused, ...]
 
     @property
-    def accepted(self) -> tuple[Accepted, ...]:
+    def accepted_documents(self) -> tuple[Accepted, ...]:
         """Return the newly accepted documents."""
         return tuple(each for each in self.verdicts if isinstance(each, Accepted))
 
     @property
-    def refused(self) -> Refused | None:
+    def first_refusal(self) -> Refused | None:
         """Return the refusal that stopped the verification of the batch, if any."""
         last = self.verdicts[-1] if self.verdicts else None
         return last if isinstance(last, Refused) else None
 
     @property
-    def all_refused(self) -> tuple[Refused, ...]:
+    def all_refusals(self) -> tuple[Refused, ...]:
         """Return all refusals, for a batch whose documents are verified independently."""
         return tuple(each for each in self.verdicts if isinstance(each, Refused))
 
     @property
-    def assignments(self) -> tuple[Assignment, ...]:
+    def replica_assignments(self) -> tuple[Assignment, ...]:
         """Return the accepted replica assignments, which a device sent to a restored hub."""
-        accepted = (each.document for each in self.accepted)
+        accepted = (each.document for each in self.accepted_documents)
         return tuple(each for each in accepted if isinstance(each, Assignment))
 
     @property
@@ -92,14 +92,14 @@ class BundleResult(Struct, frozen=True, kw_only=True):
         return self._has(*KINDS_TRIGGERING_SCHEDULING)
 
     @property
-    def has_member(self) -> bool:
+    def has_device_enrolment(self) -> bool:
         """Return whether a device enrolled or changed its keys."""
         return self._has(Member)
 
     @property
-    def has_viewer(self) -> bool:
+    def has_dashboard_client_grant(self) -> bool:
         """Return whether a dashboard client was granted a certificate."""
-        subjects = (certificate_subject(each.document) for each in self.accepted)
+        subjects = (certificate_subject(each.document) for each in self.accepted_documents)
         return any(
             w is not None and w.subject.startswith(READ_ONLY_CLIENT_PREFIX) for w in subjects
         )
@@ -109,20 +109,20 @@ class BundleResult(Struct, frozen=True, kw_only=True):
         return self._has(Revocation)
 
     @property
-    def has_trust(self) -> bool:
+    def has_trust_document(self) -> bool:
         return self._has(Trust)
 
     def _has(self, *kinds: type) -> bool:
         """Return whether a document of one of these kinds was accepted."""
-        return any(isinstance(each.document, kinds) for each in self.accepted)
+        return any(isinstance(each.document, kinds) for each in self.accepted_documents)
 
 
-def accept_bundle(
+def verify_and_apply_documents(
     state: HubState,
     envelopes: Iterable[bytes],
     now: float,
     bearer: CertificateSubject | None = None,
-) -> BundleResult:
+) -> DocumentBatchResult:
     """Verify documents in order and add the accepted ones to ``state``.
 
     ``bearer`` is the subject of the fleet certificate presented with them, if any.
@@ -139,12 +139,12 @@ def accept_bundle(
             break
         if isinstance(verdict, Accepted):
             state.add_document(verdict)
-    return BundleResult(verdicts=tuple(verdicts))
+    return DocumentBatchResult(verdicts=tuple(verdicts))
 
 
 def accept_recovered_documents(
     state: HubState, envelopes: Iterable[bytes], node: str, now: float
-) -> BundleResult:
+) -> DocumentBatchResult:
     """Verify the documents that a device sent back to a restored hub; add the valid ones.
 
     Each is verified separately. They were verified once before, and each device decides for itself
@@ -158,11 +158,11 @@ def accept_recovered_documents(
         if isinstance(member, Member) and member.name != node:
             verdict = judge(data, state.ledger, now)
         if isinstance(verdict, Accepted):
-            if isinstance(verdict.document, UNRECOVERABLE_DOCUMENT_KINDS):
+            if isinstance(verdict.document, NON_REPLAYABLE_DOCUMENT_KINDS):
                 continue
             state.add_document(verdict)
         verdicts.append(verdict)
-    return BundleResult(verdicts=tuple(verdicts))
+    return DocumentBatchResult(verdicts=tuple(verdicts))
 
 
 def _verify_as_enrolled(
@@ -202,10 +202,10 @@ def certificate_subject(document: Document) -> CertificateSubject | None:
             return None
 
 
-def affected_nodes(bundle: BundleResult, state: HubState) -> frozenset[str]:
+def affected_nodes(bundle: DocumentBatchResult, state: HubState) -> frozenset[str]:
     """Return the names of the devices that the accepted documents affect."""
     names: set[str] = set()
-    for verdict in bundle.accepted:
+    for verdict in bundle.accepted_documents:
         match verdict.document:
             case Node() | Member():
                 names.add(verdict.document.name)
@@ -272,7 +272,7 @@ def _check_hub_policy(state: HubState, verdict: Accepted | Known, now: float) ->
         problem = f"this key of {request.subject} was revoked; use a new key"
         return Refused(reason="revoked", problem=problem, kind=kind)
     issued = state.issued.get(request.subject, ())
-    is_reused = enrolment.find_reusable(issued, request.key, now)
+    is_reused = enrolment.find_reusable_certificate(issued, request.key, now)
     if is_reused or not enrolment.is_at_certificate_limit(issued, now):
         return None
     problem = f"{request.subject} holds {len(issued)} certificates; wait until some expire"

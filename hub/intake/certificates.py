@@ -11,7 +11,7 @@ from edge import sealing
 from edge.api.hub import Result
 from edge.trust import Refused, hubkeys
 from hub.intake import bundles
-from hub.intake.bundles import BundleResult, CertificateSubject, certificate_subject
+from hub.intake.bundles import CertificateSubject, DocumentBatchResult, certificate_subject
 from hub.keys import authority, enrolment, identity
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.identity import HubIdentity
@@ -24,8 +24,8 @@ class CertificateIssuer(Struct, frozen=True, kw_only=True):
     identity: HubIdentity
     lifetime: float
 
-    def certify(
-        self, state: HubState, bundle: BundleResult, now: float
+    def issue_requested_certificates(
+        self, state: HubState, bundle: DocumentBatchResult, now: float
     ) -> tuple[tuple[Result, ...], tuple[IssuedCertificate, ...]]:
         """Issue the certificates that a batch of verified documents requests.
 
@@ -42,7 +42,7 @@ class CertificateIssuer(Struct, frozen=True, kw_only=True):
             )
             if request is not None:
                 existing = state.issued.setdefault(request.subject, [])
-                issued = enrolment.find_reusable(existing, request.key, now)
+                issued = enrolment.find_reusable_certificate(existing, request.key, now)
                 if issued is None:
                     issued = self._issue(request, now)
                     existing.append(issued)
@@ -52,7 +52,9 @@ class CertificateIssuer(Struct, frozen=True, kw_only=True):
         return tuple(results), tuple(new)
 
     def _issue(self, request: CertificateSubject, now: float) -> IssuedCertificate:
-        return identity.issue(self.identity, request.subject, request.key, now, self.lifetime)
+        return identity.issue_client_certificate(
+            self.identity, request.subject, request.key, now, self.lifetime
+        )
 
 
 def certificate_owner(certificate: str, state: HubState) -> CertificateSubject | None:
@@ -65,7 +67,7 @@ def certificate_owner(certificate: str, state: HubState) -> CertificateSubject |
     except ValueError:
         return None
     cas = {hubkeys.ca_certificate(each.ca).encode() for each in state.cache.trust_documents()}
-    owner = authority.identify_holder(der, sorted(each for each in cas if each.strip()))
+    owner = authority.identify_certificate_holder(der, sorted(each for each in cas if each.strip()))
     if owner is None:
         return None
     name, key = owner

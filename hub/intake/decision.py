@@ -19,19 +19,19 @@ from edge.placement.left_behind import LeftBehindVolume
 from edge.sealing import SigningKey
 from edge.trust import Ledger
 from hub.autoscaling import autoscaler
-from hub.autoscaling.autoscaler import AutoscalerInput, ScaleStatuses
+from hub.autoscaling.autoscaler import AutoscalerInput, AutoscalerStatusByWorkload
 from hub.fleet import devices
 from hub.placement import assignments, drains, site_plans, takeovers
-from hub.placement.assignments import AssignmentPlan, CurrentPlacement, DesiredPlacement
+from hub.placement.assignments import CurrentPlacement, DesiredPlacement, ReplicaAssignmentChanges
 from hub.placement.colocation import TakenOverReplicas
-from hub.placement.moves import PlacementTargets
-from hub.placement.site_plans import SitePlanUpdate
+from hub.placement.moves import DeploymentsToSchedule
+from hub.placement.site_plans import FailoverPlanUpdate
 from hub.rollouts import health_reports, manager, units
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord, RolloutState
 from hub.store.state import HubState
 
-MAX_ROLLOUT_PASSES = 2
+MAX_ROLLOUT_STEPS_PER_DECISION = 2
 """Passes over all rollouts per decision; a verdict from the first pass is final."""
 
 
@@ -39,8 +39,8 @@ class SchedulingDecision(Struct, frozen=True, kw_only=True):
     """The placement of all replicas, and the documents to sign for it."""
 
     placement: Placement
-    plan: AssignmentPlan = field(default_factory=AssignmentPlan)
-    site_plans: SitePlanUpdate = field(default_factory=SitePlanUpdate)
+    plan: ReplicaAssignmentChanges = field(default_factory=ReplicaAssignmentChanges)
+    site_plans: FailoverPlanUpdate = field(default_factory=FailoverPlanUpdate)
     deployments: Mapping[str, Deployment] = field(default_factory=dict)
     """The deployments as placed; after a rollback, the previous revision."""
     rollout_states: Mapping[str, RolloutState] = field(default_factory=dict)
@@ -51,14 +51,14 @@ class SchedulingDecision(Struct, frozen=True, kw_only=True):
     """The signed health reports that each rollout forwards to devices."""
     new_evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
     """The rollouts' selections of health reports that changed and must be stored."""
-    scales: ScaleStatuses = field(default_factory=dict)
+    scales: AutoscalerStatusByWorkload = field(default_factory=dict)
     """The autoscaled workloads."""
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
     left_behind: Sequence[LeftBehindVolume] = ()
     """This and ``former_slots`` are as in `hub.store.state.FleetView`."""
 
     @property
-    def documents(self) -> tuple[Document, ...]:
+    def documents_to_sign(self) -> tuple[Document, ...]:
         """Return the replica assignments and failover plans to sign, in order."""
         return (*self.plan.assignments, *self.site_plans.plans)
 
@@ -71,31 +71,31 @@ class SignedDocument(Struct, frozen=True, kw_only=True):
     envelope: bytes
 
 
-def decide(state: HubState, now: float) -> SchedulingDecision:
+def compute_scheduling_decision(state: HubState, now: float) -> SchedulingDecision:
     """Decide which device runs which replica; ``now`` is in seconds since the epoch."""
     trust = state.ledger.trust
-    if trust is None or not state.is_adopted:
+    if trust is None or not state.is_trusted_by_fleet:
         deployments = state.ledger.deployments
         return SchedulingDecision(placement=Placement(places={}), deployments=deployments)
     snapshot = _snapshot(state, now)
     specs = state.rollout_specs
     records, states = state.rollout_records, {}
-    targets = manager.placement_targets(state.ledger.deployments, specs, records)
+    targets = manager.deployments_to_schedule(state.ledger.deployments, specs, records)
     placed, inputs, desired = _schedule(state, snapshot, targets, now)
-    known_at = devices.online_status_known_at(state.ledger, state.signals)
-    for _ in range(MAX_ROLLOUT_PASSES if specs else 0):
+    known_at = devices.time_when_liveness_is_known(state.ledger, state.device_liveness_data)
+    for _ in range(MAX_ROLLOUT_STEPS_PER_DECISION if specs else 0):
         fleet = units.take_fleet_snapshot(inputs, known_at)
         states = manager.advance_all_rollouts(specs, records, fleet, desired.places, now)
         records, before = manager.to_rollout_records(states), targets
-        targets = manager.placement_targets(state.ledger.deployments, specs, records)
+        targets = manager.deployments_to_schedule(state.ledger.deployments, specs, records)
         if targets == before:
             break
         # A rollout finished or began to roll back, which changes what must be placed.
         placed, inputs, desired = _schedule(state, snapshot, targets, now)
     desired = replace(desired, versions=manager.revisions_by_replica(states.values()))
-    plan = assignments.plan_assignments(desired, inputs)
+    plan = assignments.compute_assignment_changes(desired, inputs)
     evidence = health_reports.select_health_reports(
-        replace(state.evidence_sources, rollouts=states)
+        replace(state.rollout_health_sources, rollouts=states)
     )
     scaled, placed = autoscaler.drop_unschedulable_replicas(
         snapshot.scales, _with_pending_reasons(placed, state, plan)
@@ -132,10 +132,12 @@ def sign_document(document: Document, key: SigningKey) -> SignedDocument:
     return SignedDocument(document=document, digest=digest, envelope=data)
 
 
-def apply(state: HubState, decision: SchedulingDecision, signed: Iterable[SignedDocument]) -> None:
+def apply_scheduling_decision(
+    state: HubState, decision: SchedulingDecision, signed: Iterable[SignedDocument]
+) -> None:
     """Apply a scheduling decision and its signed documents to the in-memory state."""
     for item in signed:
-        state.add_own_document(item.document, item.digest, item.envelope)
+        state.add_hub_signed_document(item.document, item.digest, item.envelope)
     state.planned_at.update(decision.site_plans.signed_at)
     state.slot_owners.update(decision.plan.slot_owners)
     state.placed = dict(decision.deployments)
@@ -151,7 +153,7 @@ def apply(state: HubState, decision: SchedulingDecision, signed: Iterable[Signed
     state.is_handing_over = decision.plan.is_handing_over
 
 
-def next_freshness_beacon(ledger: Ledger, now: float, term: int = 1) -> Beacon:
+def next_freshness_timestamp(ledger: Ledger, now: float, term: int = 1) -> Beacon:
     """Return the hub's next timestamp (beacon), which shows devices its state is current."""
     head = ledger.head("beacon")
     return Beacon(
@@ -170,15 +172,17 @@ class _FleetSnapshot(Struct, frozen=True, kw_only=True):
     reports: Iterable[Report]
     taken_over: TakenOverReplicas
     holders: Mapping[Slot, NodeName]
-    scales: ScaleStatuses
+    scales: AutoscalerStatusByWorkload
     sizes: replica_counts.ReplicaCounts
 
 
 def _snapshot(state: HubState, now: float) -> _FleetSnapshot:
     reports = [each.report for each in state.reports.values()]
-    taken = takeovers.find_takeovers(state.ledger, state.slot_owners, reports, state.targets)
+    taken = takeovers.find_unrecorded_failovers(
+        state.ledger, state.slot_owners, reports, state.targets
+    )
     last = state.assignments.values()
-    statuses = devices.device_statuses(state.ledger, state.signals, now)
+    statuses = devices.device_statuses(state.ledger, state.device_liveness_data, now)
     holders = assignments.owners_by_replica(last, state.slot_owners, taken)
     phases = {name: each.step.memory.phase for name, each in state.rollout_states.items()}
     inputs = AutoscalerInput(
@@ -200,7 +204,7 @@ def _snapshot(state: HubState, now: float) -> _FleetSnapshot:
 
 
 def _schedule(
-    state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets, now: float
+    state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSchedule, now: float
 ) -> tuple[Placement, CurrentPlacement, DesiredPlacement]:
     """Place all replicas; return the placement and the inputs for assignments."""
     ledger, targets = state.ledger, targets.with_replica_counts(snapshot.sizes)
@@ -212,12 +216,10 @@ def _schedule(
         slot_owners=state.slot_owners,
         seq_floors=state.seq_floors,
         taken_over=snapshot.taken_over,
-        reported_terms=takeovers.highest_takeover_counters(snapshot.reports),
+        reported_terms=takeovers.highest_ownership_epochs(snapshot.reports),
         plans=ledger.plans,
         voters=ledger.voters,
-        handed_over=drains.replicas_moved_by_neighbours(
-            _drain_input(state, snapshot, targets), now
-        ),
+        handed_over=drains.replicas_drained_by_peers(_drain_input(state, snapshot, targets), now),
     )
     desired = DesiredPlacement(
         deployments=targets.deployments,
@@ -234,13 +236,13 @@ def _schedule(
     return placed, inputs, replace(desired, places=settled)
 
 
-def _place(state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets) -> Placement:
+def _place(state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSchedule) -> Placement:
     sealed = devices.secret_names_by_device(state.ledger)
     before = (
         replica_counts.with_replica_counts(each, snapshot.sizes) for each in state.placed.values()
     )
     current = placement.held(before, snapshot.holders)
-    former = assignments.former_replicas_by_device(state.slot_owners, current)
+    former = assignments.unassigned_replicas_by_device(state.slot_owners, current)
     views = [
         devices.to_scheduler_node(each, sealed.get(each.device, frozenset()), former.get(name, ()))
         for name, each in snapshot.statuses.items()
@@ -250,7 +252,10 @@ def _place(state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets)
 
 
 def _stored_data(
-    state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets, plan: AssignmentPlan
+    state: HubState,
+    snapshot: _FleetSnapshot,
+    targets: DeploymentsToSchedule,
+    plan: ReplicaAssignmentChanges,
 ) -> tuple[Mapping[NodeName, Sequence[Slot]], Sequence[LeftBehindVolume]]:
     """Return the replicas that last ran on each device, and the volumes left behind.
 
@@ -260,20 +265,20 @@ def _stored_data(
     places = snapshot.holders
     if plan.assignments:
         places = assignments.owners_by_replica(_assignments_after(state, plan).values(), owners)
-    former = assignments.former_replicas_by_device(owners, places)
+    former = assignments.unassigned_replicas_by_device(owners, places)
     views = (
         devices.to_scheduler_node(each, frozenset(), former.get(name, ()))
         for name, each in snapshot.statuses.items()
         if each.volumes and not each.is_revoked
     )
-    return former, left_behind.find_left_behind(targets.deployments, views, places)
+    return former, left_behind.find_left_behind_volumes(targets.deployments, views, places)
 
 
 def _drain_input(
-    state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets
-) -> drains.DrainInput:
+    state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSchedule
+) -> drains.DrainPlanningInput:
     ledger = state.ledger
-    return drains.DrainInput(
+    return drains.DrainPlanningInput(
         statuses=snapshot.statuses,
         deployments=targets.deployments,
         holders=snapshot.holders,
@@ -286,12 +291,12 @@ def _drain_input(
 def _site_plan_input(
     state: HubState,
     statuses: Mapping[NodeName, devices.DeviceStatus],
-    targets: PlacementTargets,
-    plan: AssignmentPlan,
-) -> site_plans.SitePlanInput:
+    targets: DeploymentsToSchedule,
+    plan: ReplicaAssignmentChanges,
+) -> site_plans.FailoverPlanInput:
     """Return the input for the sites' failover plans, given the new assignments in ``plan``."""
     ledger = state.ledger
-    return site_plans.SitePlanInput(
+    return site_plans.FailoverPlanInput(
         fleet=ledger.fleet,
         generation=ledger.trust.generation if ledger.trust else 1,
         statuses=statuses,
@@ -313,12 +318,14 @@ def _document_versions(ledger: Ledger, device: str) -> tuple[int, int]:
     return ledger.members[device].member.version, node.version if node else 0
 
 
-def _assignments_after(state: HubState, plan: AssignmentPlan) -> dict[str, Assignment]:
+def _assignments_after(state: HubState, plan: ReplicaAssignmentChanges) -> dict[str, Assignment]:
     """Return each device's list of replicas once ``plan`` is signed, by device id."""
     return dict(state.assignments) | {each.device: each for each in plan.assignments}
 
 
-def _with_pending_reasons(placed: Placement, state: HubState, plan: AssignmentPlan) -> Placement:
+def _with_pending_reasons(
+    placed: Placement, state: HubState, plan: ReplicaAssignmentChanges
+) -> Placement:
     """Return the placement, listing as unplaced only replicas that have no device.
 
     A replica that stays although no filter allows it (`hub.placement.moves`) is placed. A revoked

@@ -11,7 +11,7 @@ from edge.documents.voices import Door
 from edge.events.details import EventFields
 from edge.names import SiteName
 from edge.placement import NodeView, explain, volumes
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from edge.trust import Ledger
 from hub.autoscaling import autoscaler
 from hub.intake.decision import SchedulingDecision
@@ -24,7 +24,7 @@ MAX_LISTED_NAMES = 10
 """Devices or replicas listed in one event."""
 MAX_PLACEMENT_EVENTS = 100
 """Limit per decision, so that a thousand new devices do not push out other events."""
-DOCUMENT_LABELS = {
+DOCUMENT_KIND_DISPLAY_NAMES = {
     "deployment": "deployment revision",
     "tombstone": "deletion as revision",
     "voucher": "join token version",
@@ -73,8 +73,8 @@ def events_for_accepted_documents(
         keys = ledger.signed.get(document.stream, frozenset())
         names = sorted(ledger.operators[key].name for key in keys & ledger.operators.keys())
         if names:
-            parts["operator"] = join_some(names)
-        text = f"accepted {DOCUMENT_LABELS.get(kind, f'{kind} version')} {version}"
+            parts["operator"] = join_truncated(names)
+        text = f"accepted {DOCUMENT_KIND_DISPLAY_NAMES.get(kind, f'{kind} version')} {version}"
         yield PendingEvent(kind="accepted", subject=document.stream, text=text, parts=parts)
 
 
@@ -84,11 +84,14 @@ def events_for_signed_documents(signed: Sequence[Document]) -> Iterator[PendingE
     sites = [each.site for each in signed if isinstance(each, Plan)]
     if nodes:
         parts = EventFields(node=nodes[0]) if len(nodes) == 1 else EventFields()
-        subject, text = join_some(nodes, MAX_LISTED_NAMES), "signed a new assignment"
+        subject, text = join_truncated(nodes, MAX_LISTED_NAMES), "signed a new assignment"
         yield PendingEvent(kind="assigned", subject=subject, text=text, parts=parts)
     if sites:
         parts = EventFields(site=sites[0]) if len(sites) == 1 else EventFields()
-        subject, text = join_some(sites, MAX_LISTED_NAMES), "signed the site's failover plan"
+        subject, text = (
+            join_truncated(sites, MAX_LISTED_NAMES),
+            "signed the site's failover plan",
+        )
         yield PendingEvent(kind="planned", subject=subject, text=text, parts=parts)
 
 
@@ -97,7 +100,7 @@ def _placement_events(state: HubState, decision: SchedulingDecision) -> Iterator
     new = (unplaced for unplaced in decision.placement.unplaced if unplaced.slot not in before)
     for unplaced in islice(new, MAX_LISTED_NAMES):
         yield PendingEvent(kind="unplaced", subject=unplaced.slot, text=explain(unplaced))
-    moved = changes.find_changes(
+    moved = changes.find_placement_changes(
         state.ledger, state.assignments, decision.deployments, decision.plan
     )
     for change in islice(moved, MAX_PLACEMENT_EVENTS):
@@ -122,7 +125,7 @@ def _data_left_behind(state: HubState, decision: SchedulingDecision) -> Iterator
             continue
         node = NodeView(name=old, site=SiteName(""), volumes=latest.report.volumes)
         if data := volumes.data_on_node(node, slot, spec[1]):
-            text = f"moved to {new}; its data in {join_some(data)} stays on {old}"
+            text = f"moved to {new}; its data in {join_truncated(data)} stays on {old}"
             parts = EventFields(node=new, peer=old)
             yield PendingEvent(kind="data-left-behind", subject=slot, text=text, parts=parts)
 
@@ -143,7 +146,9 @@ def _placed_event(ledger: Ledger, change: PlacementChange) -> PendingEvent:
 
 def _rollout_events(state: HubState, decision: SchedulingDecision) -> Iterator[PendingEvent]:
     steps = events.progress_events(state.rollout_records, decision.rollout_states)
-    blocked = events.blocked_events(state.evidence, decision.evidence, decision.rollout_states)
+    blocked = events.blocked_rollout_events(
+        state.evidence, decision.evidence, decision.rollout_states
+    )
     for name, text in (*steps, *blocked):
         version = decision.rollout_states[name].scope.version
         parts = EventFields(deployment=name, version=version)

@@ -7,11 +7,11 @@ long an event was queued, so a wrong device clock cannot reorder events.
 from edge import text_utils
 from edge.api.hub import Event
 from edge.documents import Report
-from edge.events.details import DeviceEvent, EventFields, fields_from_subject
+from edge.events.details import DeviceEvent, EventFields, parse_event_subject
 from edge.units import DAY
-from hub.fleet.devices import Presence
+from hub.fleet.devices import DeviceOnlineState
 
-MAX_QUEUED_TIME = 400 * DAY
+MAX_PLAUSIBLE_EVENT_AGE = 400 * DAY
 """Longest plausible time, in seconds, that a device queued an event.
 
 A longer time means that its clock was set meanwhile, as on boards without a hardware clock.
@@ -21,10 +21,10 @@ NEIGHBOUR_EVENT_KINDS = frozenset({"alive", "dead", "leaving", "unknown"})
 """Event kinds whose subject is a neighbour."""
 
 
-def convert_device_event(event: DeviceEvent, node: str, site: str, now: float) -> Event:
+def to_event_log_entry(event: DeviceEvent, node: str, site: str, now: float) -> Event:
     """Convert a device's event, received at ``now``, into an entry for the hub's event log."""
     parts: EventFields = {
-        **fields_from_subject(event.subject),
+        **parse_event_subject(event.subject),
         "node": node,
         "site": site,
         "peer": text_utils.replace_unprintable(event.peer or _neighbour(event, node)),
@@ -43,7 +43,7 @@ def convert_device_event(event: DeviceEvent, node: str, site: str, now: float) -
     }
     return Event(
         at=now,
-        happened_at=now - event.ago if event.ago <= MAX_QUEUED_TIME else now,
+        happened_at=now - event.ago if event.ago <= MAX_PLAUSIBLE_EVENT_AGE else now,
         kind=text_utils.replace_unprintable(event.kind),
         subject=f"{node} {text_utils.replace_unprintable(event.subject)}".rstrip(),
         text=text_utils.replace_unprintable(event.text),
@@ -51,7 +51,9 @@ def convert_device_event(event: DeviceEvent, node: str, site: str, now: float) -
     )
 
 
-def presence_event(before: Presence, after: Presence, node: str, site: str, now: float) -> Event:
+def online_or_offline_event(
+    before: DeviceOnlineState, after: DeviceOnlineState, node: str, site: str, now: float
+) -> Event:
     """Return the event for a device that went offline or came back."""
     seconds = round(now - before.at)
     online = f"online after {text_utils.pluralise(seconds, 'second')}" if seconds else "online"

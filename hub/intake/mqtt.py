@@ -29,7 +29,7 @@ from edge.rate_limit import RateLimit
 from edge.telemetry import messages as telemetry
 from edge.trust import Accepted, Known, Refused, judge
 from hub.fleet import neighbours
-from hub.fleet.devices import Presence, ReceivedReport
+from hub.fleet.devices import DeviceOnlineState, ReceivedReport
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake import device_events
 from hub.keys import enrolment
@@ -41,7 +41,7 @@ from hub.telemetry.cost import MqttTraffic
 from hub.telemetry.history import MetricsHistory
 
 MAX_STATUS_BYTES = 256  # bytes
-EVENT_RATE = RateLimit(burst=200.0, per_second=0.2)
+DEVICE_EVENT_RATE_LIMIT = RateLimit(burst=200.0, per_second=0.2)
 """Rate limit for each device's events.
 
 A device that was offline for a month can send its latest events; a faulty one fills 7 % of the
@@ -49,17 +49,17 @@ hub's event log per hour.
 """
 FLEET_RATE_LIMIT_KEY = ""
 """Shared rate limit key, so that a fleet-wide outage cannot fill the event log."""
-Decoded = TypeVar("Decoded")
+DecodedMessageT = TypeVar("DecodedMessageT")
 KNOWN_TOPIC_SUFFIXES = frozenset({"report", "status", "event", "telemetry"})
-STALE_REPORT_REASONS = frozenset({"rolled-back", "conflict"})
-TELEMETRY_RATE = RateLimit(burst=1_000.0, per_second=2.0)
+STALE_REPORT_REJECTION_CODES = frozenset({"rolled-back", "conflict"})
+TELEMETRY_RATE_LIMIT = RateLimit(burst=1_000.0, per_second=2.0)
 """Allows one sample per second, plus the backlog of a device that was offline."""
-MAX_LISTED_DOCUMENTS = 5
-MAX_STALE_REPORTS = 5
+MAX_DOCUMENT_NAMES_PER_EVENT = 5
+STALE_REPORTS_BEFORE_ALARM = 5
 """Stale reports after which a restored device should have applied the correction."""
 
 
-class MessageEffects(Struct, frozen=True, kw_only=True):
+class MessageFollowUpActions(Struct, frozen=True, kw_only=True):
     """What the hub must do after handling an MQTT message."""
 
     node: str = ""
@@ -79,7 +79,7 @@ class MessageEffects(Struct, frozen=True, kw_only=True):
     """Name of a revoked device that is still connected."""
 
 
-NO_EFFECTS = MessageEffects()
+NO_FOLLOW_UP_ACTIONS = MessageFollowUpActions()
 
 
 class MessageHandler(Struct, kw_only=True):
@@ -90,8 +90,12 @@ class MessageHandler(Struct, kw_only=True):
     """The devices' metrics."""
     traffic: MqttTraffic = field(default_factory=lambda: MqttTraffic(since=0.0))
     """The devices' MQTT traffic."""
-    event_limiter: RateLimiter = field(default_factory=lambda: RateLimiter(rate=EVENT_RATE))
-    sample_limiter: RateLimiter = field(default_factory=lambda: RateLimiter(rate=TELEMETRY_RATE))
+    event_limiter: RateLimiter = field(
+        default_factory=lambda: RateLimiter(rate=DEVICE_EVENT_RATE_LIMIT)
+    )
+    sample_limiter: RateLimiter = field(
+        default_factory=lambda: RateLimiter(rate=TELEMETRY_RATE_LIMIT)
+    )
     dropped_events: Counter[str] = field(default_factory=Counter)
     """Device name → events dropped by the rate limit since the last accepted one."""
     missing_streams: dict[str, tuple[str, ...]] = field(default_factory=dict)
@@ -100,20 +104,22 @@ class MessageHandler(Struct, kw_only=True):
     """Device id → stale reports since it was sent the corrected boot counter."""
     reconnects: Counter[str] = field(default_factory=Counter)
     """Device name → how often it came back online since the hub started."""
-    last_counters: dict[str, dict[str, enrolment.ReportCounter]] = field(default_factory=dict)
+    last_counters: dict[str, dict[str, enrolment.BootAndSequenceNumber]] = field(
+        default_factory=dict
+    )
     """Device id → daemon instance → its latest report counter since the hub started."""
 
-    def receive(self, state: HubState, message: MqttMessage, now: float) -> MessageEffects:
+    def receive(self, state: HubState, message: MqttMessage, now: float) -> MessageFollowUpActions:
         """Handle one message received at ``now``, in seconds since the epoch."""
         parsed = topics.parse_node(FleetName(state.ledger.fleet), message.topic)
         if not message.payload:
-            return NO_EFFECTS  # a cleared retained topic
+            return NO_FOLLOW_UP_ACTIONS  # a cleared retained topic
         node, leaf = parsed or (NodeName(""), "")
         device = state.ledger.names.get(node, "")
         if not device or state.ledger.is_revoked(device):
             is_new = not device and self._is_forgotten(state, node, leaf, message, now)
             rejected = self._reject_sender(node, leaf, message, is_revoked=bool(device))
-            return MessageEffects(node=node) if is_new else rejected
+            return MessageFollowUpActions(node=node) if is_new else rejected
         before = state.presence.get(device)
         effects = self._dispatch(state, node, leaf, message, now)
         events = self._presence_events(state, node, before, now)
@@ -122,7 +128,7 @@ class MessageHandler(Struct, kw_only=True):
         return structs.replace(effects, events=(*effects.events, *events))
 
     def _presence_events(
-        self, state: HubState, node: NodeName, before: Presence | None, now: float
+        self, state: HubState, node: NodeName, before: DeviceOnlineState | None, now: float
     ) -> tuple[Event, ...]:
         """Return an event if a device went offline or came back, rate permitting."""
         device = state.ledger.names[node]
@@ -132,11 +138,11 @@ class MessageHandler(Struct, kw_only=True):
         if not all(self.event_limiter.take(key, now) for key in (node, FLEET_RATE_LIMIT_KEY)):
             return ()
         site = state.ledger.site_of(device)
-        return (device_events.presence_event(before, after, node, site, now),)
+        return (device_events.online_or_offline_event(before, after, node, site, now),)
 
     def _dispatch(
         self, state: HubState, node: NodeName, leaf: str, message: MqttMessage, now: float
-    ) -> MessageEffects:
+    ) -> MessageFollowUpActions:
         """Handle a message from an enrolled device."""
         self.traffic.count(node, leaf, len(message.topic) + len(message.payload))
         match leaf:
@@ -153,26 +159,26 @@ class MessageHandler(Struct, kw_only=True):
 
     def _reject_sender(
         self, node: NodeName, leaf: str, message: MqttMessage, *, is_revoked: bool
-    ) -> MessageEffects:
+    ) -> MessageFollowUpActions:
         """Count a message from an unknown or revoked device; flag the device if connected."""
         self._refuse(leaf, "revoked" if is_revoked else "unknown-device")
         # The last will that its eviction triggers is a status, and needs no new eviction.
         is_connected = is_revoked and not message.retain and leaf != "status"
-        return MessageEffects(revoked_node=node) if is_connected else NO_EFFECTS
+        return MessageFollowUpActions(revoked_node=node) if is_connected else NO_FOLLOW_UP_ACTIONS
 
     @staticmethod
     def _is_forgotten(
         state: HubState, node: NodeName, leaf: str, message: MqttMessage, now: float
     ) -> bool:
         """Return whether the sender may be an enrolled device missing from a restored backup."""
-        if leaf != "report" or not state.is_adopted:
+        if leaf != "report" or not state.is_trusted_by_fleet:
             return False
         until = now + recovery.REQUEST_TIMEOUT
-        return state.recovery.unknown_devices.request_identity(node, message, until, now)
+        return state.recovery.unknown_devices.request_enrolment_records(node, message, until, now)
 
     def _report(
         self, state: HubState, node: NodeName, message: MqttMessage, now: float
-    ) -> MessageEffects:
+    ) -> MessageFollowUpActions:
         verdict = judge(message.payload, state.ledger, now)
         if isinstance(verdict, Refused):
             return self._handle_refused_report(state, verdict, message, now)
@@ -181,20 +187,22 @@ class MessageHandler(Struct, kw_only=True):
             return self._refuse("report", "wrong-topic")
         came_back = self._mark_online(state, node, message, now)
         if isinstance(verdict, Known):
-            return MessageEffects(is_change=came_back)
+            return MessageFollowUpActions(is_change=came_back)
         at = 0.0 if message.retain else now
-        state.heartbeats |= neighbours.new_heartbeats(state.heartbeats, state.ledger, report, at)
+        state.heartbeats |= neighbours.new_forwarded_heartbeats(
+            state.heartbeats, state.ledger, report, at
+        )
         return self._accept_report(state, verdict, report, now, came_back=came_back)
 
     def _accept_report(
         self, state: HubState, accepted: Accepted, report: Report, now: float, *, came_back: bool
-    ) -> MessageEffects:
+    ) -> MessageFollowUpActions:
         before = state.reports.get(report.device)
         state.add_document(accepted)
-        state.add_report(report, now, None)
+        state.add_device_report(report, now, None)
         self._clear_restored_disk(state, report.device)
         self._record_counter(state, report)
-        state.recovery.check_report(state.cache, report, now)
+        state.recovery.request_missing_documents(state.cache, report, now)
         after = state.reports[report.device]
         has_changed = before is None or (
             (before.facts, before.report.address, before.report.volumes)
@@ -203,17 +211,17 @@ class MessageHandler(Struct, kw_only=True):
         previous = before.report if before else None
         schema = schemas.reported_schema(previous.schemas) if previous else schemas.newest_schema()
         events = self._missing_document_events(state, report, now)
-        return MessageEffects(
+        return MessageFollowUpActions(
             node=report.node,
             reported=report.device,
             needs_decision=has_changed
             or state.is_handing_over
             or any(
-                takeovers.valid_takeover_claims(
+                takeovers.valid_reported_failovers(
                     state.ledger, state.slot_owners, report, state.targets
                 )
             )
-            or manager.affects_rollout(state.rollout_states, previous, report)
+            or manager.report_affects_rollout(state.rollout_states, previous, report)
             or (came_back and self._is_waited_for(state, report.device)),
             needs_fleet_publish=schemas.reported_schema(report.schemas) != schema,
             is_change=True,
@@ -247,7 +255,7 @@ class MessageHandler(Struct, kw_only=True):
             return False
         device = state.ledger.names[node]
         before = state.presence.get(device)
-        state.presence[device] = Presence(is_online=True, at=now)
+        state.presence[device] = DeviceOnlineState(is_online=True, at=now)
         self.reconnects[node] += before is not None and not before.is_online
         return before is None or not before.is_online
 
@@ -258,32 +266,32 @@ class MessageHandler(Struct, kw_only=True):
         return (
             bool(state.placement.unplaced)
             or manager.is_device_in_rollout(rollouts, assigned)
-            or manager.is_device_lagging(rollouts, assigned)
+            or manager.is_device_on_wrong_revision(rollouts, assigned)
         )
 
     def _handle_refused_report(
         self, state: HubState, refused: Refused, message: MqttMessage, now: float
-    ) -> MessageEffects:
+    ) -> MessageFollowUpActions:
         """Count a refused report, and detect a cloned key or a restored disk."""
         self.counters[f"report: {refused.reason}"] += 1
-        if refused.reason not in STALE_REPORT_REASONS or refused.kind != "report":
-            return NO_EFFECTS
+        if refused.reason not in STALE_REPORT_REJECTION_CODES or refused.kind != "report":
+            return NO_FOLLOW_UP_ACTIONS
         report = unknown_devices.parse_unverified_report(message.payload)
         newest = state.reports.get(report.device) if report else None
         if report is None or newest is None:
-            return NO_EFFECTS
+            return NO_FOLLOW_UP_ACTIONS
         if enrolment.is_from_restored_disk(report, state.instances.get(report.device, ())):
             return self._correct_boot_counter(state, report, newest.report, now)
         counters = self.last_counters.setdefault(report.device, {})
         last = counters.setdefault(report.instance, (report.boot, report.seq))
         alarm = enrolment.cloned_key_warning(report, newest.report, last)
         if alarm is None or report.device in state.alarms:
-            return NO_EFFECTS
+            return NO_FOLLOW_UP_ACTIONS
         return _raise_alarm(state, report, alarm, now)
 
     def _correct_boot_counter(
         self, state: HubState, report: Report, newest: Report, now: float
-    ) -> MessageEffects:
+    ) -> MessageFollowUpActions:
         """Ask a device with a restored disk to continue after its last boot counter."""
         device, node = report.device, report.node
         restored = f"{node} reports from a restored disk"
@@ -291,10 +299,10 @@ class MessageHandler(Struct, kw_only=True):
             state.recovery.boot_counters[device] = newest.boot
             text = f"{restored}: asked the device to raise its boot counter above {newest.boot}"
             event = Event(at=now, kind="restored", subject=node, text=text)
-            return MessageEffects(node=node, events=(event,))
+            return MessageFollowUpActions(node=node, events=(event,))
         self.stale_reports[device] += 1
-        if self.stale_reports[device] != MAX_STALE_REPORTS:
-            return NO_EFFECTS
+        if self.stale_reports[device] != STALE_REPORTS_BEFORE_ALARM:
+            return NO_FOLLOW_UP_ACTIONS
         text = f"{restored} and does not raise its boot counter: upgrade its edge-node"
         return _raise_alarm(state, report, text, now)
 
@@ -306,7 +314,7 @@ class MessageHandler(Struct, kw_only=True):
 
     def _status(
         self, state: HubState, node: NodeName, message: MqttMessage, now: float
-    ) -> MessageEffects:
+    ) -> MessageFollowUpActions:
         device = state.ledger.names[node]
         try:
             status = _decode(message.payload, MAX_STATUS_BYTES, NodeStatus)
@@ -316,19 +324,19 @@ class MessageHandler(Struct, kw_only=True):
             came_back = self._mark_online(state, node, message, now)
             needs_decision = came_back and self._is_waited_for(state, device)
             name = "" if message.retain else node
-            return MessageEffects(
+            return MessageFollowUpActions(
                 connected=name, is_change=came_back, needs_decision=needs_decision
             )
-        state.presence[device] = Presence(is_online=False, at=now)
+        state.presence[device] = DeviceOnlineState(is_online=False, at=now)
         # A rollout does not wait for offline devices.
         is_involved = manager.is_device_in_rollout(
             state.rollout_states, state.assignments.get(device)
         )
-        return MessageEffects(is_change=True, needs_decision=is_involved)
+        return MessageFollowUpActions(is_change=True, needs_decision=is_involved)
 
     def _telemetry(
         self, state: HubState, node: NodeName, leaf: str, message: MqttMessage, now: float
-    ) -> MessageEffects:
+    ) -> MessageFollowUpActions:
         """Store metrics; if there are new keys, republish them for integrations."""
         if not self.sample_limiter.take(node, now):
             return self._refuse("telemetry", "too-many")
@@ -340,11 +348,11 @@ class MessageHandler(Struct, kw_only=True):
             self._refuse("telemetry", "too-many-keys")
         is_new = len(self.history.latest(node)) > key_count
         is_due = _record_load(state, node, metrics, now)
-        return MessageEffects(node=node if is_new else "", needs_decision=is_due)
+        return MessageFollowUpActions(node=node if is_new else "", needs_decision=is_due)
 
     def _event(
         self, state: HubState, node: NodeName, message: MqttMessage, now: float
-    ) -> MessageEffects:
+    ) -> MessageFollowUpActions:
         if not self.event_limiter.take(node, now):
             self.dropped_events[node] += 1
             return self._refuse("event", "too-many")
@@ -353,8 +361,8 @@ class MessageHandler(Struct, kw_only=True):
         except WireError:
             return self._refuse("event", "malformed")
         site = state.ledger.site_of(state.ledger.names[node])
-        event = device_events.convert_device_event(device_event, node, site, now)
-        return MessageEffects(events=(*self._dropped_event(node, now), event))
+        event = device_events.to_event_log_entry(device_event, node, site, now)
+        return MessageFollowUpActions(events=(*self._dropped_event(node, now), event))
 
     def _dropped_event(self, node: NodeName, now: float) -> tuple[Event, ...]:
         """Return an event with the number of a device's events that the rate limit dropped."""
@@ -375,24 +383,24 @@ class MessageHandler(Struct, kw_only=True):
         self.missing_streams[report.device] = streams
         if not streams:
             return ()
-        more = f" and {len(streams) - MAX_LISTED_DOCUMENTS} more"
-        listed = ", ".join(streams[:MAX_LISTED_DOCUMENTS])
+        more = f" and {len(streams) - MAX_DOCUMENT_NAMES_PER_EVENT} more"
+        listed = ", ".join(streams[:MAX_DOCUMENT_NAMES_PER_EVENT])
         text = f"{report.node} has documents that this hub lacks: {listed}"
-        text += more if len(streams) > MAX_LISTED_DOCUMENTS else ""
+        text += more if len(streams) > MAX_DOCUMENT_NAMES_PER_EVENT else ""
         return (Event(at=now, kind="behind", subject=report.node, text=text),)
 
-    def _refuse(self, leaf: str, reason: str) -> MessageEffects:
+    def _refuse(self, leaf: str, reason: str) -> MessageFollowUpActions:
         # The sender chooses the topic's last part, so only known parts name a counter.
         prefix = leaf.partition("/")[0]
         label = prefix if prefix in KNOWN_TOPIC_SUFFIXES else "message"
         self.counters[f"{label}: {reason}"] += 1
-        return NO_EFFECTS
+        return NO_FOLLOW_UP_ACTIONS
 
 
-def _raise_alarm(state: HubState, report: Report, text: str, now: float) -> MessageEffects:
+def _raise_alarm(state: HubState, report: Report, text: str, now: float) -> MessageFollowUpActions:
     state.alarms[report.device] = text
     event = Event(at=now, kind="alarm", subject=report.node, text=text)
-    return MessageEffects(events=(event,), is_change=True)
+    return MessageFollowUpActions(events=(event,), is_change=True)
 
 
 def _record_load(
@@ -406,10 +414,10 @@ def _record_load(
         return False
     if scaling.size != scaling.previous or not scaling.tracker.replicas:
         return True  # its load tracker does not know the current replicas yet
-    return scaling.tracker.record(node, used.last / 100 * latest.facts.cpus, now)
+    return scaling.tracker.record_cpu_usage(node, used.last / 100 * latest.facts.cpus, now)
 
 
-def _decode(payload: bytes, limit: int, message_type: type[Decoded]) -> Decoded:
+def _decode(payload: bytes, limit: int, message_type: type[DecodedMessageT]) -> DecodedMessageT:
     if len(payload) > limit:
         raise WireError(f"cannot read a message of {len(payload)} bytes: the limit is {limit}")
     try:

@@ -21,14 +21,14 @@ from hub.store.state import HubState
 EmitEvent = Callable[[str, str, str], None]
 
 
-class DocumentSender(Struct, frozen=True, kw_only=True):
+class DeviceReturningLostDocuments(Struct, frozen=True, kw_only=True):
     """A device asked to return documents that the hub lost; if unknown, its id is unverified."""
 
     node: NodeName
     device: str
 
 
-class RecoveryCoordinator:
+class LostDocumentRecovery:
     """Asks devices for documents missing from a restored hub; pauses signing until then."""
 
     def __init__(self, queue: WorkQueue, changes: ChangeNotifier, emit: EmitEvent) -> None:
@@ -37,14 +37,17 @@ class RecoveryCoordinator:
         self._emit = emit
         self.is_paused = False
 
-    def update_pause(self, state: HubState) -> None:
+    def report_signing_pause(self, state: HubState) -> None:
         """Emit an event when the hub pauses signing for recovery, and one when it resumes."""
         tracker = state.recovery
-        if tracker.is_active == self.is_paused:
+        if tracker.is_recovering == self.is_paused:
             return
-        self.is_paused = tracker.is_active
+        self.is_paused = tracker.is_recovering
         if self.is_paused:
-            names = (*device_names(state, tracker.asked_devices), *tracker.unknown_devices.waiting)
+            names = (
+                *device_names(state, tracker.queried_device_ids),
+                *tracker.unknown_devices.waiting,
+            )
             text = f"signing paused: recovering {tracker.summary} from {', '.join(names)}"
             self._emit("paused", "hub", text)
         else:
@@ -52,14 +55,14 @@ class RecoveryCoordinator:
         self._queue.decision_due.set()
         self._changes.notify()
 
-    def expire(self, state: HubState, now: float) -> None:
+    def expire_document_requests(self, state: HubState, now: float) -> None:
         """Stop waiting for the lost documents that no device returned in time."""
-        names = device_names(state, state.recovery.asked_devices)
-        distrust_until = now + recovery.IGNORE_DEVICE_SECONDS
-        unknown = state.recovery.unknown_devices.expire(distrust_until, now)
+        names = device_names(state, state.recovery.queried_device_ids)
+        distrust_until = now + recovery.UNRESPONSIVE_DEVICE_BACKOFF
+        unknown = state.recovery.unknown_devices.expire_unanswered_requests(distrust_until, now)
         self._queue.publish(*unknown)
         online = [device for device, each in state.presence.items() if each.is_online]
-        expired = state.recovery.expire(state.cache, online, now)
+        expired = state.recovery.expire_requests(state.cache, online, now)
         if expired.streams:
             count = pluralise(len(expired.streams), "document")
             text = f"could not recover {count} after the restore (first: {expired.streams[0]})"
@@ -69,48 +72,52 @@ class RecoveryCoordinator:
             self._emit(
                 "doubted", name, "device did not return documents that the hub lost in a restore"
             )
-        self.update_pause(state)
+        self.report_signing_pause(state)
 
-    def on_documents(
-        self, state: HubState, sender: DocumentSender, envelopes: Iterable[bytes], now: float
+    def record_returned_documents(
+        self,
+        state: HubState,
+        sender: DeviceReturningLostDocuments,
+        envelopes: Iterable[bytes],
+        now: float,
     ) -> MqttMessage | None:
         """Record the lost documents that a device returned.
 
         Returns the device's status report if it was postponed and can be processed now.
         """
         tracker = state.recovery
-        tracker.record_returned(
+        tracker.record_returned_documents(
             state.cache, sender.device, bundles.unverified_document_versions(envelopes)
         )
         tracker.quiet_at = now + recovery.RECOVERY_SETTLE_SECONDS
         self._queue.publish(sender.node)
         if sender.node not in tracker.unknown_devices.waiting:
-            self.update_pause(state)
+            self.report_signing_pause(state)
             return None
         is_known = sender.node in state.ledger.names
-        distrust_until = now + recovery.IGNORE_DEVICE_SECONDS
-        answered = tracker.unknown_devices.mark_answered(
+        distrust_until = now + recovery.UNRESPONSIVE_DEVICE_BACKOFF
+        answered = tracker.unknown_devices.mark_records_received(
             sender.node, distrust_until, is_known=is_known
         )
         if not is_known:
             self._emit("doubted", sender.node, "unknown device did not prove its identity")
-            self.update_pause(state)
+            self.report_signing_pause(state)
         return answered.report if is_known else None
 
 
-def identify_sender(state: HubState, message: MqttMessage) -> DocumentSender | None:
+def identify_sender(state: HubState, message: MqttMessage) -> DeviceReturningLostDocuments | None:
     """Return a message's sender if the hub asked it for lost documents, otherwise None."""
     parsed = topics.parse_node(FleetName(state.ledger.fleet), message.topic)
     node = parsed[0] if parsed else NodeName("")
     device = state.ledger.names.get(node, "")
     unknown = state.recovery.unknown_devices.waiting.get(node)
     if unknown is not None and not device:
-        return DocumentSender(node=node, device=unknown.device)
-    is_asked = bool(device and state.recovery.requested_streams(device))
-    return DocumentSender(node=node, device=device) if is_asked else None
+        return DeviceReturningLostDocuments(node=node, device=unknown.device)
+    is_asked = bool(device and state.recovery.requested_document_names(device))
+    return DeviceReturningLostDocuments(node=node, device=device) if is_asked else None
 
 
-def split_bundle(payload: bytes) -> tuple[bytes, ...]:
+def split_document_batch(payload: bytes) -> tuple[bytes, ...]:
     """Split a device's batch into its signed documents; return none if it is malformed."""
     try:
         return envelope.unbundle(payload)

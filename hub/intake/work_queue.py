@@ -61,17 +61,17 @@ class WorkQueue(Struct):
         if nodes:
             self.publish_due.set()
 
-    def republish(self, *nodes: str) -> None:
+    def queue_forced_republish(self, *nodes: str) -> None:
         """Queue these devices' messages for publishing, even those already published."""
         self.stale.update(nodes)
         self.publish(*nodes)
 
-    def publish_to_connected(self, node: str) -> None:
+    def queue_reconnected_device(self, node: str) -> None:
         """Queue a reconnected device, resending what the broker did not retain."""
         self.connected.add(node)
         self.publish(node)
 
-    def publish_fleet(self) -> None:
+    def queue_fleet_wide_messages(self) -> None:
         """Queue the MQTT messages that all devices receive for publishing."""
         self.is_fleet_due = True
         self.fleet_published.clear()
@@ -82,7 +82,7 @@ class WorkQueue(Struct):
         if due.is_fleet_due and not self.is_fleet_due:
             self.fleet_published.set()
 
-    def request_eviction(self, node: str) -> None:
+    def queue_device_disconnect(self, node: str) -> None:
         """Queue the eviction of a revoked device that is still connected."""
         self.revoked_online.add(node)
         self.access_due.set()
@@ -93,7 +93,7 @@ class WorkQueue(Struct):
         self.broker_check_due.set()
         return await self.check_waiters[-1]
 
-    def finish_broker_check(self, results: BrokerChecks) -> None:
+    def deliver_broker_check_results(self, results: BrokerChecks) -> None:
         """Deliver the results of the broker checks to all waiting requests."""
         waiting, self.check_waiters = self.check_waiters, []
         self.broker_check_due.clear()
@@ -101,7 +101,7 @@ class WorkQueue(Struct):
             if not waiter.done():
                 waiter.set_result(results)
 
-    def take_batch(self) -> PublishBatch:
+    def take_publish_batch(self) -> PublishBatch:
         """Remove and return everything that is due for publishing."""
         due = PublishBatch(
             nodes=tuple(sorted(self.nodes)),
@@ -126,7 +126,7 @@ class ChangeNotifier:
         self._next.set()
         self._next = asyncio.Event()
 
-    def next_change(self) -> asyncio.Event:
+    def next_change_event(self) -> asyncio.Event:
         """Return the event that the next state change sets; get it before reading the state."""
         return self._next
 

@@ -25,15 +25,15 @@ from edge.errors import ConfigError, StoreError, TrustError, WireError
 from edge.events.details import EventFields
 from edge.mqtt.events import MqttMessage
 from edge.trust import Accepted, Refused, hubkeys
-from hub.calls.mailboxes import Mailboxes
+from hub.calls.mailboxes import RemoteCallReplyBuffers
 from hub.intake import adoption, bundles, certificates, decision, decision_events, recovery_requests
-from hub.intake.adoption import AdoptionRequest, AdoptionResult
-from hub.intake.bundles import BundleResult
+from hub.intake.adoption import AttachHubToFleetRequest, AttachHubToFleetResult
+from hub.intake.bundles import DocumentBatchResult
 from hub.intake.certificates import CertificateIssuer
 from hub.intake.decision import SchedulingDecision, SignedDocument
 from hub.intake.decision_events import PendingEvent
-from hub.intake.mqtt import MessageEffects, MessageHandler
-from hub.intake.recovery_requests import RecoveryCoordinator
+from hub.intake.mqtt import MessageFollowUpActions, MessageHandler
+from hub.intake.recovery_requests import LostDocumentRecovery
 from hub.intake.work_queue import ChangeNotifier, WorkQueue
 from hub.keys import identity
 from hub.keys.enrolment import IssuedCertificate
@@ -48,11 +48,11 @@ from hub.telemetry.cost import MqttTraffic
 from hub.telemetry.history import MetricsHistory
 
 Clock = Callable[[], float]
-COMMIT_RETRY_PAUSE_FACTOR = 4.0
+DB_COMMIT_BACKOFF_FACTOR = 4.0
 """The pause after a failed commit, as a multiple of the time to reload the database."""
 
 
-class BundleResponse(Struct, frozen=True, kw_only=True):
+class DocumentBatchResponse(Struct, frozen=True, kw_only=True):
     """The API's response to a submitted batch of signed documents."""
 
     results: tuple[Result, ...]
@@ -76,13 +76,13 @@ class StateWriter:
         """The current alerts, as last evaluated by `hub.alerts`."""
         self.hubs: tuple[HubRow, ...] = ()
         """The hubs that share the database, as last seen by `hub.leader_election`."""
-        self.calls = Mailboxes()
+        self.calls = RemoteCallReplyBuffers()
         self.adopted = asyncio.Event()
         self.replaced = asyncio.Event()
         """Set when this hub must restart with the keys of the lost hub it replaces."""
         self.state = load_state(hub_keys.key.public, DatabaseSnapshot(meta={}))
         self._issuer = CertificateIssuer(identity=hub_keys, lifetime=certificate_for)
-        self._recovery = RecoveryCoordinator(self.queue, self.changes, self.emit_event)
+        self._recovery = LostDocumentRecovery(self.queue, self.changes, self.emit_event)
         self.history = MetricsHistory()
         self.traffic = MqttTraffic(since=clock())
         self._handler = MessageHandler(
@@ -111,7 +111,7 @@ class StateWriter:
 
     async def submit(
         self, body: bytes, code: str = "", keys: str = "", certificate: str = ""
-    ) -> BundleResponse:
+    ) -> DocumentBatchResponse:
         """Process a batch of signed documents; raise `StoreError` if it cannot be stored.
 
         ``code`` is the one-time adoption code, and ``keys`` are those of a lost hub to replace.
@@ -123,34 +123,38 @@ class StateWriter:
             return self._refuse(Refused(reason="malformed", problem=str(error)))
         async with self._writing():
             if self.state.ledger.trust is None:
-                request = AdoptionRequest(envelopes=envelopes, code=code, now=self.clock())
+                request = AttachHubToFleetRequest(envelopes=envelopes, code=code, now=self.clock())
                 if keys:
                     return await self._replace_lost_hub(request, keys)
                 return await self._adopt(request)
             return await self._accept_bundle(envelopes, certificate)
 
     @property
-    def adoption_code(self) -> str:
+    def one_time_setup_code(self) -> str:
         """Return the one-time code for attaching this hub to a fleet, or "" if there is none."""
         return self._meta.get(adoption.META_ADOPTION_CODE, "")
 
     @property
-    def sealed_keys(self) -> str:
+    def encrypted_private_keys(self) -> str:
         """Return this hub's private keys, encrypted for the fleet's root key.
 
         Returns "" once the root key has signed them.
         """
         trust = self.state.ledger.trust
-        if trust is None or not self.state.is_adopted or hubkeys.has_sealed_keys(trust.ca):
+        if (
+            trust is None
+            or not self.state.is_trusted_by_fleet
+            or hubkeys.has_hub_key_backup(trust.ca)
+        ):
             return ""
-        return hubkeys.seal(identity.export_keys(self.identity), trust.root)
+        return hubkeys.encrypt_hub_key_backup(identity.export_keys(self.identity), trust.root)
 
     @property
-    def reconnects(self) -> Mapping[str, int]:
+    def reconnect_counts_by_device(self) -> Mapping[str, int]:
         """Return how often each device reconnected since the hub started, by name."""
         return self._handler.reconnects
 
-    def get_meta(self, key: str) -> str:
+    def get_db_metadata(self, key: str) -> str:
         """Return a value from the database's key-value metadata table, or "" if absent."""
         return self._meta.get(key, "")
 
@@ -158,51 +162,53 @@ class StateWriter:
         """Handle an MQTT message from a device."""
         self._apply_effects(self._handler.receive(self.state, message, self.clock()))
 
-    async def recover_documents(self, message: MqttMessage) -> None:
+    async def accept_returned_documents(self, message: MqttMessage) -> None:
         """Accept the lost documents that a device returns on the hub's request."""
         async with self._writing():
             now = self.clock()
             sender = recovery_requests.identify_sender(self.state, message)
-            envelopes = recovery_requests.split_bundle(message.payload)
+            envelopes = recovery_requests.split_document_batch(message.payload)
             if sender is None or not envelopes:
                 self.backlog.counters["documents: not-asked"] += 1
                 return
             bundle = bundles.accept_recovered_documents(self.state, envelopes, sender.node, now)
-            owners = recovery.recovered_replica_owners(bundle.assignments, self.state.slot_owners)
+            owners = recovery.recovered_replica_placements(
+                bundle.replica_assignments, self.state.slot_owners
+            )
             self.state.slot_owners.update(owners)
-            batch = replace(_batch(None, (), now, bundle.accepted), slot_owners=owners)
+            batch = replace(_batch(None, (), now, bundle.accepted_documents), slot_owners=owners)
             await self.database.commit(batch)
-            if bundle.accepted:
+            if bundle.accepted_documents:
                 self.state.recovery.extend_deadline(sender.device, now)
         self._after_commit((), bundle)
-        for refused in bundle.all_refused:
-            self.backlog.record_refusal(refused, now)
-        if report := self._recovery.on_documents(self.state, sender, envelopes, now):
+        for refused in bundle.all_refusals:
+            self.backlog.record_rejected_message(refused, now)
+        if report := self._recovery.record_returned_documents(self.state, sender, envelopes, now):
             self.handle_message(report)
 
-    async def decide(self) -> None:
+    async def run_scheduler(self) -> None:
         """Make a scheduling decision, then sign and store the changes."""
         async with self._writing():
             now = self.clock()
-            self._recovery.expire(self.state, now)
-            if self.state.recovery.is_active:
+            self._recovery.expire_document_requests(self.state, now)
+            if self.state.recovery.is_recovering:
                 return
-            decided = decision.decide(self.state, now)
+            decided = decision.compute_scheduling_decision(self.state, now)
             signed = self._sign(decided)
             await self.database.commit(_batch(decided, signed, now))
         self._after_commit(signed)
 
-    async def sign_beacon(self) -> None:
+    async def sign_freshness_timestamp(self) -> None:
         """Sign, store and queue the timestamp that shows devices the hub's state is current."""
-        if not self.state.is_adopted or self.state.recovery.is_active:
+        if not self.state.is_trusted_by_fleet or self.state.recovery.is_recovering:
             return
         async with self._writing():
             now = self.clock()
-            document = decision.next_freshness_beacon(self.state.ledger, now, self.state.term)
+            document = decision.next_freshness_timestamp(self.state.ledger, now, self.state.term)
             signed = decision.sign_document(document, self.identity.key)
-            self.state.add_own_document(signed.document, signed.digest, signed.envelope)
+            self.state.add_hub_signed_document(signed.document, signed.digest, signed.envelope)
             await self.database.commit(WriteBatch(documents=(_stored(signed, now),)))
-        self.queue.publish_fleet()
+        self.queue.queue_fleet_wide_messages()
 
     async def flush(self) -> None:
         """Write the buffered reports and events to the database."""
@@ -211,16 +217,16 @@ class StateWriter:
             try:
                 await self.database.commit(batch)
             except BaseException:
-                self.backlog.requeue(batch.events)
+                self.backlog.requeue_events(batch.events)
                 raise
             self.backlog.mark_written(batch.reports)
         if batch.events:
             self.changes.notify()
 
-    async def update_meta(self, key: str, change: Callable[[str], str]) -> None:
+    async def update_db_metadata(self, key: str, change: Callable[[str], str]) -> None:
         """Replace a metadata value in the database by ``change(value)``, unless that raises."""
         async with self._locked():
-            value = change(self.get_meta(key))
+            value = change(self.get_db_metadata(key))
             await self.database.commit(WriteBatch(meta={key: value}))
             self._meta[key] = value
             self.state.viewers.load(self._meta)
@@ -255,7 +261,7 @@ class StateWriter:
         async with self._locked():
             if self._failed:
                 at, why = self._failed
-                if 0 <= self.clock() - at < COMMIT_RETRY_PAUSE_FACTOR * self._reload_time:
+                if 0 <= self.clock() - at < DB_COMMIT_BACKOFF_FACTOR * self._reload_time:
                     raise StoreError(why)
             try:
                 yield
@@ -286,46 +292,52 @@ class StateWriter:
         # Rollout states are only rebuilt by the next decision.
         self.queue.decision_due.set()
 
-    async def _accept_bundle(self, envelopes: Sequence[bytes], certificate: str) -> BundleResponse:
+    async def _accept_bundle(
+        self, envelopes: Sequence[bytes], certificate: str
+    ) -> DocumentBatchResponse:
         now = self.clock()
         bearer = certificates.certificate_owner(certificate, self.state) if certificate else None
-        bundle = bundles.accept_bundle(self.state, envelopes, now, bearer)
-        results, issued = self._issuer.certify(self.state, bundle, now)
-        is_due = bundle.affects_placement and not self.state.recovery.is_active
-        decided = decision.decide(self.state, now) if is_due else None
+        bundle = bundles.verify_and_apply_documents(self.state, envelopes, now, bearer)
+        results, issued = self._issuer.issue_requested_certificates(self.state, bundle, now)
+        is_due = bundle.affects_placement and not self.state.recovery.is_recovering
+        decided = decision.compute_scheduling_decision(self.state, now) if is_due else None
         signed = self._sign(decided) if decided else ()
-        batch = _batch(decided, signed, now, bundle.accepted, issued)
-        if bundle.has_viewer:
-            meta = self.state.viewers.encode_signers(self.state.issued)
+        batch = _batch(decided, signed, now, bundle.accepted_documents, issued)
+        if bundle.has_dashboard_client_grant:
+            meta = self.state.viewers.encode_requesters(self.state.issued)
             batch = replace(batch, meta=meta)
         await self.database.commit(batch)
         self._meta.update(batch.meta)
-        if bundle.refused:
-            self.backlog.record_refusal(bundle.refused, now)
+        if bundle.first_refusal:
+            self.backlog.record_rejected_message(bundle.first_refusal, now)
         self._after_commit(signed, bundle)
-        return BundleResponse(results=results, status=bundles.http_status(bundle.refused))
+        return DocumentBatchResponse(
+            results=results, status=bundles.http_status(bundle.first_refusal)
+        )
 
-    async def _adopt(self, request: AdoptionRequest) -> BundleResponse:
-        hub = adoption.AdoptableHub(
+    async def _adopt(self, request: AttachHubToFleetRequest) -> DocumentBatchResponse:
+        hub = adoption.HubAwaitingFleet(
             key=self.identity.key.public, ca=self.identity.ca_pem.decode(), meta=self._meta
         )
-        adopted = adoption.adopt(request, hub)
+        adopted = adoption.attach_hub_to_fleet(request, hub)
         if isinstance(adopted, Refused):
             return self._refuse(adopted)
         await self.database.commit(_adoption_batch(adopted, request.now))
         await self._reload()
-        self._after_commit((), BundleResult(verdicts=adopted.chain))
+        self._after_commit((), DocumentBatchResult(verdicts=adopted.chain))
         return _adoption_response(adopted)
 
-    async def _replace_lost_hub(self, request: AdoptionRequest, text: str) -> BundleResponse:
+    async def _replace_lost_hub(
+        self, request: AttachHubToFleetRequest, text: str
+    ) -> DocumentBatchResponse:
         """Make this hub the replacement of a lost hub; it restarts with the lost hub's keys."""
         try:
-            keys = hubkeys.parse(text)
-            hub = adoption.AdoptableHub(key=keys.public, ca="", meta=self._meta)
-            adopted = adoption.adopt(request, hub)
+            keys = hubkeys.parse_hub_keys(text)
+            hub = adoption.HubAwaitingFleet(key=keys.public, ca="", meta=self._meta)
+            adopted = adoption.attach_hub_to_fleet(request, hub)
             if isinstance(adopted, Refused):
                 return self._refuse(adopted)
-            ca = hubkeys.ca_certificate(adopted.ca)
+            ca = hubkeys.ca_certificate(adopted.ca_certificate)
             identity.verify_ca_key(keys, ca)
         except (TrustError, ConfigError) as error:
             return self._refuse(Refused(reason="not-authorised", problem=str(error)))
@@ -344,17 +356,17 @@ class StateWriter:
         ]
         self._pending_events += decision_events.events_for_scheduling(self.state, decided)
         evidence = self.state.evidence
-        signed = tuple(decision.sign_document(each, key) for each in decided.documents)
-        decision.apply(self.state, decided, signed)
+        signed = tuple(decision.sign_document(each, key) for each in decided.documents_to_sign)
+        decision.apply_scheduling_decision(self.state, decided, signed)
         if evidence != self.state.evidence:
-            self.queue.publish(*manager.lagging_nodes(decided.rollout_states.values()))
+            self.queue.publish(*manager.nodes_on_wrong_revision(decided.rollout_states.values()))
         return signed
 
     def _after_commit(
-        self, signed: Sequence[SignedDocument], bundle: BundleResult | None = None
+        self, signed: Sequence[SignedDocument], bundle: DocumentBatchResult | None = None
     ) -> None:
         """Emit the events and queue the work that follow from a commit."""
-        accepted = [each.document for each in bundle.accepted] if bundle else []
+        accepted = [each.document for each in bundle.accepted_documents] if bundle else []
         self._emit_all(decision_events.events_for_accepted_documents(self.state.ledger, accepted))
         self._emit_all(self._pending_events)
         self._pending_events = []
@@ -376,49 +388,49 @@ class StateWriter:
         for event in events:
             self.emit_event(event.kind, event.subject, event.text, **event.parts)
 
-    def _after_bundle(self, bundle: BundleResult) -> None:
+    def _after_bundle(self, bundle: DocumentBatchResult) -> None:
         """Queue the work that the accepted documents require."""
         self.queue.publish(*bundles.affected_nodes(bundle, self.state))
-        if bundle.has_member:
+        if bundle.has_device_enrolment:
             self.queue.decision_due.set()
         if bundle.has_revocation:
-            self.queue.publish_fleet()
-        if bundle.has_revocation or bundle.has_viewer:
+            self.queue.queue_fleet_wide_messages()
+        if bundle.has_revocation or bundle.has_dashboard_client_grant:
             self.queue.access_due.set()
-        if bundle.has_trust:
+        if bundle.has_trust_document:
             self._after_trust()
 
     def _after_trust(self) -> None:
         if self.state.ledger.trust is not None:
             self.queue.certificate_due.set()
-            self.queue.publish_fleet()
+            self.queue.queue_fleet_wide_messages()
             self.queue.decision_due.set()
-        if self.state.is_adopted:
+        if self.state.is_trusted_by_fleet:
             self.adopted.set()
 
-    def _apply_effects(self, effects: MessageEffects) -> None:
+    def _apply_effects(self, effects: MessageFollowUpActions) -> None:
         if effects.node:
             self.queue.publish(effects.node)
         if effects.connected:
-            self.queue.publish_to_connected(effects.connected)
+            self.queue.queue_reconnected_device(effects.connected)
         if effects.needs_fleet_publish:
-            self.queue.publish_fleet()
-        row = self.state.report_row(effects.reported) if effects.reported else None
+            self.queue.queue_fleet_wide_messages()
+        row = self.state.device_report_row(effects.reported) if effects.reported else None
         if row is not None:
             self.backlog.reports[row.device] = row
         if effects.needs_decision:
             self.queue.decision_due.set()
         if effects.revoked_node:
-            self.queue.request_eviction(effects.revoked_node)
+            self.queue.queue_device_disconnect(effects.revoked_node)
         self.backlog.events.extend(effects.events)
-        self._recovery.update_pause(self.state)
+        self._recovery.report_signing_pause(self.state)
         if effects.is_change:
             self.changes.notify()
 
-    def _refuse(self, refused: Refused) -> BundleResponse:
-        self.backlog.record_refusal(refused, self.clock())
+    def _refuse(self, refused: Refused) -> DocumentBatchResponse:
+        self.backlog.record_rejected_message(refused, self.clock())
         results = (bundles.to_api_result(refused),)
-        return BundleResponse(results=results, status=bundles.http_status(refused))
+        return DocumentBatchResponse(results=results, status=bundles.http_status(refused))
 
 
 def _batch(
@@ -439,12 +451,12 @@ def _batch(
     )
 
 
-def _adoption_response(adopted: AdoptionResult) -> BundleResponse:
+def _adoption_response(adopted: AttachHubToFleetResult) -> DocumentBatchResponse:
     results = tuple(bundles.to_api_result(each) for each in adopted.chain)
-    return BundleResponse(results=results, status=200)
+    return DocumentBatchResponse(results=results, status=200)
 
 
-def _adoption_batch(adopted: AdoptionResult, now: float) -> WriteBatch:
+def _adoption_batch(adopted: AttachHubToFleetResult, now: float) -> WriteBatch:
     chain = tuple(records.accepted_document_row(each, now) for each in adopted.chain)
     return WriteBatch(documents=chain, meta=adopted.meta)
 

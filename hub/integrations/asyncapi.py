@@ -34,7 +34,8 @@ def asyncapi_document() -> JsonObject:
     """Return the AsyncAPI document."""
     payloads = example_messages()
     signed = {
-        f"Signed{each.__name__}": channels.envelope_schema(each) for each in channels.SIGNED_TYPES
+        f"Signed{each.__name__}": channels.signed_envelope_schema(each)
+        for each in channels.SIGNED_TYPES
     }
     described, named = schemas.expand_schemas(
         {"messages": {name: _message(name, payloads[name]) for name in CHANNELS}, "schemas": signed}

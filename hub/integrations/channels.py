@@ -17,11 +17,11 @@ from edge.documents import Document, kinds, schemas
 from edge.events.details import DeviceEvent
 from edge.mqtt.messages import NodeStatus, Question, Versions
 from edge.telemetry import keys
-from edge.telemetry.keys import MAX_SUFFIX, MIN_SUFFIX, MetricSubject
+from edge.telemetry.keys import MAX_SUFFIX, MIN_SUFFIX, MetricScope
 
 MqttRole = Literal["hub", "device", "dashboard"]
 BINARY_MEDIA_TYPE = "application/octet-stream"
-SIGNED_TYPES: tuple[type[Document], ...] = (*kinds.STORED_TYPES, documents.Report)
+SIGNED_TYPES: tuple[type[Document], ...] = (*kinds.STORED_DOCUMENT_TYPES, documents.Report)
 """The signed document types that are sent over MQTT."""
 
 
@@ -37,7 +37,7 @@ class MqttChannel(Struct, frozen=True):
     qos: int = 1
 
 
-def envelope_schema(document_type: type[Document]) -> JsonObject:
+def signed_envelope_schema(document_type: type[Document]) -> JsonObject:
     """Return the JSON Schema of a signed (DSSE) envelope that holds this type of document."""
     kind = documents.kind_of(document_type)
     prefix = envelope.TYPE_PREFIX.replace(".", r"\.")
@@ -71,7 +71,7 @@ def _bundle(*document_types: type[Document]) -> JsonObject:
     }
 
 
-def _metrics_schema(*subjects: MetricSubject, **more: object) -> JsonObject:
+def _metrics_schema(*subjects: MetricScope, **more: object) -> JsonObject:
     """Return the JSON Schema of a flat object with device metrics or workload metrics."""
     schema: JsonObject = {
         "type": "object",
@@ -87,7 +87,7 @@ def _metrics_schema(*subjects: MetricSubject, **more: object) -> JsonObject:
     return schema
 
 
-def _metric_properties(*subjects: MetricSubject) -> Iterator[tuple[str, JsonObject]]:
+def _metric_properties(*subjects: MetricScope) -> Iterator[tuple[str, JsonObject]]:
     for key in keys.METRICS:
         if not set(subjects) & set(key.subjects):
             continue
@@ -165,7 +165,8 @@ CHANNELS: Mapping[str, MqttChannel] = {
         is_retained=True,
     ),
     "documents": _device_to_hub(
-        "The documents that the hub requested from this device.", _bundle(*kinds.STORED_TYPES)
+        "The documents that the hub requested from this device.",
+        _bundle(*kinds.STORED_DOCUMENT_TYPES),
     ),
     "secrets": _hub_to_device(
         "Secrets, encrypted for this device.", _bundle(documents.Secret), is_retained=True

@@ -17,7 +17,7 @@ from edge.model import ReplicaPlace
 from edge.mqtt.messages import NodeStatus, Question, Versions
 from edge.names import FleetName, NodeName, SiteName
 from edge.remote import frames
-from edge.remote.frames import CLIENT_HELLO_FRAME, CallFrame
+from edge.remote.frames import CLIENT_HELLO_FRAME, RemoteCallFrame
 from edge.telemetry import aggregation, messages
 from edge.units import MINUTE
 from hub.fleet.devices import DeviceStatus
@@ -61,8 +61,12 @@ EXAMPLE_DEVICE = DeviceStatus(
 
 def example_messages() -> Mapping[str, bytes]:
     """Return a message for each channel, by its name in `hub.integrations.channels`."""
-    datagram = DatagramHeader(hint=wire.id_hash(EXAMPLE_DEVICE_ID), session=bytes(8), count=1)
-    frame = frames.encode(CallFrame(call=bytes(16), kind=CLIENT_HELLO_FRAME, content=bytes(32)))
+    datagram = DatagramHeader(
+        hint=wire.hash_device_id(EXAMPLE_DEVICE_ID), session=bytes(8), count=1
+    )
+    frame = frames.encode(
+        RemoteCallFrame(call=bytes(16), kind=CLIENT_HELLO_FRAME, content=bytes(32))
+    )
     return {
         **_signed(),
         **_plain(),
@@ -127,7 +131,7 @@ def _plain() -> Mapping[str, bytes]:
         for each in (EXAMPLE_SYSTEM_METRICS, EXAMPLE_WORKLOAD_METRICS)
     )
     return {
-        "reads": schemas.encode_notice(schemas.newest_schema()),
+        "reads": schemas.encode_schema_announcement(schemas.newest_schema()),
         "soon": b"{}",
         "wanted": msgspec.json.encode(Question(streams=("deployment/web",))),
         "status": msgspec.json.encode(NodeStatus(state="online")),
@@ -142,7 +146,7 @@ def _plain() -> Mapping[str, bytes]:
         ),
         "telemetry_system": messages.encode(system),
         "telemetry_workload": messages.encode(workload),
-        "telemetry_past": messages.encode_past("web/proxy", workload),
+        "telemetry_past": messages.encode_buffered_metrics("web/proxy", workload),
         "alert": msgspec.json.encode(EXAMPLE_ALERT),
         "versions": msgspec.json.encode(
             Versions(installed_version="0.1.0", latest_version=EXAMPLE_VERSION)

@@ -23,13 +23,13 @@ class Metric(Struct, frozen=True):
     kind: MetricType = "gauge"
 
 
-class Exposition(Struct):
+class PrometheusExposition(Struct):
     """The samples of one scrape, grouped by metric."""
 
     metrics: dict[str, Metric] = {}
     lines: dict[str, list[str]] = {}
 
-    def add(self, metric: Metric, value: float, labels: Mapping[str, str]) -> None:
+    def add_sample(self, metric: Metric, value: float, labels: Mapping[str, str]) -> None:
         """Add one sample."""
         self.metrics.setdefault(metric.name, metric)
         pairs = ",".join(f'{name}="{_escaped(text)}"' for name, text in labels.items())

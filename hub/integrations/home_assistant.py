@@ -84,7 +84,7 @@ def retained_messages(
         return tuple(RetainedMessage(topic=each) for each in topic_names)
     payloads = (
         discovery_payload(fleet, device, metric_keys, release),
-        Versions(installed_version=device.release or None, latest_version=release),
+        Versions(installed_version=device.agent_version or None, latest_version=release),
     )
     return tuple(
         RetainedMessage(topic=topic, text=msgspec.json.encode(text))
@@ -116,7 +116,7 @@ def discovery_payload(
             "manufacturer": "Tutti",
             "model": f"device of fleet {fleet}",
             "suggested_area": device.site,
-            "sw_version": device.release,
+            "sw_version": device.agent_version,
         },
         "origin": {"name": "Tutti", "sw_version": release},
         "availability_topic": topics.status(fleet, node),

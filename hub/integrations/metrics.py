@@ -13,7 +13,7 @@ from edge.model import ReplicaStatus
 from edge.names import replica_of
 from edge.telemetry import keys
 from edge.telemetry.keys import CUSTOM_METRIC_PREFIX, METRICS_BY_NAME, MetricDefinition
-from hub.integrations.exposition import Exposition, Metric, MetricType
+from hub.integrations.exposition import Metric, MetricType, PrometheusExposition
 
 UNITS: Mapping[str, tuple[str, str, float]] = {
     "%": ("_percent", "_ratio", 0.01),
@@ -52,24 +52,28 @@ HUB_REJECTIONS_TOTAL = Metric(
 )
 
 
-def add_node(out: Exposition, row: NodeRow, latest: Mapping[str, float], expires_at: float) -> None:
+def add_device_metrics(
+    out: PrometheusExposition, row: NodeRow, latest: Mapping[str, float], expires_at: float
+) -> None:
     """Add a device's status, and its latest metrics while it is online.
 
     An offline device exports no metrics, because stale values would look current.
     """
     labels = {"node": row.name, "site": row.site}
-    out.add(NODE_UP, float(row.reporting), labels)
-    out.add(NODE_INFO, 1, {**labels, "state": row.state, "version": row.version})
+    out.add_sample(NODE_UP, float(row.reporting), labels)
+    out.add_sample(NODE_INFO, 1, {**labels, "state": row.state, "version": row.version})
     if row.last_seen:
-        out.add(NODE_LAST_SEEN, row.last_seen, labels)
+        out.add_sample(NODE_LAST_SEEN, row.last_seen, labels)
     if expires_at:
-        out.add(NODE_CERTIFICATE_EXPIRY, expires_at, labels)
+        out.add_sample(NODE_CERTIFICATE_EXPIRY, expires_at, labels)
     if row.reporting:
         for key, value in latest.items():
             _add_sample(out, key, value, labels)
 
 
-def add_jobs(out: Exposition, row: NodeRow, replicas: Iterable[ReplicaStatus]) -> None:
+def add_job_metrics(
+    out: PrometheusExposition, row: NodeRow, replicas: Iterable[ReplicaStatus]
+) -> None:
     """Add the Prometheus metrics of a device's jobs.
 
     Past results are still exported while the device is offline, so that an alert such as "last
@@ -80,43 +84,45 @@ def add_jobs(out: Exposition, row: NodeRow, replicas: Iterable[ReplicaStatus]) -
             continue
         labels = {"deployment": replica.deployment, "workload": replica.workload}
         labels |= {"replica": replica_of(replica.slot), "node": row.name, "site": row.site}
-        out.add(JOB_LAST_SUCCESS, job.done_at, labels)
+        out.add_sample(JOB_LAST_SUCCESS, job.done_at, labels)
         if job.ended_at:
-            out.add(JOB_LAST_RUN, job.ended_at, labels)
-            out.add(JOB_DURATION, job.took, labels)
-            out.add(JOB_FAILED, float(job.outcome != "done"), labels)
+            out.add_sample(JOB_LAST_RUN, job.ended_at, labels)
+            out.add_sample(JOB_DURATION, job.took, labels)
+            out.add_sample(JOB_FAILED, float(job.outcome != "done"), labels)
         if row.reporting:
-            out.add(JOB_RUNNING, float(replica.state == "running"), labels)
+            out.add_sample(JOB_RUNNING, float(replica.state == "running"), labels)
             if job.next_at:
-                out.add(JOB_NEXT_RUN, job.next_at, labels)
+                out.add_sample(JOB_NEXT_RUN, job.next_at, labels)
 
 
-def add_deployments(out: Exposition, rows: Iterable[DeploymentRow]) -> None:
+def add_deployment_metrics(out: PrometheusExposition, rows: Iterable[DeploymentRow]) -> None:
     """Add each deployment's expected, healthy and unschedulable replicas."""
     for row in rows:
         labels = {"deployment": row.name}
-        out.add(REPLICAS_EXPECTED, row.expected, labels)
-        out.add(REPLICAS_HEALTHY, row.healthy, labels)
-        out.add(REPLICAS_UNSCHEDULABLE, row.unplaced, labels)
+        out.add_sample(REPLICAS_EXPECTED, row.expected, labels)
+        out.add_sample(REPLICAS_HEALTHY, row.healthy, labels)
+        out.add_sample(REPLICAS_UNSCHEDULABLE, row.unplaced, labels)
 
 
-def add_hub(out: Exposition, version: str, refused: Mapping[str, int]) -> None:
+def add_hub_metrics(out: PrometheusExposition, version: str, refused: Mapping[str, int]) -> None:
     """Add the hub's version and rejection counters."""
-    out.add(HUB_INFO, 1, {"version": version})
+    out.add_sample(HUB_INFO, 1, {"version": version})
     for reason, count in sorted(refused.items()):
-        out.add(HUB_REJECTIONS_TOTAL, count, {"reason": reason})
+        out.add_sample(HUB_REJECTIONS_TOTAL, count, {"reason": reason})
 
 
-def _add_sample(out: Exposition, full_key: str, value: float, labels: Mapping[str, str]) -> None:
+def _add_sample(
+    out: PrometheusExposition, full_key: str, value: float, labels: Mapping[str, str]
+) -> None:
     workload, _, key = full_key.rpartition("/")
     if workload:
         deployment, _, name = workload.partition("/")
         labels = {"deployment": deployment, "workload": name, **labels}
     if key in METRICS_BY_NAME:
         metric, factor = _metric(METRICS_BY_NAME[key], "workload" if workload else "node")
-        out.add(metric, value * factor, labels)
+        out.add_sample(metric, value * factor, labels)
     elif workload and keys.is_metric_name(key):
-        out.add(
+        out.add_sample(
             WORKLOAD_CUSTOM_METRIC,
             value,
             {"name": key.removeprefix(CUSTOM_METRIC_PREFIX), **labels},

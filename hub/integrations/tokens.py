@@ -13,7 +13,7 @@ from edge.trust import Ledger
 from hub.keys import readers
 
 
-def find_integration(token: str, ledger: Ledger, revoked: str = "") -> str:
+def find_integration_by_token(token: str, ledger: Ledger, revoked: str = "") -> str:
     """Return the name of the integration that has this bearer token, or "".
 
     ``revoked`` holds the space-separated digests of tokens revoked by restoring a backup.

@@ -48,14 +48,14 @@ CLIENT_AUTH_OID, SERVER_AUTH_OID = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyU
 PublicKey = ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
 
-class Authority(Struct, frozen=True, kw_only=True):
+class CertificateAuthority(Struct, frozen=True, kw_only=True):
     """A CA certificate and its private key, checked to belong together."""
 
     certificate: x509.Certificate
     key: ec.EllipticCurvePrivateKey
 
 
-class Credential(Struct, frozen=True, kw_only=True):
+class CertificateWithKey(Struct, frozen=True, kw_only=True):
     """A certificate with the only copy of its private key, both PEM."""
 
     certificate: bytes
@@ -67,12 +67,12 @@ def generate_key() -> bytes:
     return _private_pem(ec.generate_private_key(ec.SECP256R1()))
 
 
-def private_scalar(ca: Authority) -> bytes:
+def export_private_key_scalar(ca: CertificateAuthority) -> bytes:
     """Return the CA's private key as its 32-byte scalar."""
     return ca.key.private_numbers().private_value.to_bytes(P256_PRIVATE_KEY_BYTES)
 
 
-def key_from_scalar(secret: bytes) -> bytes:
+def private_key_from_scalar(secret: bytes) -> bytes:
     """Return the PEM key for a private scalar; raise `ConfigError` if invalid."""
     try:
         return _private_pem(ec.derive_private_key(int.from_bytes(secret), ec.SECP256R1()))
@@ -80,7 +80,7 @@ def key_from_scalar(secret: bytes) -> bytes:
         raise ConfigError("cannot use the CA key: invalid P-256 scalar") from error
 
 
-def create(key_pem: bytes, fleet: str, now: float) -> bytes:
+def create_ca_certificate(key_pem: bytes, fleet: str, now: float) -> bytes:
     """Return a self-signed CA certificate for a fleet."""
     key = _p256(key_pem)
     subject = _common_name(f"Tutti CA {_valid_name(fleet, 'fleet')}")
@@ -95,16 +95,18 @@ def create(key_pem: bytes, fleet: str, now: float) -> bytes:
     )
 
 
-def load(certificate_pem: bytes, key_pem: bytes) -> Authority:
+def load_ca(certificate_pem: bytes, key_pem: bytes) -> CertificateAuthority:
     """Load the CA; raise `ConfigError` if certificate and key do not match."""
     certificate, key = _certificate(certificate_pem), _p256(key_pem)
     if certificate.public_key() != key.public_key():
         problem = "cannot use the CA: its certificate belongs to another key"
         raise ConfigError(f"{problem}; restore both from the same backup")
-    return Authority(certificate=certificate, key=key)
+    return CertificateAuthority(certificate=certificate, key=key)
 
 
-def issue_server(ca: Authority, hosts: Sequence[str], key_pem: bytes, validity: Validity) -> bytes:
+def issue_server_certificate(
+    ca: CertificateAuthority, hosts: Sequence[str], key_pem: bytes, validity: Validity
+) -> bytes:
     """Issue the broker's and API's certificate for these host names and addresses."""
     if not hosts:
         raise ConfigError("cannot issue a server certificate without a host or address")
@@ -114,25 +116,31 @@ def issue_server(ca: Authority, hosts: Sequence[str], key_pem: bytes, validity: 
     return _signed(ca, builder.add_extension(names_of_server, critical=False))
 
 
-def issue_client(ca: Authority, name: str, public_key: bytes, validity: Validity) -> bytes:
+def issue_device_certificate(
+    ca: CertificateAuthority, name: str, public_key: bytes, validity: Validity
+) -> bytes:
     """Return a device's certificate for its raw 32-byte Ed25519 public key."""
     return _client(ca, _valid_name(name, "device"), _ed25519(public_key), validity)
 
 
-def issue_hub(ca: Authority, public_key: bytes, validity: Validity) -> bytes:
+def issue_hub_client_certificate(
+    ca: CertificateAuthority, public_key: bytes, validity: Validity
+) -> bytes:
     """Return the hub's own certificate as a client of the broker (raw Ed25519 key)."""
     return _client(ca, names.HUB_IDENTITY, _ed25519(public_key), validity)
 
 
 def issue_read_only_certificate(
-    ca: Authority, name: str, public_key: bytes, validity: Validity
+    ca: CertificateAuthority, name: str, public_key: bytes, validity: Validity
 ) -> bytes:
     """Issue a read-only MQTT client certificate, ``view.<name>``, for a raw Ed25519 key."""
     cn = READ_ONLY_CLIENT_PREFIX + _valid_name(name, "dashboard")
     return _client(ca, cn, _ed25519(public_key), validity)
 
 
-def issue_disconnect_certificate(ca: Authority, name: str, now: float) -> Credential:
+def issue_disconnect_certificate(
+    ca: CertificateAuthority, name: str, now: float
+) -> CertificateWithKey:
     """Issue a short-lived certificate with the name of a revoked client.
 
     When the hub connects with it, the broker drops the existing connection of that
@@ -143,21 +151,27 @@ def issue_disconnect_certificate(ca: Authority, name: str, now: float) -> Creden
     return _short_lived(ca, cn, now, DISCONNECT_CERT_LIFETIME)
 
 
-def issue_broker_test_certificate(ca: Authority, name: str, now: float) -> Credential:
+def issue_broker_test_certificate(
+    ca: CertificateAuthority, name: str, now: float
+) -> CertificateWithKey:
     """Issue a short-lived certificate for ``probe.<name>``, for testing a broker."""
     cn = BROKER_TEST_CN_PREFIX + _valid_name(name.removeprefix(BROKER_TEST_CN_PREFIX), "probe")
     return _short_lived(ca, cn, now, BROKER_TEST_CERT_LIFETIME)
 
 
-def _short_lived(ca: Authority, cn: str, now: float, lifetime: float) -> Credential:
+def _short_lived(
+    ca: CertificateAuthority, cn: str, now: float, lifetime: float
+) -> CertificateWithKey:
     key = ed25519.Ed25519PrivateKey.generate()
     validity = Validity(not_before=now - DISCONNECT_CERT_BACKDATING, not_after=now + lifetime)
-    return Credential(
+    return CertificateWithKey(
         certificate=_client(ca, cn, key.public_key(), validity), key=_private_pem(key)
     )
 
 
-def crl(ca: Authority, revoked: Iterable[int], now: float, *, number: int) -> bytes:
+def build_crl(
+    ca: CertificateAuthority, revoked: Iterable[int], now: float, *, number: int
+) -> bytes:
     """Return the revocation list (PEM) of these serial numbers.
 
     ``number`` grows with every list (RFC 5280 section 5.2.3).
@@ -175,12 +189,14 @@ def crl(ca: Authority, revoked: Iterable[int], now: float, *, number: int) -> by
     return builder.sign(ca.key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
-def serial(certificate_pem: bytes) -> int:
+def certificate_serial(certificate_pem: bytes) -> int:
     """Return a certificate's serial number."""
     return _certificate(certificate_pem).serial_number
 
 
-def identify_holder(certificate: bytes, cas: Iterable[bytes]) -> tuple[str, bytes] | None:
+def identify_certificate_holder(
+    certificate: bytes, cas: Iterable[bytes]
+) -> tuple[str, bytes] | None:
     """Return the name and raw key in a DER certificate issued by one of these CAs.
 
     Expiry is ignored. Returns None for a foreign or invalid certificate.
@@ -197,12 +213,16 @@ def identify_holder(certificate: bytes, cas: Iterable[bytes]) -> tuple[str, byte
     return name, key.public_bytes_raw()
 
 
-def _client(ca: Authority, cn: str, key: PublicKey, validity: Validity) -> bytes:
+def _client(ca: CertificateAuthority, cn: str, key: PublicKey, validity: Validity) -> bytes:
     return _signed(ca, _leaf(ca, cn, key, validity, CLIENT_AUTH_OID))
 
 
 def _leaf(
-    ca: Authority, cn: str, key: PublicKey, validity: Validity, purpose: x509.ObjectIdentifier
+    ca: CertificateAuthority,
+    cn: str,
+    key: PublicKey,
+    validity: Validity,
+    purpose: x509.ObjectIdentifier,
 ) -> x509.CertificateBuilder:
     subject, issuer = _common_name(cn), ca.certificate.subject
     constraints = x509.BasicConstraints(ca=False, path_length=None)
@@ -247,7 +267,7 @@ def _is_issued(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
     return True
 
 
-def _signed(ca: Authority, builder: x509.CertificateBuilder) -> bytes:
+def _signed(ca: CertificateAuthority, builder: x509.CertificateBuilder) -> bytes:
     return _pem(builder.sign(ca.key, hashes.SHA256()))
 
 
@@ -269,7 +289,7 @@ def _key_id(key: PublicKey) -> x509.SubjectKeyIdentifier:
     return x509.SubjectKeyIdentifier.from_public_key(key)
 
 
-def _issuer_id(ca: Authority) -> x509.AuthorityKeyIdentifier:
+def _issuer_id(ca: CertificateAuthority) -> x509.AuthorityKeyIdentifier:
     return x509.AuthorityKeyIdentifier.from_issuer_public_key(ca.key.public_key())
 
 

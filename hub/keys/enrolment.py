@@ -27,9 +27,9 @@ CERT_REUSE_LIFETIME_FRACTION = 0.5
 Devices renew at two thirds, by a clock that may be wrong.
 """
 CERTIFICATES_PER_CLIENT_MAX = 8
-ReportCounter = tuple[int, int]
+BootAndSequenceNumber = tuple[int, int]
 """A report's boot and sequence number."""
-DAEMON_INSTANCES_MAX = 16
+REMEMBERED_DAEMON_STARTS_MAX = 16
 """Daemon instances (starts) remembered for each device."""
 
 
@@ -45,7 +45,7 @@ class IssuedCertificate(Struct, frozen=True, kw_only=True, gc=False):
     pem: bytes
 
 
-def find_reusable(
+def find_reusable_certificate(
     issued: Iterable[IssuedCertificate], key: str, now: float
 ) -> IssuedCertificate | None:
     """Return a certificate for ``key`` that is not yet due for renewal."""
@@ -87,7 +87,9 @@ def revoked_device_names(ledger: Ledger) -> tuple[str, ...]:
     return tuple(sorted(name for name in ledger.names if is_revoked(name, ledger)))
 
 
-def cloned_key_warning(report: Report, newest: Report, last: ReportCounter | None) -> str | None:
+def cloned_key_warning(
+    report: Report, newest: Report, last: BootAndSequenceNumber | None
+) -> str | None:
     """Return a warning if a device's outdated status report shows that its key was cloned.
 
     ``last`` is the newest report counter received from the daemon run that sent the report.
@@ -109,11 +111,11 @@ def is_from_restored_disk(report: Report, instances: Iterable[str]) -> bool:
     return report.instance not in instances
 
 
-def add_daemon_instance(instances: tuple[str, ...], instance: str) -> tuple[str, ...]:
+def record_daemon_start(instances: tuple[str, ...], instance: str) -> tuple[str, ...]:
     """Add the ID of a device's daemon run to the known IDs, dropping the oldest if too many."""
     if instance in instances:
         return instances
-    return (*instances, instance)[-DAEMON_INSTANCES_MAX:]
+    return (*instances, instance)[-REMEMBERED_DAEMON_STARTS_MAX:]
 
 
 def join_token_rows(ledger: Ledger) -> tuple[VoucherRow, ...]:

@@ -22,9 +22,9 @@ from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.trust.hubkeys import HubKeys
 from edge.units import DAY
 from hub.keys import authority
-from hub.keys.authority import Authority
+from hub.keys.authority import CertificateAuthority
 from hub.keys.enrolment import IssuedCertificate
-from hub.settings import command_line
+from hub.settings import format_edge_hub_command
 
 HUB_KEY_FILE, CA_KEY_FILE, CA_CERT_FILE = "hub.key", "ca.key", "ca.pem"
 SERVER_KEY_FILE, SERVER_CERT_FILE, SERVER_HOSTS_FILE = "server.key", "server.pem", "server.hosts"
@@ -39,7 +39,7 @@ IDENTITY_FILES = (
 """All identity files. The last is written last and marks the set as complete."""
 CERTIFICATE_HOSTS_MAX = 100
 """Names and addresses in a server certificate; the oldest are dropped first."""
-FILE_MAX_BYTES = 16 * 1024  # bytes
+IDENTITY_FILE_MAX_BYTES = 16 * 1024  # bytes
 CERT_BACKDATING_SECONDS = DAY
 """Seconds by which certificates are backdated: an external broker's clock may lag."""
 SERVER_CERT_LIFETIME = 5 * authority.YEAR
@@ -58,25 +58,25 @@ class HubIdentity:
 
     folder: Path
     key: SigningKey
-    ca: Authority
+    ca: CertificateAuthority
     ca_pem: bytes
     server_key: bytes = field(repr=False)
     server: bytes
 
 
-def exists(folder: Path) -> bool:
+def hub_identity_exists(folder: Path) -> bool:
     """Return whether ``folder`` holds a completely initialised hub."""
     return (folder / HUB_KEY_FILE).exists()
 
 
 def create_certificates(folder: Path, hosts: Sequence[str], now: float) -> None:
     """Create a new hub's CA and server certificate; `ConfigError` if a hub exists."""
-    if exists(folder):
+    if hub_identity_exists(folder):
         problem = f"cannot create a hub in {folder}: there is one already"
         raise ConfigError(f"{problem}; move the folder aside to start over")
     ca_key, server_key = authority.generate_key(), authority.generate_key()
-    ca_pem = authority.create(ca_key, "hub", now)
-    ca = authority.load(ca_pem, ca_key)
+    ca_pem = authority.create_ca_certificate(ca_key, "hub", now)
+    ca = authority.load_ca(ca_pem, ca_key)
     for name, content in (
         (CA_KEY_FILE, ca_key),
         (CA_CERT_FILE, ca_pem),
@@ -87,26 +87,28 @@ def create_certificates(folder: Path, hosts: Sequence[str], now: float) -> None:
         files.write(folder / name, content)
 
 
-def new_key() -> SigningKey:
+def generate_signing_key() -> SigningKey:
     """Return a signing key for a new hub."""
     return SigningKey(os.urandom(SEED_BYTES))
 
 
 def write_signing_key(folder: Path, key: SigningKey | None = None) -> HubIdentity:
     """Write the hub's signing key, the last step of initialising a new hub."""
-    files.write(folder / HUB_KEY_FILE, sealing.to_text((key or new_key()).seed).encode())
+    files.write(
+        folder / HUB_KEY_FILE, sealing.to_text((key or generate_signing_key()).seed).encode()
+    )
     return load(folder)
 
 
 def export_keys(identity: HubIdentity) -> HubKeys:
     """Return the private keys with which another machine can become this hub."""
-    return HubKeys(sign=identity.key.seed, ca=authority.private_scalar(identity.ca))
+    return HubKeys(sign=identity.key.seed, ca=authority.export_private_key_scalar(identity.ca))
 
 
 def verify_ca_key(hub_keys: HubKeys, ca: str) -> bytes:
     """Return the CA key as PEM; raise `ConfigError` if it does not match ``ca``."""
-    ca_key = authority.key_from_scalar(hub_keys.ca)
-    authority.load(ca.encode(), ca_key)
+    ca_key = authority.private_key_from_scalar(hub_keys.ca)
+    authority.load_ca(ca.encode(), ca_key)
     return ca_key
 
 
@@ -136,7 +138,7 @@ def load(folder: Path) -> HubIdentity:
     return HubIdentity(
         folder=folder,
         key=key,
-        ca=authority.load(ca_pem, _read(folder / CA_KEY_FILE)),
+        ca=authority.load_ca(ca_pem, _read(folder / CA_KEY_FILE)),
         ca_pem=ca_pem,
         server_key=_read(folder / SERVER_KEY_FILE),
         server=_read(folder / SERVER_CERT_FILE),
@@ -154,7 +156,7 @@ def renew_server_certificate(
     devices may still use an old address (`edge-hub pass-on`).
     """
     path = identity.folder / SERVER_HOSTS_FILE
-    current = (files.read(path, at_most=FILE_MAX_BYTES) or b"").decode().split()
+    current = (files.read(path, at_most=IDENTITY_FILE_MAX_BYTES) or b"").decode().split()
     due_at = tls.validity(identity.server).not_after - RENEW_BEFORE_EXPIRY
     if set(hosts) <= set(current) and now < due_at:
         return identity
@@ -165,12 +167,12 @@ def renew_server_certificate(
     return load(identity.folder)
 
 
-def fingerprint(identity: HubIdentity) -> str:
+def server_cert_fingerprint(identity: HubIdentity) -> str:
     """Return the server certificate's fingerprint, which an operator checks to trust a new hub."""
     return tls.fingerprint(tls.der(identity.server))
 
 
-def server_context(identity: HubIdentity) -> ssl.SSLContext:
+def server_tls_context(identity: HubIdentity) -> ssl.SSLContext:
     """Return the API's TLS context, which requires TLS 1.3."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -188,18 +190,18 @@ def load_server_certificate(context: ssl.SSLContext, identity: HubIdentity) -> N
         raise ConfigError(_damaged_message(identity.folder / SERVER_CERT_FILE)) from error
 
 
-def broker_context(identity: HubIdentity, now: float) -> ssl.SSLContext:
+def broker_client_tls_context(identity: HubIdentity, now: float) -> ssl.SSLContext:
     """Return the hub's TLS client context for the broker, with a fresh key."""
     seed = os.urandom(SEED_BYTES)
     public = sealing.from_text(SigningKey(seed).public)
     validity = Validity(
         not_before=now - CERT_BACKDATING_SECONDS, not_after=now + CLIENT_CERT_LIFETIME
     )
-    certificate = authority.issue_hub(identity.ca, public, validity)
+    certificate = authority.issue_hub_client_certificate(identity.ca, public, validity)
     return tls.device_context(identity.ca_pem, certificate, seed)
 
 
-def issue(
+def issue_client_certificate(
     identity: HubIdentity, subject: str, key: str, now: float, life: float
 ) -> IssuedCertificate:
     """Issue a client certificate for a raw public key, valid for ``life`` seconds."""
@@ -209,9 +211,9 @@ def issue(
         name = subject.removeprefix(READ_ONLY_CLIENT_PREFIX)
         pem = authority.issue_read_only_certificate(identity.ca, name, public, window)
     else:
-        pem = authority.issue_client(identity.ca, subject, public, window)
+        pem = authority.issue_device_certificate(identity.ca, subject, public, window)
     return IssuedCertificate(
-        serial=authority.serial(pem),
+        serial=authority.certificate_serial(pem),
         subject=subject,
         key=key,
         issued_at=now,
@@ -220,16 +222,16 @@ def issue(
     )
 
 
-def _issue_server(ca: Authority, hosts: Sequence[str], key: bytes, now: float) -> bytes:
+def _issue_server(ca: CertificateAuthority, hosts: Sequence[str], key: bytes, now: float) -> bytes:
     # Devices boot in 1970 and check against a minimum time that may be years old.
     validity = Validity(not_before=authority.CA_VALID_FROM, not_after=now + SERVER_CERT_LIFETIME)
-    return authority.issue_server(ca, hosts, key, validity)
+    return authority.issue_server_certificate(ca, hosts, key, validity)
 
 
 def _read(path: Path) -> bytes:
-    content = files.read(path, at_most=FILE_MAX_BYTES)
+    content = files.read(path, at_most=IDENTITY_FILE_MAX_BYTES)
     if content is None:
-        problem = f"cannot find {path}; run `{command_line('init', path.parent)}`"
+        problem = f"cannot find {path}; run `{format_edge_hub_command('init', path.parent)}`"
         raise ConfigError(f"{problem}, or restore it from a backup")
     return content
 

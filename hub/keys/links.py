@@ -16,13 +16,13 @@ from edge.trust import Ledger
 from edge.web import pages
 from hub.keys import readers
 
-SHARE_LINKS_META_KEY = "links"
+SHARE_LINKS_DB_KEY = "links"
 """Key of the stored links in the database's metadata."""
 SHARE_LINKS_MAX = 200
 WALL_DISPLAY_PATHS = frozenset({"/wall", f"{pages.LIVE_PREFIX}/wall"})
 
 
-class GuestLink(msgspec.Struct, frozen=True, kw_only=True):
+class DashboardShareLink(msgspec.Struct, frozen=True, kw_only=True):
     """A read-only dashboard link as the hub stores it."""
 
     name: str
@@ -34,48 +34,52 @@ class GuestLink(msgspec.Struct, frozen=True, kw_only=True):
     ends_at: float
 
 
-def parse(text: str) -> tuple[GuestLink, ...]:
+def decode_share_links(text: str) -> tuple[DashboardShareLink, ...]:
     """Decode the stored dashboard share links; corrupt data yields none, so access is denied."""
     try:
-        return msgspec.json.decode(text or "[]", type=tuple[GuestLink, ...])
+        return msgspec.json.decode(text or "[]", type=tuple[DashboardShareLink, ...])
     except (msgspec.MsgspecError, RecursionError):
         return ()
 
 
-def encode(links: Sequence[GuestLink]) -> str:
+def encode_share_links(links: Sequence[DashboardShareLink]) -> str:
     """Encode the dashboard share links as JSON for the database."""
     return msgspec.json.encode(links).decode()
 
 
-def digest(secret: str) -> str:
+def hash_share_link_secret(secret: str) -> str:
     """Return the digest under which a dashboard share link's secret is stored."""
     return hashlib.sha256(secret.encode()).hexdigest()
 
 
-def valid_links(links: Sequence[GuestLink], ledger: Ledger, now: float) -> tuple[GuestLink, ...]:
+def valid_share_links(
+    links: Sequence[DashboardShareLink], ledger: Ledger, now: float
+) -> tuple[DashboardShareLink, ...]:
     """Return the dashboard share links that currently grant access, sorted by name."""
     keys = readers.fleet_wide_operator_keys(ledger)
     valid = (each for each in links if each.ends_at > now and each.key in keys)
     return tuple(sorted(valid, key=lambda each: each.name))
 
 
-def find(links: Sequence[GuestLink], secret: str) -> GuestLink | None:
+def find_share_link_by_secret(
+    links: Sequence[DashboardShareLink], secret: str
+) -> DashboardShareLink | None:
     """Return the dashboard share link that has this secret, or None."""
-    wanted = digest(secret)
+    wanted = hash_share_link_secret(secret)
     return next((each for each in links if each.digest == wanted), None)
 
 
-def allows_path(link: GuestLink, path: str) -> bool:
+def share_link_allows_path(link: DashboardShareLink, path: str) -> bool:
     """Return whether a dashboard share link grants access to the page at a URL path."""
     return link.shows == "all" or path in WALL_DISPLAY_PATHS
 
 
-def home_path(link: GuestLink) -> str:
+def share_link_home_path(link: DashboardShareLink) -> str:
     """Return the URL path of the page that a dashboard share link opens."""
     return "/" if link.shows == "all" else "/wall"
 
 
-def share_link_rows(links: Sequence[GuestLink], ledger: Ledger) -> tuple[LinkRow, ...]:
+def share_link_rows(links: Sequence[DashboardShareLink], ledger: Ledger) -> tuple[LinkRow, ...]:
     """Return the dashboard share links as rows of an API response."""
     operators = ledger.trust.operators if ledger.trust else ()
     names = {each.key: each.name for each in operators}

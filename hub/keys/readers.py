@@ -12,7 +12,7 @@ from edge.trust import Ledger, authority
 def fleet_wide_operator_keys(ledger: Ledger) -> frozenset[str]:
     """Return the public keys of the current operators that have fleet-wide permissions."""
     operators = ledger.trust.operators if ledger.trust else ()
-    return frozenset(o.key for o in operators if authority.is_fleet_wide(o.scope))
+    return frozenset(o.key for o in operators if authority.is_fleet_wide_scope(o.scope))
 
 
 def may_grant_read_access(ledger: Ledger, signers: Collection[str]) -> bool:

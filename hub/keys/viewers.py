@@ -42,18 +42,18 @@ class ReadOnlyCertificates(Struct, kw_only=True):
         self.signers.update(_decode_signers(meta.get(SIGNERS_META_KEY, "")))
         self.revoked = frozenset(meta.get(REVOKED_META_KEY, "").split())
 
-    def record(self, accepted: Accepted) -> None:
+    def record_requester(self, accepted: Accepted) -> None:
         """Record who signed a certificate request, or which operators the fleet now has."""
         match accepted.document:
             case CertificateRequest(subject=subject, key=key) if is_read_only_subject(subject):
                 self.signers[key] = accepted.signers
             case Trust(operators=operators):
-                unscoped = (o for o in operators if authority.is_fleet_wide(o.scope))
+                unscoped = (o for o in operators if authority.is_fleet_wide_scope(o.scope))
                 self.ever_unscoped.update(o.key for o in unscoped)
             case _:
                 pass
 
-    def encode_signers(self, issued: CertificatesBySubject) -> dict[str, str]:
+    def encode_requesters(self, issued: CertificatesBySubject) -> dict[str, str]:
         """Return the database entry that lists which operators requested each certificate."""
         keys = {each.key for each in read_only_certificates(issued)} & self.signers.keys()
         signers = {key: sorted(self.signers[key]) for key in sorted(keys)}
@@ -101,7 +101,7 @@ def read_only_certificates(issued: CertificatesBySubject) -> list[IssuedCertific
     return [each for subject in subjects for each in issued[subject]]
 
 
-def add_revoked(stored: str, revoked: Iterable[IssuedCertificate]) -> str:
+def add_revoked_keys(stored: str, revoked: Iterable[IssuedCertificate]) -> str:
     """Return the stored list of revoked public keys, with these certificates' keys added."""
     return " ".join(sorted({*stored.split(), *(each.key for each in revoked)}))
 

@@ -29,7 +29,7 @@ from hub.leader_election.heartbeat import HubHeartbeat
 from hub.settings import WILDCARD_HOSTS, Settings
 from hub.store import connect
 from hub.store.database import Database
-from hub.store.follower_state import FollowerState
+from hub.store.follower_state import FollowerStateLoader
 from hub.store.records import WriteBatch
 from hub.store.state import LEADER_SINCE_META_KEY, LEADER_TERM_MAX, LEADER_TERM_META_KEY, HubState
 from netmesh import addresses, netlink
@@ -42,7 +42,7 @@ LogFunction = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Leadership:
+class ElectedLeaderContext:
     """The resources that a newly elected leader starts with."""
 
     store: Database
@@ -50,22 +50,25 @@ class Leadership:
     listener: socket.socket
     heartbeat: HubHeartbeat
 
-    def is_hub(self, address: str) -> bool:
+    def is_known_hub_address(self, address: str) -> bool:
         """Return whether an address belongs to a hub connected to the database."""
         peers = (settings.parse_host_port(each.address, 0) for each in self.heartbeat.hubs)
         return any(each.host == proxy_protocol.normalise_address(address) for each in peers)
 
-    async def track_hubs(self, writer: StateWriter) -> None:
+    async def watch_hub_membership(self, writer: StateWriter) -> None:
         """Keep the list of leader and follower hubs current and emit events, until cancelled."""
-        meta = {key: writer.get_meta(key) for key in (LEADER_TERM_META_KEY, LEADER_SINCE_META_KEY)}
+        meta = {
+            key: writer.get_db_metadata(key)
+            for key in (LEADER_TERM_META_KEY, LEADER_SINCE_META_KEY)
+        }
         while True:
             before, writer.hubs = writer.hubs, roles.hub_status_rows(self.heartbeat.hubs, meta)
             for address, text in roles.role_changes(before, writer.hubs):
                 writer.emit_event("leadership", address, text)
-            await self.heartbeat.wait_for_beat()
+            await self.heartbeat.wait_for_next_heartbeat()
 
 
-LeaderMain = Callable[[Leadership], Awaitable[bool]]
+RunAsLeaderCallback = Callable[[ElectedLeaderContext], Awaitable[bool]]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -76,7 +79,7 @@ class LeaderCandidate:
     """
 
     config: Settings
-    lead: LeaderMain
+    lead: RunAsLeaderCallback
     check: Callable[[HubState, float], None]
     """Raises if this hub could not lead, so that it is not counted on as a standby."""
     stop: asyncio.Event
@@ -104,10 +107,10 @@ class LeaderCandidate:
         """Run as follower, then as leader, for the lifetime of one database connection."""
         postgres, api = connect.connect_postgres(self.config), self.config.api_address
         with closing(Database(postgres)) as store:
-            follower = FollowerState(store, self._check(store))
-            host = _own_address(api.host, postgres.own_address)
+            follower = FollowerStateLoader(store, self._check(store))
+            host = _own_address(api.host, postgres.local_socket_address)
             with server.bind(api.host, api.port) as listener:
-                address = f"{settings.url_host(host)}:{api.port}"
+                address = f"{settings.format_host_for_url(host)}:{api.port}"
                 postgres.register_hub(address)
                 heartbeat = HubHeartbeat(postgres)
                 proxy = LeaderProxy(heartbeat, address, self.log)
@@ -122,10 +125,12 @@ class LeaderCandidate:
                     await asyncio.wait({accepting})
                     proxy.is_accepting = False
                     return await self.lead(
-                        Leadership(store=store, state=state, listener=listener, heartbeat=heartbeat)
+                        ElectedLeaderContext(
+                            store=store, state=state, listener=listener, heartbeat=heartbeat
+                        )
                     )
 
-    async def _follow(self, follower: FollowerState, heartbeat: HubHeartbeat) -> bool:
+    async def _follow(self, follower: FollowerStateLoader, heartbeat: HubHeartbeat) -> bool:
         """Sync state until this hub gets the lock; return False if stopped first."""
         read_at = -FOLLOWER_SYNC_INTERVAL
         while not heartbeat.has_lock and not self.stop.is_set():
@@ -133,13 +138,13 @@ class LeaderCandidate:
                 self.check(await asyncio.to_thread(follower.sync), time.time())
                 read_at, heartbeat.is_eligible = time.monotonic(), True
                 continue
-            await heartbeat.wait_for_beat()
+            await heartbeat.wait_for_next_heartbeat()
             leader = roles.find_leader(heartbeat.hubs)
             if not heartbeat.has_lock:
                 self._log_once(f"following {leader.address}" if leader else NO_LEADER_MESSAGE)
         return not self.stop.is_set()
 
-    def _begin_term(self, store: Database, follower: FollowerState) -> HubState:
+    def _begin_term(self, store: Database, follower: FollowerStateLoader) -> HubState:
         """Load the remaining state and store a leader term higher than all earlier ones."""
         self._check(store)
         state = follower.load_all()
@@ -153,7 +158,7 @@ class LeaderCandidate:
     def _check(self, store: Database) -> str:
         """Return the hub's key; raise `StoreError` if the database is another hub's."""
         store.is_migrated()
-        return check_database_owner(store, self.config)
+        return verify_database_belongs_to_hub(store, self.config)
 
     def _log_once(self, text: str) -> None:
         if text != self._last_message:
@@ -161,13 +166,13 @@ class LeaderCandidate:
         self._last_message = text
 
 
-def check_database_owner(store: Database, config: Settings) -> str:
+def verify_database_belongs_to_hub(store: Database, config: Settings) -> str:
     """Return the hub's key; raise `StoreError` if the database is another hub's."""
     key, meta = identity.load(config.state).key.public, store.meta()
     if restored_keys := meta.get(adoption.META_RESTORED_KEYS):  # they may be installed already
-        is_installed = hubkeys.parse(restored_keys).public == key
+        is_installed = hubkeys.parse_hub_keys(restored_keys).public == key
         meta |= {connect.OWNER_META_KEY: key} if is_installed else {}
-    connect.check_owner(store.engine.name, meta, key)
+    connect.check_database_belongs_to_hub(store.engine.name, meta, key)
     return key
 
 
@@ -195,7 +200,7 @@ def _own_address(listen_host: str, database_side: str) -> str:
         except (OSError, UnicodeError) as error:
             advice = "set `listen` in hub.toml to an address of this machine"
             raise ConfigError(f"cannot listen on {listen_host!r}; {advice}") from error
-    candidates = [*addresses.ranked_addresses(netlink.read_network_state())]
+    candidates = [*addresses.addresses_by_preference(netlink.read_network_state())]
     if database_side and not ip_address(database_side).is_loopback:
         candidates.insert(0, proxy_protocol.normalise_address(database_side))
     return min(candidates, key=lambda each: ":" in each, default=settings.LOOPBACK[1])

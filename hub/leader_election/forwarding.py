@@ -14,16 +14,16 @@ from hub import settings
 from hub.api.connections import forwarding, proxy_protocol
 from hub.api.connections.forwarding import StreamPair
 from hub.fleet import rate_limits
-from hub.fleet.rate_limits import ConnectionLimits, Quota
+from hub.fleet.rate_limits import ConnectionLimits, ResourceQuota
 from hub.leader_election import roles
 from hub.leader_election.heartbeat import HubHeartbeat
 
-LEADER_TIMEOUT = 30.0
+WAIT_FOR_LEADER_TIMEOUT = 30.0
 """Seconds that a client waits for a leader."""
 CONNECT_TIMEOUT = 1.0
 """Seconds to wait for the leader to accept before checking again who leads."""
 RETRY_DELAY = 0.1
-LIMITS = ConnectionLimits()
+CONNECTION_LIMITS = ConnectionLimits()
 
 
 class LeaderProxy:
@@ -37,14 +37,16 @@ class LeaderProxy:
         self._heartbeat = heartbeat
         self._address = address
         self._host = settings.parse_host_port(address, settings.API_PORT).host
-        self._quota = Quota(total_max=LIMITS.open_max, sender_max=LIMITS.address_max)
+        self._quota = ResourceQuota(
+            total_max=CONNECTION_LIMITS.open_max, sender_max=CONNECTION_LIMITS.address_max
+        )
         self._open: set[asyncio.StreamWriter] = set()
         self._leader = ""
 
     async def watch_leader(self) -> None:
         """Close forwarded connections whenever the leader changes, until cancelled."""
         while True:
-            await self._heartbeat.wait_for_beat()
+            await self._heartbeat.wait_for_next_heartbeat()
             leader = roles.find_leader(self._heartbeat.hubs)
             before, self._leader = self._leader, leader.address if leader else ""
             for stream in tuple(self._open) if before != self._leader else ():
@@ -57,7 +59,7 @@ class LeaderProxy:
             suppress(OSError),
             self._quota.reserve(rate_limits.rate_limit_key(address)) as reservation,
         ):
-            if not reservation.grow(1):
+            if not reservation.try_reserve_more(1):
                 return
             header = proxy_protocol.encode_header(accepted.getpeername(), accepted.getsockname())
             upstream = await self._wait_for_leader(header)
@@ -69,7 +71,7 @@ class LeaderProxy:
     async def _wait_for_leader(self, header: bytes) -> StreamPair:
         """Connect to the leader; raise `TimeoutError`, logged once per leader."""
         try:
-            async with asyncio.timeout(LEADER_TIMEOUT):
+            async with asyncio.timeout(WAIT_FOR_LEADER_TIMEOUT):
                 while (upstream := await self._try_connect(header)) is None:  # noqa: ASYNC110
                     await asyncio.sleep(RETRY_DELAY)
                 return upstream

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from edge.errors import StoreAway
 from hub.leader_election import roles
-from hub.store.records import HubSession
+from hub.store.records import HubDatabaseSession
 
 if TYPE_CHECKING:
     from hub.store.engines.postgres import PostgresEngine
@@ -28,18 +28,18 @@ class HubHeartbeat:
     """Polls the database, and takes the free leader lock if ``is_eligible``."""
 
     def __init__(self, server: "PostgresEngine") -> None:
-        self.hubs: tuple[HubSession, ...] = ()
+        self.hubs: tuple[HubDatabaseSession, ...] = ()
         self.is_eligible = False
         self.has_lock = False
         self._server = server
         self._next = asyncio.Event()
         self._loop_alive_at = time.monotonic()
 
-    async def wait_for_beat(self) -> None:
+    async def wait_for_next_heartbeat(self) -> None:
         """Wait until the database answers the next heartbeat."""
         await self._next.wait()
 
-    async def confirm_lock(self) -> None:
+    async def confirm_leader_lock_held(self) -> None:
         """Query now; raise `StoreAway` if the connection, and so the lock, is lost."""
         await asyncio.to_thread(self._server.hub_sessions)
 
@@ -64,7 +64,7 @@ class HubHeartbeat:
             hubs = self._server.hub_sessions()
             leader, now = roles.find_leader(hubs), time.monotonic()
             if self.is_eligible and not self.has_lock:
-                if leader is None and self._server.try_lock():
+                if leader is None and self._server.try_acquire_leader_lock():
                     self.has_lock, hubs = True, self._server.hub_sessions()
                 elif watchdog.is_hung(leader, now) and leader:
                     self._server.terminate_session(leader)
@@ -74,7 +74,7 @@ class HubHeartbeat:
             loop.call_soon_threadsafe(self._publish, hubs)
             stop.wait(LEADER_HEARTBEAT_INTERVAL if self.has_lock else FOLLOWER_HEARTBEAT_INTERVAL)
 
-    def _publish(self, hubs: tuple[HubSession, ...]) -> None:
+    def _publish(self, hubs: tuple[HubDatabaseSession, ...]) -> None:
         self.hubs, self._loop_alive_at = hubs, time.monotonic()
         self._next.set()
         self._next = asyncio.Event()

@@ -10,16 +10,16 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from edge.api.hub import HubRow
-from hub.store.records import HubSession
+from hub.store.records import HubDatabaseSession
 from hub.store.state import LEADER_SINCE_META_KEY, LEADER_TERM_META_KEY
 
 HUNG_LEADER_TIMEOUT = 10.0
 """Seconds without a heartbeat; longer than a commit on a busy disk."""
-MAX_POLL_GAP = 3.0
+MAX_SECONDS_BETWEEN_POLLS = 3.0
 """Seconds. After a longer gap between polls, the database itself may have stalled."""
 
 
-def find_leader(hubs: Sequence[HubSession]) -> HubSession | None:
+def find_leader(hubs: Sequence[HubDatabaseSession]) -> HubDatabaseSession | None:
     """Return the hub that holds the leader lock, if any."""
     return next((each for each in hubs if each.has_lock), None)
 
@@ -27,19 +27,21 @@ def find_leader(hubs: Sequence[HubSession]) -> HubSession | None:
 class LeaderWatchdog(Struct):
     """Lets a follower hub detect that the leader hangs; ``now`` is a monotonic time."""
 
-    _leader: HubSession | None = None
+    _leader: HubDatabaseSession | None = None
     _since: float = 0.0
     _polled_at: float = 0.0
 
-    def is_hung(self, leader: HubSession | None, now: float) -> bool:
+    def is_hung(self, leader: HubDatabaseSession | None, now: float) -> bool:
         """Record a poll; return whether the leader's session must be terminated."""
-        if leader != self._leader or now - self._polled_at > MAX_POLL_GAP:
+        if leader != self._leader or now - self._polled_at > MAX_SECONDS_BETWEEN_POLLS:
             self._leader, self._since = leader, now
         self._polled_at = now
         return bool(leader and leader.last_seen) and now - self._since >= HUNG_LEADER_TIMEOUT
 
 
-def hub_status_rows(hubs: Sequence[HubSession], meta: Mapping[str, str]) -> tuple[HubRow, ...]:
+def hub_status_rows(
+    hubs: Sequence[HubDatabaseSession], meta: Mapping[str, str]
+) -> tuple[HubRow, ...]:
     """Return the hubs as API rows, with the leader first."""
     now = max((each.last_seen for each in hubs), default=0.0)
     ordered = sorted(hubs, key=lambda each: not each.has_lock)
@@ -55,7 +57,7 @@ def role_changes(before: Sequence[HubRow], after: Sequence[HubRow]) -> list[tupl
     ]
 
 
-def _row(hub: HubSession, meta: Mapping[str, str], now: float) -> HubRow:
+def _row(hub: HubDatabaseSession, meta: Mapping[str, str], now: float) -> HubRow:
     if now - hub.last_seen >= HUNG_LEADER_TIMEOUT:
         return HubRow(address=hub.address, role="silent", since=hub.last_seen)
     if not hub.has_lock:

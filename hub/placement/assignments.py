@@ -84,7 +84,7 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     """Replicas of drained devices that their neighbours will take over."""
 
 
-class AssignmentPlan(Struct, frozen=True, kw_only=True):
+class ReplicaAssignmentChanges(Struct, frozen=True, kw_only=True):
     """The per-device replica lists (assignments) to sign, and the replicas whose owner changed."""
 
     assignments: tuple[Assignment, ...] = ()
@@ -99,7 +99,9 @@ class AssignmentPlan(Struct, frozen=True, kw_only=True):
     """Whether a move is waiting for a device's report."""
 
 
-def plan_assignments(desired: DesiredPlacement, current: CurrentPlacement) -> AssignmentPlan:
+def compute_assignment_changes(
+    desired: DesiredPlacement, current: CurrentPlacement
+) -> ReplicaAssignmentChanges:
     """Return the per-device replica lists (assignments) that changed and must be signed."""
     taken_over = _takeover_owners(current)
     previous = previous_replica_placements(current)
@@ -120,7 +122,7 @@ def plan_assignments(desired: DesiredPlacement, current: CurrentPlacement) -> As
     for node, place in lingering:
         contents.setdefault(node, []).append(place)
     new = {s: e for s, e in (taken_over | owners).items() if current.slot_owners.get(s) != e}
-    return AssignmentPlan(
+    return ReplicaAssignmentChanges(
         assignments=tuple(_changed_assignments(desired, current, contents)),
         slot_owners=new,
         taken_over=taken_over,
@@ -163,7 +165,7 @@ def owners_by_replica(
     return assigned | {slot: node for slot, (node, _) in taken.items()}
 
 
-def former_replicas_by_device(
+def unassigned_replicas_by_device(
     owners: Mapping[Slot, ReplicaOwner], assigned: Container[Slot]
 ) -> dict[NodeName, list[Slot]]:
     """Return, by device, the replicas that last ran on it and are now unassigned."""
@@ -233,16 +235,16 @@ def _may_leave(
     """
     spec = moves.workload_spec_for_replica(desired.deployments, slot)
     is_staged = place.deployment in desired.rolling
-    if slot in desired.places and moves.job_follows_service(spec, slot, node):
+    if slot in desired.places and moves.may_job_move_to_shared_volume(spec, slot, node):
         return True
-    if moves.is_move_requested(spec, place, desired.places.get(slot)):
+    if moves.is_move_back_to_data_requested(spec, place, desired.places.get(slot)):
         return True
-    if not moves.may_leave_device(spec, place, node, is_staged=is_staged):
+    if not moves.may_replica_leave_device(spec, place, node, is_staged=is_staged):
         return False
     if slot in desired.places:
         return True
     old_spec = moves.workload_spec_for_replica(desired.previous, slot)
-    return moves.may_leave_device(old_spec, place, node, is_staged=is_staged)
+    return moves.may_replica_leave_device(old_spec, place, node, is_staged=is_staged)
 
 
 def _hold_for_rollout(
@@ -286,12 +288,12 @@ def _without_renamed(
         if (new := moves.workload_spec_for_replica(desired.deployments, slot))
         and new[1].run is None
         and _is_absent(new[1], desired.previous.get(new[0].name))
-        for source in volumes.writable_sources(new[1])
+        for source in volumes.writable_mount_sources(new[1])
     }
     renamed = {
         slot
         for slot, old in removed.items()
-        for source in volumes.writable_sources(old)
+        for source in volumes.writable_mount_sources(old)
         if (places[slot], deployment_of(slot), source) in written
     }
     return {s: n for s, n in places.items() if s not in renamed} if renamed else places
@@ -423,7 +425,7 @@ def _kept_during_drain(
             spec = _spec_for(desired, slot)
             status = current.statuses.get(node)
             is_staged = place.deployment in desired.rolling
-            if target != node and moves.stays_during_drain(
+            if target != node and moves.stays_until_replacement_ready(
                 spec, place, status, successor, is_staged=is_staged
             ):
                 lingering.append((node, place))

@@ -13,7 +13,7 @@ from edge.names import NodeName, Slot
 from edge.placement import eligible, slot_kinds
 from edge.trust import Ledger
 from hub.placement import moves
-from hub.placement.assignments import AssignmentPlan
+from hub.placement.assignments import ReplicaAssignmentChanges
 
 
 class PlacementChange(Struct, frozen=True, kw_only=True):
@@ -26,11 +26,11 @@ class PlacementChange(Struct, frozen=True, kw_only=True):
     rule: str
 
 
-def find_changes(
+def find_placement_changes(
     ledger: Ledger,
     last: Mapping[str, Assignment],
     deployments: Mapping[str, Deployment],
-    plan: AssignmentPlan,
+    plan: ReplicaAssignmentChanges,
 ) -> Iterator[PlacementChange]:
     """Yield the replicas that change device, except failovers among devices."""
     new = [
@@ -73,7 +73,7 @@ def _eviction_cause(ledger: Ledger, node: NodeName, workload: Workload) -> str:
 def _rule(workload: Workload) -> str:
     """Describe the manifest rule by which a workload is placed."""
     if slot_kinds.is_per_device(workload):
-        is_all = workload.every == slot_kinds.EVERY_DEVICE
+        is_all = workload.every == slot_kinds.ONE_REPLICA_PER_DEVICE
         return f"runs on every device{'' if is_all else f' with {workload.every}'}"
     labels = [f"{key}={value}" for key, value in sorted(workload.require.items())]
     if workload.every:

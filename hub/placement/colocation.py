@@ -38,7 +38,7 @@ def keep_colocated_together(
     return result
 
 
-def extend_takeovers_to_groups(
+def include_colocated_in_failover(
     deployments: Mapping[str, Deployment], taken: TakenOverReplicas, terms: Mapping[Slot, int]
 ) -> dict[Slot, tuple[NodeName, ReplicaPlace]]:
     """Extend the failover of one replica to all replicas that are co-located with it.
@@ -54,7 +54,7 @@ def extend_takeovers_to_groups(
         if spec is None:
             continue
         ask = colocation.ask(*spec, copy=colocation.replica_number(first))
-        for slot, member in colocation.colocated_slots(ask, first):
+        for slot, member in colocation.colocated_replicas(ask, first):
             if slot not in taken or taken[slot][0] != node:
                 term = max(place.term, terms.get(slot, 0) + 1)
                 name = member.workload.name
@@ -70,5 +70,5 @@ def _groups(
     groups: dict[tuple[str, str], list[Slot]] = {}
     for slot in slots if names else ():
         if (owner := deployment_of(slot)) in names:
-            groups.setdefault((owner, colocation.group_key(slot)), []).append(slot)
+            groups.setdefault((owner, colocation.colocation_group_key(slot)), []).append(slot)
     yield from groups.values()

@@ -19,11 +19,11 @@ from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
-HANDOVER_TIMEOUT = 120.0
+REPLICA_HANDOVER_TIMEOUT = 120.0
 """Seconds that a drain waits for a neighbour to take a replica; it normally takes a few."""
 
 
-class DrainInput(Struct, frozen=True, kw_only=True):
+class DrainPlanningInput(Struct, frozen=True, kw_only=True):
     """The device statuses, and the device that owns each replica, needed to plan drains."""
 
     statuses: Mapping[NodeName, DeviceStatus]
@@ -37,7 +37,7 @@ class DrainInput(Struct, frozen=True, kw_only=True):
     """Device id → when its latest node settings were signed, in epoch seconds."""
 
 
-def replicas_moved_by_neighbours(inputs: DrainInput, now: float) -> frozenset[Slot]:
+def replicas_drained_by_peers(inputs: DrainPlanningInput, now: float) -> frozenset[Slot]:
     """Return the replicas on drained devices that neighbours, not the hub, will move."""
     draining = {name for name, each in inputs.statuses.items() if _is_draining(inputs, each, now)}
     if not draining:
@@ -53,8 +53,8 @@ def replicas_moved_by_neighbours(inputs: DrainInput, now: float) -> frozenset[Sl
     services = {(deployment_of(s), workload_of(s), slots[s]) for s in taken}
     for slot, name in slots.items():
         spec = moves.workload_spec_for_replica(inputs.deployments, slot)
-        if spec and moves.job_follows_service(spec, slot, inputs.statuses[name]):
-            followed = volumes.followed_services(spec[0].workloads, spec[1])
+        if spec and moves.may_job_move_to_shared_volume(spec, slot, inputs.statuses[name]):
+            followed = volumes.services_sharing_volume(spec[0].workloads, spec[1])
             if any((spec[0].name, each.name, name) in services for each in followed):
                 taken.add(slot)
             else:
@@ -62,16 +62,16 @@ def replicas_moved_by_neighbours(inputs: DrainInput, now: float) -> frozenset[Sl
     return frozenset(taken)
 
 
-def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
+def _is_draining(inputs: DrainPlanningInput, status: DeviceStatus, now: float) -> bool:
     """Return whether a device is online and was drained recently."""
     if status.scheduling != "drained" or status.is_revoked:
         return False
     since = inputs.drained_at.get(status.device, 0.0)
-    return status.is_reporting and now < since + HANDOVER_TIMEOUT
+    return status.is_reporting and now < since + REPLICA_HANDOVER_TIMEOUT
 
 
 def _has_successor(
-    inputs: DrainInput, loads: Mapping[NodeName, Load], slot: Slot, holder: DeviceStatus
+    inputs: DrainPlanningInput, loads: Mapping[NodeName, Load], slot: Slot, holder: DeviceStatus
 ) -> bool:
     spec = moves.workload_spec_for_replica(inputs.deployments, slot)
     plan = inputs.plans.get(holder.site)
@@ -89,7 +89,7 @@ def _has_successor(
     return False
 
 
-def _neighbours(inputs: DrainInput, holder: DeviceStatus) -> Iterator[DeviceStatus]:
+def _neighbours(inputs: DrainPlanningInput, holder: DeviceStatus) -> Iterator[DeviceStatus]:
     """Yield the site's other devices that are online and have its failover plan."""
     stream = f"plan/{holder.site}"
     for other in inputs.statuses.values():
@@ -101,7 +101,7 @@ def _neighbours(inputs: DrainInput, holder: DeviceStatus) -> Iterator[DeviceStat
             yield other
 
 
-def _loads(inputs: DrainInput) -> dict[NodeName, Load]:
+def _loads(inputs: DrainPlanningInput) -> dict[NodeName, Load]:
     loads: dict[NodeName, Load] = {}
     for slot, name in inputs.holders.items():
         spec = moves.workload_spec_for_replica(inputs.deployments, slot)

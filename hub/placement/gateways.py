@@ -14,7 +14,7 @@ from itertools import product
 from msgspec import Struct
 
 from edge.documents import Deployment, Plan, schemas
-from edge.documents.voices import GATEWAYS_MAX, Door
+from edge.documents.voices import SITE_GATEWAYS_MAX, Door
 from edge.services import policy
 from edge.settings import PORT_MAX
 from hub.fleet.devices import DeviceStatus
@@ -34,7 +34,7 @@ class RelayAddress(Struct, frozen=True, kw_only=True):
     """The first port of the relay's range."""
 
 
-class GatewayInput(Struct, frozen=True, kw_only=True):
+class GatewaySelectionInput(Struct, frozen=True, kw_only=True):
     """The devices and workloads of each site, from which gateways are chosen."""
 
     members: Mapping[str, Sequence[DeviceStatus]]
@@ -48,8 +48,8 @@ class GatewayInput(Struct, frozen=True, kw_only=True):
     """None if traffic between sites is off."""
 
 
-def plan_gateways(
-    sites: GatewayInput, deployments: Mapping[str, Deployment]
+def choose_site_gateways(
+    sites: GatewaySelectionInput, deployments: Mapping[str, Deployment]
 ) -> dict[str, tuple[Door, ...]]:
     """Return the gateway links of each site that has any."""
     exposed = policy.fleet_wide_services(deployments)
@@ -62,7 +62,7 @@ def plan_gateways(
     free = sorted(set(port_range) - set(ports.values()), reverse=True)
     calls = _calls_between_sites(sites, deployments, exposed)
     for site_a, site_b in sorted({(min(pair), max(pair)) for pair in calls}):
-        is_full = any(len(by_site.get(e, ())) >= GATEWAYS_MAX for e in (site_a, site_b))
+        is_full = any(len(by_site.get(e, ())) >= SITE_GATEWAYS_MAX for e in (site_a, site_b))
         if is_full or not (free or (site_a, site_b) in ports):
             continue
         gateway_a = _choose_gateway(sites, site_a, site_b)
@@ -90,7 +90,9 @@ def plan_gateways(
 
 
 def _calls_between_sites(
-    sites: GatewayInput, deployments: Mapping[str, Deployment], exposed: frozenset[WorkloadKey]
+    sites: GatewaySelectionInput,
+    deployments: Mapping[str, Deployment],
+    exposed: frozenset[WorkloadKey],
 ) -> dict[tuple[str, str], tuple[str, ...]]:
     """Return the services that one site may connect to at another, by (source, target).
 
@@ -110,7 +112,7 @@ def _calls_between_sites(
 
 
 def _callable_services(
-    sites: GatewayInput,
+    sites: GatewaySelectionInput,
     deployments: Mapping[str, Deployment],
     exposed: frozenset[WorkloadKey],
     source: str,
@@ -130,7 +132,7 @@ def _callable_services(
     return tuple(sorted(names))
 
 
-def _choose_gateway(sites: GatewayInput, site: str, remote: str) -> DeviceStatus | None:
+def _choose_gateway(sites: GatewaySelectionInput, site: str, remote: str) -> DeviceStatus | None:
     """Return a site's gateway towards another site; None if no device is eligible."""
     last = sites.last.get(site)
     before = {each.site: each.by for each in last.doors} if last else {}
@@ -141,7 +143,7 @@ def _choose_gateway(sites: GatewayInput, site: str, remote: str) -> DeviceStatus
 
 def _is_eligible(status: DeviceStatus, numbers: Mapping[str, int]) -> bool:
     """Return whether a device can be a gateway; it must reach the relay directly."""
-    is_supported = status.schema >= schemas.FEATURE_SCHEMAS[schemas.DEVICE_NUMBER_FEATURE]
+    is_supported = status.schema >= schemas.SCHEMA_VERSION_BY_FEATURE[schemas.DEVICE_NUMBER_FEATURE]
     is_direct = status.latest is not None and not status.latest.report.passed_on
     has_number = bool(numbers.get(status.device))
     return is_supported and is_direct and has_number and status.is_reporting

@@ -22,7 +22,7 @@ from hub.fleet.devices import DeviceStatus
 WorkloadSpec = tuple[Deployment, Workload]
 
 
-class PlacementTargets(Struct, frozen=True, kw_only=True):
+class DeploymentsToSchedule(Struct, frozen=True, kw_only=True):
     """The deployment revisions to place, including those that rollouts start from."""
 
     deployments: Mapping[str, Deployment]
@@ -32,15 +32,15 @@ class PlacementTargets(Struct, frozen=True, kw_only=True):
     rolling: frozenset[str] = frozenset()
     """The deployments that use a rollout."""
 
-    def with_replica_counts(self, counts: ReplicaCounts) -> "PlacementTargets":
+    def with_replica_counts(self, counts: ReplicaCounts) -> "DeploymentsToSchedule":
         """Return these deployments with each autoscaling range replaced by a replica count."""
         after, before = (
             {name: replica_counts.with_replica_counts(e, counts) for name, e in revisions.items()}
             for revisions in (self.deployments, self.previous)
         )
-        return PlacementTargets(deployments=after, previous=before, rolling=self.rolling)
+        return DeploymentsToSchedule(deployments=after, previous=before, rolling=self.rolling)
 
-    def spec_for(self, slot: Slot) -> WorkloadSpec | None:
+    def spec_for_replica(self, slot: Slot) -> WorkloadSpec | None:
         """Return a replica's deployment and workload, or None if the replica was removed."""
         return workload_spec_for_replica(self.deployments, slot) or workload_spec_for_replica(
             self.previous, slot
@@ -53,7 +53,7 @@ def workload_spec_for_replica(
     """Return a replica's deployment and workload, or None if the replica was removed."""
     deployment = deployments.get(deployment_of(slot))
     for workload in deployment.workloads if deployment else ():
-        if slot_kinds.has_slot(workload, slot):
+        if slot_kinds.workload_has_replica(workload, slot):
             return (deployment, workload) if deployment else None
     return None
 
@@ -63,7 +63,7 @@ def can_fail_over(workload: Workload, slot: str) -> bool:
     return workload.failover != "none" and "@" not in slot
 
 
-def may_leave_device(
+def may_replica_leave_device(
     spec: WorkloadSpec | None,
     place: ReplicaPlace,
     node: DeviceStatus | None,
@@ -78,22 +78,26 @@ def may_leave_device(
         return True
     deployment, workload = spec
     is_older = deployment.version > place.version and not is_staged
-    if is_older or not slot_kinds.has_slot_kind(workload, place.slot):
+    if is_older or not slot_kinds.matches_replica_id_format(workload, place.slot):
         return True
     return not (
-        slot_kinds.is_allowed_at_site(place.slot, node.site) and is_allowed_on_device(spec, node)
+        slot_kinds.is_allowed_at_site(place.slot, node.site) and workload_matches_device(spec, node)
     )
 
 
-def is_move_requested(spec: WorkloadSpec | None, place: ReplicaPlace, target: str | None) -> bool:
+def is_move_back_to_data_requested(
+    spec: WorkloadSpec | None, place: ReplicaPlace, target: str | None
+) -> bool:
     """Return whether a newer revision moves a replica back to the device that has its data."""
     if spec is None or target is None or spec[0].version <= place.version:
         return False
     ask = colocation.ask(*spec, copy=colocation.replica_number(place.slot))
-    return locality.requested_move(ask, Slot(place.slot)) == target
+    return locality.requested_move_target(ask, Slot(place.slot)) == target
 
 
-def job_follows_service(spec: WorkloadSpec | None, slot: str, node: DeviceStatus | None) -> bool:
+def may_job_move_to_shared_volume(
+    spec: WorkloadSpec | None, slot: str, node: DeviceStatus | None
+) -> bool:
     """Return whether a replica is a job that may move to the service whose volume it shares.
 
     A device that reports no volumes runs a release too old to give up a job for that reason.
@@ -101,7 +105,7 @@ def job_follows_service(spec: WorkloadSpec | None, slot: str, node: DeviceStatus
     if spec is None or "@" in slot or node is None or node.volumes is None:
         return False
     deployment, job = spec
-    services = volumes.followed_services(deployment.workloads, job)
+    services = volumes.services_sharing_volume(deployment.workloads, job)
     return bool(services) and not deployment.together
 
 
@@ -110,7 +114,7 @@ def is_drained_or_revoked(node: DeviceStatus) -> bool:
     return node.is_revoked or node.scheduling == "drained"
 
 
-def is_allowed_on_device(spec: WorkloadSpec, node: DeviceStatus) -> bool:
+def workload_matches_device(spec: WorkloadSpec, node: DeviceStatus) -> bool:
     """Return whether a device's site and labels allow a workload, as far as known.
 
     The workloads co-located with it must be allowed too.
@@ -122,7 +126,7 @@ def is_allowed_on_device(spec: WorkloadSpec, node: DeviceStatus) -> bool:
     )
 
 
-def stays_during_drain(
+def stays_until_replacement_ready(
     spec: WorkloadSpec | None,
     place: ReplicaPlace,
     node: DeviceStatus | None,

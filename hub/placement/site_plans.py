@@ -26,32 +26,32 @@ from edge.documents.voices import DEVICE_NUMBER_MAX, Door
 from edge.model import Facts, Port, ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of
 from edge.placement import device_files
-from edge.services.policy import is_reached_via_peers
-from edge.text_utils import join_some, pluralise
+from edge.services.policy import is_forwarded_by_peers
+from edge.text_utils import join_truncated, pluralise
 from hub.fleet.devices import DeviceStatus
 from hub.placement import fencing, gateways, moves
 from hub.placement.gateways import RelayAddress
-from hub.placement.moves import PlacementTargets, WorkloadSpec
+from hub.placement.moves import DeploymentsToSchedule, WorkloadSpec
 
 MAX_REPLICAS_PER_PLAN = 1024  # the limit of `edge.documents.Plan`
-MAX_DEVICE_ENTRIES_PER_SECOND = 10_000.0
+FAILOVER_PLAN_ENTRY_RATE_LIMIT = 10_000.0
 """Rate limit on device entries per site, summed over all copies of its plan: about 4 MB.
 
 A site of 60 devices can get a new plan after 0.4 s, one of 250 after 6 s.
 """
-MAX_PLAN_DELAY_FACTOR = 4
+MAX_PLAN_UPDATE_BACKOFF_FACTOR = 4
 """Maximum multiple of the plan interval to wait while a device lacks the last plan."""
-PLAN_DELIVERY_CHECK_INTERVAL = 1.0
+FAILOVER_PLAN_ACK_POLL_INTERVAL = 1.0
 """Seconds between checks whether all of a site's devices have its latest failover plan."""
 
 
-class SitePlanInput(Struct, frozen=True, kw_only=True):
+class FailoverPlanInput(Struct, frozen=True, kw_only=True):
     """The input for the sites' failover plans: device statuses and new replica assignments."""
 
     fleet: str
     generation: int
     statuses: Mapping[NodeName, DeviceStatus]
-    targets: PlacementTargets
+    targets: DeploymentsToSchedule
     assignments: Mapping[str, Assignment]
     """By device id."""
     term: int = 1
@@ -72,7 +72,7 @@ class SitePlanInput(Struct, frozen=True, kw_only=True):
     """The address of the UDP relay between sites; None if it is off."""
 
 
-class SitePlanUpdate(Struct, frozen=True, kw_only=True):
+class FailoverPlanUpdate(Struct, frozen=True, kw_only=True):
     """The sites' failover plans to sign, and what exceeded their size limit."""
 
     plans: tuple[Plan, ...] = ()
@@ -107,7 +107,7 @@ class _Needs(Struct, frozen=True, kw_only=True):
     ports: frozenset[tuple[int, str]]
 
 
-def build_failover_plans(inputs: SitePlanInput, now: float = 0.0) -> SitePlanUpdate:
+def build_failover_plans(inputs: FailoverPlanInput, now: float = 0.0) -> FailoverPlanUpdate:
     """Return the sites' failover plans that changed and must be signed."""
     plans: list[Plan] = []
     problems: list[tuple[str, str]] = []
@@ -116,7 +116,7 @@ def build_failover_plans(inputs: SitePlanInput, now: float = 0.0) -> SitePlanUpd
     devices = (each.device for each in inputs.statuses.values())
     numbers = allocate_subnet_numbers(devices, inputs.last)
     sites = _sites(inputs.statuses)
-    site_gateways = gateways.plan_gateways(
+    site_gateways = gateways.choose_site_gateways(
         _gateway_input(inputs, sites, numbers), inputs.targets.deployments
     )
     for site, members in sorted(sites.items()):
@@ -133,7 +133,7 @@ def build_failover_plans(inputs: SitePlanInput, now: float = 0.0) -> SitePlanUpd
             continue
         plans.append(new_plan)
         problems += [(site, problem)] if problem else []
-    return SitePlanUpdate(
+    return FailoverPlanUpdate(
         plans=tuple(plans),
         problems=tuple(problems),
         signed_at={each.site: now for each in plans},
@@ -141,9 +141,9 @@ def build_failover_plans(inputs: SitePlanInput, now: float = 0.0) -> SitePlanUpd
     )
 
 
-def min_plan_update_interval(members: int) -> float:
+def min_failover_plan_interval(members: int) -> float:
     """Return the minimum seconds between two failover plans for a site of this size."""
-    return members**2 / MAX_DEVICE_ENTRIES_PER_SECOND
+    return members**2 / FAILOVER_PLAN_ENTRY_RATE_LIMIT
 
 
 def allocate_subnet_numbers(devices: Iterable[str], last: Mapping[str, Plan]) -> dict[str, int]:
@@ -174,8 +174,8 @@ def _sites(statuses: Mapping[NodeName, DeviceStatus]) -> dict[str, list[DeviceSt
 
 
 def _gateway_input(
-    inputs: SitePlanInput, sites: Mapping[str, list[DeviceStatus]], numbers: Mapping[str, int]
-) -> gateways.GatewayInput:
+    inputs: FailoverPlanInput, sites: Mapping[str, list[DeviceStatus]], numbers: Mapping[str, int]
+) -> gateways.GatewaySelectionInput:
     """Return the devices and workloads of each site."""
     places = (
         (status.site, (place.deployment, place.workload))
@@ -183,12 +183,12 @@ def _gateway_input(
         for place in _places(inputs, status)
     )
     running = gateways.workloads_by_site(places)
-    return gateways.GatewayInput(
+    return gateways.GatewaySelectionInput(
         members=sites, running=running, numbers=numbers, last=inputs.last, relay=inputs.relay
     )
 
 
-def _movable(inputs: SitePlanInput) -> dict[str, list[_Movable]]:
+def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
     """Return each site's replicas in order; the highest takeover counter decides the owner."""
     holders: dict[str, tuple[int, NodeName, ReplicaPlace]] = {}
     for name, status in inputs.statuses.items():
@@ -201,7 +201,7 @@ def _movable(inputs: SitePlanInput) -> dict[str, list[_Movable]]:
         spec = _spec_for(inputs, place)
         if spec is None:
             continue
-        if not (moves.can_fail_over(spec[1], slot) or is_reached_via_peers(spec[1])):
+        if not (moves.can_fail_over(spec[1], slot) or is_forwarded_by_peers(spec[1])):
             continue
         holder = inputs.statuses[name]
         entry = PlanSlot(
@@ -211,34 +211,37 @@ def _movable(inputs: SitePlanInput) -> dict[str, list[_Movable]]:
     return sites
 
 
-def _places(inputs: SitePlanInput, status: DeviceStatus) -> tuple[ReplicaPlace, ...]:
+def _places(inputs: FailoverPlanInput, status: DeviceStatus) -> tuple[ReplicaPlace, ...]:
     assignment = inputs.assignments.get(status.device)
     return () if status.is_revoked or assignment is None else assignment.replicas
 
 
-def _spec_for(inputs: SitePlanInput, place: ReplicaPlace) -> WorkloadSpec | None:
+def _spec_for(inputs: FailoverPlanInput, place: ReplicaPlace) -> WorkloadSpec | None:
     """Return an assigned replica's deployment and workload, at its own revision if known."""
     before = inputs.targets.previous.get(place.deployment)
     if before is not None and before.version == place.version:
         return moves.workload_spec_for_replica({before.name: before}, Slot(place.slot))
-    return inputs.targets.spec_for(Slot(place.slot))
+    return inputs.targets.spec_for_replica(Slot(place.slot))
 
 
 def _supported_slots(
     movable: list[_Movable], members: Iterable[DeviceStatus]
 ) -> tuple[list[_Movable], str]:
     """Return the replicas that every device's release can fail over, and a warning or ""."""
-    since = schemas.FEATURE_SCHEMAS[schemas.PER_SITE_REPLICA_FEATURE]
+    since = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.PER_SITE_REPLICA_FEATURE]
     old = [each.name for each in members if each.schema < since]
     supported = [each for each in movable if not old or "~" not in each.slot.slot]
     if len(supported) == len(movable):
         return movable, ""
-    omitted = join_some(each.slot.slot for each in movable if each not in supported)
-    return (supported, f"{omitted} cannot fail over: upgrade edge-node on {join_some(old)}")
+    omitted = join_truncated(each.slot.slot for each in movable if each not in supported)
+    return (
+        supported,
+        f"{omitted} cannot fail over: upgrade edge-node on {join_truncated(old)}",
+    )
 
 
 def _fit_plan(
-    inputs: SitePlanInput,
+    inputs: FailoverPlanInput,
     site: str,
     members: list[DeviceStatus],
     movable: Iterable[_Movable],
@@ -248,9 +251,10 @@ def _fit_plan(
     listed, slots = _listed_members(members), sorted(movable, key=_is_droppable)
     included = slots[:MAX_REPLICAS_PER_PLAN]
     is_supported = all(
-        each.schema >= schemas.FEATURE_SCHEMAS[schemas.DEVICE_NUMBER_FEATURE] for each in members
+        each.schema >= schemas.SCHEMA_VERSION_BY_FEATURE[schemas.DEVICE_NUMBER_FEATURE]
+        for each in members
     )
-    is_needed = any(is_reached_via_peers(each.workload) for each in slots)
+    is_needed = any(is_forwarded_by_peers(each.workload) for each in slots)
     if not is_supported or not (is_needed or network.gateways):
         network = SiteNetwork()
     new_plan = _build_plan(inputs, site, listed, included, network)
@@ -266,7 +270,7 @@ def _fit_plan(
 
 def _listed_members(members: list[DeviceStatus]) -> list[DeviceStatus]:
     """Return the devices that fit in a failover plan, preferring those with old releases."""
-    limit = schemas.max_plan_members(each.schema for each in members)
+    limit = schemas.max_failover_plan_devices(each.schema for each in members)
     listed = sorted(members, key=lambda each: (each.schema, each.name))[:limit]
     return sorted(listed, key=lambda each: each.name)
 
@@ -277,7 +281,7 @@ def _is_droppable(movable: _Movable) -> bool:
 
 
 def _build_plan(
-    inputs: SitePlanInput,
+    inputs: FailoverPlanInput,
     site: str,
     members: Iterable[DeviceStatus],
     movable: list[_Movable],
@@ -306,8 +310,8 @@ def _postponed_until(
     last: Plan | None, members: list[DeviceStatus], signed_at: float, now: float
 ) -> float:
     """Return when to check a site again, or ``now`` if its failover plan may be signed."""
-    interval = min_plan_update_interval(len(members))
-    if last is None or not 0 <= now - signed_at < MAX_PLAN_DELAY_FACTOR * interval:
+    interval = min_failover_plan_interval(len(members))
+    if last is None or not 0 <= now - signed_at < MAX_PLAN_UPDATE_BACKOFF_FACTOR * interval:
         return now  # or the clock was set
     if now < signed_at + interval:
         return signed_at + interval
@@ -315,7 +319,9 @@ def _postponed_until(
     online = (each for each in members if each.is_reporting and each.device in listed)
     if all(fencing.device_has_document(each, last) for each in online):
         return now
-    return min(now + PLAN_DELIVERY_CHECK_INTERVAL, signed_at + MAX_PLAN_DELAY_FACTOR * interval)
+    return min(
+        now + FAILOVER_PLAN_ACK_POLL_INTERVAL, signed_at + MAX_PLAN_UPDATE_BACKOFF_FACTOR * interval
+    )
 
 
 def _is_urgent(last: Plan | None, new_plan: Plan) -> bool:
@@ -345,7 +351,7 @@ def _needs(movable: Iterable[_Movable]) -> _Needs:
 
 
 def _member(
-    inputs: SitePlanInput, status: DeviceStatus, needs: _Needs, numbers: Mapping[str, int]
+    inputs: FailoverPlanInput, status: DeviceStatus, needs: _Needs, numbers: Mapping[str, int]
 ) -> SiteMember:
     fixed = tuple(_fixed(inputs, status))
     sealed = inputs.sealed.get(status.device, frozenset())
@@ -364,7 +370,7 @@ def _member(
     )
 
 
-def _fixed(inputs: SitePlanInput, status: DeviceStatus) -> Iterator[Workload]:
+def _fixed(inputs: FailoverPlanInput, status: DeviceStatus) -> Iterator[Workload]:
     """Yield the workloads on a device that never fail over, once per replica."""
     for place in _places(inputs, status):
         spec = _spec_for(inputs, place)
@@ -383,7 +389,9 @@ def _facts(facts: Facts | None, fixed: Iterable[Workload], needs: _Needs) -> Fac
         memory=0 if "memory" in facts.unlimited else facts.memory,
         cpus=0 if "cpu" in facts.unlimited else facts.cpus,
         model=facts.model,
-        devices=device_files.available_paths(needs.devices, facts.devices, facts.device_marks),
+        devices=device_files.available_device_paths(
+            needs.devices, facts.devices, facts.device_marks
+        ),
         ports=_ports(p for p in used if (p.host, p.protocol) in needs.ports),
     )
 

@@ -22,33 +22,36 @@ from edge.trust.versions import VERSION_JUMP_MAX
 from hub.placement import colocation, moves
 from hub.placement.assignments import ReplicaOwner
 from hub.placement.colocation import TakenOverReplicas
-from hub.placement.moves import PlacementTargets
+from hub.placement.moves import DeploymentsToSchedule
 
 NOT_RUNNING_REPLICA_STATES = frozenset({"waiting", "stopping"})
 
 
-def find_takeovers(
+def find_unrecorded_failovers(
     ledger: Ledger,
     owners: Mapping[Slot, ReplicaOwner],
     reports: Iterable[Report],
-    targets: PlacementTargets,
+    targets: DeploymentsToSchedule,
 ) -> TakenOverReplicas:
     """Return the replicas that devices took over without the hub having recorded it."""
     best: dict[Slot, tuple[tuple[int, str], NodeName, ReplicaPlace]] = {}
     for report in reports:
-        for replica in valid_takeover_claims(ledger, owners, report, targets):
+        for replica in valid_reported_failovers(ledger, owners, report, targets):
             slot, rank = Slot(replica.slot), (replica.term, report.device)
             if slot not in best or rank > best[slot][0]:
                 best[slot] = (rank, NodeName(report.node), _place(replica))
     taken = {slot: (node, place) for slot, (_, node, place) in best.items()}
     terms = {slot: replica.term for slot, replica in owners.items()}
     return dict(
-        sorted(colocation.extend_takeovers_to_groups(targets.deployments, taken, terms).items())
+        sorted(colocation.include_colocated_in_failover(targets.deployments, taken, terms).items())
     )
 
 
-def valid_takeover_claims(
-    ledger: Ledger, owners: Mapping[Slot, ReplicaOwner], report: Report, targets: PlacementTargets
+def valid_reported_failovers(
+    ledger: Ledger,
+    owners: Mapping[Slot, ReplicaOwner],
+    report: Report,
+    targets: DeploymentsToSchedule,
 ) -> Iterator[ReplicaStatus]:
     """Yield the replicas that a device validly reports having taken over.
 
@@ -60,12 +63,12 @@ def valid_takeover_claims(
         is_newer = known_term < replica.term <= known_term + VERSION_JUMP_MAX
         if not is_newer or replica.state in NOT_RUNNING_REPLICA_STATES:
             continue
-        spec = targets.spec_for(Slot(replica.slot))
+        spec = targets.spec_for_replica(Slot(replica.slot))
         if spec is not None and _may_hold(ledger, owner, report, replica.slot, spec[1]):
             yield replica
 
 
-def highest_takeover_counters(reports: Iterable[Report]) -> dict[Slot, int]:
+def highest_ownership_epochs(reports: Iterable[Report]) -> dict[Slot, int]:
     """Return the highest takeover counter (term) reported for each replica, valid or not.
 
     The hub uses a higher one when it next moves the replica.

@@ -12,8 +12,8 @@ import hashlib
 from msgspec import Struct, field
 
 Address = tuple[str, int]
-MAC1_LABEL = b"mac1----"
-MAC_BYTES = 16
+WIREGUARD_MAC1_LABEL = b"mac1----"
+WIREGUARD_MAC_BYTES = 16
 INITIATION, RESPONSE, COOKIE, TRANSPORT = 1, 2, 3, 4
 HANDSHAKE_SIZES = {INITIATION: 148, RESPONSE: 92}
 """Handshake message type → its size in bytes; the last 32 bytes are two MACs."""
@@ -24,8 +24,8 @@ A handshake message starts with the sender's, all others with the receiver's; a 
 has the receiver's second.
 """
 MAX_SESSIONS = 64
-MAX_UNKNOWN_SOURCES = 4
-MAX_IDLE_CHECKS = 14
+MAX_UNKNOWN_SOURCE_ADDRESSES = 4
+IDLE_CHECKS_UNTIL_INACTIVE = 14
 """Checks without traffic from both ends; each end sends a keepalive every 25 s."""
 
 
@@ -57,7 +57,7 @@ class PortRouter(Struct, kw_only=True):
             return self._route_reply(datagram[FIRST_SESSION_INDEX_SLICE], source)
         return ()
 
-    def check_activity(self) -> bool:
+    def update_is_active(self) -> bool:
         """Check whether both gateways still send traffic; return whether `is_active` changed."""
         before = self.is_active
         if len(self._recent_senders) == len(self.keys):
@@ -65,13 +65,15 @@ class PortRouter(Struct, kw_only=True):
             self._recent_senders.clear()
         else:
             self._idle_checks += 1
-            self.is_active &= self._idle_checks < MAX_IDLE_CHECKS
+            self.is_active &= self._idle_checks < IDLE_CHECKS_UNTIL_INACTIVE
         return self.is_active != before
 
     def _route_handshake(self, datagram: bytes, source: Address) -> tuple[Address, ...]:
-        body = datagram[: -2 * MAC_BYTES]
+        body = datagram[: -2 * WIREGUARD_MAC_BYTES]
         for receiver, key in enumerate(self.keys):
-            if datagram[-2 * MAC_BYTES : -MAC_BYTES] == compute_mac1(body, key):
+            if datagram[-2 * WIREGUARD_MAC_BYTES : -WIREGUARD_MAC_BYTES] == compute_wireguard_mac1(
+                body, key
+            ):
                 self._record_session(datagram[FIRST_SESSION_INDEX_SLICE], 1 - receiver, source)
                 if datagram[0] == RESPONSE:
                     return self._route_reply(datagram[SECOND_SESSION_INDEX_SLICE], source)
@@ -92,7 +94,7 @@ class PortRouter(Struct, kw_only=True):
         if index not in self._sessions:
             self._unknown_sources.pop(source, None)
             self._unknown_sources[source] = None
-            if len(self._unknown_sources) > MAX_UNKNOWN_SOURCES:
+            if len(self._unknown_sources) > MAX_UNKNOWN_SOURCE_ADDRESSES:
                 del self._unknown_sources[next(iter(self._unknown_sources))]
             return ()
         end, address = self._sessions[index]
@@ -110,7 +112,7 @@ class PortRouter(Struct, kw_only=True):
         return tuple(each for each in targets if each != source)
 
 
-def compute_mac1(body: bytes, key: bytes) -> bytes:
+def compute_wireguard_mac1(body: bytes, key: bytes) -> bytes:
     """Return WireGuard's mac1 of a handshake message sent to the owner of a key."""
-    secret = hashlib.blake2s(MAC1_LABEL + key).digest()
-    return hashlib.blake2s(body, key=secret, digest_size=MAC_BYTES).digest()
+    secret = hashlib.blake2s(WIREGUARD_MAC1_LABEL + key).digest()
+    return hashlib.blake2s(body, key=secret, digest_size=WIREGUARD_MAC_BYTES).digest()

@@ -22,7 +22,7 @@ MAX_PORT_TABLE_BYTES = 1 << 20
 """Maximum bytes of a port table; a thousand ports need a tenth of this."""
 ACTIVITY_CHECK_INTERVAL = 5.0
 """Seconds between checks which ports are active."""
-PortTable = dict[int, tuple[str, str]]
+GatewayKeysByPort = dict[int, tuple[str, str]]
 
 
 class UdpRelay:
@@ -31,7 +31,7 @@ class UdpRelay:
     def __init__(self) -> None:
         self._open: dict[int, tuple[socket.socket, PortRouter]] = {}
 
-    def set_ports(self, table: PortTable) -> None:
+    def set_ports(self, table: GatewayKeysByPort) -> None:
         """Open and close UDP ports to match the port table from the hub."""
         loop = asyncio.get_running_loop()
         keys = {
@@ -53,13 +53,13 @@ class UdpRelay:
             self._open[port] = sock, router
             loop.add_reader(sock, _forward, sock, router)
 
-    async def report_activity(self) -> None:
+    async def report_active_ports(self) -> None:
         """Print the active ports whenever they change, until cancelled."""
         reported: list[int] = []
         while True:
             await asyncio.sleep(ACTIVITY_CHECK_INTERVAL)
             for _, router in self._open.values():
-                router.check_activity()
+                router.update_is_active()
             active = sorted(port for port, (_, e) in self._open.items() if e.is_active)
             if active != reported:
                 sys.stdout.write(f"{msgspec.json.encode(active).decode()}\n")
@@ -96,9 +96,9 @@ async def main() -> None:
         lambda: asyncio.StreamReaderProtocol(reader), sys.stdin
     )
     async with asyncio.TaskGroup() as group:
-        watching = group.create_task(relay.report_activity())
+        watching = group.create_task(relay.report_active_ports())
         while line := await reader.readline():
-            relay.set_ports(msgspec.json.decode(line, type=PortTable))
+            relay.set_ports(msgspec.json.decode(line, type=GatewayKeysByPort))
         watching.cancel()
 
 

@@ -13,13 +13,13 @@ from edge.events.details import EventFields
 from edge.trust import Ledger
 from hub.intake.writer import StateWriter
 
-COMMAND = (sys.executable, "-Pm", "hub.relay.server")
+RELAY_SERVER_COMMAND = (sys.executable, "-Pm", "hub.relay.server")
 RESTART_DELAY = 5.0
 """Seconds before the relay is restarted after it exits."""
-PortTable = Mapping[int, tuple[str, str]]
+GatewayKeysByPortView = Mapping[int, tuple[str, str]]
 
 
-def port_table(ledger: Ledger, plans: Iterable[Plan]) -> dict[int, tuple[str, str]]:
+def gateway_keys_by_port(ledger: Ledger, plans: Iterable[Plan]) -> dict[int, tuple[str, str]]:
     """Return port → the WireGuard keys of the two gateways that use it."""
     ports = {}
     for plan in plans:
@@ -34,7 +34,7 @@ def port_table(ledger: Ledger, plans: Iterable[Plan]) -> dict[int, tuple[str, st
 async def run(writer: StateWriter, log: Callable[[str], None]) -> None:
     """Keep the relay's ports in sync with the site gateways; start it once a gateway exists."""
     while True:
-        latest = writer.changes.next_change()
+        latest = writer.changes.next_change_event()
         if not _current_ports(writer):
             await latest.wait()
             continue
@@ -50,7 +50,10 @@ async def run(writer: StateWriter, log: Callable[[str], None]) -> None:
 async def _run_process(writer: StateWriter) -> None:
     """Run the relay process until it exits; it also exits with the hub."""
     process = await asyncio.create_subprocess_exec(
-        *COMMAND, stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, env={**os.environ}
+        *RELAY_SERVER_COMMAND,
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+        env={**os.environ},
     )
     assert process.stdin is not None  # noqa: S101 - pipes were asked for
     assert process.stdout is not None  # noqa: S101
@@ -68,9 +71,9 @@ async def _run_process(writer: StateWriter) -> None:
 
 async def _send_ports(writer: StateWriter, stdin: asyncio.StreamWriter) -> None:
     """Send the port table to the relay whenever it changes."""
-    before: PortTable = {}
+    before: GatewayKeysByPortView = {}
     while True:
-        latest = writer.changes.next_change()
+        latest = writer.changes.next_change_event()
         ports = _current_ports(writer)
         if ports != before:
             stdin.write(msgspec.json.encode(ports) + b"\n")
@@ -89,14 +92,14 @@ async def _read_active_ports(writer: StateWriter, stdout: asyncio.StreamReader) 
 def _record_active_ports(writer: StateWriter, active: frozenset[int]) -> None:
     """Store the active ports, and emit an event for each change."""
     state = writer.state
-    for text, parts in link_events(state.ledger, state.active_relay_ports, active):
+    for text, parts in site_tunnel_up_down_events(state.ledger, state.active_relay_ports, active):
         writer.emit_event("path", parts["site"], text, **parts)
     if state.active_relay_ports != active:
         state.active_relay_ports = active
         writer.changes.notify()
 
 
-def link_events(
+def site_tunnel_up_down_events(
     ledger: Ledger, before: frozenset[int], now: frozenset[int]
 ) -> Iterator[tuple[str, EventFields]]:
     """Yield an event for each pair of sites whose link went up or down."""
@@ -109,4 +112,4 @@ def link_events(
 
 def _current_ports(writer: StateWriter) -> dict[int, tuple[str, str]]:
     ledger = writer.state.ledger
-    return port_table(ledger, ledger.plans.values())
+    return gateway_keys_by_port(ledger, ledger.plans.values())

@@ -19,10 +19,15 @@ from edge.placement import colocation
 from edge.rollout import strategies, waves, windows
 from edge.rollout.shapes import Rollout, Window
 from edge.rollout.waves import lot
-from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope, StoredRolloutProgress
+from hub.rollouts.models import (
+    RolloutInput,
+    RolloutReplica,
+    RolloutReplicasAndControls,
+    StoredRolloutProgress,
+)
 
 
-class BudgetDecision(Struct, frozen=True, kw_only=True):
+class DisruptionBudgetDecision(Struct, frozen=True, kw_only=True):
     """The replicas that a rollout starts updating now, and those already being updated."""
 
     starting: frozenset[str] = frozenset()
@@ -36,7 +41,7 @@ class BudgetDecision(Struct, frozen=True, kw_only=True):
     """When the next replica that is being updated times out."""
 
 
-class RolloutWindowState(Struct, frozen=True, kw_only=True):
+class MaintenanceWindowState(Struct, frozen=True, kw_only=True):
     """The state of a rollout's maintenance window, if any: when it opened or next opens."""
 
     window: Window | None
@@ -44,9 +49,9 @@ class RolloutWindowState(Struct, frozen=True, kw_only=True):
     began_at: float | None = None
     opens_at: float | None = None
 
-    def opens_for(self, unit: RolloutReplica) -> float | None:
+    def earliest_update_time(self, unit: RolloutReplica) -> float | None:
         """Return the earliest time, from now on, to update a replica; None for never."""
-        if self.window is None or unit.is_new:
+        if self.window is None or unit.is_first_start_on_device:
             return self.now
         delay = windows.own_delay(self.window, unit.node)
         if self.began_at is not None:
@@ -62,7 +67,7 @@ class _BudgetUsage(Struct, frozen=True, kw_only=True):
     """All replicas being updated, whether or not they count against the budget."""
 
 
-def max_unavailable(rollout: Rollout, scope: RolloutScope) -> int:
+def max_unavailable(rollout: Rollout, scope: RolloutReplicasAndControls) -> int:
     """Return how many replicas may be unavailable at once because of the rollout."""
     count = len(scope.units)
     if not strategies.get_strategy(rollout.strategy).is_limited:
@@ -70,7 +75,9 @@ def max_unavailable(rollout: Rollout, scope: RolloutScope) -> int:
     return waves.allowed(rollout.max_unavailable, count)
 
 
-def select_updates(inputs: RolloutInput, candidates: Iterable[RolloutReplica]) -> BudgetDecision:
+def select_replicas_to_update(
+    inputs: RolloutInput, candidates: Iterable[RolloutReplica]
+) -> DisruptionBudgetDecision:
     """Select the candidate replicas that the disruption budget allows to update now."""
     scope, memory = inputs.scope, inputs.memory
     is_over = memory.verdict == "done"
@@ -85,11 +92,11 @@ def select_updates(inputs: RolloutInput, candidates: Iterable[RolloutReplica]) -
         unit.slot
         for unit in scope.units
         if unit.slot in changing
-        and inputs.now >= inputs.deadline_from(changing[unit.slot])
+        and inputs.now >= inputs.progress_deadline_from(changing[unit.slot])
         and not unit.online
         and unit.running != scope.version
     )
-    exempt = memory.ignored_slots.union(memory.new)
+    exempt = memory.ignored_replica_ids.union(memory.new)
     counted = [
         unit
         for unit in scope.units
@@ -100,7 +107,9 @@ def select_updates(inputs: RolloutInput, candidates: Iterable[RolloutReplica]) -
     return _decision(inputs, usage, _select(inputs, usage, candidates), withdrawn)
 
 
-def select_rollbacks(inputs: RolloutInput, candidates: Sequence[RolloutReplica]) -> BudgetDecision:
+def select_replicas_to_roll_back(
+    inputs: RolloutInput, candidates: Sequence[RolloutReplica]
+) -> DisruptionBudgetDecision:
     """Select the replicas to roll back now; unhealthy ones roll back at once."""
     scope, memory = inputs.scope, inputs.memory
     changing = {
@@ -133,13 +142,13 @@ def _is_healthy_at(unit: RolloutReplica, version: int) -> bool:
     return unit.running == version and unit.healthy
 
 
-def rollout_window_state(rollout: Rollout, now: float) -> RolloutWindowState:
+def maintenance_window_state(rollout: Rollout, now: float) -> MaintenanceWindowState:
     """Return the current state of the maintenance window in which a rollout may run."""
     window = rollout.window
     if window is None or windows.malformed(window):
-        return RolloutWindowState(window=window, now=now)
+        return MaintenanceWindowState(window=window, now=now)
     began_at, opens_at = windows.began_at(window, now), windows.opens_next(window, now)
-    return RolloutWindowState(window=window, now=now, began_at=began_at, opens_at=opens_at)
+    return MaintenanceWindowState(window=window, now=now, began_at=began_at, opens_at=opens_at)
 
 
 def _counts_as_unavailable(
@@ -149,7 +158,7 @@ def _counts_as_unavailable(
     if since is None:
         return not is_over and unit.online and bool(unit.running) and not unit.healthy
     is_capped = is_over or not unit.online
-    return not is_capped or inputs.now < inputs.deadline_from(since)
+    return not is_capped or inputs.now < inputs.progress_deadline_from(since)
 
 
 def _select(
@@ -177,7 +186,7 @@ def _select(
 
 
 def _update_groups(
-    scope: RolloutScope, candidates: Iterable[RolloutReplica]
+    scope: RolloutReplicasAndControls, candidates: Iterable[RolloutReplica]
 ) -> Iterator[list[RolloutReplica]]:
     """Yield the replicas in update order, grouping those that are updated together.
 
@@ -185,7 +194,7 @@ def _update_groups(
     """
     groups: dict[str, list[RolloutReplica]] = {}
     for unit in sorted(candidates, key=lambda each: _order(scope, each)):
-        place = colocation.group_key(unit.slot) if scope.together else unit.slot
+        place = colocation.colocation_group_key(unit.slot) if scope.together else unit.slot
         groups.setdefault(place, []).append(unit)
     yield from groups.values()
 
@@ -214,21 +223,23 @@ class _SiteLimiter:
 
 
 def _is_exempt(memory: StoredRolloutProgress, unit: RolloutReplica) -> bool:
-    return unit.is_new or unit.slot in memory.ignored_slots
+    return unit.is_first_start_on_device or unit.slot in memory.ignored_replica_ids
 
 
-def _order(scope: RolloutScope, unit: RolloutReplica) -> tuple[int, bool, int, str, int, str]:
+def _order(
+    scope: RolloutReplicasAndControls, unit: RolloutReplica
+) -> tuple[int, bool, int, str, int, str]:
     position = lot(scope.deployment, unit.node)
     return (unit.wave, unit.healthy, position, unit.node, unit.rank, unit.slot)
 
 
 def _decision(
     inputs: RolloutInput, usage: _BudgetUsage, starting: frozenset[str], withdrawn: frozenset[str]
-) -> BudgetDecision:
+) -> DisruptionBudgetDecision:
     ongoing = {slot: at for slot, at in usage.changing.items() if slot not in withdrawn}
     changing = {**dict.fromkeys(sorted(starting), inputs.now), **ongoing}
-    deadlines = [inputs.deadline_from(at) for at in changing.values()]
-    return BudgetDecision(
+    deadlines = [inputs.progress_deadline_from(at) for at in changing.values()]
+    return DisruptionBudgetDecision(
         starting=starting,
         changing=changing,
         withdrawn=withdrawn,

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecords, RolloutState
 from hub.rollouts.models import StoredRolloutProgress
@@ -20,7 +20,7 @@ def progress_events(before: RolloutRecords, after: RolloutStates) -> Iterator[tu
             yield name, _wave_text(rollout)
 
 
-def blocked_events(
+def blocked_rollout_events(
     before: Mapping[str, RolloutHealthReports],
     after: Mapping[str, RolloutHealthReports],
     rollouts: RolloutStates,
@@ -32,7 +32,7 @@ def blocked_events(
         reported = previous.stranded if previous is not None and is_same else ()
         new = [node for node in evidence.stranded if node not in reported]
         if new:
-            yield name, _blocked_text(rollouts[name], join_some(new))
+            yield name, _blocked_text(rollouts[name], join_truncated(new))
 
 
 def _blocked_text(rollout: RolloutState, names: str) -> str:
@@ -76,6 +76,6 @@ def _phase_text(rollout: RolloutState, before: StoredRolloutProgress) -> str:
 
 def _rollback_text(rollout: RolloutState) -> str:
     """Describe which devices have rolled back."""
-    remaining = join_some(rollout.scope.nodes_on_new_revision)
+    remaining = join_truncated(rollout.scope.nodes_on_new_revision)
     devices = f"all devices but {remaining}" if remaining else "all devices"
     return f"{devices} rolled back to revision {rollout.scope.fallback}"

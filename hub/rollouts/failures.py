@@ -15,9 +15,14 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope, StoredRolloutProgress
+from hub.rollouts.models import (
+    RolloutInput,
+    RolloutReplica,
+    RolloutReplicasAndControls,
+    StoredRolloutProgress,
+)
 
-OLD_REVISION_FAILURE_GRACE = 30.0
+PREEXISTING_FAILURE_MIN_SECONDS = 30.0
 """Seconds that a replica may fail on the old revision before it counts as having failed
 before. A port or file left by the new revision may take a moment to be freed."""
 
@@ -29,13 +34,15 @@ class FailureAnalysis(Struct, frozen=True, kw_only=True):
     blamed: tuple[RolloutReplica, ...] = ()
 
 
-def initial_rollout_progress(scope: RolloutScope, now: float) -> StoredRolloutProgress:
+def initial_rollout_progress(
+    scope: RolloutReplicasAndControls, now: float
+) -> StoredRolloutProgress:
     """Return the initial progress record for a new rollout, or one whose record was lost."""
     failing = {unit.slot for unit in scope.units if _is_failing_on_old(scope, unit)}
     unseen = [
         unit.slot
         for unit in scope.units
-        if not (unit.proved or unit.is_new or _is_healthy_on_old(scope, unit))
+        if not (unit.proved or unit.is_first_start_on_device or _is_healthy_on_old(scope, unit))
         and unit.slot not in failing
     ]
     return StoredRolloutProgress(
@@ -52,7 +59,7 @@ def analyse_failures(inputs: RolloutInput) -> FailureAnalysis:
     """Decide which replica failures are caused by the new revision."""
     analysis = FailureAnalysis(memory=_refresh_memory(inputs.scope, inputs.memory))
     for unit in inputs.scope.units:
-        if unit.bad and unit.slot not in analysis.memory.ignored_slots:
+        if unit.bad and unit.slot not in analysis.memory.ignored_replica_ids:
             analysis = _add_failure(analysis, inputs, unit)
     return analysis
 
@@ -90,10 +97,12 @@ def _undecided_until(inputs: RolloutInput, unit: RolloutReplica, since: float) -
     """Return the deadline for deciding whether the new revision caused a replica's failure."""
     fails_now = unit.running != inputs.scope.version and unit.is_failing
     deadline = inputs.rollout.progress_deadline
-    return since + (min(OLD_REVISION_FAILURE_GRACE, deadline) if fails_now else deadline)
+    return since + (min(PREEXISTING_FAILURE_MIN_SECONDS, deadline) if fails_now else deadline)
 
 
-def _refresh_memory(scope: RolloutScope, memory: StoredRolloutProgress) -> StoredRolloutProgress:
+def _refresh_memory(
+    scope: RolloutReplicasAndControls, memory: StoredRolloutProgress
+) -> StoredRolloutProgress:
     """Update a rollout's progress record from its replicas' state, dropping stale entries."""
     units = {unit.slot: unit for unit in scope.units}
     unseen, failing = set(memory.unseen), set(memory.failing)
@@ -117,19 +126,19 @@ def _refresh_memory(scope: RolloutScope, memory: StoredRolloutProgress) -> Store
     )
 
 
-def _is_healthy_on_old(scope: RolloutScope, unit: RolloutReplica) -> bool:
+def _is_healthy_on_old(scope: RolloutReplicasAndControls, unit: RolloutReplica) -> bool:
     """Return whether a replica is healthy on its previous revision."""
     is_on_old = not (scope.has_new_revision(unit) or unit.bad)
     return is_on_old and unit.online and unit.healthy
 
 
-def _is_failing_on_old(scope: RolloutScope, unit: RolloutReplica) -> bool:
+def _is_failing_on_old(scope: RolloutReplicasAndControls, unit: RolloutReplica) -> bool:
     """Return whether a replica is failing on its previous revision."""
     is_on_old = not (scope.has_new_revision(unit) or unit.bad)
     return is_on_old and unit.online and unit.is_failing
 
 
-def _late_failures(scope: RolloutScope) -> tuple[str, ...]:
+def _late_failures(scope: RolloutReplicasAndControls) -> tuple[str, ...]:
     """Return the replicas that were updated after their rollout finished, and failed.
 
     Had there been a rollback, they would have been assigned the old revision.

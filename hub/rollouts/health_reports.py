@@ -29,7 +29,7 @@ from hub.fleet.devices import DeviceStatus, ReceivedReport
 from hub.fleet.document_cache import CachedDocument, DocumentCache
 from hub.rollouts import progress
 from hub.rollouts.manager import RolloutState
-from hub.rollouts.models import RolloutScope
+from hub.rollouts.models import RolloutReplicasAndControls
 
 
 class SignedHealthReport(Struct, frozen=True, kw_only=True):
@@ -61,14 +61,14 @@ class RolloutHealthReports(Struct, frozen=True, kw_only=True):
     """Devices that have yet to update or roll back, but lack valid health reports for it."""
 
     @property
-    def proofs(self) -> Iterator[SignedHealthReport]:
+    def all_health_reports(self) -> Iterator[SignedHealthReport]:
         """Yield all health reports selected for this revision."""
         yield from self.bad
         for proofs in self.waves.values():
             yield from proofs
 
 
-class HealthReportSources(Struct, frozen=True, kw_only=True):
+class HealthReportSelectionInput(Struct, frozen=True, kw_only=True):
     """The input for selecting a rollout's health reports, with the current selection."""
 
     ledger: Ledger
@@ -88,7 +88,7 @@ class HealthReportsForDevice(Struct, frozen=True, kw_only=True):
     """Digests of the health reports that the device may have been sent before."""
 
 
-def select_health_reports(sources: HealthReportSources) -> dict[str, RolloutHealthReports]:
+def select_health_reports(sources: HealthReportSelectionInput) -> dict[str, RolloutHealthReports]:
     """Select the health reports that justify each rollout's steps, keeping earlier choices."""
     return {
         name: _select(sources, state, sources.evidence.get(name))
@@ -97,22 +97,26 @@ def select_health_reports(sources: HealthReportSources) -> dict[str, RolloutHeal
 
 
 def health_reports_for_device(
-    sources: HealthReportSources, status: DeviceStatus, assignment: Assignment | None
+    sources: HealthReportSelectionInput, status: DeviceStatus, assignment: Assignment | None
 ) -> HealthReportsForDevice:
     """Return the signed health reports that a device needs to accept an update or rollback."""
     names = _relevant_rollouts(sources, status, assignment)
     if assignment is None or not names:
         return HealthReportsForDevice()
     controls = [
-        each for name in names for each in status.filter_readable(_control_document(sources, name))
+        each
+        for name in names
+        for each in status.filter_by_supported_schema(_control_document(sources, name))
     ]
     needed = [
         proof
         for name in names
-        for proof in status.filter_readable(_needed_proofs(sources, name, status, assignment))
+        for proof in status.filter_by_supported_schema(
+            _needed_proofs(sources, name, status, assignment)
+        )
         if proof.device != status.device
     ]
-    all_proofs = [each for name in names for each in sources.evidence[name].proofs]
+    all_proofs = [each for name in names for each in sources.evidence[name].all_health_reports]
     return HealthReportsForDevice(
         documents=(*controls, *_documents(sources, needed)),
         surplus=frozenset(each.digest for each in _documents(sources, all_proofs)),
@@ -120,7 +124,7 @@ def health_reports_for_device(
 
 
 def _relevant_rollouts(
-    sources: HealthReportSources, status: DeviceStatus, assignment: Assignment | None
+    sources: HealthReportSelectionInput, status: DeviceStatus, assignment: Assignment | None
 ) -> list[str]:
     """Return the rollouts that affect a device, including replicas it must stop."""
     running = status.latest.report.replicas if status.latest else ()
@@ -129,7 +133,7 @@ def _relevant_rollouts(
 
 
 def _select(
-    sources: HealthReportSources, state: RolloutState, before: RolloutHealthReports | None
+    sources: HealthReportSelectionInput, state: RolloutState, before: RolloutHealthReports | None
 ) -> RolloutHealthReports:
     scope, memory = state.scope, state.step.memory
     rollout, name = state.spec.rollout, scope.deployment
@@ -143,7 +147,7 @@ def _select(
     if memory.verdict == "failed":
         bad = _still_valid(sources, bad)
         for schema in schemas.supported_schemas():
-            if not any(devices.filter_readable(bad, schema)):
+            if not any(devices.filter_by_supported_schema(bad, schema)):
                 failures = _readable_results(sources, _failure_results(sources, scope), schema)
                 bad += _current_proofs(sources, evidence.pick(name, rollout, 0, failures))
     selected = RolloutHealthReports(version=scope.version, waves=waves, bad=bad)
@@ -151,7 +155,7 @@ def _select(
 
 
 def _blocked_devices(
-    sources: HealthReportSources, state: RolloutState, selected: RolloutHealthReports
+    sources: HealthReportSelectionInput, state: RolloutState, selected: RolloutHealthReports
 ) -> tuple[str, ...]:
     """Return the devices that can update or roll back only on a manual promote or abort.
 
@@ -161,7 +165,9 @@ def _blocked_devices(
     scope, memory = state.scope, state.step.memory
     if memory.is_rollback:
         informed = {
-            n for n in schemas.supported_schemas() if any(devices.filter_readable(selected.bad, n))
+            n
+            for n in schemas.supported_schemas()
+            if any(devices.filter_by_supported_schema(selected.bad, n))
         }
         waiting = () if scope.is_aborted else scope.nodes_on_new_revision
         blocked = {node for node in waiting if _device_schema(sources, node) not in informed}
@@ -177,7 +183,7 @@ def _blocked_devices(
     return tuple(sorted(stuck))
 
 
-def _device_schema(sources: HealthReportSources, node: str) -> int:
+def _device_schema(sources: HealthReportSelectionInput, node: str) -> int:
     """Return a device's document schema version, capped at the newest that the hub knows."""
     enrolled = sources.ledger.member_named(node)
     latest = sources.reports.get(enrolled.member.device) if enrolled else None
@@ -192,7 +198,7 @@ def _is_wave_justified(
     control = state.scope.control
     if control is not None and control.wave >= wave:
         return True
-    proofs = devices.filter_readable(selected.waves.get(wave, ()), schema)
+    proofs = devices.filter_by_supported_schema(selected.waves.get(wave, ()), schema)
     return _is_enough(state, proofs, wave)
 
 
@@ -202,7 +208,9 @@ def _is_enough(state: RolloutState, proofs: Iterable[SignedHealthReport], wave: 
     return evidence.is_enough(name, rollout, wave, results)
 
 
-def _failure_results(sources: HealthReportSources, scope: RolloutScope) -> list[Seen]:
+def _failure_results(
+    sources: HealthReportSelectionInput, scope: RolloutReplicasAndControls
+) -> list[Seen]:
     """Return the health results of the devices on which the revision failed.
 
     This includes devices that no longer have a replica in the rollout: the failed replica may not
@@ -217,7 +225,7 @@ def _failure_results(sources: HealthReportSources, scope: RolloutScope) -> list[
 
 
 def _wave_proofs(
-    sources: HealthReportSources,
+    sources: HealthReportSelectionInput,
     state: RolloutState,
     before: tuple[SignedHealthReport, ...],
     wave: int,
@@ -229,7 +237,7 @@ def _wave_proofs(
     selected = _still_valid(sources, before)
     name, rollout = state.scope.deployment, state.spec.rollout
     for schema in schemas.supported_schemas():
-        readable = tuple(devices.filter_readable(selected, schema))
+        readable = tuple(devices.filter_by_supported_schema(selected, schema))
         if _is_enough(state, readable, wave):
             continue
         proved = [
@@ -244,16 +252,16 @@ def _wave_proofs(
 
 
 def _readable_results(
-    sources: HealthReportSources, results: Iterable[Seen], schema: int
+    sources: HealthReportSelectionInput, results: Iterable[Seen], schema: int
 ) -> list[Seen]:
     """Return the health results whose reports a device with this schema version can read."""
     by_node = {each.node: each for each in results}
-    proofs = devices.filter_readable(_current_proofs(sources, by_node), schema)
+    proofs = devices.filter_by_supported_schema(_current_proofs(sources, by_node), schema)
     return [by_node[each.node] for each in proofs]
 
 
 def _still_valid(
-    sources: HealthReportSources, proofs: tuple[SignedHealthReport, ...]
+    sources: HealthReportSelectionInput, proofs: tuple[SignedHealthReport, ...]
 ) -> tuple[SignedHealthReport, ...]:
     """Return the health reports whose devices are not revoked and still have the same keys."""
     return tuple(each for each in proofs if _is_valid(sources.ledger, each))
@@ -266,7 +274,7 @@ def _is_valid(ledger: Ledger, proof: SignedHealthReport) -> bool:
 
 
 def _current_proofs(
-    sources: HealthReportSources, nodes: Iterable[str]
+    sources: HealthReportSelectionInput, nodes: Iterable[str]
 ) -> tuple[SignedHealthReport, ...]:
     proofs: list[SignedHealthReport] = []
     for node in nodes:
@@ -281,7 +289,7 @@ def _current_proofs(
     return tuple(proofs)
 
 
-def _control_document(sources: HealthReportSources, name: str) -> Iterator[CachedDocument]:
+def _control_document(sources: HealthReportSelectionInput, name: str) -> Iterator[CachedDocument]:
     control = sources.rollouts[name].scope.control
     cached = sources.cache.get(f"control/{name}")
     is_for_devices = control is not None and (control.action == "abort" or control.wave)
@@ -290,7 +298,7 @@ def _control_document(sources: HealthReportSources, name: str) -> Iterator[Cache
 
 
 def _needed_proofs(
-    sources: HealthReportSources, name: str, status: DeviceStatus, assignment: Assignment
+    sources: HealthReportSelectionInput, name: str, status: DeviceStatus, assignment: Assignment
 ) -> Iterable[SignedHealthReport]:
     """Return the health reports that a device needs for a pending update or rollback."""
     scope, selected = sources.rollouts[name].scope, sources.evidence[name]
@@ -306,7 +314,7 @@ def _needed_proofs(
 
 
 def _slots_on_new_revision(
-    replicas: Iterable[ReplicaPlace | ReplicaStatus], scope: RolloutScope
+    replicas: Iterable[ReplicaPlace | ReplicaStatus], scope: RolloutReplicasAndControls
 ) -> set[str]:
     """Return the replicas that run, or are assigned, the new revision."""
     return {
@@ -317,7 +325,7 @@ def _slots_on_new_revision(
 
 
 def _documents(
-    sources: HealthReportSources, proofs: Iterable[SignedHealthReport]
+    sources: HealthReportSelectionInput, proofs: Iterable[SignedHealthReport]
 ) -> tuple[CachedDocument, ...]:
     """Return health reports after their signers' identity documents, in verification order.
 

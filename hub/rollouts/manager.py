@@ -12,10 +12,10 @@ from msgspec import Struct, field
 from edge.documents import Assignment, Control, Deployment, Report
 from edge.names import NodeName, Slot, deployment_of
 from hub.fleet.revisions import RevisionHistory
-from hub.placement.moves import PlacementTargets
+from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import state_machine, units
-from hub.rollouts.models import RolloutScope, RolloutStep, StoredRolloutProgress
-from hub.rollouts.units import RolloutFleetView, RolloutSpec
+from hub.rollouts.models import RolloutReplicasAndControls, RolloutStepResult, StoredRolloutProgress
+from hub.rollouts.units import RolloutFleetSnapshot, RolloutSpec
 
 FINAL_PHASES = frozenset({"done", "failed", "aborted"})
 
@@ -35,8 +35,8 @@ class RolloutState(Struct, frozen=True, kw_only=True):
     """The current state of one rollout: its replicas, settings and latest progress."""
 
     spec: RolloutSpec
-    scope: RolloutScope
-    step: RolloutStep
+    scope: RolloutReplicasAndControls
+    step: RolloutStepResult
     pinned: Mapping[Slot, int] = field(default_factory=dict)
     """Replicas that the rollout does not update, and the revision they keep."""
 
@@ -79,9 +79,9 @@ def rollout_specs(
     }
 
 
-def placement_targets(
+def deployments_to_schedule(
     deployments: Mapping[str, Deployment], specs: Mapping[str, RolloutSpec], records: RolloutRecords
-) -> PlacementTargets:
+) -> DeploymentsToSchedule:
     """Return the deployment revisions to schedule, given each rollout's stored progress."""
     followed, before = dict(deployments), {}
     for name, spec in specs.items():
@@ -92,13 +92,13 @@ def placement_targets(
             followed[name] = spec.previous
         elif memory is None or memory.verdict != "done":
             before[name] = spec.previous
-    return PlacementTargets(deployments=followed, previous=before, rolling=frozenset(specs))
+    return DeploymentsToSchedule(deployments=followed, previous=before, rolling=frozenset(specs))
 
 
 def advance_all_rollouts(
     specs: Mapping[str, RolloutSpec],
     records: RolloutRecords,
-    snapshot: RolloutFleetView,
+    snapshot: RolloutFleetSnapshot,
     places: Mapping[Slot, NodeName],
     now: float,
 ) -> dict[str, RolloutState]:
@@ -130,7 +130,7 @@ def revisions_by_replica(states: Iterable[RolloutState]) -> dict[Slot, int]:
     return {slot: each for state in states for slot, each in state.versions.items()}
 
 
-def affects_rollout(
+def report_affects_rollout(
     states: Mapping[str, RolloutState], before: Report | None, after: Report
 ) -> bool:
     """Return whether a device's status report changes anything for a rollout in progress.
@@ -150,7 +150,9 @@ def is_device_in_rollout(states: Mapping[str, RolloutState], assigned: Assignmen
     return any(each is not None and each.is_in_progress for each in matches)
 
 
-def is_device_lagging(states: Mapping[str, RolloutState], assigned: Assignment | None) -> bool:
+def is_device_on_wrong_revision(
+    states: Mapping[str, RolloutState], assigned: Assignment | None
+) -> bool:
     """Return whether a device has yet to update or roll back, although the rollout is over."""
     for place in assigned.replicas if assigned else ():
         state = states.get(place.deployment)
@@ -159,7 +161,7 @@ def is_device_lagging(states: Mapping[str, RolloutState], assigned: Assignment |
     return False
 
 
-def lagging_nodes(states: Iterable[RolloutState]) -> list[str]:
+def nodes_on_wrong_revision(states: Iterable[RolloutState]) -> list[str]:
     """Return the devices that report a different revision than they should run."""
     nodes = {
         unit.node
@@ -180,7 +182,7 @@ def _rollout_facts(names: Collection[str], report: Report) -> set[tuple[object, 
     """Return the parts of a device's report that can affect these deployments' rollouts."""
     replicas = [each for each in report.replicas if each.deployment in names]
     failures = {(each.slot, each.version) for each in report.failures if each.deployment in names}
-    return units.rollout_relevant_status(replicas) | failures
+    return units.status_fields_used_by_rollouts(replicas) | failures
 
 
 def _memory(records: RolloutRecords, name: str, version: int) -> StoredRolloutProgress | None:

@@ -26,7 +26,7 @@ Phase = Literal[
 blue-green rollout run until the operator decides. ``going-back``: a rollback, which
 ends as ``failed`` or ``aborted``.
 """
-RolloutVerdict = Literal["", "done", "failed", "aborted"]
+RolloutFinalResult = Literal["", "done", "failed", "aborted"]
 
 
 class RolloutReplica(Struct, frozen=True, kw_only=True):
@@ -57,19 +57,19 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     log: SealedText | None = None
 
     @property
-    def is_new(self) -> bool:
+    def is_first_start_on_device(self) -> bool:
         """Return whether no revision of this replica ran on, or was assigned to, its device."""
         return not (self.running or self.assigned)
 
 
-class StrayReplica(Struct, frozen=True, kw_only=True):
+class UnexpectedUpdatedReplica(Struct, frozen=True, kw_only=True):
     """A replica that runs the new revision on a device where the rollout does not expect it."""
 
     node: str
     online: bool
 
 
-class RolloutScope(Struct, frozen=True, kw_only=True):
+class RolloutReplicasAndControls(Struct, frozen=True, kw_only=True):
     """The replicas in one deployment's rollout, with operators' commands such as pause."""
 
     deployment: str
@@ -82,7 +82,7 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     """The operator's latest command (such as pause or promote) for this revision."""
     is_aborted: bool = False
     """Whether an operator aborted the rollout, which cannot be undone."""
-    strays: tuple[StrayReplica, ...] = ()
+    strays: tuple[UnexpectedUpdatedReplica, ...] = ()
     presence_known_at: float = 0.0
     """When the hub knows which devices are online; no update starts before then."""
 
@@ -107,7 +107,7 @@ class StoredRolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defa
     phase: Phase = "rolling"
     reason: str = ""
     wave: int = 0
-    verdict: RolloutVerdict = ""
+    verdict: RolloutFinalResult = ""
     """Final once set; ``failed`` and ``aborted`` are set when the rollback begins."""
     proved: int = 0
     """How many replicas had passed their health checks at the last step."""
@@ -138,7 +138,7 @@ class StoredRolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defa
     """Failed replicas that may have been failing before, and since when."""
 
     @property
-    def ignored_slots(self) -> frozenset[str]:
+    def ignored_replica_ids(self) -> frozenset[str]:
         """Return the replicas that are neither waited for nor counted as failures."""
         return frozenset((*self.failing, *self.harmless))
 
@@ -152,21 +152,21 @@ class RolloutInput(Struct, frozen=True, kw_only=True):
     """The input to one step of the rollout state machine; ``now`` is a Unix time."""
 
     rollout: Rollout
-    scope: RolloutScope
+    scope: RolloutReplicasAndControls
     memory: StoredRolloutProgress
     now: float
 
     @property
-    def is_presence_known(self) -> bool:
+    def knows_online_devices(self) -> bool:
         """Return whether the hub knows which devices are online."""
         return self.now >= self.scope.presence_known_at
 
-    def deadline_from(self, since: float) -> float:
+    def progress_deadline_from(self, since: float) -> float:
         """Return the progress deadline of a change that started at ``since``."""
         return since + self.rollout.progress_deadline
 
 
-class RolloutStep(Struct, frozen=True, kw_only=True):
+class RolloutStepResult(Struct, frozen=True, kw_only=True):
     """The result of advancing a rollout: its new progress and the revision for each replica."""
 
     memory: StoredRolloutProgress

@@ -10,13 +10,13 @@ blue-green rollout is done only when the operator promotes it.
 from collections.abc import Iterable, Mapping
 
 from edge.rollout import strategies
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from edge.trust import evidence
 from edge.trust.evidence import Seen
 from hub.rollouts.failures import update_rollout_progress
 from hub.rollouts.models import RolloutInput, RolloutReplica, StoredRolloutProgress
 
-WindowOpeningTimes = Mapping[str, float | None]
+MaintenanceStartByReplica = Mapping[str, float | None]
 """Replica that is ready to update → when its window opens, or None for never."""
 
 
@@ -31,7 +31,7 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> StoredRolloutProg
     has_moved = proved > memory.proved or wave > memory.wave
     is_last = wave >= len(inputs.rollout.waves) - 1
     is_pending = is_halted or memory.doubted or any(_awaited(inputs, wave))
-    is_done = is_last and proved and not (is_pending or awaits_promote(inputs))
+    is_done = is_last and proved and not (is_pending or awaits_manual_promotion(inputs))
     return update_rollout_progress(
         memory,
         wave=wave,
@@ -41,8 +41,8 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> StoredRolloutProg
     )
 
 
-def update_deadline(
-    inputs: RolloutInput, windows: WindowOpeningTimes, *, is_halted: bool
+def update_progress_deadline(
+    inputs: RolloutInput, windows: MaintenanceStartByReplica, *, is_halted: bool
 ) -> tuple[StoredRolloutProgress, float | None]:
     """Return a rollout's updated progress record and its progress deadline, if it has one.
 
@@ -55,7 +55,7 @@ def update_deadline(
     if not memory.is_timed:
         memory = update_rollout_progress(memory, is_timed=True, progress_at=inputs.now)
     started = _start_times(inputs, _active_units(inputs, windows))
-    return memory, inputs.deadline_from(max([memory.progress_at, *started]))
+    return memory, inputs.progress_deadline_from(max([memory.progress_at, *started]))
 
 
 def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iterable[float]:
@@ -68,18 +68,18 @@ def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iter
     if any(scope.has_new_revision(unit) for unit in active):
         return changing.values()
     offline = (u.slot for u in scope.units if u.slot in changing and not u.online)
-    free_at = {slot: inputs.deadline_from(changing[slot]) for slot in offline}
+    free_at = {slot: inputs.progress_deadline_from(changing[slot]) for slot in offline}
     return {**changing, **free_at}.values()
 
 
-def stall_reason(inputs: RolloutInput, windows: WindowOpeningTimes) -> str:
+def stall_reason(inputs: RolloutInput, windows: MaintenanceStartByReplica) -> str:
     """Describe the replicas that missed the rollout's progress deadline."""
     rollout, scope = inputs.rollout, inputs.scope
     active = _active_units(inputs, windows)
     if not active:
         wave = inputs.memory.wave + 1
         return f"no device in wave {wave} can run health checks on revision {scope.version}"
-    details = join_some(
+    details = join_truncated(
         f"{each.slot} on {each.node}: {_describe(each, is_given=scope.has_new_revision(each))}"
         for each in active
     )
@@ -89,7 +89,7 @@ def stall_reason(inputs: RolloutInput, windows: WindowOpeningTimes) -> str:
 
 def offline_pending_replicas(inputs: RolloutInput) -> list[RolloutReplica]:
     """Return the offline replicas in started waves that have not passed health checks."""
-    excused, wave = inputs.memory.ignored_slots, inputs.memory.wave
+    excused, wave = inputs.memory.ignored_replica_ids, inputs.memory.wave
     return [
         unit
         for unit in inputs.scope.units
@@ -102,7 +102,7 @@ def awaits_health_checks(inputs: RolloutInput) -> bool:
     return any(_awaited(inputs, inputs.memory.wave))
 
 
-def awaits_promote(inputs: RolloutInput) -> bool:
+def awaits_manual_promotion(inputs: RolloutInput) -> bool:
     """Return whether the old (blue) replicas stay until the operator promotes."""
     control = inputs.scope.control
     is_promoted = control is not None and control.action == "promote"
@@ -113,7 +113,7 @@ def is_promotable(inputs: RolloutInput) -> bool:
     """Return whether the new (green) replicas are healthy on all online devices."""
     memory = inputs.memory
     is_pending = memory.verdict or memory.paused or memory.doubted or awaits_health_checks(inputs)
-    return awaits_promote(inputs) and memory.proved > 0 and not is_pending
+    return awaits_manual_promotion(inputs) and memory.proved > 0 and not is_pending
 
 
 def _current_wave(inputs: RolloutInput) -> int:
@@ -135,13 +135,13 @@ def _current_wave(inputs: RolloutInput) -> int:
 
 def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:
     """Yield the online replicas, up to a wave, that have not passed their health checks."""
-    excused = inputs.memory.ignored_slots
+    excused = inputs.memory.ignored_replica_ids
     for unit in inputs.scope.units:
         if unit.wave <= wave and unit.online and not (unit.proved or unit.slot in excused):
             yield unit
 
 
-def _is_timed(inputs: RolloutInput, windows: WindowOpeningTimes) -> bool:
+def _is_timed(inputs: RolloutInput, windows: MaintenanceStartByReplica) -> bool:
     """Return whether the progress deadline applies: some replica could make progress."""
     is_over = inputs.memory.verdict or is_promotable(inputs)
     if is_over or not inputs.scope.units:
@@ -152,7 +152,7 @@ def _is_timed(inputs: RolloutInput, windows: WindowOpeningTimes) -> bool:
     )
 
 
-def _active_units(inputs: RolloutInput, windows: WindowOpeningTimes) -> list[RolloutReplica]:
+def _active_units(inputs: RolloutInput, windows: MaintenanceStartByReplica) -> list[RolloutReplica]:
     """Return the replicas that could pass their health checks now."""
     scope, wave = inputs.scope, inputs.memory.wave
     return [

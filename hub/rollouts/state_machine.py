@@ -24,29 +24,32 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from edge.rollout.shapes import Rollout
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from hub.rollouts import failures, progress
 from hub.rollouts.budget import (
-    BudgetDecision,
-    rollout_window_state,
-    select_rollbacks,
-    select_updates,
+    DisruptionBudgetDecision,
+    maintenance_window_state,
+    select_replicas_to_roll_back,
+    select_replicas_to_update,
 )
-from hub.rollouts.failures import OLD_REVISION_FAILURE_GRACE, update_rollout_progress
+from hub.rollouts.failures import PREEXISTING_FAILURE_MIN_SECONDS, update_rollout_progress
 from hub.rollouts.models import (
     Phase,
     RolloutInput,
     RolloutReplica,
-    RolloutScope,
-    RolloutStep,
+    RolloutReplicasAndControls,
+    RolloutStepResult,
     StoredRolloutProgress,
 )
-from hub.rollouts.progress import WindowOpeningTimes
+from hub.rollouts.progress import MaintenanceStartByReplica
 
 
 def step(
-    rollout: Rollout, memory: StoredRolloutProgress | None, scope: RolloutScope, now: float
-) -> RolloutStep:
+    rollout: Rollout,
+    memory: StoredRolloutProgress | None,
+    scope: RolloutReplicasAndControls,
+    now: float,
+) -> RolloutStepResult:
     """Advance a rollout to the time ``now``, in seconds since the epoch.
 
     ``memory`` is the progress record from the previous step; None for the first step or if it was
@@ -69,7 +72,7 @@ def _restart_timers(inputs: RolloutInput) -> StoredRolloutProgress:
         return memory
     return update_rollout_progress(
         memory,
-        is_rested=not inputs.is_presence_known,
+        is_rested=not inputs.knows_online_devices,
         progress_at=now,
         changing=dict.fromkeys(memory.changing, now),
         doubted=dict.fromkeys(memory.doubted, now),
@@ -107,7 +110,7 @@ def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutReplica]) -> St
     return update_rollout_progress(memory, paused=reason, accused=accused)
 
 
-def _failure_reason(scope: RolloutScope, blamed: Sequence[RolloutReplica]) -> str:
+def _failure_reason(scope: RolloutReplicasAndControls, blamed: Sequence[RolloutReplica]) -> str:
     first = min(blamed, key=lambda unit: (unit.node, unit.slot))
     why = f": {first.reason}" if first.reason else ""
     more = f" (and {len(blamed) - 1} more)" if len(blamed) > 1 else ""
@@ -115,16 +118,16 @@ def _failure_reason(scope: RolloutScope, blamed: Sequence[RolloutReplica]) -> st
     return f"{failure} on {first.node}{why}{more}"
 
 
-def _step_rollback(inputs: RolloutInput) -> RolloutStep:
+def _step_rollback(inputs: RolloutInput) -> RolloutStepResult:
     """Advance the rollback of a rollout that failed or was aborted."""
     scope, memory = inputs.scope, inputs.memory
     candidates = [
         unit
         for unit in scope.units
         if unit.online and unit.can_roll_back and unit.assigned != scope.fallback
-        if inputs.is_presence_known
+        if inputs.knows_online_devices
     ]
-    budget = select_rollbacks(inputs, candidates)
+    budget = select_replicas_to_roll_back(inputs, candidates)
     versions = {unit.slot: _rollback_revision(scope, unit, budget) for unit in scope.units}
     is_over = memory.phase == memory.verdict or _is_rollback_complete(inputs, budget)
     phase: Phase = "going-back"
@@ -135,7 +138,9 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStep:
     return _with_wake_time(result, inputs, deadline)
 
 
-def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: BudgetDecision) -> int:
+def _rollback_revision(
+    scope: RolloutReplicasAndControls, unit: RolloutReplica, budget: DisruptionBudgetDecision
+) -> int:
     """Return the revision that a replica should run during a rollback.
 
     A serving replica keeps running until the disruption budget lets it roll back. An offline one is
@@ -150,7 +155,7 @@ def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: Budget
     return unit.assigned or scope.fallback
 
 
-def _is_rollback_complete(inputs: RolloutInput, budget: BudgetDecision) -> bool:
+def _is_rollback_complete(inputs: RolloutInput, budget: DisruptionBudgetDecision) -> bool:
     """Return whether every online replica is healthy on the old revision or timed out."""
     scope, failing = inputs.scope, frozenset(inputs.memory.failing)
     if inputs.now < (_stray_deadline(inputs) or 0.0):
@@ -162,7 +167,7 @@ def _is_rollback_complete(inputs: RolloutInput, budget: BudgetDecision) -> bool:
         is_starting = unit.slot in budget.starting  # it had already rolled back alone
         if since is None and scope.has_new_revision(unit) and not is_starting:
             return False
-        if since is not None and inputs.now < inputs.deadline_from(since):
+        if since is not None and inputs.now < inputs.progress_deadline_from(since):
             return False
     return True
 
@@ -174,17 +179,17 @@ def _stray_deadline(inputs: RolloutInput) -> float | None:
     memory = inputs.memory
     started_at = max(memory.since, memory.progress_at)
     is_begun = memory.phase == "going-back"
-    return inputs.deadline_from(started_at if is_begun else inputs.now)
+    return inputs.progress_deadline_from(started_at if is_begun else inputs.now)
 
 
-def _step_forward(inputs: RolloutInput) -> RolloutStep:
+def _step_forward(inputs: RolloutInput) -> RolloutStepResult:
     """Advance a rollout that has not failed so far."""
     halted = _pause_reason(inputs)
     updated = progress.advance_waves(inputs, is_halted=bool(halted))
     inputs = replace(inputs, memory=updated)
     windows = _window_times(inputs)
-    is_timed = inputs.is_presence_known and not halted
-    updated, deadline = progress.update_deadline(inputs, windows, is_halted=not is_timed)
+    is_timed = inputs.knows_online_devices and not halted
+    updated, deadline = progress.update_progress_deadline(inputs, windows, is_halted=not is_timed)
     if deadline is not None and deadline <= inputs.now:
         halted, deadline = progress.stall_reason(inputs, windows), None
         updated = update_rollout_progress(updated, paused=halted)
@@ -193,9 +198,9 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
     ready = [
         unit
         for unit in inputs.scope.units
-        if windows.get(unit.slot) == inputs.now and inputs.is_presence_known and not is_held
+        if windows.get(unit.slot) == inputs.now and inputs.knows_online_devices and not is_held
     ]
-    budget = select_updates(inputs, ready)
+    budget = select_replicas_to_update(inputs, ready)
     phase = _phase(inputs, halted, is_moving=bool(ready or budget.changing), windows=windows)
     reason = halted if phase == "paused" else _wait_reason(inputs)
     updated = update_rollout_progress(inputs.memory, reason=reason, new=_new_slots(inputs, budget))
@@ -213,12 +218,12 @@ def _pause_reason(inputs: RolloutInput) -> str:
     return inputs.memory.paused
 
 
-def _window_times(inputs: RolloutInput) -> WindowOpeningTimes:
+def _window_times(inputs: RolloutInput) -> MaintenanceStartByReplica:
     """Return the replicas that are ready to update, and when their update windows open."""
     scope, wave = inputs.scope, inputs.memory.wave
-    window = rollout_window_state(inputs.rollout, inputs.now)
+    window = maintenance_window_state(inputs.rollout, inputs.now)
     return {
-        unit.slot: window.opens_for(unit)
+        unit.slot: window.earliest_update_time(unit)
         for unit in scope.units
         if unit.online and unit.wave <= wave
         if not (scope.has_new_revision(unit) or unit.bad)
@@ -226,7 +231,7 @@ def _window_times(inputs: RolloutInput) -> WindowOpeningTimes:
 
 
 def _phase(
-    inputs: RolloutInput, halted: str, *, is_moving: bool, windows: WindowOpeningTimes
+    inputs: RolloutInput, halted: str, *, is_moving: bool, windows: MaintenanceStartByReplica
 ) -> Phase:
     if inputs.memory.verdict == "done":
         return "done"
@@ -243,30 +248,36 @@ def _wait_reason(inputs: RolloutInput) -> str:
     scope, memory = inputs.scope, inputs.memory
     if memory.verdict == "done":
         alone = [unit.node for unit in scope.units if unit.bad]
-        bad = f"revision {scope.version} failed on {join_some(alone)}"
+        bad = f"revision {scope.version} failed on {join_truncated(alone)}"
         return f"{bad}, which rolled back alone" if alone else ""
     if memory.doubted:
-        return f"checking whether {join_some(memory.doubted)} also fails on the old revision"
-    if not inputs.is_presence_known:
+        return f"checking whether {join_truncated(memory.doubted)} also fails on the old revision"
+    if not inputs.knows_online_devices:
         return "waiting to learn which devices are online"
     if not scope.units:
         return "no device runs this deployment yet"
     offline = (
         [] if progress.awaits_health_checks(inputs) else progress.offline_pending_replicas(inputs)
     )
-    names = join_some(unit.node for unit in offline)
+    names = join_truncated(unit.node for unit in offline)
     if progress.is_promotable(inputs):
         both = f"revision {scope.version} runs beside revision {scope.fallback}"
         return f"{both}; offline: {names}" if offline else both
     return f"waiting for {names}: offline" if offline else ""
 
 
-def _new_slots(inputs: RolloutInput, budget: BudgetDecision) -> tuple[str, ...]:
-    starting = (u.slot for u in inputs.scope.units if u.slot in budget.starting and u.is_new)
+def _new_slots(inputs: RolloutInput, budget: DisruptionBudgetDecision) -> tuple[str, ...]:
+    starting = (
+        u.slot
+        for u in inputs.scope.units
+        if u.slot in budget.starting and u.is_first_start_on_device
+    )
     return tuple(dict.fromkeys((*inputs.memory.new, *starting)))
 
 
-def _forward_revision(scope: RolloutScope, unit: RolloutReplica, budget: BudgetDecision) -> int:
+def _forward_revision(
+    scope: RolloutReplicasAndControls, unit: RolloutReplica, budget: DisruptionBudgetDecision
+) -> int:
     """Return the new revision if a replica has or now gets it, else its current revision."""
     is_given = scope.has_new_revision(unit) and unit.slot not in budget.withdrawn
     if is_given or unit.slot in budget.starting:
@@ -280,11 +291,11 @@ def _forward_revision(scope: RolloutScope, unit: RolloutReplica, budget: BudgetD
 
 
 def _result(
-    inputs: RolloutInput, phase: Phase, versions: dict[str, int], budget: BudgetDecision
-) -> RolloutStep:
+    inputs: RolloutInput, phase: Phase, versions: dict[str, int], budget: DisruptionBudgetDecision
+) -> RolloutStepResult:
     memory = inputs.memory
     since = memory.since if phase == memory.phase else inputs.now
-    return RolloutStep(
+    return RolloutStepResult(
         memory=update_rollout_progress(memory, phase=phase, since=since, changing=budget.changing),
         versions=versions,
         unavailable=budget.unavailable,
@@ -294,18 +305,23 @@ def _result(
 
 
 def _with_deadlines(
-    result: RolloutStep, inputs: RolloutInput, windows: WindowOpeningTimes, deadline: float | None
-) -> RolloutStep:
+    result: RolloutStepResult,
+    inputs: RolloutInput,
+    windows: MaintenanceStartByReplica,
+    deadline: float | None,
+) -> RolloutStepResult:
     """Add the progress deadline and the next wake-up time to a rollout step's result."""
     opens_at = min((at for at in windows.values() if at and at > inputs.now), default=None)
     reported = opens_at if result.memory.phase == "waiting" else deadline
-    undecided = [at + OLD_REVISION_FAILURE_GRACE for at in inputs.memory.doubted.values()]
-    undecided += [inputs.deadline_from(at) for at in inputs.memory.doubted.values()]
+    undecided = [at + PREEXISTING_FAILURE_MIN_SECONDS for at in inputs.memory.doubted.values()]
+    undecided += [inputs.progress_deadline_from(at) for at in inputs.memory.doubted.values()]
     result = _with_wake_time(result, inputs, opens_at, deadline, *undecided)
     return replace(result, deadline=reported)
 
 
-def _with_wake_time(result: RolloutStep, inputs: RolloutInput, *times: float | None) -> RolloutStep:
+def _with_wake_time(
+    result: RolloutStepResult, inputs: RolloutInput, *times: float | None
+) -> RolloutStepResult:
     """Set a rollout step's wake-up time to the earliest of these future times."""
     known_at = inputs.scope.presence_known_at
     candidates = (result.wake_at, None if math.isinf(known_at) else known_at, *times)

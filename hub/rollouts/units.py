@@ -19,13 +19,13 @@ from edge.runs import dependencies
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, moves
 from hub.placement.assignments import CurrentPlacement
-from hub.rollouts.models import RolloutReplica, RolloutScope, StrayReplica
+from hub.rollouts.models import RolloutReplica, RolloutReplicasAndControls, UnexpectedUpdatedReplica
 
 FAILING_STATES = frozenset({"failed", "backing-off"})
 """States of a replica that was started but is not running."""
 
 
-ReportedReplica = tuple[str, str]
+ReplicaAndDevicePair = tuple[str, str]
 """A replica, and a device that reports it."""
 
 
@@ -42,7 +42,7 @@ class RolloutSpec(Struct, frozen=True, kw_only=True):
     """The newest revision that was aborted."""
 
 
-class RolloutFleetView(Struct, frozen=True, kw_only=True):
+class RolloutFleetSnapshot(Struct, frozen=True, kw_only=True):
     """A snapshot of the fleet for rollouts, with cached lookups in devices' status reports."""
 
     statuses: Mapping[NodeName, DeviceStatus]
@@ -52,19 +52,19 @@ class RolloutFleetView(Struct, frozen=True, kw_only=True):
     presence_known_at: float = 0.0
     """When the hub knows which devices are online."""
     _reports: dict[str, "_Reported"] = field(default_factory=dict)
-    _runs: dict[tuple[str, int], list[ReportedReplica]] = field(default_factory=dict)
+    _runs: dict[tuple[str, int], list[ReplicaAndDevicePair]] = field(default_factory=dict)
 
-    def reported(self, node: str) -> "_Reported":
+    def reported_replica_statuses(self, node: str) -> "_Reported":
         """Return the replica statuses and failures that a device reported."""
         if node not in self._reports:
             self._reports[node] = _reported(self.statuses.get(NodeName(node)))
         return self._reports[node]
 
-    def slots_at_revision(self, deployment: str, version: int) -> Iterable[ReportedReplica]:
+    def replicas_at_revision(self, deployment: str, version: int) -> Iterable[ReplicaAndDevicePair]:
         """Return the replicas that are reported at a revision, with their devices."""
         if not self._runs:
             for status in self.statuses.values():
-                for replica in self.reported(status.name).statuses.values():
+                for replica in self.reported_replica_statuses(status.name).statuses.values():
                     key = (replica.deployment, replica.version)
                     self._runs.setdefault(key, []).append((replica.slot, status.name))
         return self._runs.get((deployment, version), ())
@@ -78,13 +78,13 @@ class _Reported(Struct, frozen=True):
 class DeploymentRolloutReplicas(Struct, frozen=True, kw_only=True):
     """The replicas that a deployment's rollout updates, and those that keep their revision."""
 
-    scope: RolloutScope
+    scope: RolloutReplicasAndControls
     pinned: Mapping[Slot, int] = field(default_factory=dict)
 
 
-def take_fleet_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> RolloutFleetView:
+def take_fleet_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> RolloutFleetSnapshot:
     """Return a snapshot of the fleet that all rollouts can share."""
-    return RolloutFleetView(
+    return RolloutFleetSnapshot(
         statuses=current.statuses,
         previous_places=assignments.previous_replica_placements(current),
         current=current,
@@ -93,7 +93,7 @@ def take_fleet_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> Rol
 
 
 def collect_rollout_replicas(
-    spec: RolloutSpec, snapshot: RolloutFleetView, places: Mapping[Slot, NodeName]
+    spec: RolloutSpec, snapshot: RolloutFleetSnapshot, places: Mapping[Slot, NodeName]
 ) -> DeploymentRolloutReplicas:
     """Return a deployment's replicas for its rollout; ``places`` maps them to devices."""
     newest, control = spec.newest, spec.control
@@ -112,7 +112,7 @@ def collect_rollout_replicas(
         workload = moves.workload_spec_for_replica(deployments, slot)
         if status is None:
             continue
-        if workload is not None and moves.is_allowed_on_device(workload, status):
+        if workload is not None and moves.workload_matches_device(workload, status):
             unit = _unit(spec, snapshot, slot, status, wave_of(node))
             units.append(replace(unit, rank=ranks.get(workload_of(slot), 0)))
         else:
@@ -121,7 +121,7 @@ def collect_rollout_replicas(
             is_pinned = place is not None and place.version != newest.version
             pinned |= {slot: place.version} if place and is_pinned else {}
     is_current = control is not None and control.target == newest.version
-    scope = RolloutScope(
+    scope = RolloutReplicasAndControls(
         deployment=newest.name,
         version=newest.version,
         fallback=newest.fallback,
@@ -135,24 +135,25 @@ def collect_rollout_replicas(
     return DeploymentRolloutReplicas(scope=scope, pinned=pinned)
 
 
-def is_failing(status: ReplicaStatus) -> bool:
+def is_replica_failing(status: ReplicaStatus) -> bool:
     """Return whether a replica was started but does not stay healthy."""
     return not status.healthy and (status.state in FAILING_STATES or status.restarts > 0)
 
 
-def rollout_relevant_status(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
+def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
     """Return the parts of these replica statuses that can affect a rollout."""
     return {
-        (each.slot, each.version, each.healthy, each.proved, is_failing(each)) for each in statuses
+        (each.slot, each.version, each.healthy, each.proved, is_replica_failing(each))
+        for each in statuses
     }
 
 
 def _unit(
-    spec: RolloutSpec, snapshot: RolloutFleetView, slot: Slot, device: DeviceStatus, wave: int
+    spec: RolloutSpec, snapshot: RolloutFleetSnapshot, slot: Slot, device: DeviceStatus, wave: int
 ) -> RolloutReplica:
     newest, name = spec.newest, device.name
     source, place = _source(snapshot, slot, name)
-    reported = snapshot.reported(source)
+    reported = snapshot.reported_replica_statuses(source)
     status = reported.statuses.get(slot)
     failure = reported.failures.get((slot, newest.version))
     is_proved = status is not None and status.proved and status.version == newest.version
@@ -165,7 +166,7 @@ def _unit(
         assigned=place.version if place else 0,
         state=status.state if status else "",
         healthy=status is not None and status.healthy,
-        is_failing=status is not None and is_failing(status),
+        is_failing=status is not None and is_replica_failing(status),
         proved=is_proved and failure is None,
         bad=failure is not None,
         online=device.is_reporting,
@@ -176,20 +177,22 @@ def _unit(
 
 
 def _strays(
-    spec: RolloutSpec, snapshot: RolloutFleetView, units: Iterable[RolloutReplica]
-) -> tuple[StrayReplica, ...]:
+    spec: RolloutSpec, snapshot: RolloutFleetSnapshot, units: Iterable[RolloutReplica]
+) -> tuple[UnexpectedUpdatedReplica, ...]:
     """Return the replicas that run the newest revision where the rollout does not expect it."""
     newest, unit_keys = spec.newest, {(unit.slot, unit.node) for unit in units}
     online = {
         node: snapshot.statuses[NodeName(node)].is_reporting
-        for slot, node in snapshot.slots_at_revision(newest.name, newest.version)
+        for slot, node in snapshot.replicas_at_revision(newest.name, newest.version)
         if (slot, node) not in unit_keys
     }
-    return tuple(StrayReplica(node=n, online=is_up) for n, is_up in sorted(online.items()))
+    return tuple(
+        UnexpectedUpdatedReplica(node=n, online=is_up) for n, is_up in sorted(online.items())
+    )
 
 
 def _source(
-    snapshot: RolloutFleetView, slot: Slot, node: NodeName
+    snapshot: RolloutFleetSnapshot, slot: Slot, node: NodeName
 ) -> tuple[NodeName, ReplicaPlace | None]:
     """Return the device whose report describes a replica, and the replica's assignment.
 
@@ -215,7 +218,7 @@ def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus) -> bool:
     if before is None:
         return True
     workload = moves.workload_spec_for_replica({before.name: before}, slot)
-    return workload is not None and moves.is_allowed_on_device(workload, status)
+    return workload is not None and moves.workload_matches_device(workload, status)
 
 
 def _reported(status: DeviceStatus | None) -> _Reported:

@@ -58,7 +58,7 @@ def write_backup(database: Path, target: Path, server: str = "") -> None:
         files.sync_folder(target.parent)
 
 
-def read_files(source: Path) -> dict[str, bytes]:
+def read_files_from_backup(source: Path) -> dict[str, bytes]:
     """Return the key and config files in a backup; raise `StoreError` if it is not valid."""
     if not source.is_file():
         raise StoreError(f"cannot read {source}: there is no such file")
@@ -87,7 +87,7 @@ def restore_backup(
     and `StoreError` if the file is not a backup, is damaged or is from a newer release.
     """
     folder = database.parent
-    if identity.exists(folder):
+    if identity.hub_identity_exists(folder):
         problem = f"cannot restore a hub in {folder}: there is one already"
         raise ConfigError(f"{problem}; stop that hub and move the folder aside first")
     files.make_folder(folder)
@@ -135,7 +135,7 @@ def chown_to_folder_owner(folder: Path) -> None:
 
 def _revoke_credentials(store: Database, key: str, now: float) -> tuple[str, ...]:
     disk = database_thread.read_snapshot(store)
-    batch = credentials.revoke_all(state.load_state(key, disk), disk.meta, now)
+    batch = credentials.revoke_read_only_credentials(state.load_state(key, disk), disk.meta, now)
     store.commit(batch)
     return tuple(event.text for event in batch.events)
 
@@ -146,7 +146,7 @@ def _copy_from_server(config: Settings, path: Path, key: str) -> None:
         closing(connect.open_database(config, writes=False)) as postgres,
         closing(Database(path)) as copy,
     ):
-        connect.check_owner(postgres.engine.name, postgres.meta(), key)
+        connect.check_database_belongs_to_hub(postgres.engine.name, postgres.meta(), key)
         copy.copy_from(postgres, {})
 
 
@@ -155,9 +155,9 @@ def _copy_to_server(config: Settings, path: Path, key: str) -> bool:
     with closing(connect.open_database(config)) as postgres, closing(Database(path)) as copy:
         is_empty = not postgres.meta().get(OWNER_META_KEY)
         if is_empty:
-            with postgres.engine.exclusive():
+            with postgres.engine.hold_leader_lock():
                 postgres.copy_from(copy, {OWNER_META_KEY: key, DB_STATUS_META_KEY: DB_IN_USE})
-        connect.check_owner(postgres.engine.name, postgres.meta(), key)
+        connect.check_database_belongs_to_hub(postgres.engine.name, postgres.meta(), key)
     return is_empty
 
 
@@ -167,7 +167,10 @@ def _public_key(contents: Mapping[str, bytes]) -> str:
 
 
 def _read_state_files(folder: Path) -> Mapping[str, bytes]:
-    pairs = ((n, files.read(folder / n, at_most=identity.FILE_MAX_BYTES)) for n in BACKED_UP_FILES)
+    pairs = (
+        (n, files.read(folder / n, at_most=identity.IDENTITY_FILE_MAX_BYTES))
+        for n in BACKED_UP_FILES
+    )
     return {name: content for name, content in pairs if content is not None}
 
 
@@ -176,7 +179,7 @@ def _check_replaceable(target: Path, key: bytes) -> None:
     if not target.exists():
         return
     try:
-        is_ours = read_files(target).get(identity.HUB_KEY_FILE) == key
+        is_ours = read_files_from_backup(target).get(identity.HUB_KEY_FILE) == key
     except StoreError:
         is_ours = False
     if not is_ours:

@@ -39,7 +39,7 @@ def connect_postgres(settings: Settings, *, writes: bool = True) -> "PostgresEng
     return PostgresEngine(settings.database, settings.state / PGPASS_FILE, writes=writes)
 
 
-def check_owner(name: str, meta: Mapping[str, str], key: str) -> None:
+def check_database_belongs_to_hub(name: str, meta: Mapping[str, str], key: str) -> None:
     """Raise `StoreError` unless a shared database belongs to the hub with this key."""
     if not meta.get(OWNER_META_KEY):
         problem = "it is empty"
@@ -56,7 +56,7 @@ def check_owner(name: str, meta: Mapping[str, str], key: str) -> None:
     raise StoreError(f"cannot use {name}: {problem}; {advice}")
 
 
-def check_replaceable(name: str, meta: Mapping[str, str], key: str) -> None:
+def check_safe_to_overwrite(name: str, meta: Mapping[str, str], key: str) -> None:
     """Raise `StoreError` if overwriting this database would lose data."""
     is_spare = (
         meta.get(OWNER_META_KEY) == key and meta.get(DB_STATUS_META_KEY, DB_IN_USE) != DB_IN_USE

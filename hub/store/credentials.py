@@ -13,22 +13,24 @@ from hub.keys import links, viewers
 from hub.store.records import WriteBatch
 from hub.store.state import HubState
 
-REVOKED_TOKENS_META_KEY = "revoked-tokens"
+REVOKED_TOKENS_DB_KEY = "revoked-tokens"
 """Key in the meta table: digests of revoked metrics tokens, separated by spaces."""
 
 
-def revoke_all(state: HubState, meta: Mapping[str, str], now: float) -> WriteBatch:
+def revoke_read_only_credentials(
+    state: HubState, meta: Mapping[str, str], now: float
+) -> WriteBatch:
     """Return the database writes that revoke all read-only credentials, with an event for each."""
     ledger = state.ledger
-    revoked_tokens = set(meta.get(REVOKED_TOKENS_META_KEY, "").split())
+    revoked_tokens = set(meta.get(REVOKED_TOKENS_DB_KEY, "").split())
     integrations = [
         each
         for _, each in sorted(ledger.integrations.items())
         if each.is_on and each.token and each.token not in revoked_tokens
     ]
     revoked_tokens.update(each.token for each in integrations)
-    valid_links = links.valid_links(
-        links.parse(meta.get(links.SHARE_LINKS_META_KEY, "")), ledger, now
+    valid_links = links.valid_share_links(
+        links.decode_share_links(meta.get(links.SHARE_LINKS_DB_KEY, "")), ledger, now
     )
     rows = state.viewers.rows(state.issued, ledger, now)
     names = {
@@ -37,11 +39,11 @@ def revoke_all(state: HubState, meta: Mapping[str, str], now: float) -> WriteBat
         "MQTT certificate": sorted({row.name for row in rows if not row.is_revoked}),
     }
     certificates = viewers.read_only_certificates(state.issued)
-    revoked_keys = viewers.add_revoked(meta.get(viewers.REVOKED_META_KEY, ""), certificates)
+    revoked_keys = viewers.add_revoked_keys(meta.get(viewers.REVOKED_META_KEY, ""), certificates)
     return WriteBatch(
         meta={
-            links.SHARE_LINKS_META_KEY: links.encode(()),
-            REVOKED_TOKENS_META_KEY: " ".join(sorted(revoked_tokens)),
+            links.SHARE_LINKS_DB_KEY: links.encode_share_links(()),
+            REVOKED_TOKENS_DB_KEY: " ".join(sorted(revoked_tokens)),
             viewers.REVOKED_META_KEY: revoked_keys,
         },
         events=tuple(_event(kind, n, now) for kind in names for n in names[kind]),

@@ -34,15 +34,22 @@ from hub.rollouts.manager import RolloutRecord
 from hub.rollouts.models import StoredRolloutProgress
 from hub.store import tables
 from hub.store.engines.sqlite import SqliteEngine
-from hub.store.records import DocumentRow, ReportRow, WriteBatch
-from hub.store.tables import CERTIFICATES, DEVICE_REPORTS, DOCUMENTS, EVENTS, META_VALUES, METADATA
+from hub.store.records import DeviceReportRow, DocumentRow, WriteBatch
+from hub.store.tables import (
+    CERTIFICATES,
+    DEVICE_REPORTS,
+    EVENTS,
+    METADATA_TABLE,
+    SIGNED_DOCUMENTS,
+    SQLALCHEMY_METADATA,
+)
 
 SCHEMA_REVISION = "0004"
 """The latest Alembic revision in ``hub/store/migrations/versions``."""
 MIGRATIONS_FOLDER = Path(__file__).parent / "migrations"
 STORED_EVENTS_MAX = 10_000
 """Events kept; at about 150 bytes each, 1.5 MB."""
-NO_FILTER = EventFilter()
+NO_EVENT_FILTER = EventFilter()
 ROWS_PER_BATCH = 500
 
 
@@ -54,13 +61,13 @@ class DatabaseEngine(Protocol):
     def transaction(self, verb: str) -> AbstractContextManager[Connection]:
         """Yield a connection and commit afterwards; failures raise `StoreError`."""
 
-    def exclusive(self) -> AbstractContextManager[None]:
+    def hold_leader_lock(self) -> AbstractContextManager[None]:
         """Stop other hubs from becoming leader; raise `StoreError` if a leader exists."""
 
     def begin_snapshot(self, connection: Connection) -> None:
         """Make a transaction read one consistent snapshot."""
 
-    def reset_sequence(self, connection: Connection, table: sa.Table) -> None:
+    def reset_id_sequence(self, connection: Connection, table: sa.Table) -> None:
         """Make a table's id sequence continue after the rows copied into it."""
 
     def close(self) -> None: ...
@@ -74,7 +81,7 @@ class Database:
         self.engine: DatabaseEngine = SqliteEngine(target) if isinstance(target, Path) else target
         try:
             if not self.is_migrated():
-                with self.engine.exclusive(), self.engine.transaction("open") as connection:
+                with self.engine.hold_leader_lock(), self.engine.transaction("open") as connection:
                     _migrate(connection)
         except StoreError:
             self.close()  # also removes SQLite's -wal and -shm files
@@ -85,7 +92,9 @@ class Database:
         with self.engine.transaction("open") as connection:
             revision = _schema(connection)
         if revision > SCHEMA_REVISION:
-            raise files.newer_format_error(self.engine.name, revision, SCHEMA_REVISION, "edge-hub")
+            raise files.newer_state_format_error(
+                self.engine.name, revision, SCHEMA_REVISION, "edge-hub"
+            )
         return revision == SCHEMA_REVISION
 
     def close(self) -> None:
@@ -94,20 +103,20 @@ class Database:
     def copy_from(self, other: "Database", meta: Mapping[str, str]) -> None:
         """Atomically replace all data with a copy of database ``other``, plus ``meta`` entries."""
         with self.engine.transaction("write") as connection:
-            for table in METADATA.sorted_tables:
+            for table in SQLALCHEMY_METADATA.sorted_tables:
                 connection.execute(sa.delete(table))
             with closing(other.dump_rows()) as batches:
                 for table, rows in batches:
                     connection.execute(sa.insert(table), [*map(_without_nul, rows)])
-            for table in (DOCUMENTS, EVENTS):
-                self.engine.reset_sequence(connection, table)
-            _upsert(connection, META_VALUES, _meta_rows(meta))
+            for table in (SIGNED_DOCUMENTS, EVENTS):
+                self.engine.reset_id_sequence(connection, table)
+            _upsert(connection, METADATA_TABLE, _meta_rows(meta))
 
     def dump_rows(self) -> Generator[tuple[sa.Table, list[dict[str, Any]]], None, None]:
         """Yield all rows of one snapshot, in batches."""
         with self.engine.transaction("read") as connection:
             self.engine.begin_snapshot(connection)
-            for table in METADATA.sorted_tables:
+            for table in SQLALCHEMY_METADATA.sorted_tables:
                 result = connection.execute(sa.select(table)).mappings()
                 for rows in result.partitions(ROWS_PER_BATCH):
                     yield table, [dict(row) for row in rows]
@@ -121,24 +130,24 @@ class Database:
 
     def documents(self) -> tuple[DocumentRow, ...]:
         """Return all stored documents, in the order they were accepted."""
-        query = sa.select(DOCUMENTS).order_by(DOCUMENTS.c.id)
+        query = sa.select(SIGNED_DOCUMENTS).order_by(SIGNED_DOCUMENTS.c.id)
         return tuple(_document_row(row) for row in self._read(query))
 
-    def reports(self) -> tuple[ReportRow, ...]:
+    def read_device_reports(self) -> tuple[DeviceReportRow, ...]:
         """Return the latest status report of each device."""
         query = sa.select(DEVICE_REPORTS).order_by(DEVICE_REPORTS.c.device)
         return tuple(_report_row(row) for row in self._read(query))
 
-    def documents_after(self, number: int) -> dict[int, DocumentRow]:
+    def documents_after_row_id(self, number: int) -> dict[int, DocumentRow]:
         """Return the signed documents stored after row id ``number``, keyed by row id.
 
         Row ids are monotonic only in PostgreSQL; SQLite reuses the id of a deleted row.
         """
-        query = sa.select(DOCUMENTS).where(DOCUMENTS.c.id > number)
-        rows = self._read(query.order_by(DOCUMENTS.c.id))
+        query = sa.select(SIGNED_DOCUMENTS).where(SIGNED_DOCUMENTS.c.id > number)
+        rows = self._read(query.order_by(SIGNED_DOCUMENTS.c.id))
         return {row["id"]: _document_row(row) for row in rows}
 
-    def changed_reports(self, known: Mapping[str, float]) -> tuple[ReportRow, ...]:
+    def changed_device_reports(self, known: Mapping[str, float]) -> tuple[DeviceReportRow, ...]:
         """Return the device status reports whose timestamp differs from the one in ``known``.
 
         The new timestamp may be earlier, because the clocks of two leader hubs may disagree.
@@ -166,7 +175,7 @@ class Database:
         records = {row["deployment"]: _rollout_record(row) for row in rows}
         return {name: record for name, record in records.items() if record}
 
-    def evidence(self) -> dict[str, RolloutHealthReports]:
+    def read_rollout_health_reports(self) -> dict[str, RolloutHealthReports]:
         """Return the health reports stored for rollouts; corrupt entries are later rebuilt."""
         rows = self._read(sa.select(tables.ROLLOUT_HEALTH_REPORTS))
         decoded = {row["deployment"]: _evidence(row) for row in rows}
@@ -187,7 +196,7 @@ class Database:
             connection.execute(sa.delete(CERTIFICATES).where(is_expired))
 
     def events(
-        self, after: int | None, limit: int, sought: EventFilter = NO_FILTER
+        self, after: int | None, limit: int, sought: EventFilter = NO_EVENT_FILTER
     ) -> tuple[Event, ...]:
         """Return the events after an id, oldest first; None returns the latest."""
         query = sa.select(EVENTS).where(EVENTS.c.id > (after or 0), *_event_filters(sought))
@@ -197,7 +206,7 @@ class Database:
 
     def meta(self) -> dict[str, str]:
         """Return the meta table: the hub's own key-value data."""
-        return {row["key"]: row["value"] for row in self._read(sa.select(META_VALUES))}
+        return {row["key"]: row["value"] for row in self._read(sa.select(METADATA_TABLE))}
 
     def _read(self, query: sa.Select[Any]) -> list[dict[str, Any]]:
         with self.engine.transaction("read") as connection:
@@ -256,7 +265,7 @@ def _write_documents(connection: Connection, documents: Sequence[DocumentRow]) -
         }
         for each in documents
     ]
-    connection.execute(sa.insert(DOCUMENTS), rows)
+    connection.execute(sa.insert(SIGNED_DOCUMENTS), rows)
 
 
 def _delete_old_versions(connection: Connection, documents: Sequence[DocumentRow]) -> None:
@@ -267,11 +276,11 @@ def _delete_old_versions(connection: Connection, documents: Sequence[DocumentRow
     ]
     if not parameters:
         return
-    is_old = DOCUMENTS.c.version <= sa.bindparam("up_to")
-    is_pinned = DOCUMENTS.c.version == sa.bindparam("spared")
-    of_stream = DOCUMENTS.c.stream == sa.bindparam("of")
+    is_old = SIGNED_DOCUMENTS.c.version <= sa.bindparam("up_to")
+    is_pinned = SIGNED_DOCUMENTS.c.version == sa.bindparam("spared")
+    of_stream = SIGNED_DOCUMENTS.c.stream == sa.bindparam("of")
     is_obsolete = of_stream & is_old & ~is_pinned
-    connection.execute(sa.delete(DOCUMENTS).where(is_obsolete), parameters)
+    connection.execute(sa.delete(SIGNED_DOCUMENTS).where(is_obsolete), parameters)
 
 
 def _newest_obsolete(document: DocumentRow) -> int:
@@ -311,7 +320,7 @@ def _write_records(connection: Connection, batch: WriteBatch) -> None:
     _upsert(connection, tables.REPLICA_PLACEMENTS, owners)
     _upsert(connection, CERTIFICATES, issued)
     _upsert(connection, DEVICE_REPORTS, reports)
-    _upsert(connection, META_VALUES, _meta_rows(batch.meta))
+    _upsert(connection, METADATA_TABLE, _meta_rows(batch.meta))
     _upsert(connection, tables.ROLLOUTS, rollouts)
     _upsert(connection, tables.ROLLOUT_HEALTH_REPORTS, evidence)
 
@@ -329,7 +338,11 @@ def _evidence(row: Mapping[str, Any]) -> RolloutHealthReports | None:
         evidence = msgspec.json.decode(row["proofs"], type=RolloutHealthReports)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    return evidence if all(each.report.is_intact for each in evidence.proofs) else None
+    return (
+        evidence
+        if all(each.report.matches_digest for each in evidence.all_health_reports)
+        else None
+    )
 
 
 def _meta_rows(meta: Mapping[str, str]) -> list[dict[str, object]]:
@@ -367,5 +380,5 @@ def _document_row(row: Mapping[str, Any]) -> DocumentRow:
     )
 
 
-def _report_row(row: Mapping[str, Any]) -> ReportRow:
-    return ReportRow(**{**row, "instances": tuple(row["instances"].split())})
+def _report_row(row: Mapping[str, Any]) -> DeviceReportRow:
+    return DeviceReportRow(**{**row, "instances": tuple(row["instances"].split())})

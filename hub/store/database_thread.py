@@ -11,11 +11,11 @@ from typing import Self, TypeVar
 
 from edge.api.hub import Event
 from edge.events.query import EventFilter
-from hub.store.database import NO_FILTER, Database
+from hub.store.database import NO_EVENT_FILTER, Database
 from hub.store.records import WriteBatch
 from hub.store.state import DatabaseSnapshot
 
-Result = TypeVar("Result")
+ResultT = TypeVar("ResultT")
 
 
 class DatabaseThread:
@@ -46,7 +46,7 @@ class DatabaseThread:
         return await self._run(self._store.meta)
 
     async def events(
-        self, after: int | None, limit: int, sought: EventFilter = NO_FILTER
+        self, after: int | None, limit: int, sought: EventFilter = NO_EVENT_FILTER
     ) -> tuple[Event, ...]:
         """Return the events after an id, oldest first; None returns the latest."""
         return await self._run(lambda: self._store.events(after, limit, sought))
@@ -55,7 +55,7 @@ class DatabaseThread:
         """Delete the certificates that expired before a time."""
         await self._run(lambda: self._store.delete_expired_certificates(before))
 
-    async def _run(self, call: Callable[[], Result]) -> Result:
+    async def _run(self, call: Callable[[], ResultT]) -> ResultT:
         loop = asyncio.get_running_loop()
         return await asyncio.shield(loop.run_in_executor(self._thread, call))
 
@@ -65,9 +65,9 @@ def read_snapshot(store: Database) -> DatabaseSnapshot:
     return DatabaseSnapshot(
         meta=store.meta(),
         documents=store.documents(),
-        reports=store.reports(),
+        reports=store.read_device_reports(),
         slot_owners=store.slot_owners(),
         certificates=store.certificates(),
         rollouts=store.rollouts(),
-        evidence=store.evidence(),
+        evidence=store.read_rollout_health_reports(),
     )

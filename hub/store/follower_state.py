@@ -12,7 +12,7 @@ from hub.store.database import Database
 from hub.store.state import TRUST_ANCHOR_META_KEY, DatabaseSnapshot, HubState
 
 
-class FollowerState:
+class FollowerStateLoader:
     """Loads the hub's state from a database incrementally; all methods block."""
 
     def __init__(self, store: Database, hub: str) -> None:
@@ -34,14 +34,14 @@ class FollowerState:
             slot_owners=self._store.slot_owners(),
             certificates=self._store.certificates(),
             rollouts=self._store.rollouts(),
-            evidence=self._store.evidence(),
+            evidence=self._store.read_rollout_health_reports(),
         )
         return state.update_state_from_snapshot(self._state, changes)
 
     def _read_changes(self) -> DatabaseSnapshot:
         # Read in this order, so that everything needed for verification is read too.
-        reports = self._store.changed_reports(self._reports)
-        documents = self._store.documents_after(self._document)
+        reports = self._store.changed_device_reports(self._reports)
+        documents = self._store.documents_after_row_id(self._document)
         meta = self._store.meta()
         if meta.get(TRUST_ANCHOR_META_KEY, "") != self._state.ledger.anchor:  # adopted meanwhile
             self._state = state.load_state(self._state.hub, DatabaseSnapshot(meta=meta))

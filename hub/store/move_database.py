@@ -28,7 +28,7 @@ from hub.store.database import Database
 from hub.store.records import WriteBatch
 
 
-def move_data(config: Settings, target: str, key: str) -> str:
+def move_to_new_database(config: Settings, target: str, key: str) -> str:
     """Move to a PostgreSQL URL, or "" for SQLite; return the old database's name.
 
     ``key`` is the hub's public key. Raises `StoreError` if data would be lost.
@@ -39,13 +39,15 @@ def move_data(config: Settings, target: str, key: str) -> str:
         raise StoreError(f"cannot find {config.state / SQLITE_FILE}: restore a backup")
     with (
         closing(connect.open_database(config)) as old,
-        old.engine.exclusive(),
+        old.engine.hold_leader_lock(),
         closing(connect.open_database(replace(config, database=target))) as new,
         _lock_target(new, old, path),
     ):
         if config.database:
-            connect.check_owner(old.engine.name, old.meta() | {DB_STATUS_META_KEY: DB_IN_USE}, key)
-        connect.check_replaceable(new.engine.name, new.meta(), key)
+            connect.check_database_belongs_to_hub(
+                old.engine.name, old.meta() | {DB_STATUS_META_KEY: DB_IN_USE}, key
+            )
+        connect.check_safe_to_overwrite(new.engine.name, new.meta(), key)
         new.copy_from(old, {OWNER_META_KEY: key, DB_STATUS_META_KEY: DB_UNUSED_COPY})
         old.commit(WriteBatch(meta={OWNER_META_KEY: key, DB_STATUS_META_KEY: DB_MOVED_AWAY}))
         files.write(path, text)
@@ -58,7 +60,7 @@ def _lock_target(new: Database, old: Database, path: Path) -> Iterator[None]:
     """Lock the target database, unless it is the source database, which is locked already."""
     with ExitStack() as stack:
         try:
-            stack.enter_context(new.engine.exclusive())
+            stack.enter_context(new.engine.hold_leader_lock())
         except StoreAway as error:
             if new.engine.name != old.engine.name:
                 raise

@@ -31,7 +31,7 @@ class DocumentRow:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ReportRow:
+class DeviceReportRow:
     """A device's latest status report as stored, with fields kept from its earlier reports."""
 
     device: str
@@ -49,7 +49,7 @@ class WriteBatch:
     documents: tuple[DocumentRow, ...] = ()
     slot_owners: Mapping[Slot, ReplicaOwner] = field(default_factory=dict)
     certificates: tuple[IssuedCertificate, ...] = ()
-    reports: tuple[ReportRow, ...] = ()
+    reports: tuple[DeviceReportRow, ...] = ()
     events: tuple[Event, ...] = ()
     """Their ``id`` is 0 until they are stored."""
     meta: Mapping[str, str] = field(default_factory=dict)
@@ -63,7 +63,7 @@ class WriteBatch:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class HubSession:
+class HubDatabaseSession:
     """A hub's connection to a shared database; times use the server's clock."""
 
     pid: int

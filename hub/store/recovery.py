@@ -24,7 +24,7 @@ from edge.documents import Assignment, Report, kinds
 from edge.model import Held
 from edge.mqtt.messages import Question
 from edge.names import NodeName, Slot
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from hub.fleet.document_cache import DocumentCache
 from hub.placement.assignments import ReplicaOwner
 from hub.store.unknown_devices import UnknownDevices
@@ -36,16 +36,16 @@ RECOVERY_SETTLE_SECONDS = 10.0
 
 Devices reconnect one by one, and each may hold something that the others did not.
 """
-IGNORE_DEVICE_SECONDS = 3600.0
+UNRESPONSIVE_DEVICE_BACKOFF = 3600.0
 """Seconds in which a device that returned nothing cannot pause the hub again."""
 DEVICES_ASKED_PER_DOCUMENT = 3
 """Devices asked for the same stream, in case one does not answer."""
 DOCUMENTS_PER_REQUEST_MAX = 256
 """Streams per request; the next ones are requested once these have arrived."""
-MAX_REQUESTS = 20_000
+MAX_DOCUMENT_REQUESTS = 20_000
 
 
-class DocumentRequest(Struct, frozen=True, kw_only=True):
+class LostDocumentRequest(Struct, frozen=True, kw_only=True):
     """A restored hub's request for a document that it lost: the devices asked, and the deadline."""
 
     held: Held
@@ -53,7 +53,7 @@ class DocumentRequest(Struct, frozen=True, kw_only=True):
     until: float
 
 
-class ExpiredRequests(Struct, frozen=True, kw_only=True):
+class ExpiredDocumentRequests(Struct, frozen=True, kw_only=True):
     """The outcome of a restored hub's requests to devices for lost documents that timed out."""
 
     streams: tuple[str, ...] = ()
@@ -62,10 +62,10 @@ class ExpiredRequests(Struct, frozen=True, kw_only=True):
     """Devices that were online but returned nothing."""
 
 
-class RecoveryTracker(Struct, kw_only=True):
+class LostDocumentTracker(Struct, kw_only=True):
     """Tracks a restored hub's requests to devices for lost documents; signing pauses meanwhile."""
 
-    requests: dict[str, DocumentRequest] = field(default_factory=dict)
+    requests: dict[str, LostDocumentRequest] = field(default_factory=dict)
     """By stream."""
     refused: dict[str, Held] = field(default_factory=dict)
     """Stream → the returned document that failed verification."""
@@ -80,12 +80,12 @@ class RecoveryTracker(Struct, kw_only=True):
     """Device with a restored disk → the boot counter that it must continue after."""
 
     @property
-    def is_active(self) -> bool:
+    def is_recovering(self) -> bool:
         """Return whether the hub is still recovering lost documents, or has only just finished."""
         return bool(self.requests or self.unknown_devices.waiting or self.quiet_at)
 
     @property
-    def asked_devices(self) -> tuple[str, ...]:
+    def queried_device_ids(self) -> tuple[str, ...]:
         """Return the IDs of the devices that the hub is asking for lost documents."""
         ids = {device for each in self.requests.values() for device in each.devices}
         return tuple(sorted(ids))
@@ -96,15 +96,15 @@ class RecoveryTracker(Struct, kw_only=True):
         streams = kinds.in_verification_order(self.requests)
         streams += [f"the identity of {node}" for node in sorted(self.unknown_devices.waiting)]
         if not streams:
-            return "lost documents that more devices may hold" if self.is_active else ""
-        return join_some(streams)
+            return "lost documents that more devices may hold" if self.is_recovering else ""
+        return join_truncated(streams)
 
-    def requested_streams(self, device: str) -> tuple[str, ...]:
+    def requested_document_names(self, device: str) -> tuple[str, ...]:
         """Return the names of the lost documents requested from a device, in verification order."""
         streams = (s for s, each in self.requests.items() if device in each.devices)
         return tuple(kinds.in_verification_order(streams)[:DOCUMENTS_PER_REQUEST_MAX])
 
-    def check_report(self, cache: DocumentCache, report: Report, now: float) -> bool:
+    def request_missing_documents(self, cache: DocumentCache, report: Report, now: float) -> bool:
         """Request documents that a device reports having and the hub lacks; return whether any."""
         if now < self.distrusted.get(report.device, 0.0):
             return False
@@ -114,7 +114,7 @@ class RecoveryTracker(Struct, kw_only=True):
             self.quiet_at = now + RECOVERY_SETTLE_SECONDS
         return bool(lost)
 
-    def record_returned(
+    def record_returned_documents(
         self, cache: DocumentCache, device: str, versions: Mapping[str, int]
     ) -> None:
         """Record the document versions that a device sent back; any still missing was rejected."""
@@ -135,7 +135,9 @@ class RecoveryTracker(Struct, kw_only=True):
             if device in request.devices:
                 self.requests[stream] = replace(request, until=now + REQUEST_TIMEOUT)
 
-    def expire(self, cache: DocumentCache, online: Iterable[str], now: float) -> ExpiredRequests:
+    def expire_requests(
+        self, cache: DocumentCache, online: Iterable[str], now: float
+    ) -> ExpiredDocumentRequests:
         """Drop fulfilled and timed-out requests for lost documents.
 
         Devices in ``online`` that did not answer are ignored for a while. An offline device could
@@ -147,19 +149,19 @@ class RecoveryTracker(Struct, kw_only=True):
         expired = {s: each for s, each in self.requests.items() if now >= each.until}
         devices = {device for each in expired.values() for device in each.devices}
         distrusted = sorted(devices & set(online))
-        self.distrusted.update(dict.fromkeys(distrusted, now + IGNORE_DEVICE_SECONDS))
+        self.distrusted.update(dict.fromkeys(distrusted, now + UNRESPONSIVE_DEVICE_BACKOFF))
         for stream in expired:
             del self.requests[stream]
-        return ExpiredRequests(
+        return ExpiredDocumentRequests(
             streams=tuple(kinds.in_verification_order(expired)), distrusted=tuple(distrusted)
         )
 
     def _request(self, held: Held, device: str, now: float) -> None:
         request = self.requests.get(held.stream)
         if request is None or held.version > request.held.version:
-            if request is None and len(self.requests) >= MAX_REQUESTS:
+            if request is None and len(self.requests) >= MAX_DOCUMENT_REQUESTS:
                 return
-            new = DocumentRequest(held=held, devices=(device,), until=now + REQUEST_TIMEOUT)
+            new = LostDocumentRequest(held=held, devices=(device,), until=now + REQUEST_TIMEOUT)
             self.requests[held.stream] = new
         elif held == request.held and len(request.devices) < DEVICES_ASKED_PER_DOCUMENT:
             devices = tuple(sorted({*request.devices, device}))
@@ -191,7 +193,7 @@ def encode_document_request(streams: tuple[str, ...], behind: int = 0) -> bytes:
     return msgspec.json.encode(Question(streams=streams, behind=behind))
 
 
-def recovered_replica_owners(
+def recovered_replica_placements(
     assignments: Iterable[Assignment], current: Mapping[Slot, ReplicaOwner]
 ) -> dict[Slot, ReplicaOwner]:
     """Return new or changed replica-to-device mappings from assignments recovered from devices."""

@@ -18,9 +18,9 @@ from edge.placement import Placement
 from edge.placement.left_behind import LeftBehindVolume
 from edge.trust import Accepted, Known, Ledger, Refused, judge
 from edge.trust.versions import VERSION_JUMP_MAX
-from hub.autoscaling.autoscaler import ScaleStatuses
+from hub.autoscaling.autoscaler import AutoscalerStatusByWorkload
 from hub.fleet import devices, neighbours
-from hub.fleet.devices import DeviceSignals, DeviceStatus, Presence, ReceivedReport
+from hub.fleet.devices import DeviceLivenessData, DeviceOnlineState, DeviceStatus, ReceivedReport
 from hub.fleet.document_cache import DocumentCache, failover_plan_dependencies
 from hub.fleet.neighbours import Connectivity, ForwardedHeartbeat
 from hub.keys import enrolment, viewers
@@ -28,13 +28,13 @@ from hub.keys.enrolment import IssuedCertificate
 from hub.keys.viewers import ReadOnlyCertificates
 from hub.placement.assignments import ReplicaOwner
 from hub.placement.gateways import RelayAddress
-from hub.placement.moves import PlacementTargets
+from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import manager
-from hub.rollouts.health_reports import HealthReportSources, RolloutHealthReports
+from hub.rollouts.health_reports import HealthReportSelectionInput, RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord, RolloutState
 from hub.rollouts.units import RolloutSpec
-from hub.store.records import DocumentRow, ReportRow
-from hub.store.recovery import RecoveryTracker
+from hub.store.records import DeviceReportRow, DocumentRow
+from hub.store.recovery import LostDocumentTracker
 
 FLEET_NAME_META_KEY, TRUST_ANCHOR_META_KEY = "fleet", "anchor"
 """Keys in the meta table, set when an operator adopts the hub."""
@@ -86,10 +86,10 @@ class HubState(Struct, kw_only=True):
     lost. Devices may have refused the documents signed in them."""
     cache: DocumentCache = field(default_factory=DocumentCache)
     reports: dict[str, ReceivedReport] = field(default_factory=dict)
-    presence: dict[str, Presence] = field(default_factory=dict)
+    presence: dict[str, DeviceOnlineState] = field(default_factory=dict)
     broker_since: float = 0.0
     subscribed_since: float = 0.0
-    """This and ``broker_since`` are as in `hub.fleet.devices.DeviceSignals`."""
+    """This and ``broker_since`` are as in `hub.fleet.devices.DeviceLivenessData`."""
     instances: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """Device id → the daemon instances (starts) that have reported."""
     assignments: dict[str, Assignment] = field(default_factory=dict)
@@ -106,7 +106,7 @@ class HubState(Struct, kw_only=True):
     """The address of the UDP relay between sites; None if it is off."""
     active_relay_ports: frozenset[int] = frozenset()
     """The relay ports on which both sites are active."""
-    recovery: RecoveryTracker = field(default_factory=RecoveryTracker)
+    recovery: LostDocumentTracker = field(default_factory=LostDocumentTracker)
     """The requests for documents that were lost by restoring an old backup."""
     placed: dict[str, Deployment] = field(default_factory=dict)
     """The deployments as of the last scheduling decision."""
@@ -124,7 +124,7 @@ class HubState(Struct, kw_only=True):
     """Deployment → the state of its rollout after the last decision."""
     evidence: dict[str, RolloutHealthReports] = field(default_factory=dict)
     """Deployment → the health reports that its rollout forwards to devices."""
-    scales: ScaleStatuses = field(default_factory=dict)
+    scales: AutoscalerStatusByWorkload = field(default_factory=dict)
     """The autoscaled workloads, with their load."""
     next_decision_at: float | None = None
     """When to decide again even if nothing happens."""
@@ -139,7 +139,7 @@ class HubState(Struct, kw_only=True):
     """Streams whose latest stored document failed verification on loading."""
 
     @property
-    def is_adopted(self) -> bool:
+    def is_trusted_by_fleet(self) -> bool:
         """Return whether the fleet's signed list of trusted keys includes this hub's key."""
         trust = self.ledger.trust
         return trust is not None and any(each.key == self.hub for each in trust.hubs)
@@ -152,16 +152,16 @@ class HubState(Struct, kw_only=True):
         return manager.rollout_specs(deployments, history, controls, self.aborted)
 
     @property
-    def targets(self) -> PlacementTargets:
+    def targets(self) -> DeploymentsToSchedule:
         """Return the deployment revisions that the scheduler should place on devices."""
-        return manager.placement_targets(
+        return manager.deployments_to_schedule(
             self.ledger.deployments, self.rollout_specs, self.rollout_records
         )
 
     @property
-    def evidence_sources(self) -> HealthReportSources:
+    def rollout_health_sources(self) -> HealthReportSelectionInput:
         """Return the data from which the health reports that advance a rollout are picked."""
-        return HealthReportSources(
+        return HealthReportSelectionInput(
             ledger=self.ledger,
             cache=self.cache,
             rollouts=self.rollout_states,
@@ -170,9 +170,9 @@ class HubState(Struct, kw_only=True):
         )
 
     @property
-    def signals(self) -> DeviceSignals:
+    def device_liveness_data(self) -> DeviceLivenessData:
         """Return the liveness data from which device status is derived."""
-        return DeviceSignals(
+        return DeviceLivenessData(
             reports=self.reports,
             presence=self.presence,
             broker_since=self.broker_since,
@@ -181,7 +181,7 @@ class HubState(Struct, kw_only=True):
 
     def view(self, now: float) -> FleetView:
         """Return a snapshot of the fleet as of ``now``."""
-        statuses = devices.device_statuses(self.ledger, self.signals, now)
+        statuses = devices.device_statuses(self.ledger, self.device_liveness_data, now)
         return FleetView(
             ledger=self.ledger,
             cache=self.cache,
@@ -190,14 +190,14 @@ class HubState(Struct, kw_only=True):
             placement=self.placement,
             sealed=devices.secret_names_by_device(self.ledger),
             alarms=self.alarms,
-            connectivity=neighbours.connectivity(statuses, self.heartbeats, now),
+            connectivity=neighbours.connectivity_by_device(statuses, self.heartbeats, now),
             issued=self._without_revoked_viewers(),
-            scales={name: each.describe(now) for name, each in self.scales.items()},
+            scales={name: each.format_scale_summary(now) for name, each in self.scales.items()},
             former_slots=self.former_slots,
             left_behind=self.left_behind,
         )
 
-    def revoked_viewers(self, now: float) -> list[IssuedCertificate]:
+    def revoked_read_only_certs(self, now: float) -> list[IssuedCertificate]:
         """Return the read-only MQTT certificates that are revoked and have not expired."""
         return [
             each
@@ -208,33 +208,33 @@ class HubState(Struct, kw_only=True):
     def revoked_serials(self, now: float) -> frozenset[int]:
         """Return the serials of revoked device and read-only MQTT certificates, for the CRL."""
         of_devices = enrolment.revoked_serials(self.issued, self.ledger, now)
-        return of_devices | {each.serial for each in self.revoked_viewers(now)}
+        return of_devices | {each.serial for each in self.revoked_read_only_certs(now)}
 
     def add_document(self, accepted: Accepted) -> None:
         """Add a signed document that passed verification to the hub's state."""
         self.ledger.record(accepted)
-        self.viewers.record(accepted)
+        self.viewers.record_requester(accepted)
         self._index(accepted.document, accepted.digest, accepted.envelope)
 
-    def add_own_document(self, document: Document, digest: str, envelope: bytes) -> None:
+    def add_hub_signed_document(self, document: Document, digest: str, envelope: bytes) -> None:
         """Add a document that the hub has just signed."""
         self.ledger.record(Known(document=document, digest=digest, envelope=envelope))
         self._index(document, digest, envelope)
 
-    def add_report(self, report: Report, at: float, facts: model.Facts | None) -> None:
+    def add_device_report(self, report: Report, at: float, facts: model.Facts | None) -> None:
         """Store a device's latest status report; keep its earlier system information if omitted."""
         before = self.reports.get(report.device)
         latest_facts = facts or report.facts or (before.facts if before else None)
-        self.reports[report.device] = devices.record_report(report, at, latest_facts, before)
+        self.reports[report.device] = devices.to_received_report(report, at, latest_facts, before)
         instances = self.instances.get(report.device, ())
-        self.instances[report.device] = enrolment.add_daemon_instance(instances, report.instance)
+        self.instances[report.device] = enrolment.record_daemon_start(instances, report.instance)
 
-    def report_row(self, device: str) -> ReportRow | None:
+    def device_report_row(self, device: str) -> DeviceReportRow | None:
         """Return the database row for a device's latest report."""
         latest, cached = self.reports.get(device), self.cache.get(f"report/{device}")
         if latest is None or cached is None:
             return None
-        return ReportRow(
+        return DeviceReportRow(
             device=device,
             envelope=cached.envelope,
             facts=msgspec.json.encode(latest.facts) if latest.facts else b"",
@@ -280,7 +280,7 @@ class DatabaseSnapshot(Struct, frozen=True, kw_only=True):
 
     meta: Mapping[str, str]
     documents: Iterable[DocumentRow] = ()
-    reports: Iterable[ReportRow] = ()
+    reports: Iterable[DeviceReportRow] = ()
     slot_owners: Mapping[Slot, ReplicaOwner] = field(default_factory=dict)
     certificates: Iterable[IssuedCertificate] = ()
     rollouts: Mapping[str, RolloutRecord] = field(default_factory=dict)
@@ -337,12 +337,12 @@ def _replay(state: HubState, stored: DocumentRow) -> None:
                 state.seq_floors[stored.stream] = stored.counter[-1]
 
 
-def _replay_report(state: HubState, row: ReportRow) -> None:
+def _replay_report(state: HubState, row: DeviceReportRow) -> None:
     verdict = judge(row.envelope, state.ledger, None)
     if isinstance(verdict, Accepted) and isinstance(verdict.document, Report):
         state.instances[row.device] = row.instances
         state.add_document(verdict)
-        state.add_report(verdict.document, row.at, _facts(row.facts))
+        state.add_device_report(verdict.document, row.at, _facts(row.facts))
 
 
 def _facts(content: bytes) -> model.Facts | None:

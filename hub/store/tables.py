@@ -2,11 +2,11 @@
 
 import sqlalchemy as sa
 
-METADATA = sa.MetaData()
+SQLALCHEMY_METADATA = sa.MetaData()
 ROW_ID_TYPE = sa.BigInteger().with_variant(sa.Integer(), "sqlite")
-DOCUMENTS = sa.Table(
+SIGNED_DOCUMENTS = sa.Table(
     "documents",
-    METADATA,
+    SQLALCHEMY_METADATA,
     sa.Column("id", ROW_ID_TYPE, primary_key=True),
     sa.Column("kind", sa.Text),
     sa.Column("stream", sa.Text),
@@ -18,7 +18,7 @@ DOCUMENTS = sa.Table(
 )
 DEVICE_REPORTS = sa.Table(
     "reports",
-    METADATA,
+    SQLALCHEMY_METADATA,
     sa.Column("device", sa.Text, primary_key=True),
     sa.Column("envelope", sa.LargeBinary),
     sa.Column("facts", sa.LargeBinary),
@@ -27,14 +27,14 @@ DEVICE_REPORTS = sa.Table(
 )
 REPLICA_PLACEMENTS = sa.Table(
     "placements",
-    METADATA,
+    SQLALCHEMY_METADATA,
     sa.Column("slot", sa.Text, primary_key=True),
     sa.Column("node", sa.Text),
     sa.Column("term", sa.BigInteger),
 )
 CERTIFICATES = sa.Table(
     "certificates",
-    METADATA,
+    SQLALCHEMY_METADATA,
     sa.Column("serial", sa.Text, primary_key=True),
     sa.Column("subject", sa.Text),
     sa.Column("key", sa.Text),
@@ -44,21 +44,21 @@ CERTIFICATES = sa.Table(
 )
 ROLLOUTS = sa.Table(
     "rollouts",
-    METADATA,
+    SQLALCHEMY_METADATA,
     sa.Column("deployment", sa.Text, primary_key=True),
     sa.Column("version", sa.BigInteger),
     sa.Column("memory", sa.LargeBinary),
 )
 ROLLOUT_HEALTH_REPORTS = sa.Table(
     "evidence",
-    METADATA,
+    SQLALCHEMY_METADATA,
     sa.Column("deployment", sa.Text, primary_key=True),
     sa.Column("version", sa.BigInteger),
     sa.Column("proofs", sa.LargeBinary),
 )
 EVENTS = sa.Table(
     "events",
-    METADATA,
+    SQLALCHEMY_METADATA,
     sa.Column("id", ROW_ID_TYPE, primary_key=True),
     sa.Column("at", sa.Double),
     sa.Column("kind", sa.Text),
@@ -83,6 +83,9 @@ EVENTS = sa.Table(
     sa.Column("code", sa.BigInteger),
     sa.Column("took", sa.Double),
 )
-META_VALUES = sa.Table(
-    "meta", METADATA, sa.Column("key", sa.Text, primary_key=True), sa.Column("value", sa.Text)
+METADATA_TABLE = sa.Table(
+    "meta",
+    SQLALCHEMY_METADATA,
+    sa.Column("key", sa.Text, primary_key=True),
+    sa.Column("value", sa.Text),
 )

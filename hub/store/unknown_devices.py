@@ -36,7 +36,9 @@ class UnknownDevices:
     distrusted: dict[str, float] = field(default_factory=dict)
     """Name → until when it is not asked again."""
 
-    def request_identity(self, node: str, message: MqttMessage, until: float, now: float) -> bool:
+    def request_enrolment_records(
+        self, node: str, message: MqttMessage, until: float, now: float
+    ) -> bool:
         """Ask an unknown device for its enrolment records; return whether a request was made."""
         is_full = node not in self.waiting and len(self.waiting) >= MAX_UNKNOWN_DEVICES
         if now < self.distrusted.get(node, 0.0) or is_full:
@@ -53,26 +55,28 @@ class UnknownDevices:
         )
         return True
 
-    def requested_streams(self, node: str) -> tuple[str, ...]:
+    def requested_document_names(self, node: str) -> tuple[str, ...]:
         """Return the names of the enrolment documents that the hub requested from a device."""
         device = self.waiting.get(node)
         return device.streams if device else ()
 
-    def was_asked(self, node: str) -> bool:
+    def was_sent_document_request(self, node: str) -> bool:
         """Return whether the broker may still hold this hub's document request to a device."""
         return node in self.waiting or node in self.distrusted
 
-    def mark_answered(self, node: str, distrust_until: float, *, is_known: bool) -> UnknownDevice:
+    def mark_records_received(
+        self, node: str, distrust_until: float, *, is_known: bool
+    ) -> UnknownDevice:
         """Note that a device sent its enrolment records; if still unknown, ignore it a while."""
         if not is_known:
             self.distrusted[node] = distrust_until
         return self.waiting.pop(node)
 
-    def expire(self, distrust_until: float, now: float) -> tuple[str, ...]:
+    def expire_unanswered_requests(self, distrust_until: float, now: float) -> tuple[str, ...]:
         """Temporarily ignore devices that sent no enrolment records in time; return their names."""
         expired = sorted(n for n, each in self.waiting.items() if now >= each.until)
         for node in expired:
-            self.mark_answered(node, distrust_until, is_known=False)
+            self.mark_records_received(node, distrust_until, is_known=False)
         return tuple(expired)
 
 

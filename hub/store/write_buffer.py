@@ -11,11 +11,11 @@ from typing import Unpack
 from msgspec import Struct, field
 
 from edge.api.hub import Event
-from edge.events.details import EventFields, fields_from_subject
+from edge.events.details import EventFields, parse_event_subject
 from edge.rate_limit import RateLimit
 from edge.trust import Refused
 from hub.fleet.rate_limits import RateLimiter
-from hub.store.records import ReportRow, WriteBatch
+from hub.store.records import DeviceReportRow, WriteBatch
 
 BUFFERED_EVENTS_MAX = 2_000
 """Events buffered until the next flush; beyond this, the oldest are dropped."""
@@ -28,7 +28,7 @@ class WriteBuffer(Struct, kw_only=True):
 
     counters: Counter[str] = field(default_factory=Counter)
     """Counts of refusals, by ``<kind>: <reason>``."""
-    reports: dict[str, ReportRow] = field(default_factory=dict)
+    reports: dict[str, DeviceReportRow] = field(default_factory=dict)
     """Device id → its newest report."""
     events: deque[Event] = field(default_factory=lambda: deque(maxlen=BUFFERED_EVENTS_MAX))
     refusals: RateLimiter = field(
@@ -38,11 +38,11 @@ class WriteBuffer(Struct, kw_only=True):
     def add_event(
         self, kind: str, subject: str, text: str, now: float, **parts: Unpack[EventFields]
     ) -> None:
-        all_parts: EventFields = {**fields_from_subject(subject), **parts}
+        all_parts: EventFields = {**parse_event_subject(subject), **parts}
         event = Event(at=now, happened_at=now, kind=kind, subject=subject, text=text, **all_parts)
         self.events.append(event)
 
-    def record_refusal(self, refused: Refused, now: float) -> None:
+    def record_rejected_message(self, refused: Refused, now: float) -> None:
         """Count a rejected document or message, and log an event unless rate-limited."""
         kind = refused.kind or "message"
         self.counters[f"{kind}: {refused.reason}"] += 1
@@ -54,12 +54,12 @@ class WriteBuffer(Struct, kw_only=True):
         events, self.events = self.events, deque(maxlen=BUFFERED_EVENTS_MAX)
         return WriteBatch(reports=tuple(self.reports.values()), events=tuple(events))
 
-    def mark_written(self, reports: Iterable[ReportRow]) -> None:
+    def mark_written(self, reports: Iterable[DeviceReportRow]) -> None:
         """Remove the written device reports from the buffer, unless a newer one has arrived."""
         for row in reports:
             if self.reports.get(row.device) is row:
                 del self.reports[row.device]
 
-    def requeue(self, events: Iterable[Event]) -> None:
+    def requeue_events(self, events: Iterable[Event]) -> None:
         """Requeue events that could not be written."""
         self.events = deque([*events, *self.events], maxlen=BUFFERED_EVENTS_MAX)

@@ -15,21 +15,21 @@ from edge.api.telemetry import Point
 from edge.telemetry.aggregation import SeriesSummary
 
 RESOLUTION_SECONDS = 300.0
-BLOCK_SECONDS = 3600
+METRICS_BLOCK_SECONDS = 3600
 DECOMPRESSED_MAX_BYTES = 1024 * 1024
 """Bytes of a decompressed block.
 
 A device with the most metrics allowed (`hub.telemetry.history.METRICS_PER_DEVICE_MAX`) needs a
 tenth of this.
 """
-NUMBERS_PER_POINT = 4  # at, low, last, high
+FIELDS_PER_DATA_POINT = 4  # at, low, last, high
 UncompressedBlock = dict[str, "array[float]"]
 DECODE_ERRORS = (msgspec.MsgspecError, zlib.error, struct.error, ValueError)
 
 
 def hour_index(at: float) -> int:
     """Return the index of the one-hour block of metrics that contains a Unix time."""
-    return int(at // BLOCK_SECONDS)
+    return int(at // METRICS_BLOCK_SECONDS)
 
 
 def add_point(rows: UncompressedBlock, key: str, at: float, span: SeriesSummary) -> None:
@@ -37,35 +37,35 @@ def add_point(rows: UncompressedBlock, key: str, at: float, span: SeriesSummary)
     row = rows.setdefault(key, array("d"))
     begins_at = at // RESOLUTION_SECONDS * RESOLUTION_SECONDS
     index = len(row)
-    while index and row[index - NUMBERS_PER_POINT] > begins_at:
-        index -= NUMBERS_PER_POINT
-    if index and row[index - NUMBERS_PER_POINT] == begins_at:
-        _, low, _, high = row[index - NUMBERS_PER_POINT : index]
+    while index and row[index - FIELDS_PER_DATA_POINT] > begins_at:
+        index -= FIELDS_PER_DATA_POINT
+    if index and row[index - FIELDS_PER_DATA_POINT] == begins_at:
+        _, low, _, high = row[index - FIELDS_PER_DATA_POINT : index]
         merged = (begins_at, min(low, span.low), span.last, max(high, span.high))
-        row[index - NUMBERS_PER_POINT : index] = array("d", merged)
+        row[index - FIELDS_PER_DATA_POINT : index] = array("d", merged)
     else:
         row[index:index] = array("d", (begins_at, *span))
 
 
-def points(row: "array[float]") -> Iterator[Point]:
+def iter_data_points(row: "array[float]") -> Iterator[Point]:
     """Yield the points of one metric, oldest first."""
-    for index in range(0, len(row), NUMBERS_PER_POINT):
-        at, low, last, high = row[index : index + NUMBERS_PER_POINT]
+    for index in range(0, len(row), FIELDS_PER_DATA_POINT):
+        at, low, last, high = row[index : index + FIELDS_PER_DATA_POINT]
         yield Point(at=at, low=low, last=last, high=high)
 
 
-def pack(rows: UncompressedBlock) -> bytes:
+def compress_block(rows: UncompressedBlock) -> bytes:
     """Compress one hour of a device's metrics for storage."""
     columns = {
         key: b"".join(
-            row[column::NUMBERS_PER_POINT].tobytes() for column in range(NUMBERS_PER_POINT)
+            row[column::FIELDS_PER_DATA_POINT].tobytes() for column in range(FIELDS_PER_DATA_POINT)
         )
         for key, row in rows.items()
     }
     return zlib.compress(msgspec.msgpack.encode(columns), level=1)
 
 
-def unpack(data: bytes) -> UncompressedBlock:
+def decompress_block(data: bytes) -> UncompressedBlock:
     """Decompress one hour of a device's metrics; raise `ValueError` if the data is invalid."""
     try:
         decompressor = zlib.decompressobj()
@@ -82,10 +82,10 @@ def _row(column: bytes) -> "array[float]":
     """Rebuild one metric's array of data points from its four stored columns."""
     values = array("d")
     values.frombytes(column)
-    count, odd = divmod(len(values), NUMBERS_PER_POINT)
+    count, odd = divmod(len(values), FIELDS_PER_DATA_POINT)
     if odd:
         raise ValueError("the metrics data ends in an incomplete data point")
     row = array("d", bytes(len(column)))
-    for offset in range(NUMBERS_PER_POINT):
-        row[offset::NUMBERS_PER_POINT] = values[offset * count : (offset + 1) * count]
+    for offset in range(FIELDS_PER_DATA_POINT):
+        row[offset::FIELDS_PER_DATA_POINT] = values[offset * count : (offset + 1) * count]
     return row

@@ -67,7 +67,7 @@ def traffic_and_flash_row(
     """Return a device's network traffic and flash writes over the last 24 hours at most."""
     latest = history.latest(node)
     keys = [key for key in latest if key.rpartition("/")[2] in BYTE_COUNTER_METRICS]
-    day = history.last_day(node, keys)
+    day = history.points_of_last_day(node, keys)
     costs = {key: counter_increase(points) for key, points in day.items()}
     workloads = sorted({key.rpartition("/")[0] for key in keys} - {""})
     own = [points for key, points in day.items() if "/" not in key and points]

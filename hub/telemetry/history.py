@@ -90,7 +90,7 @@ class MetricsHistory:
         device = self._devices.get(node)
         return MappingProxyType(device.latest if device else {})
 
-    def rates(self, node: str) -> dict[str, float]:
+    def network_traffic_rates(self, node: str) -> dict[str, float]:
         """Return a device's latest network traffic rates, in bytes per second."""
         device = self._devices.get(node) or _Device()
         pairs = ((key, each.speed) for key, each in device.traffic.items())
@@ -101,7 +101,7 @@ class MetricsHistory:
         device = self._devices.get(node)
         return device.at if device else 0.0
 
-    def last_day(self, node: str, keys: Iterable[str]) -> dict[str, tuple[Point, ...]]:
+    def points_of_last_day(self, node: str, keys: Iterable[str]) -> dict[str, tuple[Point, ...]]:
         """Return the last 24 hours of data points for these metrics of a device, oldest first."""
         device = self._devices.get(node) or _Device()
         hours = [rows for _, rows in sorted(_hours(device))]
@@ -111,14 +111,14 @@ class MetricsHistory:
                 point
                 for rows in hours
                 if key in rows
-                for point in block.points(rows[key])
+                for point in block.iter_data_points(rows[key])
                 if point.at > since
             )
             for key in keys
         }
 
     @property
-    def nodes(self) -> tuple[str, ...]:
+    def device_names(self) -> tuple[str, ...]:
         """Return the names of the devices that have metrics."""
         return tuple(sorted(self._devices))
 
@@ -129,19 +129,19 @@ class MetricsHistory:
             return
         first, current = block.hour_index(now - RETENTION), block.hour_index(now)
         for hour in [each for each in device.open if each != current]:
-            device.packed[hour] = block.pack(device.open.pop(hour))
+            device.packed[hour] = block.compress_block(device.open.pop(hour))
         for hour in [each for each in device.packed if each < first]:
             del device.packed[hour]
         if not device.packed and not device.open:
             del self._devices[node]
 
-    def packed_hour(self, node: str, hour: int) -> bytes:
+    def export_compressed_hour(self, node: str, hour: int) -> bytes:
         """Return one hour of a device's metrics, compressed for saving; b"" if there are none."""
         device = self._devices.get(node) or _Device()
         rows = device.open.get(hour)
-        return block.pack(rows) if rows else bytes(device.packed.get(hour, b""))
+        return block.compress_block(rows) if rows else bytes(device.packed.get(hour, b""))
 
-    def restore(self, node: str, hour: int, packed: SupportsBytes) -> None:
+    def load_saved_hour(self, node: str, hour: int, packed: SupportsBytes) -> None:
         """Load one saved hour of a device's metrics; load the newest hour last."""
         self._devices.setdefault(node, _Device()).packed[hour] = packed
 
@@ -151,12 +151,12 @@ class MetricsHistory:
         if device and hour in device.packed and hour not in self.unsaved_hours:
             device.packed[hour] = written
 
-    def rebuild_latest(self) -> None:
+    def rebuild_latest_values(self) -> None:
         """Rebuild each device's latest metric values from its most recent hour of history."""
         for device in self._devices.values():
             rows = _rows(device.packed[max(device.packed)]) if device.packed else {}
             for key, row in rows.items():
-                *_, last = block.points(row[-block.NUMBERS_PER_POINT :])
+                *_, last = block.iter_data_points(row[-block.FIELDS_PER_DATA_POINT :])
                 device.latest[sys.intern(key)] = last.last
                 device.at = max(device.at, last.at)
 
@@ -164,7 +164,7 @@ class MetricsHistory:
     def _open_hour(device: _Device, hour: int) -> UncompressedBlock:
         if hour not in device.open:
             for finished in [each for each in device.open if each < hour]:
-                device.packed[finished] = block.pack(device.open.pop(finished))
+                device.packed[finished] = block.compress_block(device.open.pop(finished))
             device.open[hour] = _rows(device.packed.pop(hour, b""))
         return device.open[hour]
 
@@ -187,6 +187,6 @@ def _hours(device: _Device) -> Iterator[tuple[int, UncompressedBlock]]:
 def _rows(packed: SupportsBytes) -> UncompressedBlock:
     """Decompress one hour of metrics; data that is corrupt on disk counts as empty."""
     try:
-        return block.unpack(data) if (data := bytes(packed)) else {}
+        return block.decompress_block(data) if (data := bytes(packed)) else {}
     except ValueError:
         return {}

@@ -21,7 +21,7 @@ from hub.telemetry.history import RETENTION, MetricsHistory
 
 TELEMETRY_FOLDER = "telemetry"
 SAVE_INTERVAL = 1800.0
-DEVICES_PER_BATCH = 20
+DEVICES_PER_SAVE_BATCH = 20
 """Devices compressed before yielding to the event loop: 2 ms."""
 FILE_MAX_BYTES = 256 * 1024 * 1024
 Clock = Callable[[], float]
@@ -57,14 +57,16 @@ async def save_periodically(
         try:
             await asyncio.sleep(SAVE_INTERVAL)
         finally:
-            await save(history, state, clock(), log)
+            await save_metrics_history(history, state, clock(), log)
 
 
-async def save(history: MetricsHistory, state: Path, now: float, log: LogFunction) -> None:
+async def save_metrics_history(
+    history: MetricsHistory, state: Path, now: float, log: LogFunction
+) -> None:
     """Write the metrics history's changed hourly files, and delete those older than a day."""
-    for count, node in enumerate(history.nodes):
+    for count, node in enumerate(history.device_names):
         history.compact(node, now)
-        if count % DEVICES_PER_BATCH == 0:
+        if count % DEVICES_PER_SAVE_BATCH == 0:
             await asyncio.sleep(0)
     first = block.hour_index(now - RETENTION)
     try:
@@ -83,10 +85,10 @@ async def _save_hour(history: MetricsHistory, hour: int, path: Path) -> None:
     history.unsaved_hours.discard(hour)
     blocks: dict[str, bytes] = {}
     try:
-        for count, node in enumerate(history.nodes):
-            if packed := history.packed_hour(node, hour):
+        for count, node in enumerate(history.device_names):
+            if packed := history.export_compressed_hour(node, hour):
                 blocks[node] = packed
-            if count % DEVICES_PER_BATCH == 0:
+            if count % DEVICES_PER_SAVE_BATCH == 0:
                 await asyncio.sleep(0)
         data = msgspec.msgpack.encode(blocks)
         await asyncio.to_thread(files.write, path, data)
@@ -97,7 +99,9 @@ async def _save_hour(history: MetricsHistory, hour: int, path: Path) -> None:
         history.evict_to_disk(node, hour, part)
 
 
-def load(history: MetricsHistory, state: Path, now: float, log: LogFunction) -> None:
+def load_metrics_history(
+    history: MetricsHistory, state: Path, now: float, log: LogFunction
+) -> None:
     """Load the saved history, skipping corrupt and expired files."""
     for hour, path in _hours(state / TELEMETRY_FOLDER):
         if block.hour_index(now - RETENTION) <= hour <= block.hour_index(now):
@@ -105,10 +109,10 @@ def load(history: MetricsHistory, state: Path, now: float, log: LogFunction) -> 
                 data = files.read(path, at_most=FILE_MAX_BYTES) or b""
                 blocks = msgspec.msgpack.decode(data, type=dict[str, bytes])
                 for node, part in _parts(path, data, blocks):
-                    history.restore(node, hour, part)
+                    history.load_saved_hour(node, hour, part)
             except (StoreError, OSError, msgspec.MsgspecError) as error:
                 log(f"charts will miss an hour of metrics: cannot read {path}: {error}")
-    history.rebuild_latest()
+    history.rebuild_latest_values()
 
 
 def _parts(

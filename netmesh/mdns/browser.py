@@ -47,7 +47,7 @@ def candidate_addresses(
     """Return the usable addresses in an mDNS response, if its TXT record is as expected."""
     if any(properties.get(key) != value for key, value in expected.items()) or not port:
         return ()
-    usable = [address for address in advertised if addresses.is_usable(address)]
+    usable = [address for address in advertised if addresses.is_usable_by_peers(address)]
     return tuple((address, port) for address in usable[:ADDRESSES_MAX])
 
 

@@ -35,7 +35,7 @@ DISCOVERY_VERSION = "1"
 SERVICE_INSTANCES_MAX = 32  # instances resolved; a hub has one, an attacker may have thousands
 ADDRESSES_MAX = 8  # of one instance
 RESULTS_MAX = 64  # addresses in all
-EXTRA_LISTEN_TIME = 1.0  # seconds to wait for more hubs after the first
+LISTEN_TIME_AFTER_FIRST_HUB = 1.0  # seconds to wait for more hubs after the first
 RESOLVE_TIMEOUT_MS = 3000  # zeroconf uses milliseconds
 ADDRESS_POLL_INTERVAL = 30.0  # seconds
 START_TIMEOUT = 10.0  # seconds for the subprocess to start on a slow board
@@ -85,7 +85,7 @@ async def find_hubs(fleet: FleetName, *, within: float) -> tuple[str, ...]:
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,
-        env={**os.environ, "PYTHONPATH": import_path()},
+        env={**os.environ, "PYTHONPATH": subprocess_pythonpath()},
     )
     try:
         async with asyncio.timeout(within + START_TIMEOUT):
@@ -116,7 +116,7 @@ async def browse(fleet: FleetName, *, within: float) -> tuple[str, ...]:
         with suppress(TimeoutError):
             async with asyncio.timeout(within):
                 await search.has_found.wait()
-                await asyncio.sleep(EXTRA_LISTEN_TIME)
+                await asyncio.sleep(LISTEN_TIME_AFTER_FIRST_HUB)
         await browser.async_cancel()
         for task in search.names.values():
             task.cancel()
@@ -133,7 +133,7 @@ def candidate_urls(
     advertised = properties.get(b"fleet"), properties.get(b"v")
     if advertised != (fleet.encode(), DISCOVERY_VERSION.encode()) or not port:
         return ()
-    usable = [address for address in advertised_addresses if addresses.is_usable(address)]
+    usable = [address for address in advertised_addresses if addresses.is_usable_by_peers(address)]
     return tuple(_url(address, port) for address in usable[:ADDRESSES_MAX])
 
 
@@ -142,7 +142,7 @@ def own_addresses() -> tuple[str, ...]:
     return addresses.external_addresses(netlink.read_network_state())[:ADDRESSES_MAX]
 
 
-def import_path() -> str:
+def subprocess_pythonpath() -> str:
     """Return a PYTHONPATH with which a subprocess finds this package."""
     here = str(Path(__file__).parents[2])
     return os.pathsep.join(filter(None, (here, os.environ.get("PYTHONPATH", ""))))

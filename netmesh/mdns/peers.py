@@ -29,12 +29,12 @@ SEARCH_START_DELAY = 2.0  # seconds; known addresses are tried first
 POLL_INTERVAL = 1.0  # seconds, while a peer is missing
 RESTART_DELAY = 10.0  # seconds before restarting a subprocess that exited
 EXIT_TIMEOUT = 2.0  # seconds for it to unregister and exit
-BROWSER_LINES_MAX = 10_000  # per search; a process that prints more is presumed compromised
+BROWSER_OUTPUT_LINES_MAX = 10_000  # per search; a process that prints more is presumed compromised
 BROWSER_LINE_BYTES_MAX = 128  # bytes
 PORT_MAX = 65535
 
 
-class SearchSchedule(Struct, kw_only=True):
+class MdnsSearchSchedule(Struct, kw_only=True):
     """Decides when to search by mDNS; ``now`` is CLOCK_BOOTTIME."""
 
     rng: Random
@@ -56,7 +56,7 @@ class SearchSchedule(Struct, kw_only=True):
         self._again = until + self.rng.uniform(*SEARCH_PAUSE_RANGE)
 
 
-def missing_devices(view: MeshView, after: float = SEARCH_START_DELAY) -> frozenset[str]:
+def undiscovered_devices(view: MeshView, after: float = SEARCH_START_DELAY) -> frozenset[str]:
     """Return the devices not found at known addresses, except those that left."""
     return frozenset(
         each.device
@@ -65,13 +65,13 @@ def missing_devices(view: MeshView, after: float = SEARCH_START_DELAY) -> frozen
     )
 
 
-def parse_line(line: bytes) -> tuple[str, Address] | None:
+def parse_discovered_peer_line(line: bytes) -> tuple[str, Address] | None:
     """Parse a ``device address port`` line; return None if it is invalid."""
     fields = line.decode("ascii", "replace").split()
     if len(fields) != 3 or not fields[2].isdigit():  # noqa: PLR2004 - device address port
         return None
     device, address, port = fields[0], fields[1], int(fields[2][:6])
-    is_valid = addresses.is_usable(address) and 0 < port <= PORT_MAX
+    is_valid = addresses.is_usable_by_peers(address) and 0 < port <= PORT_MAX
     return (device, (address, port)) if is_valid else None
 
 
@@ -85,13 +85,13 @@ class PeerDiscovery(Struct, kw_only=True):
     changed: asyncio.Event
     """Set whenever the mesh view changes."""
     hint: Callable[[str, Address], None]
-    schedule: SearchSchedule
+    schedule: MdnsSearchSchedule
 
     async def run(self) -> None:
         """Search whenever a search is due, until cancelled."""
         while True:
             self.changed.clear()
-            if not missing_devices(self.view(), after=0.0):
+            if not undiscovered_devices(self.view(), after=0.0):
                 await self.changed.wait()  # no peer is missing
             await asyncio.sleep(POLL_INTERVAL)
             if self._is_due():
@@ -100,7 +100,7 @@ class PeerDiscovery(Struct, kw_only=True):
 
     def _is_due(self) -> bool:
         view = self.view()
-        return self.schedule.is_due(missing_devices(view), view.at)
+        return self.schedule.is_due(undiscovered_devices(view), view.at)
 
     async def _search(self) -> None:
         try:
@@ -111,7 +111,7 @@ class PeerDiscovery(Struct, kw_only=True):
                 stdout=asyncio.subprocess.PIPE,
                 stderr=asyncio.subprocess.DEVNULL,
                 limit=BROWSER_LINE_BYTES_MAX,
-                env={**os.environ, "PYTHONPATH": discovery.import_path()},
+                env={**os.environ, "PYTHONPATH": discovery.subprocess_pythonpath()},
             )
         except OSError:  # out of memory or processes: try again later
             return
@@ -134,11 +134,11 @@ class PeerDiscovery(Struct, kw_only=True):
 
     async def _read_results(self, process: asyncio.subprocess.Process) -> None:
         with suppress(ValueError, OSError):  # a line too long, a broken pipe
-            for _ in range(BROWSER_LINES_MAX):
+            for _ in range(BROWSER_OUTPUT_LINES_MAX):
                 line = await process.stdout.readline() if process.stdout else b""
                 if not line:
                     return
-                result = parse_line(line)
+                result = parse_discovered_peer_line(line)
                 if result is not None and result[0] in self.schedule.missing:
                     self.hint(*result)
 

@@ -28,15 +28,15 @@ POLL_INTERVAL = 5.0
 BOOT_TIMEOUT = 900.0
 """Seconds to wait for a stable boot. Then the unit fails; the next boot tries again."""
 PODMAN_PING_TIMEOUT = 60.0
-STATUS_FILES = ("status.json", "enrolment.json")
+DAEMON_STATUS_FILES = ("status.json", "enrolment.json")
 
 
-def is_boot_counted(root: Path) -> bool:
+def is_boot_counting_active(root: Path) -> bool:
     """Return whether the boot loader is counting attempts for this boot."""
     return (root / BOOT_COUNT_EFIVAR).exists()
 
 
-def wait_until_stable(settings: Settings, pause: Callable[[float], None]) -> None:
+def wait_for_stable_services(settings: Settings, pause: Callable[[float], None]) -> None:
     """Wait until daemon and Podman are stable; raise `RuntimeFailure` on timeout."""
     remaining, stable, last_pid = BOOT_TIMEOUT, 0.0, 0
     while remaining > 0:
@@ -62,7 +62,7 @@ def mark_boot_good() -> None:
 
 def daemon_pid(run: Path) -> int:
     """Return the running daemon's PID from its status files, or 0."""
-    for name in STATUS_FILES:
+    for name in DAEMON_STATUS_FILES:
         try:
             pid = int(json.loads((run / name).read_bytes())["pid"])
             os.kill(pid, 0)

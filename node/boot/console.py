@@ -74,7 +74,7 @@ def render_screen(info: Mapping[str, Any], qr_code: str) -> str:
         ("device", device_fingerprint(info)),
     )
     # Values cannot start a new line, or a malicious hub could fake a device ID.
-    lines = [f"{label:<8}{text_utils.one_line(str(text))}" for label, text in rows if text]
+    lines = [f"{label:<8}{text_utils.to_single_line(str(text))}" for label, text in rows if text]
     return "\r\n".join(("", *lines, *qr_code.splitlines(), ""))
 
 

@@ -14,22 +14,22 @@ from msgspec import Struct, field
 from edge import files, joinfile
 from edge.errors import ConfigError, Unreachable
 from edge.install import apparmor, oci_hook, packages, runner, steps, system
-from edge.install.steps import FileSpec, InstallRequirements, RemoveFile, StartUnit
+from edge.install.steps import FileSpec, InstallRequirements, RemoveFile, StartSystemdUnit
 from edge.services import firewalls
-from edge.settings import FILE_BYTES_MAX, update_text
+from edge.settings import FILE_BYTES_MAX, update_settings_text
 from edge.text_utils import decode_text
 from node.boot import selftest
 from node.containers.container_spec import FLEET_LABEL
 from node.device import nft
-from node.device.device import has_enrolled, pinned_fleet
+from node.device.device import has_enrolled, joined_fleet_name
 from node.settings import DEFAULT_SETTINGS_FILE, Settings
 
 PROGRAM, UNIT_NAME = "edge-node", "edge-node.service"
 JOIN_FILE = "/etc/tutti/join.toml"
 """Where the unit looks for the join file."""
-UNIT_DIR = Path(__file__).parents[1] / "systemd"
-SELFTEST_STEP_TEXT = "check that Podman can start a container"
-APPARMOR_STEP_TEXT = "reload Podman's AppArmor profile; containers keep running"
+SYSTEMD_UNIT_DIR = Path(__file__).parents[1] / "systemd"
+SELFTEST_STEP_DESCRIPTION = "check that Podman can start a container"
+APPARMOR_STEP_DESCRIPTION = "reload Podman's AppArmor profile; containers keep running"
 JOIN_TIMEOUT, POLL_INTERVAL = 60.0, 0.5
 """Seconds to wait for enrolment, and between checks. The daemon keeps trying after."""
 
@@ -54,30 +54,32 @@ def install(options: InstallOptions) -> int:
     """Set up the machine, test Podman, start the daemon and wait for enrolment."""
     if not options.dry_run:
         system.require_root("install a device")
-    system.require_extra("node")
+    system.require_pip_extra("node")
     needs = _requirements(_read_join_file(options), _settings_file(options))
     pending = steps.plan_install(needs, system.inspect_system(needs))
-    starts = tuple(each for each in pending if isinstance(each, StartUnit))
+    starts = tuple(each for each in pending if isinstance(each, StartSystemdUnit))
     before = [each for each in pending if each not in starts]
     if options.join is not None and options.join.is_file() and str(options.join) != JOIN_FILE:
         before.append(RemoveFile(str(options.join.absolute())))  # a secret, and already copied
     # Reload on every run: an earlier run may have stopped right after writing the rules.
-    reload = (APPARMOR_STEP_TEXT,) if apparmor.loaded_podman_profiles() else ()
+    reload = (APPARMOR_STEP_DESCRIPTION,) if apparmor.loaded_podman_profiles() else ()
     if options.dry_run:
         runner.print_install_steps(
-            (*before, *reload, SELFTEST_STEP_TEXT, *starts), as_json=options.as_json
+            (*before, *reload, SELFTEST_STEP_DESCRIPTION, *starts), as_json=options.as_json
         )
         return 0
-    runner.perform_steps(before, assume_yes=options.assume_yes)
+    runner.perform_install_steps(before, assume_yes=options.assume_yes)
     if reload:
-        runner.print_progress(APPARMOR_STEP_TEXT)
+        runner.print_progress(APPARMOR_STEP_DESCRIPTION)
         selftest.reload_apparmor_profiles()
-    runner.print_progress(SELFTEST_STEP_TEXT)
+    runner.print_progress(SELFTEST_STEP_DESCRIPTION)
     selftest.run_selftest_container()
     if blocker := firewalls.blocking_firewall(nft.list_ruleset()):
-        problem = firewalls.describe_problem(blocker)
-        runner.print_progress(f"{problem}; to allow them: {firewalls.fix_command(blocker)}")
-    runner.perform_steps(starts, assume_yes=True)
+        problem = firewalls.describe_blocking_firewall(blocker)
+        runner.print_progress(
+            f"{problem}; to allow them: {firewalls.allow_containers_command(blocker)}"
+        )
+    runner.perform_install_steps(starts, assume_yes=True)
     if system.SYSTEMD_RUN_DIR.exists():
         runner.print_progress(_wait_for_enrolment(options.settings.state, options.status))
     return 0
@@ -105,7 +107,7 @@ def _read_join_file(options: InstallOptions) -> str:
     fleet = joinfile.parse(text).fleet
     if not has_enrolled(state):
         return text
-    if (current := pinned_fleet(state)) != fleet:
+    if (current := joined_fleet_name(state)) != fleet:
         problem = f"cannot join {fleet!r}: this device is in {current!r}, another fleet"
         raise ConfigError(f"{problem}; run `edge-node uninstall --purge` first")
     return ""
@@ -117,14 +119,15 @@ def _settings_file(options: InstallOptions) -> tuple[FileSpec, ...]:
     before = decode_text(files.read(DEFAULT_SETTINGS_FILE, at_most=FILE_BYTES_MAX) or b"")
     return (
         FileSpec(
-            path=str(DEFAULT_SETTINGS_FILE), text=update_text(before, options.settings_to_save)
+            path=str(DEFAULT_SETTINGS_FILE),
+            text=update_settings_text(before, options.settings_to_save),
         ),
     )
 
 
 def _requirements(join: str, extra_files: tuple[FileSpec, ...] = ()) -> InstallRequirements:
-    home = system.environment_path(PROGRAM)
-    unit_files = sorted(path for path in UNIT_DIR.rglob("*") if path.is_file())
+    home = system.python_environment_path(PROGRAM)
+    unit_files = sorted(path for path in SYSTEMD_UNIT_DIR.rglob("*") if path.is_file())
     hook_file = FileSpec(
         path=f"{oci_hook.HOOKS_DIR}/{oci_hook.HOOK_FILE_NAME}", text=oci_hook.render_hook_json()
     )
@@ -140,12 +143,12 @@ def _requirements(join: str, extra_files: tuple[FileSpec, ...] = ()) -> InstallR
         ),
         units=tuple(
             FileSpec(
-                path=str(path.relative_to(UNIT_DIR)),
-                text=steps.relocate_unit(path.read_text(), home),
+                path=str(path.relative_to(SYSTEMD_UNIT_DIR)),
+                text=steps.rewrite_unit_for_venv(path.read_text(), home),
             )
             for path in unit_files
         ),
-        links=system.command_links(PROGRAM, home),
+        links=system.command_symlinks(PROGRAM, home),
         services=("edge-guard.service", UNIT_NAME),
         shared_services=("podman.socket",),
     )
@@ -179,9 +182,9 @@ def uninstall(options: InstallOptions, *, purge: bool) -> int:
         return 0
     system.require_root("uninstall")
     question = f"Remove this device's identity in {state}, and its containers?"
-    if purge and not options.assume_yes and not runner.confirm(question):
+    if purge and not options.assume_yes and not runner.ask_for_confirmation(question):
         raise ConfigError("cancelled; nothing was changed")
-    runner.perform_steps(pending, assume_yes=True)
+    runner.perform_install_steps(pending, assume_yes=True)
     if purge:
         runner.print_progress(purge_steps[0])
         _purge(options.settings)

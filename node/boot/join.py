@@ -19,7 +19,7 @@ from edge.errors import ConfigError, Damaged, EdgeError, RequestError, StoreErro
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX
 from node.device import systemd
-from node.device.device import Device, open_device
+from node.device.device import Device, open_device_state
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery
 
@@ -84,7 +84,7 @@ class UnattendedEnrolment:
     def _attempt(self) -> Device:
         """Make one enrolment attempt; raise `EdgeError` if it fails."""
         if (self.settings.state / QUARANTINE_DIR / QUARANTINE_STAGING_DIR).exists():
-            quarantine_state(self.settings.state)
+            quarantine_damaged_state(self.settings.state)
         if (device := self._enrolled_device()) is not None:
             return device
         join, problem = self._read_join_file()
@@ -92,14 +92,14 @@ class UnattendedEnrolment:
             raise problem or ConfigError(
                 "cannot join a fleet: there is no join file on the card or boot disk"
             )
-        device = open_device(self.settings, join, os.urandom, self.deps.clock)
+        device = open_device_state(self.settings, join, os.urandom, self.deps.clock)
         device.store.remove_temp_files()
         self._enrol(device, join)
         return device
 
     def _quarantine(self) -> None:
         try:
-            quarantine_state(self.settings.state)
+            quarantine_damaged_state(self.settings.state)
         except StoreError as error:
             self._report("damaged", str(error))
             self._wait()
@@ -107,7 +107,7 @@ class UnattendedEnrolment:
     def _enrolled_device(self) -> Device | None:
         """Return the device if it is already enrolled, whatever the join file says."""
         try:
-            device = open_device(self.settings, None, os.urandom, self.deps.clock)
+            device = open_device_state(self.settings, None, os.urandom, self.deps.clock)
         except StoreError:
             raise
         except ConfigError:
@@ -150,7 +150,7 @@ class UnattendedEnrolment:
             self._report("enrolled", str(error))
 
     def _report(self, state: str, text: str) -> None:
-        text = text_utils.one_line(text)  # the text may come from an untrusted server
+        text = text_utils.to_single_line(text)  # the text may come from an untrusted server
         status = {"state": state, "text": text, "name": self._name(), **self.status_fields}
         self.deps.log(text)
         systemd.notify("WATCHDOG=1", f"STATUS={state}: {text}")
@@ -160,7 +160,7 @@ class UnattendedEnrolment:
             temporary.replace(self.settings.run / ENROLMENT_STATUS_FILE)
 
     def _name(self) -> str:
-        return enrolment_name(self.settings, self.name_conflicts)
+        return device_name_for_enrolment(self.settings, self.name_conflicts)
 
     def _wait(self) -> None:
         # Jitter, so that a thousand devices do not contact a new hub in the same second.
@@ -168,13 +168,13 @@ class UnattendedEnrolment:
         self.retry_delay = min(2 * self.retry_delay, MAX_RETRY_DELAY)
 
 
-def enrolment_name(settings: Settings, conflicts: int = 0) -> str:
+def device_name_for_enrolment(settings: Settings, conflicts: int = 0) -> str:
     """Return the device name to enrol with, with a number if earlier names are taken.
 
     The number grows with each name conflict (``conflicts``). It also grows each time that damaged
     state was moved aside, because the fleet still knows the previous identity under its name.
     """
-    name = settings.name or enrol.name_from_host(os.uname().nodename)
+    name = settings.name or enrol.node_name_from_hostname(os.uname().nodename)
     used = conflicts + len(list((settings.state / QUARANTINE_DIR).glob("[0-9]*")))
     if not used:
         return name
@@ -182,7 +182,7 @@ def enrolment_name(settings: Settings, conflicts: int = 0) -> str:
     return name[: LABEL_MAX - len(number)].rstrip("-") + number
 
 
-def quarantine_state(state: Path) -> Path:
+def quarantine_damaged_state(state: Path) -> Path:
     """Move damaged device state into a subdirectory of ``state``; return that path.
 
     If the move is interrupted at any point, the next call resumes it.

@@ -18,7 +18,7 @@ from edge.names import DeploymentName, Slot, WorkloadName
 from node.containers import container_spec
 from node.containers.log_config import LogLocations
 from node.containers.network import network_spec, veth
-from node.containers.podman_api import PodmanApi, PodmanCall
+from node.containers.podman_api import PodmanApi, PodmanRequest
 from node.containers.replica import Replica
 from node.device import hardware
 
@@ -34,7 +34,7 @@ kill -TERM $! || exit {EXIT_NO_SIGNAL}
 """
 """The test container's bash script. Connecting its UDP socket sends no packet."""
 APPARMOR_HINT = "`journalctl -k -g apparmor` shows what AppArmor denied"
-EXIT_MESSAGES = {
+MESSAGES_BY_EXIT_CODE = {
     EXIT_NO_INTERFACE: "a container gets no network interface; check that `hooks_dir` in "
     "containers.conf includes /usr/share/containers/oci/hooks.d",
     EXIT_NO_SOCKET: f"a container cannot open a socket; {APPARMOR_HINT}. If it names crun, "
@@ -44,7 +44,9 @@ EXIT_MESSAGES = {
     "and that no other rule denies signals, and reboot to reload Podman's profile",
 }
 MAX_OUTPUT_CHARS = 300  # characters of the container's log in an error
-HIDE_PROFILES_SCRIPT = f'mount --bind /dev/null {apparmor.LOADED_PROFILES_FILE} && exec "$@"'
+HIDE_APPARMOR_PROFILES_SCRIPT = (
+    f'mount --bind /dev/null {apparmor.LOADED_PROFILES_FILE} && exec "$@"'
+)
 
 
 def reload_apparmor_profiles() -> None:
@@ -59,7 +61,7 @@ def reload_apparmor_profiles() -> None:
         with _workspace() as folder:
             try:
                 system.run_command(
-                    *("unshare", "--mount", "sh", "-c", HIDE_PROFILES_SCRIPT, "sh"),
+                    *("unshare", "--mount", "sh", "-c", HIDE_APPARMOR_PROFILES_SCRIPT, "sh"),
                     *("podman", "run", "--rm", "--network", "none"),
                     # Podman's default limit fails without the pids controller.
                     *("--pids-limit", "0", "--log-driver", "none"),
@@ -77,7 +79,7 @@ def run_selftest_container() -> None:
     advice = "then run `edge-node install` again"
     with _workspace() as folder:
         try:
-            with system.podman_service(folder / "podman.sock") as url:
+            with system.temporary_podman_service(folder / "podman.sock") as url:
                 code = _run(PodmanApi(url), render_container_spec(folder))
         except (ConfigError, RuntimeFailure, Unreachable) as error:
             problem = f"cannot start a container on this machine: {error}"
@@ -88,7 +90,7 @@ def run_selftest_container() -> None:
             texts = (line.split(" ", 3)[-1] for line in log.splitlines())
             output = " ".join(texts)[-MAX_OUTPUT_CHARS:]
             other = f"exit code {code}, output {output!r}; fix the cause"
-            problem = EXIT_MESSAGES.get(code, other)
+            problem = MESSAGES_BY_EXIT_CODE.get(code, other)
             raise ConfigError(f"the test container failed: {problem}, {advice}")
 
 
@@ -109,7 +111,7 @@ def render_container_spec(folder: Path) -> dict[str, Any]:
         version=1,
         workload=workload,
     )
-    host = container_spec.HostConfig(
+    host = container_spec.ContainerHostSettings(
         fleet=SELFTEST_FLEET_NAME,
         node=CONTAINER_NAME,
         architecture="",
@@ -119,13 +121,13 @@ def render_container_spec(folder: Path) -> dict[str, Any]:
     )
     endpoint = veth.ContainerEndpoint(
         name=CONTAINER_NAME,
-        address=f"{veth.SUBNET}{veth.SELFTEST_HOST_OCTET}",
+        address=f"{veth.SUBNET}{veth.SELFTEST_IP_LAST_OCTET}",
         slot=replica.slot,
         deployment=replica.deployment,
         workload=WorkloadName(CONTAINER_NAME),
     )
     attachment = network_spec.VethAttachment(endpoint=endpoint, folder=str(folder))
-    spec = container_spec.render(replica, host, attachment=attachment)
+    spec = container_spec.build_podman_spec(replica, host, attachment=attachment)
     del spec["image"], spec["restart_tries"]
     return spec | {
         "name": f"edge-node-{CONTAINER_NAME}",
@@ -137,15 +139,15 @@ def render_container_spec(folder: Path) -> dict[str, Any]:
 def _run(api: PodmanApi, spec: dict[str, Any]) -> int:
     """Return the container's exit code."""
     path = f"/containers/{spec['name']}"
-    remove = PodmanCall("DELETE", path, {"force": "true", "timeout": "0"})
-    api.call(remove, missing_is_fine=True)  # left by an interrupted run
-    api.call(PodmanCall("POST", "/containers/create", body=spec))
+    remove = PodmanRequest("DELETE", path, {"force": "true", "timeout": "0"})
+    api.send_request(remove, missing_is_fine=True)  # left by an interrupted run
+    api.send_request(PodmanRequest("POST", "/containers/create", body=spec))
     try:
-        api.call(PodmanCall("POST", f"{path}/start"))
-        return int(api.call(PodmanCall("POST", f"{path}/wait")).json())
+        api.send_request(PodmanRequest("POST", f"{path}/start"))
+        return int(api.send_request(PodmanRequest("POST", f"{path}/wait")).json())
     finally:
         with suppress(RuntimeFailure, Unreachable):
-            api.call(remove, missing_is_fine=True)
+            api.send_request(remove, missing_is_fine=True)
 
 
 @contextmanager

@@ -43,11 +43,11 @@ REPLICA_ID_LABEL = f"{TUTTI_PREFIX}.slot"
 DEPLOYMENT_LABEL = f"{TUTTI_PREFIX}.deployment"
 WORKLOAD_LABEL = f"{TUTTI_PREFIX}.workload"
 REVISION_LABEL = f"{TUTTI_PREFIX}.revision"
-TAKEOVER_COUNT_LABEL = f"{TUTTI_PREFIX}.term"
+FAILOVER_COUNT_LABEL = f"{TUTTI_PREFIX}.term"
 SPEC_DIGEST_LABEL = f"{TUTTI_PREFIX}.spec"
 DEVICES_LABEL = f"{TUTTI_PREFIX}.devices"
 JOB_RUN_LABEL = f"{TUTTI_PREFIX}.run"
-ATTEMPT_LABEL = f"{TUTTI_PREFIX}.attempt"
+JOB_ATTEMPT_LABEL = f"{TUTTI_PREFIX}.attempt"
 
 PODMAN_RESTART_TRIES = 5
 """Crashes that Podman restarts by itself before the daemon's backoff applies."""
@@ -55,9 +55,9 @@ SPEC_VERSION = 1
 """Increment this only to force recreation of containers made by older releases."""
 CPU_PERIOD = 100_000  # microseconds; the kernel's default
 CPU_QUOTA_MIN = 1_000  # microseconds; the kernel refuses less
-TMP_MODE = 0o1777  # world-writable and sticky, like /tmp
-UNLIMITED = 2**64 - 1  # RLIM_INFINITY
-END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
+TMP_FOLDER_MODE = 0o1777  # world-writable and sticky, like /tmp
+RLIMIT_UNLIMITED = 2**64 - 1  # RLIM_INFINITY
+TAR_END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
 DEFAULT_SHM_BYTES = 64 * MIB  # the default of Docker and Podman
 TELEMETRY_FOLDER = "/run/tutti"
 # With z, SELinux lets containers read them.
@@ -67,7 +67,7 @@ JOB_MOUNT_OPTIONS = ("nosuid", "nodev", "z")
 MASKED_PATH_MOUNT_OPTIONS = ("ro", "nosuid", "nodev", "noexec", "notmpcopyup")
 
 
-class HostConfig(Struct, frozen=True, kw_only=True):
+class ContainerHostSettings(Struct, frozen=True, kw_only=True):
     """The device-specific values that go into every container spec."""
 
     fleet: str
@@ -101,7 +101,7 @@ class ContainerLabels(Struct, frozen=True, kw_only=True):
     term: int
     spec: str
     devices: str = ""
-    """Its device numbers, from `node.device.passthrough.encode_label`."""
+    """Its device numbers, from `node.device.passthrough.encode_device_numbers_label`."""
 
 
 def container_name(replica: Replica) -> str:
@@ -124,16 +124,16 @@ def image_ids(replica: Replica, architecture: str) -> tuple[str, ...]:
     return tuple(platforms.images_to_pull(replica.workload, architecture))
 
 
-def spec_digest(replica: Replica, host: HostConfig) -> str:
+def spec_digest(replica: Replica, host: ContainerHostSettings) -> str:
     """Return the spec hash; a container whose `SPEC_DIGEST_LABEL` differs is replaced."""
     shape, is_strict = replacement.container_spec(replica.workload)
     fence = replica.term if is_strict else 0
     identity = [replica.deployment, replica.slot, image_id(replica, host.architecture)]
     if replica.workload.disk:  # a guest gets its secrets when it boots
         identity += [*image_ids(replica, host.architecture), replica.secrets]
-    elif secret_mounts.variable_names(replica.workload.secrets.values()):
+    elif secret_mounts.secret_env_var_names(replica.workload.secrets.values()):
         identity.append(replica.secrets)  # a program reads its variables once
-    elif secret_files.readable_paths(replica.workload):
+    elif secret_files.world_readable_secret_paths(replica.workload):
         identity.append(replica.secrets)  # like a changed entry of `files`
     device = [host.fleet, host.node, host.secrets]
     parts = (SPEC_VERSION, shape, is_strict, fence, identity, device)
@@ -144,7 +144,7 @@ def read_labels(labels: Mapping[str, str] | None, fleet: str) -> ContainerLabels
     """Parse a container's labels; return None if incomplete or of another fleet."""
     if not labels or labels.get(FLEET_LABEL) != fleet:
         return None
-    version, term = labels.get(REVISION_LABEL, ""), labels.get(TAKEOVER_COUNT_LABEL, "")
+    version, term = labels.get(REVISION_LABEL, ""), labels.get(FAILOVER_COUNT_LABEL, "")
     if not (version.isdecimal() and term.isdecimal() and labels.get(REPLICA_ID_LABEL)):
         return None
     return ContainerLabels(
@@ -158,17 +158,17 @@ def read_labels(labels: Mapping[str, str] | None, fleet: str) -> ContainerLabels
     )
 
 
-def read_attempt(labels: Mapping[str, str]) -> JobAttempt | None:
+def job_attempt_from_labels(labels: Mapping[str, str]) -> JobAttempt | None:
     """Return the job attempt that a container was created for, or None."""
-    run, number = labels.get(JOB_RUN_LABEL, ""), labels.get(ATTEMPT_LABEL, "")
+    run, number = labels.get(JOB_RUN_LABEL, ""), labels.get(JOB_ATTEMPT_LABEL, "")
     if not run or not number.isdecimal():
         return None
     return JobAttempt(run=run, number=int(number))
 
 
-def render(
+def build_podman_spec(
     replica: Replica,
-    host: HostConfig,
+    host: ContainerHostSettings,
     masks: Iterable[str] = (),
     devices: ResolvedDevices = MappingProxyType({}),
     attachment: VethAttachment | None = None,
@@ -179,7 +179,7 @@ def render(
     ``devices`` the resolved host devices, and ``attachment`` its veth pair, if any.
     Raises `ConfigError` for an invalid workload.
     """
-    workload, numbers = replica.workload, passthrough.encode_label(devices)
+    workload, numbers = replica.workload, passthrough.encode_device_numbers_label(devices)
     spec: dict[str, Any] = {
         "name": container_name(replica),
         # By ID, so that retagging an image on the device has no effect.
@@ -198,23 +198,25 @@ def render(
         ],
         "volumes": _named_volumes(replica),
         "resource_limits": _limits(workload.resources, host),
-        "log_configuration": log_config.render(workload.log, container_name(replica), host.logs),
+        "log_configuration": log_config.build_podman_log_config(
+            workload.log, container_name(replica), host.logs
+        ),
         "healthconfig": {"Test": ["NONE"]},
         "systemd": "false",
         "stop_timeout": round(workload.stop_after),
     }
     spec |= _process_fields(workload, host) | _security_fields(workload)
     spec |= _restart_policy(replica)
-    network = network_spec.render(replica, attachment)
+    network = network_spec.build_podman_network_fields(replica, attachment)
     merged = {key: _merge(spec.get(key), value) for key, value in network.items()}
     spec = _with_hardware(spec | merged, workload, devices)
     if workload.disk:
         disk = image_ids(replica, host.architecture)[-1]
-        return vm_spec.render(spec, workload, disk)
+        return vm_spec.build_vm_container_spec(spec, workload, disk)
     return spec
 
 
-def tmpfs_mode_archive(tmpfs: Tmpfs) -> bytes:
+def tar_setting_tmpfs_mode(tmpfs: Tmpfs) -> bytes:
     """Return a tar archive that sets the mode of a tmpfs mount point in the image.
 
     runc 1.1 applies the mode only if the image lacks the folder, which would leave
@@ -224,8 +226,8 @@ def tmpfs_mode_archive(tmpfs: Tmpfs) -> bytes:
     end marker, and padding sometimes causes a "broken pipe" error.
     """
     entry = tarfile.TarInfo("./")
-    entry.type, entry.mode = tarfile.DIRTYPE, tmpfs.mode or TMP_MODE
-    return entry.tobuf() + END_OF_ARCHIVE
+    entry.type, entry.mode = tarfile.DIRTYPE, tmpfs.mode or TMP_FOLDER_MODE
+    return entry.tobuf() + TAR_END_OF_ARCHIVE
 
 
 def volume_name(deployment: str, source: str) -> str:
@@ -236,16 +238,16 @@ def volume_name(deployment: str, source: str) -> str:
     return f"{TUTTI_PREFIX}-{deployment}_{source}"
 
 
-def _labels(replica: Replica, host: HostConfig) -> dict[str, str]:
+def _labels(replica: Replica, host: ContainerHostSettings) -> dict[str, str]:
     attempt = replica.attempt
-    run = {JOB_RUN_LABEL: attempt.run, ATTEMPT_LABEL: str(attempt.number)} if attempt else {}
+    run = {JOB_RUN_LABEL: attempt.run, JOB_ATTEMPT_LABEL: str(attempt.number)} if attempt else {}
     return run | {
         FLEET_LABEL: host.fleet,
         REPLICA_ID_LABEL: replica.slot,
         DEPLOYMENT_LABEL: replica.deployment,
         WORKLOAD_LABEL: replica.workload.name,
         REVISION_LABEL: str(replica.version),
-        TAKEOVER_COUNT_LABEL: str(replica.term),
+        FAILOVER_COUNT_LABEL: str(replica.term),
         SPEC_DIGEST_LABEL: spec_digest(replica, host),
     }
 
@@ -254,7 +256,9 @@ def _with_hardware(
     spec: dict[str, Any], workload: Workload, devices: ResolvedDevices
 ) -> dict[str, Any]:
     """Add host devices to the spec, and the SELinux option needed for host access."""
-    hardware = passthrough.render(devices if workload.disk else workload.devices, devices)
+    hardware = passthrough.build_podman_device_fields(
+        devices if workload.disk else workload.devices, devices
+    )
     if workload.security.read_only:
         hardware["mounts"].append(_shared_memory(spec))
     has_binds = any(each["Type"] == "bind" for each in hardware["mounts"])
@@ -275,7 +279,7 @@ def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
     return _tmpfs_mount("/dev/shm", options)  # noqa: S108 - the container's own
 
 
-def _environment(replica: Replica, host: HostConfig) -> dict[str, str]:
+def _environment(replica: Replica, host: ContainerHostSettings) -> dict[str, str]:
     attempt = replica.attempt
     run = {"EDGE_RUN": attempt.run, "EDGE_ATTEMPT": str(attempt.number)} if attempt else {}
     run |= {"EDGE_TOPIC": replica.message.topic} if replica.message else {}
@@ -288,7 +292,7 @@ def _environment(replica: Replica, host: HostConfig) -> dict[str, str]:
     }
 
 
-def _process_fields(workload: Workload, host: HostConfig) -> dict[str, Any]:
+def _process_fields(workload: Workload, host: ContainerHostSettings) -> dict[str, Any]:
     fields: dict[str, Any] = {
         "command": list(workload.command),
         "entrypoint": list(workload.entrypoint),
@@ -334,12 +338,12 @@ def _merge(base: Any, extra: Any) -> Any:  # noqa: ANN401 - any part of a docume
 
 
 def _restart_policy(replica: Replica) -> dict[str, Any]:
-    if replica.is_strict or replica.workload.run:
+    if replica.is_at_most_once or replica.workload.run:
         return {"restart_policy": "no"}
     return {"restart_policy": "on-failure", "restart_tries": PODMAN_RESTART_TRIES}
 
 
-def _limits(resources: Resources, host: HostConfig) -> dict[str, Any]:
+def _limits(resources: Resources, host: ContainerHostSettings) -> dict[str, Any]:
     """Return the cgroup limits, dropping the default pids limit if it is unsupported.
 
     An explicit limit is kept, so that Podman fails and names the missing controller. 0
@@ -362,7 +366,7 @@ def _bind_mounts(workload: Workload) -> list[dict[str, Any]]:
     return [_mount(volume.source, volume.target, ("rbind", _access(volume))) for volume in paths]
 
 
-def _secret_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
+def _secret_mounts(replica: Replica, host: ContainerHostSettings) -> list[dict[str, Any]]:
     name = container_name(replica)
     return [
         _mount(secret_mounts.host_folder(host.secrets, name, folder), folder, SECRET_MOUNT_OPTIONS)
@@ -370,7 +374,7 @@ def _secret_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
     ]
 
 
-def telemetry_folder(replica: Replica, host: HostConfig) -> str:
+def telemetry_folder(replica: Replica, host: ContainerHostSettings) -> str:
     """Return the host folder of the socket for a workload's custom metrics.
 
     It is on disk, not in /run, so that it can still be mounted after a power cut.
@@ -378,36 +382,36 @@ def telemetry_folder(replica: Replica, host: HostConfig) -> str:
     return f"{host.metrics_folder}/{replica.deployment}/{replica.workload.name}"
 
 
-def _file_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
+def _file_mounts(replica: Replica, host: ContainerHostSettings) -> list[dict[str, Any]]:
     targets = replica.workload.files
-    paths = config_mounts.host_paths(host.files, container_name(replica), targets)
+    paths = config_mounts.config_file_host_paths(host.files, container_name(replica), targets)
     return [_mount(path, target, SECRET_MOUNT_OPTIONS) for target, path in paths.items()]
 
 
-def _run_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
-    paths = run_mounts.host_paths(host.outputs_folder, replica)
+def _run_mounts(replica: Replica, host: ContainerHostSettings) -> list[dict[str, Any]]:
+    paths = run_mounts.job_mount_host_paths(host.outputs_folder, replica)
     return [
         _mount(path, target, ("rbind", "rw" if is_written else "ro", *JOB_MOUNT_OPTIONS))
         for target, (path, is_written) in paths.items()
     ]
 
 
-def _telemetry_mount(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
+def _telemetry_mount(replica: Replica, host: ContainerHostSettings) -> list[dict[str, Any]]:
     if not replica.workload.telemetry:
         return []
     source = telemetry_folder(replica, host)
     return [_mount(source, TELEMETRY_FOLDER, ("rbind", "ro", "nosuid", "nodev"))]
 
 
-def _ulimits(workload: Workload, host: HostConfig) -> list[dict[str, Any]]:
+def _ulimits(workload: Workload, host: ContainerHostSettings) -> list[dict[str, Any]]:
     if not workload.ulimits:
         return []  # Podman's own defaults, which a device may have set
     defaults = {name: Ulimit(soft=limit, hard=limit) for name, limit in host.ulimits}
     return [
         {
             "type": name,
-            "soft": UNLIMITED if each.soft < 0 else each.soft,
-            "hard": UNLIMITED if each.hard < 0 else each.hard,
+            "soft": RLIMIT_UNLIMITED if each.soft < 0 else each.soft,
+            "hard": RLIMIT_UNLIMITED if each.hard < 0 else each.hard,
         }
         for name, each in sorted({**defaults, **workload.ulimits}.items())
     ]
@@ -417,7 +421,7 @@ def _workload_tmpfs(folder: Tmpfs) -> dict[str, Any]:
     options = ["rw", "nosuid", "nodev", "notmpcopyup"]
     options += [] if folder.exec else ["noexec"]
     options += [f"size={folder.size}"] if folder.size else []
-    options.append(f"mode={folder.mode or TMP_MODE:o}")
+    options.append(f"mode={folder.mode or TMP_FOLDER_MODE:o}")
     return _tmpfs_mount(folder.target, options)
 
 

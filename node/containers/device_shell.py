@@ -23,7 +23,7 @@ LDD_LINE_PATTERN = re.compile(r"^\s*(?:(\S+) => )?(/\S+) \(0x", re.MULTILINE)
 """A line of ldd(1): a library with its name and path, or the loader with a path."""
 
 
-def install(folder: Path) -> None:
+def copy_host_shell(folder: Path) -> None:
     """Copy the host's shell and its libraries into ``folder``, unless already copied.
 
     Raises `StoreError` if the copy cannot be written, and `ConfigError` if the device

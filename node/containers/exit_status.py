@@ -15,7 +15,7 @@ import msgspec
 
 from edge.errors import EdgeError
 from edge.model import MIB
-from node.containers.podman_api import PodmanApi, PodmanCall
+from node.containers.podman_api import PodmanApi, PodmanRequest
 
 STOPPED_STATES = frozenset({"exited", "stopped"})
 KILLED_EXIT_CODE = 137
@@ -113,18 +113,18 @@ class ExitTracker:
             "since": str(max(0, run.started_at - 60)),
             "filters": msgspec.json.encode(filters).decode(),
         }
-        lines = self._api.call(PodmanCall("GET", "/events", query)).body.splitlines()
+        lines = self._api.send_request(PodmanRequest("GET", "/events", query)).body.splitlines()
         try:
             return int(msgspec.json.decode(lines[-1])["Actor"]["Attributes"]["containerExitCode"])
         except (msgspec.MsgspecError, LookupError, TypeError, ValueError):
             return None
 
     def _describe(self, container: str, inspected: dict[str, Any], code: int) -> str:
-        if not may_be_init_failure(inspected, code):
+        if not may_be_podman_init_failure(inspected, code):
             return describe_exit(inspected, code)
         query = {"stdout": "true", "stderr": "true", "tail": str(LOG_TAIL_LINES)}
-        request = PodmanCall("GET", f"/containers/{container}/logs", query)
-        log = self._api.call(request, missing_is_fine=True).body
+        request = PodmanRequest("GET", f"/containers/{container}/logs", query)
+        log = self._api.send_request(request, missing_is_fine=True).body
         return describe_exit(inspected, code, log.decode("utf-8", "replace"))
 
 
@@ -135,7 +135,7 @@ def _is_restart_pending(inspected: dict[str, Any]) -> bool:
     return bool(inspected["RestartCount"] < tries)
 
 
-def may_be_init_failure(inspected: Mapping[str, Any], code: int) -> bool:
+def may_be_podman_init_failure(inspected: Mapping[str, Any], code: int) -> bool:
     """Return whether the exit code may mean that podman-init could not start the command.
 
     Only the container's log can confirm it.
@@ -147,7 +147,7 @@ def describe_exit(inspected: Mapping[str, Any], code: int, log: str = "") -> str
     """Describe a container's exit for users, given Podman's inspect output."""
     summary = f"ended with exit code {code}"
     cause = ""
-    if may_be_init_failure(inspected, code):
+    if may_be_podman_init_failure(inspected, code):
         cause = _describe_exec_failure(inspected.get("Args") or (), log)
     elif code == KILLED_EXIT_CODE:
         state, limits = inspected.get("State") or {}, inspected.get("HostConfig") or {}

@@ -10,15 +10,15 @@ from edge.model import Image, PlatformImage
 from edge.placement import platforms
 from edge.units import DAY
 from node.containers import runtime
-from node.containers.podman_api import PodmanApi, PodmanCall, PodmanReply
-from node.containers.runtime import ProxyPull
+from node.containers.podman_api import PodmanApi, PodmanReply, PodmanRequest
+from node.containers.runtime import RegistryProxyPull
 
 PULL_TIMEOUT = 7 * DAY
 """Seconds. Podman is silent until a pull completes, however slow the uplink is.
 
 The registry proxy (`node.images.registry_proxy`) detects a stalled registry.
 """
-SHA256 = "sha256:"
+SHA256_PREFIX = "sha256:"
 
 
 class ImageStore:
@@ -29,21 +29,21 @@ class ImageStore:
         self._seen: set[str] = set()
         self._volume_paths: dict[str, tuple[str, ...]] = {}
 
-    def has(self, image_id: str) -> bool:
+    def has_image_cached(self, image_id: str) -> bool:
         """Return whether an image is present, using the cache."""
-        if image_id not in self._seen and self.has_uncached(image_id):
+        if image_id not in self._seen and self.has_image_uncached(image_id):
             self._seen.add(image_id)
         return image_id in self._seen
 
-    def has_uncached(self, image_id: str) -> bool:
+    def has_image_uncached(self, image_id: str) -> bool:
         """Ask Podman whether an image is present, bypassing the cache."""
-        return self._api.exists(f"/images/{without_prefix(image_id)}")
+        return self._api.exists(f"/images/{without_sha256_prefix(image_id)}")
 
-    def invalidate(self, image_id: str) -> None:
+    def forget_cached_image(self, image_id: str) -> None:
         """Drop an image from the cache, because it may be gone."""
         self._seen.discard(image_id)
 
-    def pull(self, image: Image, platform: PlatformImage, proxy: ProxyPull | None) -> str:
+    def pull(self, image: Image, platform: PlatformImage, proxy: RegistryProxyPull | None) -> str:
         """Pull the image that the deployment pins and return its ID; remove it on a mismatch.
 
         The caller needs the ID when the deployment pins only the manifest digest.
@@ -52,7 +52,9 @@ class ImageStore:
         query = {"reference": name, "quiet": "true"}
         if proxy:
             query["tlsVerify"] = "false"  # the proxy is on the loopback address
-        answer = self._api.call(PodmanCall("POST", "/images/pull", query, within=PULL_TIMEOUT))
+        answer = self._api.send_request(
+            PodmanRequest("POST", "/images/pull", query, within=PULL_TIMEOUT)
+        )
         # A pull that fails halfway still returns 200; the last line has the error.
         lines = answer.body.splitlines()
         last = PodmanReply(answer.status, lines[-1] if lines else b"{}").json()
@@ -64,10 +66,10 @@ class ImageStore:
         self._seen.add(image_id)
         return image_id
 
-    def volume_paths(self, image_id: str) -> tuple[str, ...]:
+    def declared_volume_paths(self, image_id: str) -> tuple[str, ...]:
         """Return the `VOLUME` paths that an image declares; Podman is asked once."""
         if (paths := self._volume_paths.get(image_id)) is None:
-            details = self._api.get(f"/images/{without_prefix(image_id)}/json")
+            details = self._api.get(f"/images/{without_sha256_prefix(image_id)}/json")
             paths = tuple((details.get("Config") or {}).get("Volumes") or ())
             self._volume_paths[image_id] = paths
         return paths
@@ -78,20 +80,24 @@ class ImageStore:
         Podman refuses if the image has gained another name or a container uses it.
         """
         names = self._names(image_id)
-        used_in = {each.partition("@")[0] for each in names if not runtime.is_proxy_name(each)}
+        used_in = {
+            each.partition("@")[0]
+            for each in names
+            if not runtime.is_registry_proxy_image_name(each)
+        }
         if not used_in <= repositories:
             return False
         self._seen.discard(image_id)
         self._volume_paths.pop(image_id, None)
-        for path in (*map(quote, names[1:]), without_prefix(image_id)):
+        for path in (*map(quote, names[1:]), without_sha256_prefix(image_id)):
             self._api.delete(f"/images/{path}")
         return True
 
     def _verify(self, image: Image, platform: PlatformImage, name: str) -> str:
         path = f"/images/{quote(name, safe='/:@')}"
         details = self._api.get(f"{path}/json")
-        image_id = with_prefix(str(details["Id"]))
-        is_right = image_id == platform.image_id or platforms.is_unresolved(platform)
+        image_id = with_sha256_prefix(str(details["Id"]))
+        is_right = image_id == platform.image_id or platforms.lacks_image_id(platform)
         if is_right and platform.manifest in _digests(details):
             return image_id
         self._api.delete(path)
@@ -99,28 +105,28 @@ class ImageStore:
         problem += f"{platform.image_id} was signed for {platform.architecture}"
         raise TrustError("image-differs", problem)
 
-    def _rename(self, image_id: str, name: str, proxy: ProxyPull) -> None:
+    def _rename(self, image_id: str, name: str, proxy: RegistryProxyPull) -> None:
         """Rename an image pulled through the local registry proxy to its original registry name."""
         repository, _, tag = proxy.name.rpartition(":")
-        path = f"/images/{without_prefix(image_id)}/tag"
-        self._api.call(PodmanCall("POST", path, {"repo": repository, "tag": tag}))
+        path = f"/images/{without_sha256_prefix(image_id)}/tag"
+        self._api.send_request(PodmanRequest("POST", path, {"repo": repository, "tag": tag}))
         self._api.delete(f"/images/{quote(name, safe='/:@')}")
 
     def _names(self, image_id: str) -> list[str]:
         """Return the names of an image: ``registry/name:tag``, or with its digest."""
-        filters = msgspec.json.encode({"id": [without_prefix(image_id)]}).decode()
+        filters = msgspec.json.encode({"id": [without_sha256_prefix(image_id)]}).decode()
         listed = self._api.get("/images/json", filters=filters)
         return sorted(name for each in listed or () for name in each.get("Names") or ())
 
 
-def with_prefix(image_id: str) -> str:
+def with_sha256_prefix(image_id: str) -> str:
     """Return an image ID with its ``sha256:`` prefix, as in signed documents."""
-    return image_id if image_id.startswith(SHA256) else f"{SHA256}{image_id}"
+    return image_id if image_id.startswith(SHA256_PREFIX) else f"{SHA256_PREFIX}{image_id}"
 
 
-def without_prefix(image_id: str) -> str:
+def without_sha256_prefix(image_id: str) -> str:
     """Return an image ID without its ``sha256:`` prefix, as in API paths."""
-    return image_id.removeprefix(SHA256)
+    return image_id.removeprefix(SHA256_PREFIX)
 
 
 def _digests(details: Mapping[str, object]) -> frozenset[object]:

@@ -22,7 +22,7 @@ from node.containers import container_spec, podman_api, stored_volumes, volume_s
 from node.containers.container_spec import FLEET_LABEL, REPLICA_ID_LABEL
 from node.containers.podman_api import PodmanApi
 from node.containers.replica import Container, Replica
-from node.containers.stored_volumes import SiblingContainer
+from node.containers.stored_volumes import SameReplicaContainer
 from node.containers.volume_store import VolumeStore
 
 NEVER_STARTED_TIME_PREFIX = "0001-"
@@ -54,11 +54,11 @@ class ImageVolumeMounts:
         self._mounted: dict[str, tuple[str, ...]] = {}
         """Container ID → its image volumes, once all of them are adopted."""
 
-    def prune(self, containers: Collection[str]) -> None:
+    def forget_removed_containers(self, containers: Collection[str]) -> None:
         """Drop the cached data of every container that is not in ``containers``."""
         self._mounted = {k: v for k, v in self._mounted.items() if k in containers}
 
-    def observe(self, container: Container) -> Container:
+    def with_mounted_volumes(self, container: Container) -> Container:
         """Return the container with the volumes at its image's `VOLUME` paths filled in.
 
         Its anonymous volumes are registered as the replica's persistent volumes.
@@ -83,7 +83,7 @@ class ImageVolumeMounts:
         return replace(container, volumes=mounted)
 
     @contextmanager
-    def creating(
+    def mount_for_new_container(
         self,
         spec: Mapping[str, Any],
         replica: Replica,
@@ -97,7 +97,7 @@ class ImageVolumeMounts:
         """
         named = [self._resolve(each, replica) for each in spec["volumes"]]
         taken = {each["Destination"] for each in spec["mounts"]}
-        uncovered = image_volumes.unmounted_paths(replica.workload, declared)
+        uncovered = image_volumes.unmounted_volume_paths(replica.workload, declared)
         paths = [each for each in uncovered if each not in taken]
         if declared and not (replica.workload.run or replica.workload.disk):
             # Podman would not see that "data" is "/data", and mount its own on top.
@@ -107,17 +107,17 @@ class ImageVolumeMounts:
             return
         with self._lock(replica.slot):
             siblings = self._siblings(replica.slot, replaces)
-            inventory = self._store.inventory()
+            inventory = self._store.list_volumes()
             volumes = [
                 stored_volumes.choose_image_volume(
-                    replica, inventory.of_slot(replica.slot, path), siblings
+                    replica, inventory.volumes_of_replica(replica.slot, path), siblings
                 )
                 or self._store.create(replica.slot, path, replica.version)
                 for path in paths
             ]
             if not replica.is_blue and all(each.is_replaced for each in siblings):
                 for volume in volumes:
-                    self._store.make_current(volume)
+                    self._store.select_for_next_container(volume)
             mounts = [{"Name": e.data, "Dest": e.path, "Options": ["rw"]} for e in volumes]
             try:
                 yield {**spec, "volumes": [*named, *mounts]}
@@ -126,7 +126,7 @@ class ImageVolumeMounts:
                 raise
 
     @contextmanager
-    def removing(self, container: str) -> Iterator[bool]:
+    def guard_container_removal(self, container: str) -> Iterator[bool]:
         """Yield whether a container's anonymous volumes may be deleted along with it.
 
         The caller removes the container. Raises, before anything is removed, if the volumes' data
@@ -150,9 +150,9 @@ class ImageVolumeMounts:
         """Ensure that a replica's next container gets the volumes of its last container."""
         if len(self._containers(container.slot)) > 1:
             return
-        for volume in self._store.inventory().of_slot(container.slot):
+        for volume in self._store.list_volumes().volumes_of_replica(container.slot):
             if container.volumes.get(volume.path) == volume.data:
-                self._store.make_current(volume)
+                self._store.select_for_next_container(volume)
 
     def _remove_empty(self, slot: str) -> None:
         """Remove the replica's volumes that have no files and that no container mounts.
@@ -161,8 +161,8 @@ class ImageVolumeMounts:
         older volume with stale data.
         """
         with suppress(RuntimeFailure):  # the next removal tries again
-            inventory = self._store.inventory()
-            volumes = inventory.of_slot(slot)
+            inventory = self._store.list_volumes()
+            volumes = inventory.volumes_of_replica(slot)
             empty = [
                 each
                 for each in volumes
@@ -170,7 +170,7 @@ class ImageVolumeMounts:
             ]
             has_containers = bool(empty and self._containers(slot))
             for volume in empty:
-                *older, current = inventory.of_slot(slot, volume.path)
+                *older, current = inventory.volumes_of_replica(slot, volume.path)
                 hides_data = volume == current and not {*older} <= {*empty}
                 if has_containers or not hides_data:
                     with suppress(RuntimeFailure):  # Podman refuses a mounted one
@@ -179,13 +179,15 @@ class ImageVolumeMounts:
     def _adopt(self, container: _Inspected) -> None:
         if not container.is_disposable:
             for path, anonymous in self._unadopted(container).items():
-                self._store.adopt(container.slot, path, container.version, anonymous)
+                self._store.adopt_anonymous_volume(
+                    container.slot, path, container.version, anonymous
+                )
 
     def _unadopted(self, container: _Inspected) -> dict[str, str]:
         """Map path to volume name for a container's anonymous volumes not yet registered."""
         mounted = container.volumes.items()
         anonymous = {k: v for k, v in mounted if stored_volumes.is_anonymous(v)}
-        adopted = self._store.inventory().image_volumes if anonymous else {}
+        adopted = self._store.list_volumes().image_volumes if anonymous else {}
         return {path: name for path, name in anonymous.items() if name not in adopted}
 
     def _resolve(self, mount: dict[str, Any], replica: Replica) -> dict[str, Any]:
@@ -193,14 +195,14 @@ class ImageVolumeMounts:
         if not stored_volumes.is_image_volume_name(mount["Name"]):
             return mount
         volume = mount["Name"].partition("_")[2]
-        data = self._store.inventory().data_name(replica.deployment, volume)
+        data = self._store.list_volumes().podman_volume_name(replica.deployment, volume)
         return mount | {"Name": data}
 
-    def _siblings(self, slot: str, replaces: Collection[Container]) -> list[SiblingContainer]:
+    def _siblings(self, slot: str, replaces: Collection[Container]) -> list[SameReplicaContainer]:
         """Return a replica's containers, after registering their anonymous volumes as its own."""
         replaced = {each.id for each in replaces}
         siblings = {
-            each.id: SiblingContainer(
+            each.id: SameReplicaContainer(
                 version=each.version,
                 volumes=frozenset(each.volumes),
                 is_running=each.is_running,
@@ -211,7 +213,7 @@ class ImageVolumeMounts:
         for container in self._containers(slot):
             if inspected := self._inspect(container):
                 self._adopt(inspected)
-                siblings[container] = SiblingContainer(
+                siblings[container] = SameReplicaContainer(
                     version=inspected.version,
                     volumes=frozenset(inspected.volumes.values()),
                     is_running=inspected.is_running,
@@ -224,7 +226,7 @@ class ImageVolumeMounts:
 
     def _containers(self, slot: str) -> list[str]:
         """Return the IDs of a replica's containers, oldest first."""
-        filters = msgspec.json.decode(podman_api.LIST_CONTAINERS.query["filters"])
+        filters = msgspec.json.decode(podman_api.LIST_CONTAINERS_REQUEST.query["filters"])
         filters["label"] = [f"{FLEET_LABEL}={self._fleet}", f"{REPLICA_ID_LABEL}={slot}"]
         encoded = msgspec.json.encode(filters).decode()
         listed = self._api.get("/containers/json", all="true", filters=encoded) or ()
@@ -253,8 +255,10 @@ class ImageVolumeMounts:
             slot=identity.slot,
             version=identity.version,
             is_running=details["State"]["Running"],
-            volumes={image_volumes.normalize(e["Destination"]): e["Name"] for e in mounts},
-            is_disposable=is_unused or container_spec.read_attempt(labels) is not None,
+            volumes={
+                image_volumes.normalize_volume_path(e["Destination"]): e["Name"] for e in mounts
+            },
+            is_disposable=is_unused or container_spec.job_attempt_from_labels(labels) is not None,
         )
 
     def _lock(self, slot: str) -> Lock:

@@ -1,7 +1,7 @@
 """Podman's log settings: each container logs to a file on disk or in memory.
 
 conmon discards a full log and starts a new one. To keep some history, a log is split
-into `FILES_PER_LOG` files, and `node.containers.log_rotation` keeps the older ones. A
+into `LOG_FILES_PER_CONTAINER` files, and `node.containers.log_rotation` keeps the older ones. A
 file's name includes its size limit: ``tutti-web_web.1_r3.349525.log``.
 """
 
@@ -11,9 +11,9 @@ from edge.model import Log
 
 DRIVER = "k8s-file"
 SUFFIX = ".log"
-FILES_PER_LOG = 3
+LOG_FILES_PER_CONTAINER = 3
 """The current file, the previous one, and one started since the last rotation."""
-DEFAULT_LOG = Log()
+DEFAULT_LOG_CONFIG = Log()
 
 
 class LogLocations(NamedTuple):
@@ -23,16 +23,18 @@ class LogLocations(NamedTuple):
     memory: str
 
 
-def render(log: Log | None, container: str, folders: LogLocations) -> dict[str, Any]:
+def build_podman_log_config(
+    log: Log | None, container: str, folders: LogLocations
+) -> dict[str, Any]:
     """Return the ``log_configuration`` of a container's Podman spec."""
-    log = log or DEFAULT_LOG
+    log = log or DEFAULT_LOG_CONFIG
     folder = folders.memory if log.keep == "memory" else folders.disk
-    size = log.size // FILES_PER_LOG
+    size = log.size // LOG_FILES_PER_CONTAINER
     path = f"{folder}/{container}.{size}{SUFFIX}"
     return {"driver": DRIVER, "size": size, "path": path}
 
 
-def glob_pattern(container: str) -> str:
+def log_file_glob(container: str) -> str:
     """Return the glob pattern that matches a container's log file."""
     return f"{container}.*{SUFFIX}"
 

@@ -38,7 +38,7 @@ class LogRotator:
             self._known = frozenset(log_config.parse_file_name(e.name)[0] for e in self._logs())
         for name in self._known - existing:
             for folder in self._folders:
-                for each in folder.glob(f"{log_config.glob_pattern(name)}*"):
+                for each in folder.glob(f"{log_config.log_file_glob(name)}*"):
                     each.unlink(missing_ok=True)
         self._known = existing
 

@@ -8,7 +8,7 @@ strings with symlinks already resolved.
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from edge.trust.host_access import is_within
+from edge.trust.host_access import is_path_within_folder
 
 
 class ContainerMount(NamedTuple):
@@ -24,7 +24,7 @@ def paths_to_mask(mounts: Sequence[ContainerMount], private: Iterable[str]) -> t
         _below(mount.target, folder.removeprefix(mount.source.rstrip("/")))
         for mount in mounts
         for folder in private
-        if mount.source and folder != mount.source and is_within(folder, mount.source)
+        if mount.source and folder != mount.source and is_path_within_folder(folder, mount.source)
         if _is_visible(mount, folder, mounts)
     }
     return tuple(sorted(each for each in paths if not _is_inside(each, paths)))
@@ -36,7 +36,7 @@ def masked_host_paths(mounts: Iterable[ContainerMount], masks: Iterable[str]) ->
         _below(mount.source, mask.removeprefix(mount.target.rstrip("/")))
         for mask in masks
         for mount in mounts
-        if mount.source and is_within(mask, mount.target)
+        if mount.source and is_path_within_folder(mask, mount.target)
     )
 
 
@@ -44,7 +44,8 @@ def _is_visible(mount: ContainerMount, folder: str, mounts: Iterable[ContainerMo
     """Return whether a host folder shows through ``mount``, with no other mount covering it."""
     path = _below(mount.target, folder.removeprefix(mount.source.rstrip("/")))
     return not any(
-        is_within(path, other.target) and is_within(other.target, mount.target)
+        is_path_within_folder(path, other.target)
+        and is_path_within_folder(other.target, mount.target)
         for other in mounts
         if other.target != mount.target
     )
@@ -56,4 +57,4 @@ def _below(target: str, rest: str) -> str:
 
 def _is_inside(path: str, masks: Iterable[str]) -> bool:
     """Return whether a path lies inside another masked path, where nothing can be mounted."""
-    return any(path != other and is_within(path, other) for other in masks)
+    return any(path != other and is_path_within_folder(path, other) for other in masks)

@@ -3,8 +3,8 @@
 from typing import NamedTuple
 
 DEVICE_FIELD, ROOT_FIELD, MOUNT_POINT_FIELD = 2, 3, 4  # fields of mountinfo before the separator
-SEPARATOR = " - "
-ESCAPES = {r"\040": " ", r"\011": "\t", r"\012": "\n", r"\134": "\\"}
+OPTIONAL_FIELDS_SEPARATOR = " - "
+OCTAL_PATH_ESCAPES = {r"\040": " ", r"\011": "\t", r"\012": "\n", r"\134": "\\"}
 
 
 class Mount(NamedTuple):
@@ -31,7 +31,7 @@ def find_mount(mountinfo: str, path: str) -> Mount | None:
     return max(reversed(above), key=lambda each: len(each.point), default=None)
 
 
-def path_aliases(mountinfo: str, path: str) -> tuple[str, ...]:
+def paths_to_same_folder(mountinfo: str, path: str) -> tuple[str, ...]:
     """Return every path that shows the same folder: a disk may be mounted twice.
 
     ``path`` itself comes first, even if no mount matches it.
@@ -51,7 +51,7 @@ def path_aliases(mountinfo: str, path: str) -> tuple[str, ...]:
 
 
 def _origin(line: str) -> _Origin | None:
-    fields = line.partition(SEPARATOR)[0].split(" ")
+    fields = line.partition(OPTIONAL_FIELDS_SEPARATOR)[0].split(" ")
     if len(fields) <= MOUNT_POINT_FIELD:
         return None
     root, point = _unescape(fields[ROOT_FIELD]), _unescape(fields[MOUNT_POINT_FIELD])
@@ -63,7 +63,7 @@ def _joined(folder: str, rest: str) -> str:
 
 
 def _parse(line: str) -> Mount | None:
-    before, separator, after = line.partition(SEPARATOR)
+    before, separator, after = line.partition(OPTIONAL_FIELDS_SEPARATOR)
     if not separator:
         return None
     kind, _, rest = after.partition(" ")
@@ -72,7 +72,7 @@ def _parse(line: str) -> Mount | None:
 
 
 def _unescape(text: str) -> str:
-    for escape, character in ESCAPES.items():
+    for escape, character in OCTAL_PATH_ESCAPES.items():
         text = text.replace(escape, character)
     return text
 

@@ -43,7 +43,7 @@ REPLY_TIMEOUT = 60.0
 MAX_ERROR_LENGTH = 500
 MISSING_PATH_PATTERN = re.compile(r"statfs (/.{0,400}): no such file or directory")
 """Podman's error for a host path in `volumes` that does not exist."""
-CHARSET_DETECTORS = ("chardet", "charset_normalizer")
+UNUSED_CHARSET_MODULES = ("chardet", "charset_normalizer")
 """Optional imports of requests that we do not need; hiding them saves 3 MiB."""
 HTTP_BAD_REQUEST, HTTP_NOT_FOUND = 400, 404
 
@@ -62,7 +62,7 @@ class PodmanReply(NamedTuple):
             raise RuntimeFailure(f"cannot read Podman's answer: {error}") from error
 
 
-class PodmanCall(NamedTuple):
+class PodmanRequest(NamedTuple):
     """A Podman API request; ``path`` is below ``/libpod``.
 
     ``within`` is the read timeout in seconds. A ``body`` of bytes is sent as a tar
@@ -84,7 +84,7 @@ class PodmanCall(NamedTuple):
 
 HELPER_CONTAINER_SUFFIX = "__"
 """Name suffix of temporary helper containers, such as those that copy a volume."""
-LIST_CONTAINERS = PodmanCall(
+LIST_CONTAINERS_REQUEST = PodmanRequest(
     "GET", "/containers/json", {"all": "true", "filters": '{"name":["[^_]_?$"]}'}
 )
 """Lists all containers except helpers, which would block the list while they copy.
@@ -101,12 +101,12 @@ class PodmanApi:
         self.url = url
         self._session: APIClient | None = None
 
-    def load(self) -> None:
+    def preload_client_library(self) -> None:
         """Import podman-py in advance, which saves the first request 0.1 s."""
         if self._session is None:
             self._session = _client_class()(base_url=self.url, version=API_VERSION)
 
-    def call(self, request: PodmanCall, *, missing_is_fine: bool = False) -> PodmanReply:
+    def send_request(self, request: PodmanRequest, *, missing_is_fine: bool = False) -> PodmanReply:
         """Send one request and return the response.
 
         Raises `Unreachable` if Podman does not respond, and `RuntimeFailure` for an
@@ -121,24 +121,26 @@ class PodmanApi:
 
     def get(self, path: str, **query: str) -> Any:  # noqa: ANN401 - the JSON boundary
         """Return the decoded response to a GET request."""
-        return self.call(PodmanCall("GET", path, query)).json()
+        return self.send_request(PodmanRequest("GET", path, query)).json()
 
     def exists(self, path: str) -> bool:
         """Return whether the container, image or network at ``path`` exists."""
-        reply = self.call(PodmanCall("GET", f"{path}/exists"), missing_is_fine=True)
+        reply = self.send_request(PodmanRequest("GET", f"{path}/exists"), missing_is_fine=True)
         return reply.status != HTTP_NOT_FOUND
 
     def delete(self, path: str, **query: str) -> bool:
         """Delete the object at ``path``; return whether it existed."""
-        reply = self.call(PodmanCall("DELETE", path, query), missing_is_fine=True)
+        reply = self.send_request(PodmanRequest("DELETE", path, query), missing_is_fine=True)
         return reply.status != HTTP_NOT_FOUND
 
     def inspect(self, container: str) -> dict[str, Any]:
         """Return a container's inspect output, which is empty if it is gone."""
-        reply = self.call(PodmanCall("GET", f"/containers/{container}/json"), missing_is_fine=True)
+        reply = self.send_request(
+            PodmanRequest("GET", f"/containers/{container}/json"), missing_is_fine=True
+        )
         return {} if reply.status == HTTP_NOT_FOUND else dict(reply.json())
 
-    def _exchange(self, request: PodmanCall) -> PodmanReply:
+    def _exchange(self, request: PodmanRequest) -> PodmanReply:
         try:
             return self._send(request)
         except OSError as error:
@@ -155,9 +157,9 @@ class PodmanApi:
         except OSError as error:
             raise self._unreachable(_root_cause(error)) from error
 
-    def _send(self, request: PodmanCall) -> PodmanReply:
+    def _send(self, request: PodmanRequest) -> PodmanReply:
         """Send a request and read the response; transport errors raise `OSError`."""
-        self.load()
+        self.preload_client_library()
         assert self._session is not None  # noqa: S101 - load() made it
         body, kind = request.body, "application/json"
         if isinstance(body, bytes):
@@ -230,7 +232,7 @@ def _client_class() -> "type[APIClient]":
         package.__path__ = list((spec and spec.submodule_search_locations) or [])
         package.__spec__ = spec  # keeps find_spec("podman") working
         sys.modules["podman"] = package
-    with _hidden(*CHARSET_DETECTORS):
+    with _hidden(*UNUSED_CHARSET_MODULES):
         from podman.api.client import APIClient
 
     return APIClient

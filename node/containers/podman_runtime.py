@@ -34,7 +34,7 @@ from node.containers import (
 from node.containers.actions import ContainerAction, Create, Pull, Reload, Remove, Start, Stop
 from node.containers.config import run_files
 from node.containers.config.config_files import ConfigFiles
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.exit_status import ContainerProcessInfo, ExitTracker
 from node.containers.image_store import ImageStore
 from node.containers.image_volume_mounts import ImageVolumeMounts
@@ -46,32 +46,32 @@ from node.containers.network.veth_manager import VethManager
 from node.containers.podman_api import (
     HTTP_NOT_FOUND,
     PodmanApi,
-    PodmanCall,
     PodmanReply,
+    PodmanRequest,
     run_in_thread,
 )
 from node.containers.private_folders import PrivateFolders
 from node.containers.replica import Container, Replica, RuntimeSnapshot
-from node.containers.runtime import ProxyPull
+from node.containers.runtime import RegistryProxyPull
 from node.containers.secret_setup import SecretSetup
 from node.containers.stored_volumes import StoredVolume
 from node.containers.user_ids import UserIds
-from node.containers.vm_spec import DISK_LABEL
+from node.containers.vm_spec import VM_DISK_IMAGE_LABEL
 from node.containers.volume_store import VolumeStore
 from node.device import devfs
 
 STOP_TIMEOUT_MARGIN = 30.0
 """Seconds beyond its stop timeout that Podman gets to stop a container."""
 MAX_STOP_TIMEOUT = 3600.0 + STOP_TIMEOUT_MARGIN  # `Workload.stop_after` allows an hour
-SIZE_QUERY_TIMEOUT = 600.0
+LAYER_SIZE_QUERY_TIMEOUT = 600.0
 """Seconds to read a large image's folders from a slow card."""
 PODMAN_WAKE_INTERVAL = 3.0
 """Seconds; Podman's service stays up at least this long after a request."""
 LOG_TIMEOUT = 5.0
 """Seconds to wait for a log, so that a missing log does not delay a rollback."""
-FRAME_HEADER_BYTES = 8
+LOG_FRAME_HEADER_BYTES = 8
 """Each log frame starts with its stream ID, three zero bytes and its length."""
-ADDRESS_FIELDS = ("IPAddress", "GlobalIPv6Address")  # in order of preference
+INSPECT_IP_ADDRESS_FIELDS = ("IPAddress", "GlobalIPv6Address")  # in order of preference
 
 
 class _Listed(msgspec.Struct, frozen=True):
@@ -92,7 +92,9 @@ class _Listed(msgspec.Struct, frozen=True):
 class PodmanRuntime:
     """Runs one node's containers through a Podman socket."""
 
-    def __init__(self, url: str, host: HostConfig, private: PrivateFolders | None = None) -> None:
+    def __init__(
+        self, url: str, host: ContainerHostSettings, private: PrivateFolders | None = None
+    ) -> None:
         """Set up the runtime; nothing is connected or imported before the first call.
 
         ``private`` holds the host folders that containers must not see.
@@ -113,11 +115,11 @@ class PodmanRuntime:
         self._running_commands: dict[str, str] = {}
         self._woken_at = float("-inf")
 
-    async def load(self) -> None:
+    async def preload_client_library(self) -> None:
         """Preload podman-py in a thread; optional, it only speeds up the first call."""
-        await run_in_thread(self._api.load)
+        await run_in_thread(self._api.preload_client_library)
 
-    def wake(self) -> None:
+    def activate_podman_service(self) -> None:
         """Start the socket-activated Podman service ahead of its use.
 
         That takes 0.1 s on an idle device, about as long as verifying and storing a
@@ -130,9 +132,9 @@ class PodmanRuntime:
 
     def _ping(self) -> None:
         with suppress(EdgeError):  # the next real request reports the error
-            self._api.call(PodmanCall("GET", "/_ping"))
+            self._api.send_request(PodmanRequest("GET", "/_ping"))
 
-    async def observe(self, images: Iterable[str]) -> RuntimeSnapshot:
+    async def list_containers_and_images(self, images: Iterable[str]) -> RuntimeSnapshot:
         """Return Tutti's containers, and which of these image IDs are present."""
         return await run_in_thread(self._observe, tuple(sorted(images)))
 
@@ -144,7 +146,7 @@ class PodmanRuntime:
             case Create():
                 return await self.create(action.replica, action.replaces)
             case Reload():
-                await self.reload(action)
+                await self.reload_container_config(action)
             case Start():
                 await self.start(action.container)
             case Stop():
@@ -156,7 +158,7 @@ class PodmanRuntime:
         return ()
 
     async def pull(
-        self, image: Image, platform: PlatformImage, proxy: ProxyPull | None = None
+        self, image: Image, platform: PlatformImage, proxy: RegistryProxyPull | None = None
     ) -> str:
         """Pull the image that the deployment pins and return its ID; remove it on a mismatch."""
         return await run_in_thread(self._images.pull, image, platform, proxy)
@@ -181,20 +183,20 @@ class PodmanRuntime:
             await asyncio.to_thread(
                 run_files.prepare_job_folders, self._host.outputs_folder, replica
             )
-        masks = self._private.masks_for(replica.workload)
-        devices = devfs.resolve_for_workload(replica.workload)
+        masks = self._private.masked_paths_for_workload(replica.workload)
+        devices = devfs.resolve_workload_devices(replica.workload)
         attachment = self.veths.attach(replica, container_spec.container_name(replica))
-        spec = container_spec.render(replica, self._host, masks, devices, attachment)
+        spec = container_spec.build_podman_spec(replica, self._host, masks, devices, attachment)
         return await run_in_thread(self._create_with_volumes, spec, replica, replaces)
 
-    async def reload(self, action: Reload) -> None:
+    async def reload_container_config(self, action: Reload) -> None:
         """Update a container's config files, and signal it if it is running."""
         texts = action.replica.workload.files
-        await asyncio.to_thread(self._files.rewrite, action.name, texts)
+        await asyncio.to_thread(self._files.overwrite_in_place, action.name, texts)
         if action.signal:
             path = f"/containers/{action.container}/kill"
-            await self._call(PodmanCall("POST", path, query={"signal": action.signal}))
-        await asyncio.to_thread(self._files.mark_loaded, action.name, texts)
+            await self._call(PodmanRequest("POST", path, query={"signal": action.signal}))
+        await asyncio.to_thread(self._files.mark_loaded_by_container, action.name, texts)
 
     async def start(self, container: str) -> None:
         """Start a container, which also resets Podman's restart counter.
@@ -204,7 +206,7 @@ class PodmanRuntime:
         cut) or if its network is unsupported.
         """
         try:
-            await self._call(PodmanCall("POST", f"/containers/{container}/start"))
+            await self._call(PodmanRequest("POST", f"/containers/{container}/start"))
         except RuntimeFailure as error:
             if await run_in_thread(self._can_never_start, container, str(error)):
                 await self.remove(container)
@@ -214,7 +216,7 @@ class PodmanRuntime:
         """Stop a container by its own signal and timeout, or by SIGKILL."""
         query = {"timeout": "0"} if is_immediate else {}
         path = f"/containers/{container}/stop"
-        request = PodmanCall("POST", path, query=query, within=MAX_STOP_TIMEOUT)
+        request = PodmanRequest("POST", path, query=query, within=MAX_STOP_TIMEOUT)
         await self._call(request, missing_is_fine=True)
 
     async def remove(self, container: str) -> None:
@@ -223,7 +225,7 @@ class PodmanRuntime:
 
     async def volumes(self) -> tuple[StoredVolume, ...]:
         """Return all deployments' named volumes and volumes for `VOLUME` paths, without sizes."""
-        return (await run_in_thread(VolumeStore(self._api).inventory)).deployment_volumes()
+        return (await run_in_thread(VolumeStore(self._api).list_volumes)).deployment_volumes()
 
     async def process_owner(self, container: str) -> UserIds:
         """Return the user and group of a container's process, running or not."""
@@ -242,10 +244,10 @@ class PodmanRuntime:
             return str(own)
         settings = details.get("NetworkSettings") or {}
         sources = [settings, *(settings.get("Networks") or {}).values()]
-        addresses = [each.get(key) for key in ADDRESS_FIELDS for each in sources]
+        addresses = [each.get(key) for key in INSPECT_IP_ADDRESS_FIELDS for each in sources]
         return str(next(filter(None, addresses), ""))
 
-    async def id_and_pid_file(self, container: str) -> tuple[str, Path]:
+    async def container_id_and_pid_file(self, container: str) -> tuple[str, Path]:
         """Return a container's full ID and the path of its PID file."""
         details = await run_in_thread(self._api.get, f"/containers/{container}/json")
         return str(details["Id"]), Path(details["PidFile"])
@@ -258,11 +260,13 @@ class PodmanRuntime:
         """
         await self._check_finished(container)
         body = {"Cmd": list(command), "AttachStdout": True, "AttachStderr": True}
-        created = await self._call(PodmanCall("POST", f"/containers/{container}/exec", body=body))
+        created = await self._call(
+            PodmanRequest("POST", f"/containers/{container}/exec", body=body)
+        )
         session = str(created.json()["Id"])
         self._running_commands[container] = session
-        await self._call(PodmanCall("POST", f"/exec/{session}/start", body={}, within=within))
-        finished = await self._call(PodmanCall("GET", f"/exec/{session}/json"))
+        await self._call(PodmanRequest("POST", f"/exec/{session}/start", body={}, within=within))
+        finished = await self._call(PodmanRequest("GET", f"/exec/{session}/json"))
         del self._running_commands[container]
         return int(finished.json()["ExitCode"])
 
@@ -270,7 +274,7 @@ class PodmanRuntime:
         """Return the last lines a container wrote, running or not."""
         query = {"stdout": "true", "stderr": "true", "tail": str(lines)}
         path = f"/containers/{container}/logs"
-        answer = await self._call(PodmanCall("GET", path, query, within=LOG_TIMEOUT))
+        answer = await self._call(PodmanRequest("GET", path, query, within=LOG_TIMEOUT))
         return _strip_frame_headers(answer.body)
 
     async def writable_layer_bytes(self, container: str) -> int:
@@ -279,12 +283,14 @@ class PodmanRuntime:
         Files count with their full length. Podman also scans the image, which is slow.
         """
         path, query = f"/containers/{container}/json", {"size": "true"}
-        answer = await self._call(PodmanCall("GET", path, query, within=SIZE_QUERY_TIMEOUT))
+        answer = await self._call(
+            PodmanRequest("GET", path, query, within=LAYER_SIZE_QUERY_TIMEOUT)
+        )
         return int(answer.json().get("SizeRw") or 0)
 
     async def has_image(self, image_id: str) -> bool:
         """Ask Podman whether an image is present, bypassing the cache."""
-        return await run_in_thread(self._images.has_uncached, image_id)
+        return await run_in_thread(self._images.has_image_uncached, image_id)
 
     async def remove_image(self, image_id: str, repositories: Collection[str]) -> bool:
         """Remove an image, without force, if Tutti gave it all of its names."""
@@ -296,14 +302,14 @@ class PodmanRuntime:
             return self._store
         return Path((await self.info())["store"]["graphRoot"])
 
-    async def registries(self) -> Mapping[str, Any]:
+    async def registry_config(self) -> Mapping[str, Any]:
         """Return the host's registry configuration, as Podman reports it."""
         await self.image_folder()
         return self._registries
 
     async def info(self) -> Mapping[str, Any]:
         """Return Podman's ``/info`` response, which takes about half a second."""
-        info: Mapping[str, Any] = (await self._call(PodmanCall("GET", "/info"))).json()
+        info: Mapping[str, Any] = (await self._call(PodmanRequest("GET", "/info"))).json()
         own = map(info["store"].get, ("graphRoot", "runRoot", "volumePath"))
         self._private.add(*filter(None, own))
         self._registries = info.get("registries") or {}
@@ -320,13 +326,13 @@ class PodmanRuntime:
         ]
         masks = details.get("HostConfig", {}).get("Tmpfs") or ()
         has_stale_mask = not all(map(os.path.isdir, masked_paths.masked_host_paths(binds, masks)))
-        return has_stale_mask or self._ipv6_network.caused_failure(container, problem)
+        return has_stale_mask or self._ipv6_network.caused_start_failure(container, problem)
 
-    async def _call(self, request: PodmanCall, *, missing_is_fine: bool = False) -> PodmanReply:
-        return await run_in_thread(self._api.call, request, missing_is_fine=missing_is_fine)
+    async def _call(self, request: PodmanRequest, *, missing_is_fine: bool = False) -> PodmanReply:
+        return await run_in_thread(self._api.send_request, request, missing_is_fine=missing_is_fine)
 
     def _observe(self, images: tuple[str, ...]) -> RuntimeSnapshot:
-        answer = self._api.call(podman_api.LIST_CONTAINERS)
+        answer = self._api.send_request(podman_api.LIST_CONTAINERS_REQUEST)
         try:
             listed = msgspec.json.decode(answer.body, type=list[_Listed])
         except msgspec.MsgspecError as error:
@@ -335,22 +341,22 @@ class PodmanRuntime:
         self.logs.prune(name for entry in listed for name in entry.names or ())
         self._files.prune(name for entry in listed for name in entry.names or ())
         ours = [each for entry in listed if (each := self._container(entry))]
-        self.veths.sync(ours)
-        present = frozenset(image for image in images if self._images.has(image))
+        self.veths.sync_with_containers(ours)
+        present = frozenset(image for image in images if self._images.has_image_cached(image))
         return RuntimeSnapshot(
             containers=self._with_image_volumes(ours),
             images=present,
             volume_paths={e: paths for e in present if (paths := self._volume_paths(e))},
-            used=frozenset(image_store.with_prefix(entry.image_id) for entry in listed)
+            used=frozenset(image_store.with_sha256_prefix(entry.image_id) for entry in listed)
             | {each.disk_id for each in ours if each.disk_id},
             foreign=len(listed) - len(ours),
         )
 
     def _with_image_volumes(self, containers: list[Container]) -> tuple[Container, ...]:
         """Fill in the volumes at each container's `VOLUME` paths, oldest revision first."""
-        self._image_volumes.prune({each.id for each in containers})
+        self._image_volumes.forget_removed_containers({each.id for each in containers})
         observed = {
-            each.id: self._image_volumes.observe(each)
+            each.id: self._image_volumes.with_mounted_volumes(each)
             for each in sorted(containers, key=lambda each: each.version)
             if each.attempt is None and self._volume_paths(each.image_id)
         }
@@ -358,7 +364,7 @@ class PodmanRuntime:
 
     def _volume_paths(self, image_id: str) -> tuple[str, ...]:
         try:
-            return self._images.volume_paths(image_id)
+            return self._images.declared_volume_paths(image_id)
         except RuntimeFailure:  # one damaged image must not stop all observation
             return ()
 
@@ -382,26 +388,26 @@ class PodmanRuntime:
             version=identity.version,
             term=identity.term,
             spec="" if devfs.device_numbers_changed(identity.devices) else identity.spec,
-            image_id=image_store.with_prefix(entry.image_id),
-            disk_id=labels.get(DISK_LABEL, ""),
+            image_id=image_store.with_sha256_prefix(entry.image_id),
+            disk_id=labels.get(VM_DISK_IMAGE_LABEL, ""),
             state=entry.state,
             pid=entry.pid,
             is_alive=processes.is_alive(entry.pid, entry.id),
             exit_code=entry.exit_code,
             started_at=max(0, entry.started_at),
             exited_at=max(0, entry.exited_at),
-            attempt=container_spec.read_attempt(labels),
+            attempt=container_spec.job_attempt_from_labels(labels),
             restart_pending=last.restart_pending,
             exit_reason=last.exit_reason,
-            ports=veth.decode_ports(ports) if address else tuple(_ports(entry.ports or ())),
+            ports=veth.decode_ports_label(ports) if address else tuple(_ports(entry.ports or ())),
             address=address,
-            has_device_shell=secret_mounts.SHELL_LABEL in labels,
+            has_device_shell=secret_mounts.HOST_SHELL_MOUNTED_LABEL in labels,
             host_name=labels.get(veth.NAME_LABEL, ""),
-            files=self._files.loaded_digest(name),
+            files=self._files.loaded_config_digest(name),
         )
 
     def _remove(self, container: str) -> None:
-        with self._image_volumes.removing(container) as is_disposable:
+        with self._image_volumes.guard_container_removal(container) as is_disposable:
             # Docker's API calls this "v", which this API ignores.
             volumes = "true" if is_disposable else "false"
             query = {"force": "true", "timeout": "0", "volumes": volumes}
@@ -414,31 +420,33 @@ class PodmanRuntime:
     def _create_with_volumes(
         self, spec: dict[str, Any], replica: Replica, replaces: Collection[Container]
     ) -> tuple[str, ...]:
-        image_id = image_store.with_prefix(spec["image"])
+        image_id = image_store.with_sha256_prefix(spec["image"])
         try:
-            declared = self._images.volume_paths(image_id)
+            declared = self._images.declared_volume_paths(image_id)
             if replica.workload.secrets:
-                spec = self._secrets.adapt(spec, replica)
+                spec = self._secrets.add_secrets_to_spec(spec, replica)
         except RuntimeFailure:
-            self._images.invalidate(image_id)  # it may be gone, so check again next time
+            self._images.forget_cached_image(image_id)  # it may be gone, so check again next time
             raise
-        with self._image_volumes.creating(spec, replica, declared, replaces) as full:
+        with self._image_volumes.mount_for_new_container(spec, replica, declared, replaces) as full:
             return self._create(full, replica.workload.tmpfs)
 
     def _create(self, spec: Mapping[str, Any], tmpfs: Iterable[Tmpfs]) -> tuple[str, ...]:
-        request = PodmanCall("POST", "/containers/create", body=self._ipv6_network.join(spec))
+        request = PodmanRequest("POST", "/containers/create", body=self._ipv6_network.join(spec))
         try:
-            answer = self._api.call(request)
+            answer = self._api.send_request(request)
         except RuntimeFailure:
             # The image may be gone, so the next observation must check again.
-            self._images.invalidate(image_store.with_prefix(spec["image"]))
-            self._images.invalidate(spec["labels"].get(DISK_LABEL, ""))
+            self._images.forget_cached_image(image_store.with_sha256_prefix(spec["image"]))
+            self._images.forget_cached_image(spec["labels"].get(VM_DISK_IMAGE_LABEL, ""))
             if not self._remove_partial(spec["name"]):
                 raise
-            answer = self._api.call(request)
+            answer = self._api.send_request(request)
         for each in tmpfs:
             query, path = {"path": each.target}, f"/containers/{spec['name']}/archive"
-            self._api.call(PodmanCall("PUT", path, query, container_spec.tmpfs_mode_archive(each)))
+            self._api.send_request(
+                PodmanRequest("PUT", path, query, container_spec.tar_setting_tmpfs_mode(each))
+            )
         return tuple(str(each) for each in answer.json().get("Warnings") or ())
 
     def _remove_partial(self, name: str) -> bool:
@@ -451,23 +459,25 @@ class PodmanRuntime:
 
     def _owner(self, container: str) -> UserIds:
         user = str(self._api.get(f"/containers/{container}/json")["Config"].get("User") or "")
-        if user_ids.is_numeric(user):
-            return user_ids.resolve(user, "", "")
+        if user_ids.is_numeric_user(user):
+            return user_ids.resolve_user_ids(user, "", "")
         passwd = self._account_file(container, "/etc/passwd")
         group = self._account_file(container, "/etc/group")
-        return user_ids.resolve(user, passwd, group)
+        return user_ids.resolve_user_ids(user, passwd, group)
 
     def _account_file(self, container: str, path: str) -> str:
         """Return a small text file of a container, "" if it has none."""
-        request = PodmanCall("GET", f"/containers/{container}/archive", {"path": path})
-        answer = self._api.call(request, missing_is_fine=True)
+        request = PodmanRequest("GET", f"/containers/{container}/archive", {"path": path})
+        answer = self._api.send_request(request, missing_is_fine=True)
         return "" if answer.status == HTTP_NOT_FOUND else user_ids.extract_single_file(answer.body)
 
     async def _check_finished(self, container: str) -> None:
         session = self._running_commands.get(container)
         if session is None:
             return
-        answer = await self._call(PodmanCall("GET", f"/exec/{session}/json"), missing_is_fine=True)
+        answer = await self._call(
+            PodmanRequest("GET", f"/exec/{session}/json"), missing_is_fine=True
+        )
         if answer.status != HTTP_NOT_FOUND and answer.json()["Running"]:
             problem = "cannot run the health command: the previous one is still running"
             raise RuntimeFailure(problem)
@@ -488,7 +498,7 @@ def _ports(entries: Iterable[Mapping[str, Any]]) -> Iterable[Port]:
 def _strip_frame_headers(body: bytes) -> bytes:
     """Strip the stream frame headers from a container log."""
     pieces, at = [], 0
-    while (start := at + FRAME_HEADER_BYTES) <= len(body):
+    while (start := at + LOG_FRAME_HEADER_BYTES) <= len(body):
         at = start + int.from_bytes(body[at + 4 : start], "big")
         pieces.append(body[start:at])
     return b"".join(pieces)

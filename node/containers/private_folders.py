@@ -18,7 +18,7 @@ from node.settings import Settings
 
 MOUNTINFO = Path("/proc/self/mountinfo")
 SOCKET_SCHEME = "unix://"
-TOP_LEVEL_PATH_PARTS = 2
+TOP_LEVEL_FOLDER_DEPTH = 2
 """Path parts of a folder such as ``/run``; for a socket there, only it is private."""
 
 
@@ -33,14 +33,14 @@ class PrivateFolders:
         """Add private folders, such as the storage paths that Podman reports."""
         self._folders.update(each for each in folders if each.startswith("/"))
 
-    def check_document(self, document: Document) -> Refused | None:
+    def check_deployment_mounts(self, document: Document) -> Refused | None:
         """Return a refusal if a deployment mounts one of Tutti's or Podman's folders, else None."""
         if not isinstance(document, Deployment) or not _has_paths(document.workloads):
             return None
         names = self._all_paths()
         return host_access.check_protected_mounts(document, lambda path: _folder_of(path, names))
 
-    def masks_for(self, workload: Workload) -> tuple[str, ...]:
+    def masked_paths_for_workload(self, workload: Workload) -> tuple[str, ...]:
         """Return the paths to mask in a workload's container."""
         if not _has_paths([workload]):
             return ()
@@ -53,7 +53,7 @@ class PrivateFolders:
         ]
         # /proc/PID/root exposes other containers' files. A workload that needs /proc
         # mounts it explicitly, and `edgectl plan` points that out.
-        processes = mountinfo.path_aliases(_mountinfo(), host_access.PROC_FOLDER)
+        processes = mountinfo.paths_to_same_folder(_mountinfo(), host_access.PROC_FOLDER)
         # A missing folder cannot be masked, and exposes nothing.
         private = filter(os.path.isdir, (*self._all_paths(), *processes))
         return masked_paths.paths_to_mask(volumes, private)
@@ -64,17 +64,17 @@ class PrivateFolders:
         aliases = {
             name
             for folder in self._folders
-            for name in mountinfo.path_aliases(table, os.path.realpath(folder))
+            for name in mountinfo.paths_to_same_folder(table, os.path.realpath(folder))
         }
         return tuple(sorted(aliases))
 
 
-def from_settings(settings: Settings) -> PrivateFolders:
+def private_folders_from_settings(settings: Settings) -> PrivateFolders:
     """Return the private folders for a device's settings."""
     folders = [str(each.absolute()) for each in (settings.state, settings.run)]
     if settings.podman.startswith(SOCKET_SCHEME):
         socket = Path(settings.podman.removeprefix(SOCKET_SCHEME))
-        is_shared = len(socket.parent.parts) <= TOP_LEVEL_PATH_PARTS
+        is_shared = len(socket.parent.parts) <= TOP_LEVEL_FOLDER_DEPTH
         folders.append(str(socket if is_shared else socket.parent))
     return PrivateFolders(folders)
 

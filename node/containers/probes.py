@@ -25,7 +25,7 @@ from node.containers.runtime import Runtime
 
 MAX_STATUS_LINE_BYTES = 1024  # bytes of a status line; RFC 9112 suggests far more for requests only
 STATUS_CODE_SLICE = slice(9, 12)  # of "HTTP/1.1 200 OK"
-Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+TcpStreamPair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Prober:
@@ -82,7 +82,7 @@ class Prober:
             own = egress.published_ports(workload.ports, address)
             rules = policy()
             rules = replace(rules, published={**rules.published, **own})
-            target = DialTarget(host, port, route=rules.route)
+            target = DialTarget(host, port, route=rules.permitted_endpoint)
         elif address:
             target = DialTarget(address, port)
         else:
@@ -106,17 +106,17 @@ class Prober:
 
     async def _probe_command(self, container: Container, workload: Workload, health: Health) -> str:
         # The command may need the same secret variables as the main process.
-        command = secret_mounts.wrap_command(
+        command = secret_mounts.wrap_command_with_secret_env(
             workload.secrets.values(), health.command, has_device_shell=container.has_device_shell
         )
         code = await self._runtime.execute(container.id, command, within=health.timeout)
         return "" if code == 0 else f"{health.command[0]} ended with exit code {code}"
 
 
-async def _connect(target: DialTarget, within: float) -> Streams:
+async def _connect(target: DialTarget, within: float) -> TcpStreamPair:
     """Connect to the first of the probe target's allowed addresses that accepts."""
     failure = OSError()
-    for _, address in await dial.resolve(target, within):
+    for _, address in await dial.resolve_broker_addresses(target, within):
         try:
             return await asyncio.open_connection(
                 str(address[0]), int(address[1]), limit=MAX_STATUS_LINE_BYTES
@@ -126,7 +126,7 @@ async def _connect(target: DialTarget, within: float) -> Streams:
     raise failure
 
 
-async def _probe_http(url: str, target: DialTarget, streams: Streams) -> str:
+async def _probe_http(url: str, target: DialTarget, streams: TcpStreamPair) -> str:
     parts = urlsplit(url)
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     host = f"[{target.host}]" if ":" in target.host else target.host

@@ -38,12 +38,12 @@ def is_alive(pid: int, container_id: str) -> bool:
         os.close(descriptor)
 
 
-def started_at(pid: int) -> float | None:
+def process_start_time(pid: int) -> float | None:
     """Return a process's start time in CLOCK_BOOTTIME seconds, or None if it is gone.
 
     Reads field 22 of /proc/PID/stat (proc(5)), counting from after the command name.
     """
-    stat = files.read_small(f"/proc/{pid}/stat")
+    stat = files.read_small_file_or_empty(f"/proc/{pid}/stat")
     if not stat:
         return None
     fields = stat.rpartition(")")[2].split()
@@ -72,7 +72,7 @@ class ExitWatcher:
         self._on_end = on_end
         self._descriptors: dict[int, int] = {}
 
-    def watch_only(self, pids: Iterable[int]) -> None:
+    def set_watched_pids(self, pids: Iterable[int]) -> None:
         """Watch exactly these PIDs; one that has already exited triggers the callback.
 
         Call it inside a running event loop. With no PIDs, it closes all descriptors.
@@ -151,7 +151,9 @@ def find_conmons(prefix: str, proc: Path = PROC) -> tuple[Conmon, ...]:
     return tuple(sorted(conmons, key=lambda each: each.pid))
 
 
-def find_orphans(running: Iterable[Conmon], containers: Iterable[str]) -> tuple[Conmon, ...]:
+def find_orphaned_conmons(
+    running: Iterable[Conmon], containers: Iterable[str]
+) -> tuple[Conmon, ...]:
     """Return the conmon processes whose container Podman does not list.
 
     Find the conmon processes first and list the containers afterwards: a container is in Podman's
@@ -161,7 +163,7 @@ def find_orphans(running: Iterable[Conmon], containers: Iterable[str]) -> tuple[
     return tuple(each for each in running if each.container not in known)
 
 
-def kill_orphan(monitor: Conmon, proc: Path = PROC) -> None:
+def kill_orphaned_container(monitor: Conmon, proc: Path = PROC) -> None:
     """Kill a container's main process and then its conmon."""
     for pid in (*_children(monitor.pid, proc), monitor.pid):
         with suppress(ProcessLookupError, PermissionError):
@@ -197,4 +199,7 @@ def _network_namespace(folder: Path) -> str:
 
 
 def _children(pid: int, proc: Path) -> list[int]:
-    return [int(word) for word in files.read_small(f"{proc}/{pid}/task/{pid}/children").split()]
+    return [
+        int(word)
+        for word in files.read_small_file_or_empty(f"{proc}/{pid}/task/{pid}/children").split()
+    ]

@@ -15,7 +15,7 @@ from edge.names import DeploymentName, Slot, WorkloadName
 HealthVerdict = Literal["starting", "healthy", "unhealthy"]
 
 STARTABLE_STATES = frozenset({"created", "configured", "initialized", "exited", "stopped"})
-BLUE_REPLICA_KEY_SUFFIX = " elder"
+BLUE_GREEN_OLD_KEY_SUFFIX = " elder"
 """Appended to a replica ID to identify the old (blue) side of a blue-green rollout."""
 TRANSIENT_STATES = frozenset({"stopping", "removing"})
 """States that Podman leaves by itself, unless the container's conmon died."""
@@ -78,10 +78,10 @@ class Replica(Struct, frozen=True, kw_only=True):
     @property
     def key(self) -> str:
         """Return the replica ID, plus a suffix for the old side of a blue-green rollout."""
-        return f"{self.slot}{BLUE_REPLICA_KEY_SUFFIX}" if self.is_blue else self.slot
+        return f"{self.slot}{BLUE_GREEN_OLD_KEY_SUFFIX}" if self.is_blue else self.slot
 
     @property
-    def is_strict(self) -> bool:
+    def is_at_most_once(self) -> bool:
         """Return whether this is an at-most-once replica, which Podman must not auto-restart."""
         return self.workload.failover == "strict"
 
@@ -119,7 +119,7 @@ class Container(Struct, frozen=True, kw_only=True):
     has_device_shell: bool = False
     """Whether the device's shell is mounted in it, to set secret variables."""
     files: str = ""
-    """The digest of its config files (`config_mounts.digest`)."""
+    """The digest of its config files (`config_mounts.config_files_digest`)."""
     attempt: JobAttempt | None = None
     """The job attempt that it was created for; None for a service."""
     exited_at: int = 0
@@ -135,7 +135,7 @@ class Container(Struct, frozen=True, kw_only=True):
         return self.state == "running" and self.is_alive
 
     @property
-    def is_lost(self) -> bool:
+    def is_running_without_process(self) -> bool:
         """Return whether Podman lists the container as running although its process is gone."""
         return self.state in {"running", *TRANSIENT_STATES} and not self.is_alive
 

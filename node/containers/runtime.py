@@ -14,11 +14,11 @@ from node.containers.actions import ContainerAction
 from node.containers.replica import RuntimeSnapshot
 from node.containers.user_ids import UserIds
 
-PROXY_HOST = "127.0.0.1"
-PROXY_NAMESPACE = "tutti"
+REGISTRY_PROXY_HOST = "127.0.0.1"
+REGISTRY_PROXY_NAMESPACE = "tutti"
 
 
-class ProxyPull(NamedTuple):
+class RegistryProxyPull(NamedTuple):
     """An image pull through the local registry proxy, and the name to give the image afterwards."""
 
     source: str
@@ -27,16 +27,18 @@ class ProxyPull(NamedTuple):
     """Includes a tag, because Podman cannot name an image by digest."""
 
 
-def is_proxy_name(name: str) -> bool:
+def is_registry_proxy_image_name(name: str) -> bool:
     """Return whether an image still has its temporary registry proxy name, as after a power cut."""
     host, _, path = name.partition("/")
-    return host.partition(":")[0] == PROXY_HOST and path.startswith(f"{PROXY_NAMESPACE}/")
+    return host.partition(":")[0] == REGISTRY_PROXY_HOST and path.startswith(
+        f"{REGISTRY_PROXY_NAMESPACE}/"
+    )
 
 
 class Runtime(Protocol):
     """A container runtime: Podman in production, a fake in tests."""
 
-    async def observe(self, images: Iterable[str]) -> RuntimeSnapshot:
+    async def list_containers_and_images(self, images: Iterable[str]) -> RuntimeSnapshot:
         """Return Tutti's containers, and which of these image IDs are present."""
 
     async def perform(self, action: ContainerAction) -> tuple[str, ...]:
@@ -48,7 +50,7 @@ class Runtime(Protocol):
         """
 
     async def pull(
-        self, image: Image, platform: PlatformImage, proxy: ProxyPull | None = None
+        self, image: Image, platform: PlatformImage, proxy: RegistryProxyPull | None = None
     ) -> str:
         """Pull an image and return its ID; raises `TrustError` as `perform` does."""
 
@@ -89,5 +91,5 @@ class Runtime(Protocol):
     async def image_folder(self) -> Path:
         """Return the folder images are kept in."""
 
-    async def registries(self) -> Mapping[str, Any]:
+    async def registry_config(self) -> Mapping[str, Any]:
         """Return the host's registry configuration (see `node.images`)."""

@@ -18,15 +18,15 @@ from edge import secret_files
 from edge.errors import ConfigError
 from edge.model import Workload
 
-VARIABLE_PREFIX = "$"
-VARIABLES_FOLDER = "/run/tutti-secrets"
+SECRET_ENV_VAR_PREFIX = "$"  # noqa: S105 - not a secret
+SECRET_ENV_VARS_FOLDER = "/run/tutti-secrets"  # noqa: S105 - not a secret
 SHELL = "/bin/sh"
-DEVICE_SHELL_FOLDER = "/run/tutti-shell"
+HOST_SHELL_MOUNT_PATH = "/run/tutti-shell"
 """Where a container has the copy of the device's shell."""
 SHELL_NAME, LOADER_NAME = "sh", "ld.so"
-SHELL_LABEL = "tutti.shell"
-"""Marks a container that has `DEVICE_SHELL_FOLDER`."""
-ROOT = "/"
+HOST_SHELL_MOUNTED_LABEL = "tutti.shell"
+"""Marks a container that has `HOST_SHELL_MOUNT_PATH`."""
+ROOT_FOLDER = "/"
 _READ = 'while IFS= read -r l || [ -n "$l" ]; do printf "%s\\n" "$l"; done'
 """cat(1) made of shell builtins: the image may have no other program."""
 _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -68,13 +68,13 @@ def secret_files_in_folder(
     return sorted((container_path(each), path) for each, path in places if path.startswith(prefix))
 
 
-def folders_to_check_in_image(workload: Workload) -> tuple[str, ...]:
+def folders_that_may_hide_files(workload: Workload) -> tuple[str, ...]:
     """Return the secret folders to look up in the image, as mounting them could hide its files."""
     mounted = secret_folders(workload.secrets.values())
     return tuple(each for each in mounted if not _is_runtime_folder(each))
 
 
-def unmountable_folders(
+def folders_needing_file_mounts(
     workload: Workload, in_image: Collection[str], mounts: Iterable[str]
 ) -> frozenset[str]:
     """Return the secret folders whose files must be mounted singly, so as not to hide others.
@@ -83,24 +83,24 @@ def unmountable_folders(
     container's other mounts.
     """
     volumes = {each.target for each in workload.volumes}
-    inside = {*mounts, *secret_files.paths_needing_feature(workload)}
+    inside = {*mounts, *secret_files.singly_mounted_secret_paths(workload)}
     return frozenset(
         folder
         for folder in secret_folders(workload.secrets.values())
-        if folder == ROOT
+        if folder == ROOT_FOLDER
         or folder in in_image
         or any(f"{each}/".startswith(f"{folder}/") for each in inside)
         or (_is_inside(folder, volumes) and not _is_runtime_folder(folder))
     )
 
 
-def variable_names(targets: Iterable[str]) -> tuple[str, ...]:
+def secret_env_var_names(targets: Iterable[str]) -> tuple[str, ...]:
     """Return the environment variable names (``$NAME``) among the secrets' ``targets``."""
-    prefixed = (each for each in targets if each.startswith(VARIABLE_PREFIX))
-    return tuple(sorted(each.removeprefix(VARIABLE_PREFIX) for each in prefixed))
+    prefixed = (each for each in targets if each.startswith(SECRET_ENV_VAR_PREFIX))
+    return tuple(sorted(each.removeprefix(SECRET_ENV_VAR_PREFIX) for each in prefixed))
 
 
-def needs_device_shell(environment: Collection[str], *, has_shell: bool) -> bool:
+def needs_host_shell_for_env(environment: Collection[str], *, has_shell: bool) -> bool:
     """Return whether the device's shell should set a container's secret variables.
 
     ``environment`` are the names of its other variables. The image's shell may be dash,
@@ -111,30 +111,30 @@ def needs_device_shell(environment: Collection[str], *, has_shell: bool) -> bool
     return not has_shell or (is_lossy and "LD_PRELOAD" not in environment)
 
 
-def wrap_command(
+def wrap_command_with_secret_env(
     targets: Iterable[str], command: Iterable[str], *, has_device_shell: bool = False
 ) -> list[str]:
     """Wrap a command in a shell script that first exports the secret variables."""
-    names = variable_names(targets)
+    names = secret_env_var_names(targets)
     if not names:
         return list(command)
     shell = [SHELL]
     if has_device_shell:
-        loader = [f"{DEVICE_SHELL_FOLDER}/{LOADER_NAME}", "--library-path", DEVICE_SHELL_FOLDER]
-        shell = [*loader, f"{DEVICE_SHELL_FOLDER}/{SHELL_NAME}"]
-    steps = (f"{e}=$({_READ} <{VARIABLES_FOLDER}/{e}) && export {e}" for e in names)
+        loader = [f"{HOST_SHELL_MOUNT_PATH}/{LOADER_NAME}", "--library-path", HOST_SHELL_MOUNT_PATH]
+        shell = [*loader, f"{HOST_SHELL_MOUNT_PATH}/{SHELL_NAME}"]
+    steps = (f"{e}=$({_READ} <{SECRET_ENV_VARS_FOLDER}/{e}) && export {e}" for e in names)
     return [*shell, "-c", f'{" && ".join(steps)} && exec "$@"', "sh", *command]
 
 
 def _is_runtime_folder(folder: str) -> bool:
     """Return whether a folder is a usual place for secrets, in which images have no files."""
-    return folder in {VARIABLES_FOLDER, "/run/secrets", "/var/run/secrets"}
+    return folder in {SECRET_ENV_VARS_FOLDER, "/run/secrets", "/var/run/secrets"}
 
 
 def container_path(target: str) -> str:
     """Return where the file of a secret appears in its container."""
-    if target.startswith(VARIABLE_PREFIX):
-        return f"{VARIABLES_FOLDER}/{target.removeprefix(VARIABLE_PREFIX)}"
+    if target.startswith(SECRET_ENV_VAR_PREFIX):
+        return f"{SECRET_ENV_VARS_FOLDER}/{target.removeprefix(SECRET_ENV_VAR_PREFIX)}"
     return target
 
 
@@ -150,7 +150,7 @@ def _parent_folder(target: str) -> str:
     if not (target.startswith("/") and is_plain):
         problem = f"cannot place a secret at {target!r}: name a file in a folder, "
         raise ConfigError(problem + "such as /run/secrets/token")
-    return folder or ROOT
+    return folder or ROOT_FOLDER
 
 
 def _is_inside(folder: str, others: set[str]) -> bool:

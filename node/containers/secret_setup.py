@@ -14,36 +14,36 @@ from typing import Any
 
 from edge.errors import ConfigError, RuntimeFailure
 from node.containers import container_spec, device_shell, secret_mounts, vault
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.podman_api import (
     HELPER_CONTAINER_SUFFIX,
     HTTP_NOT_FOUND,
     PodmanApi,
-    PodmanCall,
+    PodmanRequest,
 )
 from node.containers.replica import Replica
 
 SHELL_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "exec", "z")
-MAX_CACHED_PATHS = 1024  # paths; a device has a few dozen
+MAX_CACHED_IMAGE_PATHS = 1024  # paths; a device has a few dozen
 
 
 class SecretSetup:
     """Prepares the containers of one device for their secrets."""
 
-    def __init__(self, api: PodmanApi, host: HostConfig) -> None:
+    def __init__(self, api: PodmanApi, host: ContainerHostSettings) -> None:
         self._api = api
         self._host = host
         self._exists: dict[tuple[str, str], bool] = {}
         """Image ID and path → whether the image has that path."""
         self._lock = Lock()
 
-    def adapt(self, spec: dict[str, Any], replica: Replica) -> dict[str, Any]:
+    def add_secrets_to_spec(self, spec: dict[str, Any], replica: Replica) -> dict[str, Any]:
         """Return the container spec with the mounts and entrypoint that its secrets need."""
         workload = replica.workload
         if workload.disk or not workload.secrets:
             return spec
-        has_variables = bool(secret_mounts.variable_names(workload.secrets.values()))
-        paths = secret_mounts.folders_to_check_in_image(workload)
+        has_variables = bool(secret_mounts.secret_env_var_names(workload.secrets.values()))
+        paths = secret_mounts.folders_that_may_hide_files(workload)
         paths += (secret_mounts.SHELL,) if has_variables else ()
         existing = self._existing(spec["image"], paths)
         spec = self._with_file_mounts(spec, replica, existing)
@@ -62,7 +62,7 @@ class SecretSetup:
             for folder in secret_mounts.secret_folders(targets)
         }
         others = [e["Destination"] for e in spec["mounts"] if e["Source"] not in folders]
-        unmountable = secret_mounts.unmountable_folders(replica.workload, existing, others)
+        unmountable = secret_mounts.folders_needing_file_mounts(replica.workload, existing, others)
         mounts = []
         for mount in spec["mounts"]:
             folder = folders.get(mount["Source"])
@@ -70,7 +70,7 @@ class SecretSetup:
                 mounts.append(mount)
                 continue
             for path, source in secret_mounts.secret_files_in_folder(root, name, targets, folder):
-                vault.create_placeholder(Path(source))
+                vault.create_empty_secret_file(Path(source))
                 mounts.append(mount | {"Source": source, "Destination": path})
         return spec | {"mounts": mounts}
 
@@ -88,10 +88,10 @@ class SecretSetup:
         if not command:
             raise ConfigError("cannot start the container: its image has no command; set `command`")
         names = [each.partition("=")[0] for each in config.get("Env") or ()]
-        has_device_shell = secret_mounts.needs_device_shell(
+        has_device_shell = secret_mounts.needs_host_shell_for_env(
             [*names, *spec["env"]], has_shell=secret_mounts.SHELL in existing
         )
-        entrypoint = secret_mounts.wrap_command(
+        entrypoint = secret_mounts.wrap_command_with_secret_env(
             workload.secrets.values(), command, has_device_shell=has_device_shell
         )
         spec = spec | {"entrypoint": entrypoint, "command": []}
@@ -100,21 +100,21 @@ class SecretSetup:
     def _with_device_shell(self, spec: dict[str, Any]) -> dict[str, Any]:
         folder = Path(self._host.files, "shell")
         with self._lock:
-            device_shell.install(folder)
+            device_shell.copy_host_shell(folder)
         mount = {
             "Type": "bind",
             "Source": str(folder),
-            "Destination": secret_mounts.DEVICE_SHELL_FOLDER,
+            "Destination": secret_mounts.HOST_SHELL_MOUNT_PATH,
             "Options": list(SHELL_MOUNT_OPTIONS),
         }
-        labels = spec["labels"] | {secret_mounts.SHELL_LABEL: "device"}
+        labels = spec["labels"] | {secret_mounts.HOST_SHELL_MOUNTED_LABEL: "device"}
         return spec | {"mounts": [*spec["mounts"], mount], "labels": labels}
 
     def _existing(self, image: str, paths: Collection[str]) -> frozenset[str]:
         """Return those of ``paths`` that exist in an image."""
         with self._lock:
             if any((image, path) not in self._exists for path in paths):
-                if len(self._exists) > MAX_CACHED_PATHS:
+                if len(self._exists) > MAX_CACHED_IMAGE_PATHS:
                     self._exists.clear()
                 self._exists |= self._inspect(image, paths)
             return frozenset(path for path in paths if self._exists[image, path])
@@ -131,12 +131,12 @@ class SecretSetup:
             "image_volume_mode": "ignore",
             "healthconfig": {"Test": ["NONE"]},
         }
-        self._api.call(PodmanCall("POST", "/containers/create", body=body))
+        self._api.send_request(PodmanRequest("POST", "/containers/create", body=body))
         exists = {}
         try:
             for path in paths:
-                request = PodmanCall("HEAD", f"{url}/archive", {"path": path})
-                reply = self._api.call(request, missing_is_fine=True)
+                request = PodmanRequest("HEAD", f"{url}/archive", {"path": path})
+                reply = self._api.send_request(request, missing_is_fine=True)
                 exists[image, path] = reply.status != HTTP_NOT_FOUND
         finally:
             has_survived = self._api.delete(url, force="true")

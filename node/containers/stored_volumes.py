@@ -26,7 +26,7 @@ from node.containers.container_spec import (
 from node.containers.replica import Replica
 
 NAME_LABEL = f"{TUTTI_PREFIX}.volume"
-PATH_LABEL = f"{TUTTI_PREFIX}.path"
+MOUNT_PATH_LABEL = f"{TUTTI_PREFIX}.path"
 DATA_VOLUME_LABEL = f"{TUTTI_PREFIX}.data"
 GENERATION_LABEL = f"{TUTTI_PREFIX}.generation"
 MAX_REPLICA_NAME_CHARS, MAX_FOLDER_NAME_CHARS = 28, 16
@@ -45,7 +45,7 @@ class StoredVolume(Struct, frozen=True):
     """Podman's name of the data, if it is an anonymous volume of an older release."""
 
     @property
-    def data(self) -> str:
+    def podman_volume_name(self) -> str:
         """Return Podman's name of the volume with the data."""
         return self.adopted or volume_name(self.deployment, self.volume)
 
@@ -77,12 +77,12 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
         return names.deployment_of(self.slot)
 
     @property
-    def is_adopted(self) -> bool:
+    def uses_anonymous_volume(self) -> bool:
         """Return whether the data is in an anonymous volume created by an older Tutti release."""
         return is_anonymous(self.data)
 
     @property
-    def record(self) -> str:
+    def metadata_volume_name(self) -> str:
         """Return the name of the empty Podman volume that stores this volume's metadata.
 
         No manifest can use such a name.
@@ -94,7 +94,7 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
         """Return the Podman labels that store this volume's metadata."""
         return {
             REPLICA_ID_LABEL: self.slot,
-            PATH_LABEL: self.path,
+            MOUNT_PATH_LABEL: self.path,
             NAME_LABEL: self.name,
             DATA_VOLUME_LABEL: self.data,
             GENERATION_LABEL: str(self.generation),
@@ -102,7 +102,7 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
         }
 
 
-class SiblingContainer(Struct, frozen=True, kw_only=True):
+class SameReplicaContainer(Struct, frozen=True, kw_only=True):
     """An existing container of the replica for which a new container is being created."""
 
     version: int
@@ -127,7 +127,7 @@ class VolumeListing:
     def deployment_volumes(self) -> tuple[StoredVolume, ...]:
         """Return the volumes of all deployments; other programs' are left out."""
         volumes = [
-            StoredVolume(e.deployment, e.name, e.slot, e.data if e.is_adopted else "")
+            StoredVolume(e.deployment, e.name, e.slot, e.data if e.uses_anonymous_volume else "")
             for e in self.image_volumes.values()
         ]
         for name in self.podman.keys() - self.image_volumes.keys():
@@ -144,18 +144,18 @@ class VolumeListing:
                 return each
         return None
 
-    def data_name(self, deployment: str, volume: str) -> str:
+    def podman_volume_name(self, deployment: str, volume: str) -> str:
         """Return Podman's name of the volume that users know by this name."""
         image_volume = self.find(deployment, volume)
         return image_volume.data if image_volume else volume_name(deployment, volume)
 
-    def of_slot(self, slot: str, path: str = "") -> list[ImageVolume]:
+    def volumes_of_replica(self, slot: str, path: str = "") -> list[ImageVolume]:
         """Return a replica's volumes for one `VOLUME` path or for all, the newest last."""
         volumes = (e for e in self.image_volumes.values() if e.slot == slot)
         wanted = (each for each in volumes if path in {"", each.path})
         return sorted(wanted, key=lambda each: each.generation)
 
-    def records(self, volume: ImageVolume) -> list[str]:
+    def metadata_volume_names(self, volume: ImageVolume) -> list[str]:
         """Return the names of the empty, metadata-only Podman volumes that refer to a volume."""
         return sorted(
             name
@@ -163,13 +163,13 @@ class VolumeListing:
             if name != volume.data and (each.labels or {}).get(DATA_VOLUME_LABEL) == volume.data
         )
 
-    def next_generation(self, slot: str) -> int:
+    def next_volume_generation(self, slot: str) -> int:
         """Return a generation number higher than that of any of the replica's volumes."""
         return 1 + max((e.generation for e in self._labelled if e.slot == slot), default=0)
 
     def new(self, slot: str, path: str, revision: int, data: str = "") -> ImageVolume:
         """Return a volume entry with an unused name; ``data`` is an anonymous volume to reuse."""
-        deployment, generation = names.deployment_of(slot), self.next_generation(slot)
+        deployment, generation = names.deployment_of(slot), self.next_volume_generation(slot)
         while volume_name(deployment, _image_volume_name(slot, path, generation)) in self.podman:
             generation += 1
         name = _image_volume_name(slot, path, generation)
@@ -184,7 +184,7 @@ class VolumeListing:
 
 
 def choose_image_volume(
-    replica: Replica, volumes: Iterable[ImageVolume], siblings: Collection[SiblingContainer]
+    replica: Replica, volumes: Iterable[ImageVolume], siblings: Collection[SameReplicaContainer]
 ) -> ImageVolume | None:
     """Choose the volume for a new container's `VOLUME` path; None means create a fresh one.
 
@@ -249,7 +249,7 @@ def _parse(labels: Mapping[str, str]) -> ImageVolume | None:
     try:
         volume = ImageVolume(
             slot=labels[REPLICA_ID_LABEL],
-            path=labels[PATH_LABEL],
+            path=labels[MOUNT_PATH_LABEL],
             name=labels[NAME_LABEL],
             data=labels[DATA_VOLUME_LABEL],
             generation=int(labels[GENERATION_LABEL]),

@@ -27,16 +27,16 @@ class UserIds(NamedTuple):
     gid: int = 0
 
 
-ROOT = UserIds()
+ROOT_USER_IDS = UserIds()
 
 
-def is_numeric(user: str) -> bool:
+def is_numeric_user(user: str) -> bool:
     """Return whether ``user`` resolves without the container's /etc/passwd."""
     word, _, group = user.partition(":")
     return user in {"", "0"} or (word.isdecimal() and group.isdecimal())
 
 
-def resolve(user: str, passwd: str, group: str) -> UserIds:
+def resolve_user_ids(user: str, passwd: str, group: str) -> UserIds:
     """Resolve ``user`` to a UID and GID; raise `ConfigError` if it is unknown."""
     word, _, group_word = user.partition(":")
     entry = _find(passwd, word or "0")

@@ -20,10 +20,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from edge.errors import ConfigError, RuntimeFailure
-from edge.files import read_small
+from edge.files import read_small_file_or_empty
 from edge.model import MIB
 from node.containers import mountinfo, secret_mounts
-from node.containers.user_ids import ROOT, UserIds
+from node.containers.user_ids import ROOT_USER_IDS, UserIds
 
 CAPACITY_BYTES = 8 * MIB
 """Bytes all secrets of a device may take; one is 96 KiB at most."""
@@ -32,7 +32,7 @@ MOUNTED_FOLDER_MODE = 0o755  # a container may list its own secrets' names
 FILE_MODE = 0o400
 WORLD_READABLE_MODE = 0o644  # the same as for a manifest's config files
 PRIVATE_MODE = 0o700  # keeps the device's other users away from readable files
-REWRITE_MODE = 0o640  # root writes while the container's group reads
+SECRET_UPDATE_FILE_MODE = 0o640  # root writes while the container's group reads
 # Cannot collide: `secret_mounts.host_folder` puts a word before a single "_".
 DIGEST_FILE = "_digest"
 TEMP_SUFFIX = ".new"
@@ -57,7 +57,7 @@ class Vault:
     def __init__(self, root: Path) -> None:
         self.root = root
 
-    def open(self) -> str:
+    def ensure_tmpfs(self) -> str:
         """Ensure that the secrets folder is on a tmpfs; return a warning, or "" if none.
 
         Mounts a tmpfs if there is none, or if the existing one can be swapped out.
@@ -87,7 +87,7 @@ class Vault:
             raise self._failure("read", error) from error
         return {each.name: _digest_in(each) for each in folders}
 
-    def prepare(self, container: str, targets: Iterable[str]) -> None:
+    def create_secret_folders(self, container: str, targets: Iterable[str]) -> None:
         """Create the host folders to mount for a container's secret paths (``targets``)."""
         mounted = secret_mounts.secret_folders(targets)
         try:
@@ -106,7 +106,7 @@ class Vault:
         it is full.
         """
         self._check()
-        self.prepare(container, files)
+        self.create_secret_folders(container, files)
         paths = secret_mounts.host_file_paths(str(self.root), container, files)
         try:
             self._check_size(container, sum(map(len, files.values())))
@@ -120,11 +120,11 @@ class Vault:
                 is_alone = secret_mounts.container_path(target) in access.mounted
                 write = _rewrite if is_alone and path.exists() else _write
                 if target in access.readable:
-                    write(path, content, ROOT, WORLD_READABLE_MODE)
+                    write(path, content, ROOT_USER_IDS, WORLD_READABLE_MODE)
                 else:
                     write(path, content, access.owner, FILE_MODE)
             self._drop_others(container, set(map(Path, paths.values())))
-            _write(self._digest(container), digest.encode(), ROOT, FILE_MODE)
+            _write(self._digest(container), digest.encode(), ROOT_USER_IDS, FILE_MODE)
         except OSError as error:
             raise self._failure("provide", error) from error
 
@@ -186,7 +186,7 @@ class Vault:
         return RuntimeFailure(f"cannot {verb} secrets in {self.root}: {error.strerror}")
 
 
-def create_placeholder(path: Path) -> None:
+def create_empty_secret_file(path: Path) -> None:
     """Create an empty secret file, because Podman can only mount files that exist."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -227,8 +227,8 @@ def _rewrite(path: Path, content: bytes, owner: UserIds, mode: int) -> None:
     before = (status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode))
     if before == (*owner, mode) and path.read_bytes() == content:
         return  # it was another secret that changed
-    os.chown(path, ROOT.uid, owner.gid)
-    path.chmod(mode | REWRITE_MODE)
+    os.chown(path, ROOT_USER_IDS.uid, owner.gid)
+    path.chmod(mode | SECRET_UPDATE_FILE_MODE)
     with path.open("r+b") as file:
         os.fchmod(file.fileno(), mode)
         os.fchown(file.fileno(), owner.uid, owner.gid)
@@ -240,7 +240,7 @@ def _rewrite(path: Path, content: bytes, owner: UserIds, mode: int) -> None:
 
 def _has_swap() -> bool:
     """Return whether this device swaps to anything but compressed memory."""
-    lines = read_small("/proc/swaps").splitlines()[1:]
+    lines = read_small_file_or_empty("/proc/swaps").splitlines()[1:]
     return any(line and "/zram" not in line.split()[0] for line in lines)
 
 

@@ -12,10 +12,10 @@ from edge import virtual_machines
 from edge.model import MIB, QEMU_MEMORY, Workload
 from node.containers import secret_mounts
 
-DISK_LABEL = "tutti.disk"
-KUBEVIRT_GROUP = "107"
+VM_DISK_IMAGE_LABEL = "tutti.disk"
+KUBEVIRT_DISK_GID = "107"
 """Container disks are often readable by this group alone."""
-SCRATCH_MOUNT = {
+VM_SCRATCH_TMPFS_MOUNT = {
     "Type": "tmpfs",
     "Source": "tmpfs",
     "Destination": "/machine",
@@ -24,18 +24,20 @@ SCRATCH_MOUNT = {
 """The tmpfs in which the guest's disk of files and secrets is assembled."""
 
 
-def render(spec: Mapping[str, Any], workload: Workload, disk: str) -> dict[str, Any]:
+def build_vm_container_spec(
+    spec: Mapping[str, Any], workload: Workload, disk: str
+) -> dict[str, Any]:
     """Convert a container spec to a virtual machine's; ``disk`` is an image ID."""
     limit = workload.resources.memory + QEMU_MEMORY
     memory = {"memory": {"limit": limit, "swap": limit}}
     boot = {"Source": disk.removeprefix("sha256:"), "Destination": "/boot"}
     return {
         **spec,
-        "labels": spec["labels"] | {DISK_LABEL: disk},
+        "labels": spec["labels"] | {VM_DISK_IMAGE_LABEL: disk},
         "env": spec["env"] | _environment(workload),
         "image_volumes": [boot | {"ReadWrite": False}],
-        "mounts": [*(_relocate(each, workload) for each in spec["mounts"]), SCRATCH_MOUNT],
-        "groups": [*spec["groups"], KUBEVIRT_GROUP],
+        "mounts": [*(_relocate(each, workload) for each in spec["mounts"]), VM_SCRATCH_TMPFS_MOUNT],
+        "groups": [*spec["groups"], KUBEVIRT_DISK_GID],
         "resource_limits": spec["resource_limits"] | memory,
     }
 

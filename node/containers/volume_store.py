@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure
 from node.containers import container_spec
-from node.containers.podman_api import HELPER_CONTAINER_SUFFIX, PodmanApi, PodmanCall
+from node.containers.podman_api import HELPER_CONTAINER_SUFFIX, PodmanApi, PodmanRequest
 from node.containers.stored_volumes import ImageVolume, PodmanVolume, VolumeListing
 
 EMPTY_IMAGE = "localhost/tutti-empty:1"
@@ -26,9 +26,9 @@ class VolumeStore:
         """Nothing is cached: Podman's labels are the only state."""
         self._api = api
 
-    def inventory(self) -> VolumeListing:
+    def list_volumes(self) -> VolumeListing:
         """Return all volumes, with one call and without their sizes."""
-        body = self._api.call(PodmanCall("GET", "/volumes/json")).body
+        body = self._api.send_request(PodmanRequest("GET", "/volumes/json")).body
         try:
             listed = msgspec.json.decode(body, type=list[PodmanVolume] | None)
         except msgspec.MsgspecError as error:
@@ -37,48 +37,50 @@ class VolumeStore:
 
     def create(self, slot: str, path: str, revision: int) -> ImageVolume:
         """Create a replica's volume for a `VOLUME` path; Podman fills it at the first start."""
-        volume = self.inventory().new(slot, path, revision)
+        volume = self.list_volumes().new(slot, path, revision)
         self._create(volume.data, volume)
         return volume
 
-    def adopt(self, slot: str, path: str, revision: int, anonymous: str) -> None:
+    def adopt_anonymous_volume(self, slot: str, path: str, revision: int, anonymous: str) -> None:
         """Register an anonymous volume as a replica's volume for a path, without moving data."""
-        volume = self.inventory().new(slot, path, revision, anonymous)
+        volume = self.list_volumes().new(slot, path, revision, anonymous)
         self._pin(volume)
-        self._create(volume.record, volume)
+        self._create(volume.metadata_volume_name, volume)
 
-    def make_current(self, volume: ImageVolume) -> None:
+    def select_for_next_container(self, volume: ImageVolume) -> None:
         """Make a volume the one that the replica's next container gets."""
-        inventory = self.inventory()
-        volumes = inventory.of_slot(volume.slot, volume.path)
+        inventory = self.list_volumes()
+        volumes = inventory.volumes_of_replica(volume.slot, volume.path)
         if not volumes or volumes[-1].data == volume.data:
             return
-        raised = replace(volume, generation=inventory.next_generation(volume.slot))
-        self._create(raised.record, raised)
-        for record in inventory.records(volume):
+        raised = replace(volume, generation=inventory.next_volume_generation(volume.slot))
+        self._create(raised.metadata_volume_name, raised)
+        for record in inventory.metadata_volume_names(volume):
             self._api.delete(f"/volumes/{record}")
 
     def remove(self, deployment: str, name: str) -> None:
         """Remove a volume by the name users see; Podman refuses one that is mounted."""
-        inventory = self.inventory()
+        inventory = self.list_volumes()
         volume = inventory.find(deployment, name)
-        request = PodmanCall("DELETE", f"/volumes/{inventory.data_name(deployment, name)}")
-        if volume and volume.is_adopted:
+        request = PodmanRequest(
+            "DELETE", f"/volumes/{inventory.podman_volume_name(deployment, name)}"
+        )
+        if volume and volume.uses_anonymous_volume:
             self._api.delete(f"/containers/{_pin_name(volume)}")
         try:
-            self._api.call(request)
+            self._api.send_request(request)
         except RuntimeFailure:
-            if volume and volume.is_adopted:
+            if volume and volume.uses_anonymous_volume:
                 self._pin(volume)
             raise
-        for record in inventory.records(volume) if volume else ():
+        for record in inventory.metadata_volume_names(volume) if volume else ():
             self._api.delete(f"/volumes/{record}")
 
     def import_empty_image(self) -> None:
         """Make sure that `EMPTY_IMAGE` is in Podman's store."""
         if not self._api.exists(f"/images/{EMPTY_IMAGE}"):
-            query, archive = {"reference": EMPTY_IMAGE}, container_spec.END_OF_ARCHIVE
-            self._api.call(PodmanCall("POST", "/images/import", query, archive))
+            query, archive = {"reference": EMPTY_IMAGE}, container_spec.TAR_END_OF_ARCHIVE
+            self._api.send_request(PodmanRequest("POST", "/images/import", query, archive))
 
     def _pin(self, volume: ImageVolume) -> None:
         """Protect an anonymous volume by mounting it in a container that is never started.
@@ -95,12 +97,12 @@ class VolumeStore:
         }
         with suppress(RuntimeFailure):  # it exists already; this release needs no pin
             self.import_empty_image()
-            self._api.call(PodmanCall("POST", "/containers/create", body=spec))
+            self._api.send_request(PodmanRequest("POST", "/containers/create", body=spec))
 
     def _create(self, name: str, volume: ImageVolume) -> None:
         # Podman 4.3 reads "Label"; later versions prefer "Labels".
         body = {"Name": name, "Label": volume.labels, "Labels": volume.labels}
-        self._api.call(PodmanCall("POST", "/volumes/create", body=body))
+        self._api.send_request(PodmanRequest("POST", "/volumes/create", body=body))
 
 
 def has_no_files(folder: str) -> bool:

@@ -16,7 +16,7 @@ from edge.runs import schedule
 from node.containers.replica import Replica
 
 
-def mark_paused(
+def pause_outside_active_hours(
     replicas: Iterable[Replica], wall: float, running: AbstractSet[Slot], *, has_clock: bool
 ) -> tuple[Replica, ...]:
     """Set each replica's pause reason; ``wall`` is seconds since the epoch."""
@@ -32,7 +32,7 @@ def mark_paused(
     return tuple(map(mark, replicas))
 
 
-def next_change_at(replicas: Iterable[Replica], wall: float) -> float | None:
+def next_start_or_stop_time(replicas: Iterable[Replica], wall: float) -> float | None:
     """Return when the next of these replicas is due to start or stop."""
     times = [
         at

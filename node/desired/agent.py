@@ -37,7 +37,7 @@ from node.device.journal import Journal
 from node.rollout.bake_time import BakeResults, HealthSample
 from node.rollout.limits import AssignedReplicas, DeviceStatus, SignedPlacementLimits
 from node.rollout.manager import RolloutManager
-from node.rollout.rollback import RollbackPolicy, apply_only_rollbacks, rollback_targets
+from node.rollout.rollback import RollbackPolicy, apply_rollback_changes_only, rollback_targets
 
 
 @dataclass(slots=True, kw_only=True)
@@ -79,7 +79,7 @@ class Agent:
             device=self.device, intake=self.intake, emit=self.emit_event
         )
         self.image_ids = ImageIdCache(self.device.store.folder)
-        stored = self.device.store.read_assigned()
+        stored = self.device.store.read_assigned_replicas()
         self.assigned = {place.slot: place for place in stored}
         self.rollouts = RolloutManager(device=self.device, emit_event=self.emit_event)
         self.rollouts.load()
@@ -90,7 +90,7 @@ class Agent:
         for name in self.device.store.repaired:
             self.emit_event("damaged", name, "restored from its copy")
         self._load_revisions()
-        self.decide()
+        self.recompute_desired_state()
 
     @property
     def ledger(self) -> Ledger:
@@ -108,7 +108,7 @@ class Agent:
 
     def receive(self, payload: bytes) -> bool:
         """Process a message from the hub; return whether it contained anything new."""
-        self.check_clock()  # it may jump back before the next periodic check
+        self.handle_clock_jump()  # it may jump back before the next periodic check
         result = self.receiver.receive(payload, self.revisions)
         if result is None:
             self._clear_cache()
@@ -118,10 +118,10 @@ class Agent:
             received.evidence, self.ledger.deployments
         )
         if has_new or received.known or has_new_evidence:
-            self.decide()
+            self.recompute_desired_state()
         return has_new or has_new_evidence
 
-    def decide(self) -> None:
+    def recompute_desired_state(self) -> None:
         """Recompute the desired state and save it before anything acts on it.
 
         Nothing changes if it cannot be saved, or while the signed document with this device's
@@ -142,12 +142,12 @@ class Agent:
         decision = compute_desired_state(inputs)
         self._record_decision(decision)
         try:
-            self.rollouts.start_baking(decision.places, self.assigned, policy)
-            self.device.store.write_assigned(decision.places.values())
+            self.rollouts.start_bake_time(decision.places, self.assigned, policy)
+            self.device.store.write_assigned_replicas(decision.places.values())
         except StoreError as error:
             self.receiver.record_store_error(error)
             self._set_assigned(
-                apply_only_rollbacks(decision.places, self.assigned, self.rollouts.bake)
+                apply_rollback_changes_only(decision.places, self.assigned, self.rollouts.bake)
             )
             return
         self.deferred = decision.deferred
@@ -159,14 +159,14 @@ class Agent:
     def _record_decision(self, decision: DesiredState) -> None:
         """Log what a new desired state refused, and store all of it except the replica list."""
         for refused in decision.refused:
-            self.intake.count_refusal(refused)
+            self.intake.count_rejected_assignment(refused)
             self.emit_event("refused", "assignment", refused.problem)
         self._offered = decision.offered
         self.disruptive_updates = decision.disruptive_updates
         self._awaiting_permit = decision.awaiting_permit
         if decision.given_up:  # drop them until the site's next decision
             self.given_up |= decision.given_up
-            ownership = self.site_decision.ownership.without(decision.given_up)
+            ownership = self.site_decision.ownership.without_local_replicas(decision.given_up)
             self.site_decision = replace(self.site_decision, ownership=ownership)
 
     def rollback_targets(self) -> tuple[ReplicaPlace, ...]:
@@ -183,7 +183,7 @@ class Agent:
                 text = f"rolled back from revision {previous} to revision {place.version}"
                 self.emit_event("went back", slot, text)
 
-    def offered_slots(self) -> dict[Slot, int]:
+    def hub_assigned_replica_ids(self) -> dict[Slot, int]:
         """Return the valid replica IDs that the hub assigned here, with their takeover counts."""
         assignment = self.ledger.assignment
         replicas = assignment.replicas if assignment else ()
@@ -198,10 +198,10 @@ class Agent:
         if not self.receiver.needs_resend or not self.device.store.has_free_space():
             return False
         self.receiver.needs_resend = False
-        self.decide()
+        self.recompute_desired_state()
         return not self.receiver.needs_resend
 
-    def check_clock(self) -> None:
+    def handle_clock_jump(self) -> None:
         """Log a wall clock jump, and re-request documents that the wrong time may have rejected."""
         if seconds := self.detect_clock_jump():
             text = f"the clock jumped by {seconds:.0f} s"
@@ -223,14 +223,14 @@ class Agent:
 
     def _rollback_policy(self) -> RollbackPolicy:
         """Build the rollback policy from placement limits, failover state and health results."""
-        ownership, gates = self.site_decision.ownership, self.rollouts.gates()
+        ownership, gates = self.site_decision.ownership, self.rollouts.revision_change_conditions()
         status = replace(self.device_status(), ownership=ownership, rollout_gates=gates)
         limits = SignedPlacementLimits(
             deployments=self.ledger.deployments, device=status, revisions=self.revisions
         )
         return RollbackPolicy(bake=self.rollouts.bake, controls=self.ledger.controls, limits=limits)
 
-    def revision_of(self, slot: str) -> int:
+    def assigned_revision(self, slot: str) -> int:
         """Return the revision that a replica is assigned to run on this device, or 0."""
         place = self.assigned.get(slot)
         return place.version if place else 0
@@ -241,32 +241,35 @@ class Agent:
             self._desired = self._replicas(self.assigned.values())
         site = self.site_decision
         replicas = desired_replicas.with_job_progress(self._desired, site.ended, site.notes)
-        return desired_replicas.apply_waits_and_leases(replicas, site.waits, site.lapsed)
+        return desired_replicas.apply_start_conditions(replicas, site.waits, site.lapsed)
 
     def blue_replicas(self) -> tuple[Replica, ...]:
         """Return the old (blue) replicas that still run during blue-green rollouts."""
-        site, places = self.site_decision, self._rollback_policy().allowed_blue_slots(self.assigned)
-        replicas = desired_replicas.mark_as_blue_replicas(self._replicas(places))
-        return desired_replicas.apply_waits_and_leases(replicas, site.waits, site.lapsed)
+        site, places = (
+            self.site_decision,
+            self._rollback_policy().allowed_old_replica_ids(self.assigned),
+        )
+        replicas = desired_replicas.mark_as_blue_green_old(self._replicas(places))
+        return desired_replicas.apply_start_conditions(replicas, site.waits, site.lapsed)
 
     def replica(self, slot: str) -> Replica | None:
         """Return the assigned replica with this ID, even if it may not start yet."""
         place = self.assigned.get(slot)
         return next(iter(self._replicas((place,) if place else ())), None)
 
-    def standbys(self) -> tuple[Replica, ...]:
+    def standby_replicas(self) -> tuple[Replica, ...]:
         """Return the replicas to prepare: failover candidates and pending updates.
 
         Each has the revision that it would run on this device.
         """
         slots = self.site_decision.standby
         if self._standbys is None or slots != self._standbys[0]:
-            taken = assigned.takeover_candidates(slots, self._rollback_policy().limits)
+            taken = assigned.failover_candidate_replicas(slots, self._rollback_policy().limits)
             places = (*self.deferred.values(), *self._awaiting_permit.values(), *taken)
             self._standbys = (slots, self._replicas(places))
         return self._standbys[1]
 
-    def is_prepared(self, slot: str) -> bool:
+    def has_image_for_replica(self, slot: str) -> bool:
         """Return whether a replica has its image and could be started."""
         replica = self.replica(slot)
         return replica is not None and self._has_image(replica)
@@ -275,7 +278,7 @@ class Agent:
         """Return whether the image and secrets of a replica's next revision are on this device."""
         return all(
             self._has_image(each) and not each.waits_for
-            for each in self.standbys()
+            for each in self.standby_replicas()
             if (each.slot, each.version) == (slot, version)
         )
 
@@ -289,7 +292,7 @@ class Agent:
             places, self.revisions, self.device.secret_versions(), proved
         )
         replicas = desired_replicas.substitute_labels(replicas, self.device_status())
-        return self.image_ids.apply_to(replicas)
+        return self.image_ids.fill_in_image_ids(replicas)
 
     def record_image_id(self, manifest: str, image_id: str) -> None:
         """Record the ID of an image that was signed only by its manifest digest."""
@@ -299,9 +302,9 @@ class Agent:
             self.emit_event("failed", "store", str(error))
         self._clear_cache()
 
-    def evaluate_bake(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
+    def evaluate_rollout_health(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
         """Check whether updated replicas stayed healthy long enough; ``now`` is CLOCK_BOOTTIME."""
-        results = self.rollouts.evaluate(samples, now)
+        results = self.rollouts.evaluate_revision_health(samples, now)
         if results.passed:
             self._clear_cache()
         return results
@@ -312,7 +315,7 @@ class Agent:
         A ``version`` of 0 matches any revision.
         """
         if self.rollouts.mark_failed(slot, reason, log, version) is not None:
-            self.decide()
+            self.recompute_desired_state()
 
     def has_bake_time(self, place: ReplicaPlace) -> bool:
         """Return whether a revision must stay healthy for a set period before it is accepted."""
@@ -321,9 +324,11 @@ class Agent:
 
     def apply_due_updates(self) -> bool:
         """Apply updates whose maintenance window has opened; return whether there were any."""
-        if not self.deferred or not self.rollouts.is_due(self.deferred, self.device.name):
+        if not self.deferred or not self.rollouts.has_update_in_open_window(
+            self.deferred, self.device.name
+        ):
             return False
-        self.decide()
+        self.recompute_desired_state()
         return True
 
     def _clear_cache(self) -> None:
@@ -334,7 +339,7 @@ class Agent:
         missing = (each.rpartition("/")[2] for each in self.device.store.missing)
         return (*self.ledger.deployments, *missing)
 
-    def frozen_slots(self) -> frozenset[str]:
+    def replicas_missing_revision(self) -> frozenset[str]:
         """Return the replicas whose revision is missing on disk; their containers stay as is."""
         return frozenset(
             slot

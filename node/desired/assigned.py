@@ -39,7 +39,7 @@ class ValidatedAssignment(Struct, frozen=True, kw_only=True):
     """Revision changes that wait for their maintenance window."""
 
 
-def apply_assignment(
+def apply_replica_assignment(
     current: AssignedReplicas, assignment: Assignment | None, rules: SignedPlacementLimits
 ) -> ValidatedAssignment:
     """Return the replicas to run after applying the hub's replica list to ``current``.
@@ -69,7 +69,7 @@ def apply_assignment(
     refused = tuple(
         _refuse_removal(place)
         for slot, place in retained.items()
-        if slot not in status.ownership.slots and not _is_autoscaled(place, rules)
+        if slot not in status.ownership.failover_replica_ids and not _is_autoscaled(place, rules)
     )
     return ValidatedAssignment(
         places={**retained, **accepted.places},
@@ -94,7 +94,7 @@ def apply_failover(
             places[slot] = msgspec.structs.replace(places[slot], term=term)
         elif slot not in before:
             place = _taken_over(slot, term, rules)
-            problem = limits.check_limits(place, rules)
+            problem = limits.check_placement_rules(place, rules)
             if problem is None:
                 places[slot] = place
             else:
@@ -103,7 +103,7 @@ def apply_failover(
     return ValidatedAssignment(places=places, refused=tuple(refused), deferred=deferred)
 
 
-def takeover_candidates(
+def failover_candidate_replicas(
     slots: Mapping[str, int], rules: SignedPlacementLimits
 ) -> tuple[ReplicaPlace, ...]:
     """Return other devices' replicas as they would run on this device after a failover."""
@@ -116,7 +116,7 @@ def _taken_over(slot: str, term: int, rules: SignedPlacementLimits) -> ReplicaPl
     version = 0
     if newest is not None:
         last_revision = status.ownership.versions.get(slot, 0)
-        version = revision_rules.takeover_revision(
+        version = revision_rules.revision_for_failover(
             newest, last_revision, rules.revisions, status.rollout_gates, status.name
         )
     return ReplicaPlace(
@@ -152,15 +152,19 @@ def _check_offer(
     newest, status = (rules.deployments.get(place.deployment), rules.device)
     if newest is None:
         problem = f"this device has no signed deployment {place.deployment!r}"
-        return limits.out_of_limits_refusal(place, problem)
-    decision = revision_rules.check_revision(
+        return limits.placement_violation_refusal(place, problem)
+    decision = revision_rules.check_revision_change(
         place, current, newest, status.rollout_gates, status.name
     )
     if decision.problem:
-        return limits.out_of_limits_refusal(place, decision.problem)
-    if current is not None and current.version == place.version and not rules.deployment_for(place):
+        return limits.placement_violation_refusal(place, decision.problem)
+    if (
+        current is not None
+        and current.version == place.version
+        and not rules.deployment_for_replica(place)
+    ):
         return decision  # its document was lost, so leave it running
-    return limits.check_limits(place, rules) or decision
+    return limits.check_placement_rules(place, rules) or decision
 
 
 def _still_valid(
@@ -181,7 +185,10 @@ def _is_within_limits(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool
     An older revision runs until the hub assigns the newer one, but only while this device meets the
     older revision's limits. So a label change takes effect without the hub.
     """
-    return rules.deployment_for(place) is None or limits.check_limits(place, rules) is None
+    return (
+        rules.deployment_for_replica(place) is None
+        or limits.check_placement_rules(place, rules) is None
+    )
 
 
 def _may_remove(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
@@ -197,18 +204,18 @@ def _has_lost_service(
     place: ReplicaPlace, present: Container[tuple[str, str]], rules: SignedPlacementLimits
 ) -> bool:
     """Return whether a job shares a volume with services of which none is on this device."""
-    signed = rules.deployment_for(place)
-    job = limits.workload_of(place, signed) if signed else None
+    signed = rules.deployment_for_replica(place)
+    job = limits.workload_of_replica(place, signed) if signed else None
     if signed is None or job is None or signed.together or slot_kinds.is_per_device(job):
         return False
-    services = volumes.followed_services(signed.workloads, job)
+    services = volumes.services_sharing_volume(signed.workloads, job)
     return bool(services) and not any((signed.name, e.name) in present for e in services)
 
 
 def _is_autoscaled(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
-    signed = rules.deployment_for(place)
-    workload = limits.workload_of(place, signed) if signed else None
-    return workload is not None and slot_kinds.is_autoscaled_slot(workload, place.slot)
+    signed = rules.deployment_for_replica(place)
+    workload = limits.workload_of_replica(place, signed) if signed else None
+    return workload is not None and slot_kinds.is_autoscaled_replica(workload, place.slot)
 
 
 def _is_dropped_by_rollback(
@@ -219,13 +226,13 @@ def _is_dropped_by_rollback(
     The rollback revision may have fewer replicas, or require other sites or labels.
     """
     back = msgspec.structs.replace(place, version=newest.fallback)
-    signed = rules.deployment_for(back) if newest.fallback else None
-    if signed is None or not rules.device.rollout_gates.has_failed(newest):
+    signed = rules.deployment_for_replica(back) if newest.fallback else None
+    if signed is None or not rules.device.rollout_gates.has_revision_failed(newest):
         return False
-    workload = limits.workload_of(back, signed)
+    workload = limits.workload_of_replica(back, signed)
     if workload is None or limits.replica_id_problem(back, workload, rules.device):
         return True
-    return limits.check_eligibility(back, signed, rules.device) is not None
+    return limits.check_device_eligibility(back, signed, rules.device) is not None
 
 
 def _refuse_removal(place: ReplicaPlace) -> Refused:

@@ -14,8 +14,8 @@ from edge.model import ReplicaPlace
 from edge.trust import Refused
 from node.desired import assigned, desired_replicas
 from node.rollout.limits import AssignedReplicas, ReplicaOwnership
-from node.rollout.rollback import RollbackPolicy, blue_replica_placements
-from node.rollout.update_permits import RevisionChange, needs_permit
+from node.rollout.rollback import RollbackPolicy, blue_green_old_placements
+from node.rollout.update_permits import RevisionChange, needs_disruption_permit
 
 
 class SiteCoordinationResult(Struct, frozen=True, kw_only=True):
@@ -68,12 +68,12 @@ class DesiredState(Struct, frozen=True, kw_only=True):
 def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
     """Compute the desired state."""
     limits, site = inputs.rollback_policy.limits, inputs.site
-    validated = assigned.apply_assignment(inputs.places, inputs.assignment, limits)
+    validated = assigned.apply_replica_assignment(inputs.places, inputs.assignment, limits)
     offered = frozenset(validated.places)
     given_up = frozenset(site.ownership.ours) & inputs.places.keys() - offered
     validated = assigned.apply_failover(validated, inputs.places, limits)
     places = {**inputs.unreadable, **validated.places}
-    places = inputs.rollback_policy.apply(places, inputs.places)
+    places = inputs.rollback_policy.roll_back_failed_revisions(places, inputs.places)
     updates = {s: each for s, each in places.items() if _needs_permit(each, inputs)}
     waiting = {
         slot: each for slot, each in updates.items() if (slot, each.version) not in site.permits
@@ -101,7 +101,7 @@ def _needs_permit(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
         current=current,
         newest=limits.deployments.get(place.deployment),
         has_failed=current is not None and bake.has_failed(current.slot, current.version),
-        starts_first=desired_replicas.is_start_first_update(place, limits.revisions),
-        is_running_as_blue=place in blue_replica_placements(inputs.places, bake.state),
+        starts_first=desired_replicas.starts_new_before_stopping_old(place, limits.revisions),
+        is_running_as_blue=place in blue_green_old_placements(inputs.places, bake.state),
     )
-    return needs_permit(change)
+    return needs_disruption_permit(change)

@@ -18,14 +18,14 @@ from edge.placement import substitution, volumes
 from edge.rollout import order
 from edge.runs import dependencies
 from node.containers.replica import Replica
-from node.rollout.limits import DeviceStatus, workload_of
+from node.rollout.limits import DeviceStatus, workload_of_replica
 
-Revisions = Mapping[tuple[str, int], Deployment]
+DeploymentsByRevision = Mapping[tuple[str, int], Deployment]
 
 
 def build_replicas(
     places: Iterable[ReplicaPlace],
-    revisions: Revisions,
+    revisions: DeploymentsByRevision,
     secret_versions: Mapping[str, int],
     baked: Mapping[str, int] = MappingProxyType({}),
 ) -> tuple[Replica, ...]:
@@ -38,12 +38,12 @@ def build_replicas(
     result = []
     for place in sorted(places, key=lambda each: each.slot):
         deployment = revisions.get((place.deployment, place.version))
-        workload = workload_of(place, deployment) if deployment else None
+        workload = workload_of_replica(place, deployment) if deployment else None
         if deployment is None or workload is None:
             continue
         names = secret_names(place.deployment, workload)
         missing = [name for name in names if name not in secret_versions]
-        seeding = volumes.seeding_jobs(deployment.workloads) if workload.run else ()
+        seeding = volumes.volume_init_jobs(deployment.workloads) if workload.run else ()
         replica = Replica(
             slot=Slot(place.slot),
             deployment=DeploymentName(place.deployment),
@@ -54,7 +54,7 @@ def build_replicas(
             waits_for=f"waiting for secret {', '.join(missing)}" if missing else "",
             fills_volume=workload.name in seeding,
             ended=0 if workload.name in seeding else place.ended,
-            starts_first=is_start_first_update(place, revisions),
+            starts_first=starts_new_before_stopping_old(place, revisions),
             has_baked=baked.get(place.slot) == place.version,
             issued_at=deployment.issued_at,
             inputs=_steps_before(workload, deployment),
@@ -86,10 +86,12 @@ def _with_labels(replica: Replica, labels: Mapping[str, str]) -> Replica:
     """
     if missing := substitution.missing_label(replica.workload, labels):
         return replace(replica, waits_for=f"this device's label {missing} is missing")
-    return replace(replica, workload=substitution.substitute_workload(replica.workload, labels))
+    return replace(
+        replica, workload=substitution.substitute_workload_labels(replica.workload, labels)
+    )
 
 
-def mark_as_blue_replicas(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
+def mark_as_blue_green_old(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
     """Mark the replicas as the old (blue) side of a blue-green rollout.
 
     Jobs are dropped, because they would run twice.
@@ -123,7 +125,7 @@ def _with_progress(job: Replica, ended: int, note: str | None) -> Replica:
     return replace(job, ended=max(job.ended, ended), note=note)
 
 
-def apply_waits_and_leases(
+def apply_start_conditions(
     replicas: Iterable[Replica], waits: Mapping[str, str], lapsed: frozenset[str]
 ) -> tuple[Replica, ...]:
     """Record why each replica must wait to start, and drop replicas whose lease has expired."""
@@ -141,10 +143,10 @@ def secret_names(deployment: str, workload: Workload) -> tuple[str, ...]:
     return tuple(f"{deployment}/{short}" for short in sorted(workload.secrets))
 
 
-def is_start_first_update(place: ReplicaPlace, revisions: Revisions) -> bool:
+def starts_new_before_stopping_old(place: ReplicaPlace, revisions: DeploymentsByRevision) -> bool:
     """Return whether a rollout starts the new replica before stopping the old one."""
     deployment = revisions.get((place.deployment, place.version))
-    workload = workload_of(place, deployment) if deployment else None
+    workload = workload_of_replica(place, deployment) if deployment else None
     if deployment is None or deployment.rollout is None or workload is None:
         return False
     return not order.clash(workload, deployment.rollout)

@@ -31,7 +31,7 @@ class ImageIdCache:
         self._path = folder / IMAGE_IDS_FILE
         self._ids: dict[str, str] = {}
         with suppress(StoreError, msgspec.MsgspecError, UnicodeError):
-            content = checksum.read(self._path, at_most=MAX_CACHE_FILE_BYTES)
+            content = checksum.read_and_verify(self._path, at_most=MAX_CACHE_FILE_BYTES)
             self._ids = msgspec.json.decode(content or b"{}", type=dict[Digest, Digest])
 
     def add(self, manifest: str, image_id: str) -> None:
@@ -47,12 +47,12 @@ class ImageIdCache:
         """Return the cached image ID for a manifest digest, or else the argument."""
         return self._ids.get(image_id, image_id)
 
-    def apply_to(self, replicas: Iterable[Replica]) -> tuple[Replica, ...]:
+    def fill_in_image_ids(self, replicas: Iterable[Replica]) -> tuple[Replica, ...]:
         """Return the replicas with the cached image IDs filled in."""
         return tuple(map(self._with_ids, replicas) if self._ids else replicas)
 
     def _with_ids(self, replica: Replica) -> Replica:
         workload = replica.workload
-        image = platforms.with_image_ids(workload.image, self._ids)
-        disk = workload.disk and platforms.with_image_ids(workload.disk, self._ids)
+        image = platforms.with_resolved_image_ids(workload.image, self._ids)
+        disk = workload.disk and platforms.with_resolved_image_ids(workload.disk, self._ids)
         return replace(replica, workload=replace(workload, image=image, disk=disk))

@@ -25,7 +25,7 @@ def stored_documents(ledger: Ledger, missing: AbstractSet[str]) -> tuple[Held, .
     )
 
 
-def concerns_this_device(stream: str, ledger: Ledger) -> bool:
+def is_document_for_this_device(stream: str, ledger: Ledger) -> bool:
     """Return whether a document is about this device or the whole fleet, not about a neighbour."""
     kind, _, about = stream.partition("/")
     if kind in {"member", "node"}:
@@ -45,7 +45,7 @@ def has_failover_plan_documents(plan: Plan, ledger: Ledger, missing: AbstractSet
 def _is_reported(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> bool:
     kind, _, site = stream.partition("/")
     if kind != "plan":
-        return concerns_this_device(stream, ledger)
+        return is_document_for_this_device(stream, ledger)
     plan = ledger.plans.get(site)
     is_mine = site == ledger.site_of(ledger.me)
     return plan is not None and is_mine and has_failover_plan_documents(plan, ledger, missing)

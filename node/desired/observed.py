@@ -15,7 +15,7 @@ class ObservedState(Struct, frozen=True, kw_only=True):
     """Replicas with an action in progress, or whose result has not been observed yet."""
     statuses: tuple[ReplicaStatus, ...] = ()
 
-    def finished_run(self, slot: str) -> int:
+    def last_finished_job_run(self, slot: str) -> int:
         """Return the number of a job's last finished run (`ReplicaStatus.ended`), or 0."""
         return next((each.ended for each in self.statuses if each.slot == slot), 0)
 

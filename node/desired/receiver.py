@@ -46,13 +46,13 @@ class DocumentReceiver:
         for accepted in new:
             self._emit_accepted(accepted)
             # The hub may have sent secrets before it learned that they were deleted.
-            self.needs_resend |= self.device.store.lacks_secrets_for(accepted.document)
+            self.needs_resend |= self.device.store.lacks_deployment_secrets(accepted.document)
         return received, bool(new)
 
     def record_store_error(self, error: StoreError) -> None:
         """Count and log a failed disk write, and note that the hub must resend documents."""
         refused = Refused(reason="not-stored", problem=str(error), kind="store")
-        self.intake.count_refusal(refused)
+        self.intake.count_rejected_assignment(refused)
         self.emit("failed", "store", str(error))
         self.needs_resend = True
 
@@ -73,7 +73,7 @@ class DocumentReceiver:
 
     def _emit_accepted(self, accepted: Accepted | Known) -> None:
         kind = documents.kind_of(type(accepted.document))
-        is_own = inventory.concerns_this_device(accepted.document.stream, self.device.ledger)
+        is_own = inventory.is_document_for_this_device(accepted.document.stream, self.device.ledger)
         if kind != "beacon" and is_own:
             number = ".".join(str(each) for each in accepted.document.counter)
             self.emit("accepted", accepted.document.stream, f"{kind} {number}")

@@ -15,7 +15,7 @@ from edge.model import Workload
 from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of
 from edge.placement import Ask, NodeView, colocation, facts_labels, slot_kinds, volumes
 from edge.trust import Ledger
-from netmesh.view import Roster, RosterEntry
+from netmesh.view import SiteMemberEntry, SiteMemberList
 
 
 class MovableReplica(Struct, frozen=True, kw_only=True):
@@ -36,7 +36,7 @@ class MovableReplica(Struct, frozen=True, kw_only=True):
         return Ask(deployment=self.deployment, workload=self.workload, beside=self.co_located)
 
 
-def verified_members(ledger: Ledger, plan: Plan | None) -> tuple[SiteMember, ...]:
+def enrolled_site_devices(ledger: Ledger, plan: Plan | None) -> tuple[SiteMember, ...]:
     """Return the devices in the site's failover plan that are enrolled and not revoked."""
     listed = plan.members if plan else ()
     return tuple(
@@ -46,24 +46,26 @@ def verified_members(ledger: Ledger, plan: Plan | None) -> tuple[SiteMember, ...
     )
 
 
-def build_mesh_member_list(ledger: Ledger, plan: Plan | None, site: str, port: int) -> Roster:
+def build_mesh_member_list(
+    ledger: Ledger, plan: Plan | None, site: str, port: int
+) -> SiteMemberList:
     """Return the members of a site's mesh; all use the same UDP ``port``."""
-    entries: dict[str, RosterEntry] = {}
-    for listed in verified_members(ledger, plan):
+    entries: dict[str, SiteMemberEntry] = {}
+    for listed in enrolled_site_devices(ledger, plan):
         member = ledger.members[listed.device].member
-        entries[listed.device] = RosterEntry(
+        entries[listed.device] = SiteMemberEntry(
             device=listed.device,
             name=member.name,
             mesh=member.keys.mesh,
             sign=member.keys.sign,
             addresses=((listed.address, port),) if listed.address else (),
         )
-    return Roster(site=site, members=dict(sorted(entries.items())))
+    return SiteMemberList(site=site, members=dict(sorted(entries.items())))
 
 
 def devices_for_placement(ledger: Ledger, plan: Plan | None) -> dict[str, NodeView]:
     """Return the site's devices as placement input, by device ID."""
-    return {each.device: _view(ledger, each) for each in verified_members(ledger, plan)}
+    return {each.device: _view(ledger, each) for each in enrolled_site_devices(ledger, plan)}
 
 
 def movable_replicas(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, MovableReplica]:
@@ -89,7 +91,7 @@ def movable_replicas(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, Movable
 
 def _followed(deployment: Deployment, job: Workload) -> tuple[str, ...]:
     """Return the services that a job is co-located with; none if one runs on every device."""
-    services = volumes.followed_services(deployment.workloads, job)
+    services = volumes.services_sharing_volume(deployment.workloads, job)
     if deployment.together or any(map(slot_kinds.is_per_device, services)):
         return ()
     return tuple(service.name for service in services)
@@ -97,7 +99,7 @@ def _followed(deployment: Deployment, job: Workload) -> tuple[str, ...]:
 
 def _can_fail_over(workload: Workload, slot: str) -> bool:
     is_movable = workload.failover != "none" and not slot_kinds.is_per_device(workload)
-    return is_movable and slot_kinds.has_slot(workload, slot)
+    return is_movable and slot_kinds.workload_has_replica(workload, slot)
 
 
 def _view(ledger: Ledger, member: SiteMember) -> NodeView:
@@ -132,7 +134,7 @@ class SiteConfig(Struct, kw_only=True):
 
     ledger: Ledger
     port: int
-    roster: Roster = field(default_factory=Roster)
+    roster: SiteMemberList = field(default_factory=SiteMemberList)
     """The members of the site's mesh."""
     nodes: Mapping[str, NodeView] = field(default_factory=dict)
     """The site's devices as placement input, by device ID."""
@@ -167,7 +169,7 @@ class SiteConfig(Struct, kw_only=True):
         self._known, self._asked, self._movable = {}, frozenset(), {}
         self._revision = ledger.revision
 
-    def movable(self, slots: Iterable[str]) -> Mapping[Slot, MovableReplica]:
+    def filter_movable_replicas(self, slots: Iterable[str]) -> Mapping[Slot, MovableReplica]:
         """Return those of the given replicas that can fail over, plus their co-located replicas."""
         self.refresh()
         requested = frozenset(slots)
@@ -180,14 +182,14 @@ class SiteConfig(Struct, kw_only=True):
             self._asked = requested
         return self._movable
 
-    def permanent_slots(self, slots: Iterable[str]) -> Iterator[str]:
+    def non_autoscaled_replicas(self, slots: Iterable[str]) -> Iterator[str]:
         """Yield the replicas that can fail over and that do not exist only through autoscaling."""
         for slot in slots:
-            entry = self.movable_slot(slot)
-            if entry and not slot_kinds.is_autoscaled_slot(entry.workload, slot):
+            entry = self.find_movable_replica(slot)
+            if entry and not slot_kinds.is_autoscaled_replica(entry.workload, slot):
                 yield slot
 
-    def movable_slot(self, slot: str) -> MovableReplica | None:
+    def find_movable_replica(self, slot: str) -> MovableReplica | None:
         """Return a replica's workload, or None if the replica cannot fail over."""
         self.refresh()
         self._load((slot,))
@@ -198,7 +200,7 @@ class SiteConfig(Struct, kw_only=True):
         for slot in slots:
             entry = self._known[slot]
             if entry is not None and entry.co_located:
-                group = colocation.colocated_slots(entry.placement_request, entry.slot)
+                group = colocation.colocated_replicas(entry.placement_request, entry.slot)
                 yield from (each for each, _ in group)
 
     def _load(self, slots: Iterable[str]) -> None:

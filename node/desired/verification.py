@@ -25,7 +25,7 @@ from edge.errors import WireError
 from edge.model import ReplicaStatus
 from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, judge
 
-REPORT_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
+REPORT_PAYLOAD_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
 TRANSIENT_KINDS: tuple[type[Document], ...] = (Report, Member, Voucher)
 """Document kinds that are trusted only within one message that carries status reports."""
 
@@ -60,13 +60,13 @@ class DocumentVerifier(Struct, kw_only=True):
             envelopes = envelope.unbundle(payload)
         except WireError as error:
             malformed = Refused(reason="malformed", problem=str(error))
-            self.count_refusal(malformed)
+            self.count_rejected_assignment(malformed)
             return VerifiedDocuments(refused=(malformed,))
-        transient = TRANSIENT_KINDS if REPORT_TYPE_PREFIX in payload else ()
+        transient = TRANSIENT_KINDS if REPORT_PAYLOAD_TYPE_PREFIX in payload else ()
         verdicts = list(self._verify_all(envelopes, now, transient))
         refused = _noteworthy(verdicts)
         for each in refused:
-            self.count_refusal(each)
+            self.count_rejected_assignment(each)
         accepted = [each for each in verdicts if isinstance(each, Accepted)]
         known = [each for each in verdicts if isinstance(each, Known)]
         older = [each for each in accepted if self._is_rollback_target(each.document)]
@@ -79,11 +79,13 @@ class DocumentVerifier(Struct, kw_only=True):
             evidence=tuple(e.document for e in accepted if isinstance(e.document, Report)),
         )
 
-    def count_refusal(self, refused: Refused) -> None:
+    def count_rejected_assignment(self, refused: Refused) -> None:
         """Count a rejected replica assignment (see `node.desired.assigned`) in the statistics."""
         self.refusals[f"{refused.kind or 'message'}: {refused.reason}"] += 1
 
-    def rejected_statuses(self, statuses: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
+    def rejected_replica_statuses(
+        self, statuses: Iterable[ReplicaStatus]
+    ) -> tuple[ReplicaStatus, ...]:
         """Return a failed status for each assigned replica that was rejected locally.
 
         Replicas already in ``statuses`` are skipped. Without this, the operator would not
@@ -165,7 +167,7 @@ class DocumentVerifier(Struct, kw_only=True):
             return document.device != self.ledger.me
         if isinstance(document, Member) and document.device == self.ledger.me:
             return isinstance(verdict, Known)
-        return isinstance(document, kinds.STORED_TYPES)
+        return isinstance(document, kinds.STORED_DOCUMENT_TYPES)
 
 
 def _scratch_ledger(ledger: Ledger) -> Ledger:

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from edge.documents import Deployment
-from edge.documents.voices import VOLUMES_MAX
+from edge.documents.voices import REPORTED_VOLUMES_MAX
 from edge.errors import EdgeError, StoreError
 from edge.model import VolumeStatus
 from edge.names import deployment_of, workload_of
@@ -22,7 +22,7 @@ from node.containers.replica import Container
 from node.containers.stored_volumes import StoredVolume
 from node.device import checksum
 
-VOLUME_USERS_FILE = "volume-users.json"
+VOLUME_USAGE_FILE = "volume-users.json"
 MAX_INVENTORY_FILE_BYTES = MIB
 LIST_TIMEOUT = 5.0
 """Seconds that Podman may delay a report."""
@@ -43,7 +43,9 @@ def volume_statuses(
     result = []
     for volume in stored:
         deployment = deployments.get(volume.deployment)
-        owners = volumes.volume_owners(deployment.workloads if deployment else (), volume.volume)
+        owners = volumes.workloads_owning_volume(
+            deployment.workloads if deployment else (), volume.volume
+        )
         names = {owner.name for owner in owners}
         using = [
             slot
@@ -52,7 +54,7 @@ def volume_statuses(
         ]
         last = users.get((volume.deployment, volume.volume), volume.slot)
         siblings = [each for each in containers if each.slot == volume.slot]
-        is_mounted = any(volume.data in each.volumes for each in siblings)
+        is_mounted = any(volume.podman_volume_name in each.volumes for each in siblings)
         result.append(
             VolumeStatus(
                 deployment=volume.deployment,
@@ -65,7 +67,7 @@ def volume_statuses(
         )
     # If they do not all fit, those of deleted deployments matter least.
     result.sort(key=lambda each: each.deployment not in deployments)
-    return tuple(result[:VOLUMES_MAX])
+    return tuple(result[:REPORTED_VOLUMES_MAX])
 
 
 class VolumeInventory:
@@ -78,12 +80,12 @@ class VolumeInventory:
         on_removed: Callable[[VolumeStatus], None],
     ) -> None:
         """Load the last inventory from the state folder."""
-        self._path = folder / VOLUME_USERS_FILE
+        self._path = folder / VOLUME_USAGE_FILE
         self._list_volumes, self._on_removed = list_volumes, on_removed
         self._known: tuple[VolumeStatus, ...] | None = None
         self._listed: tuple[object, float] | None = None
         with suppress(StoreError, msgspec.MsgspecError):
-            if content := checksum.read(self._path, at_most=MAX_INVENTORY_FILE_BYTES):
+            if content := checksum.read_and_verify(self._path, at_most=MAX_INVENTORY_FILE_BYTES):
                 self._known = msgspec.json.decode(content, type=tuple[VolumeStatus, ...])
 
     def invalidate(self) -> None:

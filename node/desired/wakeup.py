@@ -17,12 +17,12 @@ class Wakeup(Struct):
     """Wakes the function triggers after an observation."""
     _event: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def request_observation(self) -> None:
+    def request_container_refresh(self) -> None:
         """Wake the reconciler to observe: containers or documents may have changed."""
         self.needs_observation = True
         self._event.set()
 
-    def request_plan(self) -> None:
+    def request_replan(self) -> None:
         """Wake the reconciler to replan without querying Podman, as after a health check."""
         self._event.set()
 

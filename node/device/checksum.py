@@ -23,7 +23,7 @@ def write(path: Path, content: bytes) -> None:
     files.write(path, content + _trailer(content))
 
 
-def read(path: Path, *, at_most: int) -> bytes | None:
+def read_and_verify(path: Path, *, at_most: int) -> bytes | None:
     """Return the file's content without its checksum, or None if it is missing.
 
     ``at_most`` limits the content, in bytes. Raises `StoreError` on a checksum

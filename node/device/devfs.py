@@ -12,7 +12,7 @@ from pathlib import Path
 from edge.errors import ConfigError
 from edge.model import Workload
 from edge.placement import device_files
-from edge.placement.device_files import ALWAYS_PRESENT_PATTERN
+from edge.placement.device_files import ALWAYS_PRESENT_DEVICE_PATTERN
 from edge.virtual_machines import KVM_DEVICE
 from node.device import passthrough
 from node.device.passthrough import DeviceNode, ResolvedDevice
@@ -20,7 +20,7 @@ from node.device.passthrough import DeviceNode, ResolvedDevice
 DEV = "/dev"
 HOST_DEV_MOUNT = Path("/run/tutti-dev")
 """Where the systemd unit mounts the host's /dev."""
-ALIAS_FOLDERS = frozenset({"block", "char", "disk"})
+DEV_SYMLINK_FOLDERS = frozenset({"block", "char", "disk"})
 """Folders in /dev that only hold aliases of disks, or names made of device numbers."""
 DeviceNumbers = dict[str, int]
 """Name → device number (makedev(3)), which can change when a device is replugged."""
@@ -40,7 +40,7 @@ def list_devices(root: Path) -> DeviceNumbers:
     for path in _folders(str(root)):
         for entry in _entries(path):
             name = _host_path(entry.path, root)
-            if ALWAYS_PRESENT_PATTERN.fullmatch(name) or entry.is_dir():
+            if ALWAYS_PRESENT_DEVICE_PATTERN.fullmatch(name) or entry.is_dir():
                 continue
             number = _number(entry)
             if number is None:
@@ -69,7 +69,7 @@ def resolve_device(name: str, root: Path) -> ResolvedDevice | None:
     return None
 
 
-def resolve_for_workload(workload: Workload) -> dict[str, ResolvedDevice | None]:
+def resolve_workload_devices(workload: Workload) -> dict[str, ResolvedDevice | None]:
     """Look up the /dev nodes that a workload uses; a virtual machine gets KVM if available."""
     if workload.disk is None:
         return resolve_devices(workload.devices)
@@ -89,11 +89,11 @@ def device_numbers_changed(label: str) -> bool:
     """Return whether the major:minor numbers in a container's device label are out of date."""
     names = passthrough.device_paths_in_label(label)
     return bool(names) and passthrough.device_numbers_differ(
-        label, passthrough.encode_label(resolve_devices(names))
+        label, passthrough.encode_device_numbers_label(resolve_devices(names))
     )
 
 
-class DeviceWatch:
+class HotplugWatcher:
     """Detects hotplugged devices cheaply, by polling folder modification times."""
 
     def __init__(self, root: Path) -> None:
@@ -117,7 +117,7 @@ def _folders(path: str) -> Iterator[str]:
     yield path
     for entry in _entries(path):
         is_folder = entry.is_dir(follow_symlinks=False)
-        if is_folder and entry.name not in ALIAS_FOLDERS and not os.path.ismount(entry.path):
+        if is_folder and entry.name not in DEV_SYMLINK_FOLDERS and not os.path.ismount(entry.path):
             yield from _folders(entry.path)
 
 

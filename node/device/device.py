@@ -28,8 +28,8 @@ TRUST_ANCHOR_FILE = "anchor"
 MAX_TRUST_ANCHOR_BYTES = 1024  # bytes: a fleet's name and a fingerprint
 CERTIFICATE_FILE = "certificate.pem"
 KEYS_FILE = "keys.json"
-STATE_FORMAT = 1
-"""The format version of the state folder (`edge.files.check_format`)."""
+STATE_FORMAT_VERSION = 1
+"""The format version of the state folder (`edge.files.check_state_format_version`)."""
 Clock = Callable[[], float]
 
 
@@ -66,7 +66,7 @@ class Device(Struct, frozen=True, kw_only=True):
         me = self.identity.device
         return {name: sealed[me] for name, sealed in self.ledger.secrets.items() if me in sealed}
 
-    def open_secret(self, name: str) -> bytes:
+    def decrypt_secret(self, name: str) -> bytes:
         """Decrypt a secret, given its full name.
 
         Raises `TrustError` if it is missing or its content does not match its header.
@@ -78,11 +78,13 @@ class Device(Struct, frozen=True, kw_only=True):
             raise TrustError("not-sealed-to-us", problem)
         return trust.open_secret(document, me.seal, self.ledger)
 
-    def open_secrets(self, deployment: str, names: Iterable[str]) -> dict[str, bytes]:
+    def decrypt_secrets(self, deployment: str, names: Iterable[str]) -> dict[str, bytes]:
         """Decrypt a deployment's secrets, keyed by short name; raises as `open_secret` does."""
-        return {name: self.open_secret(f"{deployment}/{name}") for name in sorted(names)}
+        return {name: self.decrypt_secret(f"{deployment}/{name}") for name in sorted(names)}
 
-    def registry_access(self, image: str, scopes: Collection[str] = ()) -> RegistryAccess | None:
+    def registry_credentials(
+        self, image: str, scopes: Collection[str] = ()
+    ) -> RegistryAccess | None:
         """Return the registry login and settings for an image, or None if none are set.
 
         ``image`` is the signed reference: ``registry.example:5000/shop/till``. ``scopes`` are the
@@ -91,12 +93,14 @@ class Device(Struct, frozen=True, kw_only=True):
         return access.select_access_for_scopes(image, scopes, self._access, self._login_scope)
 
     def _login_scope(self, registry: str) -> str:
-        stream = f"secret/{access.secret_name(registry)}/{self.identity.device}"
+        stream = f"secret/{access.login_secret_name(registry)}/{self.identity.device}"
         return self.ledger.owner(stream) or ""
 
     def _access(self, registry: str) -> RegistryAccess | None:
         try:
-            return access.decode(self.open_secret(access.secret_name(registry)))
+            return access.decode_registry_access(
+                self.decrypt_secret(access.login_secret_name(registry))
+            )
         except (TrustError, WireError):
             return None
 
@@ -111,7 +115,7 @@ class Device(Struct, frozen=True, kw_only=True):
             tls.check_validity(certificate, self.ledger.floor, self.ledger.floor)
 
 
-def open_device(
+def open_device_state(
     settings: Settings, join: JoinFile | None, random: RandomBytes, clock: Clock
 ) -> Device:
     """Open the device's state folder; with a join file, initialise it if it is new.
@@ -142,7 +146,7 @@ def is_bound_to_fleet(folder: Path) -> bool:
     return has_enrolled(folder) or bool(_anchor(folder)[0])
 
 
-def pinned_fleet(folder: Path) -> str:
+def joined_fleet_name(folder: Path) -> str:
     """Return the name of the fleet that this state folder belongs to, "" for none."""
     return _anchor(folder)[0]
 
@@ -168,7 +172,7 @@ def _anchor(folder: Path) -> tuple[str, str]:
     Worn flash can return zeros or garbage. Every use of a state folder starts here, so
     this is also where a newer folder format is refused.
     """
-    files.check_format(folder, STATE_FORMAT, "edge-node")
+    files.check_state_format_version(folder, STATE_FORMAT_VERSION, "edge-node")
     content = files.read(folder / TRUST_ANCHOR_FILE, at_most=MAX_TRUST_ANCHOR_BYTES) or b""
     fleet, _, root = content.decode("ascii", "replace").strip().partition(" ")
     is_valid = names.is_name(fleet) and DIGEST.fullmatch(root)

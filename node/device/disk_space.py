@@ -11,9 +11,9 @@ from edge.model import MIB, Image, Workload
 
 DISK_RESERVE = 64 * MIB
 """Bytes kept free for Podman's database and the container logs."""
-DEFAULT_IMAGE_BYTES = 64 * MIB
+ASSUMED_IMAGE_SIZE_BYTES = 64 * MIB
 """Bytes assumed for an image of unknown size."""
-UNPACK_FACTOR = 3
+IMAGE_UNPACK_SIZE_FACTOR = 3
 """Peak disk use of a pull (downloaded plus unpacked layers) per compressed byte."""
 MEMORY_RESERVE = 32 * MIB
 """Bytes of free memory needed to unpack layers."""
@@ -31,7 +31,7 @@ class FreeSpace(Struct, frozen=True, kw_only=True):
 def why_pull_is_blocked(
     space: FreeSpace,
     workload: Workload,
-    needed: int = DEFAULT_IMAGE_BYTES,
+    needed: int = ASSUMED_IMAGE_SIZE_BYTES,
     image: Image | None = None,
 ) -> str:
     """Return why the image of ``workload`` cannot be pulled now, or "" if it can.

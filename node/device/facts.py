@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from edge.errors import RuntimeFailure
-from edge.files import read_small
+from edge.files import read_small_file_or_empty
 from edge.model import Facts, Port, Protocol
 from edge.placement import device_files
 from edge.units import KIB
@@ -46,7 +46,7 @@ SOCKET_TABLES: tuple[tuple[str, Protocol, str], ...] = (
     ("udp6", "udp", UDP_BOUND_STATE),
 )
 MAX_REPORTED_PORTS = 1024
-DISK_CHANGE_THRESHOLD = 0.1
+FREE_DISK_REPORT_THRESHOLD = 0.1
 """Fraction by which the free disk space must change before it is reported."""
 IPV4_LOOPBACK_OCTET = 127  # the first byte of every IPv4 loopback address
 IPV6_LOOPBACK_HEX = "00000000000000000000000001000000"  # as /proc/net writes ::1
@@ -55,7 +55,7 @@ FIRST_EPHEMERAL_PORT = 32_768
 """Ports from here on belong to UDP clients and automatically bound sockets (ip(7))."""
 FIRST_PODMAN_WITH_NFTABLES = 5
 """The first major version of Podman whose network backend works without iptables."""
-ProgramLookup = Callable[[str], object]
+IsProgramInstalled = Callable[[str], object]
 """Returns a true value if the named program is installed."""
 
 
@@ -77,7 +77,7 @@ def collect_facts(store: Path, own_ports: Iterable[Port] = ()) -> Facts:
     raises `RuntimeFailure` if it is unreadable.
     """
     space = free_space(store)
-    listed = hardware.devices(FILESYSTEM_ROOT)[:MAX_REPORTED_DEVICES]
+    listed = hardware.peripheral_device_paths(FILESYSTEM_ROOT)[:MAX_REPORTED_DEVICES]
     others = devfs.list_devices(devfs.host_dev_folder()).keys() - set(listed)
     return Facts(
         architecture=architecture(),
@@ -89,18 +89,18 @@ def collect_facts(store: Path, own_ports: Iterable[Port] = ()) -> Facts:
         cameras=hardware.count_cameras(FILESYSTEM_ROOT),
         disk_total=space.disk_total,
         devices=listed,
-        device_marks=device_files.hash_names(others),
+        device_marks=device_files.hash_device_file_names(others),
         unlimited=hardware.missing_cgroup_controllers(FILESYSTEM_ROOT),
         ports=ports_in_use(Path("/proc/net"), own_ports),
     )
 
 
-def ignore_small_disk_change(before: Facts, now: Facts) -> Facts:
+def ignore_small_free_disk_change(before: Facts, now: Facts) -> Facts:
     """Return the new device information, keeping the old free disk space if it barely changed.
 
     The hub reschedules whenever this information changes, which mere log growth should not cause.
     """
-    is_significant = abs(now.disk - before.disk) > DISK_CHANGE_THRESHOLD * before.disk
+    is_significant = abs(now.disk - before.disk) > FREE_DISK_REPORT_THRESHOLD * before.disk
     return now if is_significant else msgspec.structs.replace(now, disk=before.disk)
 
 
@@ -127,7 +127,7 @@ def parse_meminfo(text: str) -> dict[str, int]:
     return {words[0].rstrip(":"): int(words[1]) * KIB for words in lines if words}
 
 
-def parse_sockets(text: str, state: str) -> set[tuple[int, str]]:
+def parse_proc_net_sockets(text: str, state: str) -> set[tuple[int, str]]:
     """Return the port and address of each socket in a table such as /proc/net/tcp.
 
     Any non-loopback address is returned as "": workloads usually bind all addresses, so
@@ -150,7 +150,7 @@ def ports_in_use(tables: Path, own_ports: Iterable[Port]) -> tuple[Port, ...]:
     mine = {(port.host, port.protocol) for port in own_ports}
     taken: set[tuple[int, Protocol, str]] = set()
     for name, protocol, state in SOCKET_TABLES:
-        sockets = parse_sockets(read_small(str(tables / name)), state)
+        sockets = parse_proc_net_sockets(read_small_file_or_empty(str(tables / name)), state)
         taken |= {(number, protocol, address) for number, address in sockets}
     foreign = (
         (number, protocol, address)
@@ -177,7 +177,7 @@ def _loopback_address(word: str) -> str:
 
 
 def find_podman_problem(
-    info: Mapping[str, Any], architecture: str, is_installed: ProgramLookup
+    info: Mapping[str, Any], architecture: str, is_installed: IsProgramInstalled
 ) -> str:
     """Return why Podman cannot run containers here, or "" if it can.
 

@@ -14,7 +14,7 @@ MAX_SYSFS_TEXT_LENGTH = 256
 DEV = "/dev/"
 CGROUP_CONTROLLERS = ("memory", "cpu", "pids")
 """The cgroup controllers that enforce a workload's resource limits."""
-DEVNAME_PREFIX = "DEVNAME="
+UEVENT_DEVNAME_PREFIX = "DEVNAME="
 """Starts the uevent line that holds a device's path below /dev."""
 ARPHRD_ETHER = "1"
 """ARPHRD_ETHER (if_arp.h), which wireless interfaces report too."""
@@ -83,7 +83,7 @@ def missing_cgroup_controllers(root: Path) -> tuple[str, ...]:
     return tuple(each for each in CGROUP_CONTROLLERS if each not in available)
 
 
-def devices(root: Path) -> tuple[str, ...]:
+def peripheral_device_paths(root: Path) -> tuple[str, ...]:
     """Return the sorted /dev paths of common peripherals, for the device's status report.
 
     Reads sysfs, because the daemon's systemd unit has a private, empty /dev.
@@ -107,7 +107,11 @@ def _kernel_name(device: Path) -> str:
 def _device_path(device: Path) -> str:
     """Return a device's path below /dev, which may include a folder."""
     lines = read_text(device / "uevent").splitlines()
-    names = (each.removeprefix(DEVNAME_PREFIX) for each in lines if each.startswith(DEVNAME_PREFIX))
+    names = (
+        each.removeprefix(UEVENT_DEVNAME_PREFIX)
+        for each in lines
+        if each.startswith(UEVENT_DEVNAME_PREFIX)
+    )
     node = next(names, "")
     return node if COMMON_DEVICE_PATTERN.fullmatch(DEV + node) else ""
 

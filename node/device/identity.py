@@ -57,7 +57,7 @@ def load(path: Path) -> Identity | None:
     be temporary.
     """
     try:
-        content = checksum.read(path, at_most=MAX_KEYS_FILE_BYTES)
+        content = checksum.read_and_verify(path, at_most=MAX_KEYS_FILE_BYTES)
         if content is None:
             return None
         return _identity(msgspec.json.decode(content, type=_Seeds))

@@ -26,7 +26,7 @@ MAX_EVENT_TEXT_LENGTH = 1_000
 MAX_JOURNAL_BYTES = 8 * MIB
 DEDUP_WINDOW = 60.0
 """Seconds in which duplicates are dropped, so a faulty hub cannot wear out flash."""
-EVENTS_PER_CHECKPOINT = 50
+EVENTS_PER_CURSOR_SAVE = 50
 """Events sent between saves of the cursor; a power cut resends at most this many."""
 MAX_EVENTS_PER_KIND = 60
 """Rate limit per `DEDUP_WINDOW`; further events are dropped, and counted elsewhere.
@@ -34,7 +34,7 @@ MAX_EVENTS_PER_KIND = 60
 It applies per kind, so a flood of one kind does not hide the others.
 """
 
-MIN_REPORTED_EVENT_AGE = 1.0
+DELAYED_EVENT_THRESHOLD = 1.0
 """Seconds of delay after which an event includes its age, so the hub can sort it."""
 
 
@@ -83,18 +83,18 @@ class Journal:
         last = self.events[-1].seq if self.events else 0
         return max(last, self.sent)  # never reuse numbers, even if the log was lost
 
-    def unsent(self) -> tuple[Event, ...]:
+    def unsent_events(self) -> tuple[Event, ...]:
         """Return the events not yet sent to the hub, oldest first."""
         return tuple(event for event in self.events if event.seq > self.sent)
 
     def mark_sent(self, seq: int) -> None:
         """Mark events up to ``seq`` as sent to the hub, and periodically save that number."""
         self.sent = max(self.sent, seq)
-        if self.sent >= self.saved_cursor + EVENTS_PER_CHECKPOINT:
+        if self.sent >= self.saved_cursor + EVENTS_PER_CURSOR_SAVE:
             with suppress(StoreError):  # at worst, some events are sent twice
-                self.save_sent()
+                self.save_last_sent_sequence()
 
-    def save_sent(self) -> None:
+    def save_last_sent_sequence(self) -> None:
         """Save the number of the last event sent to the hub; raise `StoreError` on failure."""
         self.saved_cursor = self.sent
         files.write(self.path.with_suffix(".sent"), b"%d" % self.sent)
@@ -132,7 +132,7 @@ def to_hub_event(event: Event, now: float, *, with_parts: bool) -> DeviceEvent:
         return DeviceEvent(at=event.at, kind=event.kind, subject=event.subject, text=event.text)
     fields = {name: getattr(event, name) for name in Event.__struct_fields__}
     del fields["seq"]
-    if (ago := round(now - event.at, 1)) >= MIN_REPORTED_EVENT_AGE:
+    if (ago := round(now - event.at, 1)) >= DELAYED_EVENT_THRESHOLD:
         fields["ago"] = ago
     return DeviceEvent(**fields)
 

@@ -39,7 +39,7 @@ MOUNT_OPTIONS = ("rbind", "ro", "dev", "nosuid", "noexec")
 """The folder is read-only, but its devices can still be written to."""
 
 
-def render(entries: Iterable[str], resolved: ResolvedDevices) -> dict[str, Any]:
+def build_podman_device_fields(entries: Iterable[str], resolved: ResolvedDevices) -> dict[str, Any]:
     """Return the device fields of Podman's create request.
 
     A missing device is passed on unchanged, so that Podman reports the error.
@@ -59,7 +59,7 @@ def render(entries: Iterable[str], resolved: ResolvedDevices) -> dict[str, Any]:
     return fields | {"groups": [str(each) for each in sorted(groups - {0})]}
 
 
-def encode_label(resolved: ResolvedDevices) -> str:
+def encode_device_numbers_label(resolved: ResolvedDevices) -> str:
     """Encode the device numbers as a container label: ``/dev/ttyUSB0=188:0 …``.
 
     The label is used to detect that a replugged device has a new number.

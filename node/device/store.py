@@ -33,7 +33,7 @@ from edge.units import MIB
 from node.device import checksum
 
 MAX_STATE_FILE_BYTES = 4 * MIB  # bytes of heads.json or share.json; about 10,000 entries
-BAKE_STATE_FILE = "trials.json"
+ROLLOUT_HEALTH_STATE_FILE = "trials.json"
 
 
 class _Head(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -83,7 +83,7 @@ class StateStore:
         """Remove leftovers of interrupted writes; the caller must hold the lock."""
         for folder in (self.folder, self.documents, self.copies):
             with suppress(StoreError):  # harmless, and the next start tries again
-                files.remove_temporary(folder)
+                files.remove_temporary_files(folder)
 
     def save_documents(self, verdicts: Iterable[Accepted | Known], ledger: Ledger) -> None:
         """Write new documents and then their version counters; raise `StoreError` on failure.
@@ -125,7 +125,7 @@ class StateStore:
         document = self.document(f"deployment/{name}.{version}")
         return document if isinstance(document, Deployment) else None
 
-    def signers(self, name: str, version: int) -> frozenset[str]:
+    def deployment_signing_keys(self, name: str, version: int) -> frozenset[str]:
         """Return the keys that signed a stored revision; none if it is unreadable."""
         data = _content(self.documents / f"deployment+{name}.{version}.json")
         try:
@@ -148,45 +148,45 @@ class StateStore:
             self._write_heads(ledger)  # from now on, the only record of their counters
             self._remove_secrets(secrets, ledger)
 
-    def lacks_secrets_for(self, document: Document) -> bool:
+    def lacks_deployment_secrets(self, document: Document) -> bool:
         """Return whether a document is a deployment whose secrets this device has deleted."""
         prefix = f"secret/{getattr(document, 'name', '')}/"
         return isinstance(document, Deployment) and any(
             each.startswith(prefix) for each in self.missing
         )
 
-    def read_assigned(self) -> tuple[model.ReplicaPlace, ...]:
+    def read_assigned_replicas(self) -> tuple[model.ReplicaPlace, ...]:
         """Return the saved list of replicas that this device was last running."""
         path = self.folder / "share.json"
         try:
-            content = checksum.read(path, at_most=MAX_STATE_FILE_BYTES) or b"[]"
+            content = checksum.read_and_verify(path, at_most=MAX_STATE_FILE_BYTES) or b"[]"
             return msgspec.json.decode(content, type=tuple[model.ReplicaPlace, ...])
         except (StoreError, msgspec.MsgspecError):
             self._set_aside(path)
             return ()
 
-    def write_assigned(self, places: Iterable[model.ReplicaPlace]) -> None:
+    def write_assigned_replicas(self, places: Iterable[model.ReplicaPlace]) -> None:
         """Save the list of replicas to run; call this before starting or stopping any."""
         wanted = tuple(places)
-        if self.read_assigned() != wanted:
+        if self.read_assigned_replicas() != wanted:
             checksum.write(self.folder / "share.json", msgspec.json.encode(wanted))
 
-    def read_bake_state(self) -> bytes:
+    def read_rollout_health_state(self) -> bytes:
         """Return the saved state of rollout health checks, or b"" if missing or damaged."""
-        path = self.folder / BAKE_STATE_FILE
+        path = self.folder / ROLLOUT_HEALTH_STATE_FILE
         try:
-            return checksum.read(path, at_most=MAX_STATE_FILE_BYTES) or b""
+            return checksum.read_and_verify(path, at_most=MAX_STATE_FILE_BYTES) or b""
         except StoreError:
-            self.discard_bake_state()
+            self.discard_rollout_health_state()
             return b""
 
-    def write_bake_state(self, content: bytes) -> None:
+    def write_rollout_health_state(self, content: bytes) -> None:
         """Save the state of rollout health checks; call this before switching revisions."""
-        checksum.write(self.folder / BAKE_STATE_FILE, content)
+        checksum.write(self.folder / ROLLOUT_HEALTH_STATE_FILE, content)
 
-    def discard_bake_state(self) -> None:
+    def discard_rollout_health_state(self) -> None:
         """Move the unreadable state file of rollout health checks to ``damaged/``."""
-        self._set_aside(self.folder / BAKE_STATE_FILE)
+        self._set_aside(self.folder / ROLLOUT_HEALTH_STATE_FILE)
 
     def has_free_space(self) -> bool:
         """Return whether a document of the maximum size could be written now."""
@@ -238,7 +238,7 @@ class StateStore:
         paths = [self.documents / each for each in names]
         ours = [each for each in paths if _kind(each) in kinds.STORED_KINDS]
         return sorted(
-            ours, key=lambda path: (kinds.verification_rank(_kind(path)), *_revision(path))
+            ours, key=lambda path: (kinds.verification_order_index(_kind(path)), *_revision(path))
         )
 
     def _replay(self, path: Path, ledger: Ledger) -> None:
@@ -297,7 +297,7 @@ class StateStore:
         """Restore the version counters of lost documents, so older versions stay rejected."""
         path = self.folder / "heads.json"
         try:
-            content = checksum.read(path, at_most=MAX_STATE_FILE_BYTES)
+            content = checksum.read_and_verify(path, at_most=MAX_STATE_FILE_BYTES)
             if content is None:
                 return
             state = msgspec.json.decode(content, type=_Heads)

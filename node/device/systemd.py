@@ -13,9 +13,9 @@ from contextlib import suppress
 
 from edge import text_utils
 
-SOCKET_VARIABLE = "NOTIFY_SOCKET"
-WATCHDOG_VARIABLE = "WATCHDOG_USEC"
-PINGS_PER_TIMEOUT = 3
+NOTIFY_SOCKET_ENV_VAR = "NOTIFY_SOCKET"
+WATCHDOG_ENV_VAR = "WATCHDOG_USEC"
+WATCHDOG_PINGS_PER_TIMEOUT = 3
 """Watchdog pings sent within each ``WatchdogSec=`` period."""
 MICROSECOND = 1e-6
 
@@ -26,20 +26,20 @@ def notify(*lines: str, environment: Mapping[str, str] = os.environ) -> None:
     Line breaks are escaped, or text from a hub in ``STATUS=`` could inject
     ``MAINPID=``.
     """
-    address = environment.get(SOCKET_VARIABLE, "")
+    address = environment.get(NOTIFY_SOCKET_ENV_VAR, "")
     if not address:
         return
     if address.startswith("@"):  # an abstract socket, as systemd spells it
         address = f"\0{address[1:]}"
     with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
         sender.settimeout(0)
-        sender.sendto("\n".join(map(text_utils.one_line, lines)).encode(), address)
+        sender.sendto("\n".join(map(text_utils.to_single_line, lines)).encode(), address)
 
 
 def watchdog_interval(environment: Mapping[str, str] = os.environ) -> float:
     """Return the seconds between watchdog pings, or 0 if the watchdog is off."""
-    allowed = environment.get(WATCHDOG_VARIABLE, "")
-    return int(allowed) * MICROSECOND / PINGS_PER_TIMEOUT if allowed.isdigit() else 0.0
+    allowed = environment.get(WATCHDOG_ENV_VAR, "")
+    return int(allowed) * MICROSECOND / WATCHDOG_PINGS_PER_TIMEOUT if allowed.isdigit() else 0.0
 
 
 async def ping_watchdog() -> None:

@@ -15,10 +15,10 @@ from msgspec.structs import replace
 from edge.names import SLOT, Counter, Slot
 from netmesh.view import MeshView
 
-ClaimState = Literal["prepared", "starting", "running"]
+ClaimedReplicaState = Literal["prepared", "starting", "running"]
 """``prepared``: ready to start, but waiting for the lease of a ``strict`` replica."""
-MAX_CLAIM_BYTES = 64  # a real claim has about 30
-STATES: tuple[ClaimState, ...] = ("prepared", "starting", "running")
+MAX_OWNERSHIP_CLAIM_BYTES = 64  # a real claim has about 30
+STATES: tuple[ClaimedReplicaState, ...] = ("prepared", "starting", "running")
 """A state is encoded as its index here."""
 
 
@@ -38,7 +38,7 @@ class OwnershipClaim(Struct, frozen=True, kw_only=True):
     device: str
     term: int
     version: int
-    state: ClaimState = "starting"
+    state: ClaimedReplicaState = "starting"
     is_healthy: bool = False
     running_for: float = 0.0
     """Seconds for which its replica had run uninterrupted when the claim was made."""
@@ -46,7 +46,7 @@ class OwnershipClaim(Struct, frozen=True, kw_only=True):
     """For a job, its finished runs, as in `edge.model.ReplicaStatus`."""
 
     @property
-    def is_holding(self) -> bool:
+    def is_running_or_starting(self) -> bool:
         """Return whether the device is running or starting the replica."""
         return self.state != "prepared"
 
@@ -64,7 +64,7 @@ def encode(claim: OwnershipClaim) -> bytes:
 
 def decode(device: str, slot: str, body: bytes) -> OwnershipClaim | None:
     """Decode a peer's claim to run a replica; return None if withdrawn or malformed."""
-    if not body or len(body) > MAX_CLAIM_BYTES or SLOT.fullmatch(slot) is None:
+    if not body or len(body) > MAX_OWNERSHIP_CLAIM_BYTES or SLOT.fullmatch(slot) is None:
         return None
     try:
         fields = msgspec.msgpack.decode(body, type=_Body)
@@ -82,17 +82,19 @@ def decode(device: str, slot: str, body: bytes) -> OwnershipClaim | None:
     )
 
 
-WITHDRAWN_CLAIM = b""
+OWNERSHIP_CLAIM_TOMBSTONE = b""
 
 
-class ClaimAnnouncer(Struct):
+class ReplicaOwnershipAnnouncer(Struct):
     """Tracks which replicas this device last announced as its own, and to which live peers."""
 
     _sent: dict[Slot, bytes] = field(default_factory=dict)
     _recipients: frozenset[str] = frozenset()
 
-    def updates(self, view: MeshView, current: Mapping[Slot, OwnershipClaim]) -> dict[Slot, bytes]:
-        """Return the ownership claims to gossip, by replica ID; `WITHDRAWN_CLAIM` removes one."""
+    def claims_to_gossip(
+        self, view: MeshView, current: Mapping[Slot, OwnershipClaim]
+    ) -> dict[Slot, bytes]:
+        """Return the claims to gossip, by replica ID; `OWNERSHIP_CLAIM_TOMBSTONE` removes one."""
         alive = frozenset(each.device for each in view.peers.values() if each.state == "alive")
         has_new_peer = bool(alive - self._recipients)
         gone = sorted(self._sent.keys() - current.keys())
@@ -103,6 +105,6 @@ class ClaimAnnouncer(Struct):
         changed = [slot for slot, body in stable.items() if self._sent.get(slot) != body]
         self._sent, self._recipients = stable, alive
         to_send = [*stable] if has_new_peer else changed
-        return dict.fromkeys(gone, WITHDRAWN_CLAIM) | {
+        return dict.fromkeys(gone, OWNERSHIP_CLAIM_TOMBSTONE) | {
             slot: encode(current[slot]) for slot in to_send
         }

@@ -16,14 +16,16 @@ from node.desired.site_config import MovableReplica
 from node.failover import conflicts
 from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.owners import OwnershipTable, ReplicaOwner
-from node.failover.state_machine import FailoverMachine
+from node.failover.state_machine import FailoverStateMachine
 
 ColocationGroups = Mapping[Slot, tuple[Slot, ...]]
 """The first replica of each group → all its replicas, including the first."""
-Value = TypeVar("Value")
+ValueT = TypeVar("ValueT")
 
 
-def step(failover: FailoverMachine, inputs: FailoverInput, now: float) -> FailoverOutcome:
+def run_failover_with_colocation(
+    failover: FailoverStateMachine, inputs: FailoverInput, now: float
+) -> FailoverOutcome:
     """Run the failover state machine once, treating co-located replicas as one replica."""
     groups = find_colocation_groups(inputs.movable)
     if not groups:
@@ -33,13 +35,13 @@ def step(failover: FailoverMachine, inputs: FailoverInput, now: float) -> Failov
     versions, ended = _only(ownership.versions, others), _only(ownership.ended, others)
     for slots in groups.values():
         _seed_first_slot(ownership, slots)
-    outcome = failover.step(collapse_groups(inputs, groups), now)
+    outcome = failover.step(keep_one_replica_per_group(inputs, groups), now)
     for first, slots in groups.items():
         _copy_owner(ownership, first, slots)
     ownership.versions |= versions
     ownership.ended |= ended
-    conflicts.record_claimed_revisions(ownership, conflicts.collect_ownership_claims(inputs))
-    return expand_groups(outcome, inputs, groups, ownership)
+    conflicts.record_peer_replica_revisions(ownership, conflicts.collect_ownership_claims(inputs))
+    return copy_result_to_group_members(outcome, inputs, groups, ownership)
 
 
 def find_colocation_groups(movable: Mapping[Slot, MovableReplica]) -> dict[Slot, tuple[Slot, ...]]:
@@ -47,7 +49,7 @@ def find_colocation_groups(movable: Mapping[Slot, MovableReplica]) -> dict[Slot,
     groups: dict[Slot, tuple[Slot, ...]] = {}
     for slot, entry in movable.items():
         if entry.co_located:
-            members = colocation.colocated_slots(entry.placement_request, slot)
+            members = colocation.colocated_replicas(entry.placement_request, slot)
             slots = tuple(sorted(member for member, _ in members))
             groups[slots[0]] = slots
     return groups
@@ -75,7 +77,7 @@ def _copy_owner(ownership: OwnershipTable, first: Slot, slots: tuple[Slot, ...])
         ownership.owners.update(dict.fromkeys(slots, owner))
 
 
-def collapse_groups(inputs: FailoverInput, groups: ColocationGroups) -> FailoverInput:
+def keep_one_replica_per_group(inputs: FailoverInput, groups: ColocationGroups) -> FailoverInput:
     """Return the failover input with each co-located group reduced to its first replica."""
     return replace(
         inputs,
@@ -92,7 +94,7 @@ def collapse_groups(inputs: FailoverInput, groups: ColocationGroups) -> Failover
     )
 
 
-def expand_groups(
+def copy_result_to_group_members(
     outcome: FailoverOutcome,
     inputs: FailoverInput,
     groups: ColocationGroups,
@@ -112,7 +114,7 @@ def expand_groups(
     return replace(
         outcome,
         owned=places,
-        versions=ownership.last_revisions((*places, *standby), inputs.versions),
+        versions=ownership.last_revision_by_replica((*places, *standby), inputs.versions),
         ended={slot: ownership.ended[slot] for slot in places if slot in ownership.ended},
         waits=_expand(outcome.waits, groups),
         unschedulable=_expand(outcome.unschedulable, groups),
@@ -156,19 +158,21 @@ def _first_slot_claims(entries: Mapping[str, bytes], groups: ColocationGroups) -
     }
 
 
-def _only(values: Mapping[Slot, Value], slots: frozenset[Slot]) -> dict[Slot, Value]:
+def _only(values: Mapping[Slot, ValueT], slots: frozenset[Slot]) -> dict[Slot, ValueT]:
     return {slot: each for slot, each in values.items() if slot in slots}
 
 
-def _without_followers(values: Mapping[Slot, Value], groups: ColocationGroups) -> dict[Slot, Value]:
+def _without_followers(
+    values: Mapping[Slot, ValueT], groups: ColocationGroups
+) -> dict[Slot, ValueT]:
     """Drop the values of all replicas in a co-located group but the first."""
     others = {slot for slots in groups.values() for slot in slots[1:]}
     return {slot: each for slot, each in values.items() if slot not in others}
 
 
 def _collapse_to_highest(
-    values: Mapping[Slot, Value], groups: ColocationGroups, rank: Callable[[Value], Any]
-) -> dict[Slot, Value]:
+    values: Mapping[Slot, ValueT], groups: ColocationGroups, rank: Callable[[ValueT], Any]
+) -> dict[Slot, ValueT]:
     """Keep the highest value of each co-located group, under the group's first replica."""
     highest = {
         first: max((values[slot] for slot in slots if slot in values), key=rank)
@@ -178,6 +182,6 @@ def _collapse_to_highest(
     return _without_followers(values, groups) | highest
 
 
-def _expand(values: Mapping[Slot, Value], groups: ColocationGroups) -> dict[Slot, Value]:
+def _expand(values: Mapping[Slot, ValueT], groups: ColocationGroups) -> dict[Slot, ValueT]:
     """Copy the value of each co-located group's first replica to its other replicas."""
     return {slot: each for first, each in values.items() for slot in groups.get(first, (first,))}

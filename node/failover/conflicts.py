@@ -39,11 +39,11 @@ from node.failover.claims import OwnershipClaim
 from node.failover.models import FailoverEvent, FailoverInput, LocalReplicaState
 from node.failover.owners import OwnershipTable
 
-UPTIME_TOLERANCE = 2.0
+UPTIME_TIE_TOLERANCE_SECONDS = 2.0
 """Seconds by which running times may differ and count as equal; claims lag a little."""
 
 
-class OwnershipContender(Struct, frozen=True, kw_only=True):
+class CompetingReplicaOwner(Struct, frozen=True, kw_only=True):
     """One of several devices that run the same replica after a network split."""
 
     device: str
@@ -53,8 +53,8 @@ class OwnershipContender(Struct, frozen=True, kw_only=True):
 
 
 def choose_winner(
-    policy: Rejoin, contenders: Iterable[OwnershipContender], original: str
-) -> OwnershipContender:
+    policy: Rejoin, contenders: Iterable[CompetingReplicaOwner], original: str
+) -> CompetingReplicaOwner:
     """Choose which device keeps a duplicated replica; ``original`` is the former owner."""
     ordered = sorted(contenders, key=lambda contender: contender.device)
     if policy == "keep_original":
@@ -63,11 +63,13 @@ def choose_winner(
                 return contender
     if policy == "keep_longest":
         longest = max(contender.running_for for contender in ordered)
-        ordered = [each for each in ordered if each.running_for >= longest - UPTIME_TOLERANCE]
+        ordered = [
+            each for each in ordered if each.running_for >= longest - UPTIME_TIE_TOLERANCE_SECONDS
+        ]
     return max(ordered, key=lambda contender: (contender.term, _device_hash(contender.device)))
 
 
-def break_tie(contenders: Iterable[OwnershipContender]) -> OwnershipContender:
+def break_tie(contenders: Iterable[CompetingReplicaOwner]) -> CompetingReplicaOwner:
     """Choose by hash which device keeps a replica, if the ``rejoin`` policy leaves a dispute.
 
     That happens when a restored disk has lost the replica's original owner.
@@ -84,23 +86,23 @@ TAKEOVER_RACE_WINDOW = 10.0
 
 Claims can be lost, and the hub reassigns a revoked device's replicas.
 """
-OUTBIDS_BEFORE_TIE_BREAK = 3
+CONFLICT_ROUNDS_BEFORE_TIE_BREAK = 3
 """How often a device raises its takeover counter in one conflict before a hash decides."""
-OUTBIDS_BEFORE_YIELD = 2 * OUTBIDS_BEFORE_TIE_BREAK
+CONFLICT_ROUNDS_BEFORE_GIVING_UP = 2 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
 """How often this device raises its takeover counter before it yields a replica.
 
 The other device may not be allowed to yield.
 """
-MAX_OUTBID_ATTEMPTS = 4 * OUTBIDS_BEFORE_TIE_BREAK
+MAX_OWNERSHIP_CONFLICT_ROUNDS = 4 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
 """How often this device raises its takeover counter against an unproven claim.
 
 Each raise is a disk write, and a lying device could otherwise cause them for ever.
 """
 REACHABLE_STATES = frozenset({"alive", "suspect", "leaving"})
-ClaimsByReplica = Mapping[Slot, tuple[OwnershipClaim, ...]]
+OwnershipClaimsByReplica = Mapping[Slot, tuple[OwnershipClaim, ...]]
 
 
-def collect_ownership_claims(snapshot: FailoverInput) -> ClaimsByReplica:
+def collect_ownership_claims(snapshot: FailoverInput) -> OwnershipClaimsByReplica:
     """Return the peers' claims to run each replica, by replica ID and sorted by device."""
     by_slot: dict[Slot, list[OwnershipClaim]] = {}
     for device, entries in sorted(snapshot.view.gossip.items()):
@@ -119,7 +121,7 @@ class ConflictResolver(Struct, kw_only=True):
     me: str
     ownership: OwnershipTable
     snapshot: FailoverInput
-    claimed: ClaimsByReplica
+    claimed: OwnershipClaimsByReplica
     now: float
     leased: frozenset[Slot] = frozenset()
     """The ``strict`` replicas whose lease this device holds."""
@@ -131,9 +133,10 @@ class ConflictResolver(Struct, kw_only=True):
             holding = [
                 each
                 for each in slot_claims
-                if each.is_holding and self.ownership.is_plausible_term(slot, each.term)
+                if each.is_running_or_starting
+                and self.ownership.is_plausible_epoch(slot, each.term)
             ]
-            if self.ownership.holder(slot) == self.me:
+            if self.ownership.owner_device_id(slot) == self.me:
                 events += self._defend(slot, holding)
             else:
                 events += self._follow(slot, holding)
@@ -141,8 +144,8 @@ class ConflictResolver(Struct, kw_only=True):
 
     def _follow(self, slot: Slot, holding: list[OwnershipClaim]) -> list[FailoverEvent]:
         """For another device's replica, accept the claim with the highest takeover counter."""
-        owner = self.ownership.holder(slot)
-        better = [each for each in holding if each.term > self.ownership.term(slot)]
+        owner = self.ownership.owner_device_id(slot)
+        better = [each for each in holding if each.term > self.ownership.ownership_epoch(slot)]
         if not better and self._is_owner_stale(slot, owner):
             better = self._next_term(slot, holding)
         if not better or self._is_held_by(owner, holding, better):
@@ -151,7 +154,7 @@ class ConflictResolver(Struct, kw_only=True):
         self.ownership.update_owner(slot, best.device, best.term)
         if owner in {"", best.device}:
             return []
-        text = f"replica now owned by {self.snapshot.name_of(best.device)} in term {best.term}"
+        text = f"replica now owned by {self.snapshot.peer_name(best.device)} in term {best.term}"
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
     def _is_owner_stale(self, slot: Slot, owner: str) -> bool:
@@ -176,7 +179,7 @@ class ConflictResolver(Struct, kw_only=True):
         recorded owner.
         """
         reachable = [each for each in holding if self._is_reachable(each.device)]
-        term = self.ownership.term(slot) + 1
+        term = self.ownership.ownership_epoch(slot) + 1
         return [replace(each, term=term) for each in reachable] if len(reachable) == 1 else []
 
     def _is_held_by(
@@ -200,8 +203,10 @@ class ConflictResolver(Struct, kw_only=True):
         if movable.workload.failover == "strict":
             return self._yield(slot, max(rivals, key=_by_term), "it holds the lease")
         self._note_race(slot, rivals)
-        mine = OwnershipContender(
-            device=self.me, term=self.ownership.term(slot), running_for=self._own(slot).running_for
+        mine = CompetingReplicaOwner(
+            device=self.me,
+            term=self.ownership.ownership_epoch(slot),
+            running_for=self._own(slot).running_for,
         )
         stays = self._surviving_device(slot, mine, rivals, movable)
         other = next((each for each in rivals if each.device == stays), None)
@@ -213,7 +218,7 @@ class ConflictResolver(Struct, kw_only=True):
 
     def _keep(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Keep a disputed replica, or yield to a device that is not allowed to give it up."""
-        if self.ownership.raise_count(slot, self.now) >= OUTBIDS_BEFORE_YIELD:
+        if self.ownership.conflict_round_count(slot, self.now) >= CONFLICT_ROUNDS_BEFORE_GIVING_UP:
             events = self._yield(slot, max(rivals, key=_by_term), "it cannot yield")
             if events:
                 return events
@@ -222,46 +227,48 @@ class ConflictResolver(Struct, kw_only=True):
     def _surviving_device(
         self,
         slot: Slot,
-        mine: OwnershipContender,
+        mine: CompetingReplicaOwner,
         rivals: Iterable[OwnershipClaim],
         movable: MovableReplica,
     ) -> str:
-        if self.snapshot.is_leaving or self.snapshot.is_stuck(self.me, slot):
+        if self.snapshot.is_leaving or self.snapshot.is_unhealthy_with_podman_down(self.me, slot):
             return max(rivals, key=_by_term).device
         owner = self.ownership.owners[slot]
         others = [
-            OwnershipContender(
+            CompetingReplicaOwner(
                 device=each.device,
                 term=each.term,
                 running_for=each.running_for if each.state == "running" else 0.0,
             )
             for each in rivals
         ]
-        if self.ownership.raise_count(slot, self.now) >= OUTBIDS_BEFORE_TIE_BREAK:
+        if self.ownership.conflict_round_count(slot, self.now) >= CONFLICT_ROUNDS_BEFORE_TIE_BREAK:
             return break_tie((mine, *others)).device
         policy = movable.workload.rejoin
         return choose_winner(policy, (mine, *others), owner.original or self.me).device
 
     def _outbid(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Raise a replica's takeover counter above an unproven claim, a limited number of times."""
-        is_exhausted = self.ownership.raise_count(slot, self.now) >= MAX_OUTBID_ATTEMPTS
+        is_exhausted = (
+            self.ownership.conflict_round_count(slot, self.now) >= MAX_OWNERSHIP_CONFLICT_ROUNDS
+        )
         return [] if is_exhausted else self._raise(slot, rivals)
 
     def _raise(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         highest = max(each.term for each in rivals)
-        if highest < self.ownership.term(slot):
+        if highest < self.ownership.ownership_epoch(slot):
             return []
-        self.ownership.raise_term(slot, highest + 1)
-        self.ownership.record_raise(slot, self.now)
-        names = ", ".join(self.snapshot.name_of(each.device) for each in rivals)
+        self.ownership.raise_ownership_epoch(slot, highest + 1)
+        self.ownership.record_conflict_round(slot, self.now)
+        names = ", ".join(self.snapshot.peer_name(each.device) for each in rivals)
         text = f"this device keeps the replica (term {highest + 1}); {names} also ran a copy"
         return [FailoverEvent(kind="kept", subject=slot, text=text)]
 
     def _yield(self, slot: Slot, claim: OwnershipClaim, why: str) -> list[FailoverEvent]:
-        if claim.term <= self.ownership.term(slot) or not self._may_yield(slot, claim):
+        if claim.term <= self.ownership.ownership_epoch(slot) or not self._may_yield(slot, claim):
             return []
         self.ownership.update_owner(slot, claim.device, claim.term)
-        text = f"yielded to {self.snapshot.name_of(claim.device)} in term {claim.term} ({why})"
+        text = f"yielded to {self.snapshot.peer_name(claim.device)} in term {claim.term} ({why})"
         return [FailoverEvent(kind="yielded", subject=slot, text=text)]
 
     def _may_yield(self, slot: Slot, claim: OwnershipClaim) -> bool:
@@ -273,7 +280,7 @@ class ConflictResolver(Struct, kw_only=True):
         """Return whether a peer's claim, though healthy, is no reason to stop the local copy."""
         if not self._own(slot).is_running or not claim.is_healthy:
             return False
-        if self.snapshot.is_stuck(self.me, slot):
+        if self.snapshot.is_unhealthy_with_podman_down(self.me, slot):
             return False
         owner = self.ownership.owners[slot]
         peer = self.snapshot.view.peers[claim.device]
@@ -285,7 +292,7 @@ class ConflictResolver(Struct, kw_only=True):
     def _note_race(self, slot: Slot, rivals: Iterable[OwnershipClaim]) -> None:
         """Record the devices that took a replica at the same time as this one."""
         since = self.ownership.since.get(slot, float("-inf"))
-        term = self.ownership.term(slot)
+        term = self.ownership.ownership_epoch(slot)
         is_given = term == 1 or slot in self.ownership.raised  # not won by takeover
         if self.now > since + TAKEOVER_RACE_WINDOW or is_given:
             return
@@ -307,24 +314,26 @@ class ConflictResolver(Struct, kw_only=True):
         return peer is not None and peer.state in REACHABLE_STATES
 
 
-def record_claimed_revisions(ownership: OwnershipTable, claimed: ClaimsByReplica) -> None:
+def record_peer_replica_revisions(
+    ownership: OwnershipTable, claimed: OwnershipClaimsByReplica
+) -> None:
     """Record the revision and finished job runs that each replica's owner announces."""
     for slot, slot_claims in claimed.items():
-        holder = ownership.holder(slot)
+        holder = ownership.owner_device_id(slot)
         for claim in slot_claims:
-            if claim.device == holder and claim.is_holding and claim.version:
+            if claim.device == holder and claim.is_running_or_starting and claim.version:
                 ownership.versions[slot] = claim.version
                 if claim.ended:
                     ownership.ended[slot] = claim.ended
 
 
-def is_claimed_by_other(
-    snapshot: FailoverInput, claimed: ClaimsByReplica, slot: Slot, besides: str
+def is_replica_claimed_by_peer(
+    snapshot: FailoverInput, claimed: OwnershipClaimsByReplica, slot: Slot, besides: str
 ) -> bool:
     """Return whether a reachable device other than ``besides`` claims to run a replica."""
     peers = snapshot.view.peers
     return any(
-        each.is_holding
+        each.is_running_or_starting
         and each.device != besides
         and peers[each.device].state in {"alive", "suspect"}
         and not is_drained(snapshot, each.device)

@@ -17,13 +17,13 @@ from msgspec.structs import replace
 from edge.errors import RuntimeFailure, StoreError, WireError
 from edge.model import Neighbour
 from edge.names import Slot
-from netmesh.view import MeshView, Roster
-from node.containers.processes import started_at
+from netmesh.view import MeshView, SiteMemberList
+from node.containers.processes import process_start_time
 from node.desired.agent import Agent
 from node.desired.decide import SiteCoordinationResult
 from node.desired.site_config import SiteConfig
 from node.failover import colocation, takeover_order
-from node.failover.claims import WITHDRAWN_CLAIM, ClaimAnnouncer
+from node.failover.claims import OWNERSHIP_CLAIM_TOMBSTONE, ReplicaOwnershipAnnouncer
 from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.reporting import podman_faults, site_view
@@ -31,21 +31,25 @@ from node.failover.reporting.events import PeerEventTracker
 from node.failover.reporting.site_view import (
     HEARTBEAT_FORWARD_INTERVAL,
     HeartbeatForwarder,
-    RouteReporter,
+    IndirectPeerReportTimer,
 )
-from node.failover.state_machine import FailoverMachine
+from node.failover.state_machine import FailoverStateMachine
 from node.failover.state_store import STATE_FILE, FailoverStore
-from node.failover.update_permits import MeshSender, UpdatePermitExchange, UpdatePermitInput
+from node.failover.update_permits import (
+    DisruptionPermitExchange,
+    DisruptionPermitInput,
+    GossipSender,
+)
 from node.lease import protocol
 from node.lease.guard import LeaseGuard, wait_until
-from node.lease.manager import AddressedLeaseMessage
-from node.lease.protocol import Lease, LeaseJobNote, Voter
+from node.lease.manager import RecipientAndLeaseMessage
+from node.lease.protocol import LastJobRunRecord, Lease, Voter
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
 from node.rollout.limits import ReplicaOwnership
 from node.rollout.update_permits import UpdatePermits
 
-InspectContainer = Callable[[str], Awaitable[tuple[str, Path]]]
+InspectContainerCallback = Callable[[str], Awaitable[tuple[str, Path]]]
 """Container → its full ID and its PID file."""
 IDLE_POLL_INTERVAL = 5.0
 """Seconds between iterations when nothing happens; ranks and standbys change slowly."""
@@ -53,18 +57,18 @@ RETRY_DELAY = 1.0
 """Seconds before a failed write is retried."""
 MAX_QUEUED_MESSAGES = 256
 """Latest messages kept while the disk is failing; neighbours resend the rest."""
-LEASE_FILE_UPDATE_THRESHOLD = 0.2
+LEASE_FILE_MIN_CHANGE_SECONDS = 0.2
 """Seconds by which a lease deadline must move before the guard's file is rewritten."""
 
 
-class FailoverMesh(MeshSender, Protocol):
+class GossipMeshProtocol(GossipSender, Protocol):
     """The part of `netmesh.mesh` that the failover loop uses."""
 
     @property
     def view(self) -> MeshView:
         """Return the latest list of the site's devices and their liveness."""
 
-    def set_roster(self, roster: Roster) -> None:
+    def set_roster(self, roster: SiteMemberList) -> None:
         """Set the devices that belong to the site."""
 
     def leave(self) -> None:
@@ -76,7 +80,7 @@ class FailoverLoop:
     """Runs failover for this device; ``clock`` is CLOCK_BOOTTIME."""
 
     agent: Agent
-    mesh: FailoverMesh
+    mesh: GossipMeshProtocol
     leases: LeaseGuard
     store: FailoverStore
     port: int
@@ -96,21 +100,21 @@ class FailoverLoop:
     is_leaving: bool = False
     outcome: FailoverOutcome = field(default_factory=FailoverOutcome)
     site_config: SiteConfig = field(init=False)
-    failover: FailoverMachine = field(init=False)
-    permits: UpdatePermitExchange = field(init=False)
+    failover: FailoverStateMachine = field(init=False)
+    permits: DisruptionPermitExchange = field(init=False)
     _permit_inbox: deque[PeerMessage] = field(
         default_factory=lambda: deque(maxlen=MAX_QUEUED_MESSAGES)
     )
     _forwarder: HeartbeatForwarder = field(init=False)
-    _detours: RouteReporter = field(init=False)
-    _fault_announcer: podman_faults.FaultAnnouncer = field(init=False)
-    _unsent: list[AddressedLeaseMessage] = field(default_factory=list)
+    _detours: IndirectPeerReportTimer = field(init=False)
+    _fault_announcer: podman_faults.PodmanFaultAnnouncer = field(init=False)
+    _unsent: list[RecipientAndLeaseMessage] = field(default_factory=list)
     """Lease replies and requests that wait for the next iteration."""
     _inbox: deque[tuple[str, bytes]] = field(
         default_factory=lambda: deque(maxlen=MAX_QUEUED_MESSAGES)
     )
-    _roster: Roster = field(default_factory=Roster)
-    _announcer: ClaimAnnouncer = field(default_factory=ClaimAnnouncer)
+    _roster: SiteMemberList = field(default_factory=SiteMemberList)
+    _announcer: ReplicaOwnershipAnnouncer = field(default_factory=ReplicaOwnershipAnnouncer)
     _peer_events: PeerEventTracker = field(default_factory=PeerEventTracker)
     _step_at: float = 0.0
     _sleep: asyncio.Timeout | None = None
@@ -124,17 +128,21 @@ class FailoverLoop:
         self.site_config = SiteConfig(ledger=self.agent.ledger, port=self.port)
         saved = self._load_state()
         me = self.agent.device.identity.device
-        notes = {slot: LeaseJobNote(*each) for slot, each in saved.notes.items()}
+        notes = {slot: LastJobRunRecord(*each) for slot, each in saved.notes.items()}
         voter = Voter(me=me, longest_lease=saved.longest, terms=dict(saved.promised), notes=notes)
         ownership = OwnershipTable(owners=dict(saved.owners))
-        self.failover = FailoverMachine(me=me, started_at=now, voter=voter, ownership=ownership)
+        self.failover = FailoverStateMachine(
+            me=me, started_at=now, voter=voter, ownership=ownership
+        )
         permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
-        self.permits = UpdatePermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
+        self.permits = DisruptionPermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
-        self._detours = RouteReporter(interval=self.forward_interval)
-        self._fault_announcer = podman_faults.FaultAnnouncer(self.mesh.announce, self.mesh.withdraw)
-        if (promises := self.store.read_promises()) is None:
-            voter.abstain(now)  # the promises made since boot are unknown
+        self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
+        self._fault_announcer = podman_faults.PodmanFaultAnnouncer(
+            self.mesh.announce, self.mesh.withdraw
+        )
+        if (promises := self.store.read_lease_votes()) is None:
+            voter.suspend_voting(now)  # the promises made since boot are unknown
         else:
             voter.promises.update(promises)
         self._restore_leases()
@@ -162,7 +170,7 @@ class FailoverLoop:
 
     def next_lease_deadline(self) -> float:
         """Return when a lease or a lease request next needs attention."""
-        deadline = self.failover.leasing.deadline(self.clock())
+        deadline = self.failover.leasing.next_request_time(self.clock())
         return float("inf") if deadline is None else deadline
 
     def receive(self, messages: Iterable[tuple[str, bytes]]) -> None:
@@ -179,10 +187,10 @@ class FailoverLoop:
         """
         now, leasing = self.clock(), self.failover.leasing
         self._unsent += [*self._process_inbox(now), *leasing.renew(now)]
-        held = leasing.held(now)
+        held = leasing.held_leases(now)
         is_same = held.keys() == self.outcome.leases.keys()
-        is_same &= leasing.notes(now) == self.outcome.notes
-        if self._permit_inbox or leasing.is_contested or not is_same:
+        is_same &= leasing.previous_job_runs(now) == self.outcome.notes
+        if self._permit_inbox or leasing.was_lease_recently_denied or not is_same:
             return False
         if self._unsent:
             if not self._save_state():
@@ -201,8 +209,10 @@ class FailoverLoop:
         outgoing = [*self._unsent, *self._process_inbox(now)]
         self._unsent.clear()
         view = self.mesh.view
-        recovered = self._peer_events.recovery_events(self.outcome.owned, self.agent.observed, now)
-        if events := (*self._peer_events.peer_changes(view), *recovered):
+        recovered = self._peer_events.replica_recovered_events(
+            self.outcome.owned, self.agent.observed, now
+        )
+        if events := (*self._peer_events.peer_state_change_events(view), *recovered):
             self._emit(events)
             self.request_report()
         self._fault_announcer.update(self.agent.facts.trouble)
@@ -210,20 +220,22 @@ class FailoverLoop:
             self.request_report()
         before = self.failover.ownership.copy()
         for slot in self.agent.given_up:
-            self.failover.give_up(Slot(slot))
-        outcome = colocation.step(self.failover, self._build_input(view), now)
+            self.failover.release_replica(Slot(slot))
+        outcome = colocation.run_failover_with_colocation(
+            self.failover, self._build_input(view), now
+        )
         if not self._save_state():
             # Discard the decision: by the time the disk has space, another device will
             # have acted, and it must not return with a higher term.
             self.failover.ownership = before
             return now + RETRY_DELAY
         self.outcome = outcome
-        holders = map(self.failover.ownership.holder, outcome.standby)
-        if takeover_order.is_any_suspected_down(holders, view):
+        holders = map(self.failover.ownership.owner_device_id, outcome.standby)
+        if takeover_order.is_any_peer_suspected_down(holders, view):
             self.on_takeover_likely()
         self.agent.given_up.clear()
         self._emit(outcome.events)
-        self._peer_events.watch_takeovers(outcome.events, now)
+        self._peer_events.track_failed_over_replicas(outcome.events, now)
         if self.failover.ownership.owners != self._owners:
             self._owners = dict(self.failover.ownership.owners)
             self.on_owner_change()
@@ -241,8 +253,8 @@ class FailoverLoop:
         times = (outcome.wake_at, permits_at, now + IDLE_POLL_INTERVAL)
         return min(each for each in times if each is not None)
 
-    async def admit(
-        self, slot: Slot, container: str, inspect: InspectContainer, note: str = ""
+    async def check_container_may_start(
+        self, slot: Slot, container: str, inspect: InspectContainerCallback, note: str = ""
     ) -> None:
         """Check that a container may start; raise `RuntimeFailure` if it may not.
 
@@ -250,7 +262,7 @@ class FailoverLoop:
         when the lease expires. ``note`` identifies a job's attempt, which a majority of the lease
         quorum must record first.
         """
-        if not self.is_strict(slot):
+        if not self.replica_requires_lease(slot):
             return
         self._lease_of(slot)
         self.leases.ensure_running(self.clock())
@@ -258,8 +270,8 @@ class FailoverLoop:
         if not await wait_until(self.clock, lambda: self.leases.is_guarded(self.clock())):
             raise RuntimeFailure(f"cannot start {slot}: the lease watchdog is not running")
         held = self._lease_of(slot)  # it may have expired meanwhile
-        self.leases.write(slot, held.kill_at, pidfile, identity)
-        self._guarded[slot] = (pidfile, identity, held.kill_at)
+        self.leases.write(slot, held.container_kill_time, pidfile, identity)
+        self._guarded[slot] = (pidfile, identity, held.container_kill_time)
         written_at = self.clock()
         if not await wait_until(self.clock, lambda: self.leases.has_seen(written_at)):
             raise RuntimeFailure(
@@ -267,31 +279,33 @@ class FailoverLoop:
             )
         leasing = self.failover.leasing
         if note:
-            self.record_note(slot, note)
+            self.record_job_run(slot, note)
             if not await wait_until(self.clock, lambda: leasing.is_note_recorded(slot, note)):
                 problem = f"cannot start {slot}: too few quorum members recorded the job attempt"
                 raise RuntimeFailure(f"{problem}; upgrade edge-node on all quorum members")
         self._lease_of(slot)  # again: the guard may have been slow
 
-    def record_note(self, slot: Slot, note: str) -> None:
+    def record_job_run(self, slot: Slot, note: str) -> None:
         """Ask the lease quorum to record that an at-most-once job started or ended."""
         self.failover.leasing.record_note(slot, note)
         self.wakeup.set()
 
-    def is_strict(self, slot: Slot) -> bool:
+    def replica_requires_lease(self, slot: Slot) -> bool:
         """Return whether a replica may only run under a lease."""
-        movable = self.site_config.movable_slot(slot)
+        movable = self.site_config.find_movable_replica(slot)
         return movable is not None and movable.workload.failover == "strict"
 
     def _lease_of(self, slot: Slot) -> Lease:
-        held = self.failover.leasing.held(self.clock()).get(slot)
+        held = self.failover.leasing.held_leases(self.clock()).get(slot)
         if held is None:
             raise RuntimeFailure(f"cannot start {slot}: its lease has expired")
         return held
 
-    def neighbours(self) -> tuple[Neighbour, ...]:
+    def neighbour_statuses(self) -> tuple[Neighbour, ...]:
         """Return the state of the neighbours, for this device's status report to the hub."""
-        return self._detours.record_reported(site_view.report_neighbours(self.mesh.view))
+        return self._detours.record_reported_neighbours(
+            site_view.build_neighbour_report(self.mesh.view)
+        )
 
     def status(self) -> dict[str, Any]:
         """Return the site's peers and replicas for ``edge-node status``."""
@@ -301,10 +315,10 @@ class FailoverLoop:
         owners = self.failover.ownership.owners
         return {
             "leaving": self.is_leaving,
-            "handed_over": self.has_handed_over,
+            "handed_over": self.has_handed_over_all_replicas,
             "peers": site_view.peer_status_rows(view, now),
             "slots": site_view.replica_status_rows(owners, self.outcome, names, view, now),
-            "switches": dict(sorted(self.permits.waits.items())),
+            "switches": dict(sorted(self.permits.wait_reasons_by_replica.items())),
         }
 
     def leave(self) -> None:
@@ -326,7 +340,10 @@ class FailoverLoop:
             ownership=settled,
             waits={str(slot): why for slot, why in outcome.waits.items()},
             lapsed=frozenset(outcome.lapsed),
-            standby={str(slot): self.failover.ownership.term(slot) + 1 for slot in outcome.standby},
+            standby={
+                str(slot): self.failover.ownership.ownership_epoch(slot) + 1
+                for slot in outcome.standby
+            },
             permits=self.agent.site_decision.permits,
             ended={str(slot): each for slot, each in outcome.ended.items()},
             notes={str(slot): each for slot, each in outcome.notes.items()},
@@ -335,11 +352,11 @@ class FailoverLoop:
     def _apply_to_agent(self, decision: SiteCoordinationResult) -> None:
         """Pass the failover result to the device's agent, and trigger reconciliation."""
         self.agent.site_decision = decision
-        self.agent.decide()
+        self.agent.recompute_desired_state()
         self.on_desired_change()
 
     @property
-    def has_handed_over(self) -> bool:
+    def has_handed_over_all_replicas(self) -> bool:
         """Return whether this device no longer runs any replica that can fail over."""
         if not self.is_leaving or self.outcome.owned:
             return False
@@ -348,9 +365,9 @@ class FailoverLoop:
 
     def _build_input(self, view: MeshView) -> FailoverInput:
         agent, config = self.agent, self.site_config
-        offered, status = agent.offered_slots(), agent.device_status()
-        owned = config.permanent_slots(self.failover.ownership.owners)
-        movable = config.movable({*config.planned, *offered, *owned})
+        offered, status = agent.hub_assigned_replica_ids(), agent.device_status()
+        owned = config.non_autoscaled_replicas(self.failover.ownership.owners)
+        movable = config.filter_movable_replicas({*config.planned, *offered, *owned})
         is_active = status.scheduling == "active"
         own_fault = {self.failover.me: agent.facts.trouble}
         return FailoverInput(
@@ -371,15 +388,15 @@ class FailoverLoop:
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
         local, now = self.agent.observed, self.clock()
         running = [e for e in local.containers if e.slot == slot and e.is_running]
-        starts = (started_at(each.pid) for each in running)
+        starts = (process_start_time(each.pid) for each in running)
         since = min((each for each in starts if each is not None), default=None)
         return LocalReplicaState(
             is_running=bool(running) or slot in local.busy,
             is_healthy=local.healthy_revision(slot) > 0,
             running_for=max(0.0, now - since) if since is not None else 0.0,
-            is_prepared=self.agent.is_prepared(slot),
-            version=self.agent.revision_of(slot),
-            ended=local.finished_run(slot),
+            is_prepared=self.agent.has_image_for_replica(slot),
+            version=self.agent.assigned_revision(slot),
+            ended=local.last_finished_job_run(slot),
         )
 
     def _update_roster(self) -> None:
@@ -394,8 +411,8 @@ class FailoverLoop:
         for event in events:
             self.agent.emit_event(event.kind, event.subject, event.text, **event.parts)
 
-    def _process_inbox(self, now: float) -> list[AddressedLeaseMessage]:
-        replies: list[AddressedLeaseMessage] = []
+    def _process_inbox(self, now: float) -> list[RecipientAndLeaseMessage]:
+        replies: list[RecipientAndLeaseMessage] = []
         while self._inbox:
             device, body = self._inbox.popleft()
             if (message := protocol.decode(body)) is not None:
@@ -404,14 +421,14 @@ class FailoverLoop:
                 self._permit_inbox.append((device, permit_message))
         return replies
 
-    def _send(self, messages: Iterable[AddressedLeaseMessage]) -> None:
+    def _send(self, messages: Iterable[RecipientAndLeaseMessage]) -> None:
         for device, message in messages:
             self.mesh.send_message(device, protocol.encode(message))
 
     def _announce(self, view: MeshView, outcome: FailoverOutcome) -> None:
         """Gossip which replicas this device claims, when that changes or a peer comes back."""
-        for slot, body in self._announcer.updates(view, outcome.claims).items():
-            if body == WITHDRAWN_CLAIM:
+        for slot, body in self._announcer.claims_to_gossip(view, outcome.claims).items():
+            if body == OWNERSHIP_CLAIM_TOMBSTONE:
                 self.mesh.withdraw(slot)
             else:
                 self.mesh.announce(slot, body)
@@ -419,7 +436,7 @@ class FailoverLoop:
     def _step_permits(self, messages: list[PeerMessage], view: MeshView) -> float | None:
         """Ask neighbours for permission to stop replicas for updates; return when to retry."""
         owners = {s: each.device for s, each in self.failover.ownership.owners.items()}
-        inputs = UpdatePermitInput(view=view, site_config=self.site_config, owners=owners)
+        inputs = DisruptionPermitInput(view=view, site_config=self.site_config, owners=owners)
         result = self.permits.step(inputs, messages, self.clock())
         decision = replace(self.agent.site_decision, permits=result.permits)
         if result.permits - self.agent.site_decision.permits:
@@ -452,9 +469,9 @@ class FailoverLoop:
                     self.leases.remove(slot)
                     del self._guarded[slot]
                 continue
-            if held.kill_at >= deadline + LEASE_FILE_UPDATE_THRESHOLD:
-                self.leases.write(slot, held.kill_at, pidfile, container)
-                self._guarded[slot] = (pidfile, container, held.kill_at)
+            if held.container_kill_time >= deadline + LEASE_FILE_MIN_CHANGE_SECONDS:
+                self.leases.write(slot, held.container_kill_time, pidfile, container)
+                self._guarded[slot] = (pidfile, container, held.container_kill_time)
         if self._guarded:
             self.leases.ensure_running(self.clock())
 
@@ -472,8 +489,8 @@ class FailoverLoop:
         If it failed, nothing that depends on them may be done or sent.
         """
         try:
-            self.store.write(self.failover.saved)
-            self.store.write_promises(dict(self.failover.voter.promises))
+            self.store.write(self.failover.persistent_state)
+            self.store.write_lease_votes(dict(self.failover.voter.promises))
         except StoreError as error:
             self.agent.emit_event("failed", "store", str(error))
             return False
@@ -484,7 +501,7 @@ class FailoverLoop:
         restored: list[Lease] = []
         lengths: dict[Slot, float] = {}
         for slot, guarded in self.leases.read_all().items():
-            movable = self.site_config.movable_slot(slot)
+            movable = self.site_config.find_movable_replica(slot)
             owner = self.failover.ownership.owners.get(slot)
             if movable is None or owner is None or owner.device != self.failover.me:
                 continue

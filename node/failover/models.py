@@ -55,12 +55,12 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     is_leaving: bool = False
     """Whether this device is handing over its replicas before it stops."""
 
-    def name_of(self, device: str) -> str:
+    def peer_name(self, device: str) -> str:
         """Return a peer's name, or its device id if the peer is unknown."""
         peer = self.view.peers.get(device)
         return peer.name if peer else device
 
-    def is_stuck(self, me: str, slot: Slot) -> bool:
+    def is_unhealthy_with_podman_down(self, me: str, slot: Slot) -> bool:
         """Return whether a local replica is unhealthy while Podman is not working.
 
         An at-most-once (``strict``) replica never counts as stuck: an interrupted start may have

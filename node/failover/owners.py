@@ -86,24 +86,26 @@ class OwnershipTable(Struct):
             raised={**self.raised},
         )
 
-    def last_revisions(self, slots: Iterable[Slot], planned: Mapping[Slot, int]) -> dict[Slot, int]:
+    def last_revision_by_replica(
+        self, slots: Iterable[Slot], planned: Mapping[Slot, int]
+    ) -> dict[Slot, int]:
         """Return the revision each replica last ran, preferring peers' claims to the hub's."""
         revisions = {slot: self.versions.get(slot) or planned.get(slot, 0) for slot in slots}
         return {slot: version for slot, version in revisions.items() if version}
 
-    def term(self, slot: Slot) -> int:
+    def ownership_epoch(self, slot: Slot) -> int:
         """Return a replica's highest known takeover counter, or 0 if it never had an owner."""
         owner = self.owners.get(slot)
         return owner.term if owner else 0
 
-    def holder(self, slot: Slot) -> str:
+    def owner_device_id(self, slot: Slot) -> str:
         """Return the id of the device that owns a replica, or "" if none does."""
         owner = self.owners.get(slot)
         return owner.device if owner else ""
 
     def update_owner(self, slot: Slot, device: str, term: int) -> bool:
         """Record a replica's new owner if its takeover counter is higher; return whether so."""
-        if term <= self.term(slot) or not self.is_plausible_term(slot, term):
+        if term <= self.ownership_epoch(slot) or not self.is_plausible_epoch(slot, term):
             return False
         before = self.owners.get(slot)
         original = before.original if before and before.device == device else ""
@@ -111,18 +113,18 @@ class OwnershipTable(Struct):
         self._reset_conflict(slot)
         return True
 
-    def is_plausible_term(self, slot: Slot, term: int) -> bool:
+    def is_plausible_epoch(self, slot: Slot, term: int) -> bool:
         """Return whether a claimed takeover counter (term) is plausible.
 
         A takeover adds only one. Without this check, one false claim could exhaust the counter.
         """
-        return term - self.term(slot) <= VERSION_JUMP_MAX
+        return term - self.ownership_epoch(slot) <= VERSION_JUMP_MAX
 
     def take_over(self, slot: Slot, me: str, now: float) -> int:
         """Make this device a replica's owner; return the incremented takeover counter."""
         before = self.owners.get(slot)
         original = (before.original or before.device) if before else ""
-        term = self.term(slot) + 1
+        term = self.ownership_epoch(slot) + 1
         self.owners[slot] = ReplicaOwner(
             device=me, term=term, original="" if original == me else original
         )
@@ -135,20 +137,20 @@ class OwnershipTable(Struct):
         self.rivals.pop(slot, None)
         self.raised.pop(slot, None)
 
-    def record_raise(self, slot: Slot, now: float) -> None:
+    def record_conflict_round(self, slot: Slot, now: float) -> None:
         """Record that this device raised a replica's takeover counter to win a conflict."""
-        self.raised[slot] = (self.raise_count(slot, now) + 1, now)
+        self.raised[slot] = (self.conflict_round_count(slot, now) + 1, now)
 
-    def raise_count(self, slot: Slot, now: float) -> int:
+    def conflict_round_count(self, slot: Slot, now: float) -> int:
         """Return how many times in a row this device raised a replica's takeover counter."""
         count, last = self.raised.get(slot, (0, now))
         return count if now - last <= OWNERSHIP_CONFLICT_WINDOW else 0
 
-    def raise_term(self, slot: Slot, term: int) -> None:
+    def raise_ownership_epoch(self, slot: Slot, term: int) -> None:
         """Set a higher takeover counter (term) for a replica that this device owns."""
         self.owners[slot] = msgspec.structs.replace(self.owners[slot], term=term)
 
-    def keep_only(self, slots: Iterable[Slot]) -> None:
+    def prune_removed_replicas(self, slots: Iterable[Slot]) -> None:
         """Forget replicas that no deployment has any more."""
         wanted = set(slots)
         for slot in [each for each in self.owners if each not in wanted]:

@@ -13,9 +13,9 @@ from typing import Any
 from edge import topics
 from edge.errors import ConfigError
 from edge.names import FleetName, NodeName, Slot
-from netmesh.cipher import PairCipher
-from netmesh.mdns.peers import PeerDiscovery, SearchSchedule
-from netmesh.mesh import Mesh, MeshCallbacks, MessageBatch, boot_time
+from netmesh.cipher import PairwiseKeyCipher
+from netmesh.mdns.peers import MdnsSearchSchedule, PeerDiscovery
+from netmesh.mesh import Mesh, MeshCallbacks, MessageBatch, seconds_since_boot
 from netmesh.view import Address
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
@@ -29,9 +29,9 @@ from node.uplink import hub_discovery
 from node.uplink.hub_connection import HubConnection
 from node.uplink.neighbours.exchange import DocumentSync
 
-HEARTBEAT_FORWARDS_PER_REPORT = 40
+METERED_HEARTBEAT_FORWARD_QUOTA = 40
 """On a metered uplink, heartbeat-forwarding reports allowed per regular report."""
-USES_PROXY_GOSSIP_KEY = "passed-on"
+USES_HUB_PROXY_GOSSIP_KEY = "passed-on"
 """Gossip key of devices that reach the broker by proxy, and so cannot be proxies."""
 MAX_QUEUED_DATAGRAMS = 64
 """Datagrams that may queue for the broker: about what one device sends in 5 s."""
@@ -86,22 +86,22 @@ class FailoverService:
             leases=LeaseGuard(run, is_unit=self.settings.guard == "unit"),
             store=FailoverStore(self.agent.device.store.folder, run),
             port=self.settings.mesh_port,
-            clock=boot_time,
-            on_desired_change=self.wakeups.request_plan,
+            clock=seconds_since_boot,
+            on_desired_change=self.wakeups.request_replan,
             request_report=self.report_due.set,
             on_owner_change=self.status_due.set,
             wakeup=self.wakeups.site,
-            on_takeover_likely=self.runtime.wake,
+            on_takeover_likely=self.runtime.activate_podman_service,
             forward_interval=max(
                 HEARTBEAT_FORWARD_INTERVAL,
-                self.settings.uplink_profile.report_every / HEARTBEAT_FORWARDS_PER_REPORT,
+                self.settings.uplink_profile.report_every / METERED_HEARTBEAT_FORWARD_QUOTA,
             ),
         )
         self.exchange = DocumentSync(
             agent=self.agent,
             mesh=self.mesh,
             rng=Random(),  # noqa: S311 - only picks a peer
-            clock=boot_time,
+            clock=seconds_since_boot,
             call_later=self._loop.call_later,
             on_bundle=self.accept_documents,
         )
@@ -131,30 +131,34 @@ class FailoverService:
         """Return the site information that ``edge-node status`` shows."""
         return self.failover_loop.status()
 
-    def slot_owner(self, slot: str) -> str:
+    def replica_owner_id(self, slot: str) -> str:
         """Return the id of the device that owns a replica, or "" if none does."""
         owner = self.failover_loop.failover.ownership.owners.get(Slot(slot))
         planned, _ = self.failover_loop.site_config.planned.get(Slot(slot), ("", 0))
         return owner.device if owner else planned
 
-    def proxy_addresses(self) -> tuple[Address, ...]:
+    def peer_hub_proxy_addresses(self) -> tuple[Address, ...]:
         """Return the hub proxy addresses of neighbours that reach the broker."""
         view = self.mesh.view
         addresses = (
             (each.address[0], each.address[1] + 1)
             for device, each in view.peers.items()
             if each.has_hub and each.state == "alive" and each.address
-            if USES_PROXY_GOSSIP_KEY not in view.gossip.get(device, {})
+            if USES_HUB_PROXY_GOSSIP_KEY not in view.gossip.get(device, {})
         )
-        return tuple(addresses) or hub_discovery.saved_proxy(self.agent.device.store.folder)
+        return tuple(addresses) or hub_discovery.saved_hub_proxy_address(
+            self.agent.device.store.folder
+        )
 
-    def record_note(self, slot: Slot, note: str) -> None:
+    def record_job_run(self, slot: Slot, note: str) -> None:
         """Ask the lease quorum to record the state of an at-most-once (``strict``) job."""
-        self.failover_loop.record_note(slot, note)
+        self.failover_loop.record_job_run(slot, note)
 
-    async def admit(self, slot: Slot, container: str, note: str) -> None:
+    async def check_container_may_start(self, slot: Slot, container: str, note: str) -> None:
         """Check that a container may start; raise `RuntimeFailure` if it may not."""
-        await self.failover_loop.admit(slot, container, self.runtime.id_and_pid_file, note)
+        await self.failover_loop.check_container_may_start(
+            slot, container, self.runtime.container_id_and_pid_file, note
+        )
 
     def _create_mesh(self) -> Mesh:
         identity = self.agent.device.identity
@@ -166,7 +170,7 @@ class FailoverService:
         )
         return Mesh(
             device=identity.device,
-            cipher=PairCipher(identity.mesh, identity.sign),
+            cipher=PairwiseKeyCipher(identity.mesh, identity.sign),
             callbacks=callbacks,
             address=("", self.settings.mesh_port),
         )
@@ -178,8 +182,8 @@ class FailoverService:
             port=self.settings.mesh_port,
             view=lambda: self.mesh.view,
             changed=self._changed,
-            hint=self.mesh.suggest_address,
-            schedule=SearchSchedule(rng=Random()),  # noqa: S311 - spreads load
+            hint=self.mesh.add_candidate_address,
+            schedule=MdnsSearchSchedule(rng=Random()),  # noqa: S311 - spreads load
         )
 
     def _call_in_loop(self, callback: Callable[..., object], *arguments: object) -> None:
@@ -199,13 +203,13 @@ class FailoverService:
 
     def set_uplink_state(self, *, is_connected: bool, is_passed_on: bool) -> None:
         """Record whether the broker, and so the hub, is reachable, and how."""
-        self.mesh.set_links(hub=is_connected, broker=is_connected)
+        self.mesh.set_hub_connectivity(hub=is_connected, broker=is_connected)
         if is_passed_on != self._is_proxied:
             self._is_proxied = is_passed_on
             if is_passed_on:
-                self.mesh.announce(USES_PROXY_GOSSIP_KEY, b"1")
+                self.mesh.announce(USES_HUB_PROXY_GOSSIP_KEY, b"1")
             else:
-                self.mesh.withdraw(USES_PROXY_GOSSIP_KEY)
+                self.mesh.withdraw(USES_HUB_PROXY_GOSSIP_KEY)
 
     def _publish(self, device: str, datagram: bytes) -> None:
         """Queue a datagram to send via the broker; drop it if the queue is full."""
@@ -219,4 +223,4 @@ class FailoverService:
 
     async def _drain_outbox(self, link: HubConnection) -> None:
         while True:
-            await link.publish_mesh(*await self._outbox.get())
+            await link.relay_gossip_datagram(*await self._outbox.get())

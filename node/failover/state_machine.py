@@ -12,26 +12,26 @@ from dataclasses import dataclass, field
 
 from edge.names import Slot
 from edge.placement import Load
-from netmesh.view import NEVER, Peer
+from netmesh.view import NEVER_TIMESTAMP, Peer
 from node.failover import claims, conflicts, takeover_order
-from node.failover.claims import ClaimState, OwnershipClaim
-from node.failover.conflicts import ClaimsByReplica, ConflictResolver, is_drained
+from node.failover.claims import ClaimedReplicaState, OwnershipClaim
+from node.failover.conflicts import ConflictResolver, OwnershipClaimsByReplica, is_drained
 from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.reporting.events import takeover_event
-from node.failover.takeover_order import IsolationState, TakeoverRanking
-from node.lease.manager import AddressedLeaseMessage, DesiredLease, LeaseManager
+from node.failover.takeover_order import NetworkPartitionState, TakeoverRanking
+from node.lease.manager import DesiredLease, LeaseManager, RecipientAndLeaseMessage
 from node.lease.protocol import LeaseMessage, Voter
 
 STARTUP_WAIT = 3.0
 """Seconds after start-up for which an ``available`` replica waits for the neighbours'
 claims, since one of them may be running it by now."""
-GOSSIP_WAIT = 0.4
+GOSSIP_PROPAGATION_DELAY = 0.4
 """Seconds that a neighbour must be reachable before a missing claim means anything.
 
 Gossip follows the first contact within a round trip or two.
 """
-UNKNOWN_PEER_TIMEOUT = 10.0
+NEVER_SEEN_PEER_TIMEOUT = 10.0
 """Seconds, from start-up or its first listing in the plan, until a peer that was never
 seen counts as down. A whole site boots within that after a power cut."""
 UNCLAIMED_REPLICA_TIMEOUT = 15.0
@@ -49,7 +49,7 @@ LEASE_BACKOFF = 0.7
 
 
 @dataclass(slots=True, kw_only=True)
-class FailoverMachine:
+class FailoverStateMachine:
     """One device's failover state; ``started_at`` is when its daemon started."""
 
     me: str
@@ -73,7 +73,7 @@ class FailoverMachine:
         self.leasing = LeaseManager(me=self.me, voter=self.voter)
 
     @property
-    def saved(self) -> SavedFailoverState:
+    def persistent_state(self) -> SavedFailoverState:
         """Return the failover state that must survive a power cut."""
         return SavedFailoverState(
             owners={**self.ownership.owners},
@@ -86,11 +86,11 @@ class FailoverMachine:
 
     def receive(
         self, device: str, message: LeaseMessage, now: float
-    ) -> list[AddressedLeaseMessage]:
+    ) -> list[RecipientAndLeaseMessage]:
         """Handle a lease message; the caller must store `saved` before sending the reply."""
         return self.leasing.receive(device, message, now)
 
-    def give_up(self, slot: Slot) -> None:
+    def release_replica(self, slot: Slot) -> None:
         """Release a replica that an operator's order took from this device."""
         owner = self.ownership.owners.get(slot)
         if owner is not None and owner.device == self.me:
@@ -100,18 +100,18 @@ class FailoverMachine:
         """Decide which replicas this device runs and claims; ``now`` uses the mesh's clock."""
         self._apply_hub_documents(inputs, now)
         claimed = conflicts.collect_ownership_claims(inputs)
-        conflicts.record_claimed_revisions(self.ownership, claimed)
+        conflicts.record_peer_replica_revisions(self.ownership, claimed)
         events = self._apply_claims(inputs, claimed, now)
         rankings = self._rankings(inputs, claimed, now)
         events += self._take_over(inputs, rankings, now)
         messages, waits = self._step_leases(inputs, now)
         waits = self._startup_waits(inputs, now) | waits
-        leases = self.leasing.held(now)
-        owned = {slot: self.ownership.term(slot) for slot in self._owned_slots(inputs)}
+        leases = self.leasing.held_leases(now)
+        owned = {slot: self.ownership.ownership_epoch(slot) for slot in self._owned_slots(inputs)}
         standby = self._standby(inputs)
         return FailoverOutcome(
             owned=owned,
-            versions=self.ownership.last_revisions((*owned, *standby), inputs.versions),
+            versions=self.ownership.last_revision_by_replica((*owned, *standby), inputs.versions),
             ended={s: self.ownership.ended[s] for s in owned if s in self.ownership.ended},
             waits=waits,
             lapsed=self._lapsed(inputs, now),
@@ -120,7 +120,7 @@ class FailoverMachine:
             claims=self._claims(inputs, waits),
             messages=tuple(messages),
             leases=leases,
-            notes=self.leasing.notes(now),
+            notes=self.leasing.previous_job_runs(now),
             events=tuple(events),
             wake_at=self._wake_at(inputs, now),
         )
@@ -132,13 +132,13 @@ class FailoverMachine:
         self.voter.longest_lease = max([self.voter.longest_lease, *strict])
         self.leasing.set_voters(inputs.voters, now)
         self.voter.planned = frozenset(inputs.planned) if inputs.has_plan else None
-        self.ownership.keep_only({*inputs.movable, *inputs.assigned})
+        self.ownership.prune_removed_replicas({*inputs.movable, *inputs.assigned})
         for slot, term in sorted(inputs.assigned.items()):
             if self.ownership.update_owner(slot, self.me, term):
                 self.ownership.since[slot] = now
         for slot, (device, term) in sorted(inputs.planned.items()):
             # A plan alone cannot take a local slot away; that needs a claim or a cause.
-            is_ours = self.ownership.holder(slot) == self.me
+            is_ours = self.ownership.owner_device_id(slot) == self.me
             if slot in inputs.movable and not (is_ours and slot in inputs.assigned):
                 if is_ours and device != self.me and self._is_running(inputs, slot):
                     continue
@@ -147,31 +147,31 @@ class FailoverMachine:
         for slot, owner in self.ownership.owners.items():
             if owner.device == self.me:
                 # Owned since before this start, so any peer may have taken it meanwhile.
-                self.ownership.since.setdefault(slot, NEVER)
+                self.ownership.since.setdefault(slot, NEVER_TIMESTAMP)
 
     def _apply_claims(
-        self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float
+        self, inputs: FailoverInput, claimed: OwnershipClaimsByReplica, now: float
     ) -> list[FailoverEvent]:
         """Update replica owners from neighbours' claims and from denied lease requests."""
         events: list[FailoverEvent] = []
         for slot, owner in sorted(self.ownership.owners.items()):
             denial = self.leasing.conflicting_holder(slot) if owner.device == self.me else None
-            if not denial or self.leasing.held(now).get(slot):
+            if not denial or self.leasing.held_leases(now).get(slot):
                 continue  # a quorum backs this device, whatever one voter says
             device, term = denial
-            if not self.ownership.is_plausible_term(slot, term):
+            if not self.ownership.is_plausible_epoch(slot, term):
                 continue
             # Two devices that took it in the same term must not both yield.
             is_higher = (term, device) > (owner.term, self.me) and device != self.me
             is_successor = is_higher and self._has_claim(inputs, slot, device)
             if is_successor or self._is_reclaimed(inputs, slot, device, now):
                 self.ownership.update_owner(slot, device, max(term, owner.term + 1))
-                text = f"{inputs.name_of(device)} holds the lease"
+                text = f"{inputs.peer_name(device)} holds the lease"
                 events.append(FailoverEvent(kind="yielded", subject=slot, text=text))
             elif term > owner.term or (term == owner.term and device != self.me):
                 # Voters remember a former owner, and grant only a higher term.
-                self.ownership.raise_term(slot, term + 1)
-        leased = frozenset(self.leasing.held(now))
+                self.ownership.raise_ownership_epoch(slot, term + 1)
+        leased = frozenset(self.leasing.held_leases(now))
         resolver = ConflictResolver(
             me=self.me,
             ownership=self.ownership,
@@ -210,11 +210,11 @@ class FailoverMachine:
         if is_drained(inputs, device):
             return False
         claim = self._claim_of(inputs, slot, device)
-        is_assigned_here = inputs.assigned.get(slot, 0) >= self.ownership.term(slot)
-        return claim is not None and claim.is_holding and not is_assigned_here
+        is_assigned_here = inputs.assigned.get(slot, 0) >= self.ownership.ownership_epoch(slot)
+        return claim is not None and claim.is_running_or_starting and not is_assigned_here
 
     def _rankings(
-        self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float
+        self, inputs: FailoverInput, claimed: OwnershipClaimsByReplica, now: float
     ) -> dict[Slot, TakeoverRanking]:
         """Return, for each replica without an owner, the order in which devices take it over.
 
@@ -227,7 +227,7 @@ class FailoverMachine:
             for slot in sorted(inputs.movable)
             if self._is_orphan(inputs, slot, now)
             # A device cut off from the owner may have continued in a lower term.
-            and not conflicts.is_claimed_by_other(inputs, claimed, slot, holders[slot])
+            and not conflicts.is_replica_claimed_by_peer(inputs, claimed, slot, holders[slot])
         ]
         if not orphans:
             return {}
@@ -246,7 +246,7 @@ class FailoverMachine:
             if ranking.order:
                 first = ranking.order[0]
                 holders[slot] = first
-                takeover_order.add_to_load(loads.setdefault(first, Load()), movable)
+                takeover_order.add_replica_to_device_load(loads.setdefault(first, Load()), movable)
         return rankings
 
     def _take_over(
@@ -254,7 +254,7 @@ class FailoverMachine:
     ) -> list[FailoverEvent]:
         """Take over the orphaned replicas for which this device is next in the takeover order."""
         self._orphans = {slot: self._orphans.get(slot, now) for slot in rankings}
-        isolation = takeover_order.isolation_state(inputs.view)
+        isolation = takeover_order.network_partition_state(inputs.view)
         events = self._isolation_events(inputs, isolation, bool(rankings))
         self._unschedulable = {}
         for slot, ranking in sorted(rankings.items()):
@@ -265,33 +265,38 @@ class FailoverMachine:
                 events.append(self._take(inputs, slot, now))
         return events
 
-    def _turn_at(self, slot: Slot, ranking: TakeoverRanking, isolation: IsolationState) -> float:
+    def _turn_at(
+        self, slot: Slot, ranking: TakeoverRanking, isolation: NetworkPartitionState
+    ) -> float:
         """Return when this device may take a replica; infinite if it is not eligible."""
         if self.me not in ranking.order:
             return float("inf")
-        delay = takeover_order.EVEN_SPLIT_TAKEOVER_DELAY if isolation == "half" else 0.0
+        delay = takeover_order.EVEN_PARTITION_TAKEOVER_DELAY if isolation == "half" else 0.0
         rank = ranking.order.index(self.me)
         return self._orphans[slot] + delay + rank * takeover_order.TAKEOVER_DELAY_PER_RANK
 
     def _take(self, inputs: FailoverInput, slot: Slot, now: float) -> FailoverEvent:
-        before = self.ownership.holder(slot)
+        before = self.ownership.owner_device_id(slot)
         term = self.ownership.take_over(slot, self.me, now)
         self._orphans.pop(slot, None)
         return takeover_event(inputs, slot, before, term, now)
 
     def _step_leases(
         self, inputs: FailoverInput, now: float
-    ) -> tuple[list[AddressedLeaseMessage], dict[Slot, str]]:
+    ) -> tuple[list[RecipientAndLeaseMessage], dict[Slot, str]]:
         """Acquire and renew the leases of this device's at-most-once (``strict``) replicas."""
         strict, wanted = self._strict_slots(inputs), {}
         for slot in strict:
             if not self._is_handed_over(inputs, slot):
                 backoff = LEASE_BACKOFF * self._rank_among_voters()
-                term, lease = self.ownership.term(slot), inputs.movable[slot].workload.lease
+                term, lease = (
+                    self.ownership.ownership_epoch(slot),
+                    inputs.movable[slot].workload.lease,
+                )
                 wanted[slot] = DesiredLease(term=term, lease=lease, backoff=backoff)
         running = frozenset(slot for slot in inputs.local if self._is_running(inputs, slot))
         messages = self.leasing.step(wanted, running, now)
-        held = self.leasing.held(now)
+        held = self.leasing.held_leases(now)
         waits = {slot: self.leasing.wait_reason(slot, now) for slot in strict if slot not in held}
         return messages, waits
 
@@ -300,14 +305,16 @@ class FailoverMachine:
         if not inputs.is_leaving:
             return False
         peer_claims = (self._claim_of(inputs, slot, device) for device in inputs.view.gossip)
-        return any(each and each.term > self.ownership.term(slot) for each in peer_claims)
+        return any(
+            each and each.term > self.ownership.ownership_epoch(slot) for each in peer_claims
+        )
 
     def _rank_among_voters(self) -> int:
         order = sorted(self.voter.voters)
         return order.index(self.me) if self.me in order else len(order)
 
     def _lapsed(self, inputs: FailoverInput, now: float) -> frozenset[Slot]:
-        held = self.leasing.held(now)
+        held = self.leasing.held_leases(now)
         return frozenset(
             slot
             for slot in self._strict_slots(inputs)
@@ -332,7 +339,7 @@ class FailoverMachine:
         if inputs.nodes.keys() - inputs.view.peers.keys() - {self.me}:
             return False  # the mesh thread has not received the roster yet
         return all(
-            each.state in {"alive", "leaving"} and now - each.since >= GOSSIP_WAIT
+            each.state in {"alive", "leaving"} and now - each.since >= GOSSIP_PROPAGATION_DELAY
             for each in inputs.view.peers.values()
         )
 
@@ -364,7 +371,7 @@ class FailoverMachine:
 
     def _unknown_deadline(self, peer: Peer) -> float:
         """Return when a device that was never seen counts as down."""
-        return max(self.started_at, peer.since) + UNKNOWN_PEER_TIMEOUT
+        return max(self.started_at, peer.since) + NEVER_SEEN_PEER_TIMEOUT
 
     def _candidates(self, inputs: FailoverInput) -> frozenset[str]:
         alive = {each.device for each in inputs.view.peers.values() if each.state == "alive"}
@@ -414,10 +421,10 @@ class FailoverMachine:
     ) -> dict[Slot, OwnershipClaim]:
         own_claims: dict[Slot, OwnershipClaim] = {}
         for slot in self._owned_slots(inputs):
-            if inputs.is_stuck(self.me, slot):
+            if inputs.is_unhealthy_with_podman_down(self.me, slot):
                 continue  # unclaimed, so the neighbours take it over
             local = inputs.local.get(slot, LocalReplicaState())
-            state: ClaimState = "running" if local.is_running else "starting"
+            state: ClaimedReplicaState = "running" if local.is_running else "starting"
             if not local.is_running and slot in waits:
                 if inputs.movable[slot].workload.failover != "strict":
                     continue  # ownership is not confirmed yet
@@ -427,7 +434,7 @@ class FailoverMachine:
             own_claims[slot] = OwnershipClaim(
                 slot=slot,
                 device=self.me,
-                term=self.ownership.term(slot),
+                term=self.ownership.ownership_epoch(slot),
                 version=local.version or inputs.movable[slot].version,
                 state=state,
                 is_healthy=local.is_healthy,
@@ -441,13 +448,13 @@ class FailoverMachine:
         deadlines = (self._unknown_deadline(each) for each in unknown)
         times = [at for at in deadlines if at > now]
         if not self._is_synced:
-            times.append(now + GOSSIP_WAIT / 2)
+            times.append(now + GOSSIP_PROPAGATION_DELAY / 2)
         if self._orphans:
             times.append(now + takeover_order.TAKEOVER_DELAY_PER_RANK / 4)
         return min(times, default=None)
 
     def _isolation_events(
-        self, inputs: FailoverInput, isolation: IsolationState, has_orphans: bool
+        self, inputs: FailoverInput, isolation: NetworkPartitionState, has_orphans: bool
     ) -> list[FailoverEvent]:
         is_isolated = isolation == "held" and has_orphans
         if is_isolated == self._is_isolated:
@@ -464,7 +471,7 @@ class FailoverMachine:
     ) -> list[FailoverEvent]:
         if self._orphans.get(slot) != now:
             return []
-        holder = inputs.name_of(self.ownership.holder(slot))
+        holder = inputs.peer_name(self.ownership.owner_device_id(slot))
         text = f"{holder} is down and no device can take over: {self._unschedulable[slot]}"
         return [FailoverEvent(kind="homeless", subject=slot, text=text)]
 

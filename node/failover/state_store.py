@@ -15,11 +15,11 @@ from edge.units import MIB
 from node.device import checksum
 from node.failover import owners
 from node.failover.owners import SavedFailoverState
-from node.lease.protocol import LeasePromise
+from node.lease.protocol import LeaseVote
 
 STATE_FILE = "failover.json"
-LEASE_PROMISES_FILE = "promises.json"
-LEASE_PROMISES_MAX_BYTES = MIB  # bytes
+LEASE_VOTES_FILE = "promises.json"
+LEASE_VOTES_MAX_BYTES = MIB  # bytes
 
 
 class FailoverStore:
@@ -30,7 +30,7 @@ class FailoverStore:
         self._disk = disk
         self._run = run
         self._saved = b""
-        self._promises: Mapping[str, LeasePromise] = {}
+        self._promises: Mapping[str, LeaseVote] = {}
 
     def read(self) -> SavedFailoverState:
         """Return the saved failover state, or an empty one if there is none yet.
@@ -47,19 +47,19 @@ class FailoverStore:
             self._store(content)
             self._saved = content
 
-    def read_promises(self) -> Mapping[str, LeasePromise] | None:
+    def read_lease_votes(self) -> Mapping[str, LeaseVote] | None:
         """Return this device's lease votes since boot, or None if they are unknown."""
         try:
-            content = (self._run / LEASE_PROMISES_FILE).read_bytes()[:LEASE_PROMISES_MAX_BYTES]
+            content = (self._run / LEASE_VOTES_FILE).read_bytes()[:LEASE_VOTES_MAX_BYTES]
             entries = msgspec.json.decode(content, type=dict[str, tuple[str, int, float, int]])
         except (OSError, msgspec.MsgspecError):
             return None
         return {
-            slot: LeasePromise(device=device, term=term, until=until, round=number)
+            slot: LeaseVote(device=device, term=term, until=until, round=number)
             for slot, (device, term, until, number) in entries.items()
         }
 
-    def write_promises(self, promises: Mapping[str, LeasePromise]) -> None:
+    def write_lease_votes(self, promises: Mapping[str, LeaseVote]) -> None:
         """Save this device's lease votes; raise `StoreError` if the write fails.
 
         No file is written until there is a vote. A daemon that finds no file at start abstains from
@@ -74,11 +74,11 @@ class FailoverStore:
         self._promises = dict(promises)
 
     def _load(self) -> bytes | None:
-        return checksum.read(self._disk / STATE_FILE, at_most=owners.STATE_FILE_MAX)
+        return checksum.read_and_verify(self._disk / STATE_FILE, at_most=owners.STATE_FILE_MAX)
 
     def _store(self, content: bytes) -> None:
         checksum.write(self._disk / STATE_FILE, content)
 
-    def _store_promises(self, promises: Mapping[str, LeasePromise]) -> None:
+    def _store_promises(self, promises: Mapping[str, LeaseVote]) -> None:
         entries = {slot: (p.device, p.term, p.until, p.round) for slot, p in promises.items()}
-        files.write_volatile(f"{self._run}/{LEASE_PROMISES_FILE}", msgspec.json.encode(entries))
+        files.write_without_fsync(f"{self._run}/{LEASE_VOTES_FILE}", msgspec.json.encode(entries))

@@ -16,7 +16,7 @@ from msgspec import Struct
 from edge import placement
 from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import Load, NodeView, colocation
-from edge.placement.takeover_order import sort_candidates
+from edge.placement.takeover_order import sort_failover_candidates
 from netmesh.view import MeshView
 from node.desired.site_config import MovableReplica
 
@@ -25,11 +25,11 @@ TAKEOVER_DELAY_PER_RANK = 0.6
 
 A claim crosses a LAN in milliseconds, and under packet loss it arrives at the second attempt.
 """
-EVEN_SPLIT_TAKEOVER_DELAY = 2.0
+EVEN_PARTITION_TAKEOVER_DELAY = 2.0
 """Extra seconds before exactly half of a site takes over from the other half."""
 STANDBY_DEVICE_COUNT = 2
 """How many devices pull a replica's images in advance."""
-IsolationState = Literal["free", "half", "held"]
+NetworkPartitionState = Literal["free", "half", "held"]
 
 
 class TakeoverRanking(Struct, frozen=True, kw_only=True):
@@ -39,7 +39,7 @@ class TakeoverRanking(Struct, frozen=True, kw_only=True):
     reasons: Mapping[NodeName, str]
 
 
-def isolation_state(view: MeshView) -> IsolationState:
+def network_partition_state(view: MeshView) -> NetworkPartitionState:
     """Return whether this device reaches enough of its site to take over replicas."""
     staying = [each for each in view.peers.values() if each.state != "leaving"]
     site_size = len(staying) + 1
@@ -49,7 +49,7 @@ def isolation_state(view: MeshView) -> IsolationState:
     return "free" if 2 * reached > site_size else "held"
 
 
-def is_any_suspected_down(holders: Iterable[str], view: MeshView) -> bool:
+def is_any_peer_suspected_down(holders: Iterable[str], view: MeshView) -> bool:
     """Return whether any of these devices is suspected to be down, so failover may be near."""
     peers = (view.peers.get(each) for each in holders)
     return any(peer is not None and peer.state == "suspect" for peer in peers)
@@ -62,13 +62,13 @@ def loads_by_device(
     by_device: dict[str, Load] = {}
     for slot, device in sorted(owners.items()):
         if slot in slots:
-            add_to_load(by_device.setdefault(device, Load()), slots[slot])
+            add_replica_to_device_load(by_device.setdefault(device, Load()), slots[slot])
     return by_device
 
 
-def add_to_load(load: Load, movable: MovableReplica) -> None:
+def add_replica_to_device_load(load: Load, movable: MovableReplica) -> None:
     """Add a replica and its co-located replicas to a device's load."""
-    for slot, ask in colocation.colocated_slots(movable.placement_request, movable.slot):
+    for slot, ask in colocation.colocated_replicas(movable.placement_request, movable.slot):
         load.add(slot, ask.workload)
 
 
@@ -102,4 +102,6 @@ def rank_candidates(
             reasons[node.name] = problem
         else:
             eligible.append(device)
-    return TakeoverRanking(order=sort_candidates(movable.slot, eligible, owners), reasons=reasons)
+    return TakeoverRanking(
+        order=sort_failover_candidates(movable.slot, eligible, owners), reasons=reasons
+    )

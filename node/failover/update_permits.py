@@ -15,12 +15,17 @@ from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
-from node.rollout.update_permits import WAITING_FOR_PERMIT, LocalReplica, PermitInput, UpdatePermits
+from node.rollout.update_permits import (
+    WAITING_FOR_PERMIT_STATUS,
+    LocalReplica,
+    UpdatePermitInput,
+    UpdatePermits,
+)
 
-PREPARING_WAIT_REASON = "waiting for the replica's image and secrets"
+WAITING_FOR_IMAGE_REASON = "waiting for the replica's image and secrets"
 
 
-class MeshSender(Protocol):
+class GossipSender(Protocol):
     """The part of `netmesh.mesh` that sends gossip and direct messages."""
 
     def announce(self, key: str, body: bytes) -> None:
@@ -33,7 +38,7 @@ class MeshSender(Protocol):
         """Send one message to a peer, best effort."""
 
 
-class UpdatePermitInput(Struct, frozen=True, kw_only=True):
+class DisruptionPermitInput(Struct, frozen=True, kw_only=True):
     """The state of the site, as input for requesting permits to stop replicas for updates."""
 
     view: MeshView
@@ -41,7 +46,7 @@ class UpdatePermitInput(Struct, frozen=True, kw_only=True):
     owners: Mapping[Slot, str]
 
 
-class UpdatePermitResult(Struct, frozen=True, kw_only=True):
+class DisruptionPermitResult(Struct, frozen=True, kw_only=True):
     """The result of one round of requesting and granting permits to update replicas."""
 
     permits: frozenset[tuple[str, int]]
@@ -51,15 +56,15 @@ class UpdatePermitResult(Struct, frozen=True, kw_only=True):
     wake_at: float | None = None
 
 
-class UpdatePermitExchange(Struct, kw_only=True):
+class DisruptionPermitExchange(Struct, kw_only=True):
     """Asks neighbours for permits to stop replicas, once replacements are ready."""
 
     agent: Agent
-    mesh: MeshSender
+    mesh: GossipSender
     permits: UpdatePermits
 
     @property
-    def waits(self) -> dict[Slot, str]:
+    def wait_reasons_by_replica(self) -> dict[Slot, str]:
         """Return what each replica that is due for an update is waiting for."""
         agent = self.agent
         return {
@@ -70,20 +75,20 @@ class UpdatePermitExchange(Struct, kw_only=True):
 
     def _wait_reason(self, slot: Slot, version: int) -> str:
         if not self.agent.is_update_ready(slot, version):
-            return PREPARING_WAIT_REASON
-        return self.permits.outcome.waits.get(slot, WAITING_FOR_PERMIT)
+            return WAITING_FOR_IMAGE_REASON
+        return self.permits.outcome.waits.get(slot, WAITING_FOR_PERMIT_STATUS)
 
     def step(
-        self, inputs: UpdatePermitInput, messages: list[PeerMessage], now: float
-    ) -> UpdatePermitResult:
+        self, inputs: DisruptionPermitInput, messages: list[PeerMessage], now: float
+    ) -> DisruptionPermitResult:
         """Request permits to update this device's replicas, and answer neighbours' requests."""
-        before, previous_waits = self.permits.outcome, self.waits
+        before, previous_waits = self.permits.outcome, self.wait_reasons_by_replica
         ready = {
             Slot(slot): each.version
             for slot, each in self.agent.disruptive_updates.items()
             if self.agent.is_update_ready(slot, each.version)
         }
-        self.permits.set_pending(ready)
+        self.permits.set_pending_updates(ready)
         outcome = self.permits.step(self._permit_input(inputs), messages, now)
         for key in sorted(before.intents.keys() - outcome.intents.keys()):
             self.mesh.withdraw(key)
@@ -92,16 +97,16 @@ class UpdatePermitExchange(Struct, kw_only=True):
                 self.mesh.announce(key, body)
         for device, message in outcome.messages:
             self.mesh.send_message(device, budget_messages.encode_message(message))
-        return UpdatePermitResult(
+        return DisruptionPermitResult(
             permits=frozenset(outcome.granted.items()),
-            waits_changed=self.waits != previous_waits,
+            waits_changed=self.wait_reasons_by_replica != previous_waits,
             wake_at=outcome.wake_at,
         )
 
-    def _permit_input(self, inputs: UpdatePermitInput) -> PermitInput:
+    def _permit_input(self, inputs: DisruptionPermitInput) -> UpdatePermitInput:
         deployments = self.agent.ledger.deployments
         places = self.agent.assigned
-        return PermitInput(
+        return UpdatePermitInput(
             replicas={Slot(slot): self._replica_info(slot, inputs) for slot in places},
             roster=inputs.site_config.roster,
             view=inputs.view,
@@ -109,11 +114,11 @@ class UpdatePermitExchange(Struct, kw_only=True):
             rollouts={name: each.rollout for name, each in deployments.items()},
         )
 
-    def _replica_info(self, slot: str, inputs: UpdatePermitInput) -> LocalReplica:
+    def _replica_info(self, slot: str, inputs: DisruptionPermitInput) -> LocalReplica:
         place = self.agent.assigned[slot]
         return LocalReplica(
             deployment=place.deployment,
             version=place.version,
             healthy_revision=self.agent.observed.healthy_revision(slot),
-            can_move=inputs.site_config.movable_slot(slot) is not None,
+            can_move=inputs.site_config.find_movable_replica(slot) is not None,
         )

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from edge.runs.mqtt_trigger import MessageSource
+from edge.runs.mqtt_trigger import MqttTriggerSource
 from edge.services.policy import ServiceRecord
 from node.network.nft_table import TEST_CONNECTION_MARK, NftTable
 
@@ -17,7 +17,7 @@ class BrokerAddress(NamedTuple):
 
 
 def find_broker(
-    source: MessageSource, reached: Iterable[ServiceRecord], table: NftTable
+    source: MqttTriggerSource, reached: Iterable[ServiceRecord], table: NftTable
 ) -> BrokerAddress | str:
     """Return the broker's address, or a message that says why it is unavailable.
 
@@ -26,7 +26,7 @@ def find_broker(
     """
     service = next((e.service for e in reached if e.name == source.host), None)
     if service is None:
-        if source.is_address:
+        if source.has_non_service_host:
             return BrokerAddress(source.host, source.port)
         return f"may not call {source.host}: add `serves` to the broker, or `calls` to the function"
     if source.port not in {each.port for each in service.serves}:

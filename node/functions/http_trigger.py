@@ -26,7 +26,7 @@ SHUTDOWN_POLL_INTERVAL = 86_400.0
 MAX_CONTENT_LENGTH_DIGITS = 12
 """The longest Content-Length value that is parsed."""
 RETRY_AFTER = "1"
-ASYNC_QUERY = "later"
+ASYNC_INVOKE_QUERY_PARAM = "later"
 ATTACH_FILTER, DETACH_FILTER = 26, 27  # SO_ATTACH_FILTER, SO_DETACH_FILTER
 
 
@@ -151,7 +151,7 @@ class _Handler(BaseHTTPRequestHandler):
         payload = self.rfile.read(length)
         if len(payload) < length:
             return FunctionResponse(HTTPStatus.BAD_REQUEST)
-        return self.server.serve(payload, self.path.partition("?")[2] == ASYNC_QUERY)
+        return self.server.serve(payload, self.path.partition("?")[2] == ASYNC_INVOKE_QUERY_PARAM)
 
     def _answer(self, reply: FunctionResponse) -> None:
         self.send_response(reply.status)

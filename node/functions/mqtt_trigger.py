@@ -70,7 +70,7 @@ class MqttTrigger(Struct, frozen=True, kw_only=True):
                         self.on_problem(f"cannot reach the MQTT broker: {event.reason}")
                         return
                     case _:
-                        self.inbox.mark_subscribed()
+                        self.inbox.mark_topic_subscribed()
                         self.on_problem("")
 
     async def _store(self, message: MqttMessage) -> None:

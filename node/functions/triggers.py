@@ -21,7 +21,7 @@ from node.functions import broker_lookup
 from node.functions.mqtt_trigger import MqttTrigger
 from node.network import permissions
 from node.network.manager import NetworkManager
-from node.network.nft_table import ANY_IPV4, FUNCTION_PACKET_MARK, FunctionPort
+from node.network.nft_table import ANY_IPV4, SERVERLESS_PACKET_MARK, ServerlessFunctionPort
 from node.runs.scheduler import JobScheduler
 
 RESULT_POLL_INTERVAL = 0.05
@@ -42,7 +42,7 @@ class FunctionTriggers(Struct, kw_only=True):
     changed: asyncio.Event
     """Set after each reconcile pass."""
     _tasks: dict[Slot, tuple[TriggerConfig, asyncio.Task[None]]] = field(default_factory=dict)
-    _listeners: dict[Slot, FunctionPort] = field(default_factory=dict)
+    _listeners: dict[Slot, ServerlessFunctionPort] = field(default_factory=dict)
 
     async def run(self) -> None:
         """Start and stop triggers as functions change, until cancelled."""
@@ -70,7 +70,11 @@ class FunctionTriggers(Struct, kw_only=True):
         run = function.workload.run
         if run and run.http:  # keep the listener open across revisions
             run = Run(http=run.http, http_private=run.http_private)
-        return run, ports.function_ports(function.workload), self._broker_permissions(function)
+        return (
+            run,
+            ports.http_trigger_host_ports(function.workload),
+            self._broker_permissions(function),
+        )
 
     def _broker_permissions(self, function: Replica) -> tuple[bool, ...]:
         """Return the network policy permissions that a function's MQTT subscription needs.
@@ -80,12 +84,12 @@ class FunctionTriggers(Struct, kw_only=True):
         run = function.workload.run
         if not (run and run.topic):
             return ()
-        source = mqtt_trigger.parse_source(run.topic)
+        source = mqtt_trigger.parse_trigger_url(run.topic)
         reached = policy.reachable_services(
             self.agent.ledger.deployments, function.deployment, function.workload.name
         )
         may_call = any(source.host in {each.name, each.address} for each in reached)
-        if may_call or not source.is_address:
+        if may_call or not source.has_non_service_host:
             return (may_call,)
         return may_call, permissions.egress_policy(self.agent, function).has_host_access
 
@@ -97,7 +101,7 @@ class FunctionTriggers(Struct, kw_only=True):
             await self._serve_http(function)
 
     async def _listen(self, function: Replica, topic: str) -> None:
-        source, ledger = mqtt_trigger.parse_source(topic), self.agent.ledger
+        source, ledger = mqtt_trigger.parse_trigger_url(topic), self.agent.ledger
         deployment, workload = function.deployment, function.workload.name
         await MqttTrigger(
             client_id=f"{function.slot} on {self.agent.device.name}",
@@ -108,9 +112,9 @@ class FunctionTriggers(Struct, kw_only=True):
                 policy.reachable_services(ledger.deployments, deployment, workload),
                 self.traffic.container_info("").table,
             ),
-            route=lambda address, port: permissions.egress_policy(self.agent, function).route(
-                address, port
-            ),
+            route=lambda address, port: permissions.egress_policy(
+                self.agent, function
+            ).permitted_endpoint(address, port),
             on_message=self.runs.wake_reconciler,
             on_problem=lambda trouble: self._set_problem(function.slot, trouble),
         ).run()
@@ -143,14 +147,14 @@ class FunctionTriggers(Struct, kw_only=True):
 
         slot, workload, listeners = function.slot, function.workload, list[HttpTrigger]()
         try:
-            if ports.function_port(workload):
-                listener = await listen(ANY_IPV4, 0, FUNCTION_PACKET_MARK)
+            if ports.http_trigger_service_port(workload):
+                listener = await listen(ANY_IPV4, 0, SERVERLESS_PACKET_MARK)
                 key = (function.deployment, workload.name)
-                self._listeners[slot] = FunctionPort(
+                self._listeners[slot] = ServerlessFunctionPort(
                     slot=slot, workload_key=key, port=listener.port
                 )
                 self._update_routes()
-            for each in ports.function_ports(workload):
+            for each in ports.http_trigger_host_ports(workload):
                 await listen(each.address, each.host)
             self._set_problem(slot, "")
             await asyncio.Event().wait()
@@ -161,7 +165,7 @@ class FunctionTriggers(Struct, kw_only=True):
                 await asyncio.to_thread(listener.close)
 
     def _update_routes(self) -> None:
-        self.traffic.set_function_ports(tuple(self._listeners.values()))
+        self.traffic.set_serverless_ports(tuple(self._listeners.values()))
 
     async def _answer(
         self, function: Replica, payload: bytes, *, is_later: bool
@@ -177,14 +181,16 @@ class FunctionTriggers(Struct, kw_only=True):
         if is_later:
             return HTTPStatus.ACCEPTED, f"{name}\n".encode()
         run = None
-        while run is None or run.is_open:
+        while run is None or run.is_running_or_due:
             await asyncio.sleep(RESULT_POLL_INTERVAL)
             run = self.runs.find_run(slot, name)
         if run.state != "done":
             text = f"{name} {run.state}: {run.reason}\n"
             return HTTPStatus.INTERNAL_SERVER_ERROR, text.encode()
         folder = self.runs.outputs_folder
-        content = run_files.read_response(folder, function.deployment, name, function.workload.name)
+        content = run_files.read_function_response(
+            folder, function.deployment, name, function.workload.name
+        )
         return HTTPStatus.OK, content
 
     def _set_problem(self, slot: Slot, problem: str) -> None:

@@ -32,7 +32,7 @@ MAX_RECORDED_IMAGES = 256
 """Images recorded per device; further ones are pulled but never removed."""
 MAX_IMAGE_NAME_CHARS = 256  # characters
 MAX_NAMES_PER_IMAGE = 8  # names under which one image was fetched
-MAX_RECORD_FILE_BYTES = MIB  # bytes; a full one has about 600 KiB
+MAX_PULLED_IMAGES_FILE_BYTES = MIB  # bytes; a full one has about 600 KiB
 ImageNames = Annotated[tuple[Short, ...], Meta(max_length=MAX_NAMES_PER_IMAGE)]
 
 
@@ -49,7 +49,7 @@ class PulledImages:
 
         If the file is damaged, the list stays empty and `StoreError` is raised.
         """
-        content = checksum.read(self._path, at_most=MAX_RECORD_FILE_BYTES)
+        content = checksum.read_and_verify(self._path, at_most=MAX_PULLED_IMAGES_FILE_BYTES)
         try:
             stored = msgspec.json.decode(content or b"{}", type=dict[Digest, ImageNames])
         except (msgspec.MsgspecError, UnicodeError) as error:
@@ -77,7 +77,7 @@ class PulledImages:
             return
         self._save({**self._images, image: (*known, name)})
 
-    def drop(self, image: str) -> None:
+    def forget_image(self, image: str) -> None:
         """Drop an image from the record, because it was removed or others use it too.
 
         Raises `StoreError` if the write fails.
@@ -127,7 +127,7 @@ class ImageCollector(Struct, kw_only=True):
         except StoreError as error:  # the pull matters more than its later cleanup
             self.agent.emit_event("failed", PULLED_IMAGES_FILE, str(error))
 
-    async def cancel_pull(self, pull: Pull) -> None:
+    async def forget_failed_pull(self, pull: Pull) -> None:
         """Drop an image from the record after its pull failed.
 
         Otherwise garbage collection could remove a copy that someone else pulls later.
@@ -135,7 +135,7 @@ class ImageCollector(Struct, kw_only=True):
         if not await self.runtime.has_image(pull.platform.image_id):
             self._drop(pull.platform.image_id)
 
-    def next_removal(
+    def next_image_to_remove(
         self, replicas: Iterable[Replica], used: Iterable[str], space: FreeSpace, now: float
     ) -> ImageRemoval:
         """Return the next image to garbage-collect.
@@ -158,7 +158,7 @@ class ImageCollector(Struct, kw_only=True):
             retention.retained_images(usage, self.architecture, used), disk=largest_pull
         )
         partial.prune_partial_downloads(
-            self.pulled.folder, retention.resumable_images(retained, used, space)
+            self.pulled.folder, retention.images_with_resumable_pulls(retained, used, space)
         )
         removal = retention.choose_image_to_remove(
             self.pulled.images, retained, self._idle, space, now
@@ -183,6 +183,6 @@ class ImageCollector(Struct, kw_only=True):
 
     def _drop(self, image: str) -> None:
         try:
-            self.pulled.drop(image)
+            self.pulled.forget_image(image)
         except StoreError as error:
             self.agent.emit_event("failed", PULLED_IMAGES_FILE, str(error))

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from edge.registry.access import ANONYMOUS, RegistryAccess
+from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 
 
 class RegistryConfig(msgspec.Struct, frozen=True, rename="pascal"):
@@ -28,7 +28,7 @@ class RegistryConfig(msgspec.Struct, frozen=True, rename="pascal"):
         return self.blocked or is_elsewhere or bool(self.mirrors)
 
 
-def proxy_access(
+def proxy_connection_settings(
     reference: str, settings: Mapping[str, object], access: RegistryAccess | None
 ) -> RegistryAccess | None:
     """Return the settings with which the local registry proxy connects to a registry.
@@ -41,21 +41,21 @@ def proxy_access(
         return access
     setting = _find(reference, settings)
     if setting is None:
-        return ANONYMOUS
+        return ANONYMOUS_ACCESS
     if setting.needs_direct_pull:
         return None
-    return RegistryAccess(is_plain=True) if setting.insecure else ANONYMOUS
+    return RegistryAccess(is_plain=True) if setting.insecure else ANONYMOUS_ACCESS
 
 
 def _find(reference: str, settings: Mapping[str, object]) -> RegistryConfig | None:
     """Return the ``registries.conf`` entry with the longest prefix of an image reference."""
-    fitting = [each for each in settings if matches_prefix(reference, each)]
+    fitting = [each for each in settings if image_matches_prefix(reference, each)]
     if not fitting:
         return None
     return msgspec.convert(settings[max(fitting, key=len)], RegistryConfig)
 
 
-def matches_prefix(reference: str, prefix: str) -> bool:
+def image_matches_prefix(reference: str, prefix: str) -> bool:
     """Return whether an image reference matches a prefix, by Podman's rules."""
     if prefix.startswith("*."):
         return reference.partition("/")[0].endswith(prefix[1:])

@@ -10,12 +10,17 @@ from msgspec import Struct, field
 from edge.errors import EdgeError, RuntimeFailure, TemporaryError
 from edge.registry.access import RegistryAccess
 from node.containers.actions import Pull
-from node.containers.runtime import PROXY_HOST, PROXY_NAMESPACE, ProxyPull, Runtime
+from node.containers.runtime import (
+    REGISTRY_PROXY_HOST,
+    REGISTRY_PROXY_NAMESPACE,
+    RegistryProxyPull,
+    Runtime,
+)
 from node.device import disk_space
 from node.device.disk_space import DISK_RESERVE, FreeSpace
 from node.images import pull_route, retention
 from node.images.registry_proxy import partial
-from node.images.registry_proxy.messages import ProxyReply, PullError, ServeImage
+from node.images.registry_proxy.messages import ProxyReply, PullError, ServeImageRequest
 from node.images.registry_proxy.process import RegistryProxyProcess
 
 SIGNATURE_POLICY_FILES = (
@@ -51,7 +56,7 @@ class ImagePuller(Struct, kw_only=True):
         messages = {image: self.proxy.progress(ident) for image, ident in self._open.items()}
         return {image: text for image, text in messages.items() if text}
 
-    def take_retryable(self) -> frozenset[str]:
+    def pop_retryable_images(self) -> frozenset[str]:
         """Return the images whose pull failed and whose registry login has since changed.
 
         Each image is returned only once. Its backoff is reset, so that a new login takes effect
@@ -116,23 +121,23 @@ class ImagePuller(Struct, kw_only=True):
         self._failed[pull.platform.image_id] = (pull.image.reference, login)
         raise _error(pull, answer)
 
-    async def _ask_proxy(self, request: ServeImage) -> ProxyReply:
+    async def _ask_proxy(self, request: ServeImageRequest) -> ProxyReply:
         """Return the proxy's reply to a request, without pulling the image."""
         try:
             return await self.proxy.serve(request)
         finally:
             await self.proxy.close(request.id)
 
-    async def _proxy_request(self, pull: Pull) -> ServeImage | None:
+    async def _proxy_request(self, pull: Pull) -> ServeImageRequest | None:
         """Return the request for the proxy, or None if Podman must pull directly."""
         reference = pull.image.reference
         registry, _, repository = reference.partition("/")
-        settings = await self.runtime.registries()
-        access = pull_route.proxy_access(reference, settings, self.access(reference))
+        settings = await self.runtime.registry_config()
+        access = pull_route.proxy_connection_settings(reference, settings, self.access(reference))
         if access is None or not load_signature_policy().accepts_unsigned(reference):
             return None
-        return ServeImage(
-            id=f"{PROXY_NAMESPACE}/{os.urandom(16).hex()}",
+        return ServeImageRequest(
+            id=f"{REGISTRY_PROXY_NAMESPACE}/{os.urandom(16).hex()}",
             registry=registry,
             repository=repository,
             manifest=pull.platform.manifest,
@@ -142,7 +147,7 @@ class ImagePuller(Struct, kw_only=True):
             is_confined=self.is_confined(reference),
         )
 
-    async def _pull_via_proxy(self, pull: Pull, request: ServeImage) -> None:
+    async def _pull_via_proxy(self, pull: Pull, request: ServeImageRequest) -> None:
         answer = await self.proxy.serve(request)
         if isinstance(answer, PullError):
             is_known = self.access(pull.image.reference) is not None
@@ -152,7 +157,9 @@ class ImagePuller(Struct, kw_only=True):
             return
         self._check_room(pull, answer.needed)
         try:
-            via = ProxyPull(answer.source, retention.local_image_name(pull.image, pull.platform))
+            via = RegistryProxyPull(
+                answer.source, retention.local_image_name(pull.image, pull.platform)
+            )
             await self.runtime.pull(pull.image, pull.platform, via)
         except RuntimeFailure as error:
             failure = self.proxy.pull_error(request.id)
@@ -186,7 +193,7 @@ class _Rule(msgspec.Struct, frozen=True):
     type: str = ""
 
 
-Rules = tuple[_Rule, ...]
+SignaturePolicyRules = tuple[_Rule, ...]
 
 
 class SignaturePolicy(msgspec.Struct, frozen=True):
@@ -196,8 +203,8 @@ class SignaturePolicy(msgspec.Struct, frozen=True):
     registry proxy could bypass one. If a rule applies, Podman pulls directly instead.
     """
 
-    default: Rules = (_Rule(ACCEPT_ANYTHING_POLICY),)
-    transports: Mapping[str, Mapping[str, Rules]] = {}
+    default: SignaturePolicyRules = (_Rule(ACCEPT_ANYTHING_POLICY),)
+    transports: Mapping[str, Mapping[str, SignaturePolicyRules]] = {}
 
     def accepts_unsigned(self, reference: str) -> bool:
         """Return whether Podman's policy allows pulling this image without a signature.
@@ -206,14 +213,14 @@ class SignaturePolicy(msgspec.Struct, frozen=True):
         """
         return all(
             each.type == ACCEPT_ANYTHING_POLICY
-            for name in (reference, PROXY_HOST)
+            for name in (reference, REGISTRY_PROXY_HOST)
             for each in self._rules(name)
         )
 
-    def _rules(self, reference: str) -> Rules:
+    def _rules(self, reference: str) -> SignaturePolicyRules:
         scopes = self.transports.get("docker", {})
         fitting = [
-            each for each in scopes if not each or pull_route.matches_prefix(reference, each)
+            each for each in scopes if not each or pull_route.image_matches_prefix(reference, each)
         ]
         return scopes[max(fitting, key=len)] if fitting else self.default
 

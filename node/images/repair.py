@@ -26,7 +26,7 @@ from node.images.puller import ImagePuller
 INTEGRITY_CHECK_COMMAND = (sys.executable, "-Pm", "node.images.damage")
 REPAIR_HISTORY_FILE = "mended.json"
 MAX_HISTORY_FILE_BYTES = 64 * 1024  # bytes; each image has a hundred
-FAILURES_BEFORE_CHECK = 3
+FAILURES_BEFORE_IMAGE_CHECK = 3
 """Consecutive failures before an image is checked; most failures have other causes."""
 REGISTRY_RETRY_INTERVAL = 600.0
 """Seconds until the next check if the registry did not respond."""
@@ -45,7 +45,7 @@ CORRUPTION_SYMPTOMS = (
 """Errors and exit codes that are typical of truncated or garbled files."""
 
 
-def suggests_corruption(output: str) -> bool:
+def log_suggests_corrupt_image(output: str) -> bool:
     """Return whether a container's failure reason or log suggests corrupt image files.
 
     The integrity check takes seconds, so a rollback waits for it only in that case.
@@ -69,12 +69,12 @@ class ImageRepairer(Struct, kw_only=True):
     _next_check: dict[str, float] = field(default_factory=dict)
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
-    def is_due(self, image: str, failures: int, now: float) -> bool:
+    def is_integrity_check_due(self, image: str, failures: int, now: float) -> bool:
         """Return whether to check an image after this many consecutive failures.
 
         ``now`` is a monotonic time.
         """
-        return failures >= FAILURES_BEFORE_CHECK and now >= self._next_check.get(image, now)
+        return failures >= FAILURES_BEFORE_IMAGE_CHECK and now >= self._next_check.get(image, now)
 
     async def repair(self, pull: Pull, now: float) -> bool:
         """Check an image; return whether it was corrupt and has been removed.
@@ -119,7 +119,7 @@ class ImageRepairer(Struct, kw_only=True):
         """Save the time of this repair; raise if the last was less than a day ago."""
         path, now = self.folder / REPAIR_HISTORY_FILE, self.clock()
         try:
-            content = checksum.read(path, at_most=MAX_HISTORY_FILE_BYTES) or b"{}"
+            content = checksum.read_and_verify(path, at_most=MAX_HISTORY_FILE_BYTES) or b"{}"
             known = msgspec.json.decode(content, type=dict[str, float])
         except (StoreError, msgspec.MsgspecError):
             known = {}
@@ -141,7 +141,7 @@ class ImageRepairer(Struct, kw_only=True):
         """Remove all images with the corrupt layer, and their containers."""
         images = {SHA256_PREFIX + image for image in damage.images}
         why = "the container's image is damaged"
-        for container in (await self.runtime.observe(())).containers:
+        for container in (await self.runtime.list_containers_and_images(())).containers:
             if images.isdisjoint((container.image_id, container.disk_id)):
                 continue
             if container.is_running:

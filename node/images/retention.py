@@ -33,7 +33,10 @@ LOW_DISK_IMAGE_TTL = 60.0
 
 It is not zero, because standby replicas are known only a while after startup.
 """
-LOW_DISK_BYTES = disk_space.DISK_RESERVE + disk_space.UNPACK_FACTOR * disk_space.DEFAULT_IMAGE_BYTES
+LOW_DISK_BYTES = (
+    disk_space.DISK_RESERVE
+    + disk_space.IMAGE_UNPACK_SIZE_FACTOR * disk_space.ASSUMED_IMAGE_SIZE_BYTES
+)
 """Free bytes below which a typical image could not be pulled safely."""
 MAX_TAG_CHARS = 128  # characters, by the distribution specification
 SHORT_DIGEST_LENGTH = 12  # characters of a digest, as in all of Podman's lists
@@ -103,7 +106,7 @@ def retained_images(
     return RetainedImages(needed=frozenset(needed), spare=frozenset(spare - needed))
 
 
-def resumable_images(
+def images_with_resumable_pulls(
     retained: RetainedImages, used: Collection[str], space: FreeSpace
 ) -> frozenset[str]:
     """Return the images whose partial downloads may be kept.

@@ -20,7 +20,7 @@ from edge import files
 from edge.errors import StoreError
 from edge.names import Slot
 
-GUARD_SCRIPT = Path(__file__).with_name("guard.sh")
+WATCHDOG_SCRIPT = Path(__file__).with_name("guard.sh")
 LEASE_FOLDER = "leases"
 HEARTBEAT_FILE = "guard"
 LEASE_SUFFIX = ".lease"
@@ -29,15 +29,15 @@ WAIT_TIMEOUT = 3.0
 """Seconds to wait for the lease watchdog to start, and for quorum members to answer."""
 HEARTBEAT_MAX_AGE = 5.0
 """Seconds until the watchdog counts as hung; it writes a heartbeat at least every 2.5 s."""
-HEARTBEAT_FUTURE_TOLERANCE = 0.1
+HEARTBEAT_CLOCK_SKEW_TOLERANCE = 0.1
 """Seconds by which a heartbeat may be later than a `now` read just before."""
 # The shell exits at once, so the guard is reparented and leaves no zombie. It gets a
 # higher priority, because a busy CPU must not lead to two running copies.
-GUARD_LAUNCH_SCRIPT = 'nice -n -10 "$@" &'
+WATCHDOG_LAUNCH_SCRIPT = 'nice -n -10 "$@" &'
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-class GuardedLease(Struct, frozen=True, kw_only=True):
+class LeaseFileContent(Struct, frozen=True, kw_only=True):
     """The content of a lease file; ``deadline`` is in seconds of CLOCK_BOOTTIME."""
 
     deadline: float
@@ -45,9 +45,9 @@ class GuardedLease(Struct, frozen=True, kw_only=True):
     container: str
 
 
-def guard_command(run: Path) -> tuple[str, ...]:
+def watchdog_command(run: Path) -> tuple[str, ...]:
     """Return the command that starts the watchdog that kills containers whose lease expired."""
-    return ("/bin/sh", str(GUARD_SCRIPT), str(run / LEASE_FOLDER))
+    return ("/bin/sh", str(WATCHDOG_SCRIPT), str(run / LEASE_FOLDER))
 
 
 class LeaseGuard:
@@ -69,13 +69,13 @@ class LeaseGuard:
         """
         line = f"{deadline:.2f} {pidfile} {container}\n"
         files.make_folder(self.folder)
-        files.write_volatile(str(self._path(slot)), line.encode())
+        files.write_without_fsync(str(self._path(slot)), line.encode())
 
     def remove(self, slot: Slot) -> None:
         """Delete a replica's lease file; call this only after its container is gone."""
         files.remove(self._path(slot))
 
-    def read_all(self) -> Mapping[Slot, GuardedLease]:
+    def read_all(self) -> Mapping[Slot, LeaseFileContent]:
         """Read all valid lease files, for a daemon that has restarted."""
         paths = sorted(self.folder.glob(f"*{LEASE_SUFFIX}"))
         read = {_slot(path): _read(path) for path in paths}
@@ -86,7 +86,7 @@ class LeaseGuard:
         heartbeat = self._read_heartbeat()
         if heartbeat is None:
             return False
-        return -HEARTBEAT_FUTURE_TOLERANCE <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE
+        return -HEARTBEAT_CLOCK_SKEW_TOLERANCE <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE
 
     def ensure_running(self, now: float) -> None:
         """Start the lease watchdog (guard) if it is not running, and replace one that hangs.
@@ -97,7 +97,7 @@ class LeaseGuard:
         if self._is_unit or self.is_guarded(now):
             return
         self._kill()
-        _start(guard_command(self.folder.parent))
+        _start(watchdog_command(self.folder.parent))
 
     def has_seen(self, since: float) -> bool:
         """Return whether the watchdog has read the leases after ``since``; if not, wake it."""
@@ -122,7 +122,7 @@ class LeaseGuard:
             return
         try:
             arguments = Path(f"/proc/{heartbeat[1]}/cmdline").read_bytes().split(b"\0")
-            if os.fsencode(self.folder) in arguments and os.fsencode(GUARD_SCRIPT) in arguments:
+            if os.fsencode(self.folder) in arguments and os.fsencode(WATCHDOG_SCRIPT) in arguments:
                 signal.pidfd_send_signal(descriptor, signal.SIGKILL)
         except OSError:
             return
@@ -135,7 +135,7 @@ class LeaseGuard:
     def _read_heartbeat(self) -> tuple[float, int] | None:
         """Return the time of the lease watchdog's last check, and its PID."""
         try:
-            content = files.read_small(f"{self.folder}/{HEARTBEAT_FILE}")
+            content = files.read_small_file_or_empty(f"{self.folder}/{HEARTBEAT_FILE}")
             # The guard overwrites in place, so the rest of a longer line may follow.
             seconds, pid = content.partition("\n")[0].split()
             return float(seconds), int(pid)
@@ -147,11 +147,13 @@ def _slot(path: Path) -> Slot:
     return Slot(path.name.removesuffix(LEASE_SUFFIX).replace(":", "/"))
 
 
-def _read(path: Path) -> GuardedLease | None:
+def _read(path: Path) -> LeaseFileContent | None:
     try:
         content = files.read(path, at_most=MAX_LEASE_LINE_BYTES) or b""
         deadline, pidfile, container = content.decode().split()
-        return GuardedLease(deadline=float(deadline), pidfile=Path(pidfile), container=container)
+        return LeaseFileContent(
+            deadline=float(deadline), pidfile=Path(pidfile), container=container
+        )
     except (StoreError, ValueError):
         return None
 
@@ -159,7 +161,7 @@ def _read(path: Path) -> GuardedLease | None:
 def _start(argv: Sequence[str]) -> None:
     try:
         started = subprocess.Popen(
-            ("/bin/sh", "-c", GUARD_LAUNCH_SCRIPT, "sh", *argv),
+            ("/bin/sh", "-c", WATCHDOG_LAUNCH_SCRIPT, "sh", *argv),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,

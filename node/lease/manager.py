@@ -22,7 +22,7 @@ from node.lease.protocol import (
     Voter,
 )
 
-AddressedLeaseMessage = tuple[str, LeaseMessage]
+RecipientAndLeaseMessage = tuple[str, LeaseMessage]
 
 
 class DesiredLease(Struct, frozen=True, kw_only=True):
@@ -51,8 +51,8 @@ class LeaseManager(Struct, kw_only=True):
         if document.version > 1:
             self._changed_at = now
         for holder in self.holders.values():
-            holder.restart()
-            if holder.held(now) is None:
+            holder.start_new_voting_round()
+            if holder.valid_lease(now) is None:
                 holder.not_before = self._not_before(holder.lease)
         return True
 
@@ -67,7 +67,7 @@ class LeaseManager(Struct, kw_only=True):
 
     def receive(
         self, device: str, message: LeaseMessage, now: float
-    ) -> list[AddressedLeaseMessage]:
+    ) -> list[RecipientAndLeaseMessage]:
         """Handle a peer's lease message; return the reply, if any."""
         match message:
             case LeaseRequest():
@@ -82,36 +82,38 @@ class LeaseManager(Struct, kw_only=True):
 
     def step(
         self, wanted: Mapping[Slot, DesiredLease], running: frozenset[Slot], now: float
-    ) -> list[AddressedLeaseMessage]:
+    ) -> list[RecipientAndLeaseMessage]:
         """Request the wanted leases, and release the others once their replicas have stopped."""
         self._wanted = wanted
-        messages: list[AddressedLeaseMessage] = []
+        messages: list[RecipientAndLeaseMessage] = []
         for slot in sorted(self.holders.keys() - wanted.keys()):
             if slot not in running:
                 messages += self._broadcast(self.holders.pop(slot).release(now))
         return [*messages, *self.renew(now)]
 
-    def renew(self, now: float) -> list[AddressedLeaseMessage]:
+    def renew(self, now: float) -> list[RecipientAndLeaseMessage]:
         """Return the renewal requests that are due for the leases that this device wants."""
-        messages: list[AddressedLeaseMessage] = []
+        messages: list[RecipientAndLeaseMessage] = []
         for slot, want in sorted(self._wanted.items()):
             messages += self._advance(self._holder(slot, want), now)
         return messages
 
-    def held(self, now: float) -> dict[Slot, Lease]:
+    def held_leases(self, now: float) -> dict[Slot, Lease]:
         """Return the leases under which replicas may run now."""
-        leases = ((slot, each.held(now)) for slot, each in sorted(self.holders.items()))
+        leases = ((slot, each.valid_lease(now)) for slot, each in sorted(self.holders.items()))
         return {slot: lease for slot, lease in leases if lease is not None}
 
-    def notes(self, now: float) -> dict[Slot, str]:
+    def previous_job_runs(self, now: float) -> dict[Slot, str]:
         """Return, for each held lease, what its previous holder last started, where known.
 
         This record (the note) is "" if there was none. This device's own job runs are on its own
         disk.
         """
-        holders = ((slot, self.holders[slot]) for slot in self.held(now))
+        holders = ((slot, self.holders[slot]) for slot in self.held_leases(now))
         return {
-            slot: each.previous_note for slot, each in holders if each.previous_note is not None
+            slot: each.previous_holder_job_run
+            for slot, each in holders
+            if each.previous_holder_job_run is not None
         }
 
     def record_note(self, slot: Slot, text: str) -> None:
@@ -132,7 +134,7 @@ class LeaseManager(Struct, kw_only=True):
         return holder.wait_reason(self.voter.voters, now)
 
     @property
-    def is_contested(self) -> bool:
+    def was_lease_recently_denied(self) -> bool:
         """Return whether a quorum member denied a lease request in this or the last round."""
         rounds = (each.open_round or each.failed_round for each in self.holders.values())
         return any(each.denied for each in rounds if each)
@@ -157,13 +159,13 @@ class LeaseManager(Struct, kw_only=True):
         _, term, device = max(candidates)
         return device, term
 
-    def deadline(self, now: float) -> float | None:
+    def next_request_time(self, now: float) -> float | None:
         """Return when `step` must be called next to request or renew a lease."""
         if not self.voter.voters:
             return None
         asking = self.holders.keys() & self._wanted.keys()
-        times = [self.holders[slot].deadline() for slot in asking]
-        times += [each.kill_at for each in self.held(now).values()]
+        times = [self.holders[slot].next_request_time() for slot in asking]
+        times += [each.container_kill_time for each in self.held_leases(now).values()]
         return min(times, default=None)
 
     def _holder(self, slot: Slot, want: DesiredLease) -> LeaseHolder:
@@ -184,25 +186,25 @@ class LeaseManager(Struct, kw_only=True):
         """Return when a device without a lease may request one."""
         return self._changed_at + max(self.voter.longest_lease, lease)
 
-    def _advance(self, holder: LeaseHolder, now: float) -> list[AddressedLeaseMessage]:
+    def _advance(self, holder: LeaseHolder, now: float) -> list[RecipientAndLeaseMessage]:
         if not self.voter.voters:
             return []
-        messages: list[AddressedLeaseMessage] = []
+        messages: list[RecipientAndLeaseMessage] = []
         request = holder.next_request(self.voter.version, now)
         if request is not None:
             messages = self._send_request(holder, request, now)
-        release = holder.release_failed_round()
+        release = holder.release_votes_of_lost_round()
         return messages + (self._broadcast(release) if release else [])
 
     def _send_request(
         self, holder: LeaseHolder, request: LeaseRequest, now: float
-    ) -> list[AddressedLeaseMessage]:
-        recipients = holder.recipients(self.voter.voters)
+    ) -> list[RecipientAndLeaseMessage]:
+        recipients = holder.voters_to_ask(self.voter.voters)
         if self.me in self.voter.voters:
             answer = self.voter.receive(request, self.me, now)
             holder.receive(answer, self.me, self.voter.voters, now)
         return [(device, request) for device in recipients]
 
-    def _broadcast(self, message: LeaseReleased) -> list[AddressedLeaseMessage]:
+    def _broadcast(self, message: LeaseReleased) -> list[RecipientAndLeaseMessage]:
         self.voter.release(message, self.me)
         return [(each, message) for each in sorted(self.voter.voters - {self.me})]

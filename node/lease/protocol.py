@@ -36,11 +36,11 @@ KILL_BEFORE_EXPIRY_SECONDS = 1.5
 
 The guard may sleep for 0.5 s of that, and the rest is for the kernel.
 """
-RENEW_FRACTION = 0.4
+RENEW_AFTER_LEASE_FRACTION = 0.4
 """Renew after this fraction of the time until the kill; the rest allows for retries."""
 RESEND_INTERVAL = 0.5
 """Seconds until an unanswered request is sent again."""
-MINIMAL_QUORUM_MIN_TIME_LEFT = 3.0
+ASK_ALL_VOTERS_BELOW_SECONDS = 3.0
 """With at least this many seconds until the kill, a renewal first asks only as many
 voters as it needs, rotating through them."""
 DENIED_RETRY_DELAY = 1.0
@@ -49,7 +49,7 @@ CLOCK_DRIFT_MARGIN = 0.02
 """Seconds to wait after a promise ends before asking, because clocks drift."""
 LEASE_MIN, LEASE_MAX = 3.0, 3600.0
 MAX_MESSAGE_BYTES = 768  # bytes
-MAX_JOB_NOTE_LENGTH = 256
+MAX_JOB_RUN_NAME_LENGTH = 256
 """Maximum characters in the job run name that a lease records; real ones are shorter."""
 
 DenialReason = Literal[
@@ -58,7 +58,7 @@ DenialReason = Literal[
 ReplicaIdText = Annotated[str, Meta(max_length=160)]
 
 
-class LeaseJobNote(msgspec.Struct, frozen=True, array_like=True, order=True):
+class LastJobRunRecord(msgspec.Struct, frozen=True, array_like=True, order=True):
     """A record of the job run that a lease holder last started; newer records sort higher.
 
     The quorum members store it for the next holder.
@@ -66,10 +66,10 @@ class LeaseJobNote(msgspec.Struct, frozen=True, array_like=True, order=True):
 
     term: Counter = 0
     serial: Counter = 0
-    text: Annotated[str, Meta(max_length=MAX_JOB_NOTE_LENGTH)] = ""
+    text: Annotated[str, Meta(max_length=MAX_JOB_RUN_NAME_LENGTH)] = ""
 
 
-NO_JOB_NOTE = LeaseJobNote()
+NO_JOB_RUN_RECORD = LastJobRunRecord()
 
 
 class LeaseRequest(msgspec.Struct, frozen=True, array_like=True, tag="r"):
@@ -81,7 +81,7 @@ class LeaseRequest(msgspec.Struct, frozen=True, array_like=True, tag="r"):
     voters: Counter
     """The version of the voter list that the requester uses."""
     round: Counter
-    note: LeaseJobNote = NO_JOB_NOTE
+    note: LastJobRunRecord = NO_JOB_RUN_RECORD
     """The note to record with the promise."""
 
 
@@ -91,7 +91,7 @@ class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
     slot: ReplicaIdText
     term: Counter
     round: Counter
-    note: LeaseJobNote = NO_JOB_NOTE
+    note: LastJobRunRecord = NO_JOB_RUN_RECORD
     """The newest note this voter has; voters on earlier releases have none."""
 
 
@@ -138,7 +138,7 @@ def decode(body: bytes) -> LeaseMessage | None:
     return message
 
 
-class LeasePromise(Struct, frozen=True, kw_only=True):
+class LeaseVote(Struct, frozen=True, kw_only=True):
     """A quorum member's promise to grant a replica's lease only to ``device``, until a time."""
 
     device: str
@@ -163,13 +163,13 @@ class Voter(Struct, kw_only=True):
     longest_lease: float = 0.0
     """The longest lease ever promised or known of, in seconds; survives reboots."""
     terms: dict[str, tuple[int, str]] = field(default_factory=dict)
-    promises: dict[str, LeasePromise] = field(default_factory=dict)
-    notes: dict[str, LeaseJobNote] = field(default_factory=dict)
+    promises: dict[str, LeaseVote] = field(default_factory=dict)
+    notes: dict[str, LastJobRunRecord] = field(default_factory=dict)
     """The latest note recorded for each replica; survives reboots."""
     abstains_since: float = float("-inf")
     """When this voter lost its memory or adopted a new voter list."""
 
-    def abstain(self, now: float) -> None:
+    def suspend_voting(self, now: float) -> None:
         """Grant no new leases for one lease duration, because earlier grants are unknown."""
         self.abstains_since = max(self.abstains_since, now)
 
@@ -178,7 +178,7 @@ class Voter(Struct, kw_only=True):
         if version <= self.version:
             return
         if version > 1:
-            self.abstain(now)
+            self.suspend_voting(now)
         self.version, self.voters = version, frozenset(voters)
 
     def receive(self, message: LeaseRequest, device: str, now: float) -> LeaseGranted | LeaseDenied:
@@ -191,13 +191,13 @@ class Voter(Struct, kw_only=True):
             remaining = self._denial_duration(message, why, other, now)
             return LeaseDenied(message.slot, term, message.round, why, holder, remaining)
         self._promise(message, device, now)
-        note = max(message.note, self.notes.get(message.slot, NO_JOB_NOTE))
-        if note != NO_JOB_NOTE:
+        note = max(message.note, self.notes.get(message.slot, NO_JOB_RUN_RECORD))
+        if note != NO_JOB_RUN_RECORD:
             self.notes[message.slot] = note
         return LeaseGranted(message.slot, message.term, message.round, note)
 
     def _denial_duration(
-        self, message: LeaseRequest, why: DenialReason, other: LeasePromise | None, now: float
+        self, message: LeaseRequest, why: DenialReason, other: LeaseVote | None, now: float
     ) -> float:
         """Return how long a lease will be denied, as far as this quorum member knows."""
         if other is not None:
@@ -210,10 +210,10 @@ class Voter(Struct, kw_only=True):
         """Promise a replica's lease to a device; a delayed request never shortens a promise."""
         held = self.promises.get(message.slot)
         if held is None or held.device != device:
-            held = LeasePromise(device=device, term=0, until=now)
+            held = LeaseVote(device=device, term=0, until=now)
         self.terms[message.slot] = (message.term, device)
         self.longest_lease = max(self.longest_lease, message.lease)
-        self.promises[message.slot] = LeasePromise(
+        self.promises[message.slot] = LeaseVote(
             device=device,
             term=message.term,
             until=max(held.until, now + message.lease),
@@ -230,7 +230,7 @@ class Voter(Struct, kw_only=True):
 
     def _objection(
         self, message: LeaseRequest, device: str, now: float
-    ) -> tuple[DenialReason | None, LeasePromise | None]:
+    ) -> tuple[DenialReason | None, LeaseVote | None]:
         if self.me not in self.voters:
             return "no-voter", None
         if message.voters < self.version:
@@ -268,7 +268,7 @@ class Lease(Struct, frozen=True, kw_only=True):
     until: float
 
     @property
-    def kill_at(self) -> float:
+    def container_kill_time(self) -> float:
         """Return when the watchdog kills the container unless the lease is renewed."""
         return self.until - KILL_BEFORE_EXPIRY_SECONDS
 
@@ -281,7 +281,7 @@ class _Round(Struct, frozen=True, kw_only=True):
     asked_at: float
     granted: frozenset[str] = frozenset()
     denied: Mapping[str, LeaseDenied] = field(default_factory=dict)
-    notes: Mapping[str, LeaseJobNote] = field(default_factory=dict)
+    notes: Mapping[str, LastJobRunRecord] = field(default_factory=dict)
     """The note returned by each voter that granted."""
 
 
@@ -306,25 +306,25 @@ class LeaseHolder(Struct, kw_only=True):
     """The previous round, if it failed; its denials name the conflicting holder."""
     round_to_release: _Round | None = None
     """A failed round whose promises should be released."""
-    note: LeaseJobNote = NO_JOB_NOTE
+    note: LastJobRunRecord = NO_JOB_RUN_RECORD
     """The note that this holder wants recorded."""
-    newest_note: LeaseJobNote | None = None
+    newest_note: LastJobRunRecord | None = None
     """The newest note among a majority; None before the first lease."""
     _rounds: int = 0
 
     def record_note(self, text: str) -> None:
         """Ask the quorum to record a job run (note); `is_note_recorded` has the result."""
-        last = max(self.newest_note or NO_JOB_NOTE, self.note)
+        last = max(self.newest_note or NO_JOB_RUN_RECORD, self.note)
         serial = last.serial + 1 if last.term == self.term else 1
-        self.note = LeaseJobNote(self.term, serial, text)
-        self.restart()
+        self.note = LastJobRunRecord(self.term, serial, text)
+        self.start_new_voting_round()
 
     def is_note_recorded(self, text: str) -> bool:
         """Return whether a majority has recorded this job run (note) and no newer one."""
         return self.newest_note == self.note and self.note.text == text
 
     @property
-    def previous_note(self) -> str | None:
+    def previous_holder_job_run(self) -> str | None:
         """Return the job run (note) that an earlier lease holder recorded; None if unknown."""
         if self.newest_note is None:
             return None
@@ -332,12 +332,12 @@ class LeaseHolder(Struct, kw_only=True):
 
     @property
     def _renewal_after(self) -> float:
-        return (self.lease - KILL_BEFORE_EXPIRY_SECONDS) * RENEW_FRACTION
+        return (self.lease - KILL_BEFORE_EXPIRY_SECONDS) * RENEW_AFTER_LEASE_FRACTION
 
-    def held(self, now: float) -> Lease | None:
+    def valid_lease(self, now: float) -> Lease | None:
         """Return the lease if it is held and its kill deadline has not passed, else None."""
         lease = Lease(slot=self.slot, term=self.term, until=self.until)
-        return lease if now < lease.kill_at else None
+        return lease if now < lease.container_kill_time else None
 
     def next_request(self, version: int, now: float) -> LeaseRequest | None:
         """Return the lease request to send to the quorum now, or None if none is due.
@@ -349,7 +349,7 @@ class LeaseHolder(Struct, kw_only=True):
         if current is None:
             if now < self.not_before:
                 return None
-            is_renewal = self.failed_round is None and self.held(now) is not None
+            is_renewal = self.failed_round is None and self.valid_lease(now) is not None
             early = self._renewal_after / 2 if is_renewal else 0.0
             if now < self.next_round_at - early:
                 return None
@@ -365,7 +365,7 @@ class LeaseHolder(Struct, kw_only=True):
         lease, number = self.lease, current.number
         return LeaseRequest(self.slot, self.term, lease, version, number, self.note)
 
-    def recipients(self, voters: frozenset[str]) -> list[str]:
+    def voters_to_ask(self, voters: frozenset[str]) -> list[str]:
         """Return the quorum members to send the lease request to, excluding this device.
 
         Members that already granted it in the current round are skipped.
@@ -378,7 +378,7 @@ class LeaseHolder(Struct, kw_only=True):
         if (
             not is_first
             or self.until - KILL_BEFORE_EXPIRY_SECONDS - current.sent_at
-            < MINIMAL_QUORUM_MIN_TIME_LEFT
+            < ASK_ALL_VOTERS_BELOW_SECONDS
         ):
             return others
         needed = _quorum(voters) - len(voters & {self.me})
@@ -402,11 +402,11 @@ class LeaseHolder(Struct, kw_only=True):
             )
         self._finish_round(voters, now)
 
-    def restart(self) -> None:
+    def start_new_voting_round(self) -> None:
         """Start a new round of lease requests, because the quorum or the job note changed."""
         self.open_round, self.next_round_at = None, float("-inf")
 
-    def release_failed_round(self) -> LeaseReleased | None:
+    def release_votes_of_lost_round(self) -> LeaseReleased | None:
         """Return, once, the message that releases the votes of a round that won no majority."""
         failed, self.round_to_release = self.round_to_release, None
         return LeaseReleased(self.slot, self.term, failed.number) if failed else None
@@ -416,7 +416,7 @@ class LeaseHolder(Struct, kw_only=True):
         self.until, self.open_round = float("-inf"), None
         return LeaseReleased(self.slot, self.term, _round_number(now))
 
-    def deadline(self) -> float:
+    def next_request_time(self) -> float:
         """Return when `next_request` must be called at the latest."""
         if self.open_round is None:
             return max(self.next_round_at, self.not_before)
@@ -424,7 +424,7 @@ class LeaseHolder(Struct, kw_only=True):
 
     def wait_reason(self, voters: frozenset[str], now: float) -> str:
         """Return why the lease is not held, or "" while it is."""
-        if self.held(now) is not None:
+        if self.valid_lease(now) is not None:
             return ""
         if not voters:
             return "this site has no lease quorum; set one with `edgectl site voters`"
@@ -447,13 +447,13 @@ class LeaseHolder(Struct, kw_only=True):
         elif len(voters - current.denied.keys()) < _quorum(voters):
             self.open_round, self.failed_round = None, current
             self.next_round_at = now + self._retry_delay(current, voters) + self.backoff
-            if self.held(now) is None:
+            if self.valid_lease(now) is None:
                 self.round_to_release = current
 
     def _collect_notes(self, current: _Round, voters: frozenset[str]) -> None:
         """Merge the quorum's job notes; this device's counts only once a majority has it."""
         notes = [note for voter, note in current.notes.items() if voter in voters]
-        newest = max(notes, default=NO_JOB_NOTE)
+        newest = max(notes, default=NO_JOB_RUN_RECORD)
         is_ours = newest == self.note
         if not is_ours or notes.count(newest) >= _quorum(voters):
             self.newest_note = newest

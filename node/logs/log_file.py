@@ -45,7 +45,7 @@ class RotatingLogReader:
         """Return a cursor for resuming at the current read position, or "" if the log is empty."""
         return self._files[0].mark if self._files else ""
 
-    def resume(self, mark: str) -> None:
+    def resume_from_cursor(self, mark: str) -> None:
         """Resume reading after a saved cursor; set ``has_gap`` if that log file was deleted."""
         for index, file in enumerate(self._files):
             if file.resume(mark):
@@ -83,7 +83,7 @@ class RotatingLogReader:
 
     def _add(self, path: Path) -> None:
         with suppress(OSError):  # nothing was written yet, or its container is gone
-            if not self._files or not self._files[-1].is_at(path):
+            if not self._files or not self._files[-1].is_same_file_as_path(path):
                 self._files.append(OpenLogFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC)))
 
     def _drop(self, count: int) -> None:

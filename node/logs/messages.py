@@ -33,13 +33,13 @@ class LogChunk(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, ta
     """Whether earlier lines were rotated away before they were read."""
 
 
-class LogCaughtUp(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="pause"):
+class EndOfExistingLogs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="pause"):
     """A message that all existing log records have been sent; ``now`` is the device's time."""
 
     now: float
 
 
-LogMessage = LogChunk | LogCaughtUp
+LogMessage = LogChunk | EndOfExistingLogs
 _ENCODER = msgspec.msgpack.Encoder()
 _MESSAGES = msgspec.msgpack.Decoder(LogMessage)
 

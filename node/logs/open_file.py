@@ -10,7 +10,7 @@ from node.logs import records
 READ_SIZE = 64 * 1024
 RECORD_MAX_BYTES = 16 * 1024
 """Bytes. conmon reads 8 KiB at a time, so anything longer is left from a power cut."""
-FILE_ID_BYTES = 35
+FILE_FINGERPRINT_BYTES = 35
 """Leading bytes that identify a file: the timestamp of its first line."""
 
 
@@ -30,10 +30,10 @@ class OpenLogFile(Struct):
     @property
     def mark(self) -> str:
         """Return a cursor for resuming at the current read position, or "" if the file is empty."""
-        head = os.pread(self.fd, FILE_ID_BYTES, 0).decode("ascii", "replace")
+        head = os.pread(self.fd, FILE_FINGERPRINT_BYTES, 0).decode("ascii", "replace")
         return f"{head} {self.offset}" if head else ""
 
-    def is_at(self, path: Path) -> bool:
+    def is_same_file_as_path(self, path: Path) -> bool:
         """Return whether ``path`` still refers to this open file, by comparing inodes."""
         on_disk, opened = path.stat(), os.fstat(self.fd)
         return (on_disk.st_ino, on_disk.st_dev) == (opened.st_ino, opened.st_dev)

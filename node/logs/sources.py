@@ -45,7 +45,7 @@ class EventLogReader:
     def close(self) -> None:
         """Do nothing: no files are open."""
 
-    def resume(self, mark: str) -> None:
+    def resume_from_cursor(self, mark: str) -> None:
         """Resume reading events after a saved cursor."""
         self._position = int(mark) if mark.isdecimal() else 0
 
@@ -115,7 +115,7 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
     def _source(self, container: Container) -> LogSource | None:
         # A container recreated under the same name appends to the same file.
         for folder in map(Path, self.folders):
-            for path in folder.glob(log_config.glob_pattern(container.name)):
+            for path in folder.glob(log_config.log_file_glob(container.name)):
                 return _file_source(container, container.name, path)
         # An earlier release left the log where Podman keeps the container.
         for path in self.store.glob(f"*-containers/{container.id}/{PODMAN_LOG_PATH}"):

@@ -9,17 +9,19 @@ from collections.abc import Awaitable, Callable, Iterator
 
 from edge.remote.bodies import DeviceLogsRequest, ReplicaLogsRequest
 from node.logs import messages
-from node.logs.messages import LogCaughtUp, LogChunk
+from node.logs.messages import EndOfExistingLogs, LogChunk
 from node.logs.records import NANOS_PER_SECOND
 from node.logs.sources import LogCatalog, LogReader, LogSource
 
 POLL_INTERVAL = 0.1
 """Seconds between checks for new lines in follow mode."""
 Clock = Callable[[], float]
-Send = Callable[[bytes], Awaitable[None]]
+SendBytesCallback = Callable[[bytes], Awaitable[None]]
 
 
-async def serve(request: DeviceLogsRequest, catalog: LogCatalog, clock: Clock, send: Send) -> None:
+async def stream_logs(
+    request: DeviceLogsRequest, catalog: LogCatalog, clock: Clock, send: SendBytesCallback
+) -> None:
     """Send the requested logs; in follow mode, until cancelled."""
     session = LogSession(request, catalog, clock())
     try:
@@ -31,7 +33,7 @@ async def serve(request: DeviceLogsRequest, catalog: LogCatalog, clock: Clock, s
         session.close()
 
 
-async def _stream(session: "LogSession", clock: Clock, send: Send) -> None:
+async def _stream(session: "LogSession", clock: Clock, send: SendBytesCallback) -> None:
     has_caught_up = False
     while True:
         has_read = False
@@ -42,7 +44,7 @@ async def _stream(session: "LogSession", clock: Clock, send: Send) -> None:
         if has_read:
             continue
         if not has_caught_up:
-            await send(messages.encode(LogCaughtUp(now=clock())))
+            await send(messages.encode(EndOfExistingLogs(now=clock())))
             has_caught_up = True
         if not session.request.follow:
             return
@@ -52,7 +54,7 @@ async def _stream(session: "LogSession", clock: Clock, send: Send) -> None:
 async def _watch(session: "LogSession") -> None:
     while session.request.follow:
         await asyncio.sleep(POLL_INTERVAL)
-        session.refresh()
+        session.open_new_log_files()
 
 
 class LogSession:
@@ -73,7 +75,7 @@ class LogSession:
         for source, log in self._open_new():
             self._seek_to_start(source, log, now)
 
-    def refresh(self) -> None:
+    def open_new_log_files(self) -> None:
         """Open rotated files and the logs of newly started containers."""
         self._open_new()
         for _, log in self._logs.values():
@@ -109,7 +111,7 @@ class LogSession:
         self._present = frozenset(each.name for each in sources)
         for source, log in newer:
             if mark := self._closed_cursors.pop(source.name, ""):
-                log.resume(mark)
+                log.resume_from_cursor(mark)
         self._logs |= {source.name: (source, log) for source, log in newer}
         self._unannounced.update(source.name for source, _ in newer)
         return newer
@@ -124,7 +126,7 @@ class LogSession:
         """Seek a log to the requested start; after a reconnect, a new log is read in full."""
         if self.request.after:
             if mark := self.request.after.get(source.name):
-                log.resume(mark)
+                log.resume_from_cursor(mark)
         else:
             if self.request.lines is not None:
                 log.skip_to_last(self.request.lines)

@@ -20,8 +20,8 @@ NFTABLES_NETLINK_GROUP = 1 << 6  # NFNLGRP_NFTABLES is 7
 NEW_TABLE_MESSAGE_TYPE = 10 << 8  # NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWTABLE
 DELETE_TABLE_MESSAGE_TYPE = NEW_TABLE_MESSAGE_TYPE | 2  # NFT_MSG_DELTABLE
 NETLINK_HEADER = struct.Struct("=IHHII")
-TABLE_NAME_BYTES = nft_table.TABLE_NAME.rpartition(" ")[2].encode() + b"\0"
-RECEIVE_BYTES = 64 * KIB
+ENCODED_NFT_TABLE_NAME = nft_table.TABLE_NAME.rpartition(" ")[2].encode() + b"\0"
+NETLINK_RECEIVE_BYTES = 64 * KIB
 NETFILTER_DIR = Path("/proc/sys/net/netfilter")
 CONNTRACK_FULL_RATIO = 0.95
 """Conntrack usage that counts as full: a second of new connections may fill the rest."""
@@ -41,7 +41,7 @@ class Firewall:
         self.monitor: socket.socket | None = None
         """Netlink socket that becomes readable when any table changes."""
 
-    def open(self) -> None:
+    def ensure_table_exists(self) -> None:
         """Create Tutti's nftables table, empty, if missing; may raise `RuntimeFailure`."""
         if commands.run("nft", "list", "table", *nft_table.TABLE_NAME.split()).returncode:
             self._was_missing = True
@@ -49,27 +49,27 @@ class Firewall:
         with suppress(OSError):  # without the monitor, a flush is not repaired
             self.monitor = open_netlink(NETLINK_NETFILTER, NFTABLES_NETLINK_GROUP)
 
-    def load(self, desired: NftTable) -> None:
+    def replace_table(self, desired: NftTable) -> None:
         """Write the whole table atomically; raise `RuntimeFailure` on failure.
 
         Connections made while the table was missing are dropped, because the rules
         check only new connections.
         """
-        script = self._rules + nft_table.diff_script(desired, {})
+        script = self._rules + nft_table.render_nft_update_script(desired, {})
         commands.run_checked("nft", "-f", "-", text=script)
-        for address in nft_table.protected_addresses(desired) if self._was_missing else ():
+        for address in nft_table.firewalled_addresses(desired) if self._was_missing else ():
             family = "ipv6" if ":" in address else "ipv4"
             _drop_connections("--family", family, "--orig-dst", address)
         self._was_missing = False
         self.applied = desired
         self._targets |= nft_table.backend_addresses(desired)
 
-    def update(self, desired: NftTable) -> None:
+    def apply_table_changes(self, desired: NftTable) -> None:
         """Apply only the changed entries to the nftables table.
 
         If this raises `RuntimeFailure`, the table is unchanged.
         """
-        if script := nft_table.diff_script(desired, self.applied):
+        if script := nft_table.render_nft_update_script(desired, self.applied):
             commands.run_checked("nft", "-f", "-", text=script)
             before, self.applied = self.applied, desired
             self._targets |= nft_table.backend_addresses(desired)
@@ -90,7 +90,7 @@ class Firewall:
         """Return whether `update` and `drop_stale_connections` have nothing to do."""
         return desired == self.applied and self._targets <= alive
 
-    def was_deleted(self) -> bool:
+    def was_table_deleted(self) -> bool:
         """Return whether the nftables table was deleted since the last call.
 
         A table that has been recreated since does not count.
@@ -98,7 +98,7 @@ class Firewall:
         deleted = False
         while self.monitor is not None:
             try:
-                messages = self.monitor.recv(RECEIVE_BYTES)
+                messages = self.monitor.recv(NETLINK_RECEIVE_BYTES)
             except BlockingIOError:
                 break
             except OSError:  # buffer overflow: events were lost, so assume deletion
@@ -145,7 +145,7 @@ def _is_deleted_after(messages: bytes, *, before: bool) -> bool:
             break
         if (
             kind in {NEW_TABLE_MESSAGE_TYPE, DELETE_TABLE_MESSAGE_TYPE}
-            and TABLE_NAME_BYTES in messages[:length]
+            and ENCODED_NFT_TABLE_NAME in messages[:length]
         ):
             deleted = kind == DELETE_TABLE_MESSAGE_TYPE
         messages = messages[length + 3 & ~3 :]

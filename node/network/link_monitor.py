@@ -5,7 +5,7 @@ import socket
 from collections.abc import Callable
 from contextlib import suppress
 
-from node.network.firewall import NETLINK_HEADER, RECEIVE_BYTES, open_netlink
+from node.network.firewall import NETLINK_HEADER, NETLINK_RECEIVE_BYTES, open_netlink
 
 RTMGRP_LINK = 1
 RTM_DELLINK = 17
@@ -23,7 +23,7 @@ def watch_interface_deletions(on_delete: Callable[[], None]) -> None:
 
 def _read_event(monitor: socket.socket, on_delete: Callable[[], None]) -> None:
     try:
-        event = monitor.recv(RECEIVE_BYTES)
+        event = monitor.recv(NETLINK_RECEIVE_BYTES)
     except BlockingIOError:
         return
     except OSError:  # buffer overflow: events were lost, so assume a deletion

@@ -23,7 +23,7 @@ from node.containers.network import veth, veth_manager
 from node.containers.network.network_spec import HOSTS_FILE, RESOLVER_FILE
 from node.containers.network.veth import ContainerEndpoint
 from node.containers.podman_runtime import PodmanRuntime
-from node.containers.replica import BLUE_REPLICA_KEY_SUFFIX
+from node.containers.replica import BLUE_GREEN_OLD_KEY_SUFFIX
 from node.desired.agent import Agent
 from node.device import facts
 from node.network import link_monitor, nft_table
@@ -31,7 +31,7 @@ from node.network.backends import select_backends
 from node.network.dns import etc_files
 from node.network.dns.dnsmasq import DnsmasqPool, ServiceNames, container_dns_args, lan_dns_args
 from node.network.firewall import Firewall, conntrack_warning
-from node.network.nft_table import AllowedServices, FunctionPort, NetworkState, NftTable
+from node.network.nft_table import AllowedServices, NetworkState, NftTable, ServerlessFunctionPort
 from node.network.overlay import OverlayNetwork
 
 NFTABLES_RETRY_DELAY = 5.0
@@ -82,7 +82,7 @@ class NetworkManager:
         """Names of containers that are being stopped."""
         self._missing_veth: frozenset[str] = frozenset()
         """Names of running containers that had no veth pair at the last check."""
-        self._function_ports: tuple[FunctionPort, ...] = ()
+        self._function_ports: tuple[ServerlessFunctionPort, ...] = ()
         self._warning = ""
         self._lock = asyncio.Lock()
         self._overlay: OverlayNetwork | None = None
@@ -91,7 +91,7 @@ class NetworkManager:
         self._allowed_cache: tuple[int, dict[tuple[str, str], ServiceNames]] = (-1, {})
         """Ledger revision, and the services that each workload may call under it."""
 
-    async def open(self, hooks: Path) -> None:
+    async def create_nftables_table(self, hooks: Path) -> None:
         """Create the nftables table before any container starts.
 
         ``hooks`` is Podman's OCI hooks directory. A table left by the previous daemon is kept until
@@ -102,7 +102,7 @@ class NetworkManager:
         try:
             if not hook_file.exists():
                 raise ConfigError(f"{hook_file} is missing")
-            await asyncio.to_thread(self._firewall.open)
+            await asyncio.to_thread(self._firewall.ensure_table_exists)
         except EdgeError as error:
             problem = f"DNS for containers is unavailable: {error}"
             text = f"{problem}; run `edge-node install` again"
@@ -129,7 +129,7 @@ class NetworkManager:
             endpoint=endpoint, table=self._firewall.applied, devices=devices
         )
 
-    async def admit(self, slot: Slot, container: str) -> None:
+    async def route_traffic_to_container(self, slot: Slot, container: str) -> None:
         """Route traffic to a container that is about to start.
 
         Raises `RuntimeFailure` if that fails; the container must not start then.
@@ -161,7 +161,7 @@ class NetworkManager:
         self._draining -= {self._name_of(container)}
         self._wake.set()
 
-    def set_function_ports(self, listeners: tuple[FunctionPort, ...]) -> None:
+    def set_serverless_ports(self, listeners: tuple[ServerlessFunctionPort, ...]) -> None:
         """Route requests for serverless functions to the daemon's listening ports."""
         self._function_ports = listeners
         # The first table has to wait until the containers are known.
@@ -180,7 +180,7 @@ class NetworkManager:
         deployment = self._agent.ledger.deployments.get(endpoint.deployment)
         workloads = deployment.workloads if deployment else ()
         return any(
-            each.name == endpoint.workload and policy.is_reached_via_peers(each)
+            each.name == endpoint.workload and policy.is_forwarded_by_peers(each)
             for each in workloads
         )
 
@@ -220,7 +220,7 @@ class NetworkManager:
         """Schedule a full rewrite if another program flushed the tables."""
         if self._lock.locked():  # mostly our own changes: read them afterwards
             asyncio.get_running_loop().remove_reader(self._firewall.monitor or -1)
-        elif self._firewall.was_deleted():
+        elif self._firewall.was_table_deleted():
             text = "another program flushed nftables; restoring the rules"
             self._agent.emit_event("damaged", "network", text)
             self._is_loaded = False
@@ -250,11 +250,11 @@ class NetworkManager:
         state = self._add_dns_ports(state, services)
         desired = nft_table.build_table(state)
         if not self._is_loaded:
-            await asyncio.to_thread(self._firewall.load, desired)
+            await asyncio.to_thread(self._firewall.replace_table, desired)
             self._is_loaded = True
         alive = self._live_addresses(state)
         if not self._firewall.is_up_to_date(desired, alive):
-            await asyncio.to_thread(self._firewall.update, desired)
+            await asyncio.to_thread(self._firewall.apply_table_changes, desired)
             await asyncio.to_thread(self._firewall.drop_stale_connections, alive)
         if is_fresh or services != self._written:
             await asyncio.to_thread(self._write_etc_files, endpoints, services, state)
@@ -267,7 +267,7 @@ class NetworkManager:
         """
         endpoints = {each.name: each for each in self._veths.endpoints if each.address}
         observed = self._agent.observed
-        changing = {key.removesuffix(BLUE_REPLICA_KEY_SUFFIX) for key in observed.busy}
+        changing = {key.removesuffix(BLUE_GREEN_OLD_KEY_SUFFIX) for key in observed.busy}
         running = (e for e in observed.containers if e.is_running and e.slot not in changing)
         missing = {
             each.name: each
@@ -289,7 +289,7 @@ class NetworkManager:
         self, endpoints: tuple[ContainerEndpoint, ...], allowed: AllowedServices
     ) -> NetworkState:
         agent, observed = self._agent, self._agent.observed
-        busy = {key.removesuffix(BLUE_REPLICA_KEY_SUFFIX) for key in observed.busy}
+        busy = {key.removesuffix(BLUE_GREEN_OLD_KEY_SUFFIX) for key in observed.busy}
         self._starting = {k: v for k, v in self._starting.items() if k in busy}
         running = sorted(
             (each.name for each in observed.containers if each.is_running), reverse=True
@@ -299,7 +299,11 @@ class NetworkManager:
         newer = {each.slot: each for each in agent.replicas()}
         # After the traffic switch, the old (blue) replica is kept only for rollback.
         retained = agent.rollouts.bake.state.elders
-        old = {e.slot: e for e in agent.blue_replicas() if not retained[e.slot].is_expiring}
+        old = {
+            e.slot: e
+            for e in agent.blue_replicas()
+            if not retained[e.slot].is_removal_timer_running
+        }
         healthy = select_backends(observed.containers, observed.statuses, newer, old)
         self._draining &= set(running)
         return NetworkState(
@@ -325,7 +329,7 @@ class NetworkManager:
             if each.address and services.get(each.name)
         }
         lan = lan_dns_args(state.lan_records) if state.lan_records else ()
-        ports = self._resolver.serve({*configs.values(), *([lan] if lan else [])})
+        ports = self._resolver.sync_processes({*configs.values(), *([lan] if lan else [])})
         dns_ports = {name: ports[args] for name, args in configs.items() if args in ports}
         return replace(state, dns_ports=dns_ports, lan_dns_port=ports.get(lan, 0))
 
@@ -366,7 +370,9 @@ class NetworkManager:
             hosts = etc_files.render_hosts(
                 device, own, gateway, services[endpoint.name], extra_hosts
             )
-            self._veths.write_files(endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf})
+            self._veths.write_container_etc_files(
+                endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf}
+            )
 
 
 async def _wait_for_ports(endpoint: ContainerEndpoint) -> None:
@@ -387,7 +393,7 @@ async def _wait_for_ports(endpoint: ContainerEndpoint) -> None:
 def _port_in_use(endpoint: ContainerEndpoint) -> str:
     """Return one of the container's host ports that is in use, or ""."""
     for port in facts.ports_in_use(PROC_NET, ()):
-        if any(ports.conflicts(port, own) for own in endpoint.ports):
+        if any(ports.ports_conflict(port, own) for own in endpoint.ports):
             return ports.format_port(port)
     return ""
 

@@ -14,7 +14,7 @@ from edge.services.policy import Service, ServiceRecord
 from node.containers.network import veth
 from node.containers.network.veth import ContainerEndpoint
 from node.network import peers
-from node.network.peers import LanRecords, RemoteReplica
+from node.network.peers import LanDnsRecords, RemoteReplica
 
 TABLE_NAME = "inet tutti"
 LOOPBACK = "127.0.0.1"
@@ -28,7 +28,7 @@ Connections to a service rotate through the buckets, which its replicas share.
 TEST_CONNECTION_MARK, TEST_CONNECTION_OCTET = 0x5476_0000, 255
 """Packet mark of the daemon's test connections for a container, and the last octet of
 the source address that peers see for them."""
-FUNCTION_PACKET_MARK = 0x5477_0000
+SERVERLESS_PACKET_MARK = 0x5477_0000
 """Packet mark that allows a packet to reach a serverless function."""
 WILDCARD_ADDRESSES = frozenset({"", "::"})
 ANY_IPV4 = "0.0.0.0"  # noqa: S104 - compared, not bound
@@ -49,7 +49,7 @@ AllowedServices = Mapping[tuple[str, str], Collection[ServiceRecord]]
 """Deployment and workload name → the services that the workload may call."""
 
 
-class FunctionPort(Struct, frozen=True, kw_only=True):
+class ServerlessFunctionPort(Struct, frozen=True, kw_only=True):
     """The port on which the daemon accepts requests for a serverless function."""
 
     slot: str
@@ -71,7 +71,7 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """The services that each local workload may call."""
     served: Mapping[tuple[str, str], Collection[Serve]] = field(default_factory=dict)
     """The ports that each local workload serves to permitted callers at this site."""
-    function_ports: Collection[FunctionPort] = ()
+    function_ports: Collection[ServerlessFunctionPort] = ()
     """The daemon's listening ports for the local serverless functions."""
     http_ports: Mapping[tuple[str, str], int] = field(default_factory=dict)
     """For each serverless function, the port that leads to the daemon, not a container."""
@@ -89,7 +89,7 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """Addresses of the devices at other sites that this device has a tunnel to."""
     allowed_inbound: Collection[tuple[str, Service]] = ()
     """Pairs of a remote gateway's address and a local service that it may call."""
-    lan_records: LanRecords = field(default_factory=dict)
+    lan_records: LanDnsRecords = field(default_factory=dict)
     """DNS records for the LAN."""
     lan_dns_port: int = 0
     """Port of the DNS server for the LAN, or 0 for none."""
@@ -182,7 +182,7 @@ def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iter
         for served in name.service.serves:
             yield "may_call", f"{address} . {_destination(name.address, served)}", ""
     if state.number:
-        overlay_address = f"{peers.subnet_prefix(state.number)}{veth.host_octet(address)}"
+        overlay_address = f"{peers.subnet_prefix(state.number)}{veth.last_ipv4_octet(address)}"
         yield "inbound", overlay_address, address
         yield "outbound", address, overlay_address
         yield from _inbound_entries(endpoint, state)
@@ -243,7 +243,7 @@ def device_overlay_address(state: NetworkState) -> str:
     return f"{peers.subnet_prefix(state.number)}1" if state.number else LOOPBACK
 
 
-def diff_script(desired: NftTable, current: NftTable) -> str:
+def render_nft_update_script(desired: NftTable, current: NftTable) -> str:
     """Return the nft commands that turn ``current`` into ``desired``, or ""."""
     deletions = _diff_commands("delete", current, desired, has_values=False)
     return "".join([*deletions, *_diff_commands("add", desired, current, has_values=True)])
@@ -256,7 +256,7 @@ def backend_addresses(table: NftTable) -> frozenset[str]:
     return frozenset(value.partition(" ")[0] for value in values)
 
 
-def protected_addresses(table: NftTable) -> tuple[str, ...]:
+def firewalled_addresses(table: NftTable) -> tuple[str, ...]:
     """Return the addresses that the table protects from direct connections.
 
     These are the containers' own addresses and this device's overlay address.

@@ -101,7 +101,7 @@ class OverlayNetwork:
         taken: Collection[Port] = ()
         if state.site_ports:
             taken = await asyncio.to_thread(facts.ports_in_use, PROC_NET, ())
-        names = peers.lan_records(ledger, view)
+        names = peers.lan_dns_records(ledger, view)
         return replace(
             state,
             number=number,
@@ -167,9 +167,9 @@ class OverlayNetwork:
             if (each.deployment, each.workload) in local
         }
         self._shared = peers.site_wide_ports(self._agent.ledger, self._agent.ledger.me)
-        self._http = peers.function_ports(deployments)
+        self._http = peers.serverless_function_ports(deployments)
         inbound = peers.inbound_ports(served, self._shared, local)
-        self._served = peers.without_function_ports(inbound, self._http)
+        self._served = peers.without_serverless_ports(inbound, self._http)
         self._callable_functions = frozenset(
             each
             for each in local & self._http.keys()
@@ -220,11 +220,11 @@ def _announcements(state: NetworkState, before: Mapping[str, bytes]) -> dict[str
     bodies = {}
     for key, copies in running.items():
         first = next((e.address for e in copies if e.name in state.healthy), "")
-        announced = peers.strip_function_port(before.get(key, b""))
+        announced = peers.strip_serverless_port(before.get(key, b""))
         draining = {
             endpoint.address
             for endpoint in copies
-            if endpoint.address != first and veth.host_octet(endpoint.address) in announced
+            if endpoint.address != first and veth.last_ipv4_octet(endpoint.address) in announced
         }
         if first or draining:
             bodies[key] = peers.encode_endpoints(
@@ -232,7 +232,7 @@ def _announcements(state: NetworkState, before: Mapping[str, bytes]) -> dict[str
             )
     for listener in state.function_ports:
         key = f"{peers.ENDPOINT_GOSSIP_PREFIX}{listener.slot}"
-        bodies[key] = peers.encode_function_port(listener.port) + bodies.get(key, b"")
+        bodies[key] = peers.encode_serverless_port(listener.port) + bodies.get(key, b"")
     return bodies
 
 
@@ -241,6 +241,6 @@ def _free_ports(
 ) -> Mapping[tuple[str, str], Collection[Port]]:
     """Return the requested ports that no program on this device listens on."""
     return {
-        key: [port for port in group if not any(ports.conflicts(port, e) for e in taken)]
+        key: [port for port in group if not any(ports.ports_conflict(port, e) for e in taken)]
         for key, group in requested.items()
     }

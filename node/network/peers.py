@@ -13,7 +13,7 @@ from msgspec import Struct
 from edge.documents import Deployment, Plan, SiteSettings
 from edge.model import Port, Serve
 from edge.names import SLOT
-from edge.placement.ports import function_port
+from edge.placement.ports import http_trigger_service_port
 from edge.services.policy import SERVICE_DOMAIN
 from edge.trust import Ledger, authority
 from netmesh.view import MeshView
@@ -26,11 +26,11 @@ The replica ID without a prefix is the key of a device's claim to run that repli
 """
 WorkloadKey = tuple[str, str]
 """Deployment name and workload name."""
-LanRecords = Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]]
+LanDnsRecords = Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]]
 """DNS name → addresses, and SRV labels of its ports such as ``_80._tcp``."""
 MAX_ENDPOINTS_PER_REPLICA = 8
 """Containers announced per replica. There are at most two unless a stop is slow."""
-DEVICE_ADDRESS_OCTET = b"\1"
+DEVICE_OVERLAY_IP_OCTET = b"\1"
 """Last address octet of the device itself. No container has it."""
 ONLINE_MEMBER_STATES = frozenset({"alive", "suspect"})
 
@@ -69,17 +69,19 @@ def encode_endpoints(address: str, draining: Iterable[str] = ()) -> bytes:
     ``address`` accepts new connections ("" for none); ``draining`` only finish old
     ones.
     """
-    return bytes([veth.host_octet(address), *sorted(map(veth.host_octet, draining))])
+    return bytes([veth.last_ipv4_octet(address), *sorted(map(veth.last_ipv4_octet, draining))])
 
 
-def encode_function_port(port: int) -> bytes:
+def encode_serverless_port(port: int) -> bytes:
     """Encode a serverless function's listening port as the prefix of a gossip entry."""
-    return DEVICE_ADDRESS_OCTET + port.to_bytes(2)
+    return DEVICE_OVERLAY_IP_OCTET + port.to_bytes(2)
 
 
-def strip_function_port(body: bytes) -> bytes:
+def strip_serverless_port(body: bytes) -> bytes:
     """Return a gossip entry's container addresses, without the function port prefix."""
-    return body[len(encode_function_port(0)) :] if body.startswith(DEVICE_ADDRESS_OCTET) else body
+    return (
+        body[len(encode_serverless_port(0)) :] if body.startswith(DEVICE_OVERLAY_IP_OCTET) else body
+    )
 
 
 def device_subnet_numbers(plan: Plan | None) -> dict[str, int]:
@@ -150,8 +152,8 @@ def _is_online(view: MeshView, device: str) -> bool:
 
 def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteReplica | None:
     parts = SLOT.fullmatch(slot)
-    port = int.from_bytes(body[1:3]) if body.startswith(DEVICE_ADDRESS_OCTET) else 0
-    body = strip_function_port(body)
+    port = int.from_bytes(body[1:3]) if body.startswith(DEVICE_OVERLAY_IP_OCTET) else 0
+    body = strip_serverless_port(body)
     octets = [each for each in body if each]
     is_valid = (octets or port) and len(body) <= MAX_ENDPOINTS_PER_REPLICA and all(body[1:])
     if parts is None or not is_valid:
@@ -185,7 +187,7 @@ def site_wide_ports(ledger: Ledger, device: str) -> dict[WorkloadKey, tuple[Port
         for deployment in ordered
         for workload in sorted(deployment.workloads, key=lambda each: each.name)
         if workload.publish == "site"
-        and authority.signers_cover(
+        and authority.signers_still_authorised(
             ledger,
             deployment.scope,
             ledger.signed.get(deployment.stream, ()),
@@ -194,7 +196,7 @@ def site_wide_ports(ledger: Ledger, device: str) -> dict[WorkloadKey, tuple[Port
     }
 
 
-def lan_records(ledger: Ledger, view: MeshView) -> LanRecords:
+def lan_dns_records(ledger: Ledger, view: MeshView) -> LanDnsRecords:
     """Return the DNS records for the LAN, if an operator has enabled them.
 
     They cover the site-wide ports, so each name resolves to every online device that
@@ -234,17 +236,17 @@ def inbound_ports(
     }
 
 
-def function_ports(deployments: Mapping[str, Deployment]) -> dict[WorkloadKey, int]:
+def serverless_function_ports(deployments: Mapping[str, Deployment]) -> dict[WorkloadKey, int]:
     """Return the HTTP port of each serverless function that has a service name."""
     return {
-        (name, each.name): function_port(each)
+        (name, each.name): http_trigger_service_port(each)
         for name, deployment in deployments.items()
         for each in deployment.workloads
-        if function_port(each)
+        if http_trigger_service_port(each)
     }
 
 
-def without_function_ports(
+def without_serverless_ports(
     served: Mapping[WorkloadKey, Collection[Serve]], http: Mapping[WorkloadKey, int]
 ) -> dict[WorkloadKey, tuple[Serve, ...]]:
     """Return the served ports without those of serverless functions.

@@ -22,7 +22,7 @@ def egress_policy(agent: Agent, replica: Replica) -> EgressPolicy:
     return EgressPolicy(
         has_host_access=revision is not None and _has_host_access(agent, revision),
         is_host_network=replica.workload.network == "host",
-        services=egress.callable_services(
+        services=egress.allowed_service_endpoints(
             agent.ledger.deployments, replica.deployment, replica.workload.name
         ),
         published=published,
@@ -34,13 +34,13 @@ def is_image_unprivileged(agent: Agent, image: str) -> bool:
     return not any(_has_host_access(agent, each) for each in _revisions_using(agent, image))
 
 
-def registry_access(agent: Agent, image: str) -> RegistryAccess | None:
+def registry_login_for_image(agent: Agent, image: str) -> RegistryAccess | None:
     """Return the registry login that the deployments using an image may pull it with.
 
     The login depends on the permission scopes of those deployments.
     """
     scopes = {each.scope for each in _revisions_using(agent, image)}
-    return agent.device.registry_access(image, scopes)
+    return agent.device.registry_credentials(image, scopes)
 
 
 def _revisions_using(agent: Agent, image: str) -> list[Deployment]:
@@ -59,10 +59,10 @@ def _active_revision(agent: Agent, replica: Replica) -> int:
     A health check or subscription keeps running across a rollout if the new revision does not
     change it, so it can outlive the revision that started it.
     """
-    destinations = egress.destinations(replica.workload)
+    destinations = egress.workload_destinations(replica.workload)
     for current in agent.replicas():
         if current.slot == replica.slot:
-            is_same = egress.destinations(current.workload) == destinations
+            is_same = egress.workload_destinations(current.workload) == destinations
             return current.version if is_same else replica.version
     return replica.version
 
@@ -72,5 +72,7 @@ def _has_host_access(agent: Agent, revision: Deployment) -> bool:
     if revision is ledger.deployments.get(revision.name):
         signers = ledger.signed.get(revision.stream, signers)
     elif revision.scope:  # the ledger has the signers of the newest revision only
-        signers = agent.device.store.signers(revision.name, revision.version)
-    return authority.signers_cover(ledger, revision.scope, signers, host_access.has_host_access)
+        signers = agent.device.store.deployment_signing_keys(revision.name, revision.version)
+    return authority.signers_still_authorised(
+        ledger, revision.scope, signers, host_access.has_host_access
+    )

@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from edge.names import Slot
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.probes import Prober
 from node.containers.processes import ExitWatcher
@@ -34,7 +34,7 @@ class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
     settings: Settings
     agent: Agent
     runtime: PodmanRuntime
-    host: HostConfig
+    host: ContainerHostSettings
     image_folder: Callable[[], Path]
     """Returns the folder in which Podman keeps images."""
     clock: Callable[[], float]
@@ -55,12 +55,12 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
     """Build the reconciler without starting it."""
     agent, runtime, settings = deps.agent, deps.runtime, deps.settings
     vault = Vault(settings.run / "secrets")
-    if warning := vault.open():
+    if warning := vault.ensure_tmpfs():
         agent.emit_event("weak", "vault", warning)
     puller = ImagePuller(
         runtime=runtime,
-        proxy=RegistryProxyProcess(deps.wakeup.request_plan),
-        access=lambda image: permissions.registry_access(agent, image),
+        proxy=RegistryProxyProcess(deps.wakeup.request_replan),
+        access=lambda image: permissions.registry_login_for_image(agent, image),
         is_confined=lambda image: permissions.is_image_unprivileged(agent, image),
         free_space=lambda: deps.free_space,
         folder=settings.state,
@@ -70,7 +70,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         agent=agent,
         runtime=runtime,
         vault=vault,
-        exit_watcher=ExitWatcher(deps.wakeup.request_observation),
+        exit_watcher=ExitWatcher(deps.wakeup.request_container_refresh),
         health_checks=HealthChecker(
             prober=Prober(runtime), agent=agent, wakeup=deps.wakeup, clock=deps.clock
         ),
@@ -88,7 +88,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
             runtime=runtime,
             free=lambda: deps.free_space.disk_free,
             clock=deps.clock,
-            on_excess=deps.wakeup.request_plan,
+            on_excess=deps.wakeup.request_replan,
         ),
         runs=_job_scheduler(deps),
         host=deps.host,
@@ -124,7 +124,7 @@ def _job_scheduler(deps: ReconcilerDependencies) -> JobScheduler:
         floor=lambda: agent.ledger.floor,
         clock=deps.clock,
         emit_event=agent.emit_event,
-        wake_reconciler=deps.wakeup.request_plan,
+        wake_reconciler=deps.wakeup.request_replan,
         record_note=deps.record_job_note,
     )
     runs.prune(agent.active_deployments())

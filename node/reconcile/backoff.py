@@ -28,14 +28,14 @@ BACKOFF_RESET_AFTER = 60.0
 """Seconds of running after which earlier failures are forgotten."""
 PODMAN_RESTART_GRACE = 1.0
 """Seconds to wait for Podman's own restart, which was measured at 0.13–0.35 s."""
-PROCESS_LOST_TIMEOUT = 2.0
+STALE_RUNNING_STATE_TIMEOUT = 2.0
 """Seconds that Podman may report a dead process as running.
 
 conmon notices an exit in milliseconds, so after this it must be dead too.
 """
 RECREATE_AFTER_FAILURES = 3
 """Failed starts after which a container is recreated; power cuts can corrupt one."""
-MAX_DOUBLINGS = 16  # 2**16 s is far past the longest pause; keeps the power small
+MAX_BACKOFF_DOUBLINGS = 16  # 2**16 s is far past the longest pause; keeps the power small
 
 
 class RestartRecord(Struct, frozen=True, kw_only=True):
@@ -80,20 +80,20 @@ class RestartRecord(Struct, frozen=True, kw_only=True):
         return max(self.failures, self.failed_actions, self.restarts - self.restarts_before_reset)
 
 
-def delay(failures: int) -> float:
+def backoff_delay(failures: int) -> float:
     """Return the backoff in seconds after this many consecutive failures."""
     if failures <= 1:
         return 0.0
-    doublings = min(failures - 2, MAX_DOUBLINGS)
+    doublings = min(failures - 2, MAX_BACKOFF_DOUBLINGS)
     return min(MAX_BACKOFF, INITIAL_BACKOFF * 2.0**doublings)
 
 
 def retry_at(record: RestartRecord) -> float:
     """Return the earliest time at which a failed replica may be started again."""
-    return record.failed_at + max(delay(record.failures), record.retry_after)
+    return record.failed_at + max(backoff_delay(record.failures), record.retry_after)
 
 
-def observe(
+def update_restart_record(
     record: RestartRecord, container: Container | None, now: float, *, unhealthy: str = ""
 ) -> RestartRecord:
     """Return the restart history, updated with the current state of the replica's container.
@@ -133,7 +133,7 @@ def min_uptime_reached_at(record: RestartRecord) -> float:
 
 def exit_reason(container: Container) -> str:
     """Return why a container last exited, as a message for users."""
-    if container.is_lost:
+    if container.is_running_without_process:
         return "the container's process has exited, but Podman still lists it as running"
     return container.exit_reason or f"ended with exit code {container.exit_code}"
 
@@ -180,7 +180,10 @@ def _observe_exited(record: RestartRecord, container: Container, now: float) -> 
     gone_at = now if record.gone_at is None else record.gone_at
     record = replace(record, gone_at=gone_at)
     if now < gone_at + _grace_period(container):
-        is_known = bool(record.process_key or record.is_started) and not container.is_lost
+        is_known = (
+            bool(record.process_key or record.is_started)
+            and not container.is_running_without_process
+        )
         return replace(record, problem=exit_reason(container)) if is_known else record
     if record.is_started:
         restarts = record.restarts + (1 if record.process_key else 0)
@@ -193,8 +196,8 @@ def _observe_exited(record: RestartRecord, container: Container, now: float) -> 
 
 
 def _grace_period(container: Container) -> float:
-    if container.is_lost:
-        return PROCESS_LOST_TIMEOUT
+    if container.is_running_without_process:
+        return STALE_RUNNING_STATE_TIMEOUT
     return PODMAN_RESTART_GRACE if container.restart_pending else 0.0
 
 

@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 from edge.model import Health
 from node.containers import container_spec
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.probes import Prober
 from node.containers.replica import Container, HealthVerdict, Replica
 from node.desired.agent import Agent
@@ -31,7 +31,7 @@ class HealthChecker(Struct, kw_only=True):
     _checks: dict[str, Health] = field(default_factory=dict)
     """Each process's health check; a revision may change it without a restart."""
 
-    def verdicts(self) -> dict[str, HealthVerdict]:
+    def health_by_container(self) -> dict[str, HealthVerdict]:
         """Return starting, healthy or unhealthy for each checked container process."""
         return {key: state.verdict for key, state in self.states.items()}
 
@@ -43,12 +43,12 @@ class HealthChecker(Struct, kw_only=True):
             if state.verdict == "unhealthy" and key in self._checks
         }
 
-    def sync_tasks(
+    def sync_probe_tasks(
         self,
         group: asyncio.TaskGroup,
         replicas: Iterable[Replica],
         containers: Iterable[Container],
-        host: HostConfig,
+        host: ContainerHostSettings,
     ) -> None:
         """Keep one task for each running container that has a health check."""
         running = [each for each in containers if each.is_running]
@@ -84,4 +84,4 @@ class HealthChecker(Struct, kw_only=True):
                 self.states[container.process_key] = state
                 if problem:
                     self.agent.emit_event("unhealthy", container.slot, problem)
-                self.wakeup.request_plan()
+                self.wakeup.request_replan()

@@ -27,15 +27,15 @@ class InFlightActions(Struct):
         self._unseen.add(slot)
         self.busy.discard(slot)
 
-    def begin_observation(self) -> AbstractSet[str]:
+    def begin_container_listing(self) -> AbstractSet[str]:
         """Return the replicas whose finished actions will show in a Podman listing begun now."""
         return frozenset(self._unseen)
 
-    def end_observation(self, observed: AbstractSet[str]) -> None:
+    def end_container_listing(self, observed: AbstractSet[str]) -> None:
         """Record that a Podman listing has picked up the finished actions of these replicas."""
         self._unseen -= observed
 
     @property
-    def uncertain(self) -> frozenset[str]:
+    def replicas_in_unknown_state(self) -> frozenset[str]:
         """Return the replicas whose actual state is not known for certain."""
         return frozenset(self.busy | self._unseen)

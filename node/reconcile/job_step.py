@@ -28,7 +28,7 @@ def plan_job(inputs: ReplicaPlanningInput, job: JobState) -> ReplicaStep:
     )
     if job.has_started:
         return replace(step, actions=_stop_actions(inputs, job))
-    waiting = None if job.state == "done" else next_step.prerequisite_step(inputs)
+    waiting = None if job.state == "done" else next_step.wait_for_image_or_secrets(inputs)
     if waiting is not None:
         return waiting
     return step if job.attempt is None else _start(inputs, step)
@@ -37,13 +37,13 @@ def plan_job(inputs: ReplicaPlanningInput, job: JobState) -> ReplicaStep:
 def _start(inputs: ReplicaPlanningInput, step: ReplicaStep) -> ReplicaStep:
     """Return the actions that start a job's due run, or wait for a backoff or a host port."""
     if inputs.now < backoff.retry_at(inputs.record):
-        return next_step.backoff_step(inputs)
-    blocked = next_step.port_conflict_step(inputs)
+        return next_step.wait_for_restart_backoff(inputs)
+    blocked = next_step.wait_for_free_host_port(inputs)
     starting = replace(step, state="starting", actions=next_step.start_actions(inputs))
     return blocked or starting
 
 
-def health_sample(status: ReplicaStatus) -> HealthSample:
+def job_health_sample(status: ReplicaStatus) -> HealthSample:
     """Summarise a job's health, for deciding whether its new revision is rolled back.
 
     A running job does not start the rollout's deadline, because its own timeout may be longer.

@@ -24,7 +24,7 @@ from edge.names import Slot
 from edge.placement import platforms
 from node.containers import container_spec, processes
 from node.containers.actions import Action, ProvideSecrets, Pull, Start, Stop
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.processes import ExitWatcher
 from node.containers.replica import Replica, RuntimeSnapshot
 from node.containers.runtime import Runtime
@@ -37,7 +37,7 @@ from node.device.disk_space import FreeSpace
 from node.images import repair, retention
 from node.images.garbage_collection import GC_KEY_PREFIX, ImageCollector
 from node.images.puller import ImagePuller
-from node.images.repair import FAILURES_BEFORE_CHECK, ImageRepairer
+from node.images.repair import FAILURES_BEFORE_IMAGE_CHECK, ImageRepairer
 from node.images.retention import ImageRemoval
 from node.reconcile import health, job_step, outcome, perform, planner, start_order, storage_limits
 from node.reconcile.health_checks import HealthChecker
@@ -55,9 +55,9 @@ PreStopHook = Callable[[str], Awaitable[None]]
 DiagnoseReplica = Callable[[Replica], Awaitable[object]]
 PODMAN_RETRY_INTERVAL = 2.0
 """Seconds between retries while Podman is unreachable."""
-FAILURE_LOG_TIMEOUT = 3.0
+FAILURE_LOG_READ_TIMEOUT = 3.0
 """Seconds to wait for a failed revision's log before rolling back without it."""
-MAINTENANCE_POLL_INTERVAL = 30.0
+UPDATE_WINDOW_POLL_INTERVAL = 30.0
 """Seconds between checks whether a maintenance window has opened."""
 
 
@@ -74,7 +74,7 @@ class Reconciler(Struct, kw_only=True):
     image_repair: ImageRepairer
     storage: StorageLimiter
     runs: JobScheduler
-    host: HostConfig
+    host: ContainerHostSettings
     free_space: Callable[[], FreeSpace]
     clock: Clock
     resync_every: float
@@ -104,7 +104,7 @@ class Reconciler(Struct, kw_only=True):
         return self._is_reconciling or bool(self._flight.busy)
 
     @property
-    def own_ports(self) -> tuple[Port, ...]:
+    def published_host_ports(self) -> tuple[Port, ...]:
         """Return the host ports of Tutti's containers, on which Podman listens."""
         containers = self._snapshot.containers
         bound = [each.ports for each in containers if not each.has_never_run]
@@ -126,8 +126,8 @@ class Reconciler(Struct, kw_only=True):
     async def _reconcile(self, group: asyncio.TaskGroup) -> float:
         """Run one reconcile pass; return the latest time for the next one."""
         self.agent.apply_due_updates()
-        self.agent.rollouts.expire_blues(self.clock())
-        newer, standbys = self.agent.replicas(), self.agent.standbys()
+        self.agent.rollouts.remove_expired_old_replicas(self.clock())
+        newer, standbys = self.agent.replicas(), self.agent.standby_replicas()
         older = self.agent.blue_replicas()
         try:
             await self._observe((*older, *newer, *standbys))
@@ -136,19 +136,25 @@ class Reconciler(Struct, kw_only=True):
             self.observation_failed.set()
             return self.clock() + PODMAN_RETRY_INTERVAL
         now, containers = self.clock(), self._snapshot.containers
-        newer = self.runs.advance(newer, containers, self._flight.uncertain, self._history)
+        newer = self.runs.advance(
+            newer, containers, self._flight.replicas_in_unknown_state, self._history
+        )
         self.runs.prune(self.agent.active_deployments())
         newer = start_order.wait_for_dependencies(self._in_hours(newer), self.statuses)
         newer = start_order.wait_for_removed_workloads(newer, containers)
         # If blue and green share a container, green's health check wins.
         replicas = (*older, *newer)
-        self.storage.watch(storage_limits.container_limits(replicas, containers, self.host))
+        self.storage.set_container_limits(
+            storage_limits.container_limits(replicas, containers, self.host)
+        )
         # Each container is probed with its own revision's health check.
-        self.health_checks.sync_tasks(group, replicas, containers, self.host)
-        retryable = {f"{planner.PULL_KEY_PREFIX}{each}" for each in self.puller.take_retryable()}
+        self.health_checks.sync_probe_tasks(group, replicas, containers, self.host)
+        retryable = {
+            f"{planner.PULL_ACTION_KEY_PREFIX}{each}" for each in self.puller.pop_retryable_images()
+        }
         self._history = {k: v for k, v in self._history.items() if k not in retryable}
         observed = self._planner_input(standbys)
-        plan = planner.plan(replicas, observed, self._history, self.host, now)
+        plan = planner.plan_container_actions(replicas, observed, self._history, self.host, now)
         self._history = plan.history
         failing = self._evaluate_bake(group, plan, newer, now)
         self._detect_crash_loops(group, plan, newer)
@@ -169,16 +175,18 @@ class Reconciler(Struct, kw_only=True):
             return replicas
         running = {e.slot for e in self._snapshot.containers if e.is_running}
         now = self.runs.now()
-        if (next_at := active_hours.next_change_at(replicas, now.wall)) is not None:
+        if (next_at := active_hours.next_start_or_stop_time(replicas, now.wall)) is not None:
             self._hours_at = now.since_boot + next_at - now.wall
-        return active_hours.mark_paused(replicas, now.wall, running, has_clock=now.has_clock)
+        return active_hours.pause_outside_active_hours(
+            replicas, now.wall, running, has_clock=now.has_clock
+        )
 
     def _publish_observed(self) -> None:
         """Publish the observed state, and wake the loops that depend on it."""
         self.agent.observed = ObservedState(
             containers=self._snapshot.containers,
             images=self._snapshot.images,
-            busy=self._flight.uncertain,
+            busy=self._flight.replicas_in_unknown_state,
             statuses=self.statuses,
         )
         self.wakeup.site.set()
@@ -191,13 +199,13 @@ class Reconciler(Struct, kw_only=True):
         yield self._hours_at
         if plan.wake_at is not None:
             yield plan.wake_at
-        verdict_at = self.agent.rollouts.bake.wake_at()
+        verdict_at = self.agent.rollouts.bake.next_evaluation_time()
         if verdict_at is not None and verdict_at > now:  # else its log is being read
             yield verdict_at
-        if (expires_at := self.agent.rollouts.next_blue_expiry()) is not None:
+        if (expires_at := self.agent.rollouts.next_old_replica_expiry()) is not None:
             yield expires_at
         if self.agent.deferred:
-            yield now + MAINTENANCE_POLL_INTERVAL
+            yield now + UPDATE_WINDOW_POLL_INTERVAL
 
     def _collect_image(
         self,
@@ -208,7 +216,7 @@ class Reconciler(Struct, kw_only=True):
     ) -> float:
         """Garbage-collect one unused image if idle; return when to check again."""
         used, space = self._snapshot.used, observed.free_space or self.free_space()
-        candidate = self.image_collector.next_removal(replicas, used, space, now)
+        candidate = self.image_collector.next_image_to_remove(replicas, used, space, now)
         if candidate.image and not self._flight.busy:  # otherwise a finishing chain wakes the loop
             self._flight.begin(f"{GC_KEY_PREFIX}{candidate.image}")
             group.create_task(self._remove(candidate))
@@ -221,7 +229,7 @@ class Reconciler(Struct, kw_only=True):
             self.agent.emit_event("failed", f"{GC_KEY_PREFIX}{candidate.image}", str(error))
         finally:
             self._flight.end(f"{GC_KEY_PREFIX}{candidate.image}")
-            self.wakeup.request_observation()
+            self.wakeup.request_container_refresh()
 
     def _evaluate_bake(
         self, group: asyncio.TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica], now: float
@@ -232,9 +240,9 @@ class Reconciler(Struct, kw_only=True):
             return frozenset()
         baking = [item for item in plan.statuses if item.slot in watched]
         samples = [self._health_sample(item, plan) for item in baking]
-        results = self.agent.evaluate_bake(samples, now)
+        results = self.agent.evaluate_rollout_health(samples, now)
         if results.passed:
-            self.wakeup.request_plan()
+            self.wakeup.request_replan()
         for replica in replicas:
             if replica.slot in results.failing:
                 reason = results.failing[replica.slot]
@@ -271,12 +279,12 @@ class Reconciler(Struct, kw_only=True):
     async def _report_crash_loop(self, replica: Replica, reason: str) -> None:
         log = await self._last_lines(replica)
         self.agent.rollouts.record_crash_loop(replica.slot, replica.version, reason, log)
-        self.wakeup.request_plan()  # its image may need a corruption check too
+        self.wakeup.request_replan()  # its image may need a corruption check too
         self.report_due.set()
 
     def _health_sample(self, status: ReplicaStatus, plan: ReconcilePlan) -> HealthSample:
         if status.slot in self.runs.states:
-            return job_step.health_sample(status)
+            return job_step.job_health_sample(status)
         record = plan.history[status.slot]
         probe = self.health_checks.states.get(record.process_key)
         sample = health.health_sample(status, record, probe)
@@ -289,10 +297,12 @@ class Reconciler(Struct, kw_only=True):
         If its image turns out to be corrupt on disk, the revision is not marked failed.
         """
         log = await self._last_lines(replica)
-        if repair.suggests_corruption(f"{reason}\n{log}") and await self._repair_images(replica):
+        if repair.log_suggests_corrupt_image(f"{reason}\n{log}") and await self._repair_images(
+            replica
+        ):
             return
         self.agent.fail_revision(replica.slot, reason, log, replica.version)
-        self.wakeup.request_observation()
+        self.wakeup.request_container_refresh()
         self.report_due.set()
 
     def _check_failing_images(
@@ -302,7 +312,9 @@ class Reconciler(Struct, kw_only=True):
         for replica in replicas:
             images = container_spec.image_ids(replica, self.host.architecture)
             failures = plan.history[replica.key].failures if replica.key in plan.history else 0
-            if any(self.image_repair.is_due(image, failures, now) for image in images):
+            if any(
+                self.image_repair.is_integrity_check_due(image, failures, now) for image in images
+            ):
                 self._diagnose(group, replica, self._repair_images)
 
     async def _repair_images(self, replica: Replica) -> bool:
@@ -310,10 +322,12 @@ class Reconciler(Struct, kw_only=True):
         wanted = platforms.images_to_pull(replica.workload, self.host.architecture)
         for image_id, (image, platform) in wanted.items():
             pull = Pull(image=image, platform=platform, reason="damaged")
-            is_due = self.image_repair.is_due(image_id, FAILURES_BEFORE_CHECK, self.clock())
+            is_due = self.image_repair.is_integrity_check_due(
+                image_id, FAILURES_BEFORE_IMAGE_CHECK, self.clock()
+            )
             if is_due and await self.image_repair.repair(pull, self.clock()):
                 self._history = {}
-                self.wakeup.request_observation()
+                self.wakeup.request_container_refresh()
                 return True
         return False
 
@@ -322,48 +336,50 @@ class Reconciler(Struct, kw_only=True):
         for each in self._snapshot.containers:
             if each.slot == replica.slot and each.spec == spec:
                 with suppress(EdgeError, TimeoutError):  # report the failure without a log
-                    async with asyncio.timeout(FAILURE_LOG_TIMEOUT):
+                    async with asyncio.timeout(FAILURE_LOG_READ_TIMEOUT):
                         log = await self.runtime.log(each.id, lines=failures.MAX_LOG_LINES)
-                        return failures.last_lines(log)
+                        return failures.sanitized_log_tail(log)
         return ""
 
     async def _observe(self, replicas: Iterable[Replica]) -> None:
         if not self.wakeup.needs_observation:
             return
         self.wakeup.needs_observation = False  # later events request a new observation
-        finished = self._flight.begin_observation()
+        finished = self._flight.begin_container_listing()
         images = retention.replica_image_ids(replicas, self.host.architecture)
         try:
-            snapshot = await self.runtime.observe(images)
+            snapshot = await self.runtime.list_containers_and_images(images)
         except EdgeError:
             self.wakeup.needs_observation = True
             raise
-        frozen, agent = self.agent.frozen_slots(), self.agent
-        lost = agent.rollouts.lost_blues(agent.assigned, agent.revisions)
+        frozen, agent = self.agent.replicas_missing_revision(), self.agent
+        lost = agent.rollouts.old_replicas_missing_revision(agent.assigned, agent.revisions)
         managed = (
             each
             for each in snapshot.containers
             if each.slot not in frozen and (each.slot, each.version) not in lost
         )
         self._snapshot = replace(snapshot, containers=tuple(managed))
-        self._flight.end_observation(finished)
-        self.exit_watcher.watch_only({each.pid for each in snapshot.containers if each.is_running})
+        self._flight.end_container_listing(finished)
+        self.exit_watcher.set_watched_pids(
+            {each.pid for each in snapshot.containers if each.is_running}
+        )
 
     def _planner_input(self, standbys: tuple[Replica, ...]) -> PlannerInput:
         return PlannerInput(
             standbys=standbys,
             snapshot=self._snapshot,
             secret_digests=self.vault.digests(),
-            verdicts=self.health_checks.verdicts(),
+            verdicts=self.health_checks.health_by_container(),
             unhealthy_reasons=self.health_checks.unhealthy_reasons(),
             storage_violations=self.storage.violations,
             # An observation that began before a chain finished may be out of date.
-            busy=self._flight.uncertain,
+            busy=self._flight.replicas_in_unknown_state,
             free_space=self.free_space(),
             sizes=self.puller.needed,
             jobs=self.runs.states,
             pull_progress={
-                f"{planner.PULL_KEY_PREFIX}{k}": v for k, v in self.puller.progress.items()
+                f"{planner.PULL_ACTION_KEY_PREFIX}{k}": v for k, v in self.puller.progress.items()
             },
             # If the clock is not set, the time floor is a safe lower bound.
             clock=max(self.agent.device.clock(), self.agent.ledger.floor),
@@ -372,7 +388,7 @@ class Reconciler(Struct, kw_only=True):
     def _begin(self, group: asyncio.TaskGroup, chain: ActionChain) -> None:
         self._flight.begin(chain.key)
         task = group.create_task(self._perform(chain))
-        if chain.key.startswith(planner.PULL_KEY_PREFIX):
+        if chain.key.startswith(planner.PULL_ACTION_KEY_PREFIX):
             self._pulls[chain.key] = task
             task.add_done_callback(lambda _: self._pulls.pop(chain.key, None))
 
@@ -399,7 +415,7 @@ class Reconciler(Struct, kw_only=True):
             self._history = outcome.record_actions_succeeded(self._history, chain, self.clock())
         finally:
             self._flight.end(chain.key)
-            self.wakeup.request_observation()
+            self.wakeup.request_container_refresh()
 
     def _check_secrets(self, chain: ActionChain) -> None:
         """Raise before the old replica stops if the new one's secrets are unusable."""
@@ -414,8 +430,10 @@ class Reconciler(Struct, kw_only=True):
         if isinstance(action, Stop) and self.before_stop and not action.is_immediate:
             await self.before_stop(action.container)
         if not isinstance(action, Pull):
-            return await perform.perform(action, self.runtime, self.vault, self._open_secrets)
-        if platforms.is_unresolved(action.platform):  # the next plan knows it by its ID
+            return await perform.perform_container_action(
+                action, self.runtime, self.vault, self._open_secrets
+            )
+        if platforms.lacks_image_id(action.platform):  # the next plan knows it by its ID
             image_id = await self.puller.resolve_image_id(action)
             self.agent.record_image_id(action.platform.manifest, image_id)
             return ()
@@ -423,32 +441,34 @@ class Reconciler(Struct, kw_only=True):
         try:
             await self.puller.pull_image(action)
         except (EdgeError, asyncio.CancelledError):
-            await self.image_collector.cancel_pull(action)
+            await self.image_collector.forget_failed_pull(action)
             raise
         return ()
 
     async def _prepare_start(self, start: Start) -> None:
         """Wait until a container is allowed to start, and record the start."""
-        await self.before_start(start.slot, start.container, self.runs.start_note(start.slot))
-        self.agent.rollouts.mark_started(start.slot, start.version)
+        await self.before_start(
+            start.slot, start.container, self.runs.attempt_record_for_quorum(start.slot)
+        )
+        self.agent.rollouts.mark_revision_started(start.slot, start.version)
         self.runs.mark_started(start.slot, start.version)  # must be the last step before the start
 
     async def _kill_orphans(self) -> None:
         """Kill containers that Podman has lost, which may still hold ports."""
         running = processes.find_conmons(f"{container_spec.TUTTI_PREFIX}-")
         try:
-            snapshot = await self.runtime.observe(())
+            snapshot = await self.runtime.list_containers_and_images(())
         except EdgeError:
             return
         known = (each.id for each in snapshot.containers)
-        for orphan in processes.find_orphans(running, known):
+        for orphan in processes.find_orphaned_conmons(running, known):
             self.agent.emit_event(
                 "orphan", orphan.name, "killed an orphaned container that Podman no longer lists"
             )
-            processes.kill_orphan(orphan)
+            processes.kill_orphaned_container(orphan)
 
     def _open_secrets(self, replica: Replica) -> dict[str, bytes]:
-        return self.agent.device.open_secrets(replica.deployment, replica.workload.secrets)
+        return self.agent.device.decrypt_secrets(replica.deployment, replica.workload.secrets)
 
     def _update_statuses(self, plan: ReconcilePlan) -> None:
         before = {status.slot: status.restarts for status in self.statuses}
@@ -460,10 +480,10 @@ class Reconciler(Struct, kw_only=True):
             self.statuses = plan.statuses
             self.report_due.set()
             if any(status.workload.needs for status in self.agent.replicas()):
-                self.wakeup.request_plan()  # a replica that others need may be healthy now
+                self.wakeup.request_replan()  # a replica that others need may be healthy now
 
 
 def _retry_after(chain: ActionChain, error: Exception) -> float:
     """Return the delay in seconds that a registry requested, or 0."""
-    is_pull = chain.key.startswith(planner.PULL_KEY_PREFIX)
+    is_pull = chain.key.startswith(planner.PULL_ACTION_KEY_PREFIX)
     return error.retry_after if is_pull and isinstance(error, TemporaryError) else 0.0

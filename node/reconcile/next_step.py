@@ -30,7 +30,7 @@ from node.containers.actions import (
     WipeSecrets,
 )
 from node.containers.config import config_mounts
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.replica import (
     STARTABLE_STATES,
     TRANSIENT_STATES,
@@ -42,7 +42,7 @@ from node.reconcile import backoff
 from node.reconcile.backoff import RestartRecord
 
 WILDCARD_ADDRESSES = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - the spellings of "all addresses"
-TRANSITION_POLL_INTERVAL = 0.25
+TRANSIENT_STATE_POLL_INTERVAL = 0.25
 """Seconds between observations while Podman is restarting or stopping a container.
 
 A restart takes about 0.15 s, and the new process is not watched until it is observed.
@@ -53,7 +53,7 @@ class ReplicaPlanningInput(Struct, frozen=True, kw_only=True):
     """One replica and its containers, as input for planning its next step."""
 
     replica: Replica
-    host: HostConfig
+    host: ContainerHostSettings
     current: Container | None
     """The container that matches the replica's spec."""
     others: tuple[Container, ...] = ()
@@ -73,7 +73,7 @@ class ReplicaPlanningInput(Struct, frozen=True, kw_only=True):
     now: float
 
     @property
-    def reusable(self) -> Container | None:
+    def reusable_container(self) -> Container | None:
         """Return the replica's current container if usable, or None if it must be recreated."""
         current = None if self.storage_violation else self.current
         if current is None or current.is_running:
@@ -84,10 +84,14 @@ class ReplicaPlanningInput(Struct, frozen=True, kw_only=True):
     @property
     def name(self) -> str:
         """Return the name of the desired container, existing or not."""
-        return self.reusable.name if self.reusable else container_spec.container_name(self.replica)
+        return (
+            self.reusable_container.name
+            if self.reusable_container
+            else container_spec.container_name(self.replica)
+        )
 
     @property
-    def predecessor(self) -> Container | None:
+    def old_serving_container(self) -> Container | None:
         """Return the older container that serves until the new one is healthy."""
         if not self.replica.starts_first:
             return None
@@ -137,15 +141,17 @@ def plan_replica(inputs: ReplicaPlanningInput) -> ReplicaStep:
             gone = teardown_actions(inputs.current, inputs.storage_violation, inputs.secret_digests)
             return ReplicaStep(state="stopping", reason=inputs.storage_violation, actions=gone)
         return _running(inputs, inputs.current)
-    return prerequisite_step(inputs) or port_conflict_step(inputs) or _not_running(inputs)
+    return (
+        wait_for_image_or_secrets(inputs) or wait_for_free_host_port(inputs) or _not_running(inputs)
+    )
 
 
-def prerequisite_step(inputs: ReplicaPlanningInput) -> ReplicaStep | None:
+def wait_for_image_or_secrets(inputs: ReplicaPlanningInput) -> ReplicaStep | None:
     """Return the waiting status of a replica that lacks its image or secrets, or else None."""
     if not inputs.image_id:
         reason = f"cannot run here: the image was not signed for {inputs.host.architecture}"
         return ReplicaStep(state="failed", reason=reason)
-    needs_image = inputs.reusable is None and not inputs.has_image
+    needs_image = inputs.reusable_container is None and not inputs.has_image
     if reason := inputs.replica.waits_for:
         return ReplicaStep(state="waiting", reason=reason, needs_image=needs_image)
     return ReplicaStep(state="pulling", needs_image=True) if needs_image else None
@@ -157,12 +163,12 @@ def _paused(inputs: ReplicaPlanningInput) -> ReplicaStep:
     reason = inputs.replica.pause_reason
     if stops := _stops(containers, reason):
         return ReplicaStep(state="stopping", reason=reason, actions=stops)
-    if inputs.reusable is None and not inputs.has_image:
+    if inputs.reusable_container is None and not inputs.has_image:
         return ReplicaStep(state="pulling", reason=reason, needs_image=True)
     return ReplicaStep(state="ready", reason=reason, is_healthy=True)
 
 
-def describe_blue_replica(blue: Replica, step: ReplicaStep) -> str:
+def describe_old_replica(blue: Replica, step: ReplicaStep) -> str:
     """Describe the old replica of a blue-green rollout, for the status of the new one."""
     state = "" if step.is_healthy else f", which is {step.state}"
     reason = f": {step.reason}" if state and step.reason else ""
@@ -181,11 +187,11 @@ def _running(inputs: ReplicaPlanningInput, current: Container) -> ReplicaStep:
     is_ready = inputs.now >= ready
     is_behind = bool(inputs.record.failed_actions and _reload_actions(inputs))
     is_healthy = _is_healthy(inputs, current) and not is_behind
-    predecessor = None if is_healthy else inputs.predecessor
+    predecessor = None if is_healthy else inputs.old_serving_container
     tidy = _cleanup_actions(inputs, predecessor)
     if inputs.verdict == "unhealthy":
         if not is_ready:
-            return backoff_step(inputs)
+            return wait_for_restart_backoff(inputs)
         restart = (*tidy, *_restart_actions(current, inputs.replica.version))
         reason = inputs.record.problem or "unhealthy"
         return ReplicaStep(state="starting", reason=reason, actions=restart)
@@ -229,10 +235,10 @@ def _cleanup_actions(
 
 def _reload_actions(inputs: ReplicaPlanningInput) -> tuple[Action, ...]:
     """Return the action that updates the container's config files, if they changed."""
-    workload, current = inputs.replica.workload, inputs.reusable
+    workload, current = inputs.replica.workload, inputs.reusable_container
     if current is None or not workload.reload:
         return ()
-    if current.files == config_mounts.digest(workload.files):
+    if current.files == config_mounts.config_files_digest(workload.files):
         return ()
     signal = workload.reload if current.is_running else ""
     fields = {"container": current.id, "name": current.name, "signal": signal}
@@ -263,13 +269,13 @@ def _not_running(inputs: ReplicaPlanningInput) -> ReplicaStep:
             # Podman reports the exit reason a moment later.
             ended = inputs.record.problem or "its process exited"
             reason = f"{ended}; waiting for Podman to restart it"
-            wake_at = min(until, inputs.now + TRANSITION_POLL_INTERVAL)
+            wake_at = min(until, inputs.now + TRANSIENT_STATE_POLL_INTERVAL)
             return ReplicaStep(state="starting", reason=reason, wake_at=wake_at)
         if current.state in TRANSIENT_STATES and current.is_alive:
-            wake_at = inputs.now + TRANSITION_POLL_INTERVAL
+            wake_at = inputs.now + TRANSIENT_STATE_POLL_INTERVAL
             return ReplicaStep(state="stopping", reason=current.state, wake_at=wake_at)
     if inputs.now < backoff.retry_at(inputs.record):
-        return backoff_step(inputs)
+        return wait_for_restart_backoff(inputs)
     return ReplicaStep(
         state="starting", reason=inputs.record.problem, actions=start_actions(inputs)
     )
@@ -278,11 +284,13 @@ def _not_running(inputs: ReplicaPlanningInput) -> ReplicaStep:
 def start_actions(inputs: ReplicaPlanningInput) -> tuple[Action, ...]:
     """Return the actions that lead from the current state to a running container."""
     reason = _start_reason(inputs)
-    conflicting = () if inputs.reusable else _conflicting(inputs)
-    staying = (*conflicting, inputs.predecessor)
+    conflicting = () if inputs.reusable_container else _conflicting(inputs)
+    staying = (*conflicting, inputs.old_serving_container)
     rest = [each for each in inputs.others if each not in staying]
-    creation = () if inputs.reusable else _create_actions(inputs, conflicting, rest, reason)
-    container = inputs.reusable.id if inputs.reusable else inputs.name
+    creation = (
+        () if inputs.reusable_container else _create_actions(inputs, conflicting, rest, reason)
+    )
+    container = inputs.reusable_container.id if inputs.reusable_container else inputs.name
     return (
         *creation,
         *_stops(rest, reason),
@@ -357,9 +365,9 @@ def _removals(
     return tuple(actions)
 
 
-def backoff_step(inputs: ReplicaPlanningInput) -> ReplicaStep:
+def wait_for_restart_backoff(inputs: ReplicaPlanningInput) -> ReplicaStep:
     """Return the waiting status of a replica whose restart backoff has not ended."""
-    seconds = backoff.delay(inputs.record.failures)
+    seconds = backoff.backoff_delay(inputs.record.failures)
     return ReplicaStep(
         state="backing-off",
         reason=f"{inputs.record.problem}; retrying after {seconds:.0f} s",
@@ -367,7 +375,7 @@ def backoff_step(inputs: ReplicaPlanningInput) -> ReplicaStep:
     )
 
 
-def port_conflict_step(inputs: ReplicaPlanningInput) -> ReplicaStep | None:
+def wait_for_free_host_port(inputs: ReplicaPlanningInput) -> ReplicaStep | None:
     """Return the waiting status of a replica whose host port is in use, or else None.
 
     If the container that holds the port is also being removed, this replica's old containers stop

@@ -16,7 +16,7 @@ DecryptSecrets = Callable[[Replica], Mapping[str, bytes]]
 """Returns the plain values of a replica's secrets, by short name."""
 
 
-async def perform(
+async def perform_container_action(
     action: Action, runtime: Runtime, vault: Vault, open_secrets: DecryptSecrets
 ) -> tuple[str, ...]:
     """Perform an action and return its warnings.
@@ -30,7 +30,7 @@ async def perform(
             values = open_secrets(action.replica)
             access = SecretAccess(
                 owner=await runtime.process_owner(action.container),
-                readable=secret_files.readable_paths(action.replica.workload),
+                readable=secret_files.world_readable_secret_paths(action.replica.workload),
                 mounted=await runtime.mount_points(action.container),
             )
             files = {target: values[name] for name, target in secrets.items()}
@@ -39,7 +39,7 @@ async def perform(
             vault.wipe(action.container)
         case Create():
             # Podman refuses to create a mount of a folder that is not there.
-            vault.prepare(action.container, action.replica.workload.secrets.values())
+            vault.create_secret_folders(action.container, action.replica.workload.secrets.values())
             return await runtime.perform(action)
         case _:
             return await runtime.perform(action)

@@ -26,9 +26,9 @@ from edge.names import Slot
 from edge.placement import platforms
 from node.containers import container_spec
 from node.containers.actions import Action, Create, Pull, WipeSecrets
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.replica import (
-    BLUE_REPLICA_KEY_SUFFIX,
+    BLUE_GREEN_OLD_KEY_SUFFIX,
     Container,
     HealthVerdict,
     Replica,
@@ -45,10 +45,10 @@ RestartHistory = Mapping[str, RestartRecord]
 
 LOW_SPACE_RETRY_INTERVAL = 30.0
 """Seconds between checks whether disk or memory has been freed for a pull."""
-PULL_KEY_PREFIX = "pull "
-SECRET_WIPE_KEY_PREFIX = "wipe "  # noqa: S105 - not a secret
-STANDBY_KEY_PREFIX = "spare "
-REMOVAL_SUBJECT = "unwanted"
+PULL_ACTION_KEY_PREFIX = "pull "
+WIPE_SECRETS_ACTION_PREFIX = "wipe "
+STANDBY_ACTION_KEY_PREFIX = "spare "
+UNWANTED_CONTAINER_SUBJECT = "unwanted"
 TRANSITIONAL_STATES = frozenset({"pulling", "starting", "stopping"})
 """While any replica is in one of these states, no standby container is created."""
 
@@ -115,11 +115,11 @@ class _Entry(Struct, frozen=True, kw_only=True):
     wake_at: float | None = None
 
 
-def plan(
+def plan_container_actions(
     desired: Iterable[Replica],
     observed: PlannerInput,
     history: RestartHistory,
-    host: HostConfig,
+    host: ContainerHostSettings,
     now: float,
 ) -> ReconcilePlan:
     """Plan the actions that turn ``observed`` into ``desired``.
@@ -152,7 +152,7 @@ class _Planner:
         replicas: list[Replica],
         observed: PlannerInput,
         history: RestartHistory,
-        host: HostConfig,
+        host: ContainerHostSettings,
         now: float,
     ) -> None:
         self.observed = observed
@@ -200,10 +200,10 @@ class _Planner:
                 record = self._with_known_uptime(replica.key, record, current)
             why = self.observed.unhealthy_reasons.get(process_key, "unhealthy")
             unhealthy = excess or (why if verdict == "unhealthy" else "")
-            record = backoff.observe(record, current, self.now, unhealthy=unhealthy)
+            record = backoff.update_restart_record(record, current, self.now, unhealthy=unhealthy)
         step = next_step.plan_replica(self._replica_input(replica, current, verdict, record))
         if replica.is_blue:
-            self.blue_notes[replica.slot] = next_step.describe_blue_replica(replica, step)
+            self.blue_notes[replica.slot] = next_step.describe_old_replica(replica, step)
         return step, record
 
     def pulls(self, replicas: list[Replica]) -> dict[str, _Entry]:
@@ -231,7 +231,7 @@ class _Planner:
         for slot, replica in self.standbys.items():
             if self._missing_image(replica) is not None or slot in self.slots:
                 continue
-            key = f"{STANDBY_KEY_PREFIX}{slot}"
+            key = f"{STANDBY_ACTION_KEY_PREFIX}{slot}"
             name = container_spec.container_name(replica)
             create = Create(replica=replica, container=name, reason="standby for failover")
             record = self._record(key, self._subject(replica))
@@ -294,8 +294,8 @@ class _Planner:
         names |= {container_spec.container_name(each) for each in coming}
         for name in sorted(self.observed.secret_digests.keys() - names):
             wipe = WipeSecrets(container=name, reason="its container is gone")
-            key = f"{SECRET_WIPE_KEY_PREFIX}{name}"
-            record = self._record(key, REMOVAL_SUBJECT)
+            key = f"{WIPE_SECRETS_ACTION_PREFIX}{name}"
+            record = self._record(key, UNWANTED_CONTAINER_SUBJECT)
             yield self._with_backoff(_Entry(key=key, record=record, actions=(wipe,)))
 
     def is_busy(self, key: str) -> bool:
@@ -303,7 +303,7 @@ class _Planner:
 
         A new (green) or standby container can change roles, and must not be acted on twice.
         """
-        same = {key, _counterpart_key(key), f"{STANDBY_KEY_PREFIX}{key}"}
+        same = {key, _counterpart_key(key), f"{STANDBY_ACTION_KEY_PREFIX}{key}"}
         return not same.isdisjoint(self.observed.busy)
 
     def _missing_image(self, replica: Replica) -> str | None:
@@ -381,12 +381,12 @@ class _Planner:
 
     def _pull(self, image_id: str, replicas: list[Replica]) -> _Entry:
         subject = ",".join(f"{each.slot}:{each.version}" for each in replicas)
-        key = f"{PULL_KEY_PREFIX}{image_id}"
+        key = f"{PULL_ACTION_KEY_PREFIX}{image_id}"
         record = self._record(key, subject)
         workload = replicas[0].workload
         image, platform = platforms.images_to_pull(workload, self.host.architecture)[image_id]
         space = self.observed.free_space
-        needed = self.observed.sizes.get(image_id, disk_space.DEFAULT_IMAGE_BYTES)
+        needed = self.observed.sizes.get(image_id, disk_space.ASSUMED_IMAGE_SIZE_BYTES)
         problem = disk_space.why_pull_is_blocked(space, workload, needed, image) if space else ""
         if problem:
             record = replace(record, problem=problem)
@@ -412,7 +412,7 @@ class _Planner:
             for action in next_step.teardown_actions(each, reason, self.observed.secret_digests)
         ]
         last = ordered[-1]
-        record = self._record(slot, REMOVAL_SUBJECT)
+        record = self._record(slot, UNWANTED_CONTAINER_SUBJECT)
         if not record.reported_at:
             record = replace(record, reported_at=self.observed.clock)
         status = ReplicaStatus(
@@ -480,8 +480,8 @@ def _is_run(container: Container) -> bool:
 
 def _counterpart_key(key: str) -> str:
     """Return the key of the same replica's other side in a blue-green rollout."""
-    green = key.removesuffix(BLUE_REPLICA_KEY_SUFFIX)
-    return f"{key}{BLUE_REPLICA_KEY_SUFFIX}" if key == green else green
+    green = key.removesuffix(BLUE_GREEN_OLD_KEY_SUFFIX)
+    return f"{key}{BLUE_GREEN_OLD_KEY_SUFFIX}" if key == green else green
 
 
 def _plan_of(entries: list[_Entry], is_busy: Callable[[str], bool]) -> ReconcilePlan:

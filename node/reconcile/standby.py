@@ -11,18 +11,20 @@ from collections.abc import Set as AbstractSet
 from edge import image_volumes
 from edge.names import Slot
 from node.containers import container_spec
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.replica import Container, Replica, RuntimeSnapshot
 
 
 def missing_images(
-    standbys: Iterable[Replica], present: AbstractSet[str], host: HostConfig
+    standbys: Iterable[Replica], present: AbstractSet[str], host: ContainerHostSettings
 ) -> dict[str, Replica]:
     """Return each missing image ID with a replica that needs it."""
     return {image: each for each in standbys if (image := next_missing_image(each, present, host))}
 
 
-def next_missing_image(replica: Replica, present: AbstractSet[str], host: HostConfig) -> str | None:
+def next_missing_image(
+    replica: Replica, present: AbstractSet[str], host: ContainerHostSettings
+) -> str | None:
     """Return a replica's next image ID to pull; None if all are present, "" if none is pinned."""
     wanted = container_spec.image_ids(replica, host.architecture) or ("",)
     return next((each for each in wanted if each not in present), None)
@@ -41,20 +43,24 @@ def replicas_to_precreate(
         each.slot: each
         for each in standbys
         if each.slot not in own
-        and not each.is_strict
+        and not each.is_at_most_once
         and not each.workload.volumes
         and each.workload.run is None
     }
 
 
-def has_image_volumes(replica: Replica, snapshot: RuntimeSnapshot, host: HostConfig) -> bool:
+def has_image_volumes(
+    replica: Replica, snapshot: RuntimeSnapshot, host: ContainerHostSettings
+) -> bool:
     """Return whether a replica's image has `VOLUME` paths, which rules out a standby container."""
     image_id = container_spec.image_id(replica, host.architecture)
     declared = snapshot.volume_paths.get(image_id, ())
-    return bool(image_volumes.unmounted_paths(replica.workload, declared))
+    return bool(image_volumes.unmounted_volume_paths(replica.workload, declared))
 
 
-def is_standby(container: Container, standbys: Mapping[Slot, Replica], host: HostConfig) -> bool:
+def is_standby(
+    container: Container, standbys: Mapping[Slot, Replica], host: ContainerHostSettings
+) -> bool:
     """Return whether a container was created ahead of a failover and is still up to date."""
     replica = standbys.get(container.slot)
     return (

@@ -50,7 +50,7 @@ def wait_for_removed_workloads(
     return tuple(
         replace(each, waits_for=f"waiting for {stopping[each.deployment]} to stop")
         if each.deployment in stopping
-        and volumes.writable_sources(each.workload)
+        and volumes.writable_mount_sources(each.workload)
         and not each.waits_for
         else each
         for each in wanted

@@ -15,19 +15,19 @@ from msgspec.structs import replace
 from edge.errors import EdgeError
 from edge.units import HOUR, MIB
 from node.containers import container_spec
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 
 DISK_POLL_INTERVAL = 10.0
 """Seconds between checks of the free disk space, which are cheap."""
-MEASURE_INTERVAL = 6 * HOUR
+DISK_USAGE_SCAN_INTERVAL = 6 * HOUR
 """Seconds between measurements while disk use grows little."""
-MEASURE_COOLDOWN_FACTOR = 100.0
+DISK_SCAN_PAUSE_MULTIPLIER = 100.0
 """Pause after a measurement, in multiples of its duration: at most 1 % of a core."""
 
 
-class LayerUsage(Struct, frozen=True, kw_only=True):
+class WritableLayerUsage(Struct, frozen=True, kw_only=True):
     """A container's last measured size, and the growth of disk use since then."""
 
     size: int
@@ -40,20 +40,20 @@ class LayerUsage(Struct, frozen=True, kw_only=True):
     """Bytes by which disk use grew between checks; decreases are ignored."""
 
 
-def with_free_space(usage: LayerUsage, free: int) -> LayerUsage:
+def update_usage_estimate(usage: WritableLayerUsage, free: int) -> WritableLayerUsage:
     """Return a container's disk usage estimate, updated with the current free disk space."""
     return replace(usage, free=free, growth=usage.growth + max(0, usage.free - free))
 
 
-def is_measurement_due(usage: LayerUsage, limit: int, now: float) -> bool:
+def is_measurement_due(usage: WritableLayerUsage, limit: int, now: float) -> bool:
     """Return whether a container may have exceeded its limit and must be measured."""
-    if now < usage.at + MEASURE_COOLDOWN_FACTOR * usage.duration:
+    if now < usage.at + DISK_SCAN_PAUSE_MULTIPLIER * usage.duration:
         return False
-    return usage.size + usage.growth > limit or now >= usage.at + MEASURE_INTERVAL
+    return usage.size + usage.growth > limit or now >= usage.at + DISK_USAGE_SCAN_INTERVAL
 
 
 def container_limits(
-    replicas: Iterable[Replica], containers: Iterable[Container], host: HostConfig
+    replicas: Iterable[Replica], containers: Iterable[Container], host: ContainerHostSettings
 ) -> dict[str, int]:
     """Return the bytes that running containers may write, by ID."""
     limited = {
@@ -80,9 +80,9 @@ class StorageLimiter(Struct, kw_only=True):
     violations: Mapping[str, str] = field(default_factory=dict)
     """Container ID → message about its exceeded limit."""
     _limits: Mapping[str, int] = field(default_factory=dict)
-    _counts: dict[str, LayerUsage] = field(default_factory=dict)
+    _counts: dict[str, WritableLayerUsage] = field(default_factory=dict)
 
-    def watch(self, limits: Mapping[str, int]) -> None:
+    def set_container_limits(self, limits: Mapping[str, int]) -> None:
         """Set the containers to watch: container ID → writable-layer limit in bytes."""
         self._limits = limits
         self.violations = {k: why for k, why in self.violations.items() if k in limits}
@@ -110,12 +110,12 @@ class StorageLimiter(Struct, kw_only=True):
         """Return a container's size, measuring it again only if that is due."""
         free, now = self.free(), self.clock()
         if container in self._counts:
-            usage = self._counts[container] = with_free_space(self._counts[container], free)
+            usage = self._counts[container] = update_usage_estimate(self._counts[container], free)
             if not is_measurement_due(usage, limit, now):
                 return usage.size
         size = await self.runtime.writable_layer_bytes(container)
         took = self.clock() - now
-        self._counts[container] = LayerUsage(size=size, at=now, duration=took, free=free)
+        self._counts[container] = WritableLayerUsage(size=size, at=now, duration=took, free=free)
         return size
 
 

@@ -6,24 +6,24 @@ from dataclasses import dataclass, field
 from edge.errors import ConfigError
 from edge.remote import bodies
 from edge.remote.bodies import RequestT, VolumeRequest
-from edge.remote.permission import CallTarget
+from edge.remote.permission import RemoteCallTarget
 from node.containers import container_spec, stored_volumes
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
 from node.network.manager import NetworkManager
-from node.remote.stream import CallStream
+from node.remote.stream import RemoteSessionStream
 from node.runs.scheduler import JobScheduler
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CallContext:
+class RemoteHandlerContext:
     """The parts of the device daemon that handlers of remote calls (exec, logs…) use."""
 
     agent: Agent
     runtime: Runtime
-    host: HostConfig
+    host: ContainerHostSettings
     podman: str
     """The URL of Podman's API: ``unix:///run/podman/podman.sock``."""
     status: Callable[[], Mapping[str, object]]
@@ -45,9 +45,9 @@ class RemoteCall:
     body: str
     operators: str
     """The names of the operators who signed it, for messages."""
-    context: CallContext
+    context: RemoteHandlerContext
     target_container: Container | None = None
-    may_access: Callable[[CallTarget], bool] = lambda _: False
+    may_access: Callable[[RemoteCallTarget], bool] = lambda _: False
     """Returns whether the signers' scope covers a subject."""
 
     @property
@@ -58,14 +58,14 @@ class RemoteCall:
 
     def decode_body(self, body_type: type[RequestT]) -> RequestT:
         """Decode the request body; raise `WireError` if it has another type."""
-        return bodies.decode_body(self.body, body_type)
+        return bodies.decode_request_body(self.body, body_type)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class HandlerSpec:
+class RemoteHandlerSpec:
     """The handler of one kind of remote call (such as exec), and how it is authorised."""
 
-    serve: Callable[[RemoteCall, CallStream], Awaitable[None]]
+    serve: Callable[[RemoteCall, RemoteSessionStream], Awaitable[None]]
     targets_container: bool = True
     """Whether the body names a replica, whose container must be in the operator's scope.
 
@@ -79,7 +79,7 @@ class HandlerSpec:
     """Whether any operator may call, with the result filtered to their scope."""
 
 
-def find_container(context: CallContext, slot: str) -> Container:
+def find_container(context: RemoteHandlerContext, slot: str) -> Container:
     """Return a replica's container on this device; the newer one if there are two."""
     matches = [each for each in context.agent.observed.containers if each.slot == slot]
     if not matches:
@@ -88,16 +88,18 @@ def find_container(context: CallContext, slot: str) -> Container:
     return max(matches, key=lambda each: (each.is_running, each.version, each.term))
 
 
-def job_auth_target(context: CallContext, slot: str) -> CallTarget:
+def workload_to_authorize_job(context: RemoteHandlerContext, slot: str) -> RemoteCallTarget:
     """Return the deployment and workload that an operator must have access to, to run a job."""
     for replica in context.agent.replicas():
         if replica.slot == slot:
-            return CallTarget(deployment=replica.deployment, workload=replica.workload)
+            return RemoteCallTarget(deployment=replica.deployment, workload=replica.workload)
     name = context.agent.device.name
     raise ConfigError(f"cannot run {slot} on {name}: the job is not assigned to that device")
 
 
-def container_auth_target(context: CallContext, container: Container) -> CallTarget | None:
+def workload_to_authorize_container(
+    context: RemoteHandlerContext, container: Container
+) -> RemoteCallTarget | None:
     """Return a container's deployment and workload, for checking an operator's permissions.
 
     Returns None if the container's revision is unknown.
@@ -105,21 +107,23 @@ def container_auth_target(context: CallContext, container: Container) -> CallTar
     replicas = (*context.agent.replicas(), *context.agent.blue_replicas())
     for replica in replicas:
         if container_spec.spec_digest(replica, context.host) == container.spec:
-            return CallTarget(deployment=replica.deployment, workload=replica.workload)
+            return RemoteCallTarget(deployment=replica.deployment, workload=replica.workload)
     revision = context.agent.revisions.get((container.deployment, container.version))
     for workload in revision.workloads if revision else ():
         if workload.name == container.workload:
-            return CallTarget(deployment=container.deployment, workload=workload)
+            return RemoteCallTarget(deployment=container.deployment, workload=workload)
     return None
 
 
-def assigned_replicas(context: CallContext) -> tuple[Replica, ...]:
+def assigned_replicas(context: RemoteHandlerContext) -> tuple[Replica, ...]:
     """Return the replicas assigned to this device, including those waiting for a lease."""
     agent = context.agent
     return (*filter(None, map(agent.replica, agent.assigned)), *agent.blue_replicas())
 
 
-def volume_users(context: CallContext, volume: VolumeRequest) -> tuple[Replica, ...]:
+def replicas_mounting_volume(
+    context: RemoteHandlerContext, volume: VolumeRequest
+) -> tuple[Replica, ...]:
     """Return the replicas here that mount a volume, whether or not they run."""
     return tuple(
         each
@@ -129,14 +133,18 @@ def volume_users(context: CallContext, volume: VolumeRequest) -> tuple[Replica, 
     )
 
 
-def volume_auth_target(context: CallContext, volume: VolumeRequest) -> CallTarget:
+def workload_to_authorize_volume(
+    context: RemoteHandlerContext, volume: VolumeRequest
+) -> RemoteCallTarget:
     """Return the most privileged workload that uses a volume, for checking permissions."""
-    workloads = [each.workload for each in volume_users(context, volume)]
+    workloads = [each.workload for each in replicas_mounting_volume(context, volume)]
     workloads += [
         each.workload
         for each in assigned_replicas(context)
         if each.deployment == volume.deployment
         and stored_volumes.is_image_volume_of_replica(volume.volume, each.slot)
     ]
-    subjects = (CallTarget(deployment=volume.deployment, workload=e) for e in (None, *workloads))
+    subjects = (
+        RemoteCallTarget(deployment=volume.deployment, workload=e) for e in (None, *workloads)
+    )
     return max(subjects, key=lambda each: each.needs_host_access)

@@ -5,20 +5,20 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
 from node.network.manager import NetworkManager
 from node.runs.scheduler import JobScheduler
 
 if TYPE_CHECKING:
-    from node.remote.dispatcher import CallDispatcher
+    from node.remote.dispatcher import RemoteSessionDispatcher
 
 
-class Uplink(Protocol):
+class HubUplink(Protocol):
     """The connection to the hub."""
 
-    async def publish_call_frame(self, frame: bytes) -> bool:
+    async def publish_session_frame(self, frame: bytes) -> bool:
         """Publish a remote call's frame over MQTT; return whether the broker accepted it."""
 
 
@@ -28,7 +28,7 @@ class RemoteCallServer:
 
     agent: Agent
     runtime: Runtime
-    host: HostConfig
+    host: ContainerHostSettings
     podman: str
     status: Callable[[], Mapping[str, object]]
     """Returns what `edge-node status` shows."""
@@ -38,17 +38,17 @@ class RemoteCallServer:
     clock: Callable[[], float]
     """Seconds since boot, so that a wrong date cannot end a call."""
     _tasks: asyncio.TaskGroup | None = None
-    _dispatcher: "CallDispatcher | None" = None
+    _dispatcher: "RemoteSessionDispatcher | None" = None
     _publish: Callable[[bytes], Awaitable[bool]] | None = None
 
-    async def run(self, uplink: Uplink) -> None:
+    async def run(self, uplink: HubUplink) -> None:
         """Serve operators' remote calls (exec, logs…) until cancelled."""
-        self._publish = uplink.publish_call_frame
+        self._publish = uplink.publish_session_frame
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
             await asyncio.Event().wait()
 
-    def receive(self, payload: bytes) -> None:
+    def handle_incoming_frame(self, payload: bytes) -> None:
         """Handle a frame of a remote call (exec, logs…) that the hub forwarded."""
         if self._tasks is None or self._publish is None:
             return
@@ -58,11 +58,11 @@ class RemoteCallServer:
 
     def _create_dispatcher(
         self, tasks: asyncio.TaskGroup, publish: Callable[[bytes], Awaitable[bool]]
-    ) -> "CallDispatcher":
-        from node.remote.call import CallContext
-        from node.remote.dispatcher import CallDispatcher
+    ) -> "RemoteSessionDispatcher":
+        from node.remote.call import RemoteHandlerContext
+        from node.remote.dispatcher import RemoteSessionDispatcher
 
-        context = CallContext(
+        context = RemoteHandlerContext(
             agent=self.agent,
             runtime=self.runtime,
             host=self.host,
@@ -72,4 +72,6 @@ class RemoteCallServer:
             runs=self.runs,
             on_volumes_changed=self.on_volumes_changed,
         )
-        return CallDispatcher(context=context, tasks=tasks, publish=publish, clock=self.clock)
+        return RemoteSessionDispatcher(
+            context=context, tasks=tasks, publish=publish, clock=self.clock
+        )

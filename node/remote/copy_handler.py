@@ -14,12 +14,12 @@ from contextlib import aclosing
 import msgspec
 
 from edge.errors import RuntimeFailure
-from edge.remote.bodies import CopyInRequest, CopyOutRequest, ExecRequest
+from edge.remote.bodies import CopyFromContainerRequest, CopyToContainerRequest, ExecRequest
 from node.containers import podman_api
 from node.remote.call import RemoteCall
 from node.remote.podman import exec_session
 from node.remote.podman.archives import ContainerFiles
-from node.remote.stream import CallStream
+from node.remote.stream import RemoteSessionStream
 
 MKDIR_SCRIPT = 'rm -rf "$1" && mkdir "$1"'
 MOVE_SCRIPT = (
@@ -29,22 +29,24 @@ MOVE_SCRIPT = (
 CLEANUP_SCRIPT = 'rm -rf "$1"'
 
 
-async def copy_out(call: RemoteCall, stream: CallStream) -> None:
+async def copy_from_container(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Send a file or folder from the container to the operator."""
-    await send_archive(_files(call), call.decode_body(CopyOutRequest).path, stream)
+    await send_archive(_files(call), call.decode_body(CopyFromContainerRequest).path, stream)
 
 
-async def send_archive(files: ContainerFiles, path: str, stream: CallStream) -> None:
+async def send_archive(files: ContainerFiles, path: str, stream: RemoteSessionStream) -> None:
     """Send the tar archive of a path."""
     async with aclosing(files.read(path)) as archive:
         async for content in archive:
             await stream.send(content)
 
 
-async def copy_in(call: RemoteCall, stream: CallStream) -> None:
+async def copy_into_container(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Receive a file or folder into the container."""
     files = _files(call)
-    target, folder = await files.resolve_target(call.decode_body(CopyInRequest).path)
+    target, folder = await files.resolve_copy_destination(
+        call.decode_body(CopyToContainerRequest).path
+    )
     await stream.send(msgspec.json.encode(target))
     staging = posixpath.join(folder, f".tutti-cp-{os.urandom(4).hex()}")
     if not await _run(call, MKDIR_SCRIPT, staging):
@@ -65,7 +67,7 @@ async def _move_into_place(call: RemoteCall, staging: str, folder: str) -> None:
         raise RuntimeFailure(f"cannot move the copied files to {folder}")
 
 
-async def receive_archive(stream: CallStream) -> AsyncIterator[bytes]:
+async def receive_archive(stream: RemoteSessionStream) -> AsyncIterator[bytes]:
     """Yield the chunks of the archive that the operator sends."""
     while (part := await stream.take()) is not None:
         if part:

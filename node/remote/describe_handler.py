@@ -11,11 +11,11 @@ from typing import Any
 import msgspec
 
 from edge.errors import EdgeError
-from edge.remote.bodies import DescribeRequest
+from edge.remote.bodies import DeviceDiagnosticsRequest
 from node.containers import podman_api
-from node.containers.podman_api import PodmanApi, PodmanCall
+from node.containers.podman_api import PodmanApi, PodmanRequest
 from node.remote.call import RemoteCall
-from node.remote.stream import CallStream
+from node.remote.stream import RemoteSessionStream
 
 CONTAINER_FIELDS = ("Names", "Image", "State", "ExitCode", "Created", "StartedAt", "ExitedAt")
 """The container fields that are reported; commands and labels may hold secrets."""
@@ -23,9 +23,9 @@ PODMAN_TIMEOUT = 20.0
 """Seconds; a hung Podman may be the problem, and the rest is still reported."""
 
 
-async def serve(call: RemoteCall, stream: CallStream) -> None:
+async def serve_device_status(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Send the device's status, its newest events and Podman's state."""
-    request, context = call.decode_body(DescribeRequest), call.context
+    request, context = call.decode_body(DeviceDiagnosticsRequest), call.context
     newest = list(islice(reversed(context.agent.journal.events), request.events))
     report = {
         "status": _without_output(context.status()),
@@ -44,11 +44,11 @@ def _without_output(status: Mapping[str, Any]) -> dict[str, Any]:
 
 async def _podman_state(api: PodmanApi) -> dict[str, object]:
     """Return Podman's info and container list, or the error that prevented it."""
-    everything = PodmanCall("GET", "/containers/json", {"all": "true"})
+    everything = PodmanRequest("GET", "/containers/json", {"all": "true"})
     try:
         async with asyncio.timeout(PODMAN_TIMEOUT):
-            info = await podman_api.run_in_thread(api.call, PodmanCall("GET", "/info"))
-            listed = await podman_api.run_in_thread(api.call, everything)
+            info = await podman_api.run_in_thread(api.send_request, PodmanRequest("GET", "/info"))
+            listed = await podman_api.run_in_thread(api.send_request, everything)
         containers = [
             {name: each.get(name) for name in CONTAINER_FIELDS} for each in listed.json() or ()
         ]

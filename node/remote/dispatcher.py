@@ -15,23 +15,23 @@ from dataclasses import dataclass, field
 from edge.errors import ConfigError, EdgeError, TrustError, WireError
 from edge.rate_limit import RateLimit, TokenBucket
 from edge.remote import bodies, frames, handshake, permission
-from edge.remote.channel import CallChannel, CallEnd
-from edge.remote.frames import CallFrame
+from edge.remote.channel import RemoteCallChannel, RemoteCallResult
+from edge.remote.frames import RemoteCallFrame
 from edge.remote.handshake import EphemeralKey
 from edge.remote.permission import VerifiedCommand
 from node.remote import call as calls
-from node.remote.call import CallContext, HandlerSpec, RemoteCall
+from node.remote.call import RemoteCall, RemoteHandlerContext, RemoteHandlerSpec
 from node.remote.handlers import HANDLERS
-from node.remote.stream import CallStream
+from node.remote.stream import RemoteSessionStream
 
-HANDSHAKE_RATE = RateLimit(burst=64.0, per_second=8.0)
+HANDSHAKE_RATE_LIMIT = RateLimit(burst=64.0, per_second=8.0)
 """Loading a page through `edgectl port-forward` opens a dozen calls at once."""
 MAX_PENDING_HANDSHAKES = 64
 """Handshakes kept while they await a command; older ones must start again."""
 COMMAND_TIMEOUT = 120.0
 """Seconds for the command to follow; the operator may have to unlock a key."""
-MAX_CONCURRENT_CALLS = 32
-CALL_ENDED_MESSAGE = "cannot continue: the remote session was ended"
+MAX_CONCURRENT_SESSIONS = 32
+SESSION_ENDED_MESSAGE = "cannot continue: the remote session was ended"
 SEND_RESULT_TIMEOUT, CANCEL_TIMEOUT = 60.0, 1.0
 """Seconds to send a call's result; short when cancelled, so shutdown is not held up."""
 IDLE_TIMEOUT = 150.0
@@ -39,39 +39,39 @@ IDLE_TIMEOUT = 150.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PendingCall:
+class PendingRemoteSession:
     """A remote call (exec, logs…) that has finished its handshake and awaits its command."""
 
     operator: str
     """The operator's ephemeral public key."""
     own_key: str
     """This device's ephemeral public key, which the command must quote."""
-    channel: CallChannel
+    channel: RemoteCallChannel
     expires_at: float
 
 
 @dataclass(slots=True, kw_only=True)
-class ActiveCall:
+class ActiveRemoteSession:
     """A remote call (exec, logs…) that this device is serving."""
 
-    stream: CallStream
+    stream: RemoteSessionStream
     task: asyncio.Task[None] | None = None
     last_frame_at: float = 0.0
 
 
 @dataclass(slots=True, kw_only=True)
-class CallDispatcher:
+class RemoteSessionDispatcher:
     """Tracks and serves all remote calls to this device."""
 
-    context: CallContext
+    context: RemoteHandlerContext
     tasks: asyncio.TaskGroup
     publish: Callable[[bytes], Awaitable[bool]]
     clock: Callable[[], float]
-    pending: dict[bytes, PendingCall] = field(default_factory=dict)
-    active: dict[bytes, ActiveCall] = field(default_factory=dict)
+    pending: dict[bytes, PendingRemoteSession] = field(default_factory=dict)
+    active: dict[bytes, ActiveRemoteSession] = field(default_factory=dict)
     ended: deque[bytes] = field(default_factory=lambda: deque(maxlen=MAX_PENDING_HANDSHAKES))
     """Calls whose result has been sent; late frames for them are ignored."""
-    _rate: TokenBucket = field(default_factory=lambda: TokenBucket(HANDSHAKE_RATE))
+    _rate: TokenBucket = field(default_factory=lambda: TokenBucket(HANDSHAKE_RATE_LIMIT))
 
     def receive(self, payload: bytes) -> None:
         """Handle a frame; an invalid one is counted and otherwise ignored."""
@@ -88,41 +88,41 @@ class CallDispatcher:
         except (WireError, TrustError) as error:
             self.context.agent.intake.refusals[f"call: {_reason(error)}"] += 1
 
-    def _handshake(self, frame: CallFrame) -> None:
+    def _handshake(self, frame: RemoteCallFrame) -> None:
         now = self.clock()
         if frame.call in self.pending or frame.call in self.active:
             return
         if not self._rate.take(now):
             raise TrustError("too-many", "cannot answer the handshake: rate limit exceeded")
-        operator = handshake.decode_greeting(frame.content)
+        operator = handshake.decode_operator_hello(frame.content)
         ephemeral = EphemeralKey(os.urandom(handshake.KEY_BYTES))
         signer = self.context.agent.device.identity.sign
-        content = handshake.encode_introduction(frame.call, operator, ephemeral, signer)
+        content = handshake.encode_device_hello(frame.call, operator, ephemeral, signer)
         while len(self.pending) >= MAX_PENDING_HANDSHAKES:
             del self.pending[next(iter(self.pending))]
-        self.pending[frame.call] = PendingCall(
+        self.pending[frame.call] = PendingRemoteSession(
             operator=operator,
             own_key=ephemeral.public,
-            channel=CallChannel(key=ephemeral.shared_key(operator), is_device=True),
+            channel=RemoteCallChannel(key=ephemeral.shared_key(operator), is_device=True),
             expires_at=now + COMMAND_TIMEOUT,
         )
-        answer = CallFrame(call=frame.call, kind=frames.DEVICE_HELLO_FRAME, content=content)
+        answer = RemoteCallFrame(call=frame.call, kind=frames.DEVICE_HELLO_FRAME, content=content)
         self.tasks.create_task(self._send(answer))
 
     def _send_unknown(self, call: bytes) -> None:
         """Reply that a remote call is unknown, so that the client does not wait forever."""
         if self._rate.take(self.clock()):
-            answer = CallFrame(call=call, kind=frames.UNKNOWN_CALL_FRAME, content=b"")
+            answer = RemoteCallFrame(call=call, kind=frames.UNKNOWN_CALL_FRAME, content=b"")
             self.tasks.create_task(self._send(answer))
 
-    def _start_call(self, frame: CallFrame) -> None:
+    def _start_call(self, frame: RemoteCallFrame) -> None:
         """Decrypt the command in a remote call's first frame, and start the call's task."""
         pending = self.pending[frame.call]
         if self.clock() > pending.expires_at:
             del self.pending[frame.call]
             raise TrustError("expired", "cannot run the command: its handshake expired")
         try:
-            data = pending.channel.open(frame.content)  # a forged frame leaves it pending
+            data = pending.channel.decrypt_record(frame.content)  # a forged frame leaves it pending
         except WireError:
             self._send_unknown(frame.call)  # or its command was lost
             raise
@@ -132,16 +132,18 @@ class CallDispatcher:
 
         async def publish(part: bytes) -> bool:
             return await self._send(
-                CallFrame(call=frame.call, kind=frames.ENCRYPTED_FRAME, content=part)
+                RemoteCallFrame(call=frame.call, kind=frames.ENCRYPTED_FRAME, content=part)
             )
 
-        active = ActiveCall(stream=CallStream(pending.channel, publish), last_frame_at=self.clock())
-        is_full = len(self.active) >= MAX_CONCURRENT_CALLS
+        active = ActiveRemoteSession(
+            stream=RemoteSessionStream(pending.channel, publish), last_frame_at=self.clock()
+        )
+        is_full = len(self.active) >= MAX_CONCURRENT_SESSIONS
         self.active[frame.call] = active
         work = self._run(frame.call, active, pending, b"" if is_full else data)
         active.task = self.tasks.create_task(work)
 
-    def _forward_frame(self, frame: CallFrame) -> None:
+    def _forward_frame(self, frame: RemoteCallFrame) -> None:
         active = self.active[frame.call]
         active.last_frame_at = self.clock()
         try:
@@ -152,7 +154,11 @@ class CallDispatcher:
             active.task.cancel()
 
     async def _run(
-        self, call_id: bytes, active: ActiveCall, pending: PendingCall, data: bytes
+        self,
+        call_id: bytes,
+        active: ActiveRemoteSession,
+        pending: PendingRemoteSession,
+        data: bytes,
     ) -> None:
         """Serve one remote call, and always send its result to the client."""
         try:
@@ -162,13 +168,13 @@ class CallDispatcher:
                 watchdog.cancel()
             await self._send_result(call_id, result, SEND_RESULT_TIMEOUT)
         except asyncio.CancelledError:
-            result = CallEnd(reason="ended", problem=CALL_ENDED_MESSAGE)
+            result = RemoteCallResult(reason="ended", problem=SESSION_ENDED_MESSAGE)
             await self._send_result(call_id, result, CANCEL_TIMEOUT)
             raise
         finally:
             del self.active[call_id]
 
-    async def _cancel_when_idle(self, active: ActiveCall) -> None:
+    async def _cancel_when_idle(self, active: ActiveRemoteSession) -> None:
         """Cancel a remote call whose client has disappeared."""
         while True:
             left = active.last_frame_at + IDLE_TIMEOUT - self.clock()
@@ -177,14 +183,17 @@ class CallDispatcher:
                 return
             await asyncio.sleep(left)
 
-    async def _outcome(self, stream: CallStream, pending: PendingCall, data: bytes) -> CallEnd:
+    async def _outcome(
+        self, stream: RemoteSessionStream, pending: PendingRemoteSession, data: bytes
+    ) -> RemoteCallResult:
         if not data:
             problem = (
-                f"cannot serve more than {MAX_CONCURRENT_CALLS} remote sessions at once; close some"
+                f"cannot serve more than {MAX_CONCURRENT_SESSIONS}"
+                " remote sessions at once; close some"
             )
-            return CallEnd(reason="busy", problem=problem)
+            return RemoteCallResult(reason="busy", problem=problem)
         try:
-            allowed = permission.verify_command(
+            allowed = permission.verify_signed_command(
                 data,
                 self.context.agent.ledger,
                 self.context.agent.device.clock(),
@@ -194,14 +203,14 @@ class CallDispatcher:
             handler, call = self._authorise(allowed)
             await handler.serve(call, stream)
         except (EdgeError, OSError) as error:
-            return CallEnd(reason=_reason(error), problem=str(error))
+            return RemoteCallResult(reason=_reason(error), problem=str(error))
         except Exception as error:  # noqa: BLE001 - one call must not end the daemon
             self.context.agent.emit_event("failed", "call", f"{type(error).__name__}: {error}")
             problem = f"cannot continue the session: a bug in edge-node ({type(error).__name__})"
-            return CallEnd(reason="defect", problem=problem)
-        return CallEnd()
+            return RemoteCallResult(reason="defect", problem=problem)
+        return RemoteCallResult()
 
-    def _authorise(self, allowed: VerifiedCommand) -> tuple[HandlerSpec, RemoteCall]:
+    def _authorise(self, allowed: VerifiedCommand) -> tuple[RemoteHandlerSpec, RemoteCall]:
         """Check the signers' permissions, log the remote call, and return it with its handler."""
         command, context = allowed.command, self.context
         handler = HANDLERS.get(command.call)
@@ -209,16 +218,18 @@ class CallDispatcher:
             raise ConfigError(f"cannot {command.call[:32]}: this device's edge-node is too old")
         container = target = None
         if handler.targets_container:
-            container = calls.find_container(context, bodies.slot_of(command.body))
-            target = calls.container_auth_target(context, container)
+            container = calls.find_container(context, bodies.target_replica_id(command.body))
+            target = calls.workload_to_authorize_container(context, container)
         elif handler.targets_job:
-            target = calls.job_auth_target(context, bodies.slot_of(command.body))
+            target = calls.workload_to_authorize_job(
+                context, bodies.target_replica_id(command.body)
+            )
         what = container.slot if container else context.agent.device.name
         action = command.call
         if handler.volume:
-            volume = bodies.decode_body(command.body, handler.volume)
+            volume = bodies.decode_request_body(command.body, handler.volume)
             target, action = (
-                calls.volume_auth_target(context, volume),
+                calls.workload_to_authorize_volume(context, volume),
                 f"{action} ({volume.title})",
             )
         try:
@@ -240,13 +251,13 @@ class CallDispatcher:
         )
         return handler, call
 
-    async def _send_result(self, call_id: bytes, result: CallEnd, seconds: float) -> None:
+    async def _send_result(self, call_id: bytes, result: RemoteCallResult, seconds: float) -> None:
         with suppress(EdgeError, TimeoutError):  # the operator is gone
             async with asyncio.timeout(seconds):
-                await self.active[call_id].stream.end(result)
+                await self.active[call_id].stream.send_final_result(result)
                 self.ended.append(call_id)
 
-    async def _send(self, frame: CallFrame) -> bool:
+    async def _send(self, frame: RemoteCallFrame) -> bool:
         return await self.publish(frames.encode(frame))
 
 

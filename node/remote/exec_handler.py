@@ -6,13 +6,13 @@ from edge.errors import ConfigError
 from edge.remote import exec_stream
 from edge.remote.bodies import ExecRequest, TerminalSize
 from node.containers import secret_mounts
-from node.remote.call import RemoteCall, container_auth_target
+from node.remote.call import RemoteCall, workload_to_authorize_container
 from node.remote.podman import exec_session
 from node.remote.podman.exec_session import ExecSession
-from node.remote.stream import CallStream, run_in_background
+from node.remote.stream import RemoteSessionStream, run_in_background
 
 
-async def serve(call: RemoteCall, stream: CallStream) -> None:
+async def serve(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Run the command, stream its output, and send its exit code last."""
     request, container = call.decode_body(ExecRequest), call.container
     if not container.is_running:
@@ -35,10 +35,10 @@ def _with_secret_variables(call: RemoteCall, request: ExecRequest) -> ExecReques
 
     They are not passed to Podman, which would store them in its database.
     """
-    signed = container_auth_target(call.context, call.container)
+    signed = workload_to_authorize_container(call.context, call.container)
     if signed is None or signed.workload is None:
         return request
-    command = secret_mounts.wrap_command(
+    command = secret_mounts.wrap_command_with_secret_env(
         signed.workload.secrets.values(),
         request.command,
         has_device_shell=call.container.has_device_shell,
@@ -47,7 +47,7 @@ def _with_secret_variables(call: RemoteCall, request: ExecRequest) -> ExecReques
 
 
 async def _forward_input(
-    session: ExecSession, stream: CallStream, size: TerminalSize | None
+    session: ExecSession, stream: RemoteSessionStream, size: TerminalSize | None
 ) -> None:
     """Forward the operator's input and terminal size to the command."""
     if size is not None:

@@ -14,7 +14,7 @@ from node.logs import records
 from node.logs.records import NANOS_PER_SECOND
 from node.logs.sources import LogCatalog, LogReader
 from node.remote.call import RemoteCall
-from node.remote.stream import CallStream
+from node.remote.stream import RemoteSessionStream
 from node.runs.record import JobRun
 
 POLL_INTERVAL = 0.1
@@ -22,7 +22,7 @@ DEFAULT_FAILURE_EXIT_CODE = 1
 """The exit code of a run that has none: it was interrupted or timed out."""
 
 
-async def serve(call: RemoteCall, stream: CallStream) -> None:
+async def serve_job_run(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Start a job run, stream its output to the operator, and send its exit code last.
 
     The run continues if the operator disconnects.
@@ -32,13 +32,13 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     if request.has_message:
         message = TriggerMessage(topic="", payload=await _payload(stream))
     elif request.again:
-        message = runs.message_of(slot, request.again)
-    name = runs.trigger(slot, message)
+        message = runs.triggering_message_of_run(slot, request.again)
+    name = runs.trigger_job_run(slot, message)
     await stream.send(exec_stream.STDERR + f"{name}\n".encode())
     output = _Output(call, name, await call.context.runtime.image_folder())
     try:
         while (run := runs.find_run(slot, name)) is not None:
-            is_over = not run.is_open  # its remaining output is still read
+            is_over = not run.is_running_or_due  # its remaining output is still read
             for piece in output.read():
                 await stream.send(piece)
             if is_over:
@@ -50,7 +50,7 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
         output.close()
 
 
-async def _payload(stream: CallStream) -> bytes:
+async def _payload(stream: RemoteSessionStream) -> bytes:
     """Read the whole input message that the operator sends for the job."""
     content = b""
     while (piece := await stream.take()) is not None:
@@ -60,7 +60,7 @@ async def _payload(stream: CallStream) -> bytes:
     return content
 
 
-async def _send_exit_code(run: JobRun, stream: CallStream) -> None:
+async def _send_exit_code(run: JobRun, stream: RemoteSessionStream) -> None:
     is_done = run.state == "done"
     if not is_done:
         await stream.send(exec_stream.STDERR + f"{run.state}: {run.reason}\n".encode())

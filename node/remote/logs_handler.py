@@ -4,20 +4,20 @@ from edge.remote.bodies import DeviceLogsRequest, ReplicaLogsRequest
 from node.logs import streaming
 from node.logs.sources import LogCatalog
 from node.remote.call import RemoteCall
-from node.remote.stream import CallStream
+from node.remote.stream import RemoteSessionStream
 
 
-async def serve_replica_log(call: RemoteCall, stream: CallStream) -> None:
+async def serve_replica_log(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Send one replica's log, including that of containers that replace it."""
     await _serve(call, call.decode_body(ReplicaLogsRequest), stream)
 
 
-async def serve_device_logs(call: RemoteCall, stream: CallStream) -> None:
+async def serve_device_logs(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Send all logs of this device."""
     await _serve(call, call.decode_body(DeviceLogsRequest), stream)
 
 
-async def _serve(call: RemoteCall, request: DeviceLogsRequest, stream: CallStream) -> None:
+async def _serve(call: RemoteCall, request: DeviceLogsRequest, stream: RemoteSessionStream) -> None:
     agent = call.context.agent
     catalog = LogCatalog(
         containers=lambda: agent.observed.containers,
@@ -25,4 +25,4 @@ async def _serve(call: RemoteCall, request: DeviceLogsRequest, stream: CallStrea
         store=await call.context.runtime.image_folder(),
         folders=call.context.host.logs,
     )
-    await streaming.serve(request, catalog, agent.device.clock, stream.send)
+    await streaming.stream_logs(request, catalog, agent.device.clock, stream.send)

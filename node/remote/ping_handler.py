@@ -23,26 +23,26 @@ from node.containers.network.veth import ContainerEndpoint
 from node.network import commands
 from node.network.nft_table import TABLE_NAME, TEST_CONNECTION_MARK, NftTable
 from node.remote.call import RemoteCall
-from node.remote.stream import CallStream
+from node.remote.stream import RemoteSessionStream
 
 CONNECT_TIMEOUT = 3.0
 """Seconds; the kernel retransmits after one."""
 TCP = "tcp"
 
 
-async def serve(call: RemoteCall, stream: CallStream) -> None:
+async def serve_connectivity_test(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Connect to each replica of the service and send the results."""
     request, context = call.decode_body(PingServiceRequest), call.context
     view = context.traffic.container_info(call.container.name)
-    service = allowed_service(context.agent.ledger, view.endpoint, request.service)
+    service = require_allowed_service(context.agent.ledger, view.endpoint, request.service)
     if view.endpoint and view.endpoint.address:
         await asyncio.to_thread(check_firewall, view.endpoint, service)
-    targets = connection_targets(view.table, service, view.devices)
+    targets = service_backends_to_test(view.table, service, view.devices)
     attempts = tuple(await asyncio.gather(*map(_connect, targets)))
     await stream.send(msgspec.json.encode(ConnectionAttempts(tried=attempts)))
 
 
-def connection_targets(
+def service_backends_to_test(
     table: NftTable, service: Service, devices: Mapping[str, str]
 ) -> tuple[ConnectionAttempt, ...]:
     """Return the current backends of a service: each replica, for each port.
@@ -68,7 +68,7 @@ def _targets(
             yield ConnectionAttempt(port=int(backend_port), address=address, node=node)
 
 
-def allowed_service(ledger: Ledger, caller: ContainerEndpoint | None, name: str) -> Service:
+def require_allowed_service(ledger: Ledger, caller: ContainerEndpoint | None, name: str) -> Service:
     """Return a service such as ``shop/db``; raise if the caller may not call it."""
     if caller is None:
         problem = "cannot test a connection from a container on Podman's network"
@@ -77,7 +77,9 @@ def allowed_service(ledger: Ledger, caller: ContainerEndpoint | None, name: str)
     for entry in policy.reachable_services(ledger.deployments, deployment, workload):
         if entry.service.name == name:
             return entry.service
-    why = explanations.explain_denied(ledger.deployments, f"{deployment}/{workload}", name)
+    why = explanations.explain_denied_connection(
+        ledger.deployments, f"{deployment}/{workload}", name
+    )
     raise ConfigError(why or f"{deployment}/{workload} has no name for {name}")
 
 

@@ -6,19 +6,19 @@ from contextlib import suppress
 
 from edge.errors import ConfigError
 from edge.remote.bodies import PortForwardRequest
-from edge.remote.channel import CHUNK_MAX
+from edge.remote.channel import CHUNK_BYTES_MAX
 from edge.services import egress
-from node.remote.call import RemoteCall, container_auth_target
-from node.remote.stream import CallStream, run_in_background
+from node.remote.call import RemoteCall, workload_to_authorize_container
+from node.remote.stream import RemoteSessionStream, run_in_background
 
 CONNECT_TIMEOUT = 10.0  # seconds
 
 
-async def serve(call: RemoteCall, stream: CallStream) -> None:
+async def serve(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Proxy bytes until the program in the container closes the connection."""
     request, container = call.decode_body(PortForwardRequest), call.container
     address = await call.context.runtime.address(container.id)
-    if signed := container_auth_target(call.context, container):
+    if signed := workload_to_authorize_container(call.context, container):
         assert signed.workload is not None  # noqa: S101 - None is for volumes
         address = egress.container_address(signed.workload, address)
     if not address:
@@ -36,13 +36,13 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     try:
         async with run_in_background(_write(writer, stream)):
             with suppress(ConnectionError):
-                while content := await reader.read(CHUNK_MAX):
+                while content := await reader.read(CHUNK_BYTES_MAX):
                     await stream.send(content)
     finally:
         writer.close()
 
 
-async def _write(writer: asyncio.StreamWriter, stream: CallStream) -> None:
+async def _write(writer: asyncio.StreamWriter, stream: RemoteSessionStream) -> None:
     with suppress(ConnectionError):  # the reading side notices it too
         while (piece := await stream.take()) is not None:
             writer.write(piece)

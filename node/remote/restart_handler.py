@@ -11,15 +11,15 @@ from edge.errors import RuntimeFailure
 from edge.remote.bodies import RestartRequest
 from node.containers.actions import Stop
 from node.containers.replica import Container
-from node.remote.call import CallContext, RemoteCall
-from node.remote.stream import CallStream
+from node.remote.call import RemoteCall, RemoteHandlerContext
+from node.remote.stream import RemoteSessionStream
 
 POLL_INTERVAL = 0.05
 RESTART_TIMEOUT = 60.0
 """Seconds until the restart is reported as failed."""
 
 
-async def serve(call: RemoteCall, _stream: CallStream) -> None:
+async def serve(call: RemoteCall, _stream: RemoteSessionStream) -> None:
     """Restart one container; if it has already stopped, only wait for it."""
     call.decode_body(RestartRequest)
     before, context = call.container, call.context
@@ -54,14 +54,14 @@ async def _stop(call: RemoteCall) -> str:
     return ""
 
 
-def _has_restarted(context: CallContext, before: Container) -> bool:
+def _has_restarted(context: RemoteHandlerContext, before: Container) -> bool:
     return any(
         each.slot == before.slot and each.is_running and each.process_key != before.process_key
         for each in context.agent.observed.containers
     )
 
 
-def _state(context: CallContext, before: Container) -> str:
+def _state(context: RemoteHandlerContext, before: Container) -> str:
     """Describe the replica's current state."""
     statuses = (e for e in context.agent.observed.statuses if e.slot == before.slot)
     status = next(statuses, None)

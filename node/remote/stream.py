@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 
 from edge.errors import Unreachable
 from edge.remote import channel
-from edge.remote.channel import CallChannel, CallEnd, DataChunk
+from edge.remote.channel import DataChunk, RemoteCallChannel, RemoteCallResult
 
-PublishFrame = Callable[[bytes], Awaitable[bool]]
+FramePublisher = Callable[[bytes], Awaitable[bool]]
 """Sends an encrypted frame to the hub; returns whether it arrived."""
 
 
@@ -25,10 +25,10 @@ async def run_in_background(work: Coroutine[object, object, None]) -> AsyncItera
         raise group.exceptions[0] from None
 
 
-class CallStream:
+class RemoteSessionStream:
     """The byte stream through which a handler talks to the operator."""
 
-    def __init__(self, sealed: CallChannel, publish: PublishFrame) -> None:
+    def __init__(self, sealed: RemoteCallChannel, publish: FramePublisher) -> None:
         """Encrypt with ``sealed`` and send through ``publish``."""
         self._channel = sealed
         self._publish = publish
@@ -38,7 +38,7 @@ class CallStream:
         self._send_lock = asyncio.Lock()  # numbered frames must be sent in order
 
     async def send(self, content: bytes) -> None:
-        """Send bytes as flow control allows, in chunks of at most `channel.CHUNK_MAX`.
+        """Send bytes as flow control allows, in chunks of at most `channel.CHUNK_BYTES_MAX`.
 
         Raises `Unreachable` if the hub cannot be reached, which ends the call.
         """
@@ -56,16 +56,16 @@ class CallStream:
             return None
         self._chunks.popleft()
         async with self._send_lock:
-            if credit := self._channel.consume(chunk):
+            if credit := self._channel.mark_chunk_read(chunk):
                 await self._send_frame(credit)
         return chunk
 
-    async def end(self, result: CallEnd) -> None:
+    async def send_final_result(self, result: RemoteCallResult) -> None:
         """Send the remote call's final result; nothing can be sent afterwards."""
         async with self._send_lock:
-            await self._send_frame(self._channel.encode_end(result))
+            await self._send_frame(self._channel.encode_call_result(result))
 
-    def receive(self, part: bytes) -> CallEnd | None:
+    def receive(self, part: bytes) -> RemoteCallResult | None:
         """Handle an encrypted frame from the operator; return it if it ends the remote call.
 
         Raises `WireError` for a frame that violates the protocol.
@@ -76,9 +76,9 @@ class CallStream:
                 self._chunks.append(content)
             case channel.EndOfStream():
                 self._chunks.append(None)
-            case channel.CreditGranted():
+            case channel.FlowCreditGranted():
                 self._has_credit.set()
-            case CallEnd():
+            case RemoteCallResult():
                 return message
             case None:
                 pass

@@ -34,7 +34,7 @@ from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.failures import EMPTY_LOG, FailureLog, failure_key
 
 MAX_CONTAINER_FAILURES = 2
-MAX_DAEMON_STARTS = 3
+MAX_DAEMON_STARTS_IN_BAKE = 3
 
 
 class BakingRevision(
@@ -125,12 +125,12 @@ class BakeTracker(Struct):
         return frozenset((each.deployment, each.version) for each in failed)
 
     @property
-    def failed_slots(self) -> frozenset[tuple[str, int]]:
+    def failed_replica_revisions(self) -> frozenset[tuple[str, int]]:
         """Return (replica ID, revision) for each revision that failed its rollout health checks."""
         return frozenset((each.slot, each.version) for each in self.state.bad.values())
 
     @property
-    def admitted(self) -> frozenset[tuple[str, int]]:
+    def baking_or_passed_revisions(self) -> frozenset[tuple[str, int]]:
         """Return (replica ID, revision) for each new revision being watched or already passed."""
         state = self.state
         watched = ((slot, each.version) for slot, each in state.watched.items())
@@ -149,7 +149,7 @@ class BakeTracker(Struct):
         """Return whether a revision stayed healthy for the required period for this replica."""
         return self.state.proved.get(slot) == version
 
-    def count_restart(self, at: float) -> tuple[Failure, ...]:
+    def record_daemon_restart(self, at: float) -> tuple[Failure, ...]:
         """Count a daemon restart; return the revisions that fail because of it.
 
         ``at`` is seconds since the epoch by the device's clock.
@@ -159,8 +159,12 @@ class BakeTracker(Struct):
             for slot, each in self.state.watched.items()
         }
         self.state = msgspec.structs.replace(self.state, watched=watched)
-        exhausted = [slot for slot, each in watched.items() if each.starts >= MAX_DAEMON_STARTS]
-        reason = f"device or daemon started {MAX_DAEMON_STARTS} times before the revision passed"
+        exhausted = [
+            slot for slot, each in watched.items() if each.starts >= MAX_DAEMON_STARTS_IN_BAKE
+        ]
+        reason = (
+            f"device or daemon started {MAX_DAEMON_STARTS_IN_BAKE} times before the revision passed"
+        )
         failed = (self.mark_failed(slot, reason, at) for slot in exhausted)
         return tuple(each for each in failed if each is not None)
 
@@ -172,7 +176,7 @@ class BakeTracker(Struct):
             watched = {**self.state.watched, slot: begun}
             self.state = msgspec.structs.replace(self.state, watched=watched)
 
-    def set_slots(
+    def set_watched_replicas(
         self,
         criteria: Mapping[str, BakeCriteria],
         heads: Mapping[str, int],
@@ -201,7 +205,7 @@ class BakeTracker(Struct):
             watched=watched,
             proved={slot: each for slot, each in state.proved.items() if slot in criteria},
             bad=bad,
-            lines=failures.trim_logs(bad, state.lines),
+            lines=failures.keep_newest_failure_logs(bad, state.lines),
             before=self._previous_revisions(watched, previous),
             elders=dict(blues),
         )
@@ -251,14 +255,14 @@ class BakeTracker(Struct):
             at=max(0.0, at),
             reason=reason,
         )
-        history = failures.add(self.state.bad, self.state.lines, failure, log)
+        history = failures.add_failure(self.state.bad, self.state.lines, failure, log)
         self.state = msgspec.structs.replace(
             self.state, watched=watched, bad=history.bad, lines=history.lines
         )
         self._timers.pop(slot, None)
         return history.bad.get(failure_key(slot, watch.version), failure)
 
-    def wake_at(self) -> float | None:
+    def next_evaluation_time(self) -> float | None:
         """Return when a watched revision will next pass its healthy period or hit its deadline."""
         times: list[float] = []
         for slot, timer in self._timers.items():
@@ -271,7 +275,7 @@ class BakeTracker(Struct):
                 times.append(timer.begun_at + criteria.deadline)
         return min(times, default=None)
 
-    def last_lines(self, failure: Failure) -> str:
+    def failure_log_tail(self, failure: Failure) -> str:
         """Return a failure's last log lines in plain text, for use on the device."""
         return self.state.lines.get(failure_key(failure.slot, failure.version), "")
 
@@ -330,7 +334,7 @@ class BakeTracker(Struct):
             watched=watched,
             proved={**self.state.proved, slot: version},
             bad=bad,
-            lines=failures.trim_logs(bad, self.state.lines),
+            lines=failures.keep_newest_failure_logs(bad, self.state.lines),
             before=before,
         )
         self._timers.pop(slot, None)
@@ -358,7 +362,7 @@ def encode(state: BakeState) -> bytes:
     return msgspec.json.encode(state, order="deterministic")
 
 
-def decode(content: bytes) -> BakeState:
+def decode_bake_state(content: bytes) -> BakeState:
     """Decode the stored state of rollout health checks; raise `WireError` if it is damaged."""
     try:
         return msgspec.json.decode(content, type=BakeState)

@@ -26,9 +26,9 @@ from edge.model import Workload
 from edge.names import Counter, Seconds
 from edge.rollout import order, strategies
 
-MIN_CHECKPOINT_INTERVAL = 60.0
+MIN_REMOVAL_TIMER_SAVE_INTERVAL = 60.0
 """Seconds between saves of the elapsed time, to limit flash wear."""
-MAX_TIMER_CHECKPOINTS = 8
+MAX_REMOVAL_TIMER_SAVES = 8
 """Saves of the elapsed time during one `keep_for` period, however long it is."""
 
 
@@ -48,7 +48,7 @@ class BlueReplica(
     """Seconds between the promotion and ``since``."""
 
     @property
-    def is_expiring(self) -> bool:
+    def is_removal_timer_running(self) -> bool:
         """Return whether the new revision is promoted and the old one's removal timer runs."""
         return self.version > 0 and self.since is not None
 
@@ -106,12 +106,12 @@ def advance_removal_timer(blue: BlueReplica, keep_for: float, now: float) -> Blu
     if total >= keep_for:
         return BlueReplica(beside=blue.beside)
     is_checkpoint_due = now - since >= max(
-        MIN_CHECKPOINT_INTERVAL, keep_for / MAX_TIMER_CHECKPOINTS
+        MIN_REMOVAL_TIMER_SAVE_INTERVAL, keep_for / MAX_REMOVAL_TIMER_SAVES
     )
     return replace(blue, since=now, counted=total) if is_checkpoint_due else blue
 
 
-def expires_at(blue: BlueReplica, keep_for: float) -> float | None:
+def old_replicas_expire_at(blue: BlueReplica, keep_for: float) -> float | None:
     """Return the CLOCK_BOOTTIME at which the old replica is removed; None before promotion."""
     if not blue.version or blue.since is None:
         return None

@@ -1,9 +1,9 @@
 """The messages with which the devices of a site enforce a disruption budget.
 
-An `UpdateIntent` is a gossip entry, one per deployment: how many replicas cannot move, how many are
-down, and whether the device is waiting to stop another. `BudgetRequest` and `BudgetReply` are sent
-directly between two devices (`node.rollout.disruption_budget`). They use MessagePack, like failover
-messages, because a datagram has only 1,200 bytes.
+A `ReplicaUpdateIntent` is a gossip entry, one per deployment: how many replicas cannot move, how
+many are down, and whether the device is waiting to stop another. `DisruptionBudgetRequest` and
+`DisruptionBudgetReply` are sent directly between two devices (`node.rollout.disruption_budget`).
+They use MessagePack, like failover messages, because a datagram has only 1,200 bytes.
 """
 
 from typing import Annotated
@@ -26,7 +26,7 @@ class _Body(msgspec.Struct, frozen=True, array_like=True):
     ticket: Counter
 
 
-class UpdateIntent(Struct, frozen=True, kw_only=True):
+class ReplicaUpdateIntent(Struct, frozen=True, kw_only=True):
     """What a device gossips about a deployment: replicas down, and whether it wants to stop one."""
 
     fixed: int = 0
@@ -37,7 +37,7 @@ class UpdateIntent(Struct, frozen=True, kw_only=True):
     """Identifies the current wait to stop a replica; 0 if it is not waiting."""
 
 
-class BudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag="ask"):
+class DisruptionBudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag="ask"):
     """Asks a neighbour how many of its replicas are down, and not to stop any more for now."""
 
     deployment: Name
@@ -46,7 +46,7 @@ class BudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag="ask"):
     """Echoed in the reply."""
 
 
-class BudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
+class DisruptionBudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
     """A neighbour's promise that at most ``taken`` of its replicas will be down."""
 
     deployment: Name
@@ -57,7 +57,7 @@ class BudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
     taken: ReplicaCount
 
 
-BudgetMessage = BudgetRequest | BudgetReply
+DisruptionBudgetMessage = DisruptionBudgetRequest | DisruptionBudgetReply
 
 
 def gossip_key(deployment: str) -> str:
@@ -65,11 +65,11 @@ def gossip_key(deployment: str) -> str:
     return f"{GOSSIP_KEY_PREFIX}{deployment}"
 
 
-def encode_intent(intent: UpdateIntent) -> bytes:
+def encode_update_intent(intent: ReplicaUpdateIntent) -> bytes:
     return msgspec.msgpack.encode(_Body(intent.fixed, intent.down, intent.ticket))
 
 
-def decode_intent(body: bytes) -> UpdateIntent | None:
+def decode_update_intent(body: bytes) -> ReplicaUpdateIntent | None:
     """Decode a peer's gossiped update state; return None if it is withdrawn or invalid."""
     if not body or len(body) > MAX_UPDATE_INTENT_BYTES:
         return None
@@ -77,19 +77,21 @@ def decode_intent(body: bytes) -> UpdateIntent | None:
         fields = msgspec.msgpack.decode(body, type=_Body)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    return UpdateIntent(fixed=fields.fixed, down=fields.down, ticket=fields.ticket)
+    return ReplicaUpdateIntent(fixed=fields.fixed, down=fields.down, ticket=fields.ticket)
 
 
-def encode_message(message: BudgetMessage) -> bytes:
+def encode_message(message: DisruptionBudgetMessage) -> bytes:
     return msgspec.msgpack.encode(message)
 
 
-def decode_message(body: bytes) -> BudgetMessage | None:
+def decode_message(body: bytes) -> DisruptionBudgetMessage | None:
     """Decode a peer's message; return None if it is invalid."""
     if len(body) > MAX_MESSAGE_BYTES:
         return None
     try:
-        message: BudgetMessage = msgspec.msgpack.decode(body, type=BudgetMessage)
+        message: DisruptionBudgetMessage = msgspec.msgpack.decode(
+            body, type=DisruptionBudgetMessage
+        )
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
     return message

@@ -25,16 +25,21 @@ from msgspec import Struct, field
 
 from edge.rollout import waves
 from edge.rollout.shapes import Limit
-from netmesh.view import NEVER
-from node.rollout.budget_messages import BudgetMessage, BudgetReply, BudgetRequest, UpdateIntent
+from netmesh.view import NEVER_TIMESTAMP
+from node.rollout.budget_messages import (
+    DisruptionBudgetMessage,
+    DisruptionBudgetReply,
+    DisruptionBudgetRequest,
+    ReplicaUpdateIntent,
+)
 
 BUDGET_REPLY_TTL = 3.0
 """Seconds that a reply is valid, counted from when the request was sent."""
-NO_STOP_PROMISE_TTL = 4.0
+KEEP_RUNNING_PROMISE_TTL = 4.0
 """Seconds that a promise binds; it outlasts the reply despite delay and clock drift."""
 MIN_REQUEST_INTERVAL, MAX_REQUEST_INTERVAL = 0.3, 2.0
 """Seconds between requests, which grow with the time spent waiting."""
-REPLY_RENEWAL_MARGIN = 1.5  # seconds before expiry at which a reply is requested again
+REPLY_RENEW_BEFORE_EXPIRY = 1.5  # seconds before expiry at which a reply is requested again
 SILENT_PEER_GRACE_PERIOD = 3.0
 """Seconds after which a silent device with no known replicas counts as having none."""
 STARTUP_GRACE = 10.0
@@ -43,8 +48,8 @@ STARTUP_GRACE = 10.0
 A site that lost power boots within this time.
 """
 DEFAULT_MAX_UNAVAILABLE = Limit(count=1)
-MAX_NAMES_SHOWN = 3  # neighbours named in a reason
-PeerMessage = tuple[str, BudgetMessage]
+MAX_PEER_NAMES_IN_STATUS = 3  # neighbours named in a reason
+PeerMessage = tuple[str, DisruptionBudgetMessage]
 """The ID of the sending or receiving device, and the message."""
 
 
@@ -54,9 +59,9 @@ class BudgetPeer(Struct, frozen=True, kw_only=True):
     device: str
     name: str
     is_reachable: bool = True
-    since: float = NEVER
+    since: float = NEVER_TIMESTAMP
     """When it became unreachable; `NEVER` if it was not seen since startup."""
-    intent: UpdateIntent | None = None
+    intent: ReplicaUpdateIntent | None = None
     movable_replicas: int = 0
     """How many failover replicas the peer runs, according to the failover plan and gossip."""
 
@@ -66,7 +71,7 @@ class BudgetPeer(Struct, frozen=True, kw_only=True):
         return self.movable_replicas + (self.intent.fixed if self.intent else 0)
 
     @property
-    def is_waiting(self) -> bool:
+    def is_waiting_to_stop_replica(self) -> bool:
         """Return whether this peer is waiting for permission to stop a replica."""
         return self.is_reachable and self.intent is not None and self.intent.ticket > 0
 
@@ -100,7 +105,7 @@ class BudgetDecision(Struct, frozen=True, kw_only=True):
     is_granted: bool = False
     waits: str = ""
     """Why the stop is not granted yet, as a message for users."""
-    intent: UpdateIntent = field(default_factory=UpdateIntent)
+    intent: ReplicaUpdateIntent = field(default_factory=ReplicaUpdateIntent)
     """This device's update state, to gossip to its peers."""
     messages: tuple[PeerMessage, ...] = ()
     wake_at: float | None = None
@@ -144,7 +149,7 @@ class DisruptionBudget(Struct, kw_only=True):
     _round: int = 0
     _sent: dict[int, float] = field(default_factory=dict)
     """Round → send time, for rounds whose replies are still valid."""
-    _asks_at: float = NEVER
+    _asks_at: float = NEVER_TIMESTAMP
     _asking_since: float | None = None
     _answers: dict[str, _Reply] = field(default_factory=dict)
     _counts_from: dict[str, int] = field(default_factory=dict)
@@ -161,22 +166,22 @@ class DisruptionBudget(Struct, kw_only=True):
         messages = self._read(inputs, inbox, now)
         taken = inputs.down + inputs.is_down
         if not inputs.wants_update:
-            intent = UpdateIntent(fixed=inputs.fixed, down=taken)
+            intent = ReplicaUpdateIntent(fixed=inputs.fixed, down=taken)
             return BudgetDecision(intent=intent, messages=tuple(messages))
         reason = self._blocker(inputs, now)
         if not reason:
             self._leave_queue()
-            intent = UpdateIntent(fixed=inputs.fixed, down=inputs.down + 1)
+            intent = ReplicaUpdateIntent(fixed=inputs.fixed, down=inputs.down + 1)
             return BudgetDecision(is_granted=True, intent=intent, messages=tuple(messages))
         messages += self._ask(inputs, now)
         return BudgetDecision(
             waits=reason,
-            intent=UpdateIntent(fixed=inputs.fixed, down=taken, ticket=self.ticket),
+            intent=ReplicaUpdateIntent(fixed=inputs.fixed, down=taken, ticket=self.ticket),
             messages=tuple(messages),
             wake_at=self._wake_at(now),
         )
 
-    def is_idle(self, now: float) -> bool:
+    def has_no_pending_permits(self, now: float) -> bool:
         """Return whether this state machine can be discarded without loss."""
         return not self.ticket and all(now >= each.until for each in self._promises.values())
 
@@ -199,7 +204,7 @@ class DisruptionBudget(Struct, kw_only=True):
             state.clear()
 
     def _goes_first(self, other: BudgetPeer) -> bool:
-        return bool(self.ticket) and other.is_waiting and self._is_before(other)
+        return bool(self.ticket) and other.is_waiting_to_stop_replica and self._is_before(other)
 
     def _is_before(self, other: BudgetPeer) -> bool:
         """Return whether another device is ahead of this one in the hash-ordered update queue."""
@@ -212,7 +217,7 @@ class DisruptionBudget(Struct, kw_only=True):
     ) -> list[PeerMessage]:
         answers: list[PeerMessage] = []
         for device, message in inbox:
-            if isinstance(message, BudgetReply):
+            if isinstance(message, DisruptionBudgetReply):
                 self._record_reply(device, message)
                 continue
             answer = self._reply_to(inputs, device, message, now)
@@ -220,7 +225,7 @@ class DisruptionBudget(Struct, kw_only=True):
                 answers.append((device, answer))
         return answers
 
-    def _record_reply(self, device: str, answer: BudgetReply) -> None:
+    def _record_reply(self, device: str, answer: DisruptionBudgetReply) -> None:
         sent_at = self._sent.get(answer.round)
         previous = self._answers.get(device)
         is_newer = previous is None or answer.round > previous.round
@@ -232,8 +237,8 @@ class DisruptionBudget(Struct, kw_only=True):
             self._silent.pop(device, None)
 
     def _reply_to(
-        self, inputs: BudgetInput, device: str, ask: BudgetRequest, now: float
-    ) -> BudgetReply | None:
+        self, inputs: BudgetInput, device: str, ask: DisruptionBudgetRequest, now: float
+    ) -> DisruptionBudgetReply | None:
         """Promise a peer to stop no more replicas; return None if the peer must wait for us.
 
         Only a peer that gossips its wish to update gets a reply, because withdrawing that gossip
@@ -245,12 +250,12 @@ class DisruptionBudget(Struct, kw_only=True):
         if self.ticket and not self._is_before(other):
             return None
         taken = inputs.down + inputs.is_down
-        until = now + NO_STOP_PROMISE_TTL
+        until = now + KEEP_RUNNING_PROMISE_TTL
         self._promises[device] = _Promise(ask.ticket, taken, until, self._round)
         # The peer goes first, so it is released from its promise to us.
         self._answers.pop(device, None)
         self._counts_from[device] = self._round + 1
-        return BudgetReply(self.deployment, ask.ticket, ask.round, inputs.replicas, taken)
+        return DisruptionBudgetReply(self.deployment, ask.ticket, ask.round, inputs.replicas, taken)
 
     def _blocker(self, inputs: BudgetInput, now: float) -> str:
         """Return why no replica may be stopped now, or "" if one may."""
@@ -258,7 +263,7 @@ class DisruptionBudget(Struct, kw_only=True):
             allowed = self._allowed(inputs, inputs.replicas)
             own = f"{inputs.down} other replicas here are not ready"
             return f"waiting: {own}" if inputs.down >= allowed else ""
-        if now < self.started_at + NO_STOP_PROMISE_TTL:
+        if now < self.started_at + KEEP_RUNNING_PROMISE_TTL:
             return "waiting for neighbours: just started"
         promised = self._promised_to(inputs, now)
         weights = [self._weigh(each, inputs, now) for each in _sorted(inputs)]
@@ -312,7 +317,7 @@ class DisruptionBudget(Struct, kw_only=True):
 
     def _weigh_unreachable(self, other: BudgetPeer, inputs: BudgetInput, now: float) -> _Weight:
         """Count all of an unreachable device's replicas as down, until the timeout."""
-        is_unseen = other.since == NEVER
+        is_unseen = other.since == NEVER_TIMESTAMP
         gone_for = now - (self.started_at if is_unseen else other.since)
         count = 0 if gone_for >= inputs.timeout else other.replicas
         if is_unseen and gone_for < STARTUP_GRACE:
@@ -352,12 +357,12 @@ class DisruptionBudget(Struct, kw_only=True):
         self._sent[self._round] = now
         for device in asked:
             self._silent.setdefault(device, now)
-        ask = BudgetRequest(self.deployment, self.ticket, self._round)
+        ask = DisruptionBudgetRequest(self.deployment, self.ticket, self._round)
         return [(device, ask) for device in asked]
 
     def _is_fresh(self, other: BudgetPeer, now: float) -> bool:
         reply = self._answers.get(other.device)
-        return reply is not None and now < reply.until - REPLY_RENEWAL_MARGIN
+        return reply is not None and now < reply.until - REPLY_RENEW_BEFORE_EXPIRY
 
     def _is_our_turn(self, inputs: BudgetInput, now: float) -> bool:
         """Return whether this device is first in the update queue and the budget has room.
@@ -379,7 +384,7 @@ class DisruptionBudget(Struct, kw_only=True):
 
     def _wake_at(self, now: float) -> float | None:
         times = [each.until for each in self._promises.values()]
-        times.append(self.started_at + NO_STOP_PROMISE_TTL)
+        times.append(self.started_at + KEEP_RUNNING_PROMISE_TTL)
         if self._asking_since is not None:
             times.append(self._asks_at)
         return min((each for each in times if each > now), default=None)
@@ -395,7 +400,7 @@ def _sorted(inputs: BudgetInput) -> list[BudgetPeer]:
 
 
 def _wait_reason(reasons: list[str]) -> str:
-    shown = reasons[:MAX_NAMES_SHOWN] or ["asking them"]
-    more = len(reasons) - MAX_NAMES_SHOWN
+    shown = reasons[:MAX_PEER_NAMES_IN_STATUS] or ["asking them"]
+    more = len(reasons) - MAX_PEER_NAMES_IN_STATUS
     rest = [f"{more} more"] if more > 0 else []
     return f"waiting for neighbours: {', '.join([*shown, *rest])}"

@@ -43,7 +43,7 @@ def failure_key(slot: str, version: int) -> str:
     return f"{slot} {version}"
 
 
-def add(
+def add_failure(
     bad: Mapping[str, Failure], lines: Mapping[str, str], failure: Failure, log: FailureLog
 ) -> FailureHistory:
     """Return the history with one more failure, trimmed to its limits."""
@@ -52,12 +52,14 @@ def add(
         failure, reason=failure.reason[:MAX_REASON_LENGTH], sealed_log=log.sealed
     )
     recent = _drop_oldest({**bad, name: failure}, failure.slot)
-    logs = trim_logs(recent, {**lines, name: log.plain})
+    logs = keep_newest_failure_logs(recent, {**lines, name: log.plain})
     trimmed = {name: each if name in logs else _without_log(each) for name, each in recent.items()}
     return FailureHistory(bad=trimmed, lines=logs)
 
 
-def trim_logs(bad: Mapping[str, Failure], lines: Mapping[str, str]) -> dict[str, str]:
+def keep_newest_failure_logs(
+    bad: Mapping[str, Failure], lines: Mapping[str, str]
+) -> dict[str, str]:
     """Return the log lines of the newest failures that have any."""
     with_logs = sorted(name for name in bad if lines.get(name))
     newest = sorted(with_logs, key=lambda name: -bad[name].at)[:MAX_FAILURES_WITH_LOGS]
@@ -72,7 +74,7 @@ def failures_to_report(bad: Iterable[Failure]) -> tuple[Failure, ...]:
     return tuple(sorted(trimmed, key=lambda each: (each.slot, each.version)))
 
 
-def last_lines(log: bytes) -> str:
+def sanitized_log_tail(log: bytes) -> str:
     """Return the end of a log, with terminal control codes removed."""
     text = log[-MAX_LOG_BYTES:].decode("utf-8", "replace")
     tail = "\n".join(map(sanitise_output, text.splitlines()[-MAX_LOG_LINES:]))

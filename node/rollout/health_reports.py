@@ -42,13 +42,13 @@ class PeerHealthReports(Struct):
                     is_new |= self._record((deployment.name, deployment.version), result)
         return is_new
 
-    def results_for(self, deployment: str, version: int) -> tuple[Seen, ...]:
+    def results_for_revision(self, deployment: str, version: int) -> tuple[Seen, ...]:
         """Return each device's reported result (healthy or failed) for a revision."""
         return tuple(self.results.get((deployment, version), {}).values())
 
-    def has_failed(self, deployment: str, version: int) -> bool:
+    def any_device_reported_failure(self, deployment: str, version: int) -> bool:
         """Return whether any device reported the revision as failed."""
-        return any(each.bad for each in self.results_for(deployment, version))
+        return any(each.bad for each in self.results_for_revision(deployment, version))
 
     def _forget(self, tracked: set[tuple[str, int]]) -> None:
         self.results = {key: each for key, each in self.results.items() if key in tracked}

@@ -17,7 +17,7 @@ from edge.model import ReplicaPlace, Workload
 from edge.names import SLOT, SiteName
 from edge.placement import colocation, slot_kinds
 from edge.trust import Refused
-from node.rollout.revision_rules import Revisions, RolloutGates
+from node.rollout.revision_rules import RolloutGates, SignedDeploymentRevisions
 
 AssignedReplicas = Mapping[str, ReplicaPlace]
 
@@ -33,11 +33,11 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     """The revision that each replica last ran on its previous owner, if known."""
 
     @property
-    def slots(self) -> frozenset[str]:
+    def failover_replica_ids(self) -> frozenset[str]:
         """Return the IDs of all replicas that can fail over, on this device or on others."""
         return self.others | self.ours.keys()
 
-    def without(self, slots: AbstractSet[str]) -> Self:
+    def without_local_replicas(self, slots: AbstractSet[str]) -> Self:
         """Return a copy in which this device no longer owns the given replicas."""
         ours = {slot: term for slot, term in self.ours.items() if slot not in slots}
         return replace(self, ours=ours)
@@ -64,9 +64,9 @@ class SignedPlacementLimits(Struct, frozen=True, kw_only=True):
     deployments: Mapping[str, Deployment]
     """The newest revision of each deployment, by name."""
     device: DeviceStatus
-    revisions: Revisions
+    revisions: SignedDeploymentRevisions
 
-    def deployment_for(self, place: ReplicaPlace) -> Deployment | None:
+    def deployment_for_replica(self, place: ReplicaPlace) -> Deployment | None:
         """Return the deployment at a replica's exact revision, or None if it is not stored."""
         newest = self.deployments.get(place.deployment)
         if newest is not None and newest.version == place.version:
@@ -74,21 +74,23 @@ class SignedPlacementLimits(Struct, frozen=True, kw_only=True):
         return self.revisions.get((place.deployment, place.version))
 
 
-def check_limits(place: ReplicaPlace, limits: SignedPlacementLimits) -> Refused | None:
+def check_placement_rules(place: ReplicaPlace, limits: SignedPlacementLimits) -> Refused | None:
     """Return a refusal if a replica violates its revision's signed placement rules, else None."""
-    signed = limits.deployment_for(place)
+    signed = limits.deployment_for_replica(place)
     if signed is None:
         about = f"revision {place.version} of deployment {place.deployment!r}"
-        return out_of_limits_refusal(place, f"this device has no signed {about}")
-    workload = workload_of(place, signed)
+        return placement_violation_refusal(place, f"this device has no signed {about}")
+    workload = workload_of_replica(place, signed)
     if workload is None:
-        return out_of_limits_refusal(place, f"the deployment has no workload {place.workload!r}")
+        return placement_violation_refusal(
+            place, f"the deployment has no workload {place.workload!r}"
+        )
     if problem := replica_id_problem(place, workload, limits.device):
-        return out_of_limits_refusal(place, problem)
-    return check_eligibility(place, signed, limits.device)
+        return placement_violation_refusal(place, problem)
+    return check_device_eligibility(place, signed, limits.device)
 
 
-def workload_of(place: ReplicaPlace, deployment: Deployment) -> Workload | None:
+def workload_of_replica(place: ReplicaPlace, deployment: Deployment) -> Workload | None:
     """Return a replica's workload in a deployment, or None if it has none."""
     return next((each for each in deployment.workloads if each.name == place.workload), None)
 
@@ -99,7 +101,7 @@ def replica_id_problem(place: ReplicaPlace, workload: Workload, status: DeviceSt
     owner = (place.deployment, place.workload)
     if match is None or (match["deployment"], match["workload"]) != owner:
         return "the replica belongs to another workload"
-    if not slot_kinds.has_slot(workload, place.slot):
+    if not slot_kinds.workload_has_replica(workload, place.slot):
         return f"the operator signed {slot_kinds.describe_replicas(workload)}"
     if match["node"] not in {None, status.name}:
         return "the replica belongs to another node"
@@ -108,23 +110,23 @@ def replica_id_problem(place: ReplicaPlace, workload: Workload, status: DeviceSt
     return ""
 
 
-def check_eligibility(
+def check_device_eligibility(
     place: ReplicaPlace, signed: Deployment, status: DeviceStatus
 ) -> Refused | None:
     """Return a refusal if the device's site or labels do not suit the workload.
 
     The workloads that it must be co-located with are checked too.
     """
-    workload = workload_of(place, signed)
+    workload = workload_of_replica(place, signed)
     for member in colocation.colocated_workloads(signed, workload) if workload else ():
         problem = placement.eligible(member, site=SiteName(status.site), labels=dict(status.labels))
         if problem:
             prefix = "" if member is workload else f"{member.name}: "
-            return out_of_limits_refusal(place, f"{prefix}{problem}")
+            return placement_violation_refusal(place, f"{prefix}{problem}")
     return None
 
 
-def out_of_limits_refusal(place: ReplicaPlace, problem: str) -> Refused:
+def placement_violation_refusal(place: ReplicaPlace, problem: str) -> Refused:
     """Return the refusal for an assigned replica that violates the signed placement rules."""
     sentence = f"cannot run {place.slot} as assigned: {problem}"
     return Refused(reason="out-of-limits", problem=sentence, kind="assignment")

@@ -25,7 +25,7 @@ from node.rollout.crash_loops import CrashLoopTracker
 from node.rollout.failures import FailureLog
 from node.rollout.health_reports import PeerHealthReports
 from node.rollout.limits import AssignedReplicas
-from node.rollout.revision_rules import Revisions, RolloutGates
+from node.rollout.revision_rules import RolloutGates, SignedDeploymentRevisions
 from node.rollout.rollback import RollbackPolicy
 
 EmitEvent = Callable[[str, str, str], None]
@@ -44,27 +44,27 @@ class RolloutManager(Struct, kw_only=True):
 
     def load(self) -> None:
         """Load the state of rollout health checks from disk, and count this daemon start."""
-        self._saved = self.device.store.read_bake_state()
+        self._saved = self.device.store.read_rollout_health_state()
         try:
             if self._saved:
-                self.bake.state = bake_time.decode(self._saved)
+                self.bake.state = bake_time.decode_bake_state(self._saved)
         except WireError:
-            self.device.store.discard_bake_state()
-        for failure in self.bake.count_restart(self.device.clock()):
+            self.device.store.discard_rollout_health_state()
+        for failure in self.bake.record_daemon_restart(self.device.clock()):
             self._emit_failed(failure)
 
-    def gates(self) -> RolloutGates:
+    def revision_change_conditions(self) -> RolloutGates:
         """Return the current state that allows or blocks a change of revision."""
         return RolloutGates(
             proofs=self.proofs,
             controls=self._ledger.controls,
             failed_revisions=self.bake.failed_revisions,
-            admitted=self.bake.admitted,
-            failed_slots=self.bake.failed_slots,
+            admitted=self.bake.baking_or_passed_revisions,
+            failed_slots=self.bake.failed_replica_revisions,
             at=self._time(),
         )
 
-    def start_baking(
+    def start_bake_time(
         self, places: AssignedReplicas, current: AssignedReplicas, policy: RollbackPolicy
     ) -> None:
         """Start the period for which new revisions must stay healthy, and save that state.
@@ -74,8 +74,8 @@ class RolloutManager(Struct, kw_only=True):
         before = replace(self.bake)
         criteria = {slot: policy.bake_criteria(place) for slot, place in places.items()}
         previous = {slot: each.version for slot, each in current.items()}
-        blues = policy.choose_blues(places, current)
-        self.bake.set_slots(criteria, self._heads(), previous, blues)
+        blues = policy.choose_old_replicas_to_keep(places, current)
+        self.bake.set_watched_replicas(criteria, self._heads(), previous, blues)
         try:
             self._save()
         except StoreError:
@@ -87,22 +87,22 @@ class RolloutManager(Struct, kw_only=True):
             if old is None or old.version != watch.version:
                 self._emit_baking(slot, criteria[slot])
 
-    def mark_started(self, slot: str, version: int) -> None:
+    def mark_revision_started(self, slot: str, version: int) -> None:
         """Record that a revision is starting; call it before its container starts."""
         self.bake.mark_started(slot, version)
         self._try_to_save()  # if not saved, only its failures count, not daemon restarts
 
-    def lost_blues(
-        self, places: AssignedReplicas, revisions: Revisions
+    def old_replicas_missing_revision(
+        self, places: AssignedReplicas, revisions: SignedDeploymentRevisions
     ) -> frozenset[tuple[str, int]]:
         """Return old blue-green replicas whose revision is missing on disk; they keep running."""
         return frozenset(
             (each.slot, each.version)
-            for each in rollback.blue_replica_placements(places, self.bake.state)
+            for each in rollback.blue_green_old_placements(places, self.bake.state)
             if (each.deployment, each.version) not in revisions
         )
 
-    def expire_blues(self, now: float) -> None:
+    def remove_expired_old_replicas(self, now: float) -> None:
         """Remove old blue-green replicas once `keep_for` has passed; ``now`` is CLOCK_BOOTTIME."""
         state = self.bake.state
         blues = dict(state.elders)
@@ -117,15 +117,17 @@ class RolloutManager(Struct, kw_only=True):
         self._emit_blue_changes(state.elders, blues)
         self._try_to_save()  # if not saved, the blue replica stays longer after a restart
 
-    def next_blue_expiry(self) -> float | None:
+    def next_old_replica_expiry(self) -> float | None:
         """Return the CLOCK_BOOTTIME at which the next old blue-green replica is removed."""
         times = (
-            blue_green.expires_at(blue, self._keep_for(slot, blue))
+            blue_green.old_replicas_expire_at(blue, self._keep_for(slot, blue))
             for slot, blue in self.bake.state.elders.items()
         )
         return min((each for each in times if each is not None), default=None)
 
-    def evaluate(self, samples: Iterable[HealthSample], now: float) -> bake_time.BakeResults:
+    def evaluate_revision_health(
+        self, samples: Iterable[HealthSample], now: float
+    ) -> bake_time.BakeResults:
         """Check whether updated replicas stayed healthy long enough; ``now`` is CLOCK_BOOTTIME."""
         results = self.bake.evaluate(samples, now)
         for slot in results.passed:
@@ -142,7 +144,7 @@ class RolloutManager(Struct, kw_only=True):
         """
         if version and self.bake.baking_revision(slot) != version:
             return None
-        lines = FailureLog(plain=log, sealed=self.seal_log(slot, log))
+        lines = FailureLog(plain=log, sealed=self.encrypt_log_for_operators(slot, log))
         failure = self.bake.mark_failed(slot, reason, self.device.clock(), lines)
         if failure is not None:
             self._emit_failed(failure)
@@ -156,7 +158,7 @@ class RolloutManager(Struct, kw_only=True):
             version=version,
             at=max(0.0, self.device.clock()),
             reason=reason[: failures.MAX_REASON_LENGTH],
-            sealed_log=self.seal_log(slot, log),
+            sealed_log=self.encrypt_log_for_operators(slot, log),
         )
         self.crash_loops.add(failure)
         self.emit_event("failing", slot, f"revision {version}: {reason}")
@@ -167,15 +169,17 @@ class RolloutManager(Struct, kw_only=True):
             (*self.bake.failures(), *self.crash_loops.reported.values())
         )
 
-    def is_due(self, deferred: AssignedReplicas, node: str) -> bool:
+    def has_update_in_open_window(self, deferred: AssignedReplicas, node: str) -> bool:
         """Return whether the maintenance window of any deferred update is open."""
         at = self._time()
         deployments = (self._ledger.deployments.get(each.deployment) for each in deferred.values())
         rollouts = (each.rollout for each in deployments if each)
         windows = (each.window if each else None for each in rollouts)
-        return any(e is None or revision_rules.is_window_open(e, at, node) for e in windows)
+        return any(
+            e is None or revision_rules.is_maintenance_window_open(e, at, node) for e in windows
+        )
 
-    def seal_log(self, slot: str, log: str) -> SealedText | None:
+    def encrypt_log_for_operators(self, slot: str, log: str) -> SealedText | None:
         """Encrypt a log for the operators who may read the deployment's secrets."""
         ledger, deployment = self._ledger, deployment_of(slot)
         if ledger.trust is None:
@@ -183,7 +187,7 @@ class RolloutManager(Struct, kw_only=True):
         owner = ledger.owner(f"deployment/{deployment}") or ""
         now = max(self.device.clock(), ledger.floor)
         readers = trust.readers(ledger.trust, owner, now)
-        return sealed_text.seal(log, (each.seal for each in readers))
+        return sealed_text.encrypt_text(log, (each.seal for each in readers))
 
     @property
     def _ledger(self) -> Ledger:
@@ -196,8 +200,8 @@ class RolloutManager(Struct, kw_only=True):
 
     def _is_promoted(self, slot: str, blue: BlueReplica) -> bool:
         """Return whether an old blue-green replica's removal timer runs; it never stops again."""
-        if not blue.version or blue.is_expiring:
-            return blue.is_expiring
+        if not blue.version or blue.is_removal_timer_running:
+            return blue.is_removal_timer_running
         is_promoted = rollback.is_promoted(self._ledger.controls, deployment_of(slot), blue.beside)
         return is_promoted and self.bake.has_passed(slot, blue.beside)
 
@@ -230,7 +234,7 @@ class RolloutManager(Struct, kw_only=True):
     def _save(self) -> None:
         content = bake_time.encode(self.bake.state)
         if content != self._saved and (self._saved or self.bake.state != bake_time.BakeState()):
-            self.device.store.write_bake_state(content)
+            self.device.store.write_rollout_health_state(content)
             self._saved = content
 
     def _try_to_save(self) -> None:
@@ -252,7 +256,7 @@ class RolloutManager(Struct, kw_only=True):
             if old.version and not blue.version:
                 text = f"revision {old.version} removed: keep_for has elapsed"
                 self.emit_event("left", slot, text)
-            elif blue.is_expiring and not old.is_expiring:
+            elif blue.is_removal_timer_running and not old.is_removal_timer_running:
                 text = f"revision {blue.version} keeps running for {self._keep_for(slot, blue):g} s"
                 self.emit_event("promoted", slot, f"revision {blue.beside}: {text}")
 

@@ -30,7 +30,7 @@ from edge.text_utils import pluralise
 from edge.trust import evidence
 from node.rollout.health_reports import PeerHealthReports
 
-Revisions = Mapping[tuple[str, int], Deployment]
+SignedDeploymentRevisions = Mapping[tuple[str, int], Deployment]
 """Signed deployments by name and revision: newest, rollback targets and running."""
 
 
@@ -54,14 +54,14 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
         order = self.controls.get(newest.name)
         return order is not None and (order.target, order.action) == (newest.version, "abort")
 
-    def has_failed(self, newest: Deployment) -> bool:
+    def has_revision_failed(self, newest: Deployment) -> bool:
         """Return whether there is a cause to roll back from a revision."""
         key = (newest.name, newest.version)
         if key in self.failed_revisions or self.is_aborted(newest):
             return True
         rollout = newest.rollout
         rolls_back = rollout is not None and rollout.on_failure == "rollback"
-        return rolls_back and self.proofs.has_failed(*key)
+        return rolls_back and self.proofs.any_device_reported_failure(*key)
 
 
 class RevisionDecision(Struct, frozen=True, kw_only=True):
@@ -76,7 +76,7 @@ REVISION_ALLOWED = RevisionDecision()
 REVISION_DEFERRED = RevisionDecision(is_deferred=True)
 
 
-def check_revision(
+def check_revision_change(
     place: ReplicaPlace,
     current: ReplicaPlace | None,
     newest: Deployment,
@@ -100,8 +100,12 @@ def check_revision(
     return RevisionDecision(problem=problem)
 
 
-def takeover_revision(
-    newest: Deployment, last_revision: int, revisions: Revisions, gates: RolloutGates, node: str
+def revision_for_failover(
+    newest: Deployment,
+    last_revision: int,
+    revisions: SignedDeploymentRevisions,
+    gates: RolloutGates,
+    node: str,
 ) -> int:
     """Return the revision to run when taking over a replica from a neighbour.
 
@@ -116,7 +120,7 @@ def takeover_revision(
     return newest.version
 
 
-def is_window_open(window: Window, at: float | None, node: str) -> bool:
+def is_maintenance_window_open(window: Window, at: float | None, node: str) -> bool:
     """Return whether the maintenance window is open; never if the time is unknown."""
     if at is None or windows.malformed(window):
         return False
@@ -137,7 +141,7 @@ def _check_update(
     if problem := _closed_wave(newest, rollout, gates, node):
         return RevisionDecision(problem=problem)
     window = rollout.window
-    if current is None or window is None or is_window_open(window, gates.at, node):
+    if current is None or window is None or is_maintenance_window_open(window, gates.at, node):
         return REVISION_ALLOWED
     return REVISION_DEFERRED
 
@@ -149,7 +153,7 @@ def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node
     control = gates.controls.get(newest.name)
     if control is not None and control.target == newest.version and control.wave >= wave:
         return ""
-    results = gates.proofs.results_for(newest.name, newest.version)
+    results = gates.proofs.results_for_revision(newest.name, newest.version)
     if evidence.is_enough(newest.name, rollout, wave, results):
         return ""
     needed = pluralise(evidence.needed(newest.name, rollout, wave), "device")
@@ -163,7 +167,7 @@ def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node
 def _check_rollback(
     current: ReplicaPlace | None, newest: Deployment, gates: RolloutGates
 ) -> RevisionDecision:
-    if current is None or current.version != newest.version or gates.has_failed(newest):
+    if current is None or current.version != newest.version or gates.has_revision_failed(newest):
         return REVISION_ALLOWED
     problem = f"no device reports that revision {newest.version} failed"
     return RevisionDecision(problem=f"rollback to revision {newest.fallback}, but {problem}")

@@ -16,7 +16,9 @@ from node.rollout.blue_green import BlueReplica, GreenRevision
 from node.rollout.limits import AssignedReplicas, SignedPlacementLimits
 
 
-def blue_replica_placements(places: AssignedReplicas, state: BakeState) -> tuple[ReplicaPlace, ...]:
+def blue_green_old_placements(
+    places: AssignedReplicas, state: BakeState
+) -> tuple[ReplicaPlace, ...]:
     """Return the replicas whose old blue-green side still runs, at that old revision."""
     blues = state.elders
     return tuple(
@@ -34,10 +36,10 @@ def rollback_targets(places: AssignedReplicas, state: BakeState) -> tuple[Replic
         for slot, each in places.items()
         if slot in state.before
     )
-    return (*previous, *blue_replica_placements(places, state))
+    return (*previous, *blue_green_old_placements(places, state))
 
 
-def apply_only_rollbacks(
+def apply_rollback_changes_only(
     places: AssignedReplicas, current: AssignedReplicas, bake: BakeTracker
 ) -> dict[str, ReplicaPlace]:
     """Return the current replicas, applying only changes that move off a failed revision."""
@@ -60,7 +62,9 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
     controls: Mapping[str, Control]
     limits: SignedPlacementLimits
 
-    def apply(self, places: AssignedReplicas, current: AssignedReplicas) -> dict[str, ReplicaPlace]:
+    def roll_back_failed_revisions(
+        self, places: AssignedReplicas, current: AssignedReplicas
+    ) -> dict[str, ReplicaPlace]:
         """Return the replicas with each failed revision rolled back."""
         result = dict(places)
         for slot, place in places.items():
@@ -81,15 +85,15 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         can_roll_back = self._rollback_target(place) is not None
         return bake_time.bake_criteria(signed, can_roll_back=can_roll_back)
 
-    def allowed_blue_slots(self, places: AssignedReplicas) -> tuple[ReplicaPlace, ...]:
+    def allowed_old_replica_ids(self, places: AssignedReplicas) -> tuple[ReplicaPlace, ...]:
         """Return the old blue-green replicas that still meet their signed placement rules."""
         return tuple(
             each
-            for each in blue_replica_placements(places, self.bake.state)
+            for each in blue_green_old_placements(places, self.bake.state)
             if self._is_allowed(each)
         )
 
-    def choose_blues(
+    def choose_old_replicas_to_keep(
         self, places: AssignedReplicas, current: AssignedReplicas
     ) -> dict[str, BlueReplica]:
         """Return the old (blue) side of each replica that is in a blue-green rollout."""
@@ -100,7 +104,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
                 blues[slot] = blue
                 continue
             signed = self.limits.deployments.get(place.deployment)
-            workload = limits.workload_of(place, signed) if signed else None
+            workload = limits.workload_of_replica(place, signed) if signed else None
             if signed is None or workload is None or signed.version != place.version:
                 continue
             if blue_green.keeps_old_replica(signed, workload):
@@ -143,10 +147,10 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         failed here too.
         """
         state = self.bake.state
-        yield from (each.version for each in blue_replica_placements({place.slot: place}, state))
+        yield from (each.version for each in blue_green_old_placements({place.slot: place}, state))
         yield fallback
         yield state.before.get(place.slot, 0)
 
     def _is_allowed(self, place: ReplicaPlace) -> bool:
         """Return whether a replica's revision is stored and lets it run on this device."""
-        return limits.check_limits(place, self.limits) is None
+        return limits.check_placement_rules(place, self.limits) is None

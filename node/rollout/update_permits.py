@@ -26,9 +26,13 @@ from edge.documents import Deployment
 from edge.model import ReplicaPlace
 from edge.names import Slot, deployment_of
 from edge.rollout.shapes import Rollout
-from netmesh.view import NEVER, MeshView, Peer, Roster
+from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer, SiteMemberList
 from node.rollout import budget_messages
-from node.rollout.budget_messages import BudgetMessage, BudgetReply, BudgetRequest
+from node.rollout.budget_messages import (
+    DisruptionBudgetMessage,
+    DisruptionBudgetReply,
+    DisruptionBudgetRequest,
+)
 from node.rollout.disruption_budget import (
     DEFAULT_MAX_UNAVAILABLE,
     BudgetDecision,
@@ -44,7 +48,7 @@ UNUSED_PERMIT_TTL = 10.0
 """Seconds after which an unused grant is released."""
 PERMIT_RETRY_DELAY = 60.0
 """Seconds before a released grant is requested again."""
-WAITING_FOR_PERMIT = "waiting for neighbours: asking them"
+WAITING_FOR_PERMIT_STATUS = "waiting for neighbours: asking them"
 REACHABLE_STATES = frozenset({"alive", "suspect"})
 
 
@@ -65,11 +69,11 @@ class LocalReplica(Struct, frozen=True, kw_only=True):
         return self.healthy_revision == self.version
 
 
-class PermitInput(Struct, frozen=True, kw_only=True):
+class UpdatePermitInput(Struct, frozen=True, kw_only=True):
     """The local replicas and the site's state, for deciding which replicas may be updated."""
 
     replicas: Mapping[Slot, LocalReplica]
-    roster: Roster
+    roster: SiteMemberList
     view: MeshView
     owners: Mapping[Slot, str] = field(default_factory=dict)
     """ID of each replica that can fail over → ID of the device that runs it."""
@@ -77,7 +81,7 @@ class PermitInput(Struct, frozen=True, kw_only=True):
     """The rollout settings of each deployment's newest revision, by name."""
 
 
-class PermitOutcome(Struct, frozen=True, kw_only=True):
+class UpdatePermitDecision(Struct, frozen=True, kw_only=True):
     """The replicas that may now be stopped for an update, and the messages to send to peers."""
 
     granted: Mapping[Slot, int] = field(default_factory=dict)
@@ -105,20 +109,22 @@ class UpdatePermits(Struct, kw_only=True):
     me: str
     name: str
     started_at: float
-    outcome: PermitOutcome = field(default_factory=PermitOutcome)
+    outcome: UpdatePermitDecision = field(default_factory=UpdatePermitDecision)
     _wants: Mapping[Slot, int] = field(default_factory=dict)
     _budgets: dict[str, DisruptionBudget] = field(default_factory=dict)
     _granted: dict[Slot, _Grant] = field(default_factory=dict)
     _down_since: dict[Slot, float] = field(default_factory=dict)
     _not_before: dict[Slot, float] = field(default_factory=dict)
 
-    def set_pending(self, pending: Mapping[Slot, int]) -> bool:
+    def set_pending_updates(self, pending: Mapping[Slot, int]) -> bool:
         """Set the pending updates (replica ID → revision); return whether they changed."""
         has_changed = dict(pending) != self._wants
         self._wants = dict(pending)
         return has_changed
 
-    def step(self, inputs: PermitInput, inbox: Iterable[PeerMessage], now: float) -> PermitOutcome:
+    def step(
+        self, inputs: UpdatePermitInput, inbox: Iterable[PeerMessage], now: float
+    ) -> UpdatePermitDecision:
         """Process peers' messages; return the replicas that may update and messages to send."""
         self._track_grants(inputs, now)
         by_deployment: dict[str, list[PeerMessage]] = {}
@@ -135,11 +141,13 @@ class UpdatePermits(Struct, kw_only=True):
                 self._granted[slot] = _Grant(self._wants[slot], now)
             elif slot is not None:
                 waits[slot] = decision.waits
-        self.outcome = PermitOutcome(
+        self.outcome = UpdatePermitDecision(
             granted={slot: each.version for slot, each in self._granted.items()},
             waits=waits,
             intents={
-                budget_messages.gossip_key(name): budget_messages.encode_intent(decision.intent)
+                budget_messages.gossip_key(name): budget_messages.encode_update_intent(
+                    decision.intent
+                )
                 for name, decision in decisions.items()
                 if self._is_announced(name, inputs)
             },
@@ -148,7 +156,7 @@ class UpdatePermits(Struct, kw_only=True):
         )
         return self.outcome
 
-    def _track_grants(self, inputs: PermitInput, now: float) -> None:
+    def _track_grants(self, inputs: UpdatePermitInput, now: float) -> None:
         """Release the permits of finished updates, and note which replicas are down."""
         replicas = inputs.replicas
         for slot, grant in list(self._granted.items()):
@@ -162,7 +170,7 @@ class UpdatePermits(Struct, kw_only=True):
         self._not_before = {s: t for s, t in self._not_before.items() if now < t}
 
     def _renew_grant(
-        self, slot: Slot, grant: _Grant, inputs: PermitInput, now: float
+        self, slot: Slot, grant: _Grant, inputs: UpdatePermitInput, now: float
     ) -> _Grant | None:
         """Return an update permit while its replica still counts as down, or else None."""
         replica = inputs.replicas.get(slot)
@@ -185,14 +193,14 @@ class UpdatePermits(Struct, kw_only=True):
         return None
 
     def _active_deployments(
-        self, inputs: PermitInput, by_deployment: Mapping[str, list[PeerMessage]]
+        self, inputs: UpdatePermitInput, by_deployment: Mapping[str, list[PeerMessage]]
     ) -> list[str]:
         """Return the deployments whose disruption budget needs an announcement or a decision."""
         local = {each.deployment for each in inputs.replicas.values()}
         announced = {name for name in local if self._is_announced(name, inputs)}
         return sorted({*announced, *by_deployment, *self._budgets})
 
-    def _is_announced(self, name: str, inputs: PermitInput) -> bool:
+    def _is_announced(self, name: str, inputs: UpdatePermitInput) -> bool:
         """Return whether to gossip this device's update state for a deployment."""
         if not _has_replicas(name, inputs):
             return False
@@ -202,7 +210,7 @@ class UpdatePermits(Struct, kw_only=True):
         return is_asked or is_wanted or inputs.rollouts.get(name) is not None
 
     def _step_budget(
-        self, name: str, inputs: PermitInput, inbox: list[PeerMessage], now: float
+        self, name: str, inputs: UpdatePermitInput, inbox: list[PeerMessage], now: float
     ) -> BudgetDecision:
         if name not in inputs.rollouts and not _has_replicas(name, inputs):
             return BudgetDecision(messages=tuple(_empty_replies(inbox)))
@@ -211,17 +219,17 @@ class UpdatePermits(Struct, kw_only=True):
         )
         decision = budget.step(self._budget_input(name, inputs, bool(inbox), now), inbox, now)
         self._budgets[name] = budget
-        if budget.is_idle(now) and not _has_replicas(name, inputs):
+        if budget.has_no_pending_permits(now) and not _has_replicas(name, inputs):
             del self._budgets[name]
         return decision
 
     def _budget_input(
-        self, name: str, inputs: PermitInput, is_asked: bool, now: float
+        self, name: str, inputs: UpdatePermitInput, is_asked: bool, now: float
     ) -> BudgetInput:
         own = {s: c for s, c in inputs.replicas.items() if c.deployment == name}
         slot = self._next_slot(name, inputs)
         timeout = _timeout(name, inputs)
-        since = {each: self._down_since.get(each, NEVER) for each in own}
+        since = {each: self._down_since.get(each, NEVER_TIMESTAMP) for each in own}
         down = {each for each in own if each in self._granted or now - since[each] < timeout}
         rollout = inputs.rollouts.get(name)
         needs_others = is_asked or slot is not None
@@ -237,7 +245,7 @@ class UpdatePermits(Struct, kw_only=True):
             timeout=timeout,
         )
 
-    def _next_slot(self, name: str, inputs: PermitInput) -> Slot | None:
+    def _next_slot(self, name: str, inputs: UpdatePermitInput) -> Slot | None:
         """Return the replica of a deployment to update next."""
         for slot, version in sorted(self._wants.items()):
             replica = inputs.replicas.get(slot)
@@ -247,16 +255,16 @@ class UpdatePermits(Struct, kw_only=True):
         return None
 
 
-def _has_replicas(name: str, inputs: PermitInput) -> bool:
+def _has_replicas(name: str, inputs: UpdatePermitInput) -> bool:
     return any(each.deployment == name for each in inputs.replicas.values())
 
 
-def _timeout(name: str, inputs: PermitInput) -> float:
+def _timeout(name: str, inputs: UpdatePermitInput) -> float:
     rollout = inputs.rollouts.get(name)
     return rollout.progress_deadline if rollout else DEFAULT_PEER_TIMEOUT
 
 
-def _budget_peers(me: str, name: str, inputs: PermitInput) -> dict[str, BudgetPeer]:
+def _budget_peers(me: str, name: str, inputs: UpdatePermitInput) -> dict[str, BudgetPeer]:
     """Return the site's other devices, as input for a deployment's disruption budget."""
     key = budget_messages.gossip_key(name)
     holds = Counter(device for slot, device in inputs.owners.items() if deployment_of(slot) == name)
@@ -270,18 +278,21 @@ def _budget_peers(me: str, name: str, inputs: PermitInput) -> dict[str, BudgetPe
             device=device,
             name=peer.name,
             is_reachable=peer.state in REACHABLE_STATES,
-            since=NEVER if peer.state == "unknown" else peer.since,
-            intent=budget_messages.decode_intent(body),
+            since=NEVER_TIMESTAMP if peer.state == "unknown" else peer.since,
+            intent=budget_messages.decode_update_intent(body),
             movable_replicas=holds[device],
         )
     return peers
 
 
-def _empty_replies(inbox: Iterable[PeerMessage]) -> Iterable[tuple[str, BudgetMessage]]:
+def _empty_replies(inbox: Iterable[PeerMessage]) -> Iterable[tuple[str, DisruptionBudgetMessage]]:
     """Yield "no replicas" replies to requests about an unknown deployment."""
     for device, message in inbox:
-        if isinstance(message, BudgetRequest):
-            yield (device, BudgetReply(message.deployment, message.ticket, message.round, 0, 0))
+        if isinstance(message, DisruptionBudgetRequest):
+            yield (
+                device,
+                DisruptionBudgetReply(message.deployment, message.ticket, message.round, 0, 0),
+            )
 
 
 class RevisionChange(Struct, frozen=True, kw_only=True):
@@ -300,7 +311,7 @@ class RevisionChange(Struct, frozen=True, kw_only=True):
     """Whether the proposed revision is already running as the blue replica."""
 
 
-def needs_permit(change: RevisionChange) -> bool:
+def needs_disruption_permit(change: RevisionChange) -> bool:
     """Return whether a change stops a replica that the disruption budget covers."""
     place, current, newest = change.place, change.current, change.newest
     if current is None or current.version == place.version or newest is None:

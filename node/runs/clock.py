@@ -12,7 +12,7 @@ TIMESYNC_FLAG_FILE = Path("/run/systemd/timesync/synchronized")
 """The file that systemd-timesyncd creates once it has set the clock."""
 
 
-def is_synchronised(since_boot: float) -> bool:
+def is_clock_synchronised(since_boot: float) -> bool:
     """Return whether the clock is synchronised, or NTP has had enough time.
 
     Many boards boot with the time of the power cut until NTP corrects it.

@@ -47,7 +47,7 @@ class FunctionInbox:
         self._failed = folder / FAILED_MESSAGES_FOLDER
         self.is_new = not folder.exists()
         """Whether the function has not subscribed yet since it was deployed."""
-        files.remove_temporary(folder)
+        files.remove_temporary_files(folder)
         names = (each.name for each in folder.glob("[0-9]*"))
         self._waiting = {int(e): (folder / e).stat().st_size for e in sorted(names)}
         failed = (int(each.name) for each in self._failed.glob("[0-9]*"))
@@ -64,13 +64,13 @@ class FunctionInbox:
         size = sum(self._waiting.values())
         return len(self._waiting) >= MAX_QUEUED_MESSAGES or size >= MAX_QUEUED_BYTES
 
-    def mark_subscribed(self) -> None:
+    def mark_topic_subscribed(self) -> None:
         """Record that the MQTT topic was subscribed, so reconnects resume the broker's session."""
         self.is_new = False
         with suppress(OSError):  # otherwise the first message creates it
             files.make_folder(self._folder)
 
-    def is_too_large(self, number: int) -> bool:
+    def is_message_too_large(self, number: int) -> bool:
         """Return whether a queued message exceeds the size limit."""
         may_be = self._waiting.get(number, 0) > MESSAGE_MAX
         message = self.read(number) if may_be else None

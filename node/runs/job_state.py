@@ -8,11 +8,11 @@ from edge.model.jobs import JobStatus
 from edge.rollout import windows
 from edge.runs import schedule
 from edge.units import DAY, HOUR, MINUTE
-from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
+from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
 from node.containers.replica import JobAttempt
 from node.runs import state_machine
 from node.runs.record import JobRecord, JobRun
-from node.runs.state_machine import JobConfig, JobObservation
+from node.runs.state_machine import JobConfig, JobStateMachineInput
 
 EXIT_POLL_INTERVAL = 0.25
 """Seconds between observations until Podman reports a process's exit."""
@@ -49,7 +49,7 @@ class JobState(Struct, frozen=True, kw_only=True):
     """When to reconcile again even without an event, in seconds since boot."""
 
 
-def derive_job_state(record: JobRecord, job: JobConfig, now: JobObservation) -> JobState:
+def derive_job_state(record: JobRecord, job: JobConfig, now: JobStateMachineInput) -> JobState:
     """Derive a job's state from its run history, its settings and its container's state."""
     due_in = _due_in(job, now)
     next_at = round(now.wall + due_in) if due_in is not None and now.has_clock else 0
@@ -60,7 +60,7 @@ def derive_job_state(record: JobRecord, job: JobConfig, now: JobObservation) -> 
 def _status(record: JobRecord, job: JobConfig, next_at: float) -> JobStatus:
     """Return the job's machine-readable status."""
     turn = STATUS_BY_WORKFLOW_STEP_STATE.get(job.step or "", "")
-    last = next((each for each in reversed(record.runs) if not each.is_open), None)
+    last = next((each for each in reversed(record.runs) if not each.is_running_or_due), None)
     if last is None:
         return JobStatus(next_at=next_at, turn=turn)
     return JobStatus(
@@ -75,9 +75,9 @@ def _status(record: JobRecord, job: JobConfig, next_at: float) -> JobStatus:
 
 
 def _state(
-    record: JobRecord, job: JobConfig, now: JobObservation, due_in: float | None
+    record: JobRecord, job: JobConfig, now: JobStateMachineInput, due_in: float | None
 ) -> JobState:
-    run = record.open_run
+    run = record.unfinished_run
     wakes = [] if due_in is None else [now.since_boot + due_in]
     attempt = state_machine.current_attempt(record, now.since_boot)
     # A neighbour that takes over must repeat the whole run: it lacks the outputs.
@@ -93,7 +93,9 @@ def _state(
     tries = f"attempt {run.attempts} of {job.run.retries + 1}"
     if run.state == "running":
         is_gone = now.container is None or not now.container.is_running
-        is_flooding = now.output_bytes > MAX_OUTPUT_BYTES  # even if a full disk blocks the record
+        is_flooding = (
+            now.output_bytes > MAX_JOB_OUTPUT_BYTES
+        )  # even if a full disk blocks the record
         awaits_voters = job.is_strict and job.note is None
         if is_gone and not awaits_voters:
             wakes.append(now.since_boot + EXIT_POLL_INTERVAL)
@@ -105,7 +107,7 @@ def _state(
             stop_reason=state_machine.OUTPUT_TOO_LARGE_REASON if is_flooding else run.reason,
             is_immediate=is_flooding,
             state="running",
-            is_healthy=not job.is_once,
+            is_healthy=not job.runs_once_per_revision,
             reason=tries if run.attempts > 1 else "",
             ended=ended,
             wake_at=min(wakes, default=None),
@@ -122,18 +124,18 @@ def _state(
     )
 
 
-def _due_in(job: JobConfig, now: JobObservation) -> float | None:
+def _due_in(job: JobConfig, now: JobStateMachineInput) -> float | None:
     """Return the seconds until the next scheduled run, or None."""
     if not job.run.at:
         return None
     if not now.has_clock:
         return CLOCK_POLL_INTERVAL
-    next_at = schedule.check_schedule(job.run, now.wall, now.wall, job.node).next_at
+    next_at = schedule.compute_schedule_status(job.run, now.wall, now.wall, job.node).next_at
     return None if next_at is None else max(0.0, next_at - now.wall)
 
 
 def _idle_status(
-    record: JobRecord, job: JobConfig, now: JobObservation, due_in: float | None
+    record: JobRecord, job: JobConfig, now: JobStateMachineInput, due_in: float | None
 ) -> IdleJobStatus:
     """Return the status of a job that is neither running nor due to start."""
     if job.run.at and not windows.is_zone(job.run.zone):
@@ -145,19 +147,23 @@ def _idle_status(
     parts = []
     if job.run.at and due_in is not None:
         parts.append(f"next {_format_next_run(job, now.wall + due_in, due_in)}")
-    idle: ReplicaState = "done" if job.is_once else "ready"
+    idle: ReplicaState = "done" if job.runs_once_per_revision else "ready"
     if last is None:
         return idle, True, " · ".join(parts)
     if last.state == "done":
-        parts.append(f"{'' if job.is_once else 'last '}done in {format_duration(last.took)}")
+        parts.append(
+            f"{'' if job.runs_once_per_revision else 'last '}done in {format_duration(last.took)}"
+        )
         return idle, True, " · ".join(parts)
     parts.append(last.reason or last.state)
     # An older revision's failure does not count against this one.
-    is_current = last.version == job.version or job.is_once
+    is_current = last.version == job.version or job.runs_once_per_revision
     return ("failed" if is_current else "ready"), not is_current, " · ".join(parts)
 
 
-def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleJobStatus | None:
+def _waiting_status(
+    record: JobRecord, job: JobConfig, now: JobStateMachineInput
+) -> IdleJobStatus | None:
     """Return the status of a job that is waiting for a precondition, or None."""
     awaits_voters = job.is_strict and job.note is None
     if awaited := job.trouble or ("waiting for the voters (lease quorum)" if awaits_voters else ""):
@@ -166,18 +172,22 @@ def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> I
         return "waiting", True, "waiting for clock sync"
     if job.step in {"waiting", "due"}:
         # A deploy waits for all steps of a run-once workflow, but not a scheduled one.
-        state: ReplicaState = "waiting" if job.is_once else "ready"
-        return state, not job.is_once, "waiting for earlier steps"
+        state: ReplicaState = "waiting" if job.runs_once_per_revision else "ready"
+        return state, not job.runs_once_per_revision, "waiting for earlier steps"
     if job.step == "passed over":
         return "ready", True, "skipped in this run"
-    if job.is_once and not _deciding_run(record, job) and record.ended != job.version:
+    if (
+        job.runs_once_per_revision
+        and not _deciding_run(record, job)
+        and record.ended != job.version
+    ):
         return "waiting", False, "waiting for its first run"
     return None
 
 
 def _deciding_run(record: JobRecord, job: JobConfig) -> JobRun | None:
     """Return the run that determines a job's status: the latest, or the current revision's."""
-    if job.is_once and job.step is None:
+    if job.runs_once_per_revision and job.step is None:
         name = state_machine.revision_run_name(job.name, job.version)
         return next((each for each in record.runs if each.name == name), None)
     return record.runs[-1] if record.runs else None

@@ -12,11 +12,11 @@ from msgspec import Struct, field
 
 from edge.errors import StoreError
 from node.containers.config import run_files
-from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
+from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
 
 SIZE_POLL_INTERVAL = 0.2
 """Seconds; an SD card writes up to 10 MB in that time."""
-SCAN_PAUSE_FACTOR = 20.0
+SIZE_SCAN_PAUSE_FACTOR = 20.0
 """Pause after a measurement, in multiples of its duration; many files take long."""
 
 
@@ -31,7 +31,7 @@ class JobOutputs(Struct, kw_only=True):
     _has_any: asyncio.Event = field(default_factory=asyncio.Event)
     _has_unsaved: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def watch(self, folders: Iterable[str]) -> None:
+    def set_monitored_folders(self, folders: Iterable[str]) -> None:
         """Set the job output folders whose size is monitored, replacing the previous ones."""
         self.sizes = {each: self.sizes.get(each, 0) for each in folders}
         self.saved = {e: why for e, why in self.saved.items() if e in self.sizes}
@@ -44,9 +44,9 @@ class JobOutputs(Struct, kw_only=True):
     def discard(self, folder: str, size: int) -> None:
         """Delete an oversized output folder, but keep reporting its size while it is monitored."""
         self.sizes[folder] = size
-        run_files.remove(folder)
+        run_files.remove_job_folder(folder)
 
-    def save_soon(self, folder: str) -> None:
+    def queue_flush_to_disk(self, folder: str) -> None:
         """Queue a folder for syncing; it appears in `saved` when that is done."""
         self._unsaved.add(folder)
         self._has_unsaved.set()
@@ -57,7 +57,7 @@ class JobOutputs(Struct, kw_only=True):
         for folder in sorted(self._unsaved):
             problem = ""
             try:
-                await asyncio.to_thread(run_files.sync_to_disk, folder)
+                await asyncio.to_thread(run_files.fsync_job_output, folder)
             except StoreError as error:
                 problem = str(error)
             if folder in self._unsaved:
@@ -75,7 +75,7 @@ class JobOutputs(Struct, kw_only=True):
     async def _keep_counting(self, on_excess: Callable[[], None]) -> None:
         took = 0.0
         while await self._has_any.wait():
-            await asyncio.sleep(max(SIZE_POLL_INTERVAL, SCAN_PAUSE_FACTOR * took))
+            await asyncio.sleep(max(SIZE_POLL_INTERVAL, SIZE_SCAN_PAUSE_FACTOR * took))
             began = time.thread_time()
             if self.measure():
                 on_excess()
@@ -83,6 +83,6 @@ class JobOutputs(Struct, kw_only=True):
 
     def measure(self) -> bool:
         """Measure the job output folders; return whether one has newly exceeded the size limit."""
-        within = [each for each, size in self.sizes.items() if size <= MAX_OUTPUT_BYTES]
+        within = [each for each, size in self.sizes.items() if size <= MAX_JOB_OUTPUT_BYTES]
         self.sizes |= {each: run_files.folder_size(each) for each in within}
-        return any(self.sizes[each] > MAX_OUTPUT_BYTES for each in within)
+        return any(self.sizes[each] > MAX_JOB_OUTPUT_BYTES for each in within)

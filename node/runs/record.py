@@ -51,7 +51,7 @@ class JobRun(
     """Why its last attempt failed, or is to be stopped."""
 
     @property
-    def is_open(self) -> bool:
+    def is_running_or_due(self) -> bool:
         """Return whether this run of the job is in progress or due to start."""
         return self.state in UNFINISHED_RUN_STATES
 
@@ -71,12 +71,12 @@ class JobRecord(
     """When a run last succeeded on this device."""
 
     @property
-    def open_run(self) -> JobRun | None:
+    def unfinished_run(self) -> JobRun | None:
         """Return the unfinished run, or None."""
         last = self.runs[-1] if self.runs else None
-        return last if last is not None and last.is_open else None
+        return last if last is not None and last.is_running_or_due else None
 
-    def has_run(self, name: str) -> bool:
+    def has_run_named(self, name: str) -> bool:
         """Return whether there is a run of this name."""
         return any(each.name == name for each in self.runs)
 
@@ -86,12 +86,12 @@ class JobRecord(
         return msgspec.structs.replace(self, runs=(*others, run)[-MAX_RUNS_KEPT:])
 
 
-def encode(record: JobRecord) -> bytes:
+def encode_job_record(record: JobRecord) -> bytes:
     """Encode a job record deterministically."""
     return msgspec.json.encode(record, order="deterministic")
 
 
-def decode(content: bytes) -> JobRecord:
+def decode_job_record(content: bytes) -> JobRecord:
     """Decode a job record; raise `WireError` if it is damaged."""
     try:
         return msgspec.json.decode(content, type=JobRecord)

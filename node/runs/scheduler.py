@@ -27,11 +27,11 @@ from node.runs.inbox import FunctionInbox
 from node.runs.job_state import JobState, derive_job_state
 from node.runs.outputs import JobOutputs
 from node.runs.record import MAX_JOB_RECORD_BYTES, JobRecord, JobRun
-from node.runs.state_machine import JobConfig, JobObservation
+from node.runs.state_machine import JobConfig, JobStateMachineInput
 from node.runs.workflow import Workflow
 
 
-class ActionFailure(Protocol):
+class ContainerActionFailure(Protocol):
     """The last failure of a container action (such as a start), as the job scheduler reads it."""
 
     @property
@@ -51,7 +51,7 @@ class JobEventEmitter(Protocol):
 WRITE_RETRY_INTERVAL = 10.0
 """Seconds between retries after a failed write."""
 DAMAGED_FILE_SUFFIX, INBOX_FOLDER = ".damaged", "messages"
-BOOT_ID_SUFFIX = ".boot"
+BOOT_ID_FILE_SUFFIX = ".boot"
 """A file next to a step's record, with the boot ID of its last attempt."""
 BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
 
@@ -78,7 +78,7 @@ class JobScheduler(Struct, kw_only=True):
     states: dict[str, JobState] = field(default_factory=dict)
     """By slot, as of the last `advance`."""
     outputs: JobOutputs = field(default_factory=JobOutputs)
-    boot: str = field(default_factory=lambda: files.read_small(BOOT_ID_PATH))
+    boot: str = field(default_factory=lambda: files.read_small_file_or_empty(BOOT_ID_PATH))
     """The kernel's ID of the current boot."""
     _jobs: dict[Slot, JobConfig] = field(default_factory=dict)
     _needed: frozenset[str] = frozenset()
@@ -97,7 +97,7 @@ class JobScheduler(Struct, kw_only=True):
         replicas: Iterable[Replica],
         containers: Iterable[Container],
         busy: AbstractSet[str],
-        failures: Mapping[str, ActionFailure],
+        failures: Mapping[str, ContainerActionFailure],
     ) -> tuple[Replica, ...]:
         """Update the state of all jobs; return the replicas, each job with its due attempt.
 
@@ -126,7 +126,7 @@ class JobScheduler(Struct, kw_only=True):
             if slot in self._refused:
                 state = replace(state, wake_at=observed.since_boot + WRITE_RETRY_INTERVAL)
             self.states[slot] = state
-        self.outputs.watch(filter(None, map(self._output, self._jobs)))
+        self.outputs.set_monitored_folders(filter(None, map(self._output, self._jobs)))
         return tuple(self._due(each) if each.slot in jobs else each for each in desired)
 
     def mark_started(self, slot: Slot, version: int) -> None:
@@ -136,16 +136,18 @@ class JobScheduler(Struct, kw_only=True):
         """
         if slot in self._jobs:
             if self._has_consumers(slot) and self._attempt_boot_id(slot) != self.boot:
-                files.write(Path(f"{self._path(slot)}{BOOT_ID_SUFFIX}"), self.boot.encode())
-            self._write(slot, state_machine.mark_started(self._record(slot), version, self.now()))
+                files.write(Path(f"{self._path(slot)}{BOOT_ID_FILE_SUFFIX}"), self.boot.encode())
+            self._write(
+                slot, state_machine.record_attempt_started(self._record(slot), version, self.now())
+            )
 
-    def start_note(self, slot: Slot) -> str:
+    def attempt_record_for_quorum(self, slot: Slot) -> str:
         """Return the text that the lease quorum stores before an at-most-once job starts."""
         job = self._jobs.get(slot)
-        run = self._record(slot).open_run if job and job.is_strict else None
+        run = self._record(slot).unfinished_run if job and job.is_strict else None
         return voter_notes.encode_attempt_started(run.name, run.attempts + 1) if run else ""
 
-    def trigger(self, slot: Slot, message: TriggerMessage | None = None) -> str:
+    def trigger_job_run(self, slot: Slot, message: TriggerMessage | None = None) -> str:
         """Start a job now, optionally with a message; return the run's name.
 
         Raises `ConfigError` if a run is in progress or the job takes no message.
@@ -154,7 +156,7 @@ class JobScheduler(Struct, kw_only=True):
         if job is None:
             raise ConfigError(f"cannot run {slot}: it is a service, not a job")
         history = self._record(slot)
-        if history.open_run is not None or job.has_pending_steps:
+        if history.unfinished_run is not None or job.has_pending_steps:
             problem = f"cannot run {slot}: {history.runs[-1].name} has not finished"
             raise ConfigError(f"{problem}; try again after that")
         number = 0
@@ -167,9 +169,9 @@ class JobScheduler(Struct, kw_only=True):
         self.wake_reconciler()
         return self._record(slot).runs[-1].name
 
-    def message_of(self, slot: Slot, name: str) -> TriggerMessage:
+    def triggering_message_of_run(self, slot: Slot, name: str) -> TriggerMessage:
         """Return the message that triggered a run; raise `ConfigError` if it was deleted."""
-        number = state_machine.message_number(name)  # more messages are kept than runs
+        number = state_machine.trigger_message_number(name)  # more messages are kept than runs
         message = self.inbox(slot).read(number) if number else None
         if message is None:
             raise ConfigError(f"cannot run {name} again: its message is no longer stored")
@@ -199,7 +201,7 @@ class JobScheduler(Struct, kw_only=True):
         obsolete = [each for each in paths if each.name.partition("+")[0] not in active]
         for path in obsolete:
             if path.parent != self.folder:
-                run_files.remove(str(path))
+                run_files.remove_job_folder(str(path))
                 continue
             with suppress(StoreError):  # the next pass tries again
                 files.remove(path)
@@ -209,10 +211,10 @@ class JobScheduler(Struct, kw_only=True):
                 self._records.pop(slot, None)
                 self._inboxes.pop(slot, None)
 
-    def forget(self, deployment: str, job: str) -> None:
+    def forget_job_runs(self, deployment: str, job: str) -> None:
         """Forget the runs of a job that is not assigned here now."""
         for path in self.folder.glob(f"{deployment}+{job}[.@~]*"):
-            slot = Slot(path.name.removesuffix(BOOT_ID_SUFFIX).replace("+", "/"))
+            slot = Slot(path.name.removesuffix(BOOT_ID_FILE_SUFFIX).replace("+", "/"))
             if slot not in self._jobs:
                 self._records.pop(slot, None)
                 with suppress(StoreError):
@@ -225,7 +227,7 @@ class JobScheduler(Struct, kw_only=True):
 
     def _message(self, slot: Slot) -> TriggerMessage | None:
         """Return the message that triggered a job's unfinished run, or None."""
-        run = self._record(slot).open_run
+        run = self._record(slot).unfinished_run
         message = self.inbox(slot).read(run.letter) if run and run.letter else None
         return TriggerMessage(topic=message.topic, payload=message.payload) if message else None
 
@@ -246,7 +248,7 @@ class JobScheduler(Struct, kw_only=True):
         finished = {
             each.letter: each.state == "done"
             for each in self._record(replica.slot).runs
-            if each.letter and not each.is_open
+            if each.letter and not each.is_running_or_due
         }
         for number, is_done in finished.items():
             inbox.finish(number, is_done=is_done)
@@ -271,9 +273,9 @@ class JobScheduler(Struct, kw_only=True):
             )
             for each in replicas:
                 name = each.workload.name
-                leader = first.get(workflow.first_job(name))
+                leader = first.get(workflow.first_job_in_chain(name))
                 number = self._next_message(each)
-                is_large = bool(number) and self.inbox(each.slot).is_too_large(number)
+                is_large = bool(number) and self.inbox(each.slot).is_message_too_large(number)
                 assert each.workload.run is not None  # noqa: S101 - checked by the caller
                 job = JobConfig(
                     name=f"{each.deployment}/{name}",
@@ -282,7 +284,7 @@ class JobScheduler(Struct, kw_only=True):
                     run=each.workload.run,
                     issued_at=each.issued_at,
                     ended=each.ended,
-                    is_strict=each.is_strict,
+                    is_strict=each.is_at_most_once,
                     note=each.note,
                     next_message=number,
                     is_message_too_large=is_large,
@@ -294,14 +296,14 @@ class JobScheduler(Struct, kw_only=True):
                 )
                 yield each.slot, job
 
-    def _advance_job(self, slot: Slot, job: JobConfig, observed: JobObservation) -> None:
+    def _advance_job(self, slot: Slot, job: JobConfig, observed: JobStateMachineInput) -> None:
         before = self._record(slot)
         result = state_machine.advance_job(before, job, observed)
         if self._waits_for_disk(slot, result.record, observed):
             return
         if result.record != before:
             is_running = observed.container is not None and observed.container.is_running
-            if observed.output_bytes > run_mounts.MAX_OUTPUT_BYTES and not is_running:
+            if observed.output_bytes > run_mounts.MAX_JOB_OUTPUT_BYTES and not is_running:
                 # Do this first: the record may need the space.
                 self.outputs.discard(self._output(slot), observed.output_bytes)
             try:
@@ -319,16 +321,18 @@ class JobScheduler(Struct, kw_only=True):
         for event in result.events:
             self.emit_event("run", slot, event.text, **event.parts)
 
-    def _waits_for_disk(self, slot: Slot, after: JobRecord, observed: JobObservation) -> bool:
+    def _waits_for_disk(self, slot: Slot, after: JobRecord, observed: JobStateMachineInput) -> bool:
         """Return whether a run must wait for its output to be synced."""
-        run, folder = self._record(slot).open_run, self._output(slot)
-        is_over = run is not None and (not after.open_run or after.open_run.name != run.name)
-        has_any = 0 < observed.output_bytes <= run_mounts.MAX_OUTPUT_BYTES
+        run, folder = self._record(slot).unfinished_run, self._output(slot)
+        is_over = run is not None and (
+            not after.unfinished_run or after.unfinished_run.name != run.name
+        )
+        has_any = 0 < observed.output_bytes <= run_mounts.MAX_JOB_OUTPUT_BYTES
         if not (is_over and has_any and self._has_consumers(slot)):
             return False
         if folder in self.outputs.saved:
             return False
-        self.outputs.save_soon(folder)
+        self.outputs.queue_flush_to_disk(folder)
         return True
 
     def _has_lost_output(self, slot: Slot) -> bool:
@@ -344,7 +348,7 @@ class JobScheduler(Struct, kw_only=True):
         return self._jobs[slot].name in self._needed
 
     def _attempt_boot_id(self, slot: Slot) -> str:
-        return files.read_small(f"{self._path(slot)}{BOOT_ID_SUFFIX}")
+        return files.read_small_file_or_empty(f"{self._path(slot)}{BOOT_ID_FILE_SUFFIX}")
 
     def _sweep(self, deployment: str) -> None:
         """Delete the outputs of all but each job's latest run."""
@@ -354,11 +358,11 @@ class JobScheduler(Struct, kw_only=True):
             if job.name.startswith(f"{deployment}/")
             for each in self._record(slot).runs[-1:]
         ]
-        run_files.prune_run_outputs(self.outputs_folder, deployment, runs)
+        run_files.prune_job_outputs(self.outputs_folder, deployment, runs)
 
-    def _observe(self, slot: Slot, attempted: list[Container]) -> JobObservation:
+    def _observe(self, slot: Slot, attempted: list[Container]) -> JobStateMachineInput:
         """Return the current time and the container of a job's newest attempt."""
-        open_run = self._record(slot).open_run
+        open_run = self._record(slot).unfinished_run
 
         def rank(container: Container) -> tuple[bool, bool, int, int]:
             attempt = container.attempt
@@ -371,7 +375,7 @@ class JobScheduler(Struct, kw_only=True):
         if not is_running and self._has_lost_output(slot):
             container = None  # ignore its exit status
         now = replace(self.now(), output_bytes=self._output_size(slot, is_running=is_running))
-        if container is None or not container.is_lost:
+        if container is None or not container.is_running_without_process:
             self._gone.pop(slot, None)
             return replace(now, container=container)
         gone_at = self._gone.setdefault(slot, now.since_boot)
@@ -381,24 +385,24 @@ class JobScheduler(Struct, kw_only=True):
         """Return the size in bytes of the current attempt's output."""
         folder = self._output(slot)
         counted = self.outputs.sizes.get(folder, 0)
-        if is_running or not folder or counted > run_mounts.MAX_OUTPUT_BYTES:
+        if is_running or not folder or counted > run_mounts.MAX_JOB_OUTPUT_BYTES:
             return counted
         return run_files.folder_size(folder)
 
     def _output(self, slot: Slot) -> str:
         """Return a job's output folder, or "" if no attempt has started."""
-        run = self._record(slot).open_run
+        run = self._record(slot).unfinished_run
         if run is None or run.state != "running":
             return ""
         deployment, _, name = self._jobs[slot].name.partition("/")
-        return f"{run_mounts.run_folder(self.outputs_folder, deployment, run.name)}/{name}"
+        return f"{run_mounts.workflow_run_folder(self.outputs_folder, deployment, run.name)}/{name}"
 
-    def now(self) -> JobObservation:
+    def now(self) -> JobStateMachineInput:
         """Return the current time, and whether the clock is synchronised."""
         wall, since_boot = self.wall(), self.clock()
         is_past_floor = wall >= self.floor()
-        has_clock = is_past_floor and clock.is_synchronised(since_boot)
-        return JobObservation(wall=wall, since_boot=since_boot, has_clock=has_clock)
+        has_clock = is_past_floor and clock.is_clock_synchronised(since_boot)
+        return JobStateMachineInput(wall=wall, since_boot=since_boot, has_clock=has_clock)
 
     def _record(self, slot: Slot) -> JobRecord:
         if slot not in self._records:
@@ -408,8 +412,8 @@ class JobScheduler(Struct, kw_only=True):
     def _read(self, slot: Slot) -> JobRecord:
         path = self._path(slot)
         try:
-            content = checksum.read(path, at_most=MAX_JOB_RECORD_BYTES)
-            return record.decode(content) if content else JobRecord()
+            content = checksum.read_and_verify(path, at_most=MAX_JOB_RECORD_BYTES)
+            return record.decode_job_record(content) if content else JobRecord()
         except (StoreError, WireError) as error:
             self.emit_event("damaged", slot, f"{error}; recovering its state from its containers")
             with suppress(OSError):  # otherwise it is reported again
@@ -417,7 +421,7 @@ class JobScheduler(Struct, kw_only=True):
             return JobRecord()
 
     def _write(self, slot: Slot, changed: JobRecord) -> None:
-        checksum.write(self._path(slot), record.encode(changed))
+        checksum.write(self._path(slot), record.encode_job_record(changed))
         self._records[slot] = changed
 
     def _path(self, slot: Slot) -> Path:

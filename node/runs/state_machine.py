@@ -25,7 +25,7 @@ from msgspec.structs import replace
 from edge.events.details import DeviceEventFields
 from edge.model import MESSAGE_MAX, MIB, Run
 from edge.runs import schedule
-from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
+from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
 from node.containers.replica import Container, JobAttempt
 from node.runs import voter_notes
 from node.runs.record import MAX_MESSAGE_NUMBER_DIGITS, JobRecord, JobRun, RunState
@@ -35,7 +35,7 @@ INITIAL_BACKOFF, MAX_BACKOFF = 10.0, 600.0
 MAX_BACKOFF_DOUBLINGS = 10  # past the longest pause; keeps the power small
 EXIT_REPORT_TIMEOUT = 2.0
 """Seconds to wait for Podman to report a process's exit."""
-MAX_CLOCK_SETBACK = 3600.0
+MAX_CLOCK_BACKWARD_JUMP = 3600.0
 """Seconds that the clock may go back without repeating a scheduled run.
 
 After a larger jump, the old time is considered wrong and the schedule restarts.
@@ -45,7 +45,7 @@ PAUSE_BETWEEN_MESSAGE_RUNS = 0.5
 EXITED_STATES = frozenset({"exited", "stopped"})
 INTERRUPTED_REASON = "interrupted"
 OUTPUT_TOO_LARGE_REASON = (
-    f"its output exceeds {MAX_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
+    f"its output exceeds {MAX_JOB_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
 )
 MESSAGE_TOO_LARGE_REASON = (
     f"its message has more than {MESSAGE_MAX // 1024} KiB: send a smaller one"
@@ -82,12 +82,12 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     """Whether later steps of its last run are still pending or running."""
 
     @property
-    def is_once(self) -> bool:
+    def runs_once_per_revision(self) -> bool:
         """Return whether the job runs once per deployed revision."""
         return (self.first or self.run).is_once
 
 
-class JobObservation(Struct, frozen=True, kw_only=True):
+class JobStateMachineInput(Struct, frozen=True, kw_only=True):
     """The current time and the observed state of a job's container."""
 
     wall: float
@@ -121,7 +121,7 @@ class JobTransition(Struct, frozen=True, kw_only=True):
     events: tuple[JobEvent, ...] = ()
 
 
-def advance_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTransition:
+def advance_job(record: JobRecord, job: JobConfig, now: JobStateMachineInput) -> JobTransition:
     """Update a job's run history from the current time and its container's state."""
     if now.is_busy or (job.is_strict and job.note is None):
         return JobTransition(record=record)
@@ -129,7 +129,7 @@ def advance_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTr
     machine.merge_previous_owner()
     machine.merge_voter_note()
     machine.adopt()
-    if (run := machine.record.open_run) is not None:
+    if (run := machine.record.unfinished_run) is not None:
         machine.check_open_run(run)
     if job.step is not None:
         machine.open_step()
@@ -137,14 +137,14 @@ def advance_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTr
         machine.schedule()
     elif job.run.is_function:
         machine.open_message()
-    elif job.is_once and not job.has_pending_steps:
+    elif job.runs_once_per_revision and not job.has_pending_steps:
         machine.run_once()
     return JobTransition(record=machine.record, events=tuple(machine.events))
 
 
-def mark_started(record: JobRecord, version: int, now: JobObservation) -> JobRecord:
+def record_attempt_started(record: JobRecord, version: int, now: JobStateMachineInput) -> JobRecord:
     """Return the job's run history with a new attempt; save it before starting the process."""
-    run = record.open_run
+    run = record.unfinished_run
     if run is None or run.state != "due":
         return record
     begun = replace(
@@ -161,7 +161,7 @@ def mark_started(record: JobRecord, version: int, now: JobObservation) -> JobRec
 
 
 def add_manual_run(
-    record: JobRecord, job: JobConfig, now: JobObservation, message: int = 0
+    record: JobRecord, job: JobConfig, now: JobStateMachineInput, message: int = 0
 ) -> JobRecord:
     """Return the job's run history with a new run that an operator requested."""
     if message:
@@ -169,7 +169,7 @@ def add_manual_run(
         return record.with_run(JobRun(name=name, version=job.version, letter=message))
     name = f"{job.name}@{schedule.format_run_time(now.wall, exactly=True)}"
     at = now.wall
-    while record.has_run(name):
+    while record.has_run_named(name):
         at += 1.0
         name = f"{job.name}@{schedule.format_run_time(at, exactly=True)}"
     return record.with_run(JobRun(name=name, version=job.version))
@@ -179,13 +179,13 @@ def _message_run_name(job: JobConfig, number: int) -> str:
     return f"{job.name}@m{number}"
 
 
-def message_number(name: str) -> int:
+def trigger_message_number(name: str) -> int:
     """Return the number of the message that triggered a run, or 0."""
     number = name.partition("@m")[2]
     return int(number) if number.isdecimal() and len(number) <= MAX_MESSAGE_NUMBER_DIGITS else 0
 
 
-def next_message_run_time(record: JobRecord, now: JobObservation) -> float:
+def next_message_run_time(record: JobRecord, now: JobStateMachineInput) -> float:
     """Return when a job may process its next queued message, in seconds since boot."""
     last = record.runs[-1] if record.runs else None
     if last is None or last.since > now.since_boot:
@@ -210,7 +210,7 @@ def earliest_start_time(run: JobRun, since_boot: float) -> float:
 
 def current_attempt(record: JobRecord, since_boot: float) -> JobAttempt | None:
     """Return the attempt that is running or due to start now, or None."""
-    run = record.open_run
+    run = record.unfinished_run
     if run is None:
         return None
     if run.state == "running":
@@ -224,17 +224,17 @@ class _StateMachine(Struct, kw_only=True):
 
     record: JobRecord
     job: JobConfig
-    now: JobObservation
+    now: JobStateMachineInput
     events: list[JobEvent] = field(default_factory=list)
 
     def merge_previous_owner(self) -> None:
         """Add the runs that finished on the job's previous device to its history."""
         ended, is_scheduled = self.job.ended, bool(self.job.run.at)
-        if is_scheduled and ended > self.now.wall + MAX_CLOCK_SETBACK:
+        if is_scheduled and ended > self.now.wall + MAX_CLOCK_BACKWARD_JUMP:
             return  # that time is in the future
         if ended > self.record.ended:
             self.record = replace(self.record, ended=ended)
-        run = self.record.open_run
+        run = self.record.unfinished_run
         container = self.now.container
         is_here = container is not None and container.is_running
         if run is not None and not is_here and self._is_done_elsewhere(run):
@@ -250,7 +250,7 @@ class _StateMachine(Struct, kw_only=True):
         note = voter_notes.parse_last_attempt(self.job.note or "")
         if note is None or not note.run.startswith(f"{self.job.name}@"):
             return
-        if message_number(note.run):
+        if trigger_message_number(note.run):
             return  # message numbers are local to each device
         known = next((e for e in self.record.runs if e.name == note.run), None)
         if known is not None and known.attempts >= note.attempts:
@@ -273,7 +273,7 @@ class _StateMachine(Struct, kw_only=True):
         attempt = container.attempt if container else None
         if container is None or attempt is None or not container.started_at:
             return
-        if self.record.open_run is None and not self.record.has_run(attempt.run):
+        if self.record.unfinished_run is None and not self.record.has_run_named(attempt.run):
             run = JobRun(
                 name=attempt.run,
                 version=container.version,
@@ -297,37 +297,37 @@ class _StateMachine(Struct, kw_only=True):
             self._fail(run, INTERRUPTED_REASON)
         elif container.is_running:
             is_late = self.now.since_boot >= run.since + self.job.run.timeout
-            if self.now.output_bytes > MAX_OUTPUT_BYTES:
+            if self.now.output_bytes > MAX_JOB_OUTPUT_BYTES:
                 self.record = self.record.with_run(replace(run, reason=OUTPUT_TOO_LARGE_REASON))
             elif is_late and not run.reason:
                 why = f"not done within {self.job.run.timeout:g} s"
                 self.record = self.record.with_run(replace(run, reason=why))
-        elif not container.is_lost or self.now.gone_for >= EXIT_REPORT_TIMEOUT:
+        elif not container.is_running_without_process or self.now.gone_for >= EXIT_REPORT_TIMEOUT:
             self._end(run, container)
 
     def run_once(self) -> None:
         """Create the single run of a run-once job, unless this revision already had one."""
         job = self.job
         name = revision_run_name(job.name, job.version)
-        is_over = self.record.has_run(name) or self.record.ended == job.version
-        if self.record.open_run is None and not is_over:
+        is_over = self.record.has_run_named(name) or self.record.ended == job.version
+        if self.record.unfinished_run is None and not is_over:
             self.record = self.record.with_run(JobRun(name=name, version=job.version))
 
     def open_step(self) -> None:
         """Create the run of a workflow step whose dependencies have finished."""
         job = self.job
-        if job.step == "due" and self.record.open_run is None:
+        if job.step == "due" and self.record.unfinished_run is None:
             run = JobRun(name=f"{job.name}@{job.workflow_run}", version=job.version)
             self.record = self.record.with_run(run)
 
     def open_message(self) -> None:
         """Create a run for the next message in the job's queue."""
         job, number = self.job, self.job.next_message
-        if not number or self.record.open_run is not None or job.has_pending_steps:
+        if not number or self.record.unfinished_run is not None or job.has_pending_steps:
             return
         name = _message_run_name(job, number)
         is_next = self.now.since_boot >= next_message_run_time(self.record, self.now)
-        if is_next and not self.record.has_run(name):
+        if is_next and not self.record.has_run_named(name):
             run = JobRun(name=name, version=job.version, letter=number)
             self.record = self.record.with_run(run)
             if job.is_message_too_large:
@@ -339,13 +339,13 @@ class _StateMachine(Struct, kw_only=True):
         job, now = self.job, self.now
         if not now.has_clock:
             return
-        if self.record.handled > now.wall + MAX_CLOCK_SETBACK:
+        if self.record.handled > now.wall + MAX_CLOCK_BACKWARD_JUMP:
             self.record = replace(self.record, handled=now.wall, ended=0)
         handled = max(self.record.handled, float(self.record.ended))
         is_new = not handled  # times before the revision was signed do not count
         if is_new:
             handled = min(job.issued_at, now.wall)
-        due = schedule.check_schedule(job.run, handled, now.wall, job.node)
+        due = schedule.compute_schedule_status(job.run, handled, now.wall, job.node)
         if due.missed and not is_new:
             many = f"{due.missed}" if due.missed < schedule.MISSED_RUNS_MAX else "many"
             self._emit(f"missed {many} of its scheduled runs", outcome="missed")
@@ -354,11 +354,11 @@ class _StateMachine(Struct, kw_only=True):
         if due.due_at is None:
             return
         name = f"{job.name}@{schedule.format_run_time(due.due_at)}"
-        if self.record.open_run is not None or job.has_pending_steps:
-            before = self.record.open_run or self.record.runs[-1]
+        if self.record.unfinished_run is not None or job.has_pending_steps:
+            before = self.record.unfinished_run or self.record.runs[-1]
             why = f"{before.name} has not finished"
             self._emit(f"{name} is skipped: {why}", run=name, outcome="skipped")
-        elif not self.record.has_run(name):
+        elif not self.record.has_run_named(name):
             run = JobRun(name=name, version=job.version, due_at=due.due_at)
             self.record = self.record.with_run(run)
 
@@ -368,7 +368,7 @@ class _StateMachine(Struct, kw_only=True):
             code = min(max(container.exit_code, 0), 255)
             lasted = max(0, container.exited_at - container.started_at)
             run = replace(run, code=code, took=float(lasted))
-            if self.now.output_bytes > MAX_OUTPUT_BYTES and not run.reason:
+            if self.now.output_bytes > MAX_JOB_OUTPUT_BYTES and not run.reason:
                 run = replace(run, reason=OUTPUT_TOO_LARGE_REASON)
             if code == 0 and not run.reason:
                 self._emit_result(run, "done", f"done in {run.took:.0f} s")

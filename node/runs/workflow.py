@@ -35,7 +35,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
             ids = {self.current_run_id(each.workload) for each in self.needs.get(name, ())}
             runs = self.records.get(name, JobRecord()).runs
             if name not in self.needs:
-                ids = {run_id(runs[-1].name)} if runs else {""}
+                ids = {workflow_run_id_from_name(runs[-1].name)} if runs else {""}
             self._runs[name] = ids.pop() if len(ids) == 1 else ""
         return self._runs[name]
 
@@ -61,7 +61,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
                 left.append(other)
         return False
 
-    def first_job(self, name: str) -> str:
+    def first_job_in_chain(self, name: str) -> str:
         """Return the first job of the workflow (dependency chain) that the named job belongs to."""
         seen: set[str] = set()
         while name in self.needs and name not in seen:
@@ -72,9 +72,11 @@ class Workflow(Struct, frozen=True, kw_only=True):
     def _state(self, name: str) -> StepState:
         run = self.current_run_id(name)
         runs = self.records.get(name, JobRecord()).runs
-        past = next((each for each in runs if run and run_id(each.name) == run), None)
+        past = next(
+            (each for each in runs if run and workflow_run_id_from_name(each.name) == run), None
+        )
         if past is not None:
-            if past.is_open:
+            if past.is_running_or_due:
                 return "open"
             return "done" if past.state == "done" else "failed"
         before = [(self.state(each.workload), each.outcome) for each in self.needs.get(name, ())]
@@ -86,11 +88,13 @@ class Workflow(Struct, frozen=True, kw_only=True):
 
     def _began_in(self, name: str, run: str) -> int:
         """Return the revision in which a run began; steps added later are skipped."""
-        first = self.records.get(self.first_job(name), JobRecord())
-        revisions = (each.version for each in first.runs if run_id(each.name) == run)
+        first = self.records.get(self.first_job_in_chain(name), JobRecord())
+        revisions = (
+            each.version for each in first.runs if workflow_run_id_from_name(each.name) == run
+        )
         return next(revisions, self.version)
 
 
-def run_id(name: str) -> str:
+def workflow_run_id_from_name(name: str) -> str:
     """Return the workflow run ID in a run's name: the part after the ``@``."""
     return name.partition("@")[2]

@@ -32,7 +32,7 @@ class BacklogEntry(Struct, frozen=True):
     @property
     def encoded(self) -> bytes:
         """Return the backlog entry's bytes, as sent to the hub and stored on disk."""
-        return messages.encode_past(self.workload, self.window)
+        return messages.encode_buffered_metrics(self.workload, self.window)
 
 
 def size_on_disk(entries: Iterable[BacklogEntry]) -> int:
@@ -58,10 +58,10 @@ def next_to_send(entries: Iterable[BacklogEntry]) -> BacklogEntry | None:
     return max(entries, key=_importance, default=None)
 
 
-def shift_times(entries: Iterable[BacklogEntry], seconds: float) -> tuple[BacklogEntry, ...]:
+def shift_timestamps(entries: Iterable[BacklogEntry], seconds: float) -> tuple[BacklogEntry, ...]:
     """Correct the timestamps of metrics buffered since the daemon started, after a clock step."""
     return tuple(
-        replace(each, window=aggregation.shift_time(each.window, seconds))
+        replace(each, window=aggregation.shift_window_time(each.window, seconds))
         if each.is_from_this_run
         else each
         for each in entries
@@ -105,6 +105,6 @@ def _merge_pairs(series: list[BacklogEntry]) -> list[BacklogEntry]:
         if early.window.lasts + late.window.lasts > median:
             merged += [early, late]
             continue
-        both = aggregation.merge(early.window, late.window)
+        both = aggregation.merge_windows(early.window, late.window)
         merged.append(BacklogEntry(late.workload, both, late.is_from_this_run))
     return merged + series[2 * len(pairs) :]

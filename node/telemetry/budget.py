@@ -34,7 +34,7 @@ class BandwidthBudget:
         """Return the bucket's size in bytes."""
         return self.daily * BUCKET_CAPACITY_DAYS
 
-    def allows(self, size: int, now: float, *, share: float = 1.0) -> bool:
+    def allows_sending(self, size: int, now: float, *, share: float = 1.0) -> bool:
         """Return whether the bandwidth budget allows sending ``size`` bytes now.
 
         The message must leave ``1 - share`` of the token bucket's capacity for other messages. A

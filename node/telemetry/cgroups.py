@@ -30,7 +30,7 @@ def controller_paths(text: str) -> dict[str, tuple[str, ...]]:
     return paths
 
 
-def parse_field(text: str, name: str) -> int | None:
+def parse_stat_file_value(text: str, name: str) -> int | None:
     """Return a number from a flat keyed file such as ``memory.stat``, or None."""
     _, found, rest = f"\n{text}".partition(f"\n{name} ")
     return int(rest.partition("\n")[0]) if found else None

@@ -36,7 +36,7 @@ class MetricsCollector:
 
     def read(self, now: float) -> dict[str, dict[str, SeriesSummary]]:
         """Return metrics keyed by ``deployment/workload``; the device's own have the empty key."""
-        reading = system.read(self._cpu, self.disk())
+        reading = system.sample_system_metrics(self._cpu, self.disk())
         self._cpu = reading.cpu
         offset = self.clock_offset()
         if offset is not None:
@@ -47,7 +47,7 @@ class MetricsCollector:
         )
         workloads = self._workloads.read(local.containers, health, now)
         values = {DEVICE_METRICS_KEY: reading.values, **workloads}
-        metrics = {name: aggregation.add_reading({}, each) for name, each in values.items()}
+        metrics = {name: aggregation.add_metrics_sample({}, each) for name, each in values.items()}
         for name, series in self.published().items():
             metrics.setdefault(name, {}).update(series)
         return metrics

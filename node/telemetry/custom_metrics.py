@@ -22,14 +22,14 @@ OK_RESPONSE = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
 METRIC_NAME_HINT = "begin with a letter and use at most 40 of a-z, 0-9 and _"
 
 
-class MetricsRejection(Struct, frozen=True):
+class MetricsErrorResponse(Struct, frozen=True):
     """The HTTP error response to a workload that posted invalid custom metrics."""
 
     problem: str
     status: str = "400 Bad Request"
 
     @property
-    def response(self) -> bytes:
+    def to_http_bytes(self) -> bytes:
         """Return the complete HTTP response."""
         text = f"{self.problem}\n".encode()
         head = f"HTTP/1.1 {self.status}\r\nContent-Type: text/plain; charset=utf-8\r\n"
@@ -37,38 +37,40 @@ class MetricsRejection(Struct, frozen=True):
         return head.encode() + text
 
 
-REQUEST_TOO_LARGE = MetricsRejection("the request is larger than 8 KiB", "413 Content Too Large")
+REQUEST_TOO_LARGE = MetricsErrorResponse(
+    "the request is larger than 8 KiB", "413 Content Too Large"
+)
 
 
-def parse_body(data: bytes) -> bytes | MetricsRejection | None:
+def parse_body(data: bytes) -> bytes | MetricsErrorResponse | None:
     """Return a request's body, or None while it is incomplete."""
     head, separator, rest = data.partition(HEADERS_END)
     if not separator:
         return REQUEST_TOO_LARGE if len(data) > REQUEST_MAX_BYTES else None
     if not head.startswith(ALLOWED_HTTP_METHODS):
-        return MetricsRejection("send metrics with POST", "405 Method Not Allowed")
+        return MetricsErrorResponse("send metrics with POST", "405 Method Not Allowed")
     length = CONTENT_LENGTH_PATTERN.search(head + b"\r\n")
     if length is None:
-        return MetricsRejection("Content-Length is required", "411 Length Required")
+        return MetricsErrorResponse("Content-Length is required", "411 Length Required")
     size = int(length[1])
     if size > REQUEST_MAX_BYTES:
         return REQUEST_TOO_LARGE
     return rest[:size] if len(rest) >= size else None
 
 
-def parse_metrics(text: bytes) -> dict[str, float] | MetricsRejection:
+def parse_metrics(text: bytes) -> dict[str, float] | MetricsErrorResponse:
     """Validate a workload's custom metrics, and return them with ``app_`` before each name."""
     try:
         values = msgspec.json.decode(text, type=dict[str, float])
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        return MetricsRejection(f'send numbers, such as {{"water_c": 21.5}}: {error}')
+        return MetricsErrorResponse(f'send numbers, such as {{"water_c": 21.5}}: {error}')
     if len(values) > METRICS_PER_WORKLOAD_MAX:
-        return MetricsRejection(
+        return MetricsErrorResponse(
             f"too many metrics ({len(values)}): send {METRICS_PER_WORKLOAD_MAX} at most"
         )
     for name, value in values.items():
         if problem := _problem(name, value):
-            return MetricsRejection(problem)
+            return MetricsErrorResponse(problem)
     return {keys.CUSTOM_METRIC_PREFIX + name: value for name, value in values.items()}
 
 

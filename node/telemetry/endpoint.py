@@ -18,7 +18,7 @@ from msgspec import Struct, field
 from edge.telemetry import aggregation
 from edge.telemetry.aggregation import SeriesSummary
 from node.telemetry import custom_metrics
-from node.telemetry.custom_metrics import METRICS_PER_WORKLOAD_MAX, MetricsRejection
+from node.telemetry.custom_metrics import METRICS_PER_WORKLOAD_MAX, MetricsErrorResponse
 
 SOCKETS_FOLDER, SOCKET_NAME = "published", "telemetry.sock"
 REQUEST_TIMEOUT = 1.0
@@ -39,7 +39,7 @@ class CustomMetricsServer(Struct):
     _new: asyncio.Queue[str] = field(default_factory=asyncio.Queue)
     _published: dict[str, dict[str, SeriesSummary]] = field(default_factory=dict)
 
-    def open(self) -> None:
+    def open_workload_sockets(self) -> None:
         """Open a metrics socket in each workload's folder; call before starting containers."""
         for name, folder in self._folders():
             if name not in self._listeners:
@@ -52,7 +52,7 @@ class CustomMetricsServer(Struct):
         published, self._published = self._published, {}
         return published
 
-    def sweep(self, deployments: Collection[str]) -> None:
+    def remove_unused_socket_folders(self, deployments: Collection[str]) -> None:
         """Remove the metrics socket folders of deployments that are no longer on this device."""
         for name, folder in tuple(self._folders()):
             if folder.parent.name not in deployments and name not in self._listeners:
@@ -95,18 +95,20 @@ class CustomMetricsServer(Struct):
             if not more:
                 return b""
             data += more
-        metrics = body if isinstance(body, MetricsRejection) else custom_metrics.parse_metrics(body)
-        if isinstance(metrics, MetricsRejection):
-            return metrics.response
+        metrics = (
+            body if isinstance(body, MetricsErrorResponse) else custom_metrics.parse_metrics(body)
+        )
+        if isinstance(metrics, MetricsErrorResponse):
+            return metrics.to_http_bytes
         return self._record(name, metrics)
 
     def _record(self, name: str, metrics: Mapping[str, float]) -> bytes:
         before = self._published.get(name, {})
         if len(before.keys() | metrics.keys()) > METRICS_PER_WORKLOAD_MAX:
-            return MetricsRejection(
+            return MetricsErrorResponse(
                 f"send at most {METRICS_PER_WORKLOAD_MAX} different metrics"
-            ).response
-        self._published[name] = aggregation.add_reading(before, metrics)
+            ).to_http_bytes
+        self._published[name] = aggregation.add_metrics_sample(before, metrics)
         return custom_metrics.OK_RESPONSE
 
 

@@ -23,16 +23,16 @@ from node.telemetry.budget import BandwidthBudget
 from node.telemetry.pending import PendingMetrics
 
 SampledMetrics = Mapping[str, Mapping[str, SeriesSummary]]
-BACKLOG_WINDOW = 900.0
+BACKLOG_AGGREGATION_WINDOW = 900.0
 """Seconds covered by a backlog entry before downsampling.
 
 A power cut loses at most this much, and flash is written four times an hour.
 """
 BACKLOG_MAX_BYTES = 64 * 1024
 """Bytes on disk: 200 entries or more."""
-BACKLOG_MAX_BANDWIDTH_DAYS = 0.4
+BACKLOG_MAX_DAYS_OF_BUDGET = 0.4
 """Days of budget that the backlog may use, so that a slow uplink can drain it."""
-BACKLOG_START_DELAY = 30.0
+BACKLOG_UPLOAD_DELAY = 30.0
 """Seconds after connecting until the backlog is sent.
 
 Documents, the report and, on boards without a battery, the time come first.
@@ -95,7 +95,7 @@ class MetricsReporter:
 
     @property
     def _backlog_limit(self) -> float:
-        return min(BACKLOG_MAX_BYTES, BACKLOG_MAX_BANDWIDTH_DAYS * self.profile.telemetry_budget)
+        return min(BACKLOG_MAX_BYTES, BACKLOG_MAX_DAYS_OF_BUDGET * self.profile.telemetry_budget)
 
     def _take_sample(self) -> None:
         now = self.clock()
@@ -109,7 +109,7 @@ class MetricsReporter:
     async def _send_or_buffer(self) -> None:
         if not self.is_connected():
             self._connected_at = math.inf
-            self._buffer(BACKLOG_WINDOW)
+            self._buffer(BACKLOG_AGGREGATION_WINDOW)
             return
         self._connected_at = min(self._connected_at, self.clock())
         if await self._send_current() and self.clock() >= self._backlog_due:
@@ -117,7 +117,7 @@ class MetricsReporter:
 
     async def _send_current(self) -> bool:
         """Send the metrics that are due; return whether more can be sent."""
-        while (workload := self._pending.next_due(self.clock())) is not None:
+        while (workload := self._pending.next_workload_to_send(self.clock())) is not None:
             leaf = (
                 f"{messages.WORKLOAD_TOPIC_SUFFIX}/{workload}"
                 if workload
@@ -145,7 +145,7 @@ class MetricsReporter:
 
     async def _send_within_budget(self, leaf: str, payload: bytes, *, share: float) -> bool:
         size = budget.wire_size(leaf, payload)
-        if not self._budget.allows(size, self.clock(), share=share):
+        if not self._budget.allows_sending(size, self.clock(), share=share):
             return False
         if not await self.send(leaf, payload):
             return False
@@ -155,7 +155,7 @@ class MetricsReporter:
     @property
     def _backlog_due(self) -> float:
         """Return when the next backlog message may be sent."""
-        after = min(BACKLOG_START_DELAY, self.profile.telemetry_every / 2)
+        after = min(BACKLOG_UPLOAD_DELAY, self.profile.telemetry_every / 2)
         return max(self._connected_at + after, self._backlog_after)
 
     def _pause(self) -> float:
@@ -169,8 +169,10 @@ class MetricsReporter:
         """Move unsent metrics that span at least ``seconds`` to the backlog on disk."""
         ahead = self.wall() - self.clock()
         new = []
-        for workload, window in self._pending.pop_longer_than(seconds):
-            stored = aggregation.shift_time(aggregation.without_droppable(window), ahead)
+        for workload, window in self._pending.pop_windows_longer_than(seconds):
+            stored = aggregation.shift_window_time(
+                aggregation.without_unbuffered_metrics(window), ahead
+            )
             new.append(BacklogEntry(workload, stored, is_from_this_run=True))
         if not new:
             return
@@ -191,6 +193,6 @@ class MetricsReporter:
     def _follow_clock_step(self) -> None:
         """Correct the backlog's times after a clock step: a board may boot in 1970."""
         if jump := self._wall.detect_jump(self.wall(), self.clock()):
-            self.buffered = backlog.shift_times(self.buffered, jump)
+            self.buffered = backlog.shift_timestamps(self.buffered, jump)
             if self.buffered:
                 self._save()

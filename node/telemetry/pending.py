@@ -12,7 +12,7 @@ from edge.telemetry import aggregation
 from edge.telemetry.aggregation import MetricsWindow
 
 DEVICE_METRICS_KEY = ""
-WORKLOADS_MAX = 256
+REPORTED_WORKLOADS_MAX = 256
 """Workloads whose metrics are sent; a device with more has bigger problems."""
 
 
@@ -28,11 +28,11 @@ class PendingMetrics(Struct, kw_only=True):
         """Merge a new sample into a workload's unsent, aggregated metrics."""
         before = self.windows.get(workload)
         if before is not None:
-            self.windows[workload] = aggregation.merge(before, sample)
-        elif len(self.windows) < WORKLOADS_MAX:
+            self.windows[workload] = aggregation.merge_windows(before, sample)
+        elif len(self.windows) < REPORTED_WORKLOADS_MAX:
             self.windows[workload] = sample
 
-    def next_due(self, now: float) -> str | None:
+    def next_workload_to_send(self, now: float) -> str | None:
         """Return the workload whose metrics are due to be sent next, or None."""
         waiting = [
             (name != DEVICE_METRICS_KEY, self._sent_at.get(name, -math.inf), name)
@@ -46,10 +46,10 @@ class PendingMetrics(Struct, kw_only=True):
         self.windows.pop(workload, None)
         self._sent_at.pop(workload, None)  # moves it to the end of the order
         self._sent_at[workload] = now
-        if len(self._sent_at) > WORKLOADS_MAX:
+        if len(self._sent_at) > REPORTED_WORKLOADS_MAX:
             del self._sent_at[next(iter(self._sent_at))]
 
-    def pop_longer_than(self, seconds: float) -> list[tuple[str, MetricsWindow]]:
+    def pop_windows_longer_than(self, seconds: float) -> list[tuple[str, MetricsWindow]]:
         """Remove and return the unsent metrics windows that span at least ``seconds``."""
         windows = [each for each in self.windows.items() if each[1].lasts >= seconds]
         for workload, _ in windows:

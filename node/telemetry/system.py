@@ -71,14 +71,16 @@ def parse_network(text: str) -> dict[str, tuple[int, int]]:
     return counts
 
 
-def parse_written(diskstats: str, disks: Iterable[str]) -> int:
+def parse_disk_bytes_written(diskstats: str, disks: Iterable[str]) -> int:
     """Return the bytes that were written to these disks, from /proc/diskstats."""
     wanted = frozenset(disks)
     lines = (line.split() for line in diskstats.splitlines())
     return sum(int(words[9]) * SECTOR_BYTES for words in lines if words[2] in wanted)
 
 
-def sum_traffic(counts: dict[str, tuple[int, int]], physical: Iterable[str]) -> dict[str, int]:
+def sum_network_traffic(
+    counts: dict[str, tuple[int, int]], physical: Iterable[str]
+) -> dict[str, int]:
     """Return the bytes received and sent on the device's external interfaces.
 
     Traffic between containers is excluded. Without physical interfaces, as in a
@@ -92,14 +94,14 @@ def sum_traffic(counts: dict[str, tuple[int, int]], physical: Iterable[str]) -> 
     }
 
 
-def read(before: CpuTime | None, disk: Path, root: Path = FS_ROOT) -> SystemSample:
+def sample_system_metrics(before: CpuTime | None, disk: Path, root: Path = FS_ROOT) -> SystemSample:
     """Sample system metrics; ``disk`` is a path on the file system to measure."""
     cpu = parse_cpu((root / "proc/stat").read_text())
     values = parse_memory((root / "proc/meminfo").read_text())
     values["cpu_percent"] = cpu_percent(before, cpu) if before else 0.0
     values["load_1m"] = float((root / "proc/loadavg").read_text().split()[0])
     values["uptime_s"] = float((root / "proc/uptime").read_text().split()[0])
-    values |= _space(disk) | _temperature(root) | throttling(root)
+    values |= _space(disk) | _temperature(root) | cpu_throttled_percent(root)
     values |= _network(root) | _disk_writes(root)
     return SystemSample(cpu=cpu, values=values)
 
@@ -122,7 +124,7 @@ def _temperature(root: Path) -> dict[str, float]:
         return {}
 
 
-def throttling(root: Path) -> dict[str, float]:
+def cpu_throttled_percent(root: Path) -> dict[str, float]:
     """Return whether the CPU is throttled now, as 0 or 100 %."""
     states = list(_throttle_flags(root))
     return {"throttled_percent": 100.0 * any(states)} if states else {}
@@ -149,7 +151,7 @@ def _network(root: Path) -> dict[str, float]:
         if name.startswith(MODEM_INTERFACE_PREFIX)
         or (root / "sys/class/net" / name / "device").exists()
     ]
-    return {**sum_traffic(counts, physical)}
+    return {**sum_network_traffic(counts, physical)}
 
 
 def _disk_writes(root: Path) -> dict[str, float]:
@@ -160,4 +162,4 @@ def _disk_writes(root: Path) -> dict[str, float]:
         stats = (root / "proc/diskstats").read_text()
     except OSError:
         return {}
-    return {"disk_written_bytes": parse_written(stats, physical)} if physical else {}
+    return {"disk_written_bytes": parse_disk_bytes_written(stats, physical)} if physical else {}

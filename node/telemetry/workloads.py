@@ -66,7 +66,7 @@ class WorkloadSampler(Struct, kw_only=True):
 
     def _read(self, container: Container, before: CpuUsage | None, now: float) -> dict[str, float]:
         process = f"{self.root}/proc/{container.pid}"
-        text = files.read_small(f"{process}/cgroup")
+        text = files.read_small_file_or_empty(f"{process}/cgroup")
         if container.id not in text:
             return {}  # it exited, and its PID was reused
         groups = cgroups.controller_paths(text)
@@ -84,7 +84,7 @@ class WorkloadSampler(Struct, kw_only=True):
         """Return the CPU seconds that a container has used since it started."""
         if text := self._file(groups, "cpuacct", "cpuacct.usage"):
             return int(text) / cgroups.NANOS_PER_SECOND
-        used = cgroups.parse_field(self._file(groups, "", "cpu.stat"), "usage_usec")
+        used = cgroups.parse_stat_file_value(self._file(groups, "", "cpu.stat"), "usage_usec")
         return None if used is None else used / cgroups.MICROS_PER_SECOND
 
     def _memory(self, groups: Mapping[str, tuple[str, ...]]) -> dict[str, float]:
@@ -95,7 +95,7 @@ class WorkloadSampler(Struct, kw_only=True):
         ):
             if used := self._file(groups, name, file):
                 stat = self._file(groups, name, "memory.stat")
-                reclaimable = cgroups.parse_field(stat, cached) or 0
+                reclaimable = cgroups.parse_stat_file_value(stat, cached) or 0
                 return {"mem_used_bytes": max(0, int(used) - reclaimable)}
         return {}
 
@@ -111,10 +111,10 @@ class WorkloadSampler(Struct, kw_only=True):
             is_own = Path(f"{process}/ns/net").readlink() != ours
         except OSError:
             return {}
-        text = files.read_small(f"{process}/net/dev") if is_own else ""
-        return {**system.sum_traffic(system.parse_network(text), ())} if text else {}
+        text = files.read_small_file_or_empty(f"{process}/net/dev") if is_own else ""
+        return {**system.sum_network_traffic(system.parse_network(text), ())} if text else {}
 
     def _file(self, groups: Mapping[str, tuple[str, ...]], controller: str, name: str) -> str:
         folders = groups.get(controller, ())
-        texts = (files.read_small(f"{self.root}/{each}/{name}") for each in folders)
+        texts = (files.read_small_file_or_empty(f"{self.root}/{each}/{name}") for each in folders)
         return next(filter(None, texts), "")

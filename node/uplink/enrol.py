@@ -35,23 +35,23 @@ from node.uplink import hub_discovery
 from node.uplink.https import HubApi
 
 INVALID_NAME_CHARACTER = re.compile(r"[^a-z0-9-]")
-SERIAL_FILE = "certificate.serial"
-CERTIFICATE_SERIAL_STEP = 900
+CERTIFICATE_SERIAL_FILE = "certificate.serial"
+SERIAL_SKIP_ON_CONFLICT = 900
 """How far to skip if the hub has seen a higher serial, as after a disk restore.
 
 It stays below what `edge.trust.versions` rejects as a jump.
 """
-MAX_SERIAL_RETRIES = 8
+MAX_CERT_SERIAL_RETRIES = 8
 
 
-def apply_minimum_versions(ledger: Ledger, join: JoinFile) -> None:
+def set_minimum_document_versions(ledger: Ledger, join: JoinFile) -> None:
     """Make a new device reject signed documents older than the versions in its join file."""
     for stream, low in join.floors.items():
         if ledger.head(stream) is None and low > 1:
             ledger.heads[stream] = Head(counter=(low - 1,), digest="")
 
 
-def name_from_host(host: str) -> str:
+def node_name_from_hostname(host: str) -> str:
     """Derive a node name from a host name; return "" if nothing valid is left.
 
     It takes the first label in lower case and replaces invalid characters with hyphens:
@@ -66,7 +66,7 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
 
     Raises `RequestError` if a hub refuses, and `Unreachable` if none responds.
     """
-    apply_minimum_versions(device.ledger, join)
+    set_minimum_document_versions(device.ledger, join)
     if not is_name(name):
         problem = f"cannot enrol as {name!r}: a name is {NAME_RULE}"
         raise ConfigError(f"{problem}; choose another with --name")
@@ -93,13 +93,13 @@ def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
     _save_certificate(device, hub.submit(document))
     _accept(device, voucher)
     _accept(device, judge(document, device.ledger, device.clock()))
-    hub_discovery.save_proxy(device.store.folder, url, device.ledger)
+    hub_discovery.save_hub_proxy_address(device.store.folder, url, device.ledger)
 
 
 def _find_trust(device: Device, url: str) -> None:
     """Fetch the fleet's signed key list from an unverified server, whose refusal is not final."""
     try:
-        fetch_trust(device, HubApi(url, tls.unverified_context()))
+        fetch_trusted_keys(device, HubApi(url, tls.unverified_context()))
     except (RequestError, WireError) as error:
         raise TrustError("not-authorised", f"cannot trust {url}: {error}") from error
 
@@ -125,7 +125,7 @@ def remove_join_file(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
     return True
 
 
-def renew(device: Device, url: str, learned: list[bytes]) -> None:
+def renew_certificate(device: Device, url: str, learned: list[bytes]) -> None:
     """Request a new certificate with the device's signing key, even after expiry.
 
     Newer versions of the fleet's signed key list are fetched first, because the hub may have been
@@ -137,7 +137,7 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
     _refresh_trust(device, url, learned)
     hub = _verified_hub(device, url)
     member = device.ledger.members[device.identity.device].member
-    for _ in range(MAX_SERIAL_RETRIES):
+    for _ in range(MAX_CERT_SERIAL_RETRIES):
         try:
             _renew_with(device, hub, member, _next_serial(device.store.folder))
         except RequestError as error:
@@ -145,10 +145,10 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
                 _rejoin(device, hub, member)
                 return
             if error.reason == "revoked":
-                _record_documents(device, hub.fetch_revocation(), learned)
+                _record_documents(device, hub.fetch_revocation_list(), learned)
             if error.reason not in {"rolled-back", "conflict"}:
                 raise
-            _next_serial(device.store.folder, skip=CERTIFICATE_SERIAL_STEP)
+            _next_serial(device.store.folder, skip=SERIAL_SKIP_ON_CONFLICT)
         else:
             return
 
@@ -156,7 +156,7 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
 def _refresh_trust(device: Device, url: str, learned: list[bytes]) -> None:
     current = device.ledger.trust.version if device.ledger.trust else 0
     with suppress(RequestError, WireError):  # an impostor fails the next step anyway
-        newer = HubApi(url, tls.unverified_context()).fetch_trust(current)
+        newer = HubApi(url, tls.unverified_context()).fetch_trusted_key_lists(current)
         _record_documents(device, newer, learned)
 
 
@@ -181,14 +181,14 @@ def _rejoin(device: Device, hub: HubApi, member: Member) -> None:
     _save_certificate(device, hub.submit(*documents, certificate=proof))
 
 
-def fetch_trust(device: Device, hub: HubApi) -> None:
+def fetch_trusted_keys(device: Device, hub: HubApi) -> None:
     """Fetch the fleet's newest signed key list; raise `TrustError` if it cannot be verified.
 
     Its signatures must lead back to the fleet's root key.
     """
     current = device.ledger.trust.version if device.ledger.trust else 0
     problem = f"cannot trust {hub.url}: the server did not send the fleet's signed key list"
-    for data in hub.fetch_trust(current):
+    for data in hub.fetch_trusted_key_lists(current):
         verdict = judge(data, device.ledger, device.clock())
         if isinstance(verdict, Refused):
             problem = f"cannot trust {hub.url}: {verdict.problem}"
@@ -247,7 +247,7 @@ def _renew_with(device: Device, hub: HubApi, member: Member, serial: int) -> Non
 
 
 def _next_serial(folder: Path, *, skip: int = 1) -> int:
-    path = folder / SERIAL_FILE
+    path = folder / CERTIFICATE_SERIAL_FILE
     content = files.read(path, at_most=32) or b"0"
     number = (int(content) if content.isdigit() else 0) + skip
     files.write(path, b"%d" % number)

@@ -67,14 +67,14 @@ class HubApi:
         self._context = context
         self._check_certificate = check_certificate
 
-    def fetch_trust(self, since: int) -> tuple[bytes, ...]:
+    def fetch_trusted_key_lists(self, since: int) -> tuple[bytes, ...]:
         """Return the versions of the fleet's signed key list after ``since``, oldest first."""
         status, body = self._request("GET", f"/v1/trust?since={since}", None)
         if status != http.client.OK:
             raise _request_error(status, body, f"cannot fetch the fleet's keys from {self.url}")
         return envelope.unbundle(body)
 
-    def fetch_revocation(self) -> tuple[bytes, ...]:
+    def fetch_revocation_list(self) -> tuple[bytes, ...]:
         """Return the fleet's newest signed revocation list, if there is one."""
         status, body = self._request("GET", "/v1/revocation", None)
         return envelope.unbundle(body) if status == http.client.OK else ()
@@ -99,11 +99,14 @@ class HubApi:
         def attempt(address: str) -> tuple[int, bytes]:
             debug("http", "connecting to %s:%s", address, self._port)
             raw = socket.create_connection((address, self._port), IDLE_TIMEOUT)
-            with raw, client.deadline(raw, REQUEST_TIMEOUT):
+            with raw, client.connection_deadline(raw, REQUEST_TIMEOUT):
                 return self._exchange(raw, method, path, body, headers or {})
 
         problem = f"cannot reach the hub at {self.url}"
-        with client.as_unreachable(problem), client.as_trust_error(self.url):
+        with (
+            client.translate_network_errors(problem),
+            client.translate_certificate_errors(self.url),
+        ):
             *others, last = addresses.resolve(self._host, self._port)
             for address in others:  # a frozen hub accepts connections but never responds
                 try:

@@ -34,11 +34,11 @@ from node.settings import UplinkProfile
 from node.uplink import recovery
 
 BROKER_PORT = 8883
-SETTINGS_RETRY_INTERVAL = 10.0
+MQTT_SETTINGS_RELOAD_INTERVAL = 10.0
 """Seconds until the certificate and the hub's address are read again."""
-BROKER_ROUTE_TIMEOUT = 15.0
+BROKER_ROUTE_SWITCH_TIMEOUT = 15.0
 """Seconds without a connection before another route to the broker is tried."""
-DIRECT_RETRY_INTERVAL = 3600.0
+DIRECT_CONNECT_RETRY_INTERVAL = 3600.0
 """Seconds after which a device that uses a hub proxy tries to connect directly."""
 SHUTDOWN_TIMEOUT = 2.0
 """Seconds to wait for the broker at shutdown; the MQTT last will is the fallback."""
@@ -51,7 +51,7 @@ Later hubs send it first, so one that sends none must be of the first release.
 """
 
 
-class StateListener(Protocol):
+class ConnectionStateListener(Protocol):
     """Called when the broker connection goes up or down."""
 
     def __call__(self, *, is_connected: bool, is_passed_on: bool) -> None:
@@ -73,7 +73,7 @@ class HubConnection(Struct, kw_only=True):
     """Receives operators' encrypted remote calls."""
     on_work: Callable[[], None]
     """Called when a deploy is probably about to arrive."""
-    on_state: StateListener
+    on_state: ConnectionStateListener
     """Called when the connection goes up or down."""
     proxies: Callable[[], Sequence[tuple[str, int]]] = tuple
     """Returns the addresses of neighbours that can proxy to the broker."""
@@ -114,17 +114,17 @@ class HubConnection(Struct, kw_only=True):
     """When the connection last went up or down, or changed its route."""
 
     @property
-    def address(self) -> str:
+    def local_ip_address(self) -> str:
         """Return this device's address on the route to the broker, or "".
 
         IPv4 is preferred, because neighbours that run Tutti's first release need it. If the broker
         is on this machine, an externally reachable address is returned.
         """
         own = self._broker.local_address if self._broker is not None else ""
-        is_plain = not own or (":" not in own and addresses.is_usable(own))
+        is_plain = not own or (":" not in own and addresses.is_usable_by_peers(own))
         if is_plain:
             return own
-        return addresses.best_on_same_interface(netlink.read_network_state(), own)
+        return addresses.best_address_on_interface(netlink.read_network_state(), own)
 
     @property
     def is_connected(self) -> bool:
@@ -161,7 +161,7 @@ class HubConnection(Struct, kw_only=True):
     async def _wait_for_retry(self) -> None:
         """Wait for a new certificate, or until the next retry."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(SETTINGS_RETRY_INTERVAL):
+            async with asyncio.timeout(MQTT_SETTINGS_RELOAD_INTERVAL):
                 await self._renewed.wait()
         self._renewed.clear()
 
@@ -208,8 +208,8 @@ class HubConnection(Struct, kw_only=True):
     def _is_stuck(self) -> bool:
         waited = asyncio.get_running_loop().time() - self._since
         if self.is_connected:
-            return self._proxy is not None and waited > DIRECT_RETRY_INTERVAL
-        return waited > BROKER_ROUTE_TIMEOUT and bool(self._proxy or self.proxies())
+            return self._proxy is not None and waited > DIRECT_CONNECT_RETRY_INTERVAL
+        return waited > BROKER_ROUTE_SWITCH_TIMEOUT and bool(self._proxy or self.proxies())
 
     def _choose_route(self) -> None:
         """Alternate between the direct route and the next neighbour's proxy."""
@@ -259,7 +259,7 @@ class HubConnection(Struct, kw_only=True):
         """Send unsent events, oldest first, in the format that the hub accepts."""
         journal = self.agent.journal
         topic = topics.event(self._fleet, self._name)
-        for event in journal.unsent()[:EVENT_BATCH_SIZE]:
+        for event in journal.unsent_events()[:EVENT_BATCH_SIZE]:
             if self._reads_parts is None:
                 return
             now = self.agent.device.clock()
@@ -281,13 +281,13 @@ class HubConnection(Struct, kw_only=True):
             text = f"resent {len(streams)} signed documents that the hub had lost"
             self.agent.emit_event("recovery", "hub", text)
 
-    async def publish_mesh(self, topic: str, datagram: bytes) -> bool:
+    async def relay_gossip_datagram(self, topic: str, datagram: bytes) -> bool:
         """Relay a datagram of the site's gossip mesh through the broker (QoS 0, not retained)."""
         if self._broker is None or not self._broker.is_connected:
             return False
         return bool(await self._broker.publish(topic, datagram, qos=0))
 
-    async def publish_call_frame(self, frame: bytes) -> bool:
+    async def publish_session_frame(self, frame: bytes) -> bool:
         """Publish one frame of a remote call (exec, logs…) to the operator."""
         topic = topics.answer(self._fleet, self._name)
         return await self._publish(topic, frame, retain=False)
@@ -330,9 +330,9 @@ class HubConnection(Struct, kw_only=True):
             self.on_work()
         elif message.topic == topics.wanted(fleet, name):
             self._asked = recovery.requested_document_names(message.payload)
-            boot = recovery.hub_boot_number(message.payload)
+            boot = recovery.boot_number_known_to_hub(message.payload)
             self.hub_boot_number = max(self.hub_boot_number, boot)
-            if recovery.has_schema_version(message.payload):
+            if recovery.request_has_schema_version(message.payload):
                 self._take_notice(message.payload)
             self.report_due.set()
         elif message.topic == topics.reads(fleet):
@@ -347,7 +347,7 @@ class HubConnection(Struct, kw_only=True):
                 self.clock_offset = beacon.at - self.agent.device.clock()
 
     def _take_notice(self, payload: bytes) -> None:
-        before, self._reads = self._reads, schemas.decode_notice(payload)
+        before, self._reads = self._reads, schemas.decode_schema_announcement(payload)
         if before != self._reads:
             self.report_due.set()  # the last report used the wrong schema
         self._settle_events(reads_parts=self._reads.hub > schemas.FIRST_SCHEMA)
@@ -363,7 +363,7 @@ class HubConnection(Struct, kw_only=True):
         """Set which event format the hub accepts, and allow the queued events to be sent."""
         if self._notice_due is not None:
             self._notice_due.cancel()
-        if self._reads_parts is None and self.agent.journal.unsent():
+        if self._reads_parts is None and self.agent.journal.unsent_events():
             self.report_due.set()
         self._reads_parts, self._notice_due = reads_parts, None
 
@@ -372,7 +372,7 @@ class HubConnection(Struct, kw_only=True):
         newest = self.agent.journal.last_seq
         has_changed = self.agent.receive(bundle)
         if has_changed:
-            self.wakeup.request_observation()
+            self.wakeup.request_container_refresh()
             self.wakeup.site.set()
         if has_changed or self.agent.journal.last_seq > newest:
             self.report_due.set()  # refusals are reported too

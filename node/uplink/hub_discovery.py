@@ -14,7 +14,7 @@ from edge.trust import Ledger
 from netmesh.mdns import discovery
 from node.device import systemd
 
-PROXY_FILE = "passed-on-by"
+HUB_PROXY_ADDRESS_FILE = "passed-on-by"
 MDNS_TIMEOUT = 4.0
 """Seconds to listen for mDNS answers; one round trip takes about 1.6 s."""
 
@@ -26,7 +26,7 @@ def configured_urls(setting: str, join: Iterable[str], ledger: Ledger) -> tuple[
     return tuple(dict.fromkeys(url for url in urls if url))
 
 
-def save_proxy(folder: Path, url: str, ledger: Ledger) -> None:
+def save_hub_proxy_address(folder: Path, url: str, ledger: Ledger) -> None:
     """Save the address of the neighbour that proxied the hub during enrolment, if any.
 
     A new device knows no other neighbour yet. Raises `StoreError`.
@@ -35,12 +35,14 @@ def save_proxy(folder: Path, url: str, ledger: Ledger) -> None:
     hosts = {urlsplit(hub.url).hostname for hub in trusted}
     parts = urlsplit(url)
     if parts.hostname not in hosts:
-        files.write(folder / PROXY_FILE, f"{parts.hostname} {parts.port}".encode())
+        files.write(folder / HUB_PROXY_ADDRESS_FILE, f"{parts.hostname} {parts.port}".encode())
 
 
-def saved_proxy(folder: Path) -> tuple[tuple[str, int], ...]:
+def saved_hub_proxy_address(folder: Path) -> tuple[tuple[str, int], ...]:
     """Return the broker proxy address of the neighbour used during enrolment, if any."""
-    host, _, port = (files.read(folder / PROXY_FILE, at_most=300) or b"").partition(b" ")
+    host, _, port = (files.read(folder / HUB_PROXY_ADDRESS_FILE, at_most=300) or b"").partition(
+        b" "
+    )
     return ((host.decode(), int(port) + 1),) if port.isdigit() else ()
 
 

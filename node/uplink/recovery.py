@@ -16,7 +16,7 @@ MAX_REQUESTED_DOCUMENTS = 256  # per request
 MAX_MESSAGE_BYTES = envelope.BUNDLE_MAX - 8 * 1024
 MAX_DOCUMENTS_PER_MESSAGE = min(envelope.BUNDLE_COUNT_MAX, envelope.BUNDLE_SIGNATURES_MAX // 4)
 """Documents per message, assuming at most four signatures each on average."""
-SEPARATOR_BYTES = 1
+DOCUMENT_SEPARATOR_BYTES = 1
 
 
 def requested_document_names(payload: bytes) -> tuple[str, ...]:
@@ -24,7 +24,7 @@ def requested_document_names(payload: bytes) -> tuple[str, ...]:
     return tuple(dict.fromkeys(_read(payload).streams[:MAX_REQUESTED_DOCUMENTS]))
 
 
-def hub_boot_number(payload: bytes) -> int:
+def boot_number_known_to_hub(payload: bytes) -> int:
     """Return the hub's last boot number for this device, or 0 if it sent none.
 
     The hub sends it if the device's disk was restored. A value of `VERSION_JUMP_MAX` or more is
@@ -34,7 +34,7 @@ def hub_boot_number(payload: bytes) -> int:
     return number if 0 < number < VERSION_JUMP_MAX else 0
 
 
-def has_schema_version(payload: bytes) -> bool:
+def request_has_schema_version(payload: bytes) -> bool:
     """Return whether the hub's request also announces which schema versions the hub can read."""
     return _read(payload).schema > 0
 
@@ -59,6 +59,6 @@ def pack_document_batches(
             yield envelope.bundle(packed)
             packed, size = [], 0
         packed.append(document)
-        size += len(document) + SEPARATOR_BYTES
+        size += len(document) + DOCUMENT_SEPARATOR_BYTES
     if packed:
         yield envelope.bundle(packed)

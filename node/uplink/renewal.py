@@ -24,7 +24,7 @@ RENEW_AT_LIFETIME_FRACTION = 2 / 3
 """The fraction of a certificate's lifetime after which it is renewed."""
 CHECK_INTERVAL = 3600.0
 """Seconds between checks of the certificate's dates."""
-BROKER_LOST_TIMEOUT = 60.0
+BROKER_REDISCOVERY_TIMEOUT = 60.0
 """Seconds without the broker before searching for it; a hub restart takes two."""
 INITIAL_RETRY_DELAY = 15.0
 """Seconds before a retry; doubles, as the device itself may be what is refused."""
@@ -57,10 +57,10 @@ class CertificateRenewer(Struct, kw_only=True):
 
     async def _wait(self) -> None:
         """Wait an hour, or until the broker refuses us or stays unreachable."""
-        for _ in range(round(CHECK_INTERVAL / BROKER_LOST_TIMEOUT)):
+        for _ in range(round(CHECK_INTERVAL / BROKER_REDISCOVERY_TIMEOUT)):
             was_connected = self.link.is_connected
             with suppress(TimeoutError):
-                async with asyncio.timeout(BROKER_LOST_TIMEOUT):
+                async with asyncio.timeout(BROKER_REDISCOVERY_TIMEOUT):
                     await self.link.refused.wait()
             self._is_lost = not (was_connected or self.link.is_connected)
             if self.link.refused.is_set() or self._is_lost:

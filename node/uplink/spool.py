@@ -21,7 +21,7 @@ def write_documents(run: Path, documents: Sequence[bytes]) -> None:
             files.write(run / SPOOL_FILE, envelope.bundle(documents))
 
 
-def take_documents(run: Path) -> bytes:
+def read_and_delete_documents(run: Path) -> bytes:
     """Return and delete the documents that `edge-node renew` left; b"" if there are none."""
     path = run / SPOOL_FILE
     if not path.exists():

@@ -233,7 +233,7 @@ class DeviceOracle:
             return
         if (replica.slot, replica.secrets) in self.opened:
             return
-        for short, value in agent.device.open_secrets(
+        for short, value in agent.device.decrypt_secrets(
             replica.deployment, replica.workload.secrets
         ).items():
             name = f"{replica.deployment}/{short}"

@@ -15,7 +15,7 @@ import pytest
 
 from edge import sealing
 from edge.api.nodes import NodeRow
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet as Opened
 from edge.ctl.home import trust_store
 from edge.ctl.home.contexts import Context
@@ -82,7 +82,7 @@ class MaliciousHub:
         self.posted: list[bytes] = []
         self.plot = rogue_documents() if count and enemy.rng.random() < ROGUE_DEVICE_RATE else {}
 
-    def documents(self, prefix: str) -> list[bytes]:
+    def list_signed_documents(self, prefix: str) -> list[bytes]:
         """Return the documents that it presents for a stream prefix."""
         genuine = [
             data for data in self.fleet.envelopes(prefix) if self.enemy.rng.random() < self.honesty
@@ -94,11 +94,11 @@ class MaliciousHub:
         self.shown += shown
         return shown
 
-    def trust_since(self, _: int) -> tuple[bytes, ...]:
+    def get_trusted_key_updates(self, _: int) -> tuple[bytes, ...]:
         """Return newer trust documents, some of the time."""
-        return tuple(self.documents("trust")) if self.enemy.rng.random() < 0.3 else ()
+        return tuple(self.list_signed_documents("trust")) if self.enemy.rng.random() < 0.3 else ()
 
-    def post(self, sealed: list[bytes]) -> tuple[()]:
+    def submit_signed_documents(self, sealed: list[bytes]) -> tuple[()]:
         """Accept everything."""
         self.posted += sealed
         return ()
@@ -147,11 +147,13 @@ def create_trust_store(fleet: Fleet, folder: Path) -> None:
     joined = {"n3": NOW - 8.5 * a.DAY}
     for document, data in list(fleet.said.values()):
         now = joined.get(getattr(document, "name", ""), NOW)
-        trust_store.require_valid(seen.verify_and_record(data, now), document.stream)
+        trust_store.require_verified_document(
+            seen.verify_and_store_document(data, now), document.stream
+        )
     seen.save()
 
 
-def confirm_devices(shown: Sequence[MemberDevice]) -> bool:
+def confirm_devices(shown: Sequence[EnrolledDevice]) -> bool:
     """Confirm as an operator would after comparing the list with the real devices."""
     return all(each.id in AUTHORISED for each in shown)
 
@@ -168,13 +170,13 @@ def run_operator_tasks(command: Command, hub: MaliciousHub) -> None:
         holders=eligibility.load_secret_eligibility(command, rows, confirm_devices)
     )
     deployments = list(command.ledger.deployments.values())
-    makers: list[Callable[[], SecretChanges]] = [distributor.approve_all]
+    makers: list[Callable[[], SecretChanges]] = [distributor.approve_pending_devices]
     makers += [partial(distributor.seal_for_deployment, each) for each in deployments]
     for make in makers:
         with suppress(TrustError):
             made = make().documents
-            command.submit_signed(made, [command.sign(one) for one in made])
-    version = command.store.next_version("revocation")
+            command.submit_signed_documents(made, [command.sign(one) for one in made])
+    version = command.store.next_document_version("revocation")
     held = command.ledger.revocation
     devices = (*(held.devices if held else ()), f"d-{version}")
     with suppress(TrustError):

@@ -42,7 +42,7 @@ def honest_ledger(fleet: Fleet) -> Ledger:
 
 def submit(state: HubState, data: bytes) -> None:
     """Submit a document; a rejection must have a reason code and a short message."""
-    refused = bundles.accept_bundle(state, [data], NOW).refused
+    refused = bundles.verify_and_apply_documents(state, [data], NOW).first_refusal
     if refused is not None:
         assert refused.reason in REASONS
         assert refused.problem.isprintable()
@@ -71,7 +71,9 @@ def test_a_removed_operators_token_enrols_no_device():
         ("leaked", world.LEAKED, "voucher-closed"),
         ("shared", world.SHARED, ""),
     ):
-        refused = bundles.accept_bundle(state, [rogue_member(token, key)], NOW).refused
+        refused = bundles.verify_and_apply_documents(
+            state, [rogue_member(token, key)], NOW
+        ).first_refusal
         assert (refused.reason if refused else "") == result
         if not refused:
             found = withheld(state.ledger, "web/token", a.Device(f"by-{token}").id)

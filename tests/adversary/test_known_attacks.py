@@ -39,8 +39,8 @@ def edgectl(fleet, tmp_path) -> trust_store.TrustStore:
     seen = trust_store.load(tmp_path, a.FLEET, a.empty_ledger().anchor)
     for document, data in fleet.said.values():
         joined = getattr(document, "name", "") == "n3"
-        trust_store.require_valid(
-            seen.verify_and_record(data, NOW - 8.5 * a.DAY if joined else NOW), "it"
+        trust_store.require_verified_document(
+            seen.verify_and_store_document(data, NOW - 8.5 * a.DAY if joined else NOW), "it"
         )
     return seen
 
@@ -62,7 +62,7 @@ def deliver(agent: Agent, *sealed: bytes) -> dict[str, int]:
 def token(agent: Agent) -> bytes:
     """Return the secret as the device would provide it to its container."""
     web = next(each for each in agent.replicas() if each.slot == "web/web.1")
-    return agent.device.open_secrets(web.deployment, web.workload.secrets)["token"]
+    return agent.device.decrypt_secrets(web.deployment, web.workload.secrets)["token"]
 
 
 def test_replaying_all_documents_does_not_change_the_replicas(agent, fleet):
@@ -181,7 +181,7 @@ def test_a_valid_token_cannot_take_over_a_device_name(agent, edgectl):
     rogue = a.Device("rogue")
     hijack = a.signed(a.member(rogue, name="n1"), a.JOIN, rogue.sign)
     assert deliver(agent, hijack) == {"member: name-taken": 1}
-    verdict = edgectl.verify_and_record(hijack, NOW)
+    verdict = edgectl.verify_and_store_document(hijack, NOW)
     assert isinstance(verdict, Refused)
     assert verdict.reason == "name-taken"
 
@@ -193,11 +193,13 @@ def test_the_hub_cannot_enrol_a_device(agent, edgectl):
         ((a.HUB, rogue.sign), "not-authorised"),
         ((LEAKED, a.HUB), "not-authorised"),
     ):
-        verdict = edgectl.verify_and_record(a.signed(a.member(rogue, voucher="leaked"), *keys), NOW)
+        verdict = edgectl.verify_and_store_document(
+            a.signed(a.member(rogue, voucher="leaked"), *keys), NOW
+        )
         assert isinstance(verdict, Refused)
         assert verdict.reason == reason
     minted = a.signed(a.member(rogue, voucher="leaked"), LEAKED, rogue.sign)
-    assert isinstance(edgectl.verify_and_record(minted, NOW), Accepted)
+    assert isinstance(edgectl.verify_and_store_document(minted, NOW), Accepted)
     withheld = a.trust.withheld(edgectl.ledger, TOKEN, rogue.id)
     assert withheld is not None
     assert deliver(agent, minted) == {"member: unknown-voucher": 1}
@@ -253,7 +255,7 @@ def test_rejects_a_future_dated_operator_document(agent, edgectl):
     late = a.signed(a.deployment("db", 2, issued_at=4.1e9))
     assert deliver(agent, late) == {"deployment: expired": 1}
     soon = a.signed(a.deployment("db", 2, issued_at=NOW + 30 * a.DAY))
-    verdict = edgectl.verify_and_record(soon, NOW)
+    verdict = edgectl.verify_and_store_document(soon, NOW)
     assert isinstance(verdict, Refused)
     assert verdict.reason == "future-dated"
 
@@ -375,7 +377,7 @@ def test_a_restored_hub_cannot_hide_a_revocation_from_the_operator(edgectl, tmp_
     edgectl.save()
     again = trust_store.load(tmp_path, a.FLEET, a.empty_ledger().anchor)
     for data in world.initial_fleet().envelopes("voucher/", "member/", "node/"):
-        again.verify_and_record(data, NOW)
+        again.verify_and_store_document(data, NOW)
     doubt = a.trust.doubt(again.ledger, STOLEN.id)
     assert doubt is not None
     assert doubt.reason == "rolled-back"

@@ -13,11 +13,11 @@ import pytest
 
 from edge.sealing import to_text
 from netmesh import wire
-from netmesh.cipher import PairCipher
+from netmesh.cipher import PairwiseKeyCipher
 from netmesh.gossip import GossipStore
 from netmesh.membership import MembershipSettings
 from netmesh.transport import SendDatagram
-from netmesh.view import Address, Roster
+from netmesh.view import Address, SiteMemberList
 from netmesh.wire import AppMessage, GossipOnly, Hello, Payload, Ping
 from tests.adversary import attack
 from tests.support import mesh_net
@@ -45,8 +45,8 @@ class MeshFuzzer:
 
     def __post_init__(self) -> None:
         """Start recording."""
-        self.cipher = PairCipher(STRANGER.mesh, STRANGER.sign)
-        self.cipher.set_roster(self._roster())
+        self.cipher = PairwiseKeyCipher(STRANGER.mesh, STRANGER.sign)
+        self.cipher.set_member_keys(self._roster())
         self.net.tap = self._record
 
     def attack(self, count: int) -> None:
@@ -70,7 +70,7 @@ class MeshFuzzer:
 
     def noise(self) -> bytes:
         """Return random bytes."""
-        return self.rng.randbytes(self.rng.randrange(wire.DATAGRAM_MAX + 2))
+        return self.rng.randbytes(self.rng.randrange(wire.DATAGRAM_BYTES_MAX + 2))
 
     def headed(self) -> bytes:
         """Noise under the header of a member."""
@@ -109,7 +109,7 @@ class MeshFuzzer:
         who = self.rng.choice((STRANGER, *self.net.devices.values()))
         machine = self.net.machines[to.name]
         header = wire.DatagramHeader(
-            hint=wire.id_hash(who.id),
+            hint=wire.hash_device_id(who.id),
             session=self.rng.randbytes(wire.SESSION_BYTES),
             count=self.rng.randrange(2**32),
         )
@@ -135,7 +135,7 @@ class MeshFuzzer:
         if sent.address != ELSEWHERE:  # replies to the attacker were seen by no member
             self.recorded.append((self.net.now, name, sent.datagram))
 
-    def _roster(self) -> Roster:
+    def _roster(self) -> SiteMemberList:
         return mesh_net.roster((STRANGER, *self.net.devices.values()))
 
 
@@ -237,10 +237,10 @@ def test_false_address_hints_do_not_hide_a_device(seed):
 def test_rejects_datagrams_from_another_fleets_device(seed):
     net = site(seed % 2**32)
     machine, twin = net.machines["n1"], Device("n2 of another fleet")
-    cipher = PairCipher(twin.mesh, twin.sign)
-    cipher.set_roster(mesh_net.roster((*net.devices.values(), twin)))
+    cipher = PairwiseKeyCipher(twin.mesh, twin.sign)
+    cipher.set_member_keys(mesh_net.roster((*net.devices.values(), twin)))
     header = wire.DatagramHeader(
-        hint=wire.id_hash(net.devices["n2"].id), session=b"12345678", count=1
+        hint=wire.hash_device_id(net.devices["n2"].id), session=b"12345678", count=1
     )
     plain = wire.encode(Payload(machine.transport.session, 0, 0, Hello()))
     data = cipher.seal(net.devices["n1"].id, wire.encode_header(header), plain)

@@ -155,11 +155,14 @@ def _telemetry(link: HubConnection, folder: Path, *, is_full: bool) -> MetricsRe
         "disk_written_bytes": 1e9,
         "temp_c": 51.2,
     }
-    series = aggregation.add_reading({}, values)
+    series = aggregation.add_metrics_sample({}, values)
     if is_full:
         entries = [
             BacklogEntry(
-                name, aggregation.window_from_sample(values, number * loop.BACKLOG_WINDOW, 900.0)
+                name,
+                aggregation.window_from_sample(
+                    values, number * loop.BACKLOG_AGGREGATION_WINDOW, 900.0
+                ),
             )
             for number in range(1000)
             for name in WORKLOADS

@@ -70,7 +70,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         _set_home(Path(folder))
         nodes = layout.parse_nodes(args.devices, None)
         home = layout.labs_dir(os.environ)
-        lab = layout.plan_lab(f"t{octet}", f"10.{octet}.0.0/24", nodes, home)
+        lab = layout.build_lab_layout(f"t{octet}", f"10.{octet}.0.0/24", nodes, home)
         timed_lab = TimedLabFleet(LabController(lab))
         try:
             timed_lab.up()

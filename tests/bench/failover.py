@@ -20,7 +20,7 @@ from contextlib import contextmanager, suppress
 from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab import processes
 from edge.lab.controller import LabController
-from edge.lab.layout import BROKER_MACHINE, HUB_MACHINE
+from edge.lab.layout import BROKER_MACHINE_NAME, HUB_MACHINE_NAME
 from edge.lab.network import switch
 from tests.bench import fleet as fleets
 from tests.bench import http_probe, measure, swarm
@@ -128,12 +128,12 @@ def _measure_tutti(fleet: Fleet, args: argparse.Namespace) -> list[float]:
     fleet.edgectl("deploy", _manifest(fleet), "--yes")
     site.settle()
     time.sleep(SETTLED_FOR)
-    for machine in (HUB_MACHINE, BROKER_MACHINE):
+    for machine in (HUB_MACHINE_NAME, BROKER_MACHINE_NAME):
         site.lab.substrate.cut(machine)
     for node in site.nodes:
         # Each datagram crosses two links.
         each = 100 * (1 - (1 - args.loss / 100) ** 0.5)
-        site.lab.substrate.set_loss(node, each)
+        site.lab.substrate.set_packet_loss(node, each)
     took: list[float] = []
     for trial in range(args.trials):
         site.settle()
@@ -145,7 +145,7 @@ def _measure_tutti(fleet: Fleet, args: argparse.Namespace) -> list[float]:
         measure.progress(f"trial {trial}: {node} is down, its workloads recovered after {shown} s")
         site.bring_back(node)
         if args.loss:
-            site.lab.substrate.set_loss(node, each)
+            site.lab.substrate.set_packet_loss(node, each)
     return took
 
 
@@ -190,10 +190,10 @@ def _measure_swarm(peer: Swarm, rounds: int) -> list[float]:
         others = [each for each in peer.addresses if each != machine.address]
         with _probing(lost, others) as probes:
             began = time.time()
-            switch.set_link(peer.lab, machine, up=False)
+            switch.set_machine_link_state(peer.lab, machine, up=False)
             found = processes.namespace_id(machine.namespace_path)
             if found is not None:
-                processes.kill_matching(processes.in_namespace(found))
+                processes.kill_matching_processes(processes.match_network_namespace(found))
             took += [each.result() - began for each in probes]
         shown = ", ".join(f"{each:.1f}" for each in took)
         measure.progress(f"swarm lost {machine.name}: {shown} s")

@@ -148,7 +148,7 @@ class Fleet:
 
     def monitors(self, node: LabMachine) -> set[int]:
         """Return the conmon processes of a machine's containers."""
-        return usage.find_processes("conmon", str(node.store))
+        return usage.find_processes("conmon", str(node.podman_storage_dir))
 
 
 @contextmanager

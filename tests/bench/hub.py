@@ -110,9 +110,9 @@ def _create_fleet(site: Site, devices: int) -> None:
         file.write(f'dashboard = "https://{HOST}:{hubs.free_port()}"\n')
     now = time.time()
     key = authority.generate_key()
-    ca = authority.load(authority.create(key, "walls", now), key)
+    ca = authority.load_ca(authority.create_ca_certificate(key, "walls", now), key)
     window = Validity(not_before=authority.CA_VALID_FROM, not_after=now + 3600.0 * HOURS)
-    server_certificate = authority.issue_server(ca, [HOST], key, window)
+    server_certificate = authority.issue_server_certificate(ca, [HOST], key, window)
     (site.state / certificate.CERTIFICATE_FILE).write_bytes(server_certificate)
     (site.state / certificate.PRIVATE_KEY_FILE).write_bytes(key)
     write_metrics_history(site.state / storage.TELEMETRY_FOLDER, devices, now)
@@ -131,13 +131,15 @@ def write_metrics_history(folder: Path, devices: int, now: float, workloads=WORK
 
 def _hour_block(hour: int, rng: Random, workloads: tuple[str, ...]) -> bytes:
     rows: block.UncompressedBlock = {}
-    begins_at = hour * block.BLOCK_SECONDS
-    for at in range(begins_at, begins_at + block.BLOCK_SECONDS, int(block.RESOLUTION_SECONDS)):
+    begins_at = hour * block.METRICS_BLOCK_SECONDS
+    for at in range(
+        begins_at, begins_at + block.METRICS_BLOCK_SECONDS, int(block.RESOLUTION_SECONDS)
+    ):
         for workload in workloads:
             prefix = f"{workload}/" if workload else ""
             for key, span in metrics_window(workload, at, rng).series.items():
                 block.add_point(rows, prefix + key, at, span)
-    return block.pack(rows)
+    return block.compress_block(rows)
 
 
 def _enrol(site: Site, stage: FakeDeviceRunner, devices: int) -> None:
@@ -162,7 +164,7 @@ def metrics_window(workload: str, at: float, rng: Random) -> MetricsWindow:
     """Return a metrics window that ends at ``at``, with as many samples as on a LAN."""
     series: Mapping[str, aggregation.SeriesSummary] = {}
     for _ in range(SAMPLES):
-        series = aggregation.add_reading(series, dict(_values(workload, at, rng)))
+        series = aggregation.add_metrics_sample(series, dict(_values(workload, at, rng)))
     return MetricsWindow(at=at, lasts=LAN_PROFILE.telemetry_every, series=series)
 
 

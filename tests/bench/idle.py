@@ -177,7 +177,7 @@ def _resident(fleet: Fleet) -> set[int]:
 def _read(fleet: Fleet) -> Reading:
     """Read Tutti's counters, including the CPU time of Podman services that have exited."""
     node = _device(fleet)
-    socket_activator = processes.load_record(fleet.layout.process_dir / "sockets")
+    socket_activator = processes.load_process_record(fleet.layout.pid_records_dir / "sockets")
     if socket_activator is None:
         raise BenchFailed("the lab's sockets are gone")
     spent = usage.cpu(_resident(fleet)) + usage.children_cpu(socket_activator.pid)

@@ -12,7 +12,7 @@ from contextlib import closing
 from http.client import HTTPConnection
 
 from edge.model import MIB
-from node.containers.podman_api import PodmanApi, PodmanCall
+from node.containers.podman_api import PodmanApi, PodmanRequest
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
@@ -99,13 +99,15 @@ def _podman(api: PodmanApi, image: str, network: str) -> float:
     """Return the seconds needed to create, run and remove one container through the API."""
     spec = BARE | {"image": image, "netns": {"nsmode": network}}
     began = time.monotonic()
-    container_id = api.call(PodmanCall("POST", "/containers/create", body=spec)).json()["Id"]
-    api.call(PodmanCall("POST", f"/containers/{container_id}/start"))
+    container_id = api.send_request(PodmanRequest("POST", "/containers/create", body=spec)).json()[
+        "Id"
+    ]
+    api.send_request(PodmanRequest("POST", f"/containers/{container_id}/start"))
     # By default, Podman polls for the exit only four times a second.
-    waiting = PodmanCall("POST", f"/containers/{container_id}/wait", query={"interval": "5ms"})
-    if code := api.call(waiting).json():
+    waiting = PodmanRequest("POST", f"/containers/{container_id}/wait", query={"interval": "5ms"})
+    if code := api.send_request(waiting).json():
         raise BenchFailed(f"the bare container ended with {code}")
-    api.call(PodmanCall("DELETE", f"/containers/{container_id}"))
+    api.send_request(PodmanRequest("DELETE", f"/containers/{container_id}"))
     return time.monotonic() - began
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from edge.ctl.lab.lab_fleet import NODE_PROGRAM, LabFleet
 from edge.lab.controller import LabController
-from edge.lab.layout import BROKER_MACHINE, HUB_MACHINE
+from edge.lab.layout import BROKER_MACHINE_NAME, HUB_MACHINE_NAME
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
@@ -65,7 +65,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         site = Site(fleet)
         fleet.pull()
         fleet.edgectl("deploy", site.manifest(), "--yes")
-        for machine in (HUB_MACHINE, BROKER_MACHINE):
+        for machine in (HUB_MACHINE_NAME, BROKER_MACHINE_NAME):
             site.lab.substrate.cut(machine)
         site.wait_converged()
         sent = site.payload(CLEAN_FOR)
@@ -116,12 +116,12 @@ class Site:
         before = self._count_failure_events()
         for node in self.nodes:
             self.lab.faults.delay(node, *DELAY)
-            self.lab.substrate.set_loss(node, link_loss)
+            self.lab.substrate.set_packet_loss(node, link_loss)
         # Adding the delay interrupts each link briefly, which must not count.
         self.wait_converged()
         time.sleep(5)
         before = self._count_failure_events()
-        self.lab.faults.hog(self.nodes[0], 2, seconds)
+        self.lab.faults.start_cpu_hog(self.nodes[0], 2, seconds)
         end = time.monotonic() + seconds
         while time.monotonic() < end:
             time.sleep(min(30.0, max(0.1, end - time.monotonic())))

@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 from edge.lab.controller import LabController
-from edge.lab.layout import HUB_MACHINE
+from edge.lab.layout import HUB_MACHINE_NAME
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
@@ -69,14 +69,17 @@ def broker(fleet: Fleet) -> str:
     settings = fleet.folder / "site.conf"
     settings.write_text(f"listener {PORT}\nallow_anonymous true\nlog_type subscribe\n")
     argv = (shutil.which("mosquitto") or "/usr/sbin/mosquitto", "-c", str(settings))
-    LabController(fleet.layout).start(HUB_MACHINE, "site-broker", argv, {})
+    LabController(fleet.layout).start(HUB_MACHINE_NAME, "site-broker", argv, {})
     return f"mqtt://{fleet.layout.hub.address}:{PORT}"
 
 
 def subscribers(fleet: Fleet) -> int:
     """Return the number of function subscriptions in the site broker's log."""
     return (
-        LabController(fleet.layout).log_path(HUB_MACHINE, "site-broker").read_text().count(" on n")
+        LabController(fleet.layout)
+        .log_path(HUB_MACHINE_NAME, "site-broker")
+        .read_text()
+        .count(" on n")
     )
 
 
@@ -110,5 +113,5 @@ def _wait_processed(fleet: Fleet, numbers: range) -> None:
 
 
 def _read_processed(fleet: Fleet) -> list[int]:
-    path = Path(fleet.layout.nodes[0].store, "volumes/tutti-bench_noted/_data/all")
+    path = Path(fleet.layout.nodes[0].podman_storage_dir, "volumes/tutti-bench_noted/_data/all")
     return list(map(int, path.read_text().split())) if path.exists() else []

@@ -23,10 +23,10 @@ from edge.model import Run
 from edge.names import Slot
 from edge.runs import schedule
 from edge.sim.device.disk import SimDisk
-from edge.sim.device.jobs import SimRuns
+from edge.sim.device.jobs import SimJobRunStore
 from node.containers.replica import Container, Replica
 from node.lease import protocol
-from node.lease.manager import AddressedLeaseMessage, DesiredLease, LeaseManager
+from node.lease.manager import DesiredLease, LeaseManager, RecipientAndLeaseMessage
 from node.lease.protocol import Voter
 from tests.bench import measure
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
@@ -54,7 +54,7 @@ class Device:
 
     leasing: LeaseManager
     disk: SimDisk
-    runs: SimRuns = field(init=False)
+    runs: SimJobRunStore = field(init=False)
     term: int = 0
     """The term in which it claims the job, or 0 if it does not."""
     container: Container | None = None
@@ -98,7 +98,7 @@ class Site:
         voter.set_voters(1, self.names, self.now)
         leasing = LeaseManager(me=voter.me, voter=voter)
         device = self.devices[voter.me] = Device(leasing=leasing, disk=disk)
-        device.runs = SimRuns(
+        device.runs = SimJobRunStore(
             folder=Path(),
             node=voter.me,
             outputs_folder="",
@@ -130,11 +130,11 @@ class Site:
         old = self.devices[name]
         old_voter = old.leasing.voter
         voter = Voter(me=name, longest_lease=LEASE, terms=old_voter.terms, notes=old_voter.notes)
-        voter.abstain(until)
+        voter.suspend_voting(until)
         new = self._boot(voter, old.disk)
         new.boots_at, new.term = until, old.term
 
-    def _send(self, sender: str, messages: list[AddressedLeaseMessage]) -> None:
+    def _send(self, sender: str, messages: list[RecipientAndLeaseMessage]) -> None:
         for to, message in messages:
             is_across = (sender in self.apart) != (to in self.apart)
             is_cut = is_across and self.now < self.heals_at
@@ -164,7 +164,7 @@ class Site:
 
     def _step_job(self, device: Device) -> None:
         """Simulate the daemon's loop, Podman and the guard."""
-        note = device.leasing.notes(self.now).get(SLOT)
+        note = device.leasing.previous_job_runs(self.now).get(SLOT)
         container = device.container
         if container and container.is_running and (note is None or self.now >= device.ends_at):
             code = 137 if note is None else 0
@@ -182,7 +182,7 @@ class Site:
         """Start the due run once a majority has recorded it."""
         assert due.attempt is not None
         if not device.asked:
-            device.asked = device.runs.start_note(SLOT)
+            device.asked = device.runs.attempt_record_for_quorum(SLOT)
             device.leasing.record_note(SLOT, device.asked)
         elif device.leasing.is_note_recorded(SLOT, device.asked):
             device.runs.mark_started(SLOT, due.version)

@@ -19,7 +19,7 @@ from starlette.responses import Response
 from hub.api.polling import SLEEP_MAX_SECONDS, LongPoller
 from hub.api.routes import Endpoint
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
+from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
 from hub.dashboard.pages import render_page
 from hub.dashboard.routes import Dashboard
 from hub.intake.work_queue import ChangeNotifier
@@ -76,7 +76,7 @@ class Hub:
         was_healthy = self.shops.runs[name][0].healthy
         state = "backing-off" if was_healthy else "running"
         self.shops.run(name, slot, healthy=not was_healthy, state=state)
-        self.shops.add_report(name, self.shops.now)
+        self.shops.add_device_report(name, self.shops.now)
         self.changes.notify()
 
 
@@ -90,7 +90,7 @@ def _hub(devices: int) -> Hub:
     measure.progress(f"{len(shops.where)} devices created")
 
     async def fold() -> DashboardSnapshot:
-        return snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
+        return snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now)
 
     gc.freeze()  # as `hub.daemon` does after loading its state
     poll = LongPoller(changes=changes)

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab.controller import LabController
-from edge.lab.layout import BROKER_MACHINE, HUB_MACHINE
+from edge.lab.layout import BROKER_MACHINE_NAME, HUB_MACHINE_NAME
 from tests.bench import caller, http_probe, measure
 from tests.bench import fleet as fleets
 from tests.bench.fleet import Fleet
@@ -152,7 +152,7 @@ def _measure_reroute(fleet: Fleet, losses: int) -> list[float]:
     fleet.edgectl("deploy", fleet.lab.manifest("one", text), "--yes")
     (row,) = json.loads(fleet.edgectl("net", "one/db", "-o", "json"))
     lab = LabFleet(LabController(fleet.layout), measure.progress)
-    for machine in (HUB_MACHINE, BROKER_MACHINE):
+    for machine in (HUB_MACHINE_NAME, BROKER_MACHINE_NAME):
         lab.substrate.cut(machine)
     addresses = {each.name: each.address for each in fleet.layout.nodes}
     delays: list[float] = []

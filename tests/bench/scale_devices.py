@@ -178,7 +178,7 @@ class SimulatedFleet:
         with open_fleet() as opened:
             self._vouchers = [self._voucher(opened, each) for each in self._sites]
             opened.submit(*self._vouchers)
-        self._devices = [Device(f"n{e}", opened.trust, tally) for e in range(devices)]
+        self._devices = [Device(f"n{e}", opened.trusted_keys, tally) for e in range(devices)]
 
     def join(self, stage: FakeDeviceRunner) -> None:
         """Enrol all devices and start their connections."""

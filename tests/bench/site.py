@@ -129,7 +129,7 @@ def _wait_planned(stage: FakeDeviceRunner) -> int:
 
 def _is_missing_peers(puppet: FakeDevice, stage: FakeDeviceRunner) -> bool:
     ledger = puppet.ledger
-    return len(site_papers.verified_members(ledger, ledger.plan)) < len(stage.puppets)
+    return len(site_papers.enrolled_site_devices(ledger, ledger.plan)) < len(stage.puppets)
 
 
 def _cost(site: Site) -> Cost:

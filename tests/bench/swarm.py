@@ -137,7 +137,7 @@ def swarm(folder: Path, octet: int, machines: int, image: Path) -> Iterator[Swar
     if not Path(DOCKERD).exists():
         raise BenchFailed("cannot run Swarm: run `./dev bench`, it installs docker.io")
     nodes = tuple(NodeSpec(name=f"n{n}", site="swarm") for n in range(1, machines + 1))
-    lab = layout.plan_lab(f"s{octet}", f"10.{octet}.1.0/24", nodes, folder)
+    lab = layout.build_lab_layout(f"s{octet}", f"10.{octet}.1.0/24", nodes, folder)
     _clear(lab)
     switch.create_switch(lab)
     daemons: list[subprocess.Popen[bytes]] = []
@@ -234,7 +234,7 @@ def _clear(lab: LabLayout) -> None:
     for machine in lab.nodes:
         namespace = processes.namespace_id(machine.namespace_path)
         if namespace is not None:
-            processes.kill_matching(processes.in_namespace(namespace))
+            processes.kill_matching_processes(processes.match_network_namespace(namespace))
             switch.detach_machine(lab, machine)
     switch.remove_switch(lab)
     power.unmount(lab.folder)

@@ -18,7 +18,7 @@ from edge.ctl.lab.lab_fleet import NODE_PROGRAM, LabFleet
 from edge.errors import LabError
 from edge.lab import state
 from edge.lab.controller import LabController
-from edge.lab.layout import BROKER_MACHINE, HUB_MACHINE
+from edge.lab.layout import BROKER_MACHINE_NAME, HUB_MACHINE_NAME
 from tests.support.labs import Lab
 from tests.support.manual_node import faketime
 
@@ -73,11 +73,11 @@ class FaultInjector:
     def heal_all(self) -> None:
         """Heal every fault, power on all machines and start stopped programs."""
         self._end_due(float("inf"))
-        for name in (HUB_MACHINE, BROKER_MACHINE, *self.nodes):
+        for name in (HUB_MACHINE_NAME, BROKER_MACHINE_NAME, *self.nodes):
             with suppress(LabError):
                 self.fleet.boot(name)
         self.fleet.heal(None)
-        for name in (HUB_MACHINE, *self.nodes):
+        for name in (HUB_MACHINE_NAME, *self.nodes):
             self.fleet.start(name)
 
     def _begin(self) -> None:
@@ -148,24 +148,24 @@ def cable(storm: FaultInjector, node: str) -> Fault:
 
 def deaf(storm: FaultInjector, node: str) -> Fault:
     """Drop all that a device would receive."""
-    storm.fleet.faults.one_way(node, "in")
+    storm.fleet.faults.block_one_direction(node, "in")
     return Fault(name="deaf", node=node, end=lambda: storm.fleet.heal(node))
 
 
 def mute(storm: FaultInjector, node: str) -> Fault:
     """Drop all that a device sends."""
-    storm.fleet.faults.one_way(node, "out")
+    storm.fleet.faults.block_one_direction(node, "out")
     return Fault(name="mute", node=node, end=lambda: storm.fleet.heal(node))
 
 
 def loss(storm: FaultInjector, node: str) -> Fault:
     """Lose a fifth of everybody's packets."""
     for each in storm.nodes:
-        storm.fleet.substrate.set_loss(each, 20)
+        storm.fleet.substrate.set_packet_loss(each, 20)
 
     def end() -> None:
         for each in storm.nodes:
-            storm.fleet.substrate.set_loss(each, 0)
+            storm.fleet.substrate.set_packet_loss(each, 0)
 
     return Fault(name="loss", node=node, end=end)
 
@@ -184,7 +184,7 @@ def hang(storm: FaultInjector, node: str) -> Fault:
 
 def hog(storm: FaultInjector, node: str) -> Fault:
     """Keep a processor busy."""
-    storm.fleet.faults.hog(node, 1, LONGEST)
+    storm.fleet.faults.start_cpu_hog(node, 1, LONGEST)
     return Fault(name="hog", node=node, end=nothing)
 
 
@@ -199,7 +199,7 @@ def clock(storm: FaultInjector, node: str) -> Fault:
     """Restart a device's daemon with its wall clock set back by years."""
     _kill_program(storm, node)
     machine = storm.fleet.lab.machine(node)
-    words, environment = storm.fleet.program(node)
+    words, environment = storm.fleet.daemon_command_and_env(node)
     fake_time = {
         "LD_PRELOAD": faketime(),
         "FAKETIME": f"-{storm.rng.randrange(1, 40) * YEAR}",
@@ -216,11 +216,11 @@ def clock(storm: FaultInjector, node: str) -> Fault:
 
 def away(storm: FaultInjector, node: str) -> Fault:
     """Cut hub and broker off."""
-    for each in (HUB_MACHINE, BROKER_MACHINE):
+    for each in (HUB_MACHINE_NAME, BROKER_MACHINE_NAME):
         storm.fleet.substrate.cut(each)
 
     def end() -> None:
-        for each in (HUB_MACHINE, BROKER_MACHINE):
+        for each in (HUB_MACHINE_NAME, BROKER_MACHINE_NAME):
             storm.fleet.substrate.heal(each)
 
     return Fault(name="away", node=node, end=end)
@@ -239,10 +239,12 @@ def wiped(storm: FaultInjector, node: str) -> Fault:
 
 def hub(storm: FaultInjector, node: str) -> Fault:
     """Kill the hub with -9; its init starts it again after a while."""
-    pid = storm.fleet.substrate.pid_of(HUB_MACHINE, storm.fleet.program_of(HUB_MACHINE))
+    pid = storm.fleet.substrate.pid_of(
+        HUB_MACHINE_NAME, storm.fleet.machine_daemon_name(HUB_MACHINE_NAME)
+    )
     if pid is not None:
         _kill(pid)
-    return Fault(name="hub", node=node, end=lambda: storm.fleet.start(HUB_MACHINE))
+    return Fault(name="hub", node=node, end=lambda: storm.fleet.start(HUB_MACHINE_NAME))
 
 
 KINDS: tuple[Callable[[FaultInjector, str], Fault], ...] = (

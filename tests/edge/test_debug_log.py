@@ -12,7 +12,7 @@ from edge.mqtt import dial
 
 @pytest.fixture(autouse=True)
 def _reset(monkeypatch):
-    monkeypatch.delenv(debug_log.VARIABLE, raising=False)
+    monkeypatch.delenv(debug_log.LOG_LEVEL_ENV_VAR, raising=False)
     yield
     debug_log.configure("info")
 
@@ -28,7 +28,7 @@ def _reset(monkeypatch):
     ],
 )
 def test_the_flag_overrides_the_variable(flag, variable, is_on, monkeypatch, capsys):
-    monkeypatch.setenv(debug_log.VARIABLE, variable)
+    monkeypatch.setenv(debug_log.LOG_LEVEL_ENV_VAR, variable)
     debug_log.configure(flag)
     debug_log.debug("podman", "GET %s", "/info")
     output = capsys.readouterr()
@@ -37,7 +37,7 @@ def test_the_flag_overrides_the_variable(flag, variable, is_on, monkeypatch, cap
 
 
 def test_an_unknown_level_is_only_a_warning(monkeypatch, capsys):
-    monkeypatch.setenv(debug_log.VARIABLE, "verbose")
+    monkeypatch.setenv(debug_log.LOG_LEVEL_ENV_VAR, "verbose")
     debug_log.configure(None)
     debug_log.debug("podman", "GET /info")
     (line,) = capsys.readouterr().err.splitlines()

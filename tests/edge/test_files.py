@@ -39,19 +39,19 @@ def test_reads_back_the_last_content_written(tmp_path_factory, first, second):
 def test_write_volatile_replaces_the_whole_file(tmp_path):
     path = f"{tmp_path}/a.lease"
     for content in (b"a long line", b"short"):
-        files.write_volatile(path, content)
-        assert files.read_small(path) == content.decode()
+        files.write_without_fsync(path, content)
+        assert files.read_small_file_or_empty(path) == content.decode()
     assert [each.name for each in tmp_path.iterdir()] == ["a.lease"]
     with pytest.raises(StoreError, match="cannot write"):
-        files.write_volatile(f"{tmp_path}/gone/a.lease", b"")
+        files.write_without_fsync(f"{tmp_path}/gone/a.lease", b"")
 
 
 def test_read_small_returns_the_whole_file_or_empty_on_errors(tmp_path):
     (tmp_path / "long").write_text("a" * 3 * files.READ_CHUNK_BYTES)
-    assert files.read_small(f"{tmp_path}/long") == "a" * 3 * files.READ_CHUNK_BYTES
-    assert files.read_small(f"{tmp_path}/gone") == ""
-    assert files.read_small(str(tmp_path)) == ""
-    assert "State:" in files.read_small("/proc/self/status")
+    assert files.read_small_file_or_empty(f"{tmp_path}/long") == "a" * 3 * files.READ_CHUNK_BYTES
+    assert files.read_small_file_or_empty(f"{tmp_path}/gone") == ""
+    assert files.read_small_file_or_empty(str(tmp_path)) == ""
+    assert "State:" in files.read_small_file_or_empty("/proc/self/status")
 
 
 def test_creates_missing_parent_folders_as_private(tmp_path):
@@ -162,15 +162,15 @@ def test_remove_temporary_deletes_only_temporary_files(tmp_path):
     for each in kept:
         each.write_bytes(b"x")
     (tmp_path / f".file.abcdefgh{files.TEMPORARY_SUFFIX}").write_bytes(b"half")
-    files.remove_temporary(tmp_path)
-    files.remove_temporary(tmp_path / "nowhere")
+    files.remove_temporary_files(tmp_path)
+    files.remove_temporary_files(tmp_path / "nowhere")
     assert sorted(tmp_path.iterdir()) == sorted(kept)
 
 
 def test_remove_temporary_raises_store_error_on_failure(tmp_path):
     (tmp_path / f".file.x{files.TEMPORARY_SUFFIX}").mkdir()
     with pytest.raises(StoreError, match="cannot clean"):
-        files.remove_temporary(tmp_path)
+        files.remove_temporary_files(tmp_path)
 
 
 def test_make_folder_keeps_the_mode_of_an_existing_folder(tmp_path):
@@ -226,11 +226,11 @@ def test_rename_no_replace_works_without_hard_links(tmp_path):
 def test_check_format_accepts_a_supported_or_unreadable_number(tmp_path, output):
     if output is not None:
         (tmp_path / files.FORMAT_FILE).write_bytes(output)
-    assert files.check_format(tmp_path, 2, "edge-node") is None
+    assert files.check_state_format_version(tmp_path, 2, "edge-node") is None
 
 
 def test_check_format_rejects_a_newer_format_and_names_both_numbers(tmp_path):
     (tmp_path / files.FORMAT_FILE).write_bytes(b"12\n")
     expected = rf"{tmp_path}: it has format 12, this edge-node reads 2; .*newer release"
     with pytest.raises(StoreError, match=expected):
-        files.check_format(tmp_path, 2, "edge-node")
+        files.check_state_format_version(tmp_path, 2, "edge-node")

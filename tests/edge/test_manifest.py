@@ -138,7 +138,9 @@ RESOURCES = {
     "ephemeral_storage": SIZES,
 }
 SECURITY = {
-    "capabilities": st.lists(st.sampled_from(sorted(kernel.CAPABILITIES)), max_size=2, unique=True),
+    "capabilities": st.lists(
+        st.sampled_from(sorted(kernel.LINUX_CAPABILITY_NAMES)), max_size=2, unique=True
+    ),
     "seccomp": st.sampled_from([True, False, "unconfined"]),
     "privileges": st.booleans(),
     "read_only": st.booleans(),
@@ -177,13 +179,13 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "security": subset(SECURITY),
     "health": subset(HEALTH, tcp=NUMBERS.map(":{}".format)),
     "init": st.booleans(),
-    "stop_signal": st.sampled_from(sorted(kernel.SIGNALS)),
+    "stop_signal": st.sampled_from(sorted(kernel.LINUX_SIGNAL_NAMES)),
     "stop_after": PAUSES,
     "takers": st.integers(0, 9),
     "tmpfs": few(NAMES.map("/t/{}:size=1MiB,mode=1777".format)),
     "shm_size": SIZES,
     "ulimits": st.dictionaries(
-        st.sampled_from(sorted(kernel.ULIMITS)),
+        st.sampled_from(sorted(kernel.ULIMIT_NAMES)),
         st.integers(-1, 9) | st.just({"soft": 1, "hard": 2}),
         max_size=2,
     ),

@@ -80,9 +80,12 @@ def test_rejects_an_invalid_tmpfs_mount(value: str) -> None:
 
 
 def test_groups_are_names_or_numbers() -> None:
-    assert (converters.parse_group("video"), converters.parse_group(44)) == ("video", "44")
+    assert (converters.parse_unix_group("video"), converters.parse_unix_group(44)) == (
+        "video",
+        "44",
+    )
     for wrong in ("video:x", "", True, -1):
-        assert "write" in refusal(converters.parse_group, wrong)
+        assert "write" in refusal(converters.parse_unix_group, wrong)
 
 
 @pytest.mark.parametrize("value", ["", "-a", "a_b", "a..b", "a" * 65])
@@ -129,7 +132,7 @@ def test_rejects_an_invalid_label(text: str) -> None:
 
 @pytest.mark.parametrize("text", ["*", "role=sensor"])
 def test_every_accepts_a_label_or_a_star(text: str) -> None:
-    assert converters.parse_every_selector(text) == text
+    assert converters.parse_every_setting(text) == text
 
 
 @pytest.mark.parametrize("text", ["Web", "-web", "web_1", "", "w" * 64])
@@ -150,7 +153,7 @@ def test_rejects_an_invalid_user(value: object) -> None:
 @pytest.mark.parametrize(("value", "advice"), [(80, '"80"'), (True, '"true"')])
 def test_unquoted_value_gets_advice_to_quote_it(value: object, advice: str) -> None:
     assert f"write {advice}" in refusal(converters.parse_env_value, value)
-    assert f"write {advice}" in refusal(converters.parse_argument, value)
+    assert f"write {advice}" in refusal(converters.parse_command_argument, value)
 
 
 @pytest.mark.parametrize("text", ["A=B", "1A", "", "A B"])
@@ -170,7 +173,7 @@ def test_rejects_an_invalid_variable_name(text: str) -> None:
     ],
 )
 def test_parses_a_device_mapping(text: str, means: str) -> None:
-    assert converters.parse_device(text) == (means or text)
+    assert converters.parse_device_file_path(text) == (means or text)
 
 
 @pytest.mark.parametrize(
@@ -185,7 +188,7 @@ def test_parses_a_device_mapping(text: str, means: str) -> None:
     ],
 )
 def test_rejects_an_invalid_device_path(text: str) -> None:
-    assert refusal(converters.parse_device, text)
+    assert refusal(converters.parse_device_file_path, text)
 
 
 @pytest.mark.parametrize(

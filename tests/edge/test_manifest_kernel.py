@@ -31,7 +31,7 @@ def test_unknown_capability_gets_an_example() -> None:
 
 def test_knows_all_linux_capabilities() -> None:
     """CAP_LAST_CAP is 40, counted from 0, since Linux 5.9."""
-    assert len(kernel.CAPABILITIES) == 41
+    assert len(kernel.LINUX_CAPABILITY_NAMES) == 41
 
 
 @pytest.mark.parametrize("text", ["SIGINT", "INT", "sigint"])

@@ -5,7 +5,7 @@ import pytest
 from edge.placement import device_files
 
 PRESENT = ("/dev/ttyS0", "/dev/net/tun", "/dev/apex_0", "/dev/serial/by-id/usb-stick-0001")
-HASHES = device_files.hash_names(PRESENT)
+HASHES = device_files.hash_device_file_names(PRESENT)
 
 
 @pytest.mark.parametrize(
@@ -46,18 +46,20 @@ def test_a_first_release_device_reports_only_listed_names():
 
 def test_the_hashes_of_a_small_machine_are_short():
     """They are in every report, even on metered links."""
-    assert len(device_files.hash_names(f"/dev/input/event{n}" for n in range(100))) <= 300
+    assert (
+        len(device_files.hash_device_file_names(f"/dev/input/event{n}" for n in range(100))) <= 300
+    )
 
 
 def test_a_machine_with_too_many_devices_is_assumed_to_have_all():
     """The machine itself rejects what it lacks."""
-    many = device_files.hash_names(f"/dev/sg{n}" for n in range(5000))
+    many = device_files.hash_device_file_names(f"/dev/sg{n}" for n in range(5000))
     assert device_files.reason("/dev/sg4999", (), many) is None
 
 
 def test_available_paths_has_no_duplicates():
     entries = ("/dev/ttyS0:/dev/a", "/dev/ttyS0", "/dev/kvm", "/dev/fuse")
-    assert device_files.available_paths(entries, ("/dev/kvm",), HASHES) == (
+    assert device_files.available_device_paths(entries, ("/dev/kvm",), HASHES) == (
         "/dev/kvm",
         "/dev/ttyS0",
     )

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import placement
-from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
+from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
 from edge.model import MIB, Log, Port, Resources, Workload
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import Ask, Load, NodeView, platforms
@@ -102,7 +102,9 @@ def test_an_old_device_needs_an_image_for_its_exact_cpu_variant() -> None:
 
 
 def test_an_old_device_needs_a_resolved_image_id() -> None:
-    image = builders.image(platforms=(platforms.unresolved_platform("arm64", builders.MANIFEST),))
+    image = builders.image(
+        platforms=(platforms.platform_without_image_id("arm64", builders.MANIFEST),)
+    )
     workload = builders.workload(image=image)
     assert not reason(workload, node(architecture="arm64", schema=4))
     why = reason(workload, node(architecture="arm64", schema=3))
@@ -223,7 +225,7 @@ def test_an_old_schema_is_reported_with_the_unsupported_field(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A device that has not reported its schema is assumed to support the field."""
-    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "stop_after"), 2)
+    monkeypatch.setitem(SCHEMA_VERSION_BY_FEATURE, SchemaFeature(Workload, "stop_after"), 2)
     requested = builders.workload(stop_after=3.0)
     assert reason(requested, node(schema=1)) == (
         "its edge-node is too old for `stop_after`: upgrade it"

@@ -12,7 +12,7 @@ DB = "notes/db.1"
 
 
 def alerts(fleet):
-    found = rules.evaluate(AlertInput(view=fleet.state.view(NOW), now=NOW))
+    found = rules.evaluate_alert_rules(AlertInput(view=fleet.state.view(NOW), now=NOW))
     return [each for each in found if each.kind == "data-left-behind"]
 
 

@@ -5,14 +5,14 @@ import pytest
 from edge import placement
 from edge.model import Volume
 from edge.placement import locality
-from edge.placement.volumes import LEAVE_DATA_LABEL
+from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 from hub.api import rows
 from tests.support import builders
 from tests.support.builders import NOW
 from tests.support.stateful import Fleet, backup, database
 
 DB = "notes/db.1"
-LEAVING = {"scheduling": "drained", "labels": {LEAVE_DATA_LABEL: "true"}}
+LEAVING = {"scheduling": "drained", "labels": {DRAIN_LEAVE_DATA_LABEL: "true"}}
 KINDS = {
     "named volume": ({}, {}),
     "image volume": ({"image_volumes": ("db",)}, {"volumes": ()}),
@@ -238,13 +238,13 @@ def test_a_requested_move_returns_a_replica_once(rollout):
     fleet.take_over(DB, "n3")
     (row,) = rows.replica_rows(fleet.state.view(NOW), "notes")
     assert row.data_left_on == "n1"
-    moved = locality.with_move(database(failover="available"), DB, "n1", 2)
+    moved = locality.with_replica_move_request(database(failover="available"), DB, "n1", 2)
     fleet.deploy(moved, rollout=rollout)
     assert fleet.where(DB) == ["n1"]
     assert fleet.left_behind() == ["notes/data@n3"]
     fleet.take_over(DB, "n2")
     assert fleet.where(DB) == ["n2"]
-    assert locality.without_moves(moved) == database(failover="available")
+    assert locality.without_move_requests(moved) == database(failover="available")
 
 
 @pytest.mark.parametrize("scheduling", ["cordoned", "drained"])
@@ -252,5 +252,5 @@ def test_a_requested_move_to_an_unavailable_device_changes_nothing(scheduling):
     fleet = started(database(failover="available"))
     fleet.take_over(DB, "n3")
     fleet.node("n1", scheduling=scheduling)
-    fleet.deploy(locality.with_move(database(failover="available"), DB, "n1", 2))
+    fleet.deploy(locality.with_replica_move_request(database(failover="available"), DB, "n1", 2))
     assert fleet.where(DB) == ["n3"]

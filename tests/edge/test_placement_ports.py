@@ -24,8 +24,8 @@ def port(address: str = "", **changes: Any) -> Port:
     ],
 )
 def test_equal_ports_conflict_on_overlapping_addresses(one: Port, other: Port) -> None:
-    assert ports.conflicts(one, other)
-    assert ports.conflicts(other, one)
+    assert ports.ports_conflict(one, other)
+    assert ports.ports_conflict(other, one)
 
 
 @pytest.mark.parametrize(
@@ -33,7 +33,7 @@ def test_equal_ports_conflict_on_overlapping_addresses(one: Port, other: Port) -
     [(port(), port(host=81)), (port(), port(protocol="udp")), (port("10.0.0.1"), port("10.0.0.2"))],
 )
 def test_another_number_protocol_or_address_does_not_conflict(one: Port, other: Port) -> None:
-    assert not ports.conflicts(one, other)
+    assert not ports.ports_conflict(one, other)
 
 
 def test_formats_the_host_port_and_protocol() -> None:

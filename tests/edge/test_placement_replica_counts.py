@@ -20,6 +20,6 @@ def test_the_count_is_clamped_to_the_signed_range(had: int, placed: int) -> None
 
 
 def test_only_slots_between_minimum_and_maximum_are_autoscaled() -> None:
-    extra = [n for n in range(1, 7) if slot_kinds.is_autoscaled_slot(WEB, f"web/web.{n}")]
+    extra = [n for n in range(1, 7) if slot_kinds.is_autoscaled_replica(WEB, f"web/web.{n}")]
     assert extra == [3, 4]
-    assert replica_counts.at_max_scale(SHOP).workloads[0].replicas == 4
+    assert replica_counts.with_max_replica_count(SHOP).workloads[0].replicas == 4

@@ -21,7 +21,9 @@ PER_SITE = a.workload("web", every="site")
     ],
 )
 def test_a_slot_matches_only_its_kind_of_workload(slot, owner):
-    matching = [w for w in (NUMBERED, PER_DEVICE, PER_SITE) if slot_kinds.has_slot(w, slot)]
+    matching = [
+        w for w in (NUMBERED, PER_DEVICE, PER_SITE) if slot_kinds.workload_has_replica(w, slot)
+    ]
     assert matching == ([owner] if owner else [])
 
 

@@ -9,7 +9,7 @@ VALUES = {"table": "12", "site": "kiosk", "node": "n1"}
 def test_substitutes_known_labels_and_leaves_other_syntax_alone():
     text = "table=@{table} ${HOME} {{ x }} @@{table} @{other} me@example.org"
     expected = "table=12 ${HOME} {{ x }} @{table} @{other} me@example.org"
-    assert substitution.substitute(text, VALUES) == expected
+    assert substitution.substitute_labels(text, VALUES) == expected
     assert substitution.referenced_labels([text, "@{site}"]) == ("node", "other", "site", "table")
     assert substitution.referenced_labels(["me@example.org ${HOME}"]) == ()
 
@@ -23,6 +23,6 @@ def test_missing_label_ignores_site_and_node():
 def test_substitutes_nothing_in_a_workload_without_values():
     """Workloads signed before this feature existed must not change."""
     old = builders.workload("web", env={"A": "@{table}"})
-    assert substitution.substitute_workload(old, VALUES) == old
+    assert substitution.substitute_workload_labels(old, VALUES) == old
     new = builders.workload("web", env={"A": "@{table}"}, values=("table",))
-    assert substitution.substitute_workload(new, VALUES).env == {"A": "12"}
+    assert substitution.substitute_workload_labels(new, VALUES).env == {"A": "12"}

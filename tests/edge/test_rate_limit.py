@@ -17,9 +17,9 @@ def test_allows_a_burst_and_then_the_refill_rate():
 
 def test_refund_returns_a_token_up_to_the_burst_size():
     bucket = TokenBucket(RATE)
-    bucket.refund()
+    bucket.refund_token()
     assert sum(bucket.take(0.0) for _ in range(9)) == RATE.burst
-    bucket.refund()
+    bucket.refund_token()
     assert bucket.take(0.0)
 
 

@@ -29,4 +29,4 @@ def test_detects_secret_files_that_an_older_device_would_mount_wrongly(name, pat
         files={"/tls/cert.pem": "x"},
         volumes=(Volume(source="data", target="/data"),),
     )
-    assert secret_files.paths_needing_feature(workload) == ((path,) if is_needed else ())
+    assert secret_files.singly_mounted_secret_paths(workload) == ((path,) if is_needed else ())

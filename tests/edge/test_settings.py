@@ -1,13 +1,13 @@
 import pytest
 
-from edge.settings import SettingsReader, update_text
+from edge.settings import SettingsReader, update_settings_text
 
 
 def unknown_variables(*names: str) -> tuple[str, ...]:
     """Return the warnings for variables, given the settings ``name`` and ``mesh_port``."""
     environment = dict.fromkeys(names, "1")
     source = SettingsReader("EDGE_NODE_", ("name", "mesh_port"), lambda _key, value, _: value)
-    return source.unknown_variables(environment)
+    return source.unknown_env_var_messages(environment)
 
 
 def test_ignores_known_settings_and_variables_without_the_prefix() -> None:
@@ -38,6 +38,6 @@ def test_lists_all_settings_if_none_is_close() -> None:
 
 def test_update_text_preserves_comments_and_other_settings() -> None:
     text = '# mine\nname = "old"\nnamed = 1\n'
-    after = update_text(text, {"name": 'a"b', "hub": "https://hub:8443"})
+    after = update_settings_text(text, {"name": 'a"b', "hub": "https://hub:8443"})
     assert after == '# mine\nnamed = 1\nname = "a\\"b"\nhub = "https://hub:8443"\n'
-    assert update_text(after, {}) == after
+    assert update_settings_text(after, {}) == after

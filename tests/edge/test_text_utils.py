@@ -65,33 +65,33 @@ def test_a_table_cell_has_one_line():
     "text", ["a\x1b[2Jb", "a\nb", "a\r\nb", "a\u2028b", "a\u202eb", "a\x9bb", "a\0b"]
 )
 def test_one_line_replaces_control_characters_with_spaces(text):
-    assert text_utils.one_line(text).startswith("a ")
+    assert text_utils.to_single_line(text).startswith("a ")
 
 
 def test_one_line_collapses_runs_of_spaces():
     """A terminal would wrap eighty spaces to a new line."""
-    assert text_utils.one_line("closed" + " " * 80 + "device d-1") == "closed device d-1"
+    assert text_utils.to_single_line("closed" + " " * 80 + "device d-1") == "closed device d-1"
 
 
 def test_one_line_keeps_non_ascii_text():
-    assert text_utils.one_line("Zürich 東京 → ✓") == "Zürich 東京 → ✓"
+    assert text_utils.to_single_line("Zürich 東京 → ✓") == "Zürich 東京 → ✓"
 
 
 @given(st.text(max_size=2000))
 def test_one_line_is_bounded_printable_and_idempotent(text):
-    result = text_utils.one_line(text, 100)
+    result = text_utils.to_single_line(text, 100)
     assert len(result) <= 100
     assert result == "" or result.isprintable()
     assert len(result.splitlines()) <= 1
-    assert text_utils.one_line(result, 100) == result
+    assert text_utils.to_single_line(result, 100) == result
 
 
 def test_join_some_lists_a_few_items_and_counts_the_rest():
     """A single remaining item is listed, since "and 1 more" would be as long."""
-    assert text_utils.join_some(["a", "b"]) == "a, b"
-    assert text_utils.join_some("abcd") == "a, b, c, d"
-    assert text_utils.join_some("abcde") == "a, b, c and 2 more"
-    assert text_utils.join_some("abcde", separator="; ") == "a; b; c; and 2 more"
+    assert text_utils.join_truncated(["a", "b"]) == "a, b"
+    assert text_utils.join_truncated("abcd") == "a, b, c, d"
+    assert text_utils.join_truncated("abcde") == "a, b, c and 2 more"
+    assert text_utils.join_truncated("abcde", separator="; ") == "a; b; c; and 2 more"
 
 
 def test_pluralise_uses_the_singular_only_for_one():

@@ -22,19 +22,19 @@ NOW = 1_790_000_000.0
 YEAR = 365 * 24 * 3600.0
 ONE_YEAR = Validity(not_before=NOW - YEAR, not_after=NOW + YEAR)
 CA_KEY = authority.generate_key()
-CA_PEM = authority.create(CA_KEY, "shop", NOW)
-CA = authority.load(CA_PEM, CA_KEY)
+CA_PEM = authority.create_ca_certificate(CA_KEY, "shop", NOW)
+CA = authority.load_ca(CA_PEM, CA_KEY)
 SERVER_KEY = authority.generate_key()
 SEED = bytes(range(32))
 PUBLIC = bytes(nacl.signing.SigningKey(SEED).verify_key)
-DEVICE = authority.issue_client(CA, "n1", PUBLIC, ONE_YEAR)
+DEVICE = authority.issue_device_certificate(CA, "n1", PUBLIC, ONE_YEAR)
 
 Peers = tuple[ssl.SSLObject, ssl.SSLObject]
 
 
 def server(validity: Validity = ONE_YEAR, hosts: tuple[str, ...] = ("10.1.2.3",)):
     """A server context that asks every client for a certificate of our CA."""
-    certificate = authority.issue_server(CA, hosts, SERVER_KEY, validity)
+    certificate = authority.issue_server_certificate(CA, hosts, SERVER_KEY, validity)
     return serving(certificate, SERVER_KEY)
 
 
@@ -102,7 +102,7 @@ def test_rejects_a_certificate_for_another_address():
 
 def test_rejects_a_server_of_another_ca():
     key = authority.generate_key()
-    foreign = authority.create(key, "shop", NOW)
+    foreign = authority.create_ca_certificate(key, "shop", NOW)
     with pytest.raises(ssl.SSLCertVerificationError):
         shake_hands(tls.client_context(foreign), server(), "10.1.2.3")
 
@@ -172,7 +172,7 @@ def test_rejects_a_certificate_without_dates(peer):
 def test_validity_reads_the_dates_before_and_after_2050(begin, length, fraction):
     end = min(begin + length, 253_402_300_799)  # the last second of the year 9999
     written = Validity(not_before=begin + fraction, not_after=end + 0.5)
-    pem = authority.issue_client(CA, "n1", PUBLIC, written)
+    pem = authority.issue_device_certificate(CA, "n1", PUBLIC, written)
     assert tls.validity(pem) == Validity(not_before=begin, not_after=end)
 
 
@@ -201,7 +201,7 @@ def as_typed(digits: str) -> str:
 
 @pytest.mark.parametrize("formatter", [str, as_typed])
 def test_a_pinned_context_accepts_its_certificate_without_a_ca(formatter: Callable[[str], str]):
-    der = tls.der(authority.issue_server(CA, ["hub"], SERVER_KEY, ONE_YEAR))
+    der = tls.der(authority.issue_server_certificate(CA, ["hub"], SERVER_KEY, ONE_YEAR))
     context = tls.pinned_context(der, formatter(tls.fingerprint(der)))
     theirs = serving(ssl.DER_cert_to_PEM_cert(der).encode(), SERVER_KEY)
     theirs.verify_mode = ssl.CERT_NONE
@@ -210,7 +210,7 @@ def test_a_pinned_context_accepts_its_certificate_without_a_ca(formatter: Callab
 
 
 def test_a_pinned_context_rejects_another_certificate_of_the_same_ca():
-    der = tls.der(authority.issue_server(CA, ["hub"], SERVER_KEY, ONE_YEAR))
+    der = tls.der(authority.issue_server_certificate(CA, ["hub"], SERVER_KEY, ONE_YEAR))
     context = tls.pinned_context(der, tls.fingerprint(der))
     with pytest.raises(ssl.SSLCertVerificationError):
         shake_hands(context, server(), "hub")

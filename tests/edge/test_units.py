@@ -21,7 +21,7 @@ from edge.model import MIB
     ],
 )
 def test_exact_size_uses_the_largest_exact_unit(count, text):
-    assert units.exact_size(count) == text
+    assert units.format_exact_size(count) == text
 
 
 @pytest.mark.parametrize(
@@ -36,18 +36,18 @@ def test_exact_size_uses_the_largest_exact_unit(count, text):
     ],
 )
 def test_exact_duration_uses_the_largest_exact_unit(seconds, text):
-    assert units.exact_duration(seconds) == text
+    assert units.format_exact_duration(seconds) == text
 
 
 @given(st.integers(0, 2**53 - 1))
 def test_exact_size_parses_back_to_the_same_value(count):
-    text = units.exact_size(count)
+    text = units.format_exact_size(count)
     assert scalars.size_parser(0)(int(text) if text.isdigit() else text) == count
 
 
 @given(st.integers(0, 10**9))
 def test_exact_duration_parses_back_to_the_millisecond(thousandths):
-    text = units.exact_duration(thousandths / 1000)
+    text = units.format_exact_duration(thousandths / 1000)
     assert scalars.duration_parser(0, 1e9)(text) == thousandths / 1000
 
 

@@ -16,7 +16,7 @@ from tests.support import images
 
 ROOT = Path(__file__).parents[2]
 AARCH64 = 0xB7
-ARM64 = recipe.read_recipe(ROOT / "firmware-images", "debian-arm64")
+ARM64 = recipe.read_image_recipe(ROOT / "firmware-images", "debian-arm64")
 
 
 @pytest.mark.long
@@ -27,7 +27,7 @@ def test_all_debian_packages_are_installable(tmp_path: Path) -> None:
     # No arm64 code is executed, so the test machine does not need QEMU.
     command[1:1] = ["--simulate", "--skip=check/qemu"]
     output: list[str] = []
-    tools.stream_command(*command, on_line=output.append, env={})
+    tools.run_and_stream_output(*command, on_line=output.append, env={})
     installed = {line.split()[1] for line in output if line.startswith("Inst ")}
     assert {name.split(":")[0] for name in installed} >= set(recipe.debian_packages(ARM64, options))
 
@@ -55,7 +55,7 @@ def test_disk_has_the_arm64_boot_loader_and_partition_types(tmp_path: Path) -> N
     )
     table = disk.read_partition_table(image)
     names = fat.list_folder(
-        fat.partition_volume(image, table[gpt.ESP_NAME], images.EPOCH), "EFI/BOOT"
+        fat.fat_volume_in_partition(image, table[gpt.ESP_NAME], images.EPOCH), "EFI/BOOT"
     )
     assert names == ["BOOTAA64.EFI"]
     assert gpt.detect_architecture(table) == "arm64"

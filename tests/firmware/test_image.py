@@ -22,7 +22,7 @@ MEMORY_MAX = 160 * MEGABYTE
 ENROLLED = "hub     https://"
 """Console text that stays once the device has enrolled; a state line could be missed."""
 IDLE_FOR = 600.0
-"""Seconds; a third of `SIGNED_TIMESTAMP_INTERVAL`, so the period includes at most one beacon."""
+"""Seconds; a third of `TIMESTAMP_SIGNING_INTERVAL`, so the period includes at most one beacon."""
 WRITTEN_MAX = MEGABYTE / 4
 """Bytes for one beacon and little else. An hour has two beacons and a budget of 1 MB."""
 WEB = """\

@@ -12,7 +12,7 @@ from msgspec import Struct, structs
 from edge import documents
 from edge.documents import schemas
 from edge.documents.lenient import UNKNOWN_ENUM_VALUE
-from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
+from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
 
 LINES = Path(__file__).with_name("numbers.txt").read_text().splitlines()
 KEPT = {name: int(number) for number, name in (e.split(" ", 1) for e in LINES)}
@@ -40,7 +40,7 @@ def words(kind: object) -> Iterator[object]:
 
 def numbered(shape: type[Struct], floor: int) -> Iterator[tuple[str, int]]:
     """Each field and word in and below a shape, with its number or that of a parent."""
-    marks = {each: n for each, n in FEATURE_SCHEMAS.items() if each.shape is shape}
+    marks = {each: n for each, n in SCHEMA_VERSION_BY_FEATURE.items() if each.shape is shape}
     whole = {e.field: n for e, n in marks.items() if not any(new_in(e))}
     fields = structs.fields(shape)
     floor = max([floor, *(whole.get(each.name, 0) for each in fields if each.required)])

@@ -17,12 +17,12 @@ def state(floor: float) -> HubState:
 def test_refuses_to_start_with_a_clock_in_the_past() -> None:
     """Its broker would refuse every device."""
     with pytest.raises(ConfigError, match=r"1970-01-01, but .* from 2027-01-14"):
-        daemon.check_clock(state(NOW), 0.0)
+        daemon.require_plausible_clock(state(NOW), 0.0)
 
 
 def test_tolerates_a_slightly_slow_clock_or_a_hub_without_a_fleet() -> None:
-    daemon.check_clock(state(NOW), NOW - DAY / 2)
-    daemon.check_clock(state(0.0), 0.0)
+    daemon.require_plausible_clock(state(NOW), NOW - DAY / 2)
+    daemon.require_plausible_clock(state(0.0), 0.0)
 
 
 def test_only_one_hub_can_lock_a_state_folder(tmp_path: Path) -> None:

@@ -18,7 +18,7 @@ def test_defaults_use_the_builtin_broker_on_all_addresses(tmp_path: Path) -> Non
     assert config == Settings(state=tmp_path)
     assert config.has_builtin_broker
     assert config.api_address == HostPort(host="", port=8443)
-    assert config.builtin_broker == HostPort(host="", port=8883)
+    assert config.builtin_broker_address == HostPort(host="", port=8883)
     assert config.broker_address == HostPort(host="127.0.0.1", port=8883)
 
 
@@ -85,7 +85,7 @@ def test_wildcard_listener_reaches_the_builtin_broker_over_ipv4(
     """Mosquitto treats `::` as IPv6 only."""
     config = load(tmp_path, listen=listen)
     assert config.broker_address.host == "127.0.0.1"
-    assert ":" not in config.builtin_broker.host
+    assert ":" not in config.builtin_broker_address.host
 
 
 def test_listen_addresses_follow_the_listen_setting(tmp_path: Path) -> None:
@@ -100,13 +100,13 @@ def test_builtin_broker_may_run_on_another_machine(tmp_path: Path) -> None:
     config = load(tmp_path, broker="mqtts://10.9.0.3:9883", mosquitto="sh -c x")
     assert config.has_builtin_broker
     assert config.mosquitto == ("sh", "-c", "x")
-    assert config.builtin_broker == HostPort(host="", port=9883)
+    assert config.builtin_broker_address == HostPort(host="", port=9883)
     assert config.broker_address == HostPort(host="10.9.0.3", port=9883)
 
 
 def test_builtin_broker_listens_on_the_api_host_by_default(tmp_path: Path) -> None:
     config = load(tmp_path, listen="10.0.0.1", url="https://hub.example:8443")
-    assert config.builtin_broker == HostPort(host="10.0.0.1", port=8883)
+    assert config.builtin_broker_address == HostPort(host="10.0.0.1", port=8883)
     assert config.broker_url == "mqtts://hub.example:8883"
     apart = load(tmp_path, url="https://[fd00::1]", broker_listen="10.0.0.2:99")
     assert apart.broker_address == HostPort(host="10.0.0.2", port=99)

@@ -14,9 +14,9 @@ from edge.ctl.remote.archive import unpack
 from edge.errors import EdgeError
 from edge.remote import exec_stream
 from edge.remote.bodies import (
-    CopyInRequest,
-    CopyOutRequest,
-    CopyTarget,
+    CopyDestinationInfo,
+    CopyFromContainerRequest,
+    CopyToContainerRequest,
     CopyVolumeRequest,
     ExecRequest,
     TerminalSize,
@@ -160,10 +160,12 @@ async def test_resize_waits_until_podman_starts_the_command(box, container):
 
 
 async def test_copies_files_in_and_out_without_leftovers(ask, box):
-    body = CopyInRequest(slot=SLOT, path="/tmp")
-    stream = await ask(copy_handler.copy_in, body, *tar_chunks(NAME, BIG))
-    assert msgspec.json.decode(stream.received[0], type=CopyTarget).is_folder
-    back = await ask(copy_handler.copy_out, CopyOutRequest(slot=SLOT, path=f"/tmp/{NAME}"))
+    body = CopyToContainerRequest(slot=SLOT, path="/tmp")
+    stream = await ask(copy_handler.copy_into_container, body, *tar_chunks(NAME, BIG))
+    assert msgspec.json.decode(stream.received[0], type=CopyDestinationInfo).is_folder
+    back = await ask(
+        copy_handler.copy_from_container, CopyFromContainerRequest(slot=SLOT, path=f"/tmp/{NAME}")
+    )
     with tarfile.open(fileobj=io.BytesIO(b"".join(back.received))) as archive:
         assert archive.extractfile(archive.getmembers()[0]).read() == BIG
     assert len(box.podman("exec", "calls", "ls", "-A", "/tmp").splitlines()) == 1
@@ -173,15 +175,21 @@ async def test_truncated_archive_changes_nothing(ask, box):
     before = box.podman("exec", "calls", "ls", "-AlR", "/tmp")
     parts = tar_chunks("half", BIG)[:3]
     with pytest.raises(EdgeError):
-        await ask(copy_handler.copy_in, CopyInRequest(slot=SLOT, path="/tmp"), *parts)
+        await ask(
+            copy_handler.copy_into_container, CopyToContainerRequest(slot=SLOT, path="/tmp"), *parts
+        )
     assert box.podman("exec", "calls", "ls", "-AlR", "/tmp") == before
 
 
 async def test_copy_error_names_the_missing_path(ask):
     with pytest.raises(EdgeError, match="/none"):
-        await ask(copy_handler.copy_out, CopyOutRequest(slot=SLOT, path="/none"))
+        await ask(
+            copy_handler.copy_from_container, CopyFromContainerRequest(slot=SLOT, path="/none")
+        )
     with pytest.raises(EdgeError, match="/none"):
-        await ask(copy_handler.copy_in, CopyInRequest(slot=SLOT, path="/none/x"))
+        await ask(
+            copy_handler.copy_into_container, CopyToContainerRequest(slot=SLOT, path="/none/x")
+        )
 
 
 def in_volume(path):
@@ -203,13 +211,13 @@ def volume(box):
 async def test_copies_into_and_out_of_a_volume_as_its_owner(ask, volume, tmp_path):
     """Needs no image or container, and paths cannot leave the volume."""
     (volume / "in").mkdir(0o700)
-    await ask(volume_copy.copy_in, in_volume("/../in"), *tar_chunks(NAME, BIG))
+    await ask(volume_copy.copy_into_volume, in_volume("/../in"), *tar_chunks(NAME, BIG))
     file = volume / "in" / NAME
     assert (file.stat().st_uid, file.stat().st_gid) == (70, 71)
     assert file.parent.stat().st_mode & 0o777 == 0o700
     (volume / "same").hardlink_to(file)
     (volume / "link").symlink_to("same")
-    back = iter((await ask(volume_copy.copy_out, in_volume("/"))).received)
+    back = iter((await ask(volume_copy.copy_from_volume, in_volume("/"))).received)
     assert not [*unpack(SimpleNamespace(take=lambda: next(back, None)), tmp_path)]
     for name in (f"in/{NAME}", "same", "link"):
         assert (tmp_path / name).read_bytes() == BIG
@@ -217,19 +225,19 @@ async def test_copies_into_and_out_of_a_volume_as_its_owner(ask, volume, tmp_pat
 
 async def test_stalled_copy_does_not_block_podman_or_change_the_volume(ask, box, volume):
     (volume / "kept").write_text("before")
-    listing = podman_api.LIST_CONTAINERS._replace(within=20)
+    listing = podman_api.LIST_CONTAINERS_REQUEST._replace(within=20)
 
     class Stalling(Stream):
         async def take(self):
             if self.waiting:
                 return await super().take()
-            listed = podman_api.PodmanApi(box.url).call(listing).json()
+            listed = podman_api.PodmanApi(box.url).send_request(listing).json()
             assert ["calls"] in [each["Names"] for each in listed]
             raise EdgeError("the line broke")
 
     line = Stalling(*tar_chunks("kept", BIG * 4)[:-3])
     with pytest.raises(EdgeError, match="the line broke"):
-        await ask(lambda call, _: volume_copy.copy_in(call, line), in_volume("/"))
+        await ask(lambda call, _: volume_copy.copy_into_volume(call, line), in_volume("/"))
     assert (volume / "kept").read_text() == "before"
     assert not [*volume.parents[1].glob("[0-9a-f]*/_data/kept")]
 
@@ -245,5 +253,5 @@ async def test_volume_removal_deletes_only_leftover_helper_containers(ask, box, 
     box.podman("rm", "theirs")
     await ask(volume_admin.remove_volume, meant)
     with pytest.raises(EdgeError, match="cannot find volume old/data"):
-        await ask(volume_copy.copy_in, in_volume("/"))
+        await ask(volume_copy.copy_into_volume, in_volume("/"))
     assert not volume.exists()

@@ -43,7 +43,7 @@ def home(monkeypatch, tmp_path):
     agent.add_key("operator", SEEDS, 60.0)
     server.start()
     yield tmp_path
-    agent.lock()
+    agent.drop_keys_and_stop_agent()
     server.stop()
     for path in (agent.socket_path(), Path(client.socket_path())):
         wait(lambda path=path: not path.exists(), f"the end of {path.name}")
@@ -85,7 +85,7 @@ def test_forwards_interrupts_and_disconnects_to_the_command(said):
         here.shutdown(socket.SHUT_WR)
         code = server.wait_for_child(there, command.pid)
         command.returncode = code
-    assert code == client.SIGNAL_EXIT_BASE + (signal.SIGINT if said else signal.SIGTERM)
+    assert code == client.SIGNAL_EXIT_CODE_OFFSET + (signal.SIGINT if said else signal.SIGTERM)
 
 
 def state(pid: int) -> str:
@@ -165,7 +165,7 @@ def test_incompatible_calls_fall_back_to_own_process(home):
     assert run_command(VIA_SERVER, "ps", env=other).stdout == FELL_BACK
     assert run_command(VIA_SERVER, "plan", "/dev/fd/63").stdout == FELL_BACK
     assert run_command(VIA_SERVER, "exec", "web").stdout == FELL_BACK
-    agent.lock()
+    agent.drop_keys_and_stop_agent()
     server.stop()
     assert run_command(VIA_SERVER, "ps").stdout == FELL_BACK
 

@@ -36,7 +36,7 @@ def push(lab: Lab, builder: Builder, name: str, text: str) -> None:
     """Have the lab's registry answer for an image with its stand-in."""
     (image,) = manifest.images(manifest.parse(text))
     reference = manifest.reference(image)
-    path = access.repository(reference.registry, reference.repository)
+    path = access.repository_path(reference.registry, reference.repository)
     target = f"{lab.registry}/{reference.registry}/{path}:{reference.tag}"
     builder.podman("push", "-q", lookalike_images.small(builder, name), target)
 

@@ -86,7 +86,7 @@ async def test_recreates_a_container_whose_conmon_died(device, web):
     os.kill(device.conmon(lost), signal.SIGKILL)
     os.kill(lost.pid, signal.SIGKILL)
     time.sleep(0.1)
-    assert (await device.one(wanted)).is_lost
+    assert (await device.one(wanted)).is_running_without_process
     device.history = {}
     fresh = await device.running(wanted)
     assert fresh.is_running
@@ -118,6 +118,6 @@ async def test_an_unhealthy_replica_is_restarted(device, web):
     await device.plan(wanted)
     plan = await device.plan(wanted, verdicts={sick.process_key: "unhealthy"})
     for action in plan.actions:
-        await perform.perform(action, device.runtime, device.vault, lambda _: {})
+        await perform.perform_container_action(action, device.runtime, device.vault, lambda _: {})
     assert isinstance(plan.actions[0], Stop)
     assert (await device.one(wanted)).process_key != sick.process_key

@@ -24,7 +24,7 @@ def home(monkeypatch, tmp_path):
     """A home of its own, and no agent left behind."""
     monkeypatch.setenv("EDGE_HOME", str(tmp_path))
     yield tmp_path
-    agent.lock()
+    agent.drop_keys_and_stop_agent()
     wait_for(lambda: not agent.socket_path().exists())
 
 
@@ -38,14 +38,14 @@ def wait_for(fact):
 
 def test_finds_no_keys_without_an_agent(home):
     assert agent.list_keys() == ()
-    assert agent.find_key(KEY) is None
-    assert agent.lock() is False
+    assert agent.find_unlocked_key(KEY) is None
+    assert agent.drop_keys_and_stop_agent() is False
     assert list(home.iterdir()) == []
 
 
 def test_agent_signs_valid_documents_and_opens_secrets(home):
     agent.add_key("operator", SEEDS, 60.0)
-    key = agent.find_key(KEY)
+    key = agent.find_unlocked_key(KEY)
     assert key is not None
     ledger = a.ledger_of([a.signed(a.trusted())])
     document = a.signed(a.deployment(), key.signer)
@@ -58,7 +58,7 @@ def test_agent_signs_valid_documents_and_opens_secrets(home):
 def test_signs_only_tutti_documents(home):
     """Other programs of the same user must not use the key to log in elsewhere."""
     agent.add_key("operator", SEEDS, 60.0)
-    key = agent.find_key(KEY)
+    key = agent.find_unlocked_key(KEY)
     assert key is not None
     with pytest.raises(ConfigError, match="not a Tutti document"):
         key.signer.sign(b"ssh")
@@ -76,16 +76,16 @@ def test_exits_and_removes_its_socket_at_the_timeout(home):
     agent.add_key("operator", SEEDS, 0.5)
     assert agent.list_keys()
     wait_for(lambda: not agent.socket_path().exists())
-    assert agent.find_key(KEY) is None
+    assert agent.find_unlocked_key(KEY) is None
     assert home
 
 
 def test_locking_drops_the_key_at_once(home):
     agent.add_key("operator", SEEDS, 60.0)
-    assert agent.lock() is True
-    assert agent.find_key(KEY) is None
+    assert agent.drop_keys_and_stop_agent() is True
+    assert agent.find_unlocked_key(KEY) is None
     agent.add_key("operator", SEEDS, 60.0)
-    assert agent.find_key(KEY) is not None
+    assert agent.find_unlocked_key(KEY) is not None
     assert home
 
 
@@ -101,7 +101,7 @@ def test_survives_malformed_requests(home):
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as peer:
             peer.connect(str(agent.socket_path()))
             peer.sendall(data)
-    assert agent.find_key(KEY) is not None
+    assert agent.find_unlocked_key(KEY) is not None
     assert home
 
 
@@ -122,7 +122,7 @@ def test_a_stale_socket_is_replaced(home):
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as stale:
         stale.bind(str(home / agent.SOCKET_NAME))
     agent.add_key("operator", SEEDS, 60.0)
-    assert agent.find_key(KEY) is not None
+    assert agent.find_unlocked_key(KEY) is not None
 
 
 def test_a_long_path_is_refused_with_advice(monkeypatch, tmp_path):
@@ -142,4 +142,4 @@ def test_unlocks_an_encrypted_key_for_the_agent(home):
     finally:
         del os.environ[keys.PASSPHRASE_VARIABLE]
     agent.add_key(key.name, seeds, 60.0)
-    assert agent.find_key(key.public) is not None
+    assert agent.find_unlocked_key(key.public) is not None

@@ -19,9 +19,9 @@ secrets = { password = "$PASSWORD" }
 
 
 def test_the_debug_log_shows_requests_but_no_secrets(tmp_path, monkeypatch):
-    monkeypatch.setenv(debug_log.VARIABLE, "debug")
+    monkeypatch.setenv(debug_log.LOG_LEVEL_ENV_VAR, "debug")
     with labs.lab(tmp_path, "--nodes", "1") as lab:
-        monkeypatch.delenv(debug_log.VARIABLE)
+        monkeypatch.delenv(debug_log.LOG_LEVEL_ENV_VAR)
         flag = ("--log-level", "debug")
         set_secret = ("secret", "set", "shop/password", "--from-file", "-", "--yes")
         client_log = lab.edgectl(*flag, *set_secret, given=SECRET).stderr

@@ -196,7 +196,7 @@ def test_scheduled_backup_runs_without_hub_and_broker(
     now = int(time.time())
     write_zone(tmp_path / "Europe/Berlin", (TWO - now) % DAY)
     fleet = LabFleet(LabController(lab.layout), print)
-    words, environment = fleet.program(outage.notes)
+    words, environment = fleet.daemon_command_and_env(outage.notes)
     environment["PYTHONTZPATH"] = str(tmp_path)
     fleet.substrate.stop_process(outage.notes, NODE_PROGRAM, within=labs.PATIENCE)
     fleet.substrate.start(outage.notes, NODE_PROGRAM, words, environment)

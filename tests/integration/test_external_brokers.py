@@ -13,7 +13,7 @@ from edge import tls
 from edge.documents import CertificateRequest, Trust
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE, Connected, Disconnected, MqttMessage
 from hub.broker.checks.messages import MESSAGES
-from hub.broker.products.ejabberd import NET_TICK_TIME
+from hub.broker.products.ejabberd import ERLANG_NET_TICKTIME_SECONDS
 from tests.support import brokers, builders, hubs
 from tests.support.brokers import FIRST, SECOND, BrokerProcesses, device_at
 from tests.support.builders import Device
@@ -114,7 +114,7 @@ async def test_cluster_recovers_from_kills_and_a_freeze(cluster):
         await both_serve(hub, f"killed-{count}")
     async with device_at(hub, SECOND, N2, hub.enrol(N2)) as witness:
         cluster.running[FIRST].send_signal(signal.SIGSTOP)
-        time.sleep(2 * NET_TICK_TIME)
+        time.sleep(2 * ERLANG_NET_TICKTIME_SECONDS)
         cluster.running[FIRST].send_signal(signal.SIGCONT)
         await witness.until(Connected)
     await both_serve(hub, "thawed")
@@ -224,7 +224,7 @@ async def test_a_revoked_viewer_is_evicted_and_refused_once_the_list_is_loaded(a
     request = CertificateRequest(
         fleet=builders.FLEET, subject="view.wall", key=viewer.tls.public, serial=1
     )
-    (result,) = hub.post(builders.signed(request, builders.OPERATOR))[1]
+    (result,) = hub.submit_signed_documents(builders.signed(request, builders.OPERATOR))[1]
     alone.mosquitto(FIRST)
     hub.until("the hub is connected", lambda: is_connected(hub))
     async with device_at(hub, FIRST, viewer, result["certificate"].encode()) as wall:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from edge.names import Slot
-from edge.placement.takeover_order import rendezvous_weight
+from edge.placement.takeover_order import rendezvous_hash
 from tests.support import sites
 from tests.support.labs import Lab, wait
 
@@ -176,7 +176,7 @@ def test_failover_skips_a_device_whose_podman_is_down(fleet):
     """
     slot, holder = Slot("shop/shop.1"), sole_responder(fleet, SHOP_PORT)
     ids = {each["name"]: each["device"] for each in site_view(fleet, holder)["peers"]}
-    first, other = sorted(ids, key=lambda each: rendezvous_weight(slot, ids[each]))
+    first, other = sorted(ids, key=lambda each: rendezvous_hash(slot, ids[each]))
     socket = Path("/run/tutti") / fleet.name / first / "podman.sock"
     away = socket.rename(socket.with_suffix(".gone"))
 

@@ -166,7 +166,7 @@ def test_removes_temporary_files_left_by_a_power_cut(machine, tmp_path):
             pause_process(process)
             with machine.booted() as disk:
                 leftovers = list(disk.glob(f".*{files.TEMPORARY_SUFFIX}"))
-                files.remove_temporary(disk)
+                files.remove_temporary_files(disk)
                 assert list(disk.glob(f".*{files.TEMPORARY_SUFFIX}")) == []
                 assert files.read(disk / "file", at_most=AT_MOST) is not None
             process.send_signal(signal.SIGCONT)

@@ -188,5 +188,8 @@ def test_the_guard_works_without_its_daemon(container, tmp_path, number):
 
 async def test_runtime_returns_the_pid_file(device, container):
     """The daemon asks between create and start."""
-    assert await device.runtime.id_and_pid_file(container.id) == (container.id, container.pidfile)
+    assert await device.runtime.container_id_and_pid_file(container.id) == (
+        container.id,
+        container.pidfile,
+    )
     assert int(container.pidfile.read_text()) == container.pid

@@ -69,10 +69,10 @@ async def test_recreates_a_container_over_its_storage_limit(device, web):
     limits = StorageLimiter(
         runtime=device.runtime, free=lambda: 0, clock=time.monotonic, on_excess=lambda: None
     )
-    limits.watch({first.id: 4 * MIB})
+    limits.set_container_limits({first.id: 4 * MIB})
     await limits.check()
     assert not limits.violations
-    limits.watch({first.id: 2 * MIB})
+    limits.set_container_limits({first.id: 2 * MIB})
     await limits.check()
     for action in (await device.plan(wanted, storage_violations=limits.violations)).actions:
         await device.runtime.perform(action)
@@ -164,7 +164,7 @@ async def test_logs_are_bounded(device, web):
     container = await device.running(replica(web, command=("sh", "-c", script)))
     path = device.box.podman("inspect", "--format={{.HostConfig.LogConfig.Path}}", container.id)
     time.sleep(1)
-    assert 0 < Path(path.strip()).stat().st_size <= 1.1 * log_config.DEFAULT_LOG.size
+    assert 0 < Path(path.strip()).stat().st_size <= 1.1 * log_config.DEFAULT_LOG_CONFIG.size
 
 
 @pytest.mark.long

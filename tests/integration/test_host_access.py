@@ -23,15 +23,15 @@ import pytest
 from edge import envelope
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output.exits import CommandExit
-from edge.ctl.remote.stream import CallStream, FrameTransport
+from edge.ctl.remote.stream import HubFrameTransport, RemoteSessionStream
 from edge.errors import RequestError
 from edge.model import Volume
 from edge.remote import frames, handshake
-from edge.remote.channel import CallChannel
+from edge.remote.channel import RemoteCallChannel
 from edge.remote.handshake import EphemeralKey
 from edge.services import addresses
 from node.desired.verification import DocumentVerifier
-from node.device.device import open_device
+from node.device.device import open_device_state
 from node.logs import messages
 from node.logs.messages import LogChunk
 from node.settings import Settings
@@ -145,11 +145,11 @@ def test_lost_call_is_detected(fleet, monkeypatch):
     monkeypatch.setenv("EDGE_HOME", fleet.environment["EDGE_HOME"])
     with open_fleet() as opened:
         out, back = opened.new_hub_client(), opened.new_hub_client()
-        wire = FrameTransport("n1", os.urandom(frames.CALL_ID_BYTES), out, back)
+        wire = HubFrameTransport("n1", os.urandom(frames.CALL_ID_BYTES), out, back)
         fresh = EphemeralKey(os.urandom(handshake.KEY_BYTES))
-        wire.send(frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(fresh))
-        unheard = CallChannel(key=fresh.shared_key(fresh.public), is_device=False)
-        with CallStream(unheard, wire) as stream, pytest.raises(CommandExit, match="lost"):
+        wire.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(fresh))
+        unheard = RemoteCallChannel(key=fresh.shared_key(fresh.public), is_device=False)
+        with RemoteSessionStream(unheard, wire) as stream, pytest.raises(CommandExit, match="lost"):
             stream.take(labs.PATIENCE)
 
 
@@ -317,10 +317,10 @@ def test_hub_and_device_reject_a_host_mount_beyond_the_scope(fleet, bob, monkeyp
             msgspec.structs.replace(signed, version=signed.version + 1, workloads=(workload,))
         )
         with pytest.raises(RequestError, match="beyond the scope"):
-            opened.hub.post([data])
+            opened.hub.submit_signed_documents([data])
     copy = bob.folder / "n1"
     shutil.copytree(fleet.machine("n1") / "state", copy)
-    device = open_device(Settings(state=copy), None, os.urandom, time.time)
+    device = open_device_state(Settings(state=copy), None, os.urandom, time.time)
     assert device.ledger.deployments["peek"].version == signed.version
     received = DocumentVerifier(ledger=device.ledger).receive(envelope.bundle([data]), time.time())
     assert [each.reason for each in received.refused] == ["out-of-scope"]

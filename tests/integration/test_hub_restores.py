@@ -129,7 +129,7 @@ def test_device_rejoins_a_reinitialised_hub(hub, tmp_path):
     with real_hub.real_hub(tmp_path / "anew") as anew:
         assert anew.offer(anew.code, hub.trust)[0] == 200
         learned: list[bytes] = []
-        enrol.renew(device, anew.site.url, learned)
+        enrol.renew_certificate(device, anew.site.url, learned)
         assert learned == [anew.trust]
         anew.adopted()
         assert device.certificate.read_bytes() != certificate
@@ -137,7 +137,7 @@ def test_device_rejoins_a_reinitialised_hub(hub, tmp_path):
         gone = builders.revocation(issued_at=time.time(), devices=(N1.id,))
         anew.accept(gone)
         with pytest.raises(RequestError, match="revoked"):
-            enrol.renew(device, anew.site.url, learned)
+            enrol.renew_certificate(device, anew.site.url, learned)
         assert learned == [anew.trust, signed(gone)]
 
 

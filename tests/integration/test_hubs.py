@@ -51,7 +51,7 @@ def test_hub_does_not_forward_to_its_own_previous_process(tmp_path, postgresql):
         assert real_hub.run(hub, "move-database", url)[0] == 0
         with closing(PostgresEngine(url, tmp_path / "pgpass")) as last_life:
             last_life.register_hub(f"127.0.0.1:{hub.site.port}")
-            assert last_life.try_lock()
+            assert last_life.try_acquire_leader_lock()
             hub.site.start()
             log = hub.site.folder / "hub.log"
             hub.until("it follows", lambda: "following" in log.read_text())

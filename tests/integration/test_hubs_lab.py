@@ -209,7 +209,7 @@ def test_a_hub_behind_a_pooler_is_refused(fleet: HubsLab) -> None:
         "auth_type = any\nunix_socket_dir =\n"
     )
     words = (programs.find_program("pgbouncer"), str(db.run / "pooler.ini"))
-    fleet.machines.start("db", "pooler", (*postgresql.UNSHARE_PREFIX, *words), {})
+    fleet.machines.start("db", "pooler", (*postgresql.UNSHARE_COMMAND_PREFIX, *words), {})
     url = postgresql.database_url(db.state, db.address, POOLER_PORT)
     wait(lambda: postgres.answers(url), "the pooler")
     fleet.machines.stop_process(hubs[1], "edge-hub")

@@ -48,7 +48,9 @@ def guest(tmp_path: Path, image: Path) -> Iterator[QemuGuest]:
 
 def esp(image: Path) -> FatVolume:
     """The boot partition of an image."""
-    return fat.partition_volume(image, disk.read_partition_table(image)[gpt.ESP_NAME], images.EPOCH)
+    return fat.fat_volume_in_partition(
+        image, disk.read_partition_table(image)[gpt.ESP_NAME], images.EPOCH
+    )
 
 
 def boot(guest: QemuGuest) -> list[str]:

@@ -11,7 +11,7 @@ from edge.errors import RuntimeFailure
 from edge.model import Image, Run, Tmpfs, Volume, Workload
 from node.containers import container_spec, processes
 from node.containers.actions import Create
-from node.containers.podman_api import PodmanApi, PodmanCall
+from node.containers.podman_api import PodmanApi, PodmanRequest
 from node.containers.replica import Container, JobAttempt, Replica
 from node.containers.volume_store import VolumeStore
 from node.reconcile import perform, planner
@@ -71,10 +71,10 @@ async def started(device: Device, replica: Replica, text: str) -> Container:
 
 async def contents(device: Device) -> list[str]:
     """Return the data in each listed volume."""
-    inventory = VolumeStore(PodmanApi(device.box.url)).inventory()
+    inventory = VolumeStore(PodmanApi(device.box.url)).list_volumes()
     texts = []
     for each in await device.runtime.volumes():
-        name = inventory.data_name(each.deployment, each.volume)
+        name = inventory.podman_volume_name(each.deployment, each.volume)
         table = f"{inventory.podman[name].mountpoint}/table"
         texts.append(device.box.run_inside("sh", "-c", f"cat {table}; true").strip())
     return sorted(texts)
@@ -82,8 +82,8 @@ async def contents(device: Device) -> list[str]:
 
 def create_as_before(device: Device, replica: Replica) -> str:
     """Create a container as release ce474095 did: Podman adds an anonymous volume."""
-    spec = container_spec.render(replica, device.host)
-    PodmanApi(device.box.url).call(PodmanCall("POST", "/containers/create", body=spec))
+    spec = container_spec.build_podman_spec(replica, device.host)
+    PodmanApi(device.box.url).send_request(PodmanRequest("POST", "/containers/create", body=spec))
     return spec["name"]
 
 
@@ -97,7 +97,7 @@ def remove_as_before(device: Device, replica: Replica) -> None:
     """Remove a container as release ce474095 did: with its anonymous volumes."""
     query = {"force": "true", "timeout": "0", "volumes": "true"}
     path = f"/containers/{container_spec.container_name(replica)}"
-    PodmanApi(device.box.url).call(PodmanCall("DELETE", path, query))
+    PodmanApi(device.box.url).send_request(PodmanRequest("DELETE", path, query))
 
 
 async def test_data_survives_an_update_and_a_removal(device, image):
@@ -139,7 +139,9 @@ async def test_an_interrupted_update_keeps_the_data(device, image, done):
     """The daemon ends after the create, the stop or the start."""
     await started(device, db(image), "rows")
     for action in (await device.plan(db(image, 2))).actions[:done]:
-        await perform.perform(action, device.runtime, device.vault, lambda _: VALUES)
+        await perform.perform_container_action(
+            action, device.runtime, device.vault, lambda _: VALUES
+        )
     await Device(device.box).settle(db(image, 2))
     assert read(device, db(image, 2)) == "rows"
     assert await contents(device) == ["rows"]
@@ -212,7 +214,7 @@ async def test_a_standby_device_gets_no_volume(device, image):
     create_as_before(device, db(image))
     for _ in range(2):
         seen = PlannerInput(snapshot=await device.look(db(image)), standbys=(db(image),))
-        plan = planner.plan((), seen, {}, device.host, 0.0)
+        plan = planner.plan_container_actions((), seen, {}, device.host, 0.0)
         for action in plan.actions:
             assert not isinstance(action, Create)
             await device.runtime.perform(action)

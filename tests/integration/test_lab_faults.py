@@ -70,12 +70,12 @@ class UdpProbe:
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabLayout]:
     """Three machines for the whole file."""
     home = tmp_path_factory.mktemp("labs")
-    lab = layout.plan_lab(NAME, SUBNET, layout.parse_nodes(3, None), home)
+    lab = layout.build_lab_layout(NAME, SUBNET, layout.parse_nodes(3, None), home)
     LabController(lab).up()
     try:
         yield lab
     finally:
-        LabController(state.recover_layout(NAME, home)).down()
+        LabController(state.layout_of_crashed_lab(NAME, home)).down()
     assert [x for x in Path("/proc").glob("[0-9]*") if mentions_relay(x)] == []
 
 
@@ -109,7 +109,7 @@ def line(fleet) -> Iterator[UdpProbe]:
 
 @pytest.mark.parametrize(("way", "passing"), [("in", "n1"), ("out", "n2")])
 def test_one_way_fault_drops_one_direction(fleet, line, way, passing):
-    fleet.faults.one_way("n1", way)
+    fleet.faults.block_one_direction("n1", way)
     other = {"n1": "n2", "n2": "n1"}[passing]
     assert line.took(passing, other) is not None
     assert line.took(other, passing) is None
@@ -209,11 +209,11 @@ def test_cut_and_loss_combine_with_delay(fleet, line, lab):
     assert b"NO-CARRIER" in subprocess.run(show, capture_output=True, check=True).stdout
     fleet.substrate.heal("n1")
     assert line.passes("n1", "n2")
-    fleet.substrate.set_loss("n1", 100)
+    fleet.substrate.set_packet_loss("n1", 100)
     assert not line.passes("n1", "n2")
     fleet.faults.delay("n1", 0, 0)
     assert not line.passes("n1", "n2")
-    fleet.substrate.set_loss("n1", 0)
+    fleet.substrate.set_packet_loss("n1", 0)
     assert line.passes("n1", "n2")
 
 
@@ -246,7 +246,7 @@ def test_freeze_rejects_a_program_that_is_not_running(fleet):
 
 
 def test_cpu_hog_runs_until_healed(fleet, lab):
-    fleet.faults.hog("n2", 2, 60)
+    fleet.faults.start_cpu_hog("n2", 2, 60)
     assert fleet.active_faults()["n2"] == ("CPU hog is running",)
     inside = network_of(lab)
     end = time.monotonic() + 3
@@ -289,7 +289,7 @@ def network_of(lab: LabLayout) -> tuple[int, int]:
 
 def loops(inside: tuple[int, int]) -> list[int]:
     """The processes of n2 that do nothing but loop."""
-    belongs = processes.in_namespace(inside)
+    belongs = processes.match_network_namespace(inside)
     pids = [int(path.name) for path in Path("/proc").glob("[0-9]*")]
     busy = "while :; do :; done"
     return [p for p in pids if belongs(p) and processes.command_line(p)[-1:] == [busy]]

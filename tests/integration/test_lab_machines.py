@@ -120,7 +120,7 @@ class LabDriver:
         """Ask the published port of ``target`` from ``source``; 0 for no answer."""
         url = f"http://{self.lab.machine(target).address}:{PUBLISHED}{path}"
         ask = ("curl", "--silent", "--max-time", "1", "--write-out", "\n%{http_code}")
-        argv = (*self.substrate.command_prefix(source), *ask, url)
+        argv = (*self.substrate.machine_exec_prefix(source), *ask, url)
         done = subprocess.run(argv, capture_output=True, text=True, check=False)
         body, _, code = done.stdout.rpartition("\n")
         return int(code), body.strip()
@@ -145,9 +145,9 @@ class LabDriver:
         """The living processes in a machine's namespace."""
         network = processes.namespace_id(self.lab.machine(name).namespace_path)
         assert network is not None
-        belongs = processes.in_namespace(network)
+        belongs = processes.match_network_namespace(network)
         pids = [int(pid) for pid in names_in(Path("/proc")) if pid.isdigit()]
-        return [pid for pid in pids if belongs(pid) and processes.identify_process(pid)]
+        return [pid for pid in pids if belongs(pid) and processes.read_process_identity(pid)]
 
 
 @pytest.fixture(scope="module")
@@ -160,14 +160,14 @@ def lab(home: Path) -> Iterator[LabDriver]:
     """One lab of two sites, up for the whole file; `down` must leave nothing."""
     before = traces(home)
     places = layout.parse_nodes(None, "a:1,b:1")
-    tried = LabDriver(layout.plan_lab(NAME, SUBNET, places, home))
+    tried = LabDriver(layout.build_lab_layout(NAME, SUBNET, places, home))
     tried.substrate.up()
     try:
         tried.podman("n1", *RUN, "--name=web", tried.image("1"))
         tried.podman("n2", *RUN, "--name=web", tried.image("2"))
         yield tried
     finally:
-        LabController(state.recover_layout(NAME, home)).down()
+        LabController(state.layout_of_crashed_lab(NAME, home)).down()
     assert traces(home) == before
 
 
@@ -192,7 +192,7 @@ def test_hub_and_broker_reach_the_nodes(lab: LabDriver) -> None:
 
 def test_host_firewall_does_not_affect_the_switch(lab: LabDriver) -> None:
     """The switch has rules of its own, and they are empty."""
-    enter = ("nsenter", f"--net=/run/netns/{lab.lab.lan}")
+    enter = ("nsenter", f"--net=/run/netns/{lab.lab.switch_namespace}")
     rules = subprocess.run((*enter, "iptables", "-S", "FORWARD"), capture_output=True, check=True)
     assert rules.stdout == b"-P FORWARD ACCEPT\n"
 
@@ -205,10 +205,10 @@ def test_each_machine_has_its_own_image_store(lab: LabDriver) -> None:
 def test_podman_state_stays_in_the_machine_folder(lab: LabDriver) -> None:
     info = json.loads(lab.podman("n1", "info", "--format=json"))
     machine = lab.lab.machine("n1")
-    assert info["store"]["graphRoot"] == str(machine.store)
-    assert info["store"]["runRoot"] == str(machine.runroot)
+    assert info["store"]["graphRoot"] == str(machine.podman_storage_dir)
+    assert info["store"]["runRoot"] == str(machine.podman_runroot)
     assert info["host"]["ociRuntime"]["path"] == str(machine.runtime)
-    assert (machine.tmpdir / "locks").exists()
+    assert (machine.podman_tmpdir / "locks").exists()
 
 
 def test_the_ready_made_images_end_on_sigterm(lab: LabDriver) -> None:
@@ -252,7 +252,9 @@ def test_a_crashed_container_can_be_started_again(lab: LabDriver) -> None:
 
 def test_podman_is_socket_activated_and_exits_when_idle(lab: LabDriver) -> None:
     assert b"OK" in lab.ping("n2")
-    serving = processes.with_arguments("podman", "service", f"--root={lab.lab.nodes[1].store}")
+    serving = processes.match_process_arguments(
+        "podman", "service", f"--root={lab.lab.nodes[1].podman_storage_dir}"
+    )
     running = [pid for pid in lab.inside("n2") if serving(pid)]
     assert len(running) == 1
     assert eventually(lambda: not any(serving(pid) for pid in lab.inside("n2")))
@@ -290,7 +292,7 @@ def test_a_cut_machine_sees_its_carrier_go(lab: LabDriver) -> None:
 @pytest.mark.parametrize("sender", ["n1", "n2"])
 def test_packet_loss_applies_in_both_directions(lab: LabDriver, sender: str) -> None:
     """1000 datagrams at 20 %: between 130 and 270 missing is 5.5 sigma."""
-    lab.substrate.set_loss("n1", 20)
+    lab.substrate.set_packet_loss("n1", 20)
     receiver = {"n1": "n2", "n2": "n1"}[sender]
     missing, tries = 1000, 0
     while missing > 270 and tries < 5:  # a busy kernel loses some of its own
@@ -325,8 +327,8 @@ def numbers(inbox: socket.socket) -> Iterator[int]:
 
 
 def test_total_packet_loss_blocks_all_traffic(lab: LabDriver) -> None:
-    lab.substrate.set_loss("n1", 100)
-    losses = {one.machine.name: one.loss for one in lab.substrate.statuses()}
+    lab.substrate.set_packet_loss("n1", 100)
+    losses = {one.machine.name: one.loss for one in lab.substrate.machine_statuses()}
     silent = lab.get("n2", "n1")[0]
     lab.substrate.heal("n1")
     assert (losses["n1"], losses["n2"], silent) == (100.0, 0.0, 0)
@@ -367,7 +369,7 @@ def test_power_loss_removes_processes_mounts_and_cgroups(lab: LabDriver) -> None
     assert cgroups_of(containers)
     lab.substrate.kill("n1")
     assert lab.get("n2", "n1")[0] == 0
-    assert [pid for pid in pids if processes.identify_process(pid)] == []
+    assert [pid for pid in pids if processes.read_process_identity(pid)] == []
     assert power.list_mounts(machine.folder, machine.run) == []
     assert names_in(Path("/run/netns")).isdisjoint({*namespaces, machine.namespace})
     assert cgroups_of(containers) == []
@@ -377,7 +379,7 @@ def test_power_loss_removes_processes_mounts_and_cgroups(lab: LabDriver) -> None
 
 def test_a_machine_without_power_cannot_be_reached(lab: LabDriver) -> None:
     with pytest.raises(LabError, match="cannot reach n1: it is powered off; boot it"):
-        lab.substrate.command_prefix("n1")
+        lab.substrate.machine_exec_prefix("n1")
 
 
 def test_containers_can_start_again_after_power_loss(lab: LabDriver) -> None:
@@ -396,7 +398,7 @@ def test_boot_rejects_a_running_machine(lab: LabDriver) -> None:
 @pytest.mark.parametrize("name", ["hub", "broker"])
 def test_hub_and_broker_lose_power_and_return(lab: LabDriver, name: str) -> None:
     lab.substrate.kill(name)
-    powered = {one.machine.name: one.powered for one in lab.substrate.statuses()}
+    powered = {one.machine.name: one.powered for one in lab.substrate.machine_statuses()}
     lab.substrate.boot(name)
     assert powered == {"hub": True, "broker": True, "n1": True, "n2": True} | {name: False}
     assert lab.answers(name, "n1")
@@ -405,9 +407,9 @@ def test_hub_and_broker_lose_power_and_return(lab: LabDriver, name: str) -> None
 def test_the_lab_heals_when_its_own_processes_were_killed(lab: LabDriver) -> None:
     """A second `up` brings back registry and sockets, and touches no container."""
     for name in ("registry", "sockets"):
-        own = processes.load_record(lab.lab.process_dir / name)
+        own = processes.load_process_record(lab.lab.pid_records_dir / name)
         assert own is not None
-        processes.kill_matching(partial(eq, own.pid))
+        processes.kill_matching_processes(partial(eq, own.pid))
     started = ("inspect", "--format={{.State.StartedAt}}", "web")
     before = lab.podman("n1", *started)
     lab.substrate.up()
@@ -422,10 +424,10 @@ def test_the_lab_heals_when_its_own_processes_were_killed(lab: LabDriver) -> Non
 
 def test_two_labs_run_side_by_side(lab: LabDriver, home: Path) -> None:
     places = layout.parse_nodes(1, None)
-    second = LabController(layout.plan_lab("subtestb", "10.91.22.0/24", places, home))
+    second = LabController(layout.build_lab_layout("subtestb", "10.91.22.0/24", places, home))
     second.up()
     try:
-        assert all(one.powered for one in second.statuses())
+        assert all(one.powered for one in second.machine_statuses())
     finally:
         second.down()
     assert lab.answers("n2", "n1")
@@ -434,14 +436,14 @@ def test_two_labs_run_side_by_side(lab: LabDriver, home: Path) -> None:
 def test_a_subnet_in_use_is_refused_and_nothing_is_left(lab: LabDriver, home: Path) -> None:
     places = layout.parse_nodes(1, None)
     with pytest.raises(LabError, match=f"cannot use {SUBNET} for lab subtestc"):
-        LabController(layout.plan_lab("subtestc", SUBNET, places, home)).up()
+        LabController(layout.build_lab_layout("subtestc", SUBNET, places, home)).up()
     assert not (home / "subtestc").exists()
     assert lab.answers("n2", "n1")
 
 
 def test_a_lab_of_the_same_name_elsewhere_is_refused(lab: LabDriver, tmp_path: Path) -> None:
     """The refusal must not tear down the existing lab."""
-    other = layout.plan_lab(NAME, "10.91.23.0/24", lab.lab.node_specs, tmp_path)
+    other = layout.build_lab_layout(NAME, "10.91.23.0/24", lab.lab.node_specs, tmp_path)
     with pytest.raises(LabError, match=f"it belongs to {lab.lab.folder}"):
         LabController(other).up()
     assert lab.answers("n2", "n1")
@@ -450,13 +452,13 @@ def test_a_lab_of_the_same_name_elsewhere_is_refused(lab: LabDriver, tmp_path: P
 def test_rejects_up_with_a_different_layout(lab: LabDriver, home: Path) -> None:
     places = layout.parse_nodes(3, None)
     with pytest.raises(LabError, match=f"cannot bring up lab {NAME}: the name is taken"):
-        LabController(layout.plan_lab(NAME, SUBNET, places, home)).up()
+        LabController(layout.build_lab_layout(NAME, SUBNET, places, home)).up()
 
 
 def test_a_lab_with_a_damaged_record_is_taken_down_by_name(lab: LabDriver) -> None:
     """This must be the last test; the `lab` fixture checks that nothing is left."""
-    lab.lab.record_file.write_bytes(b"\0")
-    for path in lab.lab.process_dir.iterdir():
+    lab.lab.definition_file.write_bytes(b"\0")
+    for path in lab.lab.pid_records_dir.iterdir():
         path.write_bytes(b"")
     with pytest.raises(LabError, match=f"edgectl lab down --name {NAME}"):
         state.load_lab(NAME, lab.lab.home)

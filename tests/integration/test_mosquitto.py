@@ -243,7 +243,7 @@ async def test_saved_messages_survive_a_kill(site):
     async with running(site.mosquitto()) as broker:
         async with online(site.settings(site.hub())) as hub:
             assert await hub.publish(topic, b"kept", retain=True)
-        broker.save()
+        broker.save_retained_messages()
         await eventually((site.folder / "broker" / "state" / "mosquitto.db").exists)
         assert broker.pid is not None
         os.kill(broker.pid, signal.SIGKILL)
@@ -284,7 +284,7 @@ async def revoke(site: BrokerSite, broker, person) -> None:
     await broker.reload(site.material())
     evicting = authority.issue_disconnect_certificate(site.ca, person.name, time.time())
     context = tls.identified_context(site.ca_pem, evicting.certificate, evicting.key)
-    await mosquitto.evict(HOST, site.port, person.name, tls=context)
+    await mosquitto.disconnect_client(HOST, site.port, person.name, tls=context)
 
 
 async def test_revoked_device_is_disconnected_and_refused(site):
@@ -324,7 +324,7 @@ async def test_an_eviction_from_a_broker_that_is_down_is_unreachable(site):
     evicting = authority.issue_disconnect_certificate(site.ca, "n1", time.time())
     context = tls.identified_context(site.ca_pem, evicting.certificate, evicting.key)
     with pytest.raises(Unreachable):
-        await mosquitto.evict(HOST, site.port, "n1", tls=context)
+        await mosquitto.disconnect_client(HOST, site.port, "n1", tls=context)
 
 
 async def test_eviction_with_a_revoked_certificate_fails(site):
@@ -332,7 +332,7 @@ async def test_eviction_with_a_revoked_certificate_fails(site):
     site.revoked.append(person.serial)
     async with running(site.mosquitto()):
         with pytest.raises((Unreachable, TrustError), match="cannot"):
-            await mosquitto.evict(HOST, site.port, "n1", tls=person.tls)
+            await mosquitto.disconnect_client(HOST, site.port, "n1", tls=person.tls)
 
 
 async def test_a_renewed_server_certificate_is_shown_without_a_restart(site):

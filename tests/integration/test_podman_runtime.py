@@ -12,7 +12,7 @@ from edge.errors import RuntimeFailure, TrustError, Unreachable
 from edge.model import Image, PlatformImage, Volume, Workload
 from node.containers import container_spec
 from node.containers.actions import Create, Pull
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.private_folders import PrivateFolders
@@ -100,10 +100,10 @@ async def test_podman_service_exits_when_idle(device, web):
 @pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning")
 async def test_missing_podman_socket_is_a_temporary_failure(tmp_path):
     logs = LogLocations(str(tmp_path / "disk"), str(tmp_path / "memory"))
-    host = HostConfig(fleet="f", node="n", architecture="amd64", secrets="/x", logs=logs)
+    host = ContainerHostSettings(fleet="f", node="n", architecture="amd64", secrets="/x", logs=logs)
     runtime = PodmanRuntime(f"unix://{tmp_path}/podman.sock", host)
     with pytest.raises(Unreachable, match=r"podman\.socket"):
-        await runtime.observe(())
+        await runtime.list_containers_and_images(())
     gc.collect()
 
 
@@ -187,9 +187,9 @@ async def test_two_creations_of_one_name_make_one_container(device, web):
     """A request that is made twice does no harm."""
     wanted = replica(web)
     create = Create(replica=wanted, container=container_spec.container_name(wanted), reason="x")
-    await perform.perform(create, device.runtime, device.vault, lambda _: {})
+    await perform.perform_container_action(create, device.runtime, device.vault, lambda _: {})
     with pytest.raises(RuntimeFailure, match="already in use"):
-        await perform.perform(create, device.runtime, device.vault, lambda _: {})
+        await perform.perform_container_action(create, device.runtime, device.vault, lambda _: {})
     assert len((await device.look(wanted)).containers) == 1
 
 
@@ -239,7 +239,7 @@ async def test_workload_publishes_custom_metrics_through_its_socket(device, web)
     workload = Workload(name="web", image=web, telemetry=True)
     container = await device.running(a_replica(workload=workload))
     endpoint = CustomMetricsServer(Path(device.host.metrics_folder))
-    endpoint.open()
+    endpoint.open_workload_sockets()
     async with asyncio.TaskGroup() as group:
         serving = group.create_task(endpoint.run())
         socket = f"/proc/{container.pid}/root/run/tutti/{SOCKET_NAME}"

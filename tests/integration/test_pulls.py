@@ -215,7 +215,7 @@ async def test_registry_behind_a_proxy(device, puller, pushed, log):
 
 async def test_resolves_the_image_id_when_only_the_manifest_was_signed(device, puller, pushed, log):
     known = pushed.platforms[0]
-    later = platforms.unresolved_platform(known.architecture, known.manifest)
+    later = platforms.platform_without_image_id(known.architecture, known.manifest)
     sent(log, "")
     wanted = replace(pull(pushed, "plain"), platform=later)
     assert await puller.resolve_image_id(wanted) == known.image_id

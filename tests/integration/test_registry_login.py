@@ -38,9 +38,9 @@ class Shop:
 
     def held(self, name, place=""):
         """Return the login that a device has, or None."""
-        secret = access.secret_name(place or self.host)
+        secret = access.login_secret_name(place or self.host)
         content = self.stage.puppets[name].secrets.get(secret)
-        return content and access.decode(content)
+        return content and access.decode_registry_access(content)
 
 
 def doctor(shop):

@@ -35,7 +35,7 @@ async def listening(port: int, inbox: FunctionInbox) -> AsyncIterator[list[str]]
         topic="press",
         inbox=inbox,
         locate_broker=lambda: BrokerAddress(HOST, port),
-        route=EgressPolicy(has_host_access=True).route,
+        route=EgressPolicy(has_host_access=True).permitted_endpoint,
         on_message=lambda: None,
         on_problem=problems.append,
     )
@@ -56,7 +56,7 @@ async def test_oversized_message_is_queued_without_blocking_the_trigger(port, tm
     inbox = FunctionInbox(tmp_path / "inbox")
     async with listening(port, inbox) as problems:
         await publish(port, bytes(MESSAGE_MAX + 1000))
-        await eventually(lambda: inbox.is_too_large(1))
+        await eventually(lambda: inbox.is_message_too_large(1))
         assert not problems[-1]
 
 

@@ -57,7 +57,7 @@ def flow(version: int) -> list[Replica]:
 def made(handed: str, run: str) -> dict[Path, str]:
     """Return the files that a step of a run hands on, and what is in them."""
     step = run.partition("/")[2].partition("@")[0]
-    folder = Path(run_mounts.run_folder(handed, "web", run), step)
+    folder = Path(run_mounts.workflow_run_folder(handed, "web", run), step)
     return {folder / name: f"{name} of {run}\n" * 300 for name in FILES}
 
 
@@ -171,9 +171,11 @@ def read_all(disk: Path) -> int:
     """Read each record, and the outputs that steps may still need; count these."""
     last: dict[str, record.JobRun] = {}
     for name in STEPS:
-        content = checksum.read(disk / f"web+{name}.1", at_most=record.MAX_JOB_RECORD_BYTES)
+        content = checksum.read_and_verify(
+            disk / f"web+{name}.1", at_most=record.MAX_JOB_RECORD_BYTES
+        )
         assert content or not (disk / f"web+{name}.1").exists()
-        if content and (runs := record.decode(content).runs):
+        if content and (runs := record.decode_job_record(content).runs):
             last[name] = runs[-1]
     assert not list(disk.glob("*.damaged"))
     needed = {each for before in STEPS.values() for each in before}

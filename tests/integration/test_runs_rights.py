@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
+from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
 
 ROOT = Path(__file__).parents[2]
 USER = 1000
@@ -64,7 +64,7 @@ def out(tmp_path) -> Path:
 def test_measures_a_private_output_folder_without_changing_it(tmp_path, out):
     """The job still runs, and goes on writing there."""
     os.truncate(out / "700/file", 5 * 2**30)
-    assert int(as_daemon(tmp_path, "print(run_files.folder_size(out))")) > MAX_OUTPUT_BYTES
+    assert int(as_daemon(tmp_path, "print(run_files.folder_size(out))")) > MAX_JOB_OUTPUT_BYTES
     status = (out / "700").stat()
     assert (status.st_uid, status.st_mode & 0o7777) == (USER, 0o700)
 

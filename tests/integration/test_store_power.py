@@ -48,7 +48,7 @@ def live(folder: Path, count: Path) -> None:
         keep(store, ledger, a.signed(a.deployment("web", number)))
         record_progress(count, 2 * number)
         places = [a.place("web/web.1", number)]
-        store.write_assigned(places)
+        store.write_assigned_replicas(places)
         store.prune(ledger, places)
         record_progress(count, 2 * number + 1)
 
@@ -101,7 +101,7 @@ def check(store: StateStore, done: int) -> None:
     assert (store.damaged, store.repaired, store.missing) == ([], [], set())
     assert ledger.members[N1.id].member.name == "n1"
     assert ledger.deployments["web"].version in {done // 2, (done + 1) // 2}
-    runs = [place.version for place in store.read_assigned()] or [0]
+    runs = [place.version for place in store.read_assigned_replicas()] or [0]
     assert runs[0] in {(done - 1) // 2, done // 2}
     if runs[0]:
         assert store.deployment("web", runs[0]) is not None

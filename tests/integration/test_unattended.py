@@ -41,7 +41,7 @@ class Device:
 
     def start(self) -> None:
         """Start the daemon as the image's unit does."""
-        machine = state.recover_layout(self.lab.name, self.lab.folder / "labs").machine("n1")
+        machine = state.layout_of_crashed_lab(self.lab.name, self.lab.folder / "labs").machine("n1")
         enter = ("nsenter", f"--net=/run/netns/{machine.namespace}")
         words = ("-m", "node.cli", "run", "--unattended", "--join", str(self.join))
         folders = ("--state", str(self.folder / "state"), "--run", str(self.run))

@@ -19,10 +19,10 @@ from edge import joinfile
 from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab import state
 from edge.lab.controller import LabController
-from edge.lab.layout import HUB_MACHINE
-from node.device.device import CERTIFICATE_FILE, open_device
-from node.failover.state_machine import UNCLAIMED_REPLICA_TIMEOUT, UNKNOWN_PEER_TIMEOUT
-from node.failover.takeover_order import EVEN_SPLIT_TAKEOVER_DELAY
+from edge.lab.layout import HUB_MACHINE_NAME
+from node.device.device import CERTIFICATE_FILE, open_device_state
+from node.failover.state_machine import NEVER_SEEN_PEER_TIMEOUT, UNCLAIMED_REPLICA_TIMEOUT
+from node.failover.takeover_order import EVEN_PARTITION_TAKEOVER_DELAY
 from node.settings import Settings
 from node.uplink.enrol import enrol
 from tests.support import builders, labs
@@ -32,8 +32,11 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 FIRST_RELEASE = "b0045ad"
 RELEASES = (FIRST_RELEASE, "ce474095")
 SECRET = "correct-horse-battery-staple-7151"
-HUB_FIRST, DEVICES_FIRST = (HUB_MACHINE, "n1", "n2", "n3"), ("n1", "n2", "n3", HUB_MACHINE)
-TAKEN_WITHIN = UNCLAIMED_REPLICA_TIMEOUT + EVEN_SPLIT_TAKEOVER_DELAY + 5.0
+HUB_FIRST, DEVICES_FIRST = (
+    (HUB_MACHINE_NAME, "n1", "n2", "n3"),
+    ("n1", "n2", "n3", HUB_MACHINE_NAME),
+)
+TAKEN_WITHIN = UNCLAIMED_REPLICA_TIMEOUT + EVEN_PARTITION_TAKEOVER_DELAY + 5.0
 """Seconds until a device takes the work of a neighbour whose claims it cannot read."""
 BOB = builders.operator("bob")
 ADD_WITH_HOST = (
@@ -98,7 +101,7 @@ class Mixed:
     def fleet(self) -> LabFleet:
         """The lab in the hands of today's programs."""
         home = self.lab.folder / "labs"
-        return LabFleet(LabController(state.recover_layout(self.lab.name, home)), print)
+        return LabFleet(LabController(state.layout_of_crashed_lab(self.lab.name, home)), print)
 
     @property
     def hub(self) -> Path:
@@ -107,7 +110,7 @@ class Mixed:
 
     def stop_process(self, machine: str) -> None:
         """End a machine's program."""
-        self.fleet.substrate.stop_process(machine, self.fleet.program_of(machine))
+        self.fleet.substrate.stop_process(machine, self.fleet.machine_daemon_name(machine))
 
     def upgrade(self, machine: str) -> None:
         """End a machine's program, and start today's on what it left."""
@@ -204,7 +207,9 @@ def test_a_fleet_goes_over_machine_by_machine(mixed: Mixed, order: tuple[str, ..
             wait(lambda: heard in mixed.told("accepted"), "an event of a new device")
             if mixed.old.name == FIRST_RELEASE:  # later releases support --host
                 said = lab.edgectl(*ADD_WITH_HOST, code=1).stderr
-                assert f"--host: {'the hub' if machine == HUB_MACHINE else machine} would" in said
+                assert (
+                    f"--host: {'the hub' if machine == HUB_MACHINE_NAME else machine} would" in said
+                )
         mixed.upgrade(machine)
         assert mixed.healthy() == before
         assert mixed.containers() == running
@@ -217,7 +222,7 @@ def test_a_fleet_goes_over_machine_by_machine(mixed: Mixed, order: tuple[str, ..
     assert any(first <= json.loads(line).items() for line in told)  # and more, by now
 
     join, folder = joinfile.parse(token), lab.folder / "n4"
-    newcomer = open_device(Settings(state=folder), join, os.urandom, time.time)
+    newcomer = open_device_state(Settings(state=folder), join, os.urandom, time.time)
     enrol(newcomer, join, "n4", iter(join.hubs))
     assert (folder / CERTIFICATE_FILE).exists()
     assert ("n4", "annex") in {(e["name"], e["site"]) for e in lab.rows("get", "nodes")}
@@ -235,7 +240,7 @@ def test_a_mixed_site_takes_over_from_the_lost_and_from_nobody_else(mixed: Mixed
         return {node for node, slot, _ in mixed.told("takeover") if slot in own}
 
     # A neighbour that was never heard is not called dead.
-    wait(lambda: time.monotonic() > since + UNKNOWN_PEER_TIMEOUT, "n1 to hear its neighbours")
+    wait(lambda: time.monotonic() > since + NEVER_SEEN_PEER_TIMEOUT, "n1 to hear its neighbours")
     mixed.power_off("n2")
     wait(
         lambda: ("n1", "n2") in {each[:2] for each in mixed.told("dead")},
@@ -255,7 +260,7 @@ def test_the_way_back(mixed: Mixed):
     """The hub needs its backup, and learns from the devices what it lost since."""
     lab, backup = mixed.lab, mixed.lab.folder / "backup"
     mixed.healthy()
-    mixed.stop_process(HUB_MACHINE)
+    mixed.stop_process(HUB_MACHINE_NAME)
     shutil.copytree(mixed.hub, backup)
     for machine in HUB_FIRST:
         mixed.upgrade(machine)
@@ -263,10 +268,10 @@ def test_the_way_back(mixed: Mixed):
     lab.edgectl("deploy", lab.manifest("web", changed(2)), "--yes")
     before, running = mixed.healthy(), mixed.containers()
 
-    mixed.stop_process(HUB_MACHINE)
+    mixed.stop_process(HUB_MACHINE_NAME)
     shutil.rmtree(mixed.hub)
     shutil.copytree(backup, mixed.hub)
-    mixed.downgrade(HUB_MACHINE)
+    mixed.downgrade(HUB_MACHINE_NAME)
     wait(lambda: mixed.healthy() == before, "the hub to know of the second version")
     assert mixed.containers() == running
     lab.edgectl("deploy", lab.manifest("web", changed(3)), "--yes")

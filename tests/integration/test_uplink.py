@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from edge import envelope, names, topics
 from edge.documents import schemas
-from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
+from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
 from edge.model import ReplicaStatus
 from netmesh import addresses, netlink
 from tests.support import builders
@@ -31,7 +31,7 @@ from tests.support.links import N1, linked
 READS = topics.reads(FLEET)
 REPORT = topics.report(FLEET, names.NodeName("n1"))
 EVENT = topics.event(FLEET, names.NodeName("n1"))
-NOTICE = schemas.encode_notice(schemas.FIRST_SCHEMA)
+NOTICE = schemas.encode_schema_announcement(schemas.FIRST_SCHEMA)
 """Of a new hub, while some device of its fleet is old."""
 NOTICES = {
     "kept": (READS, NOTICE),
@@ -53,7 +53,7 @@ def long_lived_site(folder):
 
 async def test_report_uses_the_schema_that_the_hub_announces(tmp_path, monkeypatch):
     """The first release announces no schema, and rejects reports with unknown fields."""
-    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(ReplicaStatus, "restarts"), 2)
+    monkeypatch.setitem(SCHEMA_VERSION_BY_FEATURE, SchemaFeature(ReplicaStatus, "restarts"), 2)
     status = builders.status("web/web.1", restarts=4)
     site = long_lived_site(tmp_path)
 
@@ -69,11 +69,14 @@ async def test_report_uses_the_schema_that_the_hub_announces(tmp_path, monkeypat
         linked(site) as link,
     ):
         # The broker is on loopback, so the link must report an address that neighbours can use.
-        assert link.address in (
+        assert link.local_ip_address in (
             addresses.external_addresses(netlink.read_network_state()) or (HOST,)
         )
         assert await told() == 0
-        for notice, restarts in ((schemas.encode_notice(schemas.newest_schema()), 4), (b"", 0)):
+        for notice, restarts in (
+            (schemas.encode_schema_announcement(schemas.newest_schema()), 4),
+            (b"", 0),
+        ):
             link.report_due.clear()
             await hub.publish(READS, notice, retain=True)
             await asyncio.wait_for(link.report_due.wait(), TIMEOUT)
@@ -82,7 +85,7 @@ async def test_report_uses_the_schema_that_the_hub_announces(tmp_path, monkeypat
 
 async def next_event(link, hub) -> dict[str, object]:
     """Send events when the link asks, as the daemon does; return the next one at the hub."""
-    while link.agent.journal.unsent():
+    while link.agent.journal.unsent_events():
         await asyncio.wait_for(link.report_due.wait(), TIMEOUT)
         link.report_due.clear()
         await link.send_events()
@@ -101,7 +104,7 @@ async def test_events_wait_for_a_late_schema_notice(tmp_path, way):
     ):
         link.agent.emit_event("takeover", "web/web.1", "n2 is dead", peer="n2", term=2)
         await link.announce_online()
-        assert link.agent.journal.unsent()
+        assert link.agent.journal.unsent_events()
         await hub.publish(*NOTICES[way], retain=True)
         assert (await next_event(link, hub))["peer"] == "n2"
 

@@ -84,7 +84,9 @@ def test_image_with_an_unresolved_platform_runs_and_survives_a_power_cut(lab, mo
     resolved = (
         ImageResolver(lab.folder / "manifests", [lab.registry]).resolve_images(names).result()[""]
     )
-    unread = [platforms.unresolved_platform(e.architecture, e.manifest) for e in resolved.platforms]
+    unread = [
+        platforms.platform_without_image_id(e.architecture, e.manifest) for e in resolved.platforms
+    ]
     image = msgspec.structs.replace(resolved, platforms=tuple(unread))
     with open_fleet() as opened:
         opened.sync_trust()

@@ -32,8 +32,8 @@ def test_container_bridges_rank_below_the_network_card(count):
     card = Interface(index=CARD)
     result = machine(*bridges, *ports, card, gateways=(CARD,), **inside, a192_168_1_5=CARD)
     assert addresses.external_addresses(result) == ("192.168.1.5",)
-    assert addresses.ranked_addresses(result)[0] == "192.168.1.5"
-    assert len(addresses.ranked_addresses(result)) == count + 1
+    assert addresses.addresses_by_preference(result)[0] == "192.168.1.5"
+    assert len(addresses.addresses_by_preference(result)) == count + 1
 
 
 def test_a_bridge_with_a_physical_port_is_a_lan():
@@ -94,18 +94,18 @@ def test_prefers_ipv4_on_the_same_interface():
     ]
     interfaces = (Interface(index=CARD), Interface(index=4))
     both = NetworkState(interfaces=interfaces, addresses=tuple(own))
-    assert addresses.best_on_same_interface(both, "2001:db8::aaaa") == "10.0.0.7"
+    assert addresses.best_address_on_interface(both, "2001:db8::aaaa") == "10.0.0.7"
     alone = NetworkState(interfaces=interfaces, addresses=tuple(own[:1]))
-    assert addresses.best_on_same_interface(alone, "2001:db8::aaaa") == "2001:db8::aaaa"
-    assert addresses.best_on_same_interface(NetworkState(), "2001:db8::1") == "2001:db8::1"
+    assert addresses.best_address_on_interface(alone, "2001:db8::aaaa") == "2001:db8::aaaa"
+    assert addresses.best_address_on_interface(NetworkState(), "2001:db8::1") == "2001:db8::1"
 
 
 def test_replaces_loopback_with_the_best_address():
     """On the broker's machine, Debian's /etc/hosts maps the host name to loopback."""
     result = machine(Interface(index=CARD), a10_0_0_7=CARD)
-    assert addresses.best_on_same_interface(result, "127.0.0.1") == "10.0.0.7"
-    assert addresses.best_on_same_interface(result, "127.0.1.1") == "10.0.0.7"
-    assert addresses.best_on_same_interface(machine(), "127.0.0.1") == "127.0.0.1"
+    assert addresses.best_address_on_interface(result, "127.0.0.1") == "10.0.0.7"
+    assert addresses.best_address_on_interface(result, "127.0.1.1") == "10.0.0.7"
+    assert addresses.best_address_on_interface(machine(), "127.0.0.1") == "127.0.0.1"
 
 
 KINDS = st.sampled_from(["", "bridge", "veth", "tun", "wireguard", "dummy"])
@@ -134,8 +134,8 @@ MACHINES = st.builds(
 
 @given(MACHINES)
 def test_returns_only_own_usable_addresses_without_duplicates(any_machine):
-    result = addresses.ranked_addresses(any_machine)
+    result = addresses.addresses_by_preference(any_machine)
     assert len(set(result)) == len(result)
     assert set(result) <= {each.address for each in any_machine.addresses}
-    assert all(map(addresses.is_usable, result))
+    assert all(map(addresses.is_usable_by_peers, result))
     assert set(addresses.external_addresses(any_machine)) <= set(result)

@@ -2,7 +2,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from netmesh import gossip, wire
-from netmesh.cipher import PairCipher
+from netmesh.cipher import PairwiseKeyCipher
 from netmesh.gossip import ENTRIES_PER_DEVICE_MAX, HEARTBEAT_KEY, GossipStore
 from tests.support.builders import Device
 from tests.support.mesh_net import roster
@@ -12,8 +12,8 @@ N1, N2, N3 = DEVICES = tuple(Device(f"n{n}") for n in (1, 2, 3))
 
 def gossip_store(device: Device, sequence: int = 0) -> GossipStore:
     """Return the gossip store of one device of the site."""
-    cipher = PairCipher(device.mesh, device.sign)
-    cipher.set_roster(roster(DEVICES))
+    cipher = PairwiseKeyCipher(device.mesh, device.sign)
+    cipher.set_member_keys(roster(DEVICES))
     store = GossipStore(me=device.id, cipher=cipher, sequence=sequence)
     store.set_devices(each.id for each in DEVICES)
     return store
@@ -26,18 +26,18 @@ def test_the_newest_entry_wins_in_any_order():
     assert n2.receive(second, 0.0)
     assert not n2.receive(first, 0.0)
     assert not n2.receive(second, 0.0)
-    assert n2.values_of(N1.id) == {"a/b.1": b"two"}
+    assert n2.values_of_device(N1.id) == {"a/b.1": b"two"}
     assert n2.digest == n1.digest
 
 
 def test_rejects_an_entry_forged_for_another_device():
     forged = gossip_store(N2).announce("a/b.1", b"lie")
     forged = wire.GossipEntry(
-        wire.id_hash(N1.id), forged.key, forged.sequence, forged.body, forged.signature
+        wire.hash_device_id(N1.id), forged.key, forged.sequence, forged.body, forged.signature
     )
     n3 = gossip_store(N3)
     assert not n3.receive(forged, 0.0)
-    assert n3.values_of(N1.id) == {}
+    assert n3.values_of_device(N1.id) == {}
 
 
 def test_a_withdrawn_entry_does_not_come_back():
@@ -45,7 +45,7 @@ def test_a_withdrawn_entry_does_not_come_back():
     announced, ended = n1.announce("a/b.1", b"x"), n1.announce("a/b.1", b"")
     assert n2.receive(ended, 0.0)
     assert not n2.receive(announced, 0.0)
-    assert n2.values_of(N1.id) == {}
+    assert n2.values_of_device(N1.id) == {}
 
 
 def test_supersedes_own_entries_from_before_a_restart():
@@ -57,9 +57,9 @@ def test_supersedes_own_entries_from_before_a_restart():
     for number, each in enumerate(old):
         assert n2.receive(each, 0.0)
         n1.receive(each, 10.0 * number)
-    for each in n1.entries_of(N1.id):
+    for each in n1.entries_of_device(N1.id):
         n2.receive(each, 0.0)
-    assert n2.values_of(N1.id) == {"a/b.1": b"new"}
+    assert n2.values_of_device(N1.id) == {"a/b.1": b"new"}
 
 
 @given(st.integers(1, 400))
@@ -69,8 +69,8 @@ def test_a_devices_entries_are_limited_in_number(count):
         n1.announce(f"a/b.{number}", b"x" if number % 7 else b"")
         n1.announce(f"a/b.{number}", b"")
     n1.announce("a/b.9999", b"last")
-    assert len(n1.feed(N1.id).entries) <= ENTRIES_PER_DEVICE_MAX
-    assert n1.values_of(N1.id) == {"a/b.9999": b"last"}
+    assert len(n1.get_or_create_entries(N1.id).entries) <= ENTRIES_PER_DEVICE_MAX
+    assert n1.values_of_device(N1.id) == {"a/b.9999": b"last"}
 
 
 def test_a_devices_entries_are_rate_limited():
@@ -97,20 +97,20 @@ def test_comparing_digests_finds_only_differing_feeds():
     n1.announce("a/b.1", b"x")
     own = n2.announce("c/d.1", b"y")
     n1.receive(own, 0.0)
-    listed = [each for page in n2.digest_pages() for each in page]
-    assert [each.key for each in n1.differing_entries(listed)] == ["a/b.1"]
+    listed = [each for page in n2.paged_device_checksums() for each in page]
+    assert [each.key for each in n1.entries_differing_from_peer(listed)] == ["a/b.1"]
 
 
 def test_a_heartbeat_verifies_only_for_its_device_and_key():
     n1 = gossip_store(N1)
-    beat = wire.encode_entry(n1.announce(HEARTBEAT_KEY, b"1"))
-    other = wire.encode_entry(n1.announce("a/b.1", b"1"))
+    beat = wire.encode_gossip_entry(n1.announce(HEARTBEAT_KEY, b"1"))
+    other = wire.encode_gossip_entry(n1.announce("a/b.1", b"1"))
     assert gossip.verify_heartbeat(beat, N1.id, N1.sign.public) == 1
     assert gossip.verify_heartbeat(beat, N1.id, N2.sign.public) is None
     assert gossip.verify_heartbeat(beat, N2.id, N1.sign.public) is None
     assert gossip.verify_heartbeat(other, N1.id, N1.sign.public) is None
     assert gossip.verify_heartbeat(beat[:-1], N1.id, N1.sign.public) is None
-    assert n1.values_of(N1.id) == {"a/b.1": b"1"}
+    assert n1.values_of_device(N1.id) == {"a/b.1": b"1"}
 
 
 def test_heartbeats_do_not_change_the_digest():

@@ -37,7 +37,7 @@ def test_handshake_traffic_grows_slowly_with_missing_members() -> None:
 def test_retries_at_once_when_the_broker_returns() -> None:
     net = alone()
     net.run(60.0)
-    net.say("n1", lambda machine: machine.set_links(hub=False, broker=True, now=net.now))
+    net.say("n1", lambda machine: machine.set_hub_connectivity(hub=False, broker=True, now=net.now))
     missing = net.machines["n1"].neighbours.values()
     assert [each.handshake_at for each in missing] == [net.now, net.now]
 

@@ -10,7 +10,7 @@ from netmesh import wire
 from netmesh.failure_detector import DEAD_TIMEOUT_MAX
 from netmesh.gossip import verify_heartbeat
 from netmesh.membership import Membership
-from netmesh.probing import RESTART_GRACE
+from netmesh.probing import PEER_RESTART_GRACE_PERIOD
 from netmesh.transport import SendDatagram
 from netmesh.view import Address
 from netmesh.wire import GossipOnly, Suspicion
@@ -86,7 +86,7 @@ def test_probe_early_leaves_overdue_probes_to_the_next_tick():
     """The tick must see the pause, since others may have declared this device dead."""
     probing = settled(count=3).machines["n1"].prober
     due_at = probing.next_at
-    assert probing.probe_early(due_at + 5.0) == []
+    assert probing.probe_if_nearly_due(due_at + 5.0) == []
     assert probing.next_at == due_at
 
 
@@ -131,7 +131,7 @@ def test_a_daemon_that_does_not_return_is_dead_after_the_grace_period():
     net.say("n2", lambda machine: machine.restart(net.now))
     net.kill("n2")
     took = net.run_until(lambda: net.everybody_sees("n2", "dead"), 20)
-    assert RESTART_GRACE <= took <= RESTART_GRACE + 2
+    assert PEER_RESTART_GRACE_PERIOD <= took <= PEER_RESTART_GRACE_PERIOD + 2
 
 
 @pytest.mark.slow
@@ -213,7 +213,7 @@ def test_a_device_reached_through_the_broker_is_alive():
     net = settled(count=2)
     net.online = {"n1", "n2"}
     for name in net.machines:
-        net.say(name, lambda m: m.set_links(hub=True, broker=True, now=net.now))
+        net.say(name, lambda m: m.set_hub_connectivity(hub=True, broker=True, now=net.now))
     net.cut(("n1", "n2"), ("n2", "n1"))
     net.run(20)
     assert net.deaths() == []
@@ -271,7 +271,7 @@ def test_gossip_reaches_all_members_and_restarted_ones():
         assert values == {"web/web.1": b"mine"}
     net.kill("n5")
     net.start("n5")
-    received = lambda: net.machines["n5"].gossip.values_of(net.devices["n1"].id)  # noqa: E731
+    received = lambda: net.machines["n5"].gossip.values_of_device(net.devices["n1"].id)  # noqa: E731
     net.run_until(lambda: bool(received()), 3)
     net.say("n1", lambda m: m.withdraw("web/web.1", net.now))
     net.run_until(lambda: not received(), 5)
@@ -286,15 +286,15 @@ def test_anti_entropy_repairs_missed_gossip():
     net.run(2)
     net.kill("n1")
     net.heal()
-    values = lambda: net.machines["n3"].gossip.values_of(net.devices["n1"].id)  # noqa: E731
+    values = lambda: net.machines["n3"].gossip.values_of_device(net.devices["n1"].id)  # noqa: E731
     assert values() != {"web/web.1": b"mine"}
     net.run_until(lambda: values() == {"web/web.1": b"mine"}, 20)
 
 
 def test_a_device_without_a_hub_sends_heartbeats_through_neighbours():
     net = settled(count=3, is_sealed=True)
-    net.say("n2", lambda m: m.set_links(hub=True, broker=False, now=net.now))
-    net.say("n1", lambda m: m.set_links(hub=False, broker=False, now=net.now))
+    net.say("n2", lambda m: m.set_hub_connectivity(hub=True, broker=False, now=net.now))
+    net.say("n1", lambda m: m.set_hub_connectivity(hub=False, broker=False, now=net.now))
     net.run(12)
     beat = net.peer("n2", "n1").heartbeat
     n1 = net.devices["n1"]
@@ -311,7 +311,7 @@ def test_false_suspicions_cause_no_deaths():
     net = settled(is_sealed=True)
     liar, n2 = net.machines["n3"], net.devices["n2"].id
     for _ in range(100):
-        lie = Suspicion(wire.id_hash(n2), liar.neighbours[n2].incarnation)
+        lie = Suspicion(wire.hash_device_id(n2), liar.neighbours[n2].incarnation)
         for name in ("n1", "n4", "n5"):
             victim = liar.neighbours[net.devices[name].id]
             sent = liar.transport.send(victim, GossipOnly(), victim.direct_route, 0, (lie,))

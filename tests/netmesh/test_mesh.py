@@ -7,9 +7,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from netmesh.cipher import PairCipher
+from netmesh.cipher import PairwiseKeyCipher
 from netmesh.mesh import Mesh, MeshCallbacks
-from netmesh.view import Address, Roster, RosterEntry
+from netmesh.view import Address, SiteMemberEntry, SiteMemberList
 from tests.support.builders import Device
 
 DEVICES = tuple(Device(f"n{n}") for n in (1, 2, 3))
@@ -37,7 +37,7 @@ class Site:
         )
         built = Mesh(
             device=device.id,
-            cipher=PairCipher(device.mesh, device.sign),
+            cipher=PairwiseKeyCipher(device.mesh, device.sign),
             callbacks=listeners,
             address=(host, 0),
         )
@@ -45,10 +45,10 @@ class Site:
         stack.callback(built.stop)
         return built
 
-    def roster(self) -> Roster:
+    def roster(self) -> SiteMemberList:
         """Return the roster with each device's addresses."""
         entries = [
-            RosterEntry(
+            SiteMemberEntry(
                 device=each.id,
                 name=each.name,
                 mesh=each.keys.mesh,
@@ -57,7 +57,7 @@ class Site:
             )
             for each in DEVICES
         ]
-        return Roster(site="home", members={each.device: each for each in entries})
+        return SiteMemberList(site="home", members={each.device: each for each in entries})
 
     def addresses_of(self, name: str) -> tuple[Address, ...]:
         """Return a device's addresses; both families if it listens on all."""
@@ -154,7 +154,7 @@ def test_a_crashed_state_machine_restarts_with_its_state(site):
 def test_start_raises_if_the_port_is_in_use(site):
     taken = Mesh(
         device=DEVICES[0].id,
-        cipher=PairCipher(DEVICES[0].mesh, DEVICES[0].sign),
+        cipher=PairwiseKeyCipher(DEVICES[0].mesh, DEVICES[0].sign),
         callbacks=MeshCallbacks(),
         address=site.meshes["n1"].address,
     )

@@ -9,28 +9,28 @@ A, B = b"session-", b"session+"
 @given(st.lists(st.integers(0, 200), max_size=80))
 def test_each_counter_is_accepted_at_most_once(counts):
     session = PeerSession()
-    fresh = [count for count in counts if session.is_fresh(A, count)]
+    fresh = [count for count in counts if session.accept_unless_replayed(A, count)]
     assert len(fresh) == len(set(fresh))
 
 
 @given(st.permutations(range(REPLAY_WINDOW)))
 def test_accepts_reordering_within_the_replay_window(counts):
     session = PeerSession()
-    assert all(session.is_fresh(A, count) for count in counts)
+    assert all(session.accept_unless_replayed(A, count) for count in counts)
 
 
 def test_rejects_a_counter_older_than_the_window():
     session = PeerSession()
-    assert session.is_fresh(A, REPLAY_WINDOW + 5)
-    assert not session.is_fresh(A, 5)
+    assert session.accept_unless_replayed(A, REPLAY_WINDOW + 5)
+    assert not session.accept_unless_replayed(A, 5)
 
 
 def test_rejects_an_ended_session():
     session = PeerSession()
-    assert session.is_fresh(A, 1)
-    assert session.is_fresh(B, 0)
-    assert not session.is_fresh(A, 2)
-    assert session.is_fresh(B, 1)
+    assert session.accept_unless_replayed(A, 1)
+    assert session.accept_unless_replayed(B, 0)
+    assert not session.accept_unless_replayed(A, 2)
+    assert session.accept_unless_replayed(B, 1)
 
 
 def test_datagrams_are_rate_limited():

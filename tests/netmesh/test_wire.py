@@ -15,7 +15,7 @@ from netmesh.wire import (
     Suspicion,
 )
 
-ID_HASH = wire.id_hash("d-1")
+ID_HASH = wire.hash_device_id("d-1")
 ENTRY = GossipEntry(ID_HASH, "web/web.1", 7, b"body", b"s" * 64)
 BODIES = (Hello(), Ping(1, 2), Ack(1, 2), AppMessage(b"x"), GossipOnly())
 
@@ -42,8 +42,8 @@ def test_random_bytes_decode_completely_or_not_at_all(content):
 
 def test_rejects_a_datagram_of_wrong_length_or_version():
     good = wire.encode_header(DatagramHeader(hint=ID_HASH, session=b"s" * 8, count=1))
-    assert wire.decode_header(good + b"\0" * (wire.DATAGRAM_MAX - len(good))) is not None
-    assert wire.decode_header(good + b"\0" * wire.DATAGRAM_MAX) is None
+    assert wire.decode_header(good + b"\0" * (wire.DATAGRAM_BYTES_MAX - len(good))) is not None
+    assert wire.decode_header(good + b"\0" * wire.DATAGRAM_BYTES_MAX) is None
     assert wire.decode_header(b"\x02" + good[1:] + b"\0" * 40) is None
     assert wire.decode_header(good + b"\0" * wire.AUTH_TAG_BYTES) is None
 
@@ -56,8 +56,8 @@ def test_rejects_oversized_fields():
 
 
 def test_a_single_gossip_entry_round_trips():
-    assert wire.decode_entry(wire.encode_entry(ENTRY)) == ENTRY
-    assert wire.decode_entry(b"\x90") is None
+    assert wire.decode_gossip_entry(wire.encode_gossip_entry(ENTRY)) == ENTRY
+    assert wire.decode_gossip_entry(b"\x90") is None
 
 
 def test_a_ping_is_small():

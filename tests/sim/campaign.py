@@ -80,7 +80,7 @@ def run_seed(work: tuple[str, int]) -> SeedResult:
     try:
         if kind == ROLLOUTS:
             return SeedResult(seed, rollouts.replay(seed).problems)
-        result = sim.replay(seed, kind)
+        result = sim.simulate_seed(seed, kind)
     except Exception as error:  # noqa: BLE001 - one simulation must not stop the others
         return SeedResult(seed, (f"the simulator failed: {error!r}",))
     return SeedResult(seed, result.problems)

@@ -27,7 +27,7 @@ def lie(world: Simulation, jobs: tuple[str, ...] = (), ended: int = 0) -> None:
     daemon = world.nodes[LIAR].daemon
     assert daemon is not None
     mesh = daemon.mesh
-    for slot in (*world.slots, *jobs):
+    for slot in (*world.movable_replica_ids, *jobs):
         body = claims.encode(
             OwnershipClaim(
                 slot=slot,
@@ -45,7 +45,7 @@ def lie(world: Simulation, jobs: tuple[str, ...] = (), ended: int = 0) -> None:
     for each in machine.neighbours.values():
         others = [n for n in machine.neighbours.values() if n is not each]
         news = tuple(Suspicion(n.id_hash, n.incarnation) for n in others)
-        mesh.apply_effects(
+        mesh.perform_gossip_actions(
             [*machine.transport.send(each, GossipOnly(), each.route(mesh.now), 0, news)]
         )
     world.kernel.after(LIES_EVERY, lambda: lie(world, jobs, ended))
@@ -64,7 +64,9 @@ def test_liar_causes_no_takeover_and_wins_no_lease() -> None:
     after = {run.slot: run.node for run in world.container_runs if run.is_running}
     assert after == before
     assert (
-        invariants.find_wrong_copy_counts(world.container_runs, world.slots, is_down=frozenset())
+        invariants.find_wrong_replica_counts(
+            world.container_runs, world.movable_replica_ids, is_down=frozenset()
+        )
         == []
     )
     kinds = {line.kind for line in world.trace.lines if line.at > LIES_AT}

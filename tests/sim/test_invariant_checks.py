@@ -104,9 +104,9 @@ def test_detects_a_step_that_starts_before_its_dependency_succeeds() -> None:
     signed = {("night", 1): fleet.signed_deployment("night", (clean, send))[0]}
     attempt = JobAttempt(run="night/send@r1", number=1)
     step = replace(job(2, 0), slot="night/send.1", attempt=attempt)
-    assert invariants.find_early_steps([job(1, 0), step], signed) == []
+    assert invariants.find_jobs_run_out_of_order([job(1, 0), step], signed) == []
     for before in (job(1, 1), replace(job(1, 0), ended_at=25.0), job(1, 0, "n2")):
-        assert invariants.find_early_steps([before, step], signed)
+        assert invariants.find_jobs_run_out_of_order([before, step], signed)
 
 
 def test_detects_a_job_that_never_started() -> None:
@@ -123,7 +123,7 @@ def test_detects_an_unsigned_revision_and_an_extra_replica() -> None:
         ContainerRun(slot=SLOT, version=2, **fine),
         ContainerRun(slot="rec/rec.2", version=1, **fine),
     ]
-    assert len(invariants.find_unsigned_runs(record, signed, {"n1": "a"})) == 2
+    assert len(invariants.find_unsigned_revisions_run(record, signed, {"n1": "a"})) == 2
 
 
 def test_detects_a_replica_at_the_wrong_site() -> None:
@@ -134,7 +134,7 @@ def test_detects_a_replica_at_the_wrong_site() -> None:
         ContainerRun(slot=f"iot/broker~{site}", node="n1", began_at=0.0, **ran)
         for site in ("a", "b")
     ]
-    (found,) = invariants.find_unsigned_runs(record, {("iot", 1): document}, {"n1": "a"})
+    (found,) = invariants.find_unsigned_revisions_run(record, {("iot", 1): document}, {"n1": "a"})
     assert "iot/broker~b" in found
 
 
@@ -152,6 +152,6 @@ def test_detects_a_colocation_group_split_across_devices() -> None:
 
 def test_detects_a_duplicate_or_missing_replica_at_the_end() -> None:
     both = [run("n1", 1, 0.0, None), run("n2", 2, 5.0, None)]
-    assert invariants.find_wrong_copy_counts(both, [SLOT], is_down=frozenset()) != []
-    assert invariants.find_wrong_copy_counts(both, [SLOT], is_down=frozenset({"n1"})) == []
-    assert invariants.find_wrong_copy_counts([], [SLOT], is_down=frozenset()) != []
+    assert invariants.find_wrong_replica_counts(both, [SLOT], is_down=frozenset()) != []
+    assert invariants.find_wrong_replica_counts(both, [SLOT], is_down=frozenset({"n1"})) == []
+    assert invariants.find_wrong_replica_counts([], [SLOT], is_down=frozenset()) != []

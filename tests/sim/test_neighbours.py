@@ -24,7 +24,9 @@ def world() -> Simulation:
     quiet = replace(generators.healthy_scenario(3), sites={"a": 3}, duration=LASTS, busy=())
     simulation = Simulation(replace(quiet, link_quality=GOOD_LAN_QUALITY))
     simulation.run(AWAY_AT)
-    simulation.network.cut(network.links_of(network.BROKER, [*simulation.nodes, network.HUB]))
+    simulation.network.cut_links(
+        network.links_of_host(network.BROKER, [*simulation.nodes, network.HUB])
+    )
     return simulation
 
 
@@ -49,7 +51,7 @@ def test_a_restored_device_learns_from_its_neighbours(copy: int) -> None:
     """It learns newer deployments and plans, and the hub's new address."""
     simulation = world()
     n1, n2 = simulation.nodes["n1"], simulation.nodes["n2"]
-    n1.kill()
+    n1.cut_power()
     n1.disk.restore(n1.backups[copy])
     assert n2.daemon is not None
     trust = documents.sign(trust_with_moved_hub(), fleet.signing_key("root"))
@@ -63,7 +65,7 @@ def test_a_restored_device_learns_from_its_neighbours(copy: int) -> None:
     assert others == [after] * len(others)
     assert after["trust"] == (2,)
     assert (
-        invariants.find_wrong_copy_counts(
+        invariants.find_wrong_replica_counts(
             simulation.container_runs, ("rec/rec.1",), is_down=frozenset()
         )
         == []

@@ -42,7 +42,7 @@ KINDS = ("general", "strict", "jobs")
 
 def violations(kind: str, seed: int) -> str:
     """Run a simulation; return its violations and the command that reproduces it."""
-    result = sim.replay(seed, kind)
+    result = sim.simulate_seed(seed, kind)
     again = f"reproduce with: ./dev python -m edge.sim {seed} {kind}"
     return "" if result.passed else "\n".join((*result.problems, again))
 

@@ -11,7 +11,7 @@ from edge.sim import __main__ as sim
 
 def digest(seed: int, kind: str) -> str:
     """Return the digest of the simulation's trace."""
-    return sim.replay(seed, kind).digest
+    return sim.simulate_seed(seed, kind).digest
 
 
 def test_the_trace_depends_only_on_the_seed() -> None:

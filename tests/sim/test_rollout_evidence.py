@@ -21,7 +21,7 @@ def test_a_late_device_needs_a_promote_after_the_canary_is_revoked() -> None:
     shop = Shop()
     waves = (Wave(nodes=("n2",)), Wave(share=10_000))
     limits = msgspec.structs.replace(LIMITS, waves=waves)
-    shop.world.nodes["n5"].kill()
+    shop.world.nodes["n5"].cut_power()
     shop.world.run(shop.world.kernel.now + 60.0)
     shop.deploy(2, fallback=1, limits=limits)
     shop.until(lambda: shop.phase() == "done")
@@ -42,7 +42,7 @@ def test_a_late_device_needs_an_abort_after_the_failed_device_is_revoked() -> No
     shop.deploy(2, fallback=1, limits=limits)
     shop.breaks(2, "n6")
     shop.until(lambda: shop.wave() == 1)
-    shop.world.nodes["n5"].kill()
+    shop.world.nodes["n5"].cut_power()
     shop.until(lambda: shop.phase() == "failed")
     revoke(shop, "n6")
     assert shop.told().endswith("`edgectl rollout abort web` rolls it back")
@@ -62,7 +62,7 @@ def test_a_device_that_missed_a_promote_and_a_pause_still_updates() -> None:
         max_unavailable=Limit(count=6),
         healthy_for=100.0,
     )
-    shop.world.nodes["n5"].kill()
+    shop.world.nodes["n5"].cut_power()
     shop.world.run(shop.world.kernel.now + 60.0)
     shop.deploy(2, fallback=1, limits=limits)
     shop.say("promote", 1, target=2, wave=1)

@@ -32,9 +32,9 @@ class RolloutOperator:
     def stage(self) -> RolloutView:
         """Return the rollout as the API shows it."""
         state, now = self.shop.world.hub.state, self.shop.world.kernel.now
-        shown = rollout_rows.take_snapshot(state, fleet.SIM_START_UNIX_TIME + now)
+        shown = rollout_rows.take_rollout_snapshot(state, fleet.SIM_START_UNIX_TIME + now)
         return msgspec.convert(
-            rollout_rows.rollout_row(shown, "web"), RolloutView, from_attributes=True
+            rollout_rows.build_rollout_status(shown, "web"), RolloutView, from_attributes=True
         )
 
     def paused(self) -> None:
@@ -110,7 +110,7 @@ def test_a_device_that_goes_offline_after_resume_gets_a_promote_hint() -> None:
     assert operator.say("resume") == ""
     operator.shop.until(lambda: 2 in operator.shop.versions()["n3"])
     assert rollout_text.offline_devices_hint(operator.stage()) == ()
-    operator.shop.world.nodes["n3"].kill()
+    operator.shop.world.nodes["n3"].cut_power()
     operator.shop.until(lambda: rollout_text.offline_devices_hint(operator.stage()) != ())
     assert operator.say("promote") == ""
     operator.shop.until(lambda: operator.shop.wave() == 1, within=SOON)

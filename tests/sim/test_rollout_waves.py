@@ -103,7 +103,7 @@ def test_a_newer_revision_replaces_a_running_rollout() -> None:
 def test_an_offline_device_gets_the_revision_when_it_returns() -> None:
     """It does not block the rollout meanwhile."""
     shop = Shop()
-    shop.world.nodes["n5"].kill()
+    shop.world.nodes["n5"].cut_power()
     shop.world.run(shop.world.kernel.now + 60.0)
     shop.deploy(2, fallback=1)
     shop.until(lambda: shop.phase() == "done")
@@ -124,7 +124,7 @@ def test_a_failed_over_replica_runs_the_revision_of_its_new_devices_wave() -> No
     limits = msgspec.structs.replace(LIMITS, waves=waves, healthy_for=60.0)
     shop.deploy(2, fallback=1, limits=limits)
     shop.until(lambda: shop.count(2) == 1)
-    shop.world.nodes[holder].kill()
+    shop.world.nodes[holder].cut_power()
     shop.until(lambda: shop.count(1) == 2)
     shop.world.nodes[holder].boot()
     shop.until(lambda: shop.phase() == "paused")

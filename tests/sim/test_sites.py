@@ -26,16 +26,18 @@ def test_a_per_site_replica_fails_over_within_its_site(failover: str) -> None:
     world = Simulation(replace(quiet, deployments={"iot": (one,)}))
     world.run(CUT_AT)
     assert (
-        invariants.find_wrong_copy_counts(world.container_runs, world.slots, is_down=frozenset())
+        invariants.find_wrong_replica_counts(
+            world.container_runs, world.movable_replica_ids, is_down=frozenset()
+        )
         == []
     )
-    world.network.cut(network.links_of(network.BROKER, [*world.nodes, network.HUB]))
+    world.network.cut_links(network.links_of_host(network.BROKER, [*world.nodes, network.HUB]))
     lost = holder(world, "iot/one~a")
-    world.nodes[lost].kill()
+    world.nodes[lost].cut_power()
     world.run(ENDS)
     assert (
-        invariants.find_wrong_copy_counts(
-            world.container_runs, world.slots, is_down=frozenset({lost})
+        invariants.find_wrong_replica_counts(
+            world.container_runs, world.movable_replica_ids, is_down=frozenset({lost})
         )
         == []
     )
@@ -53,17 +55,17 @@ def test_a_colocation_group_fails_over_to_one_device() -> None:
     shop = replace(quiet, deployments={"shop": workloads}, together=frozenset({"shop"}))
     world = Simulation(shop)
     world.run(CUT_AT)
-    world.network.cut(network.links_of(network.BROKER, [*world.nodes, network.HUB]))
+    world.network.cut_links(network.links_of_host(network.BROKER, [*world.nodes, network.HUB]))
     lost = holder(world, "shop/db.1")
-    world.nodes[lost].kill()
+    world.nodes[lost].cut_power()
     world.run(ENDS)
     assert (
-        invariants.find_wrong_copy_counts(
-            world.container_runs, world.slots, is_down=frozenset({lost})
+        invariants.find_wrong_replica_counts(
+            world.container_runs, world.movable_replica_ids, is_down=frozenset({lost})
         )
         == []
     )
-    assert len({holder(world, each) for each in world.slots} - {lost}) == 1
+    assert len({holder(world, each) for each in world.movable_replica_ids} - {lost}) == 1
 
 
 def holder(world: Simulation, slot: str) -> str:

@@ -19,7 +19,7 @@ from edge.tls import Validity
 from hub.broker import mosquitto_config
 from hub.broker.mosquitto import BrokerCredentials, Mosquitto, SupervisorConfig
 from hub.keys import authority
-from hub.keys.authority import Authority
+from hub.keys.authority import CertificateAuthority
 from tests.support.pem import common_name
 
 HOST = "127.0.0.1"
@@ -35,7 +35,7 @@ class ClientIdentity:
     def __init__(self, certificate: bytes, seed: bytes, ca: bytes) -> None:
         """Build `tls`, the context that the client connects with."""
         self.certificate = certificate
-        self.serial = authority.serial(certificate)
+        self.serial = authority.certificate_serial(certificate)
         self.name = common_name(certificate)
         self.tls = tls.device_context(ca, certificate, seed)
 
@@ -48,8 +48,8 @@ class BrokerSite:
         now = time.time()
         key = authority.generate_key()
         self.window = Validity(not_before=authority.CA_VALID_FROM, not_after=now + DAY)
-        self.ca_pem = authority.create(key, FLEET, now)
-        self.ca: Authority = authority.load(self.ca_pem, key)
+        self.ca_pem = authority.create_ca_certificate(key, FLEET, now)
+        self.ca: CertificateAuthority = authority.load_ca(self.ca_pem, key)
         self.folder = folder
         self.port = free_port()
         self.revoked: list[int] = []
@@ -57,8 +57,10 @@ class BrokerSite:
 
     def material(self, viewers: Iterable[str] = ()) -> BrokerCredentials:
         """Return the broker's current credentials, including the CRL."""
-        certificate = authority.issue_server(self.ca, [HOST], self._server_key, self.window)
-        crl = authority.crl(self.ca, self.revoked, time.time(), number=1)
+        certificate = authority.issue_server_certificate(
+            self.ca, [HOST], self._server_key, self.window
+        )
+        crl = authority.build_crl(self.ca, self.revoked, time.time(), number=1)
         return BrokerCredentials(
             ca=self.ca_pem,
             certificate=certificate,
@@ -69,7 +71,7 @@ class BrokerSite:
 
     def device(self, name: str) -> ClientIdentity:
         """Issue a device identity."""
-        return self._person(name, authority.issue_client)
+        return self._person(name, authority.issue_device_certificate)
 
     def viewer(self, name: str) -> ClientIdentity:
         """Issue a read-only viewer identity."""
@@ -77,7 +79,9 @@ class BrokerSite:
 
     def hub(self) -> ClientIdentity:
         """Issue the hub's client identity."""
-        return self._person("", lambda ca, _, *rest: authority.issue_hub(ca, *rest))
+        return self._person(
+            "", lambda ca, _, *rest: authority.issue_hub_client_certificate(ca, *rest)
+        )
 
     def mosquitto(self, viewers: Iterable[str] = (), **changed) -> Mosquitto:
         """A broker that is not running yet."""

@@ -80,7 +80,7 @@ class BrokerProcesses:
                 port=self.hub.site.broker_port,
                 peer_port=self.peer_port,
             )
-            how = ejabberd.prepare_member(broker_config_dir(self.hub, "ejabberd"), member)
+            how = ejabberd.prepare_cluster_member(broker_config_dir(self.hub, "ejabberd"), member)
             self.running[address] = subprocess.Popen(how.argv, env=how.environment)
         for address in addresses:
             self.wait(address)

@@ -21,7 +21,7 @@ class Folder:
             raise FileNotFoundError(2, "No such file or directory")
         return self.files[name]
 
-    def list_sizes(self, name):
+    def list_file_sizes(self, name):
         if name in self.files:
             return {"": len(self.files[name])}
         inside = {
@@ -55,7 +55,7 @@ def parse(found):
     try:
         return manifest.parse(toml.format_manifest(found.content), file="compose.yaml")
     except ManifestError as error:
-        raise found.relocate_error(error) from error
+        raise found.map_error_to_compose_line(error) from error
 
 
 def conversion_notices(lines, files=(), **asked):

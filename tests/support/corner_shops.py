@@ -14,7 +14,7 @@ from edge.api.hub import Event
 from edge.documents import DeviceKeys, Document, Member, Node, Report, Voucher
 from edge.model import MIB, Facts, Neighbour, ReplicaStatus
 from edge.trust import Ledger
-from hub.fleet.devices import Presence
+from hub.fleet.devices import DeviceOnlineState
 from hub.fleet.neighbours import ForwardedHeartbeat
 from hub.store.state import HubState
 from tests.support import builders
@@ -70,7 +70,7 @@ class Shops:
     def add_document(self, document: Document) -> None:
         """Add an unsigned document as if it had been verified."""
         self._seq += 1
-        self.state.add_own_document(document, f"sha256:{self._seq:064x}", b"")
+        self.state.add_hub_signed_document(document, f"sha256:{self._seq:064x}", b"")
 
     def site(self, name: str, devices: Iterable[str] = STORE) -> list[str]:
         """Add a site whose devices run the workloads of their roles."""
@@ -128,7 +128,7 @@ class Shops:
                 keys=KEYS,
             )
         )
-        self.add_report(name, at=self.now)
+        self.add_device_report(name, at=self.now)
 
     def run(self, name: str, slot: str, **changes: Any) -> None:
         """Run a replica on a device at the current revision; healthy by default."""
@@ -151,7 +151,7 @@ class Shops:
             document, {"device": device}
         )
 
-    def add_report(self, name: str, at: float) -> None:
+    def add_device_report(self, name: str, at: float) -> None:
         """Record a device's report of its replicas and neighbours."""
         self._seq += 1
         device = self.state.ledger.names[name]
@@ -167,24 +167,24 @@ class Shops:
             replicas=tuple(self.runs.get(name, ())),
             neighbours=tuple(self._neighbours(name)),
         )
-        self.state.add_report(report, at, None)
+        self.state.add_device_report(report, at, None)
 
     def settle(self) -> "Shops":
         """Assign all running replicas, and record a fresh report from every device."""
         for name in self.runs:
             self.assign(name)
-            self.add_report(name, self.now)
+            self.add_device_report(name, self.now)
         return self
 
     def silence(self, name: str, since: float, state: str = "unknown") -> None:
         """Mark a device offline at the broker; its neighbours report it as ``state``."""
-        self.add_report(name, since)
+        self.add_device_report(name, since)
         self.lost[name] = state
         device = self.state.ledger.names[name]
-        self.state.presence[device] = Presence(is_online=False, at=since)
+        self.state.presence[device] = DeviceOnlineState(is_online=False, at=since)
         for other in self.sites.get(self.where.get(name, ""), ()):
             if other not in self.lost:
-                self.add_report(other, self.now)
+                self.add_device_report(other, self.now)
 
     def relay(self, name: str, since: float) -> None:
         """Disconnect a device from the hub; its neighbours forward its heartbeats."""
@@ -197,7 +197,7 @@ class Shops:
         """Have a neighbour take a slot over."""
         self.run(target, slot, term=2, since=since)
         self.assign(target)
-        self.add_report(target, self.now)
+        self.add_device_report(target, self.now)
         self.assign(source, slot)
 
     def _neighbours(self, name: str) -> Iterator[Neighbour]:
@@ -250,7 +250,7 @@ def faulty_fleet() -> Shops:
     player["since"] = at("13:51")
     why = "cannot open /dev/dri/card0"
     shops.run("store-3-display-1", "signs/player@store-3-display-1", reason=why, **player)
-    shops.add_report("store-3-display-1", shops.now)
+    shops.add_device_report("store-3-display-1", shops.now)
     shops.silence("depot-spare-1", at("11:40"), "dead")
     shops.move("prices/prices.9", "depot-spare-1", "depot-spare-2", at("11:40"))
     for each in STORE:

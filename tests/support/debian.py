@@ -181,10 +181,10 @@ def _bootstrap(folder: Path, suite: str, include: str, more_script: str = "") ->
 @contextmanager
 def machines(lab: Lab, disk: Disk, *names: str) -> Iterator[tuple[Machine, ...]]:
     """Boot machines from the disk; power them off and delete their data afterwards."""
-    layout = state.recover_layout(lab.name, lab.folder / "labs")
+    layout = state.layout_of_crashed_lab(lab.name, lab.folder / "labs")
     booted = []
     for number, name in enumerate(names, 1):
-        port = guests.attach_guest(layout, number)
+        port = guests.attach_vm_to_switch(layout, number)
         hardware = VmHardware(
             architecture="amd64",
             serial=name,
@@ -195,7 +195,7 @@ def machines(lab: Lab, disk: Disk, *names: str) -> Iterator[tuple[Machine, ...]]
             extra_args=(*disk.boot(name), *PROCESSOR),
         )
         folder = lab.folder / f"guest-{name}"
-        guest = QemuGuest(disk.folder / "disk.img", folder, hardware, port.command_prefix)
+        guest = QemuGuest(disk.folder / "disk.img", folder, hardware, port.nsenter_prefix)
         booted.append(Machine(name, guest, port.address, disk.key))
     try:
         for machine in booted:

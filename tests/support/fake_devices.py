@@ -72,13 +72,13 @@ class FakeDevice:
             deployment=slot.partition("/")[0],
             version=version,
             reason=reason,
-            sealed_log=sealed_text.seal(log, (each.seal for each in who)),
+            sealed_log=sealed_text.encrypt_text(log, (each.seal for each in who)),
         )
 
     def enrol(self) -> bytes:
         """Submit the member document and return the certificate."""
         url = self.join.hubs[0]
-        for data in HubApi(url, tls.unverified_context()).fetch_trust(0):
+        for data in HubApi(url, tls.unverified_context()).fetch_trusted_key_lists(0):
             self._receive(data)
         self._receive(self.join.voucher)
         voucher = joinfile.voucher(self.join)

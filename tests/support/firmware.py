@@ -52,8 +52,8 @@ class Shop:
 
         Number 1 uses the same port as `edgectl image run`. ``more`` are extra QEMU arguments.
         """
-        layout = state.recover_layout(self.lab.name, self.lab.folder / "labs")
-        port = guests.attach_guest(layout, number)
+        layout = state.layout_of_crashed_lab(self.lab.name, self.lab.folder / "labs")
+        port = guests.attach_vm_to_switch(layout, number)
         hardware = VmHardware(
             architecture=ARCHITECTURE,
             serial=f"S{number}",
@@ -63,7 +63,7 @@ class Shop:
             extra_args=more,
         )
         folder = self.lab.folder / f"guest{number}"
-        guest = QemuGuest(self.image, folder, hardware, port.command_prefix)
+        guest = QemuGuest(self.image, folder, hardware, port.nsenter_prefix)
         self.guests.append(guest)
         self.addresses.append(port.address)
         return guest
@@ -104,8 +104,8 @@ class Shop:
             os.kill(pid, signal.SIGCONT)
 
     def _pid(self, process: str) -> int:
-        made = state.recover_layout(self.lab.name, self.lab.folder / "labs")
-        found = processes.load_record(made.process_dir / process)
+        made = state.layout_of_crashed_lab(self.lab.name, self.lab.folder / "labs")
+        found = processes.load_process_record(made.pid_records_dir / process)
         assert found is not None, process
         return found.pid
 
@@ -169,8 +169,8 @@ def boot_as_documented(lab: Lab) -> Iterator[str]:
     words = run.replace("--lab lab", f"--lab {lab.name}").split()
     with subprocess.Popen(words, **place) as running:
         try:
-            made = state.recover_layout(lab.name, lab.folder / "labs")
-            yield guests.plan_guest_port(made, 1).address
+            made = state.layout_of_crashed_lab(lab.name, lab.folder / "labs")
+            yield guests.build_vm_switch_port(made, 1).address
         finally:
             running.send_signal(signal.SIGINT)
             try:

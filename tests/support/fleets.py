@@ -7,7 +7,7 @@ from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot
 from edge.trust import Ledger
 from hub.fleet import devices
-from hub.fleet.devices import DeviceSignals, DeviceStatus, ReceivedReport
+from hub.fleet.devices import DeviceLivenessData, DeviceStatus, ReceivedReport
 from hub.fleet.document_cache import DocumentCache
 from hub.placement.assignments import CurrentPlacement, DesiredPlacement
 from tests.support import builders
@@ -17,12 +17,14 @@ from tests.support.builders import NOW, Device
 def received_report(device: Device, at: float = NOW, **changes: Any) -> ReceivedReport:
     """Return a device's first report as the hub records it."""
     report = builders.report(device, **changes)
-    return devices.record_report(report, at, report.facts)
+    return devices.to_received_report(report, at, report.facts)
 
 
-def signals(*devices: Device, **changes: Any) -> DeviceSignals:
+def signals(*devices: Device, **changes: Any) -> DeviceLivenessData:
     """Return signals in which each device reported at NOW."""
-    return DeviceSignals(reports={each.id: received_report(each) for each in devices}, **changes)
+    return DeviceLivenessData(
+        reports={each.id: received_report(each) for each in devices}, **changes
+    )
 
 
 def statuses_of(ledger: Ledger, *reporting: Device) -> dict[NodeName, DeviceStatus]:

@@ -37,7 +37,7 @@ class Operator:
         for each in machines.lab.machines:
             if each.name != "db":
                 machines.kill(each.name)
-                for folder in (each.state, each.store):
+                for folder in (each.state, each.podman_storage_dir):
                     shutil.rmtree(folder, ignore_errors=True)
         for name in (*HUBS, *NODES):
             machines.boot(name)
@@ -64,8 +64,8 @@ class Operator:
     def name(self, *hubs: str) -> None:
         """Resolve the hub's host name to these machines."""
         layout = self.fleet.machines.lab
-        lines = (f"{self.fleet.address(each)} {layout.server_host('hub')}" for each in hubs)
-        hosts.set_entries(layout, [each.encode() for each in lines])
+        lines = (f"{self.fleet.address(each)} {layout.hub_or_broker_host('hub')}" for each in hubs)
+        hosts.set_etc_hosts_entries(layout, [each.encode() for each in lines])
 
     def status(self, hub: str) -> dict[str, Any]:
         return json.loads(self.fleet.lab.run(hub, "edge-hub status -o json"))
@@ -109,7 +109,7 @@ class Operator:
             "/var/lib/tutti-hub": str(layout.machine(machine).state),
             "10.0.0.8": self.fleet.address("hub2"),
             "db.example": self.fleet.address("db"),
-            "hub.example": layout.server_host("hub"),
+            "hub.example": layout.hub_or_broker_host("hub"),
             "FINGERPRINT": self.fingerprint,
         }.items():
             line = line.replace(theirs, ours)

@@ -64,7 +64,7 @@ def image(folder: Path, text: str | None = None) -> tuple[Path, PartitionTable]:
     """An assembled raw image, and its partitions."""
     made = folder / "made.img"
     content = ConfigPartitionFiles(
-        join=join_text() if text is None else text, network=card.NETWORK_TEMPLATE
+        join=join_text() if text is None else text, network=card.NETWORK_FILE_TEMPLATE
     )
     return made, assemble.assemble_image(parts(folder / "parts"), content, made, ignore_progress)
 

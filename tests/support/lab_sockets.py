@@ -16,7 +16,7 @@ def socket_in(substrate: LabController, name: str) -> socket.socket:
         "socket.send_fds(channel, [b'.'], [made.fileno()])\n"
     )
     with near, far:
-        argv = (*substrate.command_prefix(name), "python3", "-c", make, str(far.fileno()))
+        argv = (*substrate.machine_exec_prefix(name), "python3", "-c", make, str(far.fileno()))
         subprocess.run(argv, pass_fds=(far.fileno(),), check=True)
         _, made, _, _ = socket.recv_fds(near, 1, 1)
     return socket.socket(fileno=made[0])

@@ -70,14 +70,14 @@ def attach_host(lab: Lab) -> Iterator[LanHost]:
     """Attach the host to the lab's switch, and remove it afterwards."""
     host = LanHost(lab, f"{lab.prefix}.{OCTET}", f"{lab.name}-{PORT}")
     switch.remove_namespace(host.namespace)  # left by a killed run
-    switch.ip_batch(f"netns add {host.namespace}")
+    switch.run_ip_batch(f"netns add {host.namespace}")
     try:
-        switch.ip_batch(
+        switch.run_ip_batch(
             f"link add name {PORT} type veth peer name eth0 netns {host.namespace}",
             f"link set dev {PORT} master {switch.BRIDGE_NAME} up",
             namespace=f"{lab.name}-lan",
         )
-        switch.ip_batch(
+        switch.run_ip_batch(
             "link set dev lo up",
             f"address add {host.address}/24 dev eth0",
             "link set dev eth0 up",

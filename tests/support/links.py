@@ -32,7 +32,7 @@ def device(site: BrokerSite, port: int = 0) -> Device:
     folder = site.folder / "n1"
     folder.mkdir()
     key = from_text(N1.tls.public)
-    certificate = authority.issue_client(site.ca, "n1", key, site.window)
+    certificate = authority.issue_device_certificate(site.ca, "n1", key, site.window)
     (folder / CERTIFICATE_FILE).write_bytes(certificate)
     return Device(
         identity=Identity(

@@ -12,16 +12,16 @@ from dataclasses import dataclass, field
 from random import Random
 
 from edge import sealing
-from netmesh.cipher import Cipher, FakeCipher, PairCipher
+from netmesh.cipher import Cipher, FakeCipher, PairwiseKeyCipher
 from netmesh.membership import (
     DeliverMessage,
     LocalMember,
     Membership,
     MembershipSettings,
-    MeshEffect,
+    MeshIoAction,
 )
-from netmesh.transport import SendByBroker, SendDatagram
-from netmesh.view import Address, Peer, Roster, RosterEntry
+from netmesh.transport import SendDatagram, SendViaMqttBroker
+from netmesh.view import Address, Peer, SiteMemberEntry, SiteMemberList
 from tests.support.builders import Device
 
 PORT = 8445
@@ -32,9 +32,9 @@ def address(name: str) -> Address:
     return (f"10.0.0.{name.removeprefix('n')}", PORT)
 
 
-def entry(device: Device, *, is_placed: bool = True) -> RosterEntry:
+def entry(device: Device, *, is_placed: bool = True) -> SiteMemberEntry:
     """A device's line in the roster."""
-    return RosterEntry(
+    return SiteMemberEntry(
         device=device.id,
         name=device.name,
         mesh=device.keys.mesh,
@@ -43,9 +43,9 @@ def entry(device: Device, *, is_placed: bool = True) -> RosterEntry:
     )
 
 
-def roster(devices: Iterable[Device], *, is_placed: bool = True) -> Roster:
+def roster(devices: Iterable[Device], *, is_placed: bool = True) -> SiteMemberList:
     entries = (entry(each, is_placed=is_placed) for each in devices)
-    return Roster(site="home", members={each.device: each for each in entries})
+    return SiteMemberList(site="home", members={each.device: each for each in entries})
 
 
 @dataclass
@@ -88,7 +88,7 @@ class Net:
         """Start or restart a machine."""
         device = self.devices[name]
         cipher: Cipher = (
-            PairCipher(device.mesh, device.sign) if self.is_sealed else FakeCipher(device.id)
+            PairwiseKeyCipher(device.mesh, device.sign) if self.is_sealed else FakeCipher(device.id)
         )
         rng = Random(f"{self.seed} {name} {self.now}")
         me = LocalMember(device=device.id)
@@ -116,7 +116,7 @@ class Net:
         """Restore all links."""
         self.cuts.clear()
 
-    def say(self, name: str, do: Callable[[Membership], list[MeshEffect]]) -> None:
+    def say(self, name: str, do: Callable[[Membership], list[MeshIoAction]]) -> None:
         """Call ``do`` on a machine and apply its effects."""
         self.act(name, do(self.machines[name]))
 
@@ -163,12 +163,12 @@ class Net:
             if state == "dead"
         ]
 
-    def act(self, name: str, effects: list[MeshEffect]) -> None:
+    def act(self, name: str, effects: list[MeshIoAction]) -> None:
         """Apply a machine's effects and record changes in its view."""
         for each in effects:
             if isinstance(each, SendDatagram):
                 self._send(name, each)
-            elif isinstance(each, SendByBroker):
+            elif isinstance(each, SendViaMqttBroker):
                 self._publish(name, each)
             elif isinstance(each, DeliverMessage):
                 self.mail[name].append((self.names[each.device], each.body))
@@ -220,7 +220,7 @@ class Net:
         owner = self._places.get(found)
         return None if owner in self.moved else owner
 
-    def _publish(self, name: str, sent: SendByBroker) -> None:
+    def _publish(self, name: str, sent: SendViaMqttBroker) -> None:
         target = self.names[sent.device]
         if {name, target} <= self.online:
             self._deliver(target, sent.datagram, None, 0.02)

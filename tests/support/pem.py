@@ -6,7 +6,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from hub.keys.authority import Authority
+from hub.keys.authority import CertificateAuthority
 
 
 def common_name(pem: bytes) -> str:
@@ -16,7 +16,7 @@ def common_name(pem: bytes) -> str:
     return str(name.value)
 
 
-def is_issued_by(ca: Authority, pem: bytes) -> bool:
+def is_issued_by(ca: CertificateAuthority, pem: bytes) -> bool:
     """Return whether the CA signed the certificate, ignoring its dates."""
     try:
         x509.load_pem_x509_certificate(pem).verify_directly_issued_by(ca.certificate)

@@ -23,7 +23,7 @@ class Device:
         seen = PlannerInput(
             snapshot=self.model.sighting, secret_digests=dict(self.model.provided), **observed
         )
-        plan = planner.plan(wanted, seen, self.history, HOST, self.now)
+        plan = planner.plan_container_actions(wanted, seen, self.history, HOST, self.now)
         self.history = plan.history
         return plan
 

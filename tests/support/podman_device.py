@@ -10,7 +10,7 @@ import msgspec
 
 from edge.model import Image, PlatformImage, Workload
 from node.containers import container_spec, processes
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.replica import Container, Replica, RuntimeSnapshot
@@ -68,7 +68,7 @@ class Device:
     def __init__(self, box: PodmanBox) -> None:
         self.box = box
         self.vault = Vault(box.folder / "secrets")
-        self.host = HostConfig(
+        self.host = ContainerHostSettings(
             ulimits=processes.hard_ulimits(),
             fleet="shop",
             node="n1",
@@ -84,14 +84,14 @@ class Device:
 
     async def look(self, *wanted: Replica) -> RuntimeSnapshot:
         ids = {container_spec.image_id(each, self.host.architecture) for each in wanted}
-        return await self.runtime.observe(ids)
+        return await self.runtime.list_containers_and_images(ids)
 
     async def plan(self, *wanted: Replica, **observed: Any) -> ReconcilePlan:
         sighting = await self.look(*wanted)
         provided = self.vault.digests()
         seen = PlannerInput(snapshot=sighting, secret_digests=provided, **observed)
         now = time.monotonic()
-        plan = planner.plan(wanted, seen, self.history, self.host, now)
+        plan = planner.plan_container_actions(wanted, seen, self.history, self.host, now)
         self.history = plan.history
         return plan
 
@@ -102,7 +102,9 @@ class Device:
             if not plan.actions and all(s.state == "running" for s in plan.statuses):
                 return plan
             for action in plan.actions:
-                await perform.perform(action, self.runtime, self.vault, lambda _: values)
+                await perform.perform_container_action(
+                    action, self.runtime, self.vault, lambda _: values
+                )
             if not plan.actions:
                 time.sleep(0.05)
         raise AssertionError(f"did not settle: {plan.statuses}")
@@ -124,7 +126,7 @@ class Device:
 def device_on(box: PodmanBox) -> Iterator[Device]:
     """Yield a device on the box; remove its containers and secrets afterwards."""
     device = Device(box)
-    device.vault.open()
+    device.vault.ensure_tmpfs()
     try:
         yield device
     finally:

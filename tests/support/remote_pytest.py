@@ -43,7 +43,7 @@ def _fetch(python: str, folder: Path) -> None:
     }
     lock = folder / "lock"
     text = (ROOT / "requirements.lock").read_text()
-    lock.write_text(locks.filter_lock(text, frozenset(names)))
+    lock.write_text(locks.filter_lock_file_entries(text, frozenset(names)))
     wheels.install_dependencies(lock, "amd64", python, folder / "site")
 
 

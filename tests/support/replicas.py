@@ -24,11 +24,11 @@ from node.containers.actions import (
     WipeSecrets,
 )
 from node.containers.config import config_mounts
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.log_config import LogLocations
 from node.containers.replica import Container, Replica, RuntimeSnapshot
 
-HOST = HostConfig(
+HOST = ContainerHostSettings(
     fleet="shop",
     node="n1",
     architecture="amd64",
@@ -85,7 +85,7 @@ def a_container(wanted: Replica, number: int = 1, **changes: Any) -> Container:
         is_alive=True,
         started_at=1,
         ports=wanted.workload.ports,
-        files=config_mounts.digest(wanted.workload.files),
+        files=config_mounts.config_files_digest(wanted.workload.files),
         attempt=wanted.attempt,
     )
     return replace(made, **changes)
@@ -134,7 +134,7 @@ class PodmanModel:
             case Reload():
                 found = self._find(action.container)
                 assert found is not None
-                texts = config_mounts.digest(action.replica.workload.files)
+                texts = config_mounts.config_files_digest(action.replica.workload.files)
                 self.add(replace(found, files=texts))
             case ProvideSecrets():
                 assert self._find(action.container) is not None

@@ -6,7 +6,7 @@ from edge.documents import Deployment, Document, schemas
 from edge.model import Failure, ReplicaStatus, SealedText
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.trust import Accepted, judge
-from hub.fleet.devices import Presence
+from hub.fleet.devices import DeviceOnlineState
 from hub.intake import decision
 from hub.intake.decision import SchedulingDecision
 from hub.rollouts.manager import RolloutState
@@ -54,7 +54,7 @@ class Hub:
         self._seq[device] += 1
         report = builders.report(device, self._seq[device], replicas=replicas, **changes)
         self._accept(signed(report))
-        self.state.add_report(report, self.now, None)
+        self.state.add_device_report(report, self.now, None)
 
     def run(self, number: int, *devices: Device, **changes: Any) -> None:
         """Report that the devices run their assigned replicas at this revision."""
@@ -85,18 +85,18 @@ class Hub:
 
     def away(self, device: Device) -> None:
         """Mark a device offline."""
-        self.state.presence[device.id] = Presence(is_online=False, at=self.now)
+        self.state.presence[device.id] = DeviceOnlineState(is_online=False, at=self.now)
 
     def here(self, device: Device) -> None:
         """Mark a device online."""
-        self.state.presence[device.id] = Presence(is_online=True, at=self.now)
+        self.state.presence[device.id] = DeviceOnlineState(is_online=True, at=self.now)
 
     def decide(self, after: float = 1.0) -> SchedulingDecision:
         """Let time pass; decide, sign and remember."""
         self.now += after
-        made = decision.decide(self.state, self.now)
-        documents = [decision.sign_document(each, HUB) for each in made.documents]
-        decision.apply(self.state, made, documents)
+        made = decision.compute_scheduling_decision(self.state, self.now)
+        documents = [decision.sign_document(each, HUB) for each in made.documents_to_sign]
+        decision.apply_scheduling_decision(self.state, made, documents)
         return made
 
     @property

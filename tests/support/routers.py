@@ -50,8 +50,8 @@ def routers(lab: Lab, *sites: Sequence[str]) -> Iterator[None]:
 
 def _build(lab: Lab, name: str, number: int, nodes: Sequence[str]) -> None:
     inside, switch = f"{lab.name}-lan", f"site{number}"
-    network_switch.ip_batch(f"netns add {name}")
-    network_switch.ip_batch(
+    network_switch.run_ip_batch(f"netns add {name}")
+    network_switch.run_ip_batch(
         f"link add name {switch} type bridge mcast_snooping 0",
         f"link set dev {switch} up",
         f"link add name out{number} type veth peer name out netns {name}",
@@ -61,7 +61,7 @@ def _build(lab: Lab, name: str, number: int, nodes: Sequence[str]) -> None:
         *(f"link set dev {node} master {switch}" for node in nodes),
         namespace=inside,
     )
-    network_switch.ip_batch(
+    network_switch.run_ip_batch(
         "link set dev lo up",
         f"address add {lab.prefix}.{FIRST + number}/24 dev out",
         "link set dev out up",

@@ -91,7 +91,7 @@ class Shop:
             for each, held in list(node.containers.running.items()):
                 is_meant = (not names or name in names) and slot in {"", held.slot}
                 if held.version == version and is_meant:
-                    node.containers.crash(each)
+                    node.containers.crash_container(each)
         again = partial(self.breaks, version, *names, slot=slot)
         self.world.kernel.after(0.5, again)
 
@@ -123,7 +123,7 @@ class Shop:
         self.world.hub.state.rollout_records.clear()
         self.world.hub.state.evidence.clear()
         self.world.hub.restart()
-        self.world.hub.decide()
+        self.world.hub.schedule_and_publish()
 
     def until(self, is_there: Callable[[], bool], within: float = 300.0) -> float:
         """Advance time until the condition is true; return the elapsed seconds."""

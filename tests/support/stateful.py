@@ -6,7 +6,7 @@ from edge.model import Volume, VolumeStatus
 from edge.names import deployment_of, workload_of
 from edge.placement import volumes
 from edge.trust import Accepted, judge
-from hub.fleet.devices import Presence
+from hub.fleet.devices import DeviceOnlineState
 from hub.intake import decision, decision_events
 from hub.placement import moves
 from hub.store.state import HubState
@@ -63,7 +63,7 @@ class Fleet:
 
     def set_online(self, name, *, is_online):
         """Connect or disconnect a device."""
-        presence = Presence(is_online=is_online, at=NOW)
+        presence = DeviceOnlineState(is_online=is_online, at=NOW)
         self.state.presence[self.devices[name].id] = presence
         self.settle()
 
@@ -94,10 +94,10 @@ class Fleet:
         """Report and decide until nothing changes."""
         for _ in range(5):
             self._report()
-            made = decision.decide(self.state, NOW)
+            made = decision.compute_scheduling_decision(self.state, NOW)
             self.events += decision_events.events_for_scheduling(self.state, made)
             own = [decision.sign_document(each, HUB) for each in made.plan.assignments]
-            decision.apply(self.state, made, own)
+            decision.apply_scheduling_decision(self.state, made, own)
             if not made.plan.assignments:
                 return
         raise AssertionError("the hub keeps moving replicas")
@@ -120,7 +120,7 @@ class Fleet:
         for name in volumes.named_volumes(workload):
             new = VolumeStatus(deployment=deployment.name, volume=name)
             known = self.stored[node].setdefault((deployment.name, name), new)
-            if workload in volumes.volume_owners(deployment.workloads, name):
+            if workload in volumes.workloads_owning_volume(deployment.workloads, name):
                 self.stored[node][deployment.name, name] = replace(known, slot=slot)
         if workload_of(slot) in self.image_volumes:
             name = slot.partition("/")[2].replace(".", "-")

@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from edge.names import Slot
 from edge.rollout.shapes import Limit, Rollout, Wave
-from netmesh.view import NEVER, MeshView, Peer, Roster, RosterEntry
+from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer, SiteMemberEntry, SiteMemberList
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import DEFAULT_MAX_UNAVAILABLE
-from node.rollout.update_permits import LocalReplica, PermitInput, UpdatePermits
+from node.rollout.update_permits import LocalReplica, UpdatePermitInput, UpdatePermits
 
 NAME = "web"
 OLD = 1
@@ -71,7 +71,7 @@ class Device:
     rumours: dict[tuple[str, str], SimulatedGossip] = field(default_factory=dict)
     """Gossip entries by device and key, including its own."""
     peers: dict[str, Peer] = field(default_factory=dict)
-    mail: list[tuple[str, budget_messages.BudgetMessage]] = field(default_factory=list)
+    mail: list[tuple[str, budget_messages.DisruptionBudgetMessage]] = field(default_factory=list)
     stopped: dict[Slot, float] = field(default_factory=dict)
     """Copies that were stopped by a grant and are not healthy again."""
     wants: dict[Slot, int] = field(default_factory=dict)
@@ -97,8 +97,10 @@ class UpdatePermitSite:
         names = [f"n{number + 1}" for number in range(weather.devices)]
         self.group = dict.fromkeys(names, 0)
         self.devices = {name: self._create_device(name) for name in names}
-        entries = {name: RosterEntry(device=name, name=name, mesh="", sign="") for name in names}
-        self.roster = Roster(site="s", members=entries)
+        entries = {
+            name: SiteMemberEntry(device=name, name=name, mesh="", sign="") for name in names
+        }
+        self.roster = SiteMemberList(site="s", members=entries)
         for name in names:
             self.boot(name)
             for slot in self.devices[name].copies:
@@ -236,7 +238,7 @@ class UpdatePermitSite:
         device, machine = self.devices[name], self.devices[name].machine
         if machine is None:
             return
-        machine.set_pending(device.wants)
+        machine.set_pending_updates(device.wants)
         mail, device.mail = device.mail, []
         outcome = machine.step(self._permit_input(device), mail, self.now)
         for key, body in outcome.intents.items():
@@ -325,7 +327,7 @@ class UpdatePermitSite:
             can_move=self.weather.can_move,
         )
 
-    def _permit_input(self, device: Device) -> PermitInput:
+    def _permit_input(self, device: Device) -> UpdatePermitInput:
         gossip: dict[str, dict[str, bytes]] = {name: {} for name in self.devices}
         for each in device.rumours.values():
             gossip[each.about][each.key] = each.body
@@ -344,10 +346,10 @@ class UpdatePermitSite:
             for slot in (each.copies if weather.can_move else ())
         }
         peers = {
-            name: device.peers.get(name, Peer(device=name, name=name, since=NEVER))
+            name: device.peers.get(name, Peer(device=name, name=name, since=NEVER_TIMESTAMP))
             for name in gossip
         }
-        return PermitInput(
+        return UpdatePermitInput(
             replicas=dict(device.copies),
             roster=self.roster,
             view=MeshView(at=self.now, peers=peers, gossip=gossip),

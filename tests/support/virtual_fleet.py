@@ -14,7 +14,12 @@ from edge.documents import Control
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.rollout.waves import allowed, wave_of
 from hub.rollouts import state_machine
-from hub.rollouts.models import RolloutReplica, RolloutScope, RolloutStep, StoredRolloutProgress
+from hub.rollouts.models import (
+    RolloutReplica,
+    RolloutReplicasAndControls,
+    RolloutStepResult,
+    StoredRolloutProgress,
+)
 from tests.support import builders
 
 NAME, OLD, NEW = "web", 1, 2
@@ -134,9 +139,9 @@ class VirtualFleet:
             return count
         return max(1, allowed(self.rollout.max_unavailable, count))
 
-    def fleet(self) -> RolloutScope:
+    def fleet(self) -> RolloutReplicasAndControls:
         """Return the input for one step."""
-        return RolloutScope(
+        return RolloutReplicasAndControls(
             deployment=NAME,
             version=NEW,
             fallback=OLD,
@@ -151,7 +156,7 @@ class VirtualFleet:
         self.control = builders.control(NAME, version, target=NEW, action=action, wave=wave)
         self.is_aborted = self.is_aborted or action == "abort"
 
-    def step(self) -> RolloutStep:
+    def step(self) -> RolloutStepResult:
         """Run one step at the hub and assign the result to the devices."""
         fleet, before = self.fleet(), self.memory
         stage = state_machine.step(self.rollout, before, fleet, self.now)
@@ -174,7 +179,7 @@ class VirtualFleet:
             box.act(self.now, self.rollout.healthy_for)
         self._check_disruption_budget()
 
-    def play(self, ticks: int = 5_000) -> RolloutStep:
+    def play(self, ticks: int = 5_000) -> RolloutStepResult:
         """Run until the rollout ends."""
         stage = self.step()
         for _ in range(ticks):
@@ -185,7 +190,7 @@ class VirtualFleet:
         self.problems.append(f"no verdict: {stage.memory.phase} {stage.memory.reason}")
         return stage
 
-    def settle(self, ticks: int = 200) -> RolloutStep:
+    def settle(self, ticks: int = 200) -> RolloutStepResult:
         """Keep running after the rollout ends, so that offline devices return."""
         for _ in range(ticks):
             self.tick()
@@ -201,9 +206,12 @@ class VirtualFleet:
             self.problems.append(f"two of one site hurt at {self.now}")
 
     def _check(
-        self, before: StoredRolloutProgress | None, stage: RolloutStep, fleet: RolloutScope
+        self,
+        before: StoredRolloutProgress | None,
+        stage: RolloutStepResult,
+        fleet: RolloutReplicasAndControls,
     ) -> None:
-        memory, excused = stage.memory, stage.memory.ignored_slots
+        memory, excused = stage.memory, stage.memory.ignored_replica_ids
         is_promoted = self.control is not None and self.control.action == "promote"
         if before and memory.wave > before.wave and not is_promoted:
             late = [

@@ -18,21 +18,21 @@ from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.voter_changes import VoterChange
 from edge.ctl.compose.service import syntax
 from edge.ctl.deploy import images, manifests, planner, submission, watch
-from edge.ctl.deploy.planner import DeployDraft
-from edge.ctl.failover.initial_voters import next_voters_document
+from edge.ctl.deploy.planner import PreparedDeploy
+from edge.ctl.failover.initial_voters import next_voter_list_document
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt
 from edge.documents import Document, Node, Tombstone
 from edge.errors import ConfigError
-from edge.text_utils import join_some, pluralise
+from edge.text_utils import join_truncated, pluralise
 
 
 class ChangeSet(Struct, frozen=True, kw_only=True):
     """The changes that `edgectl apply` would sign to make the fleet match a folder."""
 
-    drafts: tuple[DeployDraft, ...]
+    drafts: tuple[PreparedDeploy, ...]
     """One draft per manifest, including the unchanged ones."""
     nodes: tuple[Node, ...] = ()
     """Node documents for the devices whose labels change."""
@@ -40,7 +40,7 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
     deletions: tuple[Tombstone, ...] = ()
 
     @property
-    def changed_drafts(self) -> tuple[DeployDraft, ...]:
+    def changed_deploys(self) -> tuple[PreparedDeploy, ...]:
         """Return the prepared deploys that differ from what the fleet already has."""
         drafts = self.drafts
         return tuple(d for d in drafts if d.plan.is_new_version or d.voters or d.changed_secrets)
@@ -48,7 +48,7 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
     @property
     def count(self) -> int:
         """Return the total number of changes."""
-        return sum(map(len, (self.changed_drafts, self.nodes, self.voter_changes, self.deletions)))
+        return sum(map(len, (self.changed_deploys, self.nodes, self.voter_changes, self.deletions)))
 
 
 def compute_changes(
@@ -100,21 +100,21 @@ def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
     known, set_name = opened.ledger.deployments, folder.fleet.set
     signed = {name for name, each in known.items() if each.set == set_name}
     if signed and signed.isdisjoint(in_folder):
-        problem = f"cannot prune all of set {set_name!r} ({join_some(sorted(signed))})"
+        problem = f"cannot prune all of set {set_name!r} ({join_truncated(sorted(signed))})"
         advice = "if this is the right folder, apply it without --prune first"
         raise ConfigError(f"{problem}: {folder.path} has none of them; {advice}")
     for file in folder.other_yaml:
         if (name := syntax.to_manifest_name(file.partition(".")[0])) in signed - in_folder:
             problem = f"cannot delete {name}: {file} exists but is not a Compose file"
             raise ConfigError(f"{problem}; fix it, or remove it from {folder.path}")
-    return tuple(map(opened.tombstone, sorted(signed - in_folder)))
+    return tuple(map(opened.build_deployment_tombstone, sorted(signed - in_folder)))
 
 
 def ownership_conflict(change: ChangeSet, folder: ManifestFolder) -> str:
     """Return an error message if the folder would change another folder's deployments, or ""."""
-    conflicts = join_some(
+    conflicts = join_truncated(
         f"{each.before.name} belongs to set {each.before.set!r}"
-        for each in change.changed_drafts
+        for each in change.changed_deploys
         if each.before and each.before.set not in {"", folder.fleet.set}
     )
     return conflicts and f"{conflicts}; to take them over, apply with --adopt"
@@ -134,18 +134,18 @@ def format_changes(change: ChangeSet) -> str:
     if not change.count:
         return f"{pluralise(len(change.drafts), 'manifest')}: nothing to change"
     rows = fleet_setting_changes(change)
-    for draft in change.changed_drafts:
+    for draft in change.changed_deploys:
         rows.append((draft.plan.name, "update" if draft.before else "create", _details(draft)))
     rows += [(each.name, "delete", "no longer in the folder") for each in change.deletions]
     return tables.format_table(("NAME", "CHANGE", "DETAILS"), rows)
 
 
-def _details(draft: DeployDraft) -> str:
-    secrets = join_some(f"secret {name}" for name in draft.changed_secrets)
+def _details(draft: PreparedDeploy) -> str:
+    secrets = join_truncated(f"secret {name}" for name in draft.changed_secrets)
     if not draft.plan.is_new_version:
         return secrets or f"revision {draft.plan.version}"
     problems = (*draft.plan.unplaced, *(f"security: {e}" for e in draft.plan.new_weakenings))
-    changed = join_some(each.name for each in draft.plan.parts)
+    changed = join_truncated(each.name for each in draft.plan.parts)
     return "; ".join(filter(None, (changed, secrets, *problems)))
 
 
@@ -157,7 +157,7 @@ def confirm_changes(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
         question = f"Apply {pluralise(change.count, 'change')} to fleet {fleet}?"
         click.confirm(question, abort=True, err=True)
     elif change.deletions:
-        problem = f"cannot delete {join_some(e.name for e in change.deletions)} unconfirmed"
+        problem = f"cannot delete {join_truncated(e.name for e in change.deletions)} unconfirmed"
         raise CommandExit(ExitCode.FAILURE, f"{problem}: confirm with --yes")
 
 
@@ -171,7 +171,7 @@ def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> N
     documents: list[Document] = [*change.nodes]
     for voter_change in change.voter_changes:
         voter_changes.wait_for_voter_majority(opened, voter_change.site, time_limit)
-        documents.append(next_voters_document(opened, voter_change.site, voter_change.steps[0]))
+        documents.append(next_voter_list_document(opened, voter_change.site, voter_change.steps[0]))
     for draft in change.drafts:
         documents += [*draft.secret_changes.documents, *draft.voters]
         documents += [draft.deployment] if draft.plan.is_new_version else []
@@ -181,7 +181,7 @@ def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> N
 
 
 def watch_deployments(
-    opened: Fleet, drafts: Sequence[DeployDraft], timeout: float | None, *, allow_unplaced: bool
+    opened: Fleet, drafts: Sequence[PreparedDeploy], timeout: float | None, *, allow_unplaced: bool
 ) -> None:
     """Watch each deployment until its rollout finishes; then raise if any of them failed."""
     failed: list[CommandExit] = []

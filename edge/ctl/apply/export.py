@@ -69,7 +69,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
             table["health"]["start_period"] = workload.health.start_period
     if workload.run:
         table["run"].pop("http_private", None)
-    published = dict.fromkeys((*workload.ports, *ports.function_ports(workload)))
+    published = dict.fromkeys((*workload.ports, *ports.http_trigger_host_ports(workload)))
     if workload.every:
         table.pop("replicas", None)
         if slot_kinds.is_per_device(workload):

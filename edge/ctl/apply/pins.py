@@ -76,5 +76,5 @@ def apply_pinned_digests(parsed: Manifest, pins: ImagePins) -> Manifest:
 def _tag(image: str) -> str:
     """Return ``registry/name:tag``, or "" if the reference already has a digest."""
     parsed = manifest.reference(image)
-    repository = access.repository(parsed.registry, parsed.repository)
+    repository = access.repository_path(parsed.registry, parsed.repository)
     return "" if parsed.digest else f"{parsed.registry}/{repository}:{parsed.tag}"

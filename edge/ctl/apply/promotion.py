@@ -55,7 +55,11 @@ def _is_healthy(opened: Fleet, deployment: Deployment) -> bool:
     now, _ = watch.all_at_once_rollout_poller(opened.hub, deployment.name, deployment.workloads)(
         "", 0.0
     )
-    waves = opened.hub.rollout(deployment.name)[0] if watch.has_staged_rollout(deployment) else now
+    waves = (
+        opened.hub.get_rollout_status(deployment.name)[0]
+        if watch.has_staged_rollout(deployment)
+        else now
+    )
     if now is None or waves is None:
         return False
     ran = {names.workload_of(each.slot) for each in now.units if each.proved}

@@ -44,7 +44,9 @@ def plan_voter_changes(
     opened.fetch(*DEVICE_DOCUMENT_PREFIXES, "voters/")
     opened.print_warnings()
     ledger, new = opened.ledger, {each.device for each in approvals}
-    approved = [e for e in approval.devices(ledger) if e.id in new or ledger.may_run(e.id)]
+    approved = [
+        e for e in approval.list_enrolled_devices(ledger) if e.id in new or ledger.may_run(e.id)
+    ]
     reporting = {each.id for each in rows if each.reporting}
     for site, names in sorted(wanted.items()):
         at_site = [each for each in approved if each.site == site]
@@ -53,7 +55,7 @@ def plan_voter_changes(
         steps = voters.voter_transition_steps(current.voters if current else (), after, reporting)
         if not steps:
             continue
-        if not authority.covers_device(opened.own_operator.scope, site, {}):
+        if not authority.scope_covers_device(opened.local_operator_entry.scope, site, {}):
             problem = (
                 f"cannot set the voters of site {site!r}: the site is outside your permission scope"
             )
@@ -89,6 +91,6 @@ def submit_remaining_voter_changes(
     """
     for step in voter_change.steps[1:]:
         wait_for_voter_majority(opened, voter_change.site, timeout)
-        opened.submit(initial_voters.next_voters_document(opened, voter_change.site, step))
+        opened.submit(initial_voters.next_voter_list_document(opened, voter_change.site, step))
     status = voter_status.site_voter_status(opened.ledger, voter_change.site)
     terminal.print_message(voter_status.describe_quorum(status))

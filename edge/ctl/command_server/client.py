@@ -13,20 +13,20 @@ SOCKET_NAME = "standby.sock"
 FORWARDED_COMMANDS = frozenset({"delete", "deploy", "describe", "diff", "get", "plan", "ps", "why"})
 """Commands that are used often and start no other programs."""
 STARTUP_VARIABLE_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
-"""Variables that a process reads at startup; `agent.start` passes them on."""
+"""Variables that a process reads at startup; `agent.start_socket_daemon` passes them on."""
 LINUX_NAMESPACES = "cgroup", "mnt", "net", "pid", "user", "uts"
-PROCESS_LOCAL_PATHS = b"/dev/fd/", b"/proc/self/", b"/proc/thread-self/"
+PER_PROCESS_PATH_PREFIXES = b"/dev/fd/", b"/proc/self/", b"/proc/thread-self/"
 """Paths to a process's own open files, as a shell's `<(…)` creates them."""
 UCRED_BYTES = 12
 """The size of Linux's ``struct ucred``: pid, uid and gid."""
 ACCEPTED_REPLY, ACCEPT_TIMEOUT = b"+", 2.0  # seconds; the server may still be loading
 LENGTH_PREFIX_BYTES = 4
 """The size of a request's length prefix."""
-SIGNAL_EXIT_BASE = 128
+SIGNAL_EXIT_CODE_OFFSET = 128
 """A shell adds the signal number to this for the exit code."""
 
 
-def process_fingerprint() -> str:
+def describe_process_attributes() -> str:
     """Describe this process's attributes that are fixed at startup, such as its namespaces.
 
     The command server runs a command only if its own description is the same.
@@ -84,7 +84,7 @@ def _send_request(peer: _socket.socket, arguments: Sequence[str]) -> bool:
     os.umask(umask)
     streams = sys.stdin, sys.stdout, sys.stderr
     fields = (
-        os.fsencode(process_fingerprint()),
+        os.fsencode(describe_process_attributes()),
         str(umask).encode(),
         *(f"{each.encoding} {each.errors}".encode() for each in streams),
         str(len(arguments)).encode(),
@@ -92,7 +92,7 @@ def _send_request(peer: _socket.socket, arguments: Sequence[str]) -> bool:
         *(key + b"=" + value for key, value in os.environb.items()),
     )
     request = b"\0".join(fields)
-    if any(each in request for each in PROCESS_LOCAL_PATHS) or _has_separate_tty():
+    if any(each in request for each in PER_PROCESS_PATH_PREFIXES) or _has_separate_tty():
         return False
     cwd = os.open(".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     descriptors = b"".join(e.to_bytes(4, sys.byteorder) for e in (0, 1, 2, cwd))
@@ -139,4 +139,4 @@ def _wait(peer: _socket.socket) -> int:
         reply = peer.recv(1)
     except (KeyboardInterrupt, OSError):  # closing the connection ends the command
         reply = b""
-    return reply[0] if reply else SIGNAL_EXIT_BASE + signal.SIGTERM
+    return reply[0] if reply else SIGNAL_EXIT_CODE_OFFSET + signal.SIGTERM

@@ -33,7 +33,7 @@ PRELOADED_MODULES = (
     "edge.ctl.deploy.manifests",
     "edge.ctl.deploy.watch",
 )
-AGENT_CHECK_INTERVAL = 60.0
+KEY_AGENT_CHECK_INTERVAL = 60.0
 """Seconds between checks that the key agent is still running."""
 REQUEST_TIMEOUT = 5.0  # seconds
 EXIT_TIMEOUT, EXIT_POLL = 2.0, 0.002  # seconds; the agent replies, then exits
@@ -46,7 +46,7 @@ class CommandRequest(Struct, frozen=True, kw_only=True):
     """A client's command line, with the working directory and environment to run it in."""
 
     fingerprint: str
-    """The client's startup attributes (`client.process_fingerprint`)."""
+    """The client's startup attributes (`client.describe_process_attributes`)."""
     umask: int
     streams: tuple[str, ...]
     """The encoding and error handler of stdin, stdout and stderr."""
@@ -59,7 +59,7 @@ def start() -> None:
     address = Path(client.socket_path())
     if not agent.is_listening(address):
         with suppress(ConfigError):  # unlocking the key has succeeded anyway
-            agent.start(__name__, address)
+            agent.start_socket_daemon(__name__, address)
 
 
 def stop() -> None:
@@ -104,7 +104,7 @@ def _serve(listener: socket.socket) -> None:
     gc.collect()
     gc.freeze()
     files = _module_mtimes()
-    listener.settimeout(AGENT_CHECK_INTERVAL)
+    listener.settimeout(KEY_AGENT_CHECK_INTERVAL)
     while agent.is_listening(agent.socket_path()) and files == _module_mtimes(files):
         with suppress(TimeoutError):
             peer, _ = listener.accept()
@@ -133,7 +133,7 @@ def _handle_connection(peer: socket.socket) -> None:
     try:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         peer.settimeout(REQUEST_TIMEOUT)
-        request = _receive(peer) if agent.is_same_user(peer) else None
+        request = _receive(peer) if agent.is_socket_peer_same_user(peer) else None
         if request is not None:
             peer.sendall(client.ACCEPTED_REPLY)
             if child := os.fork():
@@ -161,7 +161,7 @@ def _receive(peer: socket.socket) -> tuple[CommandRequest, list[int]] | None:
             return None
         data += piece
     request = parse_request(data)
-    is_compatible = request.fingerprint == client.process_fingerprint()
+    is_compatible = request.fingerprint == client.describe_process_attributes()
     return (request, descriptors) if is_compatible else None
 
 
@@ -176,7 +176,7 @@ def wait_for_child(peer: socket.socket, child: int) -> int:
         if pidfd in ready:
             _, status = os.waitpid(child, 0)
             code = os.waitstatus_to_exitcode(status)
-            return code if code >= 0 else client.SIGNAL_EXIT_BASE - code
+            return code if code >= 0 else client.SIGNAL_EXIT_CODE_OFFSET - code
         received = peer.recv(1)
         os.kill(child, received[0] if received else signal.SIGTERM)
         if not received:

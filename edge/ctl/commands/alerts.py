@@ -8,7 +8,7 @@ import click
 from edge.api.alerts import AlertRow
 from edge.ctl import listing
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.listing import Listing
+from edge.ctl.listing import ListCommandCallbacks
 from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 
@@ -34,7 +34,7 @@ def alerts(opts: GlobalOptions, *, is_all: bool, is_watched: bool) -> None:
     with open_fleet(opts.context) as fleet:
 
         def fetch(last_etag: str, wait: float) -> tuple[Sequence[AlertRow] | None, str]:
-            reply, etag = fleet.hub.alerts_since(last_etag, wait)
+            reply, etag = fleet.hub.list_alerts_if_changed(last_etag, wait)
             if reply is None:
                 return None, etag
             rows = (*reversed(reply.ended), *reply.alerts) if is_all else reply.alerts
@@ -42,7 +42,7 @@ def alerts(opts: GlobalOptions, *, is_all: bool, is_watched: bool) -> None:
                 terminal.print_message("No active alerts.")
             return rows, etag
 
-        view = Listing(
+        view = ListCommandCallbacks(
             fetch=fetch,
             data=lambda row: tables.pick_fields(row, ALERT_JSON_FIELDS),
             table=lambda rows: format_alerts(rows, time.time()) if rows or is_watched else "",

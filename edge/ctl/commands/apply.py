@@ -53,17 +53,17 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     """
     manifest_folder = read_manifest_folder(folder)
     with errors_exit_with_1(exit_code=exit_code), open_fleet(opts.context) as fleet:
-        fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version))
+        fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
         change = changeset.compute_changes(fleet, manifest_folder, is_pruned=prune, is_yes=yes)
         terminal.print_lines(changeset.format_changes(change))
         fleet_name = fleet.context.fleet
         if not adopt and (why := changeset.ownership_conflict(change, manifest_folder)):
             raise ConfigError(f"cannot apply {folder} to fleet {fleet_name!r}: {why}")
-        for draft in change.changed_drafts:
+        for draft in change.changed_deploys:
             submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
             advice = "choose a device with `require` under x-edge in the Compose file"
             submission.confirm_data_location(draft, is_yes=yes, advice=advice)
-            if warning := data_warnings.replacement_warning(draft.before, draft.deployment):
+            if warning := data_warnings.replaced_project_warning(draft.before, draft.deployment):
                 terminal.print_message(warning)
             for warning in draft.plan.warnings:
                 terminal.print_message(f"warning: {draft.plan.name}: {warning}")
@@ -72,7 +72,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
         changeset.confirm_changes(change, fleet_name, is_yes=yes)
         changeset.submit_changes(fleet, change, timeout)
         changeset.watch_deployments(
-            fleet, change.changed_drafts, timeout, allow_unplaced=allow_unplaced
+            fleet, change.changed_deploys, timeout, allow_unplaced=allow_unplaced
         )
     exit_if_changed(exit_code=exit_code, is_changed=bool(change.count))
 
@@ -106,7 +106,7 @@ def pin(opts: GlobalOptions, folder: Path) -> None:
 def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     """Print the current manifest of deployment NAME."""
     with open_fleet(opts.context) as fleet:
-        fleet.refresh("deployment/")
+        fleet.refresh_keys_and_documents("deployment/")
         deployment = fleet.ledger.deployments.get(name)
     if deployment is None:
         problem = f"cannot show {name!r}: there is no such deployment"

@@ -79,7 +79,7 @@ def _local_files(fleet: Fleet, opts: GlobalOptions) -> Iterator[BundleFile]:
         "system": platform.platform(),
         "fleet": fleet.context.fleet,
         "hub": fleet.context.hub,
-        "trust": fleet.trust.version,
+        "trust": fleet.trusted_keys.version,
     }
     yield BundleFile(name="edgectl.json", description="this machine", collect=lambda: machine)
     yield BundleFile(
@@ -97,8 +97,8 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         return {key: each for key, each in info.items() if key not in OMITTED_HUB_FIELDS}
 
     def rollouts() -> object:
-        rows, _ = fleet.hub.deployments_since("", 0.0)
-        return {row.name: fleet.hub.sealed_rollout(row.name) for row in rows or ()}
+        rows, _ = fleet.hub.list_deployments_if_changed("", 0.0)
+        return {row.name: fleet.hub.get_rollout_with_encrypted_logs(row.name) for row in rows or ()}
 
     def signed() -> object:
         fleet.sync_trust()
@@ -112,13 +112,13 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         ("replicas.json", "replicas: placement, state, reasons", hub.replicas),
         (DEPLOYMENTS_FILE, "signed deployments, without env values", signed),
         ("rollouts.json", "rollout status of each deployment", rollouts),
-        ("alerts.json", "active and resolved alerts", lambda: hub.alerts_since("", 0)[0]),
+        ("alerts.json", "active and resolved alerts", lambda: hub.list_alerts_if_changed("", 0)[0]),
         ("events.json", "events of the hub and devices", lambda: hub.events().events),
-        ("refusals.json", "the hub's rejection counts", hub.counters),
+        ("refusals.json", "the hub's rejection counts", hub.get_rejection_counts),
         (
             "devices.json",
             "reports from devices: status, Podman, recent events",
-            lambda: fanout.describe_devices(fleet, nodes),
+            lambda: fanout.fetch_device_status_reports(fleet, nodes),
         ),
     ):
         yield BundleFile(name=name, description=description, collect=collect)
@@ -154,7 +154,7 @@ def _render(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
                 lines.append(f"  without {node}: {scrub.redact(reason, quoted)}")
             answer = answer.responses
         data = msgspec.to_builtins(answer, str_keys=True)
-        allowed = scrub.select(data, bundle_fields.FILES[part.name], quoted)
+        allowed = scrub.filter_by_allowlist(data, bundle_fields.FILES[part.name], quoted)
         yield part.name, f"{tables.to_json(allowed)}\n"
     lines.append(
         f"\nFields that may hold a secret or container output show {scrub.REDACTED_PLACEHOLDER}."
@@ -167,7 +167,7 @@ def _manifest_values(deployments: object) -> tuple[str, ...]:
     if isinstance(deployments, EdgeError):
         return ()
     data = msgspec.to_builtins(deployments, str_keys=True)
-    return scrub.removed_values(data, bundle_fields.FILES[DEPLOYMENTS_FILE])
+    return scrub.collect_redacted_values(data, bundle_fields.FILES[DEPLOYMENTS_FILE])
 
 
 def _pack(folder: str, contents: dict[str, str], now: int) -> bytes:

@@ -13,9 +13,9 @@ from edge.ctl.home import contexts, trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.hub import http_client
 from edge.ctl.hub.api import HubClient
-from edge.ctl.options import GlobalOptions, completer, with_global_options
+from edge.ctl.options import GlobalOptions, make_shell_completer, with_global_options
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import hint_if_unreachable
+from edge.ctl.output.exits import add_unreachable_hub_hint
 from edge.errors import ConfigError
 
 
@@ -41,13 +41,13 @@ def list_contexts(opts: GlobalOptions) -> None:
 
 
 @context.command()
-@click.argument("name", shell_complete=completer("contexts"))
+@click.argument("name", shell_complete=make_shell_completer("contexts"))
 def use(name: str) -> None:
     """Switch to context NAME."""
     contexts.use(name)
-    if (selected := contexts.selected_name(contexts.load())) != name:
+    if (selected := contexts.selected_context_name(contexts.load())) != name:
         terminal.print_message(
-            f"warning: {contexts.CONTEXT_VARIABLE}={selected} overrides this; unset it"
+            f"warning: {contexts.CONTEXT_ENV_VARIABLE}={selected} overrides this; unset it"
         )
         return
     terminal.print_message(f"switched to context {name}")
@@ -73,7 +73,7 @@ def show(opts: GlobalOptions) -> None:
 
 
 @context.command()
-@click.argument("name", shell_complete=completer("contexts"))
+@click.argument("name", shell_complete=make_shell_completer("contexts"))
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 def remove(name: str, *, yes: bool) -> None:
     """Delete context NAME and its keys.
@@ -103,10 +103,10 @@ def add(name: str, fleet: str, url: str, root: str) -> None:
     address = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
     added = Context(fleet=fleet, anchor=root, hub=str(address))
     with (
-        hint_if_unreachable(),
+        add_unreachable_hub_hint(),
         http_client.HubConnection(address, tls.unverified_context()) as connection,
     ):
-        envelopes = HubClient(connection).trust_since(0)
+        envelopes = HubClient(connection).get_trusted_key_updates(0)
     folder = contexts.create_context(name, added)
     try:
         _init_trust_store(folder, added, envelopes)
@@ -121,8 +121,8 @@ def _init_trust_store(folder: Path, added: Context, envelopes: Iterable[bytes]) 
     """Create the local trust store from the fleet's key lists, verified by the root key."""
     store = trust_store.load(folder, added.fleet, added.anchor)
     for data in envelopes:
-        verdict = store.verify_and_record(data, time.time())
-        trust_store.require_valid(verdict, f"the trust document of {added.hub}")
+        verdict = store.verify_and_store_document(data, time.time())
+        trust_store.require_verified_document(verdict, f"the trust document of {added.hub}")
     if store.ledger.trust is None:
         raise ConfigError(
             f"cannot add the fleet: hub {added.hub} belongs to no fleet yet; "

@@ -9,8 +9,8 @@ from edge.ctl.options import COMPLETE_NODES, GlobalOptions, with_global_options
 from edge.ctl.output import tables
 from edge.ctl.output.exits import not_found
 
-MONTH = 30 * units.DAY
-PROJECTION_MIN_SECONDS = 10 * units.MINUTE
+SECONDS_PER_MONTH = 30 * units.DAY
+MIN_SECONDS_FOR_ESTIMATE = 10 * units.MINUTE
 """The shortest measurement to extrapolate from: a device's first minutes are not typical."""
 COLUMN_TITLES = ("RECEIVED", "SENT", "TRAFFIC/MONTH", "WRITTEN", "WRITTEN/MONTH")
 
@@ -24,7 +24,7 @@ def cost(opts: GlobalOptions, node: str) -> None:
     With NODE, break them down by workload and show Tutti's own traffic.
     """
     with open_fleet(opts.context) as fleet:
-        costs = fleet.hub.costs()
+        costs = fleet.hub.get_traffic_and_disk_writes()
         names = {each.node for each in costs.nodes}
         if node and node not in names:
             problem = (
@@ -70,6 +70,6 @@ def _cells(cost: CostRow | WorkloadCost, measured_for: float) -> tuple[str, ...]
 
 def _monthly(size: float, measured_for: float) -> str:
     """Extrapolate a byte count to a month; "" if it was measured too briefly."""
-    if measured_for < PROJECTION_MIN_SECONDS:
+    if measured_for < MIN_SECONDS_FOR_ESTIMATE:
         return ""
-    return units.format_size(size * MONTH / measured_for)
+    return units.format_size(size * SECONDS_PER_MONTH / measured_for)

@@ -11,11 +11,16 @@ from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import archive, call_client, targets, volumes
-from edge.ctl.remote.stream import CallStream
+from edge.ctl.remote.stream import RemoteSessionStream
 from edge.remote import bodies
-from edge.remote.bodies import CopyInRequest, CopyOutRequest, CopyTarget, CopyVolumeRequest
+from edge.remote.bodies import (
+    CopyDestinationInfo,
+    CopyFromContainerRequest,
+    CopyToContainerRequest,
+    CopyVolumeRequest,
+)
 
-FOLDER_CONTENTS_SUFFIXES = ("/.", "/./")
+COPY_CONTENTS_PATH_SUFFIXES = ("/.", "/./")
 """After a folder, these mean its contents, as with `cp` and `docker cp`."""
 REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
 
@@ -54,7 +59,7 @@ def _parse_remote(text: str) -> tuple[str, str] | None:
     return match[1], match[2]
 
 
-def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[CallStream, str]:
+def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[RemoteSessionStream, str]:
     """Open the copy's byte stream to the device; also return the remote name for messages."""
     if name.startswith(volumes.VOLUME_PATH_PREFIX) and name.count("/") > 1:  # no workload has two
         volume, node = volumes.parse_reference(name)
@@ -63,11 +68,13 @@ def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[CallStrea
             node = volumes.find_volume(listing, volume).node
         copy = CopyVolumeRequest(deployment=volume.deployment, volume=volume.volume, path=path)
         call = "volume-in" if is_in else "volume-out"
-        return call_client.call(fleet, node, call, copy), f"{volume.title} on {node}"
+        return call_client.open_remote_session(fleet, node, call, copy), f"{volume.title} on {node}"
     row = targets.pick_replica(call_client.candidate_replicas(fleet, name), name)
-    call, body_type = ("copy-in", CopyInRequest) if is_in else ("copy-out", CopyOutRequest)
+    call, body_type = (
+        ("copy-in", CopyToContainerRequest) if is_in else ("copy-out", CopyFromContainerRequest)
+    )
     body = body_type(slot=row.slot, path=path)
-    return call_client.call(fleet, row.node, call, body), f"{row.slot} on {row.node}"
+    return call_client.open_remote_session(fleet, row.node, call, body), f"{row.slot} on {row.node}"
 
 
 def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
@@ -77,7 +84,7 @@ def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
     with stream:
         for skipped in archive.unpack(stream, destination):
             terminal.print_message(f"skipped {skipped}")
-        stream.wait_for_end()  # skips the padding of the last tar block
+        stream.wait_for_session_end()  # skips the padding of the last tar block
     terminal.print_message(f"copied {path} of {remote_name} to {destination}")
 
 
@@ -85,11 +92,11 @@ def _upload(fleet: Fleet, source_text: str, remote: str, path: str) -> None:
     source = Path(source_text)
     stream, remote_name = _call(fleet, remote, path, is_in=True)
     with stream:
-        target = bodies.decode_body(stream.take() or b"", CopyTarget)
+        target = bodies.decode_request_body(stream.take() or b"", CopyDestinationInfo)
         name = source.resolve().name if target.is_folder else PurePosixPath(path).name
-        if source_text.endswith(FOLDER_CONTENTS_SUFFIXES) and target.is_folder:
+        if source_text.endswith(COPY_CONTENTS_PATH_SUFFIXES) and target.is_folder:
             name = "."
         archive.pack(source, name, stream)
-        stream.finish()
-        stream.wait_for_end()
+        stream.send_eof()
+        stream.wait_for_session_end()
     terminal.print_message(f"copied {source} to {path} of {remote_name}")

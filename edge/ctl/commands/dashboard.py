@@ -70,7 +70,7 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
 def list_links(opts: GlobalOptions) -> None:
     """List the dashboard's share links for wall displays and phones."""
     with open_fleet(opts.context) as fleet:
-        links = fleet.hub.links()
+        links = fleet.hub.list_dashboard_links()
     rows = (
         (each.name, each.shows, each.operator, tables.format_time(each.ends_at)) for each in links
     )
@@ -83,13 +83,15 @@ def list_links(opts: GlobalOptions) -> None:
 def revoke(opts: GlobalOptions, name: str) -> None:
     """Revoke dashboard share link NAME; anyone using it loses access."""
     with open_fleet(opts.context) as fleet:
-        fleet.hub.revoke_link(name)
+        fleet.hub.revoke_dashboard_link(name)
     terminal.print_message(f"revoked the link {name}")
 
 
 def _new_link(opts: GlobalOptions, fleet: Fleet, kind: str, name: str, lasts: float) -> None:
     """Create a dashboard share link on the hub and print it."""
-    link = fleet.hub.create_link(LinkWish(name=name, shows=VIEW_BY_KIND[kind], lasts=lasts))
+    link = fleet.hub.create_dashboard_link(
+        LinkWish(name=name, shows=VIEW_BY_KIND[kind], lasts=lasts)
+    )
     opts.print_result(link, link.url)
     if opts.is_json:
         return
@@ -110,16 +112,16 @@ def _serve(fleet: Fleet, port: int | None, link_file: Path | None, *, opens: boo
     allowed_uid = os.getuid() if opens else None
     proxy = server.listen(port, fleet.new_hub_client, write_link, allowed_uid)
     with proxy, suppress(KeyboardInterrupt):
-        if not (opens and webbrowser.open(proxy.link)):
+        if not (opens and webbrowser.open(proxy.current_login_link)):
             proxy.auth.allowed_uid = None  # any user who reads the link here may use it
-            terminal.print_data(proxy.link)
+            terminal.print_data(proxy.current_login_link)
         terminal.print_message("serving the dashboard; press Ctrl-C to stop")
         proxy.serve_forever()
 
 
 def _check_and_unlock(fleet: Fleet) -> None:
     """Check that the hub has a dashboard, and unlock the key: threads cannot prompt."""
-    _ = fleet.operator  # unlocked from here on
+    _ = fleet.operator_key  # unlocked from here on
     try:
         fleet.hub.page("/")
     except RequestError as error:

@@ -56,11 +56,13 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     back or paused; 7 on timeout (the rollout continues); 8 if someone else deployed in
     the meantime.
     """
-    prefetched = prefetch.start_for_deploy(opts.context)
+    prefetched = prefetch.prefetch_deploy_requests(opts.context)
     from edge.ctl.fleet.fleet import open_fleet
 
     with open_fleet(opts.context) as fleet:
-        fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version), prefetched=prefetched)
+        fleet.prefetch_hub_responses(
+            *paths.deploy_prefetch_paths(fleet.trusted_keys.version), prefetched=prefetched
+        )
         from edge.ctl.deploy import manifests, submission
 
         if file.is_file() and file.with_name("fleet.toml").is_file():
@@ -104,7 +106,7 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
     from edge.ctl.rollout import drain_status
 
     with open_fleet(opts.context) as fleet:
-        fleet.refresh("deployment/")
+        fleet.refresh_keys_and_documents("deployment/")
         deployments = fleet.ledger.deployments
         before = deployments.get(name)
         if before is None:
@@ -115,7 +117,7 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
             terminal.print_message(f"  {line}")
         if not yes and sys.stdin.isatty():
             click.confirm(f"Delete {name}?", abort=True, err=True)
-        tombstone = fleet.tombstone(name)
+        tombstone = fleet.build_deployment_tombstone(name)
         fleet.submit(tombstone)
         watch.wait_until_deleted(fleet.hub, name, tombstone.version, timeout)
     terminal.print_message(f"{name}: deleted")

@@ -44,24 +44,24 @@ def diagnose(opts: GlobalOptions, *, with_broker: bool = False) -> tuple[Finding
         name, context = contexts.get(opts.context)
         fleet = open_fleet(name)
     except EdgeError as error:
-        advice = diagnostics.extract_advice(str(error), "edgectl context list")
-        return (findings.problem("context", str(error), advice),)
-    context_ok = findings.passed("context", f"{name}, fleet {context.fleet}")
+        advice = diagnostics.extract_suggested_command(str(error), "edgectl context list")
+        return (findings.problem_finding("context", str(error), advice),)
+    context_ok = findings.passed_finding("context", f"{name}, fleet {context.fleet}")
     with fleet:
         try:
             snapshot = _collect(fleet)
         except EdgeError as error:
-            return (context_ok, findings.problem("hub", str(error), _advice(error)))
-        hub = findings.passed("hub", f"{fleet.hub.address} answers")
+            return (context_ok, findings.problem_finding("hub", str(error), _advice(error)))
+        hub = findings.passed_finding("hub", f"{fleet.hub.address} answers")
         broker = _test_broker(fleet) if with_broker else ()
         return (context_ok, hub, *diagnostics.run_checks(snapshot), *broker)
 
 
 def _test_broker(fleet: Fleet) -> tuple[Finding, ...]:
     try:
-        return tuple(map(diagnostics.broker_finding, fleet.hub.check_broker()))
+        return tuple(map(diagnostics.broker_test_to_finding, fleet.hub.check_broker()))
     except EdgeError as error:
-        return (findings.problem("broker", str(error), "check the hub's log"),)
+        return (findings.problem_finding("broker", str(error), "check the hub's log"),)
 
 
 def _advice(error: EdgeError) -> str:
@@ -85,31 +85,31 @@ def _collect(fleet: Fleet) -> DoctorInput:
         operator=operator,
         key_ends_at=ends_at,
         certificate_ends_at=_certificate_expiry(fleet),
-        hubs=hub.hubs(),
-        hub_clock=hub.clock(),
+        hubs=hub.list_leader_and_standbys(),
+        hub_clock=hub.get_hub_time(),
         hub_asks_for=info.asks_for,
         are_hub_keys_backed_up=not info.box,
         broker_problem=_broker_problem(fleet),
         nodes=rows.nodes,
         replicas=rows.replicas,
-        left_behind=device_rows.left_behind_volumes(rows.nodes, rows.replicas, fleet.ledger),
-        detached=left_behind.detached_volumes(
-            fleet.ledger.deployments, device_rows.node_views(rows.nodes, fleet.ledger)
+        left_behind=device_rows.volumes_of_moved_replicas(rows.nodes, rows.replicas, fleet.ledger),
+        detached=left_behind.unused_image_volumes(
+            fleet.ledger.deployments, device_rows.scheduler_node_views(rows.nodes, fleet.ledger)
         ),
         alerts=_alerts(fleet),
         maintenance=fleet.ledger.quiet(fleet.now()),
         events=hub.last_events(),
-        counters=hub.counters(),
+        counters=hub.get_rejection_counts(),
         missing_secrets=_missing_secrets(fleet.ledger),
         unsealed_secrets=_unsealed_secrets(devices),
-        refused_logins=registry_logins.rejected_logins(fleet),
+        refused_logins=registry_logins.logins_rejected_by_registry(fleet),
         voters=tuple(
             voter_status.site_voter_status(fleet.ledger, site, rows.nodes)
             for site in voter_status.sites_needing_voters(fleet.ledger, rows.replicas)
         ),
         documents=tuple(fleet.problems),
-        would_be_refused=leftovers.deployments_beyond_scope(
-            hub.documents("deployment/"), fleet.ledger
+        would_be_refused=leftovers.deployments_lacking_host_access(
+            hub.list_signed_documents("deployment/"), fleet.ledger
         ),
     )
 
@@ -117,7 +117,7 @@ def _collect(fleet: Fleet) -> DoctorInput:
 def _alerts(fleet: Fleet) -> tuple[AlertRow, ...]:
     """Return the hub's active alerts; an older hub has no such endpoint."""
     try:
-        response, _ = fleet.hub.alerts_since("", 0.0)
+        response, _ = fleet.hub.list_alerts_if_changed("", 0.0)
     except ConfigError:
         return ()
     return response.alerts if response else ()
@@ -129,23 +129,23 @@ def _operator(fleet: Fleet) -> tuple[str, float | None]:
     if not path.exists():
         return "nobody", None
     key = keys.read(path)
-    matches = [each for each in fleet.trust.operators if each.key == key.public]
+    matches = [each for each in fleet.trusted_keys.operators if each.key == key.public]
     return (matches[0].name, matches[0].expires_at) if matches else (key.name, None)
 
 
 def _certificate_expiry(fleet: Fleet) -> float | None:
-    ends = fleet.certificate.get("notAfter")
+    ends = fleet.hub_certificate.get("notAfter")
     return float(ssl.cert_time_to_seconds(str(ends))) if ends else None
 
 
 def _broker_problem(fleet: Fleet) -> str:
     """Return why the broker is unreachable from here, or "" if it answers."""
-    url = next((hub.broker for hub in fleet.trust.hubs), "")
+    url = next((hub.broker for hub in fleet.trusted_keys.hubs), "")
     if not url:
         return "the fleet's signed configuration lists no broker"
     try:
         address = http_client.parse_address(f"https://{url.partition('://')[2]}", port=MQTT_PORT)
-        context = tls.client_context(fleet.trust.ca.encode())
+        context = tls.client_context(fleet.trusted_keys.ca.encode())
         with http_client.HubConnection(address, context) as connection:
             connection.open()
     except EdgeError as error:
@@ -170,15 +170,17 @@ def _unsealed_secrets(secret_holders: SecretEligibility) -> dict[str, tuple[str,
     """Return, per secret, the devices that need it but lack it or may not hold it."""
     ledger = secret_holders.opened.ledger
     unsealed: dict[str, tuple[str, ...]] = {}
-    for deployment in secret_holders.opened.own_deployments():
+    for deployment in secret_holders.opened.permitted_deployments():
         for name in recipients.secret_names(deployment):
             full = f"{deployment.name}/{name}"
             heads = sealed.secret_versions_by_recipient(ledger, full, deployment.scope)
-            devices = {each.id: each for each in secret_holders.recipients_of(deployment, name)}
+            devices = {
+                each.id: each for each in secret_holders.devices_receiving_secret(deployment, name)
+            }
             lacking = sealed.recipients_missing_version(
                 heads, sealed.newest_secret_version(heads), devices
             )
-            excluded = secret_holders.denied_devices(deployment, name, devices.values())
+            excluded = secret_holders.devices_denied_secret(deployment, name, devices.values())
             if lacking or excluded:
                 unsealed[full] = (*(devices[key].name for key in lacking), *excluded)
     return unsealed

@@ -15,7 +15,7 @@ from edge.errors import RequestError, Unreachable
 from edge.events.query import EventFilter, sort_chronologically
 
 POLL_TIMEOUT = 20.0  # seconds of one long poll
-POLL_PAUSE = 1.0  # seconds between polls that fail or return at once
+SECONDS_BETWEEN_POLLS = 1.0  # seconds between polls that fail or return at once
 HTTP_SERVER_ERROR = 500
 LabelSelectors = Sequence[Mapping[str, str]]
 
@@ -41,7 +41,7 @@ def events(
                 if nodes is not None and not nodes & {event.node, event.peer}:
                     continue
                 line = tables.format_event(event, is_wide=opts.is_wide)
-                terminal.print_data(opts.format_line(event) if opts.is_json else line)
+                terminal.print_data(opts.format_stream_item(event) if opts.is_json else line)
 
 
 def _batches(
@@ -72,7 +72,7 @@ def _batches(
         after = str(batch[-1].id) if batch else after
         yield [each for each in batch if query.matches(each)]
         if not batch:
-            time.sleep(max(0.0, POLL_PAUSE - (time.monotonic() - started)))
+            time.sleep(max(0.0, SECONDS_BETWEEN_POLLS - (time.monotonic() - started)))
 
 
 def _filters(query: EventFilter) -> dict[str, str]:

@@ -41,7 +41,7 @@ def execute(
         raise CommandExit(ExitCode.USAGE, problem)
     argv = command[1:] if command[:1] == ("--",) else command
     with open_fleet(opts.context) as fleet:
-        fleet.prefetch(*paths.remote_prefetch_paths(workload), calls=1)
+        fleet.prefetch_hub_responses(*paths.remote_command_prefetch_paths(workload), calls=1)
         row = targets.pick_replica(call_client.candidate_replicas(fleet, workload), workload)
         if not argv:
             _check_console(fleet, row)
@@ -53,7 +53,7 @@ def execute(
             kind=os.environ.get("TERM", "") if has_terminal else "",
             has_input=has_input,
         )
-        with call_client.call(fleet, row.node, "exec", body) as stream:
+        with call_client.open_remote_session(fleet, row.node, "exec", body) as stream:
             if has_terminal:
                 console.forward_resizes(stream)
             with console.raw_mode() if has_terminal else nullcontext():

@@ -5,7 +5,7 @@ import time
 import click
 
 from edge.ctl.fleet import creation, trust_chain
-from edge.ctl.fleet.creation import NewFleet
+from edge.ctl.fleet.creation import NewFleetSettings
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.home import keys
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, with_global_options
@@ -26,7 +26,7 @@ def fleet() -> None:
 @click.option(
     "--expires",
     type=LIFETIME_PARAM,
-    default=trust_chain.OPERATOR_LIFETIME,
+    default=trust_chain.OPERATOR_KEY_LIFETIME,
     help="Lifetime of the operator's key (default: 365d).",
 )
 @click.option("--hub", help="Also add the hub at this URL to the fleet.")
@@ -58,17 +58,17 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     if hub and opts.is_json:
         raise click.UsageError("-o json cannot be combined with --hub")
     context = opts.context or name
-    creation.check_name_available(context)
+    creation.check_context_name_available(context)
     passphrase = None if no_passphrase else keys.new_passphrase("the root and operator keys")
     now = time.time()
-    settings = NewFleet(
+    settings = NewFleetSettings(
         fleet=name,
         context=context,
         operator=operator,
         expires_at=now + expires,
         passphrase=passphrase,
     )
-    created = creation.create(settings, now)
+    created = creation.create_fleet(settings, now)
     with open_fleet(context) as fleet:
         folder = fleet.folder
     if no_passphrase:
@@ -109,7 +109,7 @@ def _adopt_and_invite(
 def show(opts: GlobalOptions) -> None:
     """Show the fingerprint of the fleet's root key, and the fleet's hub."""
     with open_fleet(opts.context) as fleet:
-        trust = fleet.trust
+        trust = fleet.trusted_keys
         row = {
             "fleet": fleet.context.fleet,
             "context": fleet.name,
@@ -133,7 +133,7 @@ def trust() -> None:
 def show_trust(opts: GlobalOptions) -> None:
     """Show the fleet's signed list of operator and hub keys, as last seen on this machine."""
     with open_fleet(opts.context) as fleet:
-        document = fleet.trust
+        document = fleet.trusted_keys
     row = {
         "fleet": document.fleet,
         "version": document.version,
@@ -146,7 +146,7 @@ def show_trust(opts: GlobalOptions) -> None:
                 "name": operator.name,
                 "key": operator.key,
                 "expires_at": operator.expires_at,
-                "scope": tables.format_scope(operator.scope),
+                "scope": tables.format_permission_scope(operator.scope),
             }
             for operator in document.operators
         ],
@@ -163,6 +163,6 @@ def show_trust(opts: GlobalOptions) -> None:
         until = tables.format_time(operator.expires_at)
         terminal.print_data(f"operator  {operator.key}  {operator.name}, until {until}")
         if operator.scope != Scope():
-            terminal.print_data(f"          {tables.format_scope(operator.scope)}")
+            terminal.print_data(f"          {tables.format_permission_scope(operator.scope)}")
     for hub in document.hubs:
         terminal.print_data(f"hub       {hub.key}  {hub.url}, broker {hub.broker}")

@@ -18,7 +18,7 @@ from edge.ctl.hub import http_client, signed_address
 from edge.ctl.hub.api import HubClient
 from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import CommandExit, ExitCode, hint_if_unreachable
+from edge.ctl.output.exits import CommandExit, ExitCode, add_unreachable_hub_hint
 from edge.documents import HubSite
 from edge.errors import ConfigError, EdgeError, TrustError, Unreachable, WireError
 from edge.sealing import is_key
@@ -71,7 +71,7 @@ def adopt(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None
     expected, code = parse_fingerprint(fingerprint)
     addr = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
     with open_fleet(opts.context) as fleet:
-        with hint_if_unreachable(), _pinned_connection(addr, expected) as connection:
+        with add_unreachable_hub_hint(), _pinned_connection(addr, expected) as connection:
             info = HubClient(connection).info()
         _check(info, addr, fleet.context.fleet)
         site = _site(info, addr)
@@ -85,8 +85,8 @@ def adopt(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None
                 _await_certificate(connection)
             _back_up_keys(fleet, HubClient(connection), root_key)
         _save_hub_address(fleet, addr)
-    terminal.print_message(f"adopted {site.url} (trust version {fleet.trust.version})")
-    _show(opts, site, fleet.trust.version)
+    terminal.print_message(f"adopted {site.url} (trust version {fleet.trusted_keys.version})")
+    _show(opts, site, fleet.trusted_keys.version)
 
 
 @hub.command()
@@ -104,29 +104,29 @@ def restore(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | No
     addr = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
     with open_fleet(opts.context) as fleet:
         keys = _lost_keys(fleet, root_key)
-        with hint_if_unreachable(), _pinned_connection(addr, expected) as connection:
+        with add_unreachable_hub_hint(), _pinned_connection(addr, expected) as connection:
             info = HubClient(connection).info()
             _check(info, addr, fleet.context.fleet)
             site = msgspec.structs.replace(_site(info, addr), key=keys.public)
             if info.key != keys.public:
                 _refuse_adopted(info, addr)
                 chain = (*fleet.store.chain, *_sign_move(fleet, site, root_key))
-                HubClient(connection).post(chain, code, keys.text)
+                HubClient(connection).submit_signed_documents(chain, code, keys.text)
                 for sealed in chain[len(fleet.store.chain) :]:
-                    fleet.record_locally(sealed)
+                    fleet.record_in_trust_store(sealed)
         _await_start(fleet, addr)
         _save_hub_address(fleet, addr)
     terminal.print_message(
         f"restored the hub at {site.url}; devices upload the lost state to the hub"
     )
     terminal.print_message("watch the recovery with: edgectl events --follow")
-    _show(opts, site, fleet.trust.version)
+    _show(opts, site, fleet.trusted_keys.version)
 
 
 def _lost_keys(fleet: Fleet, root_key: Path | None) -> HubKeys:
     """Decrypt the backed-up keys of the fleet's latest hub with the fleet's root key."""
-    keys = hubkeys.unseal(fleet.trust.ca, fleet.root_key(root_key))
-    if keys is None or all(each.key != keys.public for each in fleet.trust.hubs):
+    keys = hubkeys.decrypt_hub_key_backup(fleet.trusted_keys.ca, fleet.root_key(root_key))
+    if keys is None or all(each.key != keys.public for each in fleet.trusted_keys.hubs):
         problem = "cannot restore the hub: the fleet has no backup of the hub's keys"
         advice = (
             "restore the hub from its backup, or adopt a new hub and let the devices join again"
@@ -144,17 +144,19 @@ def _refuse_adopted(info: HubWord, addr: http_client.ServerAddress) -> None:
 
 def _sign_move(fleet: Fleet, site: HubSite, root_key: Path | None) -> tuple[bytes, ...]:
     """Sign a new version of the fleet's trusted-key list if the hub's address has changed."""
-    if fleet.trust.hubs == (site,):
+    if fleet.trusted_keys.hubs == (site,):
         return ()
-    version = fleet.store.next_version("trust")
-    document = trust_chain.with_hub(fleet.trust, site, fleet.trust.ca, version, fleet.now())
-    fleet.store.reserve(document)
+    version = fleet.store.next_document_version("trust")
+    document = trust_chain.with_trusted_hub(
+        fleet.trusted_keys, site, fleet.trusted_keys.ca, version, fleet.now()
+    )
+    fleet.store.reserve_document_versions(document)
     return (documents.sign(document, fleet.root_key(root_key)),)
 
 
 def _await_start(fleet: Fleet, addr: http_client.ServerAddress) -> None:
     """Wait until the hub has restarted with the restored keys and a new certificate."""
-    context = tls.client_context(fleet.trust.ca.encode())
+    context = tls.client_context(fleet.trusted_keys.ca.encode())
     until = time.monotonic() + START_TIMEOUT
     while True:
         try:
@@ -237,7 +239,9 @@ def _site(info: HubWord, addr: http_client.ServerAddress) -> HubSite:
     """Return the hub's entry for the fleet's signed list of trusted keys."""
     should_probe = signed_address.has_hostname(info.url) and info.url != str(addr)
     is_reachable = should_probe and _answers_at_own_url(info)
-    url, broker = signed_address.choose_urls(str(addr), info, is_advertised_ok=is_reachable)
+    url, broker = signed_address.choose_hub_and_broker_urls(
+        str(addr), info, is_advertised_ok=is_reachable
+    )
     return HubSite(key=info.key, url=url, broker=broker)
 
 
@@ -257,21 +261,21 @@ def _adopt(fleet: Fleet, hub: HubClient, adoption: _Adoption) -> None:
     """Add the hub to the fleet's signed list of trusted keys, unless nothing would change."""
     info = adoption.info
     if info.adopted:
-        fleet.accept_trust(hub.trust_since(fleet.trust.version))
-    trust = fleet.trust
+        fleet.verify_and_store_trusted_keys(hub.get_trusted_key_updates(fleet.trusted_keys.version))
+    trust = fleet.trusted_keys
     is_same_ca = hubkeys.ca_certificate(trust.ca).strip() == info.ca.strip()
     if info.adopted and trust.hubs == (adoption.site,) and is_same_ca:
         return
     signer = fleet.root_key(adoption.root_key)
-    version = fleet.store.next_version("trust")
+    version = fleet.store.next_document_version("trust")
     ca = trust.ca if is_same_ca else info.ca
-    document = trust_chain.with_hub(trust, adoption.site, ca, version, fleet.now())
+    document = trust_chain.with_trusted_hub(trust, adoption.site, ca, version, fleet.now())
     sealed = documents.sign(document, signer)
     # A hub that was never adopted needs the whole chain.
     before = () if info.adopted else tuple(fleet.store.chain)
-    fleet.store.reserve(document)
-    hub.post((*before, sealed), adoption.code)
-    fleet.record_locally(sealed)
+    fleet.store.reserve_document_versions(document)
+    hub.submit_signed_documents((*before, sealed), adoption.code)
+    fleet.record_in_trust_store(sealed)
 
 
 def _back_up_keys(fleet: Fleet, hub: HubClient, root_key: Path | None) -> None:
@@ -280,15 +284,15 @@ def _back_up_keys(fleet: Fleet, hub: HubClient, root_key: Path | None) -> None:
     if not box:
         return
     signer = fleet.root_key(root_key)
-    keys = hubkeys.unseal(box, signer)
-    if keys is None or keys.public != fleet.trust.hubs[0].key:
+    keys = hubkeys.decrypt_hub_key_backup(box, signer)
+    if keys is None or keys.public != fleet.trusted_keys.hubs[0].key:
         raise WireError(
             f"cannot back up the keys of {hub.address}: "
             "the hub sent keys that do not match the trusted key"
         )
-    version = fleet.store.next_version("trust")
-    document = trust_chain.with_hub_key_backup(fleet.trust, keys, version, fleet.now())
+    version = fleet.store.next_document_version("trust")
+    document = trust_chain.with_hub_key_backup(fleet.trusted_keys, keys, version, fleet.now())
     sealed = documents.sign(document, signer)
-    fleet.store.reserve(document)
-    hub.post((sealed,))
-    fleet.record_locally(sealed)
+    fleet.store.reserve_document_versions(document)
+    hub.submit_signed_documents((sealed,))
+    fleet.record_in_trust_store(sealed)

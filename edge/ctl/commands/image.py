@@ -29,10 +29,10 @@ from edge.joinfile import JOIN_MAX
 from edge.networkfile import FILE_BYTES_MAX
 from edge.text_utils import pluralise
 
-SOURCE_TREE_RECIPES = Path(edge.__file__).parents[1] / "firmware-images"
+SOURCE_TREE_RECIPES_FOLDER = Path(edge.__file__).parents[1] / "firmware-images"
 DEFAULT_RECIPES_FOLDER = (
-    SOURCE_TREE_RECIPES
-    if SOURCE_TREE_RECIPES.is_dir()
+    SOURCE_TREE_RECIPES_FOLDER
+    if SOURCE_TREE_RECIPES_FOLDER.is_dir()
     else Path(edge.__file__).parent / "image" / "recipes"
 )
 """Next to the packages in a git clone; inside a package in an installation."""
@@ -41,7 +41,7 @@ MAX_SSH_KEY_BYTES = 16 * 1024
 SSH_KEY_PREFIXES = ("ssh-", "ecdsa-", "sk-")
 MEGABYTE = 1_000_000
 PATH_PARAM = click.Path(path_type=Path)
-RECIPES_OPTION = click.option(
+RECIPES_FOLDER_OPTION = click.option(
     "--recipes",
     type=PATH_PARAM,
     default=DEFAULT_RECIPES_FOLDER,
@@ -70,11 +70,13 @@ image.add_command(push_disk)
 
 
 @image.command("list")
-@RECIPES_OPTION
+@RECIPES_FOLDER_OPTION
 @with_global_options
 def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
     """List the image recipes."""
-    available = [recipe.read_recipe(recipes, name) for name in recipe.list_recipes(recipes)]
+    available = [
+        recipe.read_image_recipe(recipes, name) for name in recipe.list_image_recipes(recipes)
+    ]
     fields = ("name", "title", "architecture", "suite")
     data = [tables.pick_fields(each, fields) for each in available]
     lines = ((each.name, each.architecture, each.title) for each in available)
@@ -89,7 +91,7 @@ def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
 @HUB_OPTION
 @click.option("--ssh-key", type=PATH_PARAM, help="Enable SSH with this public key.")
 @click.option("--firmware", is_flag=True, help="Include non-free firmware.")
-@RECIPES_OPTION
+@RECIPES_FOLDER_OPTION
 @click.option(
     "-o", "--output", type=PATH_PARAM, required=True, help="Output file, such as x.img[.zst]."
 )
@@ -110,13 +112,13 @@ def build(  # noqa: PLR0913 - one parameter for each option
     The image contains the join file from `edgectl token create`, so anyone who has it
     can add devices to the fleet.
     """
-    selected = recipe.read_recipe(recipes.resolve(), name)
+    selected = recipe.read_image_recipe(recipes.resolve(), name)
     settings = ConfigPartitionFiles(
         join=card.prepare_join_file(
             read_optional_file(join, JOIN_MAX), normalise_hub_urls(hubs), time.time()
         ),
         network=card.prepare_network_file(
-            read_optional_file(network, FILE_BYTES_MAX) or card.NETWORK_TEMPLATE,
+            read_optional_file(network, FILE_BYTES_MAX) or card.NETWORK_FILE_TEMPLATE,
             read_optional_file(wifi, FILE_BYTES_MAX),
         ),
     )
@@ -125,7 +127,7 @@ def build(  # noqa: PLR0913 - one parameter for each option
     with progress_bar.show_progress("building") as report:
         built = image_build.build_image(selected, extras, settings, output, report)
     terminal.print_message(
-        f"built {output}: {built.bytes / MEGABYTE:.0f} MB, {describe_join_terms(settings)}"
+        f"built {output}: {built.bytes / MEGABYTE:.0f} MB, {describe_join_token_limits(settings)}"
     )
     terminal.print_message(f"also wrote: {', '.join(each.name for each in built.sidecar_files)}")
 
@@ -153,14 +155,14 @@ def configure(
     )
     with progress_bar.show_progress("configuring") as report:
         settings = disk.configure_image(file, change, time.time(), report)
-    if image_build.sidecar_path(file, image_build.CHECKSUM_SUFFIX).exists():
+    if image_build.companion_file_path(file, image_build.CHECKSUM_SUFFIX).exists():
         image_build.write_checksum(file)
-    terminal.print_message(f"configured {file}: {describe_join_terms(settings)}")
+    terminal.print_message(f"configured {file}: {describe_join_token_limits(settings)}")
 
 
-def describe_join_terms(settings: ConfigPartitionFiles) -> str:
+def describe_join_token_limits(settings: ConfigPartitionFiles) -> str:
     """Describe how many devices may join with an image, where and until when."""
-    if (voucher := settings.voucher) is None:
+    if (voucher := settings.read_join_token) is None:
         return "without a join file"
     until = tables.format_time(voucher.closes_at)
     return f"for {pluralise(voucher.uses, 'device')} at {voucher.site} until {until}"

@@ -8,12 +8,12 @@ from edge.ctl.output import progress_bar, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import ImageError
 from edge.image import disk, flash, target
-from edge.image.build import scale_progress, work_directory
+from edge.image.build import scaled_progress_callback, temporary_build_dir
 from edge.image.layout import compression
 from edge.image.target import BlockDevice
 
 PATH_PARAM = click.Path(path_type=Path)
-UNPACK_PROGRESS_SHARE = 0.15
+UNPACK_PROGRESS_FRACTION = 0.15
 """The share of the progress bar for decompressing the image."""
 
 
@@ -29,14 +29,18 @@ def flash_image(file: Path, device: Path, *, yes_erase: str | None) -> None:
     # Check before prompting or unpacking: most errors do not depend on the image.
     _check(drive, 0)
     _confirm(drive, device, yes_erase)
-    with work_directory() as folder, progress_bar.show_progress("flashing") as report:
+    with temporary_build_dir() as folder, progress_bar.show_progress("flashing") as report:
         raw = file
         if compression.is_compressed(file):
             raw = folder / "raw.img"
-            compression.decompress(file, raw, scale_progress(report, 0.0, UNPACK_PROGRESS_SHARE))
+            compression.decompress(
+                file, raw, scaled_progress_callback(report, 0.0, UNPACK_PROGRESS_FRACTION)
+            )
         disk.read_partition_table(raw)
         _check(drive, raw.stat().st_size)
-        flash.flash(raw, device, scale_progress(report, UNPACK_PROGRESS_SHARE, 1.0))
+        flash.flash_image_to_disk(
+            raw, device, scaled_progress_callback(report, UNPACK_PROGRESS_FRACTION, 1.0)
+        )
     terminal.print_message(
         f"wrote and verified {file.name} on {drive.path}; you can remove the drive"
     )

@@ -22,7 +22,7 @@ from edge.manifest import Reference
 from edge.registry import access
 from edge.registry.client import RegistryClient
 
-ARCHITECTURES = click.Choice(sorted(qemu_image.QEMU_TARGETS))
+ARCHITECTURES = click.Choice(sorted(qemu_image.QEMU_SPECS_BY_ARCHITECTURE))
 EXISTING_FILE_PARAM = click.Path(path_type=Path, exists=True, dir_okay=False)
 QCOW2_MAGIC, BOOT_SIGNATURE, SECTOR_BYTES = b"QFI\xfb", b"\x55\xaa", 512
 
@@ -51,7 +51,9 @@ def qemu(opts: GlobalOptions, name: str, *, architectures: tuple[str, ...]) -> N
             terminal.print_message(f"fetching Debian's packages for {architecture}")
             root = Path(folder, architecture)
             qemu_image.unpack_packages(architecture, root)
-            files = qemu_image.collect_files(architecture, root) | qemu_image.collect_licences(root)
+            files = qemu_image.collect_qemu_image_files(
+                architecture, root
+            ) | qemu_image.collect_licences(root)
             layers[architecture] = oci.pack_layer(files, root.with_suffix(".layer"))
         _show(opts, target, oci.push_image(registry, target, layers, qemu_image.ENTRYPOINT))
 
@@ -94,9 +96,13 @@ def _target(name: str) -> Reference:
 def _open_registry(opts: GlobalOptions, target: Reference) -> Iterator[RegistryClient]:
     """Open a registry, preferring the local login: the fleet's may be read-only."""
     with open_fleet(opts.context) as fleet:
-        login = images.image_resolver(fleet).local_access(target.registry, target.repository)
+        login = images.image_resolver(fleet).local_registry_access(
+            target.registry, target.repository
+        )
         registry_logins.fetch_logins(fleet, [target.name])
-        fleet_login = access.select_access(target.name, registry_logins.decrypt_logins(fleet).get)
+        fleet_login = access.select_registry_access(
+            target.name, registry_logins.decrypt_logins(fleet).get
+        )
     if fleet_login:
         ca = login.ca or fleet_login.ca
         is_plain = fleet_login.is_plain or (login.is_plain and not ca)

@@ -22,12 +22,12 @@ from edge.image.qemu_command import VmHardware
 from edge.image.qemu_guest import SHUTDOWN_TIMEOUT, QemuGuest
 from edge.lab import layout, state
 from edge.lab.network import guests
-from edge.lab.network.guests import GuestPort
+from edge.lab.network.guests import VmSwitchPort
 from edge.text_utils import replace_unprintable
 
-NODES_MAX = 16
+MAX_VIRTUAL_DEVICES = 16
 POLL_INTERVAL = 0.2
-RUN_FOLDER_SUFFIX = ".run"
+VM_STATE_FOLDER_SUFFIX = ".run"
 ESCAPE_SEQUENCE = re.compile("\x1b\\[[0-9;=?]*[A-Za-z]")
 """Cursor and colour sequences (ECMA-48), which firmware and consoles print."""
 PATH_PARAM = click.Path(path_type=Path)
@@ -36,7 +36,10 @@ PATH_PARAM = click.Path(path_type=Path)
 @click.command("run")
 @click.argument("file", metavar="IMAGE", type=PATH_PARAM)
 @click.option(
-    "--nodes", type=click.IntRange(1, NODES_MAX), default=1, help="Number of devices (default: 1)."
+    "--nodes",
+    type=click.IntRange(1, MAX_VIRTUAL_DEVICES),
+    default=1,
+    help="Number of devices (default: 1).",
 )
 @click.option("--lab", "lab_name", help="Attach the devices to this lab (needs root).")
 @click.option(
@@ -54,7 +57,7 @@ def run(  # noqa: PLR0913 - one parameter for each option
 
     Without --lab, the devices get their own network, in which this machine is 10.0.2.2.
     """
-    folder = file.with_name(file.name + RUN_FOLDER_SUFFIX)
+    folder = file.with_name(file.name + VM_STATE_FOLDER_SUFFIX)
     if fresh:
         shutil.rmtree(folder, ignore_errors=True)
     raw = _raw(file, folder)
@@ -70,7 +73,7 @@ def run(  # noqa: PLR0913 - one parameter for each option
             memory=memory,
             accelerators=("kvm",) if kvm else ("tcg",),
         )
-        prefix = port.command_prefix if port else ()
+        prefix = port.nsenter_prefix if port else ()
         machines.append(QemuGuest(raw, folder / f"g{number}", hardware, prefix))
     with _powered(machines):
         _print_consoles(machines)
@@ -84,18 +87,21 @@ def _raw(file: Path, folder: Path) -> Path:
     if raw.exists() and raw.stat().st_mtime >= file.stat().st_mtime:
         return raw
     folder.mkdir(exist_ok=True)
-    with progress_bar.show_progress("unpacking") as report, compression.atomic_output(raw) as part:
+    with (
+        progress_bar.show_progress("unpacking") as report,
+        compression.atomic_output_file(raw) as part,
+    ):
         compression.decompress(file, part, report)
     return raw
 
 
-def _attach_to_lab(lab_name: str | None, number: int) -> GuestPort | None:
+def _attach_to_lab(lab_name: str | None, number: int) -> VmSwitchPort | None:
     if lab_name is None:
         return None
     lab = state.load_lab(lab_name, layout.labs_dir(os.environ))
     if lab is None:
         raise LabError(f"cannot find lab {lab_name}: bring it up with `edgectl lab up`")
-    return guests.attach_guest(lab, number)
+    return guests.attach_vm_to_switch(lab, number)
 
 
 @contextmanager

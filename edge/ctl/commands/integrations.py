@@ -82,7 +82,7 @@ def disable(opts: GlobalOptions, name: str) -> None:
 def list_integrations(opts: GlobalOptions) -> None:
     """List integrations."""
     with open_fleet(opts.context) as fleet:
-        fleet.refresh("integration/")
+        fleet.refresh_keys_and_documents("integration/")
         revoked = fleet.hub.revoked_integrations()
         entries = [
             structs.replace(each, is_on=False) if name in revoked else each
@@ -125,7 +125,7 @@ def _document(
         fleet=fleet.context.fleet,
         name=name,
         kind="prometheus" if kind == PROMETHEUS else "home-assistant",
-        version=fleet.store.next_version(f"integration/{name}"),
+        version=fleet.store.next_document_version(f"integration/{name}"),
         issued_at=fleet.now(),
         is_on=is_on,
         token=f"sha256:{digest}" if token else "",
@@ -134,7 +134,7 @@ def _document(
 
 def _write_for_prometheus(fleet: Fleet, folder: Path, token: str) -> None:
     mqtt_certificates.write_ca(fleet, folder)
-    config = prometheus.render_config(fleet.trust.hubs[0].url, mqtt_certificates.CA_FILE)
+    config = prometheus.render_config(fleet.trusted_keys.hubs[0].url, mqtt_certificates.CA_FILE)
     files.write(folder / prometheus.TOKEN_FILE, token.encode())
     files.write(folder / prometheus.CONFIG_FILE, config.encode(), mode=PUBLIC_FILE_MODE)
     for name in (prometheus.ALERT_RULES_FILE, prometheus.GRAFANA_DASHBOARD_FILE):

@@ -7,7 +7,7 @@ import click
 from edge.ctl.command_server import server
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, open_fleet
 from edge.ctl.home import agent, keys
-from edge.ctl.home.keyring import UNLOCK_SECONDS_MAX
+from edge.ctl.home.keyring import MAX_KEY_UNLOCK_SECONDS
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError
@@ -32,7 +32,7 @@ def key() -> None:
 @with_global_options
 def unlock(opts: GlobalOptions, hold_for: float) -> None:
     """Keep your key unlocked in the key agent for a while."""
-    if not 0 < hold_for <= UNLOCK_SECONDS_MAX:
+    if not 0 < hold_for <= MAX_KEY_UNLOCK_SECONDS:
         raise ConfigError(f"cannot unlock a key for {hold_for:g} s: the limit is 7d")
     with open_fleet(opts.context) as fleet:
         operator_key, seeds = keys.unlock_operator(fleet.folder / OPERATOR_KEY_FILE)
@@ -45,7 +45,7 @@ def unlock(opts: GlobalOptions, hold_for: float) -> None:
 @key.command()
 def lock() -> None:
     """Remove all keys from the key agent now."""
-    was_running = agent.lock()
+    was_running = agent.drop_keys_and_stop_agent()
     server.stop()
     terminal.print_message("locked" if was_running else "nothing was unlocked")
 

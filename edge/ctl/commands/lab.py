@@ -9,28 +9,28 @@ import click
 from edge.ctl.home import contexts
 from edge.ctl.lab import lab_dashboard
 from edge.ctl.lab.lab_fleet import LabFleet, check_context_name_free
-from edge.ctl.options import GlobalOptions, completer, with_global_options
+from edge.ctl.options import GlobalOptions, make_shell_completer, with_global_options
 from edge.ctl.output import terminal
 from edge.errors import LabMissing
 from edge.lab import layout, state
 from edge.lab.controller import LabController
 from edge.lab.faults import CPU_HOG_SECONDS
 from edge.lab.network import switch
-from edge.lab.network.filters import Direction
+from edge.lab.network.filters import TrafficDirection
 from edge.lab.registry import images
 
 NAME_OPTION = click.option(
     "--name",
-    shell_complete=completer("labs"),
+    shell_complete=make_shell_completer("labs"),
     help="Lab name (default: the current context's, or the only lab).",
 )
 NAME_OPTION_WITH_DEFAULT = click.option(
     "--name",
     default=layout.DEFAULT_LAB_NAME,
-    shell_complete=completer("labs"),
+    shell_complete=make_shell_completer("labs"),
     help="Lab name (default: lab); several labs can run at once.",
 )
-MACHINE_ARGUMENT = click.argument("machine", shell_complete=completer("machines"))
+MACHINE_ARGUMENT = click.argument("machine", shell_complete=make_shell_completer("machines"))
 
 
 @click.group()
@@ -79,10 +79,10 @@ def up(  # noqa: PLR0913 - one parameter for each option
         node_specs = existing.node_specs
     if subnet is None:
         subnet = str(existing.subnet) if existing else _free_subnet()
-    servers = layout.parse_servers(1 if hubs is None else hubs, database, broker)
+    servers = layout.parse_server_options(1 if hubs is None else hubs, database, broker)
     if existing and not (hubs or database or broker):
         servers = existing.servers
-    planned = layout.plan_lab(name, subnet, node_specs, _home(), servers)
+    planned = layout.build_lab_layout(name, subnet, node_specs, _home(), servers)
     check_context_name_free(planned)
     fleet = LabFleet(LabController(planned), _log)
     fleet.up(has_dashboard=not no_dashboard)
@@ -98,7 +98,7 @@ def down(name: str) -> None:
     it removes the lab called `lab`.
     """
     others = [each for each in state.list_labs(_home()) if each != name]
-    LabFleet(LabController(state.recover_layout(name, _home())), _log).down()
+    LabFleet(LabController(state.layout_of_crashed_lab(name, _home())), _log).down()
     remaining = f"; other labs remain: {', '.join(others)} (see --name)" if others else ""
     _log(f"lab {name} is removed{remaining}")
 
@@ -151,7 +151,7 @@ def cut(machine: str, name: str | None) -> None:
 
 @lab.command()
 @NAME_OPTION
-@click.argument("machine", default="", shell_complete=completer("machines"))
+@click.argument("machine", default="", shell_complete=make_shell_completer("machines"))
 def heal(machine: str, name: str | None) -> None:
     """Clear the faults of one machine, or of all.
 
@@ -167,7 +167,7 @@ def heal(machine: str, name: str | None) -> None:
 @click.argument("share")
 def loss(machine: str, share: str, name: str | None) -> None:
     """Add packet loss to a machine, such as 20% each way."""
-    _fleet(name).substrate.set_loss(machine, layout.parse_percent(share))
+    _fleet(name).substrate.set_packet_loss(machine, layout.parse_percent(share))
     _log(f"{machine} loses {share} of its packets")
 
 
@@ -175,9 +175,9 @@ def loss(machine: str, share: str, name: str | None) -> None:
 @NAME_OPTION
 @MACHINE_ARGUMENT
 @click.argument("direction", type=click.Choice(["in", "out"]))
-def oneway(machine: str, direction: Direction, name: str | None) -> None:
+def oneway(machine: str, direction: TrafficDirection, name: str | None) -> None:
     """Drop a machine's outgoing (out) or incoming (in) packets."""
-    _fleet(name).faults.one_way(machine, direction)
+    _fleet(name).faults.block_one_direction(machine, direction)
     messages = {"in": f"{machine} cannot receive", "out": f"{machine} cannot send"}
     _log(messages[direction])
 
@@ -232,7 +232,7 @@ def thaw(machine: str, name: str | None) -> None:
 @click.option("--for", "seconds", default=CPU_HOG_SECONDS, help="Seconds (default: 30).")
 def hog(machine: str, loops: int, seconds: float, name: str | None) -> None:
     """Generate CPU load on a machine for a while."""
-    _fleet(name).faults.hog(machine, loops, seconds)
+    _fleet(name).faults.start_cpu_hog(machine, loops, seconds)
     _log(f"{machine} is busy for {seconds:g} s")
 
 
@@ -295,13 +295,15 @@ def _free_subnet() -> str:
     A lab that has been down since a reboot has no route, but will reuse its subnet.
     """
     others = state.used_subnets(_home())
-    return layout.free_subnet([*others, *(network for _, network in switch.host_routes())])
+    return layout.find_free_subnet([*others, *(network for _, network in switch.host_routes())])
 
 
 def _fleet(name: str | None) -> LabFleet:
     if name is None:
         opts = click.get_current_context().find_object(GlobalOptions) or GlobalOptions()
-        name = state.default_lab(opts.context or contexts.selected_name(contexts.load()), _home())
+        name = state.default_lab_name(
+            opts.context or contexts.selected_context_name(contexts.load()), _home()
+        )
     stored = state.load_lab(name, _home())
     if stored is None:
         raise LabMissing(f"cannot find lab {name}: bring it up with `edgectl lab up`")
@@ -314,10 +316,10 @@ def _show(opts: GlobalOptions, fleet: LabFleet) -> None:
         return
     spec = fleet.lab
     click.echo(f"lab {spec.name}  hub {fleet.hub_url}  registry {spec.registry}")
-    if link := lab_dashboard.current_link(spec):
+    if link := lab_dashboard.current_login_link(spec):
         click.echo(f"dashboard  {link}  (works once; `lab status` shows a new link)")
     faults = fleet.active_faults()
-    for machine_status in fleet.substrate.statuses():
+    for machine_status in fleet.substrate.machine_statuses():
         machine = machine_status.machine
         power = "on" if machine_status.powered else "off"
         link_state = "connected" if machine_status.connected else "cut"

@@ -19,7 +19,7 @@ from edge.ctl.options import (
 
 DEFAULT_TAIL = 100
 """Lines for each container: a page or two, and few bytes on a metered link."""
-ALL_LINES = "all"
+TAIL_ALL_KEYWORD = "all"
 
 
 class LineCountParam(click.ParamType[int]):
@@ -32,10 +32,10 @@ class LineCountParam(click.ParamType[int]):
     ) -> int:
         """Return the number, or fail with a usage error."""
         text = str(value)
-        if text in {ALL_LINES, "-1"}:
+        if text in {TAIL_ALL_KEYWORD, "-1"}:
             return -1
         if not (text.isascii() and text.isdecimal()):
-            self.fail(f"{text!r} is not a line count; use 100 or {ALL_LINES}", param, ctx)
+            self.fail(f"{text!r} is not a line count; use 100 or {TAIL_ALL_KEYWORD}", param, ctx)
         return int(text[:9])
 
 
@@ -46,7 +46,10 @@ class LineCountParam(click.ParamType[int]):
 @click.option(
     "--tail",
     type=LineCountParam(),
-    help=f"Lines for each container, or {ALL_LINES} (default without --since: {DEFAULT_TAIL}).",
+    help=(
+        f"Lines for each container, or {TAIL_ALL_KEYWORD}"
+        f" (default without --since: {DEFAULT_TAIL})."
+    ),
 )
 @click.option("--timestamps", "-t", "has_times", is_flag=True, help="Show times in UTC.")
 @click.option("--raw", "is_raw", is_flag=True, help="Keep control characters.")
@@ -80,7 +83,7 @@ def logs(
     lines = None if tail is None or tail < 0 else tail
     pairs = [pair for each in labels for pair in each.items()]
     with open_fleet(opts.context) as fleet:
-        fleet.prefetch(*paths.remote_prefetch_paths(name), calls=1)
+        fleet.prefetch_hub_responses(*paths.remote_command_prefetch_paths(name), calls=1)
         from edge.ctl.logs import formatting, selection
         from edge.ctl.logs.formatting import LogFormatter
         from edge.ctl.logs.lines import LogLine, LogTarget
@@ -91,7 +94,7 @@ def logs(
         request = DeviceLogsRequest(lines=lines, since=since, follow=flags["follow"])
 
         def find(rows: tuple[ReplicaRow, ...]) -> tuple[LogTarget, ...]:
-            return selection.find_targets(name, pairs, rows, fleet.hub.nodes)
+            return selection.find_log_sources(name, pairs, rows, fleet.hub.nodes)
 
         targets = find(call_client.candidate_replicas(fleet, name) if name else ())
         formatter = LogFormatter(
@@ -102,7 +105,7 @@ def logs(
 
         def text(line: LogLine) -> bytes:
             if opts.is_json:
-                return f"{opts.format_line(formatting.log_line_to_json(line))}\n".encode()
+                return f"{opts.format_stream_item(formatting.log_line_to_json(line))}\n".encode()
             return line.text + b"\n" if flags["is_raw"] else formatter.format_line(line).encode()
 
         printer = LogPrinter(fleet=fleet, request=request, format_line=text, find_targets=find)

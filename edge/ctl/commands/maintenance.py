@@ -28,15 +28,17 @@ def maintenance(
     if site_name is None and is_ended:
         raise click.UsageError("--end needs a site")
     with open_fleet(opts.context) as fleet:
-        fleet.refresh("maintenance/")
+        fleet.refresh_keys_and_documents("maintenance/")
         if site_name is not None:
             _sign(fleet, site_name, duration or 0.0)
         windows = fleet.ledger.quiet(fleet.now())
     rows = [{"site": site, "until": until} for site, until in windows.items()]
-    opts.print_result(rows, "\n".join(describe_windows(windows)) or "no site is in maintenance")
+    opts.print_result(
+        rows, "\n".join(describe_maintenance_windows(windows)) or "no site is in maintenance"
+    )
 
 
-def describe_windows(windows: Mapping[str, float]) -> tuple[str, ...]:
+def describe_maintenance_windows(windows: Mapping[str, float]) -> tuple[str, ...]:
     """Return a message for each site that is in maintenance."""
     return tuple(
         f"site {site}: maintenance until {tables.format_time(until)} UTC, alerts silenced"
@@ -51,9 +53,9 @@ def _sign(fleet: Fleet, site: str, duration: float) -> None:
     document = Maintenance(
         fleet=fleet.context.fleet,
         site=site,
-        version=fleet.store.next_version(f"maintenance/{site}"),
+        version=fleet.store.next_document_version(f"maintenance/{site}"),
         until=now + duration,
         issued_at=now,
-        scope=fleet.own_operator.scope.name,
+        scope=fleet.local_operator_entry.scope.name,
     )
     fleet.submit(document)

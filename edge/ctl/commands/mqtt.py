@@ -43,7 +43,7 @@ def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:
 def list_certificates(opts: GlobalOptions) -> None:
     """List the certificates that have not expired."""
     with open_fleet(opts.context) as fleet:
-        certificates = fleet.hub.certificates()
+        certificates = fleet.hub.list_mqtt_certificates()
     rows = (
         (
             each.name,

@@ -17,20 +17,20 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import fanout
 from edge.documents import Deployment
 
-LIST = "list"
+DEFAULT_SUBCOMMAND = "list"
 
 
-class NetGroup(click.Group):
+class NetCommandGroup(click.Group):
     """A click group that runs `list` if no subcommand is given."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Treat the first argument as a service name unless it is a subcommand."""
         known = {*self.commands, *self.get_help_option_names(ctx)}
         is_named = bool(args) and args[0] in known
-        return super().parse_args(ctx, args if is_named else [LIST, *args])
+        return super().parse_args(ctx, args if is_named else [DEFAULT_SUBCOMMAND, *args])
 
 
-@click.group(cls=NetGroup)
+@click.group(cls=NetCommandGroup)
 def net() -> None:
     """List services and test connectivity.
 
@@ -38,7 +38,7 @@ def net() -> None:
     """
 
 
-@net.command(LIST)
+@net.command(DEFAULT_SUBCOMMAND)
 @click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @with_global_options
 def list_services(opts: GlobalOptions, name: str) -> None:
@@ -50,13 +50,13 @@ def list_services(opts: GlobalOptions, name: str) -> None:
         deployments = _fetch_deployments(fleet)
         replicas = fleet.hub.replicas()
     rows = services.service_rows(deployments, replicas)
-    matches = [row for row in rows if services.matches_name(row, name)]
+    matches = [row for row in rows if services.service_matches_name(row, name)]
     if name and not matches:
         raise not_found(services.not_found_message(deployments, name))
     if matches or opts.is_json:
         opts.print_result(matches, services.format_services(matches, is_wide=opts.is_wide))
     else:
-        terminal.print_message(f"there is no service yet: {services.SERVES_HINT}")
+        terminal.print_message(f"there is no service yet: {services.DECLARE_SERVICE_HINT}")
 
 
 @net.command()
@@ -70,10 +70,10 @@ def why(opts: GlobalOptions, caller: str, service: str) -> None:
     """
     with open_fleet(opts.context) as fleet:
         deployments = _fetch_deployments(fleet)
-        ends = connectivity.resolve_endpoints(deployments, caller, service)
+        ends = connectivity.resolve_client_and_service(deployments, caller, service)
         replicas, nodes = fleet.hub.replicas(), fleet.hub.nodes()
         results = connectivity.check_connectivity(deployments, replicas, nodes, ends)
-        callers = ping.pick_callers(replicas, ends[0])
+        callers = ping.pick_source_replicas(replicas, ends[0])
         if callers and not findings.count_problems(results) and fleet.is_key_unlocked:
             attempts = ping.ping_service(fleet, callers, ends[1])
             results = (*results, ping.summarise_ping_results(attempts, ends[1]))
@@ -93,8 +93,8 @@ def ping_replicas(opts: GlobalOptions, caller: str, service: str) -> None:
     short name that CALLER uses.
     """
     with open_fleet(opts.context) as fleet:
-        ends = connectivity.resolve_endpoints(_fetch_deployments(fleet), caller, service)
-        callers = ping.pick_callers(fleet.hub.replicas(ends[0].partition("/")[0]), ends[0])
+        ends = connectivity.resolve_client_and_service(_fetch_deployments(fleet), caller, service)
+        callers = ping.pick_source_replicas(fleet.hub.replicas(ends[0].partition("/")[0]), ends[0])
         if not callers:
             raise CommandExit(ExitCode.FAILURE, f"{ends[0]} is not running")
         results = ping.ping_service(fleet, callers, ends[1])
@@ -109,7 +109,7 @@ def ping_replicas(opts: GlobalOptions, caller: str, service: str) -> None:
 def show_links(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     """Show the tunnels of NODES (default: up to 20 devices)."""
     with open_fleet(opts.context) as fleet:
-        result = fanout.describe_devices(fleet, nodes)
+        result = fanout.fetch_device_status_reports(fleet, nodes)
     for name, why in result.errors.items():
         terminal.print_message(f"{name}: {why}")
     if result.errors and not result.responses:
@@ -122,5 +122,5 @@ def show_links(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
 
 
 def _fetch_deployments(fleet: Fleet) -> Mapping[str, Deployment]:
-    fleet.refresh("deployment/")
+    fleet.refresh_keys_and_documents("deployment/")
     return fleet.ledger.deployments

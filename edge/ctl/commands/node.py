@@ -6,10 +6,10 @@ from collections.abc import Callable
 import click
 
 from edge import trust
-from edge.ctl.commands.token import next_revocation
+from edge.ctl.commands.token import build_next_revocation_list
 from edge.ctl.deploy import evictions, watch
 from edge.ctl.fleet import approval, device_rows
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
 from edge.ctl.options import COMPLETE_NODES, DURATION_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
@@ -18,10 +18,10 @@ from edge.ctl.rollout import drain_status
 from edge.ctl.secrets import registry_logins
 from edge.documents import Node, Scheduling
 from edge.registry import access, error_responses
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 DRAIN_TIMEOUT = 120.0
-LEAVE_DATA_HINT = "use --leave-data to start it elsewhere with empty volumes"
+DRAIN_WITHOUT_DATA_HINT = "use --leave-data to start it elsewhere with empty volumes"
 node_names_argument = click.argument(
     "names", nargs=-1, required=True, metavar="NAME...", shell_complete=COMPLETE_NODES
 )
@@ -44,7 +44,7 @@ def approve(opts: GlobalOptions, names: tuple[str, ...]) -> None:
                 terminal.print_message(f"{device.name} is approved already")
                 continue
             _warn_if_suspicious(fleet, device)
-            documents.append(fleet.next_node_document(device))
+            documents.append(fleet.next_device_settings_version(device))
         _submit(fleet, documents, lambda document: f"approved ({document.device})")
 
 
@@ -125,17 +125,20 @@ def drain(
         fleet.fetch("deployment/")
         rows, node_rows = fleet.hub.replicas(), fleet.hub.nodes()
         deployments = fleet.ledger.deployments
-        current = device_rows.current_assignments(rows, deployments.values())
+        current = device_rows.current_replica_assignments(rows, deployments.values())
         views = drain_status.simulate_drain(
-            device_rows.node_views(node_rows, fleet.ledger), drained, leave_data=leave_data
+            device_rows.scheduler_node_views(node_rows, fleet.ledger),
+            drained,
+            leave_data=leave_data,
         )
         staying = drain_status.replicas_staying_after_drain(views, current, deployments, drained)
         if staying and any(row.former_slots is None for row in node_rows):
             problem = (
-                f"cannot drain: this older hub would move {join_some(staying)} without its data"
+                "cannot drain: this older hub would move"
+                f" {join_truncated(staying)} without its data"
             )
             raise CommandExit(
-                ExitCode.ROLLOUT_FAILED, f"{problem}; upgrade it, or {LEAVE_DATA_HINT}"
+                ExitCode.ROLLOUT_FAILED, f"{problem}; upgrade it, or {DRAIN_WITHOUT_DATA_HINT}"
             )
         _set_scheduling(fleet, names, "drained", leave_data=leave_data)
         data = drain_status.volumes_by_replica(views, current)
@@ -144,7 +147,9 @@ def drain(
         if wait:
             watch.wait_until_drained(fleet.hub, drained, timeout, staying)
     if staying:
-        problem = f"{', '.join(names)} still runs {join_some(staying)}; {LEAVE_DATA_HINT}"
+        problem = (
+            f"{', '.join(names)} still runs {join_truncated(staying)}; {DRAIN_WITHOUT_DATA_HINT}"
+        )
         if wait:
             raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot finish draining: {problem}")
         terminal.print_message(problem)
@@ -168,12 +173,12 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
             click.confirm(f"Permanently revoke {listed}?", abort=True, err=True)
         fleet.fetch("secret/")
         identities = tuple(devices.values())
-        fleet.submit(next_revocation(fleet, devices=identities))
+        fleet.submit(build_next_revocation_list(fleet, devices=identities))
         held = _secrets_held_by(fleet, set(identities))
         logins = registry_logins.registries_in_secrets(fleet, held)
     for name in devices:
         terminal.print_message(f"{name}: revoked")
-    if held := [each for each in held if not access.is_secret_name(each)]:
+    if held := [each for each in held if not access.is_login_secret_name(each)]:
         terminal.print_message(f"the revoked device held {', '.join(held)}: rotate these secrets")
     for each in logins:
         command = error_responses.login_command(each)
@@ -189,7 +194,7 @@ def _set_scheduling(
     documents = []
     for device in _find(fleet, names):
         document = _next_document(fleet, device)
-        document = approval.with_scheduling(document, scheduling, leave_data=leave_data)
+        document = approval.with_scheduling_state(document, scheduling, leave_data=leave_data)
         old = device.node
         if old and (old.scheduling, old.labels) == (scheduling, document.labels):
             terminal.print_message(f"{device.name} is {scheduling} already")
@@ -198,10 +203,10 @@ def _set_scheduling(
     _submit(fleet, documents, lambda _: "draining" if scheduling == "drained" else scheduling)
 
 
-def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[MemberDevice, ...]:
+def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[EnrolledDevice, ...]:
     """Return the named devices from their verified enrolment records; raise if one is unknown."""
-    fleet.refresh(*DEVICE_DOCUMENT_PREFIXES)
-    known = {device.name: device for device in approval.devices(fleet.ledger)}
+    fleet.refresh_keys_and_documents(*DEVICE_DOCUMENT_PREFIXES)
+    known = {device.name: device for device in approval.list_enrolled_devices(fleet.ledger)}
     for name in names:
         if name in known:
             continue
@@ -212,16 +217,16 @@ def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[MemberDevice, ...]:
     return tuple(known[name] for name in dict.fromkeys(names))
 
 
-def _approved_at_site(fleet: Fleet, site: str) -> tuple[MemberDevice, ...]:
+def _approved_at_site(fleet: Fleet, site: str) -> tuple[EnrolledDevice, ...]:
     """Return the approved devices of a site; raise if the site has no device.
 
     Labelling a device also approves it, which must be done by name.
     """
     _find(fleet, ())
-    every = approval.devices(fleet.ledger)
+    every = approval.list_enrolled_devices(fleet.ledger)
     at_site = tuple(device for device in every if device.site == site)
     if not at_site:
-        known = join_some(sorted({device.site for device in every if device.site}))
+        known = join_truncated(sorted({device.site for device in every if device.site}))
         raise not_found(f"cannot find a device at site {site!r}; sites: {known}")
     for device in at_site:
         if device.node is None:
@@ -251,24 +256,24 @@ def _device_ids(fleet: Fleet, names: tuple[str, ...]) -> dict[str, str]:
     return {name: {**unverified, **verified}[name] for name in dict.fromkeys(names)}
 
 
-def _next_document(fleet: Fleet, device: MemberDevice) -> Node:
+def _next_document(fleet: Fleet, device: EnrolledDevice) -> Node:
     """Return the next version of a device's signed labels; the first version approves it."""
     if device.node is None:
         _warn_if_suspicious(fleet, device)
     if not _is_approved(fleet, device):
         terminal.print_message(f"{device.name}: this also approves the device ({device.id})")
-    return fleet.next_node_document(device)
+    return fleet.next_device_settings_version(device)
 
 
-def _is_approved(fleet: Fleet, device: MemberDevice) -> bool:
+def _is_approved(fleet: Fleet, device: EnrolledDevice) -> bool:
     """Return whether a device is already approved for both workloads and secrets."""
     scopes = trust.approvers(fleet.ledger, device.id)
     has_document = device.node and device.node.member == device.enrolled.digest
-    return bool(has_document and scopes & {"", fleet.own_operator.scope.name})
+    return bool(has_document and scopes & {"", fleet.local_operator_entry.scope.name})
 
 
-def _warn_if_suspicious(fleet: Fleet, device: MemberDevice) -> None:
-    why = approval.bulk_rejection_reason(device, fleet.ledger, fleet.store.first_seen, fleet.now())
+def _warn_if_suspicious(fleet: Fleet, device: EnrolledDevice) -> None:
+    why = approval.bulk_approval_blocker(device, fleet.ledger, fleet.store.first_seen, fleet.now())
     if why is None:
         return
     terminal.print_message(f"warning: {device.name} ({device.id}): {why}")

@@ -9,10 +9,10 @@ import msgspec
 
 from edge import documents
 from edge.api.nodes import NodeRow
-from edge.ctl.commands.token import next_revocation
+from edge.ctl.commands.token import build_next_revocation_list
 from edge.ctl.fleet import approval, leftovers, mqtt_certificates, trust_chain
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, OPERATOR_KEY_FILE, Fleet, open_fleet
-from edge.ctl.fleet.leftovers import OperatorLeftovers
+from edge.ctl.fleet.leftovers import RemovedOperatorResources
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -26,7 +26,7 @@ root_key_option = click.option(
 )
 
 
-CLEANUP_IMPOSSIBLE_MESSAGE = (
+CLEANUP_NEEDS_OTHER_KEY_ERROR = (
     "cannot clean up after an operator using the removed operator's key: run `edgectl token "
     "revoke` and `edgectl delete` as another operator"
 )
@@ -50,7 +50,7 @@ def operator() -> None:
 @click.option(
     "--expires",
     type=LIFETIME_PARAM,
-    default=trust_chain.OPERATOR_LIFETIME,
+    default=trust_chain.OPERATOR_KEY_LIFETIME,
     help="Lifetime of the key (default: 365d).",
 )
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
@@ -94,10 +94,16 @@ def add(  # noqa: PLR0913 - one parameter for each option
         if host:
             _check_host(fleet, is_yes=yes)
         signer = _sync_and_unlock_root(fleet, root_key)
-        version = fleet.store.next_version("trust")
-        _publish(fleet, trust_chain.with_operator(fleet.trust, entry, version, now), signer)
+        version = fleet.store.next_document_version("trust")
+        _publish(
+            fleet,
+            trust_chain.with_trusted_operator(fleet.trusted_keys, entry, version, now),
+            signer,
+        )
     until = tables.format_time(entry.expires_at)
-    terminal.print_message(f"{name} may sign until {until} {tables.format_scope(limits)}".rstrip())
+    terminal.print_message(
+        f"{name} may sign until {until} {tables.format_permission_scope(limits)}".rstrip()
+    )
 
 
 @operator.command()
@@ -109,13 +115,17 @@ def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
     now = time.time()
     with open_fleet(opts.context) as fleet:
         signer = _sync_and_unlock_root(fleet, root_key)
-        matches = [each for each in fleet.trust.operators if each.name == name]
+        matches = [each for each in fleet.trusted_keys.operators if each.name == name]
         if not matches:
             raise ConfigError(f"cannot renew operator {name!r}: no such operator")
-        until = now + trust_chain.OPERATOR_LIFETIME
+        until = now + trust_chain.OPERATOR_KEY_LIFETIME
         entry = msgspec.structs.replace(matches[0], expires_at=until)
-        version = fleet.store.next_version("trust")
-        _publish(fleet, trust_chain.with_operator(fleet.trust, entry, version, now), signer)
+        version = fleet.store.next_document_version("trust")
+        _publish(
+            fleet,
+            trust_chain.with_trusted_operator(fleet.trusted_keys, entry, version, now),
+            signer,
+        )
     terminal.print_message(f"{name} may sign until {tables.format_time(until)}")
 
 
@@ -144,16 +154,18 @@ def remove(
     """
     with open_fleet(opts.context) as fleet:
         signer = _sync_and_unlock_root(fleet, root_key)
-        version = fleet.store.next_version("trust")
-        document = trust_chain.without_operator(fleet.trust, name, version, time.time())
-        removed = next(each for each in fleet.trust.operators if each.name == name)
+        version = fleet.store.next_document_version("trust")
+        document = trust_chain.without_trusted_operator(
+            fleet.trusted_keys, name, version, time.time()
+        )
+        removed = next(each for each in fleet.trusted_keys.operators if each.name == name)
         signed = _find_leftovers(fleet, removed.key)
         certificates = [] if signed is None else _certificate_lines(fleet, removed)
         _publish(fleet, document, signer)
         terminal.print_message(f"{name} may no longer sign")
         if signed is None:
-            if fleet.trust.hubs and (revoke_tokens or delete_deployments):
-                raise CommandExit(ExitCode.FAILURE, CLEANUP_IMPOSSIBLE_MESSAGE)
+            if fleet.trusted_keys.hubs and (revoke_tokens or delete_deployments):
+                raise CommandExit(ExitCode.FAILURE, CLEANUP_NEEDS_OTHER_KEY_ERROR)
             return
         for line in certificates:
             terminal.print_message(f"  {line}")
@@ -162,20 +174,20 @@ def remove(
         _undo(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
 
 
-def _find_leftovers(fleet: Fleet, key: str) -> OperatorLeftovers | None:
+def _find_leftovers(fleet: Fleet, key: str) -> RemovedOperatorResources | None:
     """Return the documents that a key signed, or None if the hub cannot be queried.
 
     Querying needs an operator key. Removing a key, which may be stolen, needs only the fleet's root
     key.
     """
-    if not fleet.trust.hubs:
+    if not fleet.trusted_keys.hubs:
         return None
     why = "the cleanup needs another operator's key"
-    if (fleet.folder / OPERATOR_KEY_FILE).exists() and fleet.public_key != key:
+    if (fleet.folder / OPERATOR_KEY_FILE).exists() and fleet.operator_public_key != key:
         try:
             fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, "deployment/")
             fleet.print_warnings()
-            return leftovers.find_signed_by_key(fleet.ledger, key)
+            return leftovers.find_documents_signed_by_key(fleet.ledger, key)
         except EdgeError as error:
             why = str(error)
     advice = "see `edgectl token list` and `get deployments`"
@@ -188,7 +200,9 @@ def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
     if removed.scope.name:
         return []
     try:
-        names = leftovers.certificate_names(fleet.hub.certificates(), removed.name)
+        names = leftovers.mqtt_certificates_to_revoke(
+            fleet.hub.list_mqtt_certificates(), removed.name
+        )
     except EdgeError as error:
         return [f"warning: the operator's MQTT certificates may still be valid: {error}"]
     lines = [
@@ -199,16 +213,18 @@ def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
     return [*lines, mqtt_certificates.EXTERNAL_BROKER_HINT] if lines else []
 
 
-def _undo(fleet: Fleet, signed: OperatorLeftovers, *, tokens: bool, deployments: bool) -> None:
+def _undo(
+    fleet: Fleet, signed: RemovedOperatorResources, *, tokens: bool, deployments: bool
+) -> None:
     """Revoke a removed operator's tokens and delete its deployments, if flagged or confirmed."""
     devices = pluralise(sum(map(len, signed.tokens.values())), "device")
     question = f"Revoke these tokens, and {devices} that joined with them?"
     if signed.tokens and (tokens or _confirm(question)):
-        fleet.submit(next_revocation(fleet, vouchers=tuple(signed.tokens)))
+        fleet.submit(build_next_revocation_list(fleet, vouchers=tuple(signed.tokens)))
         terminal.print_message(f"revoked {', '.join(signed.tokens)} and {devices}")
     question = f"Delete {', '.join(signed.deployments)}?"
     if signed.deployments and (deployments or _confirm(question)):
-        fleet.submit(*map(fleet.tombstone, signed.deployments))
+        fleet.submit(*map(fleet.build_deployment_tombstone, signed.deployments))
         terminal.print_message(f"deleted {', '.join(signed.deployments)}")
 
 
@@ -221,11 +237,16 @@ def _confirm(question: str) -> bool:
 def list_operators(opts: GlobalOptions) -> None:
     """List operators."""
     with open_fleet(opts.context) as fleet:
-        operators = fleet.trust.operators
+        operators = fleet.trusted_keys.operators
     fields = ("name", "key", "seal", "expires_at", "scope")
     data = [tables.pick_fields(each, fields) for each in operators]
     rows = (
-        (each.name, tables.format_time(each.expires_at), tables.format_scope(each.scope), each.key)
+        (
+            each.name,
+            tables.format_time(each.expires_at),
+            tables.format_permission_scope(each.scope),
+            each.key,
+        )
         for each in operators
     )
     opts.print_table(data, ("NAME", "EXPIRES", "SCOPE", "KEY"), rows)
@@ -233,9 +254,9 @@ def list_operators(opts: GlobalOptions) -> None:
 
 def _check_host(fleet: Fleet, *, is_yes: bool) -> None:
     """Reject --host if the hub or a device is too old; prompt about unknown ones."""
-    if fleet.trust.hubs:
+    if fleet.trusted_keys.hubs:
         fleet.sync_trust()
-        trust_chain.check_host_scope_supported(fleet.hub.info().schema, _devices(fleet))
+        trust_chain.check_host_access_supported(fleet.hub.info().schema, _devices(fleet))
     needed = "the hub and every device must run this version of Tutti, or a later one"
     terminal.print_message(f"warning: --host: {needed};")
     terminal.print_message(
@@ -265,7 +286,7 @@ def _devices(fleet: Fleet) -> tuple[NodeRow, ...]:
 
 def _sync_and_unlock_root(fleet: Fleet, path: Path | None) -> SigningKey:
     """Fetch the fleet's newest list of trusted keys, and unlock the fleet's root key."""
-    if fleet.trust.hubs:
+    if fleet.trusted_keys.hubs:
         fleet.sync_trust()
     return fleet.root_key(path)
 
@@ -273,7 +294,7 @@ def _sync_and_unlock_root(fleet: Fleet, path: Path | None) -> SigningKey:
 def _publish(fleet: Fleet, document: Trust, signer: SigningKey) -> None:
     """Sign and submit the fleet's list of trusted keys; store it locally if there is no hub."""
     sealed = documents.sign(document, signer)
-    if fleet.trust.hubs:
-        fleet.submit_signed([document], [sealed])
+    if fleet.trusted_keys.hubs:
+        fleet.submit_signed_documents([document], [sealed])
     else:
-        fleet.record_locally(sealed)
+        fleet.record_in_trust_store(sealed)

@@ -17,7 +17,7 @@ from edge.errors import EdgeError
 
 if TYPE_CHECKING:
     from edge.ctl.deploy.plan import DeployPlan
-    from edge.ctl.deploy.planner import DeployDraft
+    from edge.ctl.deploy.planner import PreparedDeploy
 
 EXIT_HAS_CHANGES = 2
 """The exit code with ``--exit-code`` when a deploy would change something."""
@@ -48,7 +48,7 @@ def plan(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code:
     render = plan_text.plan_to_json if opts.is_json else plan_text.format_plan
     _show(opts, file, [render(each) for each in plans])
     for draft in drafts:
-        if warning := data_warnings.replacement_warning(draft.before, draft.deployment):
+        if warning := data_warnings.replaced_project_warning(draft.before, draft.deployment):
             terminal.print_message(warning)
     _finish(opts, plans, settings, exit_code=exit_code)
 
@@ -72,9 +72,9 @@ def diff(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code:
 
 def _plan_drafts(
     fleet: Fleet, file: Path, compose: ComposeOptions
-) -> "tuple[Sequence[DeployDraft], Sequence[str]]":
+) -> "tuple[Sequence[PreparedDeploy], Sequence[str]]":
     """Return the unsigned deployments of a manifest or folder, and other changes as text."""
-    fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version))
+    fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
     if file.is_dir():
         from edge.ctl.apply import changeset, folder
 
@@ -91,7 +91,7 @@ def _plan_drafts(
     return drafts, _secret_changes(drafts)
 
 
-def _secret_changes(drafts: "Sequence[DeployDraft]") -> list[str]:
+def _secret_changes(drafts: "Sequence[PreparedDeploy]") -> list[str]:
     return [f"secret/{name}: new value" for e in drafts for name in e.changed_secrets]
 
 

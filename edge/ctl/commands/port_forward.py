@@ -12,7 +12,7 @@ from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_op
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import call_client, targets
-from edge.ctl.remote.stream import CallStream
+from edge.ctl.remote.stream import RemoteSessionStream
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import PortForwardRequest
 
@@ -35,8 +35,8 @@ def port_forward(opts: GlobalOptions, workload: str, ports: str) -> None:
     local, remote = _parse_ports(ports)
     with open_fleet(opts.context) as fleet, _listen(local) as listener:
         row = targets.pick_replica(call_client.candidate_replicas(fleet, workload), workload)
-        call_client.verified_enrolment(fleet, row.node)
-        fleet.operator  # noqa: B018 - asks for its passphrase now, not in a thread
+        call_client.verified_device_enrolment(fleet, row.node)
+        fleet.operator_key  # noqa: B018 - asks for its passphrase now, not in a thread
         bound = f"{LOOPBACK}:{listener.getsockname()[1]}"
         terminal.print_message(f"forwarding {bound} to port {remote} of {row.slot} on {row.node}")
         while True:
@@ -67,7 +67,7 @@ def _listen(port: int) -> socket.socket:
 def _serve(fleet: Fleet, node: str, body: PortForwardRequest, connection: socket.socket) -> None:
     """Proxy one connection until it closes."""
     try:
-        with call_client.call(fleet, node, "port-forward", body) as stream:
+        with call_client.open_remote_session(fleet, node, "port-forward", body) as stream:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(target=_send, args=(connection, stream), daemon=True).start()
             with suppress(OSError):
@@ -81,8 +81,8 @@ def _serve(fleet: Fleet, node: str, body: PortForwardRequest, connection: socket
             connection.shutdown(socket.SHUT_RDWR)
 
 
-def _send(connection: socket.socket, stream: CallStream) -> None:
+def _send(connection: socket.socket, stream: RemoteSessionStream) -> None:
     with suppress(OSError, EdgeError):
         while content := connection.recv(READ_SIZE):
             stream.send(content)
-        stream.finish()
+        stream.send_eof()

@@ -11,7 +11,7 @@ import click
 import msgspec
 
 from edge import files
-from edge.ctl.commands.secret import prepare_sealing, submit_secrets, yes_option
+from edge.ctl.commands.secret import prepare_secret_encryption, submit_secrets, yes_option
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home import contexts
 from edge.ctl.options import GlobalOptions, with_global_options
@@ -27,11 +27,11 @@ from edge.registry.access import (
     DOCKER_HUB,
     LOGIN_SECRET_PREFIX,
     RegistryAccess,
-    login_prefixes,
+    credential_lookup_prefixes,
     registry_of,
 )
 from edge.registry.client import RegistryClient
-from edge.registry.connection import NoTls
+from edge.registry.connection import ServerLacksTlsError
 from edge.text_utils import decode_text
 
 MAX_CA_CERT_BYTES = 32 * 1024  # bytes; a secret can hold twice as much
@@ -123,7 +123,7 @@ def login(  # noqa: PLR0913 - one parameter for each option
         changes["username"] = username or _prompt_username(host)
         changes["password"] = _password(from_stdin=password_stdin)
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_sealing(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
         access = msgspec.structs.replace(_current_access(fleet, host), **changes)
         _check(host, access, "add {}")
         count = _distribute(fleet, distributor, access)
@@ -150,11 +150,11 @@ def mirror(
     if is_removal == bool(place):
         raise click.UsageError("name the mirror registry, or pass --remove")
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_sealing(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
         before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
         access = msgspec.structs.replace(before, mirror=None)
         if place:
-            access = mirrors.with_mirror(access, place, _mirror_login(fleet, place))
+            access = mirrors.access_with_mirror(access, place, _mirror_login(fleet, place))
         _distribute(fleet, distributor, access)
         _save_mirror(fleet, access)
     terminal.print_message(f"{host}: {f'{place} is tried first' if place else 'no mirror'}")
@@ -165,7 +165,7 @@ def mirror(
 def list_registries(opts: GlobalOptions) -> None:
     """List the fleet's registry logins and the devices that have them."""
     with open_fleet(opts.context) as fleet:
-        fleet.refresh("voucher/", "revocation", "member/", LOGIN_DOCUMENT_PREFIX)
+        fleet.refresh_keys_and_documents("voucher/", "revocation", "member/", LOGIN_DOCUMENT_PREFIX)
         rows = [
             {
                 "registry": name,
@@ -204,7 +204,7 @@ def logout(opts: GlobalOptions, *, host: str, yes: bool) -> None:
     Containers keep running.
     """
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_sealing(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
         before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
         access = RegistryAccess(registry=host, mirror=before.mirror)
         if access == before:
@@ -220,12 +220,16 @@ def _distribute(fleet: Fleet, distributor: SecretDistributor, access: RegistryAc
     Returns the number of signed documents submitted.
     """
     known = registry_logins.decrypt_logins(fleet).values()
-    mirrored = [new for old in known if (new := mirrors.with_mirror_login(old, access)) != old]
+    mirrored = [
+        new for old in known if (new := mirrors.access_with_mirror_login(old, access)) != old
+    ]
     for entry in mirrored:
         _save_mirror(fleet, entry)
-    deployments = fleet.own_deployments()
+    deployments = fleet.permitted_deployments()
     return sum(
-        submit_secrets(fleet, registry_logins.replace_login(distributor, entry, deployments))
+        submit_secrets(
+            fleet, registry_logins.replace_registry_login(distributor, entry, deployments)
+        )
         for entry in (access, *mirrored)
     )
 
@@ -254,7 +258,7 @@ def _save_mirror(fleet: Fleet, access: RegistryAccess) -> None:
 def _current_access(fleet: Fleet, host: str) -> RegistryAccess:
     """Return a registry's stored login and TLS settings; a path inherits its host's TLS."""
     known = registry_logins.decrypt_logins(fleet)
-    candidates = (known[prefix] for prefix in login_prefixes(host) if prefix in known)
+    candidates = (known[prefix] for prefix in credential_lookup_prefixes(host) if prefix in known)
     inherited = next(candidates, RegistryAccess())
     if inherited.registry == host:
         return inherited
@@ -270,7 +274,7 @@ def _check(host: str, access: RegistryAccess, option: str) -> None:
         with RegistryClient(registry_of(host), access) as client:
             client.check_login()
     except Unreachable as error:
-        if isinstance(error, NoTls):
+        if isinstance(error, ServerLacksTlsError):
             advice = f"if plain HTTP is acceptable, {option.format('--plain-http')}"
             raise ConfigError(f"{error}; {advice}") from error
         terminal.print_message(f"warning: the login was not tested: {error}")

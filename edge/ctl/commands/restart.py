@@ -21,6 +21,6 @@ def restart(opts: GlobalOptions, workload: str) -> None:
         candidates = call_client.candidate_replicas(fleet, workload)
         for row in targets.matching_replicas(candidates, workload):
             body = RestartRequest(slot=row.slot)
-            with call_client.call(fleet, row.node, "restart", body) as stream:
-                stream.wait_for_end()
+            with call_client.open_remote_session(fleet, row.node, "restart", body) as stream:
+                stream.wait_for_session_end()
             terminal.print_message(f"restarted {row.slot} on {row.node}")

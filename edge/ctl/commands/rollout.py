@@ -9,7 +9,7 @@ import click
 import msgspec
 
 from edge.ctl.deploy import planner, submission, undo, watch
-from edge.ctl.deploy.planner import DeployDraft, DeployRequest
+from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.options import (
@@ -58,18 +58,18 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
     """
     with open_fleet(opts.context) as fleet:
         newest = fleet.require_deployment(name)
-        ask: watch.PollFunction[RolloutView] = partial(fleet.hub.rollout, name)
+        ask: watch.PollFunction[RolloutView] = partial(fleet.hub.get_rollout_status, name)
         if not watch.has_staged_rollout(newest):
             ask = watch.all_at_once_rollout_poller(fleet.hub, name, newest.workloads)
         last = watch.watch_rollout(
             ask,
             name,
             newest.version,
-            live.create_view(),
+            live.create_progress_view(),
             timeout=timeout,
             on_change=_change_printer(opts),
         )
-    terminal.print_message(outcome.format_success(last))
+    terminal.print_message(outcome.format_rollout_success(last))
 
 
 @rollout.command()
@@ -178,7 +178,7 @@ def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_ye
         terminal.print_data(opts.format_data(tables.pick_fields(document, fields)))
 
 
-def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> DeployDraft:
+def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> PreparedDeploy:
     """Draft the next revision with the content of an earlier one."""
     newest = fleet.require_deployment(name)
     rows = fleet.hub.revisions(name)
@@ -187,7 +187,7 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
     terminal.print_message(f"{name}: rolling back from revision {newest.version} to {number}")
     content = DeployRequest(
         name=name,
-        workloads=tuple(map(locality.without_moves, old.workloads)),
+        workloads=tuple(map(locality.without_move_requests, old.workloads)),
         together=old.together,
         apply_rollout=lambda made, fleet, back: undo.recompute_rollout_waves(
             msgspec.structs.replace(made, rollout=newest.rollout), fleet, back
@@ -206,17 +206,17 @@ def _control(
     return Control(
         fleet=fleet.context.fleet,
         name=view.name,
-        version=fleet.store.next_version(f"control/{view.name}"),
+        version=fleet.store.next_document_version(f"control/{view.name}"),
         target=view.version,
         action=action,
         issued_at=fleet.now(),
         wave=control.last_wave_to_force_start(view, action, before, is_unproved=is_unproved),
-        scope=fleet.scope_of(view.name),
+        scope=fleet.deployment_permission_scope(view.name),
     )
 
 
 def _fetch_rollout(fleet: Fleet, name: str) -> RolloutView:
-    view, _ = fleet.hub.rollout(name)
+    view, _ = fleet.hub.get_rollout_status(name)
     assert view is not None  # noqa: S101 - None needs an ETag in the request
     return view
 
@@ -225,4 +225,4 @@ def _change_printer(opts: GlobalOptions) -> Callable[[RolloutView], None]:
     """Return a callback that prints each change as JSON, or nothing for tables."""
     if not opts.is_json:
         return lambda _: None
-    return lambda stage: terminal.print_data(opts.format_line(stage))
+    return lambda stage: terminal.print_data(opts.format_stream_item(stage))

@@ -24,7 +24,7 @@ from edge.errors import ConfigError
 from edge.model import MESSAGE_MAX
 from edge.remote.bodies import RunJobRequest
 from edge.runs import history
-from edge.runs.history import RunRow
+from edge.runs.history import JobRunRow
 
 
 @click.command()
@@ -53,7 +53,7 @@ def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, a
     payload = _read(message) if message is not None else None
     failed_run, job = (job, re.split("[@]", job)[0]) if again else ("", job)
     with open_fleet(opts.context) as fleet:
-        fleet.prefetch(*paths.remote_prefetch_paths(job), calls=1)
+        fleet.prefetch_hub_responses(*paths.remote_command_prefetch_paths(job), calls=1)
         if failed_run:
             node = _node_of_run(fleet, failed_run, node)
         candidates = call_client.candidate_replicas(fleet, job)
@@ -62,10 +62,10 @@ def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, a
             raise not_found(f"cannot find {job} on {node}; see `edgectl ps`")
         row = targets.pick_replica(on_node, job)
         body = RunJobRequest(slot=row.slot, has_message=payload is not None, again=failed_run)
-        with call_client.call(fleet, row.node, "run", body) as stream:
+        with call_client.open_remote_session(fleet, row.node, "run", body) as stream:
             if payload is not None:
                 stream.send(payload)
-                stream.finish()
+                stream.send_eof()
             code = console.print_output(stream, is_raw=False)
     if code:
         problem = f"{row.slot} on {row.node} exited with {code}"
@@ -84,15 +84,17 @@ def runs(opts: GlobalOptions, name: str, *, is_failed: bool) -> None:
     with open_fleet(opts.context) as fleet:
         rows = [
             row
-            for row in history.runs_from_events(_events(fleet, name))
+            for row in history.job_runs_from_events(_events(fleet, name))
             if (row.has_failed or not is_failed) and _matches(row, name)
         ]
     if not rows and not opts.is_json:
         terminal.print_message("no runs found; `edgectl ps` shows when jobs are due")
-    opts.print_result([structs.asdict(row) for row in rows], format_runs(rows, time.time()))
+    opts.print_result(
+        [structs.asdict(row) for row in rows], format_job_runs_table(rows, time.time())
+    )
 
 
-def format_runs(rows: Iterable[RunRow], now: float) -> str:
+def format_job_runs_table(rows: Iterable[JobRunRow], now: float) -> str:
     """Format the table of `edgectl runs`."""
     lines = (
         (
@@ -120,7 +122,7 @@ def _read(message: BinaryIO) -> bytes:
 
 def _node_of_run(fleet: Fleet, run: str, node: str) -> str:
     """Return the device on which a job run failed; that device keeps the run's input message."""
-    rows = history.runs_from_events(_events(fleet, run.partition("@")[0]))
+    rows = history.job_runs_from_events(_events(fleet, run.partition("@")[0]))
     nodes = [each.node for each in rows if each.run == run and node in {"", each.node}]
     if not nodes:
         raise not_found(f"cannot find the run {run}; see `edgectl runs --failed`")
@@ -136,6 +138,6 @@ def _events(fleet: Fleet, name: str) -> Iterable[Event]:
         after = str(batch[-1].id)
 
 
-def _matches(row: RunRow, name: str) -> bool:
+def _matches(row: JobRunRow, name: str) -> bool:
     job = re.split("[@.~]", row.run)[0]
     return name in {"", job, job.partition("/")[0]}

@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 from edge import files
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
 from edge.ctl.output import terminal
@@ -25,7 +25,7 @@ from edge.ctl.secrets.eligibility import FleetStatus
 from edge.ctl.secrets.sealed import MAX_SECRET_VALUE_BYTES, PlainSecret
 from edge.errors import StoreError
 from edge.registry import access
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 yes_option = click.option("--yes", is_flag=True, help="Approve new devices without asking.")
 
@@ -54,15 +54,15 @@ def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> Non
     owner, short = sealed.split_secret_name(name)
     content = sealed.check_secret_size(_content(source))
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_sealing(fleet, prefix=f"{name}/", yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=f"{name}/", yes=yes)
         deployment = fleet.ledger.deployments.get(owner)
-        devices: tuple[MemberDevice, ...] = ()
+        devices: tuple[EnrolledDevice, ...] = ()
         if deployment is not None:
             distributor.holders.prompt_for_recipients(deployment, (short,))
-            devices = distributor.holders.recipients_of(deployment, short)
-        scope = deployment.scope if deployment else fleet.own_operator.scope.name
+            devices = distributor.holders.devices_receiving_secret(deployment, short)
+        scope = deployment.scope if deployment else fleet.local_operator_entry.scope.name
         streams = (f"secret/{name}/{key}" for key in distributor.recipient_keys(devices, scope))
-        version = max(fleet.store.next_version(stream) for stream in streams)
+        version = max(fleet.store.next_document_version(stream) for stream in streams)
         value = PlainSecret(
             fleet=fleet.context.fleet, name=name, version=version, content=content, scope=scope
         )
@@ -92,20 +92,22 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
     """
     with open_fleet(opts.context) as fleet:
         prefix = f"{deployment}/" if deployment else ""
-        distributor = prepare_sealing(fleet, prefix=prefix, yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=prefix, yes=yes)
         deployments = fleet.ledger.deployments
         if deployment and deployment not in deployments:
             problem = f"cannot sync {deployment!r}: there is no such deployment"
             raise not_found(f"{problem}; see `edgectl get deployments`")
-        selected = (deployments[deployment],) if deployment else fleet.own_deployments()
-        parts = [] if deployment else [distributor.approve_all()]
+        selected = (deployments[deployment],) if deployment else fleet.permitted_deployments()
+        parts = [] if deployment else [distributor.approve_pending_devices()]
         parts += [distributor.seal_for_deployment(each) for each in selected]
         registries = login_recipients.registry_login_prefixes(selected)
         if deployment:  # otherwise they were fetched with the secrets
             registry_logins.fetch_logins(fleet, registries)
-        parts += [registry_logins.share_login(distributor, e, selected) for e in registries]
+        parts += [
+            registry_logins.share_registry_login(distributor, e, selected) for e in registries
+        ]
         count = sum(submit_secrets(fleet, part) for part in parts)
-        for name, why in distributor.holders.ineligible_devices().items():
+        for name, why in distributor.holders.devices_ineligible_for_secrets().items():
             terminal.print_message(f"no secrets for {name}: {why}")
     _require_delivered(*parts)
     if not count:
@@ -144,7 +146,7 @@ def _content(source: str) -> bytes:
     return content
 
 
-def prepare_sealing(fleet: Fleet, *, prefix: str, yes: bool) -> SecretDistributor:
+def prepare_secret_encryption(fleet: Fleet, *, prefix: str, yes: bool) -> SecretDistributor:
     """Fetch the documents needed to encrypt secrets for devices, and return the distributor."""
     fleet.sync_trust()
     distribution.fetch_devices_and_secrets(fleet, secrets=prefix)
@@ -164,9 +166,9 @@ def _require_delivered(*parts: SecretChanges) -> None:
         for node, why in nodes.items()
     }
     if failures:
-        details = join_some(sorted(failures), separator="; ")
-        if any(part.awaits_approval for part in parts):
-            details += f"; {approval_prompt.APPROVAL_ADVICE}"
+        details = join_truncated(sorted(failures), separator="; ")
+        if any(part.has_device_awaiting_approval for part in parts):
+            details += f"; {approval_prompt.APPROVE_DEVICES_HINT}"
         raise CommandExit(ExitCode.FAILURE, f"cannot deliver secrets to every device: {details}")
 
 
@@ -198,7 +200,7 @@ def _rows(fleet: Fleet) -> list[dict[str, object]]:
             "used": name in used,
         }
         for name in sorted(used | ledger.secrets.keys())
-        if not access.is_secret_name(name)  # `edgectl registry list` has those
+        if not access.is_login_secret_name(name)  # `edgectl registry list` has those
     ]
 
 

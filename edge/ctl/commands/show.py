@@ -12,7 +12,7 @@ from edge.ctl import listing
 from edge.ctl.commands import maintenance
 from edge.ctl.fleet import device_verification, prefetch
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
-from edge.ctl.listing import Listing
+from edge.ctl.listing import ListCommandCallbacks
 from edge.ctl.options import (
     COMPLETE_DEPLOYMENTS,
     SELECTOR_PARAM,
@@ -48,20 +48,20 @@ def nodes(opts: GlobalOptions, *, labels: LabelSelectors, is_watched: bool) -> N
 
     Warns about any device that did not join with a trusted join token.
     """
-    prefetched = prefetch.start_for_nodes(opts.context)
-    prefetch.start_for_nodes.cache_clear()  # a lab runs this repeatedly in one process
+    prefetched = prefetch.prefetch_device_list(opts.context)
+    prefetch.prefetch_device_list.cache_clear()  # a lab runs this repeatedly in one process
     with open_fleet(opts.context) as fleet:
-        fleet.prefetch(prefetched=prefetched)
+        fleet.prefetch_hub_responses(prefetched=prefetched)
         fleet.sync_trust()
 
         def fetch(since: str, wait: float) -> tuple[Sequence[NodeRow] | None, str]:
-            rows, etag = fleet.hub.nodes_since(since, wait)
+            rows, etag = fleet.hub.list_nodes_if_changed(since, wait)
             if rows is not None and not since:
                 _warn_unverified(fleet, rows)
                 _print_maintenance(fleet)
             return (None if rows is None else filter_by_labels(rows, labels)), etag
 
-        view = Listing(
+        view = ListCommandCallbacks(
             fetch=fetch,
             data=lambda row: tables.pick_fields(row, tables.NODE_FIELDS),
             table=lambda rows: tables.format_nodes(rows, time.time(), is_wide=opts.is_wide),
@@ -78,10 +78,10 @@ def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
     with open_fleet(opts.context) as fleet:
 
         def fetch(since: str, wait: float) -> tuple[Sequence[dict[str, Any]] | None, str]:
-            rows, etag = fleet.hub.deployments_since(since, wait)
+            rows, etag = fleet.hub.list_deployments_if_changed(since, wait)
             return (None if rows is None else _deployment_rows(fleet, rows)), etag
 
-        view = Listing(
+        view = ListCommandCallbacks(
             fetch=fetch,
             data=lambda row: row,
             table=lambda rows: _format_deployments(rows, is_wide=opts.is_wide),
@@ -100,7 +100,7 @@ def ps(opts: GlobalOptions, deployment: str, *, labels: LabelSelectors, is_watch
     with open_fleet(opts.context) as fleet:
 
         def fetch(since: str, wait: float) -> tuple[Sequence[ReplicaRow] | None, str]:
-            rows, etag = fleet.hub.replicas_since(deployment, since, wait)
+            rows, etag = fleet.hub.list_replicas_if_changed(deployment, since, wait)
             if deployment and not rows and not since:
                 _warn_unknown(fleet, deployment)
             if rows and labels:
@@ -108,7 +108,7 @@ def ps(opts: GlobalOptions, deployment: str, *, labels: LabelSelectors, is_watch
                 rows = tuple(row for row in rows if row.node in nodes)
             return rows, etag
 
-        view = Listing(
+        view = ListCommandCallbacks(
             fetch=fetch,
             data=tables.replica_to_json,
             table=lambda rows: tables.format_replicas(rows, time.time(), is_wide=opts.is_wide),
@@ -140,7 +140,7 @@ def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
         *(
             DEVICE_DOCUMENT_PREFIXES
             if to_verify is None
-            else device_verification.device_document_names(to_verify)
+            else device_verification.device_signed_document_names(to_verify)
         )
     )
     fleet.print_warnings()
@@ -153,7 +153,7 @@ def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
 def _print_maintenance(fleet: Fleet) -> None:
     """Print the sites in maintenance, where devices go offline without an alert."""
     fleet.fetch("maintenance/")
-    for line in maintenance.describe_windows(fleet.ledger.quiet(fleet.now())):
+    for line in maintenance.describe_maintenance_windows(fleet.ledger.quiet(fleet.now())):
         terminal.print_message(line)
 
 
@@ -167,7 +167,7 @@ def _warn_unknown(fleet: Fleet, deployment: str) -> None:
 
 def _deployment_rows(fleet: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[dict[str, Any]]:
     """Return the verified deployments, with the hub's health counts."""
-    fleet.refresh("deployment/")
+    fleet.refresh_keys_and_documents("deployment/")
     counts = {row.name: row for row in rows}
     verified = sorted(fleet.ledger.deployments.values(), key=lambda each: each.name)
     return [_deployment_row(each, counts.get(each.name)) for each in verified]

@@ -16,7 +16,7 @@ from edge.ctl.deploy import manifests
 from edge.ctl.failover.voters import MAX_INITIAL_VOTERS
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import playback, terminal
-from edge.ctl.output.playback import WARMUP_SECONDS, SimulationResult
+from edge.ctl.output.playback import SIMULATION_WARMUP_SECONDS, SimulationResult
 from edge.errors import ConfigError
 from edge.manifest import Manifest
 from edge.model import Workload
@@ -76,7 +76,7 @@ def simulate(opts: GlobalOptions, /, *, file: Path, **values: object) -> None:
     if parsed.rollout is not None:
         terminal.print_message(ROLLOUT_WARNING)
     result = _run_with_progress(build_scenario(parsed, settings))
-    opts.print_result(result, playback.format_result(result))
+    opts.print_result(result, playback.format_simulation_result(result))
 
 
 class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -115,9 +115,9 @@ def build_scenario(parsed: Manifest, settings: SimulateOptions) -> Scenario:
         sites=sites,
         deployments={parsed.name: _workloads(parsed)},
         together=frozenset([parsed.name] if parsed.together else []),
-        duration=WARMUP_SECONDS + settings.lasts,
+        duration=SIMULATION_WARMUP_SECONDS + settings.lasts,
         link_quality=_network_conditions(settings),
-        faults=fault_options.parse_faults(settings.fault_options, names, WARMUP_SECONDS),
+        faults=fault_options.parse_faults(settings.fault_options, names, SIMULATION_WARMUP_SECONDS),
         labels=_labels(settings.labels, names),
         voters={s: tuple(sorted(devices)[:MAX_INITIAL_VOTERS]) for s, devices in by_site.items()},
     )

@@ -12,7 +12,9 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import SiteSettings, Voters
 
-TOO_EARLY_HINT = "wait, or use --force once all leases granted by the previous voters have expired"
+VOTER_CHANGE_TOO_EARLY_HINT = (
+    "wait, or use --force once all leases granted by the previous voters have expired"
+)
 
 
 @click.group()
@@ -53,7 +55,7 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
     They resolve names such as web.shop.internal for ports that are published site-wide.
     """
     with open_fleet(opts.context) as fleet:
-        fleet.refresh("site/")
+        fleet.refresh_keys_and_documents("site/")
         if not any(row.site == site_name for row in fleet.hub.nodes()):
             problem = f"cannot find site {site_name!r}: no device is there"
             raise not_found(f"{problem}; see `edgectl get nodes`")
@@ -62,10 +64,10 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
             document = SiteSettings(
                 fleet=fleet.context.fleet,
                 site=site_name,
-                version=fleet.store.next_version(f"site/{site_name}"),
+                version=fleet.store.next_document_version(f"site/{site_name}"),
                 issued_at=fleet.now(),
                 dns=is_on,
-                scope=fleet.own_operator.scope.name,
+                scope=fleet.local_operator_entry.scope.name,
             )
             fleet.submit(document)
         settings = fleet.ledger.newest(SiteSettings).get(site_name)
@@ -114,7 +116,7 @@ def _change(
     why = voter_status.voter_change_wait_reason(status)
     if why and not is_forced:
         problem = f"cannot change the voters of site {status.site!r} yet: {why}"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}; {TOO_EARLY_HINT}")
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {VOTER_CHANGE_TOO_EARLY_HINT}")
     fleet.submit(document)
     after = voter_status.site_voter_status(fleet.ledger, status.site)
     terminal.print_message(
@@ -125,11 +127,11 @@ def _change(
 
 def _document(fleet: Fleet, status: VoterStatus, change: VoterChangeRequest) -> Voters:
     ledger = fleet.ledger
-    names = {each.name: each.id for each in approval.devices(ledger)}
+    names = {each.name: each.id for each in approval.list_enrolled_devices(ledger)}
     members = voters.approved_site_devices(ledger, status.site)
     before = ledger.voters.get(status.site)
     selected = voters.resolve_voters(before, change, status.site, members, names)
-    return initial_voters.next_voters_document(fleet, status.site, selected)
+    return initial_voters.next_voter_list_document(fleet, status.site, selected)
 
 
 def _format_voters(status: VoterStatus) -> str:
@@ -140,7 +142,7 @@ def _format_voters(status: VoterStatus) -> str:
     listed = tables.format_table(("VOTER", f"VERSION {status.version}"), rows)
     count = len(status.voters)
     # Warn about an even number of voters; two voters already have their own warning.
-    notes = voters.quorum_notes(count, count)[1:] if count > 2 else ()  # noqa: PLR2004
+    notes = voters.voter_quorum_messages(count, count)[1:] if count > 2 else ()  # noqa: PLR2004
     return "\n".join((listed, voter_status.describe_quorum(status), *notes))
 
 

@@ -26,7 +26,7 @@ from edge.units import DAY, KIB
 TOKEN_FIELDS = ("site", "labels", "uses", "used", "opens_at", "closes_at", "approve")
 TOKEN_ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
 DEFAULT_LIFETIME = DAY
-BACKDATE_SECONDS = 300.0
+TOKEN_BACKDATE_SECONDS = 300.0
 """A token is valid this long before its creation: the hub's clock may be behind."""
 CHECKSUMS_FILE, MAX_CHECKSUMS_BYTES = "SHA256SUMS", 64 * KIB
 INSTALLED_PACKAGES_FOLDER = Path(sys.prefix) / "share" / "packages"
@@ -114,12 +114,12 @@ def create(  # noqa: PLR0913 - one parameter for each option
             key=sealing.SigningKey(seed).public,
             site=site,
             uses=uses,
-            opens_at=now - BACKDATE_SECONDS,
+            opens_at=now - TOKEN_BACKDATE_SECONDS,
             closes_at=now + expires,
             issued_at=now,
             labels=new_labels,
             approve=approve,
-            scope=fleet.own_operator.scope.name,
+            scope=fleet.local_operator_entry.scope.name,
             replaces=replaces or "",
         )
         join = _join_file(fleet, voucher, seed, addresses)
@@ -127,8 +127,8 @@ def create(  # noqa: PLR0913 - one parameter for each option
         if as_command:
             offered = _hub_packages(fleet, packages)
             text = join_command.render(text, join.hubs[0], offered) + "\n"
-        with join_file_output.write_during_submit(file, text, voucher.id):
-            fleet.submit_signed([voucher], [join.voucher])
+        with join_file_output.write_join_file_on_submit(file, text, voucher.id):
+            fleet.submit_signed_documents([voucher], [join.voucher])
     until = tables.format_time(voucher.closes_at)
     devices = pluralise(uses, "device")
     terminal.print_message(f"token {voucher.id}: {devices} at {site}, until {until}")
@@ -147,7 +147,7 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
         if not is_yes:
             question = f"Revoke {name}? It loses access, and its replicas move away."
             click.confirm(question, abort=True, err=True)
-        fleet.submit(next_revocation(fleet, devices=(device,)))
+        fleet.submit(build_next_revocation_list(fleet, devices=(device,)))
         terminal.print_message(f"{name}: revoked; approve the new device when it has joined")
     return document
 
@@ -159,7 +159,7 @@ def list_tokens(opts: GlobalOptions) -> None:
     with open_fleet(opts.context) as fleet:
         _fetch_tokens(fleet)
         fleet.print_warnings()
-        vouchers = sorted(fleet.hub.vouchers(), key=lambda each: each.id)
+        vouchers = sorted(fleet.hub.list_join_tokens(), key=lambda each: each.id)
     data = [
         {"id": each.id, "state": _state(fleet, each), **tables.pick_fields(each, TOKEN_FIELDS)}
         for each in vouchers
@@ -180,14 +180,14 @@ def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
     with open_fleet(opts.context) as fleet:
         _fetch_tokens(fleet)
         # Include a token that is not trusted here: the hub still accepts its devices.
-        matches = [each for each in fleet.hub.vouchers() if each.id == identity]
+        matches = [each for each in fleet.hub.list_join_tokens() if each.id == identity]
         if not matches and identity not in fleet.ledger.vouchers:
             raise not_found(f"cannot find token {identity!r}; see `edgectl token list`")
         uses = len(fleet.ledger.uses.get(identity, ()))
         devices = pluralise(max(uses, *(each.used for each in matches), 0), "device")
         if not yes:
             click.confirm(f"Revoke the token and its {devices}?", abort=True, err=True)
-        fleet.submit(next_revocation(fleet, vouchers=(identity,)))
+        fleet.submit(build_next_revocation_list(fleet, vouchers=(identity,)))
     terminal.print_message(f"revoked token {identity} and {devices}")
 
 
@@ -204,7 +204,7 @@ def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, 
     if sums is None:
         raise ConfigError(f"cannot build the join command: there is no {path}")
     known = join_command.parse_checksums(sums.decode(errors="replace"))
-    on_hub = fleet.hub.packages()
+    on_hub = fleet.hub.list_device_packages()
     if missing := sorted({name for name, _ in known.values()} - set(on_hub)):
         problem = f"cannot build the join command: the hub has no {missing[0]}"
         advice = "copy the package to /var/lib/tutti-hub/packages, or use matching releases"
@@ -217,14 +217,14 @@ def _fetch_tokens(fleet: Fleet) -> None:
     fleet.fetch("voucher/", "revocation", "member/")
 
 
-def next_revocation(
+def build_next_revocation_list(
     fleet: Fleet, devices: tuple[str, ...] = (), vouchers: tuple[str, ...] = ()
 ) -> Revocation:
     """Return the next revocation list: the previous entries plus these devices and tokens."""
     before = fleet.ledger.revocation
     return Revocation(
         fleet=fleet.context.fleet,
-        version=fleet.store.next_version("revocation"),
+        version=fleet.store.next_document_version("revocation"),
         issued_at=fleet.now(),
         devices=_union(before.devices if before else (), devices),
         vouchers=_union(before.vouchers if before else (), vouchers),
@@ -236,13 +236,13 @@ def _union(before: tuple[str, ...], new: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _join_file(fleet: Fleet, voucher: Voucher, seed: bytes, hubs: tuple[str, ...]) -> JoinFile:
-    floors = {"trust": fleet.trust.version}
+    floors = {"trust": fleet.trusted_keys.version}
     if fleet.ledger.revocation is not None:
         floors["revocation"] = fleet.ledger.revocation.version
     return JoinFile(
         fleet=voucher.fleet,
         root=fleet.context.anchor,
-        hubs=hubs or tuple(hub.url for hub in fleet.trust.hubs),
+        hubs=hubs or tuple(hub.url for hub in fleet.trusted_keys.hubs),
         seed=seed,
         voucher=fleet.sign(voucher),
         floors=floors,

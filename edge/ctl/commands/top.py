@@ -12,7 +12,7 @@ from edge.ctl.commands.show import LABEL_OPTION, LabelSelectors
 from edge.ctl.fleet import usage
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.usage import UsageT, WorkloadUsage
-from edge.ctl.listing import FetchRows, Listing
+from edge.ctl.listing import ListCommandCallbacks, RowFetcher
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
 from edge.ctl.output.exits import CommandExit
 from edge.ctl.remote import call_client, targets
@@ -44,7 +44,7 @@ def top(
         raise click.UsageError(f"cannot sort {what} by {order}; use {', '.join(orders)}")
     with open_fleet(opts.context) as fleet:
 
-        def poller(find: Callable[[], Iterable[UsageT]]) -> FetchRows[UsageT]:
+        def poller(find: Callable[[], Iterable[UsageT]]) -> RowFetcher[UsageT]:
             def fetch(last_etag: str, _wait: float) -> tuple[list[UsageT], str]:
                 if last_etag:
                     time.sleep(WATCH_INTERVAL)
@@ -57,20 +57,24 @@ def top(
             return fetch
 
         if name:
-            workload_view = Listing(
+            workload_view = ListCommandCallbacks(
                 fetch=poller(lambda: _workloads(fleet, name)),
                 data=usage.usage_row_to_json,
-                table=lambda rows: usage.workloads_table(rows, fleet.now(), is_wide=opts.is_wide),
+                table=lambda rows: usage.format_workload_usage_table(
+                    rows, fleet.now(), is_wide=opts.is_wide
+                ),
                 key=("deployment", "workload", "node"),
             )
             listing.show(opts, workload_view, is_watched=is_watched)
         else:
-            device_view = Listing(
+            device_view = ListCommandCallbacks(
                 fetch=poller(
                     lambda: map(usage.device_usage, fleet.hub.metrics(usage.DEVICE_METRICS))
                 ),
                 data=usage.usage_row_to_json,
-                table=lambda rows: usage.devices_table(rows, fleet.now(), is_wide=opts.is_wide),
+                table=lambda rows: usage.format_device_usage_table(
+                    rows, fleet.now(), is_wide=opts.is_wide
+                ),
                 key=("node",),
             )
             listing.show(opts, device_view, is_watched=is_watched)

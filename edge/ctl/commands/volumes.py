@@ -9,7 +9,7 @@ from edge.ctl.options import DURATION_PARAM, GlobalOptions, with_global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import call_client, volumes
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 
 @click.group("volumes", invoke_without_command=True)
@@ -44,7 +44,7 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
         listing = volumes.list_volumes(fleet, [node] if node else [], has_sizes=not yes)
         row = volumes.find_volume(listing, wanted)
         if row.used_by:
-            problem = f"cannot remove {row.name}: it is in use by {join_some(row.used_by)}"
+            problem = f"cannot remove {row.name}: it is in use by {join_truncated(row.used_by)}"
             advice = f"take the volume out of the manifest, or delete {row.deployment} first"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
         if not yes:
@@ -53,7 +53,7 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
                 problem = f"cannot remove {what} without confirmation: confirm with --yes"
                 raise CommandExit(ExitCode.FAILURE, problem)
             click.confirm(f"Permanently delete {what} and its data?", abort=True, err=True)
-        with call_client.call(fleet, row.node, "volume-remove", wanted) as stream:
+        with call_client.open_remote_session(fleet, row.node, "volume-remove", wanted) as stream:
             stream.take()
     terminal.print_message(f"removed {row.name}")
 
@@ -78,7 +78,7 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
     with open_fleet(opts.context) as fleet:
         listing = volumes.list_volumes(fleet, [node], has_sizes=False)
         row, hub = volumes.find_volume(listing, wanted), fleet.hub
-        left = volumes.left_behind_volumes(listing, hub.nodes(), hub.replicas(), fleet.ledger)
+        left = volumes.volumes_of_moved_replicas(listing, hub.nodes(), hub.replicas(), fleet.ledger)
         volume = next((each for each in left if each.name == row.name), None)
         if volume is None:
             problem = f"cannot reattach {row.name}: no replica moved away from this volume"

@@ -6,7 +6,7 @@ import click
 
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import device_rows, explanations
-from edge.ctl.fleet.explanations import Explanation
+from edge.ctl.fleet.explanations import StateExplanation
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
 from edge.ctl.output import tables
@@ -31,13 +31,13 @@ def why(opts: GlobalOptions, name: str) -> None:
     opts.print_result(results, "\n\n".join(map(_text, results)))
 
 
-def _explain_replicas(fleet: Fleet, name: str) -> Iterator[Explanation]:
+def _explain_replicas(fleet: Fleet, name: str) -> Iterator[StateExplanation]:
     """Yield an explanation for each replica that matches the name."""
-    rows = [row for row in fleet.hub.replicas() if explanations.matches_name(row, name)]
+    rows = [row for row in fleet.hub.replicas() if explanations.replica_matches_name(row, name)]
     for deployment in sorted({row.deployment for row in rows}):
         events = list(fleet.hub.events(about={"deployment": deployment}).events)
         own_rows = [row for row in rows if row.deployment == deployment]
-        for node in explanations.observing_devices(events):
+        for node in explanations.devices_reacting_to_peer_state(events):
             events += fleet.hub.events(about={"node": node}).events
         unique = {each.id: each for each in events}.values()
         yield from explanations.explain_replicas(own_rows, unique)
@@ -45,7 +45,7 @@ def _explain_replicas(fleet: Fleet, name: str) -> Iterator[Explanation]:
         yield from _explain_empty(fleet, name)
 
 
-def _explain_empty(fleet: Fleet, name: str) -> Iterator[Explanation]:
+def _explain_empty(fleet: Fleet, name: str) -> Iterator[StateExplanation]:
     """Yield why a deployment has no replica: it was deleted, or no device matches."""
     try:
         status, _ = fleet.hub.status(name)
@@ -55,10 +55,10 @@ def _explain_empty(fleet: Fleet, name: str) -> Iterator[Explanation]:
         return
     deleted = f"deleted in revision {status.version}" if status.deleted else ""
     problems = "; ".join(each.problem for each in status.unplaced)
-    yield Explanation(subject=name, now=deleted or "not running", waits_for=problems)
+    yield StateExplanation(subject=name, now=deleted or "not running", waits_for=problems)
 
 
-def _explain_device(fleet: Fleet, name: str) -> Iterator[Explanation]:
+def _explain_device(fleet: Fleet, name: str) -> Iterator[StateExplanation]:
     """Yield the explanation for the device with this name, if there is one."""
     rows = [row for row in fleet.hub.nodes() if row.name == name]
     if rows:
@@ -70,13 +70,15 @@ def _explain_device(fleet: Fleet, name: str) -> Iterator[Explanation]:
 
 def _refusals(fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]) -> dict[str, str]:
     """Return, for each deployed workload that is not on a device, the reason why."""
-    fleet.refresh("deployment/")
-    views = device_rows.node_views((row,), fleet.ledger)
+    fleet.refresh_keys_and_documents("deployment/")
+    views = device_rows.scheduler_node_views((row,), fleet.ledger)
     deployments = fleet.ledger.deployments.values()
-    return explanations.placement_rejections(views[0], deployments, replicas) if views else {}
+    return (
+        explanations.scheduling_rejection_reasons(views[0], deployments, replicas) if views else {}
+    )
 
 
-def _text(explanation: Explanation) -> str:
+def _text(explanation: StateExplanation) -> str:
     """Format an explanation: the state, what it waits for, and its history."""
     notes = (explanation.waits_for, *explanation.elsewhere)
     waits = (f"  {each}" for each in notes if each)

@@ -27,10 +27,10 @@ def unset_variable_errors(services: Mapping[str, YamlCursor]) -> Iterator[Manife
     """Yield an error for each unset variable, located at its first use."""
     seen: set[str] = set()
     for at in services.values():
-        for key, field in at.fields().items() if at.is_map else ():
+        for key, field in at.mapping_entries().items() if at.is_map else ():
             if key in keys.IGNORED_KEYS or key in keys.PREPROCESSED_KEYS:
                 continue
-            for node in field.walk(MAX_SCANNED_YAML_NODES):
+            for node in field.walk_descendants(MAX_SCANNED_YAML_NODES):
                 unset = node.node.unset_variables if isinstance(node.node, ScalarNode) else ()
                 yield from (_unset_error(node, e) for e in unset if e.name not in seen)
                 seen |= {variable.name for variable in unset}
@@ -39,7 +39,7 @@ def unset_variable_errors(services: Mapping[str, YamlCursor]) -> Iterator[Manife
 def _unset_error(at: YamlCursor, variable: UnsetVariable) -> ManifestError:
     message = f" ({variable.problem})" if variable.problem else ""
     advice = f"add {variable.name}=… to the .env file next to the Compose file"
-    return at.error(f"variable {variable.name} is not set{message}: {advice}")
+    return at.error_at_node(f"variable {variable.name} is not set{message}: {advice}")
 
 
 def volume_name_errors(volumes: Iterable[VolumeMapping]) -> Iterator[ManifestError]:
@@ -48,7 +48,7 @@ def volume_name_errors(volumes: Iterable[VolumeMapping]) -> Iterator[ManifestErr
     for volume in volumes:
         if first.setdefault(volume.name, volume.source) != volume.source:
             both = f"{first[volume.name]} and {volume.source}"
-            yield volume.at.error(f"{both} get the same volume name: rename one")
+            yield volume.at.error_at_node(f"{both} get the same volume name: rename one")
 
 
 def combine_errors(errors: Sequence[ManifestError]) -> ManifestError:
@@ -71,7 +71,7 @@ def format_notices(outcomes: Iterable[tuple[str, TranslationOutcome]]) -> tuple[
     unexplained = sorted(key for key, why in ignored if not why)
     lines += [f"ignored: {', '.join(unexplained)}"] if unexplained else []
     for (key, why), names in ignored.items():
-        lines += [f"ignored: {key} ({text_utils.join_some(names)}): {why}"] if why else []
+        lines += [f"ignored: {key} ({text_utils.join_truncated(names)}): {why}"] if why else []
     return tuple(lines)
 
 

@@ -81,10 +81,10 @@ def _secret_value(secret: SecretSource, files: ProjectFiles) -> bytes:
         content = files.read(secret.file)
     except OSError as error:
         why = error.strerror or error
-        raise secret.at.error(f"cannot read {secret.file}: {why}") from error
+        raise secret.at.error_at_node(f"cannot read {secret.file}: {why}") from error
     if len(content) > FILE_MAX:
         problem = f"cannot use {secret.file} as a secret: it has {len(content)} bytes"
-        raise secret.at.error(f"{problem}, and a secret holds at most {FILE_MAX}")
+        raise secret.at.error_at_node(f"{problem}, and a secret holds at most {FILE_MAX}")
     return content
 
 
@@ -94,7 +94,7 @@ def _compose_errors(result: ConversionResult) -> Iterator[None]:
     try:
         yield
     except ManifestError as error:
-        raise result.relocate_error(error) from error
+        raise result.map_error_to_compose_line(error) from error
 
 
 def _with_compose_lines(draft: Draft, result: ConversionResult) -> Draft:

@@ -35,17 +35,17 @@ def resolve_extends(
         return at
     base = extends if extends.is_scalar else extends.get("service")
     if base is None:
-        raise extends.error("cannot extend a service without its name: write `service`")
+        raise extends.error_at_node("cannot extend a service without its name: write `service`")
     others, file = services, None if extends.is_scalar else extends.get("file")
     if file is not None:
         section = YamlCursor(node=load(resolve_path(file), file)).get("services")
-        others = section.fields() if section is not None else {}
+        others = section.mapping_entries() if section is not None else {}
     if base.text() not in others:
         known = ", ".join(sorted(others)) or "none"
-        raise base.error(f"cannot find service {base.text()!r}; known: {known}")
+        raise base.error_at_node(f"cannot find service {base.text()!r}; known: {known}")
     identity = f"{others[base.text()].node.file}: {base.text()}"
     if identity in trail:
-        raise extends.error(f"cannot extend {base.text()}: it extends this one")
+        raise extends.error_at_node(f"cannot extend {base.text()}: it extends this one")
     parent = resolve_extends(others, base.text(), load, (*trail, identity))
     return YamlCursor(node=merge_nodes(parent.node, at.node), path=at.path)
 
@@ -109,12 +109,12 @@ def _resolve_includes(root: MapNode, load: ComposeLoader, trail: list[str]) -> M
     for entry in include.as_list():
         paths = entry if entry.is_scalar else entry.get("path")
         if paths is None:
-            raise entry.error("cannot include a file without its name: write `path`")
+            raise entry.error_at_node("cannot include a file without its name: write `path`")
         other: YamlNode | None = None
         for path in paths.as_list():
             name = resolve_path(path)
             if name in trail or len(trail) > MAX_INCLUDE_DEPTH:
-                raise path.error(f"cannot include {posixpath.basename(name)} twice")
+                raise path.error_at_node(f"cannot include {posixpath.basename(name)} twice")
             trail.append(name)
             included_root = _resolve_includes(load(name, path), load, trail)
             other = included_root if other is None else merge_nodes(other, included_root)
@@ -138,6 +138,6 @@ def _merge_sections(
         duplicates = sorted(ours.entries.keys() & theirs.entries.keys())
         if duplicates and section == "services":
             problem = f"cannot include a second service {duplicates[0]!r}"
-            raise at.error(f"{problem}: rename one of them")
+            raise at.error_at_node(f"{problem}: rename one of them")
         result[section] = replace(ours, entries={**theirs.entries, **ours.entries})
     return result

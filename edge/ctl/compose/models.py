@@ -13,7 +13,7 @@ import msgspec
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.manifest.line_numbers import KeyPath
 
-APPEND_TO_LIST = -1
+APPEND_TO_LIST_MARKER = -1
 """As the last step of `ManifestField.path`: append the value to a list."""
 
 
@@ -23,7 +23,7 @@ class ProjectFiles(Protocol):
     def read(self, name: str) -> bytes:
         """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
 
-    def list_sizes(self, name: str) -> Mapping[str, int] | None:
+    def list_file_sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the size of every file in a folder, recursively.
 
         For a file the result is ``{"": size}``, and for a missing path None. Raises
@@ -136,7 +136,7 @@ class ComposeService(msgspec.Struct, frozen=True, kw_only=True):
         """Return a key of the service, or one nested in it; None if it is absent or empty."""
         return self.at.get(key, *nested)
 
-    def list_field(self, key: str) -> tuple[YamlCursor, ...]:
+    def list_items_of_key(self, key: str) -> tuple[YamlCursor, ...]:
         """Return the items of a key that holds a list or one scalar, () if absent."""
         return self.fields[key].as_list() if key in self.fields else ()
 
@@ -153,7 +153,7 @@ def build_workload_table(
     origins: dict[KeyPath, YamlCursor] = {}
     for part in parts:
         *steps, last = part.path
-        if last == APPEND_TO_LIST:
+        if last == APPEND_TO_LIST_MARKER:
             items = _subtable(table, steps[:-1]).setdefault(str(steps[-1]), [])
             assert isinstance(items, list)  # noqa: S101 - each key has one shape
             origins[(*steps, len(items))] = part.at

@@ -39,19 +39,19 @@ from edge.manifest.line_numbers import KeyPath
 
 SERVICES_MAX = 64  # the limit on workloads in a manifest
 MAX_SCANNED_YAML_NODES = 10_000  # per key, when searching for references to other services
-EXTENSION_KEY = "x-edge"
+TUTTI_EXTENSION_KEY = "x-edge"
 KEYS_WRITTEN_FIRST = ("image", "replicas", "every", "failover", "require")
 """The keys that are written first in a workload's table."""
 ENV_FILE = ".env"
 TOP_LEVEL_KEYS = frozenset({"include", "models", "name", "version", *merging.TOP_LEVEL_SECTIONS})
 TRANSLATORS: tuple[Callable[[ComposeService], Iterator[TranslationOutcome]], ...] = (
-    process.translate,
-    environment.translate,
-    network.translate,
-    storage.translate,
-    configs.translate,
-    limits.translate,
-    keys.translate,
+    process.translate_process_settings,
+    environment.translate_environment,
+    network.translate_ports_and_network,
+    storage.translate_mounts,
+    configs.translate_configs_and_secrets,
+    limits.translate_limits_and_devices,
+    keys.check_and_list_ignored_keys,
 )
 _HOST_PORT = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*):(\d{2,5})(?![\d.:])", re.ASCII)
 
@@ -79,12 +79,12 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
     files: Mapping[str, str]
     """Inline configs that must be written next to the manifest, by file name."""
 
-    def relocate_error(self, error: ManifestError) -> ManifestError:
+    def map_error_to_compose_line(self, error: ManifestError) -> ManifestError:
         """Return a manifest error with its position changed to the Compose file."""
         steps = _parse_path(error.path)
         for length in range(len(steps), 0, -1):
             if (origin := self.origins.get(steps[:length])) is not None:
-                return origin.error(error.problem)
+                return origin.error_at_node(error.problem)
         return error
 
 
@@ -98,7 +98,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
             return _root(text_utils.decode_text(files.read(name)), name, values)
         except (OSError, ValueError) as error:
             why = getattr(error, "strerror", None) or error
-            raise at.error(f"cannot read {name}: {why}") from error
+            raise at.error_at_node(f"cannot read {name}: {why}") from error
 
     root = merging.resolve_includes(_root(text, request.file, values), load)
     top = YamlCursor(node=root)
@@ -161,31 +161,31 @@ def _select_services(
     top: YamlCursor, request: ConversionRequest, load: merging.ComposeLoader
 ) -> dict[str, YamlCursor]:
     """Return the selected services, each with its ``extends`` resolved."""
-    fields = top.fields()
+    fields = top.mapping_entries()
     for key, at in fields.items():
         if key not in TOP_LEVEL_KEYS and not key.startswith("x-"):
             if at.is_map and at.get("image") is not None:
-                raise at.error(
+                raise at.error_at_node(
                     "cannot run a service defined at the top level: write it under `services:`"
                 )
             raise keys.unsupported_key_error(key, at, {}, TOP_LEVEL_KEYS)
     section = top.get("services")
     if section is None:
-        raise top.error("cannot find a service: write `services:` at the top")
-    declared = section.fields(max_entries=yaml_parser.MAX_MERGED_ENTRIES)
+        raise top.error_at_node("cannot find a service: write `services:` at the top")
+    declared = section.mapping_entries(max_entries=yaml_parser.MAX_MERGED_ENTRIES)
     unknown = sorted(request.options.without - declared.keys())
     if unknown:
         known = ", ".join(sorted(declared))
         problem = f"cannot exclude {unknown[0]!r}: there is no such service"
-        raise section.error(f"{problem}; the services are {known}")
+        raise section.error_at_node(f"{problem}; the services are {known}")
     wanted = [name for name in declared if name not in request.options.without]
     services = {name: merging.resolve_extends(declared, name, load) for name in wanted}
     chosen = {name: at for name, at in services.items() if _is_enabled(at, request)}
     if not chosen:
-        raise section.error("cannot deploy without a service: enable one by --profile")
+        raise section.error_at_node("cannot deploy without a service: enable one by --profile")
     if len(chosen) > SERVICES_MAX:
         problem = f"cannot run {len(chosen)} services in one deployment"
-        raise section.error(f"{problem}: at most {SERVICES_MAX}")
+        raise section.error_at_node(f"{problem}: at most {SERVICES_MAX}")
     return chosen
 
 
@@ -202,21 +202,21 @@ def _workload_names(services: Mapping[str, YamlCursor]) -> dict[str, str]:
     for name, at in services.items():
         workload = syntax.to_manifest_name(name)
         if not workload or workload in names.values():
-            raise at.error(f"cannot name a workload {workload!r}: rename this service")
+            raise at.error_at_node(f"cannot name a workload {workload!r}: rename this service")
         names[name] = workload
     return names
 
 
 def _section(top: YamlCursor, key: str) -> dict[str, YamlCursor]:
     at = top.get(key)
-    return {} if at is None else at.fields(max_entries=yaml_parser.MAX_MERGED_ENTRIES)
+    return {} if at is None else at.mapping_entries(max_entries=yaml_parser.MAX_MERGED_ENTRIES)
 
 
 def _texts(services: Mapping[str, YamlCursor], wanted: Iterable[str]) -> Iterator[str]:
     for at in services.values():
-        for key, each in at.fields().items():
+        for key, each in at.mapping_entries().items():
             if key in wanted:
-                nodes = (cursor.node for cursor in each.walk(MAX_SCANNED_YAML_NODES))
+                nodes = (cursor.node for cursor in each.walk_descendants(MAX_SCANNED_YAML_NODES))
                 yield from (node.text for node in nodes if isinstance(node, ScalarNode))
 
 
@@ -246,7 +246,7 @@ def _awaited_jobs(services: Mapping[str, YamlCursor]) -> frozenset[str]:
     names = set()
     for at in services.values():
         needs = at.get("depends_on")
-        for name, need in needs.fields().items() if needs and needs.is_map else ():
+        for name, need in needs.mapping_entries().items() if needs and needs.is_map else ():
             condition = need.get("condition") if need.is_map else None
             if condition and condition.text() == "service_completed_successfully":
                 names.add(name)
@@ -263,7 +263,7 @@ def _convert_services(
         outcomes[project.workloads[name]], errors = _translate(name, at, project)
         problems += errors
     outcomes = sealing.move_credentials_to_secrets(
-        passwords.disambiguate_secrets(outcomes), project
+        passwords.disambiguate_secret_names(outcomes), project
     )
     tagged = [(name, item) for name, own in outcomes.items() for item in own]
     secrets = [item for _, item in tagged if isinstance(item, SecretSource)]
@@ -311,7 +311,7 @@ def _translate(
     name: str, at: YamlCursor, project: ComposeProject
 ) -> tuple[list[TranslationOutcome], list[ManifestError]]:
     """Translate one Compose service; return its manifest settings and notices, and its errors."""
-    fields = {key: each for key, each in at.fields().items() if not each.is_empty}
+    fields = {key: each for key, each in at.mapping_entries().items() if not each.is_empty}
     service = ComposeService(name=name, at=at, fields=fields, project=project)
     outcomes: list[TranslationOutcome] = []
     errors = []
@@ -325,8 +325,8 @@ def _translate(
 
 def _top_level_extension(top: YamlCursor) -> dict[str, object]:
     """Return the manifest fields in the top-level ``x-edge``."""
-    at = top.get(EXTENSION_KEY)
-    return {} if at is None else {k: e.to_python() for k, e in at.fields().items()}
+    at = top.get(TUTTI_EXTENSION_KEY)
+    return {} if at is None else {k: e.to_python() for k, e in at.mapping_entries().items()}
 
 
 def _colocation_key(table: Mapping[str, object]) -> str:
@@ -339,10 +339,10 @@ def _translate_extension(service: ComposeService) -> Iterator[TranslationOutcome
     yield ManifestField(("failover",), "none", service.at)
     if service.project.node:
         yield ManifestField(("require", NODE_LABEL), service.project.node, service.at)
-    at = service.fields.get(EXTENSION_KEY)
-    for key, value in at.fields().items() if at is not None else ():
+    at = service.fields.get(TUTTI_EXTENSION_KEY)
+    for key, value in at.mapping_entries().items() if at is not None else ():
         if value.is_map:
-            for name, nested in value.fields().items():
+            for name, nested in value.mapping_entries().items():
                 yield ManifestField((key, name), nested.to_python(), nested)
         else:
             yield ManifestField((key,), value.to_python(), value)

@@ -30,7 +30,7 @@ from edge.manifest.fields import Place, Source, TomlTable
 from edge.model import FILE_MAX
 from edge.placement import substitution
 from edge.secret_files import WORLD_READABLE_PREFIX
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 COMMAND_FIELDS = frozenset({"command", "entrypoint", "health"})
 SECRETS_MAX = 64  # `edge.model.Workload.secrets`
@@ -51,12 +51,12 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The position of ``text`` in the Compose file."""
 
     @property
-    def is_file(self) -> bool:
+    def is_mounted_file(self) -> bool:
         """Return whether this entry is a mounted file rather than an environment variable."""
         return self.field.path[0] == "files"
 
     @property
-    def key(self) -> str:
+    def variable_name_or_path(self) -> str:
         """Return the variable's name, or the file's path in the container."""
         return str(self.field.path[1])
 
@@ -78,9 +78,11 @@ def move_credentials_to_secrets(
             name = _secret_name(entry, names)
             names.add(name)
             result[entry.workload] = _seal_or_warn(own, entry, name, project)
-        elif not entry.is_file and credentials.may_be_credential(entry.key, entry.text):
+        elif not entry.is_mounted_file and credentials.may_be_credential(
+            entry.variable_name_or_path, entry.text
+        ):
             advice = "if the value is secret, pass it as a file under `secrets`"
-            notice = f"{entry.key} stays {PLAINTEXT_WARNING_TEXT}; {advice}"
+            notice = f"{entry.variable_name_or_path} stays {PLAINTEXT_WARNING_TEXT}; {advice}"
             own.append(ComposeNotice(notice, entry.field.at))
     for own in result.values():
         own += [*_command_warnings(own, known, project)]
@@ -129,9 +131,10 @@ def _secret_values(
 ) -> dict[str, str]:
     """Return value → name for all secrets, and for variables whose name suggests a secret."""
     names = {
-        each.text.strip(): each.key
+        each.text.strip(): each.variable_name_or_path
         for each in entries
-        if not each.is_file and credentials.is_credential(each.key, each.text)
+        if not each.is_mounted_file
+        and credentials.is_credential(each.variable_name_or_path, each.text)
     }
     for own in outcomes.values():
         for each in own:
@@ -147,10 +150,12 @@ def _holds_credential(
 ) -> bool:
     if not entry.text:
         return False
-    if entry.is_file:
-        is_named = any(map(credentials.is_credential_file, (entry.key, entry.file)))
+    if entry.is_mounted_file:
+        is_named = any(
+            map(credentials.is_credential_file, (entry.variable_name_or_path, entry.file))
+        )
     else:
-        is_named = credentials.is_credential(entry.key, entry.text)
+        is_named = credentials.is_credential(entry.variable_name_or_path, entry.text)
     return is_named or _contains_secret(entry.text, entry.origin, known, project)
 
 
@@ -158,7 +163,7 @@ def _contains_secret(
     text: str, origin: YamlCursor, known: Mapping[str, str], project: ComposeProject
 ) -> bool:
     """Return whether a text looks like a credential or was interpolated from a secret."""
-    nodes = origin.walk(MAX_COLLECTION_ENTRIES)  # a command line may be a list
+    nodes = origin.walk_descendants(MAX_COLLECTION_ENTRIES)  # a command line may be a list
     for name in (
         name for cursor in nodes for name in environment.interpolated_variable_names(cursor)
     ):
@@ -175,8 +180,10 @@ def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
     A file's secret name gets a prefix that makes the file readable by every user in the container,
     like an ordinary config file.
     """
-    prefix = WORLD_READABLE_PREFIX if entry.is_file else ""
-    stem = syntax.to_manifest_name(f"{prefix}{entry.workload}-{posixpath.basename(entry.key)}")
+    prefix = WORLD_READABLE_PREFIX if entry.is_mounted_file else ""
+    stem = syntax.to_manifest_name(
+        f"{prefix}{entry.workload}-{posixpath.basename(entry.variable_name_or_path)}"
+    )
     stem = stem[:MAX_SECRET_NAME_CHARS].rstrip("-")
     numbered = (f"{stem}-{number}" if number > 1 else stem for number in count(1))
     return next(name for name in numbered if name not in used)
@@ -186,7 +193,10 @@ def _seal_or_warn(
     outcomes: list[TranslationOutcome], entry: PlaintextEntry, name: str, project: ComposeProject
 ) -> list[TranslationOutcome]:
     """Turn one variable or file of a workload into a secret, or add a warning if impossible."""
-    at, target = entry.field.at, entry.key if entry.is_file else f"${entry.key}"
+    at, target = (
+        entry.field.at,
+        entry.variable_name_or_path if entry.is_mounted_file else f"${entry.variable_name_or_path}",
+    )
     path = entry.field.path
     others = [e for e in outcomes if not (isinstance(e, ManifestField) and e.path == path)]
     source = SecretSource(name=name, text=entry.text, at=at, is_optional=True)
@@ -196,7 +206,10 @@ def _seal_or_warn(
     obstacle = _obstacle(entry, outcomes) or _rejection(entry.workload, sealed, project)
     if not obstacle:
         return sealed
-    warning = f"warning: {entry.key} looks secret but stays {PLAINTEXT_WARNING_TEXT}: {obstacle}"
+    warning = (
+        f"warning: {entry.variable_name_or_path} looks secret but"
+        f" stays {PLAINTEXT_WARNING_TEXT}: {obstacle}"
+    )
     return [*outcomes, ComposeNotice(warning, at)]
 
 
@@ -208,12 +221,14 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[TranslationOutcome]) -> 
             "x-edge values are not converted to secrets; move the "
             "value to `environment` or `volumes`"
         )
-    if entry.is_file and substitution.PLACEHOLDER.search(entry.text):
+    if entry.is_mounted_file and substitution.LABEL_PLACEHOLDER_PATTERN.search(entry.text):
         return f"a secret cannot use @{{label}}; split the credential off and {as_file}"
-    if not entry.is_file and not passwords.is_shell_variable_name(entry.key):
+    if not entry.is_mounted_file and not passwords.is_shell_variable_name(
+        entry.variable_name_or_path
+    ):
         rule = "the name of a secret variable has only letters, digits and _"
         return f"{rule}; use such a name if the program accepts one, or {as_file}"
-    if not entry.is_file and entry.text.endswith("\n"):
+    if not entry.is_mounted_file and entry.text.endswith("\n"):
         return (
             "a secret variable cannot keep a final newline; remove the "
             f"newline from the value, or {as_file}"
@@ -250,7 +265,7 @@ def _command_warnings(
         long_enough = (value for value in known if len(value) >= credentials.MIN_SECRET_CHARS)
         names = [known[value] for value in long_enough if value in line]
         if names or _contains_secret(line, parts[0].at, known, project):
-            shown = join_some(names) or "a credential"
+            shown = join_truncated(names) or "a credential"
             advice = "let a shell in the container read the variable as $$NAME"
             problem = f"warning: the service's {field} shows {shown} to the whole fleet"
             yield ComposeNotice(f"{problem}; {advice}", parts[0].at)

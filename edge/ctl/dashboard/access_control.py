@@ -54,7 +54,7 @@ class DashboardAuth:
     def log_in(self, request: BrowserRequest, cookie: str, link: str) -> bool:
         """Open a session if the request has the one-time login secret; ``link`` is the next one."""
         secret = request.path.removeprefix(LOGIN_PATH)
-        if rejection_reason(request) or not _is_same(secret, self.link):
+        if host_or_origin_rejection(request) or not _is_same(secret, self.link):
             return False
         if self.allowed_uid is not None and request.user != self.allowed_uid:
             return False
@@ -73,7 +73,7 @@ class DashboardAuth:
         )
 
 
-def rejection_reason(request: BrowserRequest) -> str:
+def host_or_origin_rejection(request: BrowserRequest) -> str:
     """Return why a request's host or origin is rejected, or "" if both are allowed."""
     host = request.headers.get("host", "").rpartition(":")
     if (host[0] or host[2]) not in ALLOWED_HOSTS:

@@ -24,7 +24,7 @@ from edge.web import pages
 LISTEN_HOST = "127.0.0.1"
 DEFAULT_PORT = 8440
 """Used if it is free, so that an existing tunnel to it keeps working."""
-SECRET_BYTES = 32
+AUTH_SECRET_BYTES = 32
 IDLE_TIMEOUT = 75.0
 """Seconds that a browser connection may be idle."""
 CONNECTIONS_MAX = 64
@@ -35,7 +35,7 @@ HTML_CONTENT_TYPE = "text/html; charset=utf-8"
 LOGIN_LINK_NEEDED_HTML = "A login link works once. Run <code>edgectl dashboard</code> for another."
 PROC_NET_TCP = Path("/proc/net/tcp")
 LOCAL_COLUMN, REMOTE_COLUMN, UID_COLUMN = 1, 2, 7
-PROC_NET_TCP_ATTEMPTS = 3
+PROC_NET_TCP_READ_ATTEMPTS = 3
 """How often to read the table: it may lack a line if it changes during a read."""
 
 
@@ -62,10 +62,10 @@ class DashboardServer(ThreadingHTTPServer):
         self.lock = Lock()
         self.connection_slots = BoundedSemaphore(CONNECTIONS_MAX)
         self._on_link = on_link
-        on_link(self.link)
+        on_link(self.current_login_link)
 
     @property
-    def link(self) -> str:
+    def current_login_link(self) -> str:
         """Return the current one-time login link."""
         return f"http://{LISTEN_HOST}:{self.server_port}{LOGIN_PATH}{self.auth.link}"
 
@@ -75,7 +75,7 @@ class DashboardServer(ThreadingHTTPServer):
         with self.lock:
             is_valid = self.auth.log_in(request, cookie, _secret())
             if is_valid:
-                self._on_link(self.link)
+                self._on_link(self.current_login_link)
         return cookie if is_valid else ""
 
     def handle_error(self, request: object, client_address: object) -> None:
@@ -124,7 +124,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         """Answer one request."""
         headers = {name.lower(): value for name, value in self.headers.items()}
         request = BrowserRequest(path=self.path.partition("?")[0], headers=headers, user=self._user)
-        if problem := access_control.rejection_reason(request):
+        if problem := access_control.host_or_origin_rejection(request):
             self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LOGIN_LINK_NEEDED_HTML)
         elif request.path.startswith(LOGIN_PATH):
             self._log_in(request)
@@ -155,7 +155,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         is_live = request.path.startswith(pages.LIVE_PREFIX)
         try:
             if is_live:
-                self._stream_events(self._hub.live(self.path))
+                self._stream_events(self._hub.stream_dashboard_events(self.path))
                 return
             reply = self._hub.page(self.path, request.headers.get("if-none-match", ""))
         except RequestError as error:
@@ -211,14 +211,14 @@ class _ProxyHandler(BaseHTTPRequestHandler):
 
 
 def _secret() -> str:
-    return secrets.token_urlsafe(SECRET_BYTES)
+    return secrets.token_urlsafe(AUTH_SECRET_BYTES)
 
 
 def peer_uid(client: tuple[str, int], server: tuple[str, int]) -> int | None:
     """Return the uid of the local process that connected, or None if unknown."""
-    for _ in range(PROC_NET_TCP_ATTEMPTS):
+    for _ in range(PROC_NET_TCP_READ_ATTEMPTS):
         try:
-            uid = find_uid(PROC_NET_TCP.read_text(), client, server)
+            uid = find_socket_owner_uid(PROC_NET_TCP.read_text(), client, server)
         except OSError:
             return None
         if uid is not None:
@@ -226,7 +226,9 @@ def peer_uid(client: tuple[str, int], server: tuple[str, int]) -> int | None:
     return None
 
 
-def find_uid(table: str, client: tuple[str, int], server: tuple[str, int]) -> int | None:
+def find_socket_owner_uid(
+    table: str, client: tuple[str, int], server: tuple[str, int]
+) -> int | None:
     """Return the uid that owns the client's socket in /proc/net/tcp; see proc(5)."""
     ends = [_proc_address(*client), _proc_address(*server)]
     for fields in map(str.split, table.splitlines()[1:]):

@@ -11,7 +11,7 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, replica_of, workload_of
 from edge.placement import Held, locality, volumes
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 
 def add_data_warnings(
@@ -39,10 +39,13 @@ def _implicit_failover(inputs: DeployImpactInput, names: Collection[str]) -> Ite
     for workload in workloads:
         if workload.name not in names or workload.failover == "none":
             continue
-        data = (*volumes.writable_sources(workload), *inputs.image_volumes.get(workload.name, ()))
-        if data and not volumes.followed_services(workloads, workload):
+        data = (
+            *volumes.writable_mount_sources(workload),
+            *inputs.image_volumes.get(workload.name, ()),
+        )
+        if data and not volumes.services_sharing_volume(workloads, workload):
             yield (
-                f"{workload.name} writes to {join_some(data)} and does not set `failover`: if"
+                f"{workload.name} writes to {join_truncated(data)} and does not set `failover`: if"
                 " its device fails or is drained, it starts on another one WITHOUT"
                 ' that data. Set failover = "none" to keep it with its data, or'
                 ' failover = "available" to accept this'
@@ -54,7 +57,7 @@ def _moved(inputs: DeployImpactInput, changes: Collection[PlannedReplicaChange])
     placed = [change for change in changes if change.kind in {"new", "moved"}]
     if not placed:
         return
-    old, workloads = inputs.old_workloads, inputs.new_workloads
+    old, workloads = inputs.workloads_before_deploy, inputs.workloads_after_deploy
     current = {
         change.slot: Held(node=NodeName(change.before), workload=old[change.workload])
         for change in changes
@@ -63,9 +66,9 @@ def _moved(inputs: DeployImpactInput, changes: Collection[PlannedReplicaChange])
     index = locality.VolumeIndex(inputs.nodes, current, {inputs.after.name: workloads})
     for change in placed:
         workload = workloads[change.workload]
-        if volumes.followed_services(workloads.values(), workload):
+        if volumes.services_sharing_volume(workloads.values(), workload):
             continue
-        name = index.last_location(change.slot, workload)
+        name = index.newest_data_location(change.slot, workload)
         if name is not None and name != change.node:
             yield (
                 f"{replica_of(change.slot)} starts on {change.node} without the data"
@@ -75,7 +78,7 @@ def _moved(inputs: DeployImpactInput, changes: Collection[PlannedReplicaChange])
 
 def _removed(inputs: DeployImpactInput, changes: Collection[PlannedReplicaChange]) -> Iterator[str]:
     """Warn that a renamed or removed workload leaves the data of its `VOLUME` paths behind."""
-    remaining, mounted = inputs.new_workloads, _named_volumes(inputs.after.workloads)
+    remaining, mounted = inputs.workloads_after_deploy, _named_volumes(inputs.after.workloads)
     gone = {c.slot: c.before for c in changes if c.before and c.workload not in remaining}
     has_new = any(change.kind == "new" for change in changes)
     for node in inputs.nodes.values() if gone or has_new else ():
@@ -96,7 +99,7 @@ def _removed(inputs: DeployImpactInput, changes: Collection[PlannedReplicaChange
         if paths and node_view is not None and node_view.volumes is None:
             yield (
                 f"{replica_of(slot)} no longer exists, and the older edge-node on"
-                f" {name} deletes its data in {join_some(paths)}; upgrade that device first"
+                f" {name} deletes its data in {join_truncated(paths)}; upgrade that device first"
             )
 
 
@@ -104,7 +107,7 @@ def _unmounted(inputs: DeployImpactInput) -> Iterator[str]:
     """Warn where a workload mounts another named volume at a path that had data."""
     mounted = _named_volumes(inputs.after.workloads)
     targets = {v.target for each in inputs.after.workloads for v in each.volumes}
-    for workload in inputs.old_workloads.values():
+    for workload in inputs.workloads_before_deploy.values():
         dropped = volumes.named_volumes(workload) - mounted
         for volume in workload.volumes:
             if volume.source in dropped and volume.target in targets:
@@ -128,12 +131,14 @@ def _nested(inputs: DeployImpactInput) -> Iterator[str]:
 
 def _unsealed(inputs: DeployImpactInput) -> Iterator[str]:
     """Warn of variables and files that were secrets, and are now in plain text."""
-    sealed = {name: set(each.secrets.values()) for name, each in inputs.old_workloads.items()}
+    sealed = {
+        name: set(each.secrets.values()) for name, each in inputs.workloads_before_deploy.items()
+    }
     for workload in inputs.after.workloads:
         plain = {*workload.files, *(f"${name}" for name in workload.env)}
         if exposed := sorted(plain & sealed.get(workload.name, set())):
             yield (
-                f"{workload.name}: {join_some(exposed)} was a secret, and this revision signs"
+                f"{workload.name}: {join_truncated(exposed)} was a secret, and this revision signs"
                 " it in plain text; list it under `secrets` to keep it encrypted"
             )
 
@@ -150,11 +155,11 @@ def _split(deployment: Deployment, changes: Collection[PlannedReplicaChange]) ->
         if shared and hosts[first.name].isdisjoint(hosts[other.name]):
             yield (
                 f"{first.name} and {other.name} run on different devices, so each"
-                f" has its own {join_some(shared)}; `together = true` co-locates them"
+                f" has its own {join_truncated(shared)}; `together = true` co-locates them"
             )
 
 
-def replacement_warning(before: Deployment | None, after: Deployment) -> str:
+def replaced_project_warning(before: Deployment | None, after: Deployment) -> str:
     """Return a warning if no workload of the earlier revision remains, else "".
 
     A ``compose.yaml`` without ``name`` is named after its folder, so ``wiki/docker``
@@ -166,9 +171,9 @@ def replacement_warning(before: Deployment | None, after: Deployment) -> str:
     removed = {workload.name for workload in before.workloads}
     if not removed or any(workload.name in removed for workload in after.workloads):
         return ""
-    effect = f"this removes every workload of {before.name} ({join_some(sorted(removed))})"
+    effect = f"this removes every workload of {before.name} ({join_truncated(sorted(removed))})"
     if reused := _named_volumes(before.workloads) & _named_volumes(after.workloads):
-        effect += f", and the new ones take over its volumes ({join_some(sorted(reused))})"
+        effect += f", and the new ones take over its volumes ({join_truncated(sorted(reused))})"
     advice = "If this is a different project, set another `name` at the top of its file"
     return f"warning: {effect}. {advice}."
 

@@ -14,6 +14,8 @@ def label_eviction_warnings(opened: Fleet, changed: Sequence[Node]) -> tuple[str
         return ()
     opened.fetch("deployment/")
     known = opened.ledger.deployments
-    current = device_rows.current_assignments(opened.hub.replicas(), known.values())
-    views = device_rows.node_views(opened.hub.nodes(), opened.ledger)
-    return drain_status.eviction_warnings(device_rows.with_labels(views, changed), current, known)
+    current = device_rows.current_replica_assignments(opened.hub.replicas(), known.values())
+    views = device_rows.scheduler_node_views(opened.hub.nodes(), opened.ledger)
+    return drain_status.eviction_warnings(
+        device_rows.node_views_with_signed_labels(views, changed), current, known
+    )

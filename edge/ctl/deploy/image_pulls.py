@@ -16,8 +16,8 @@ from edge.ctl.deploy.plan import DeployPlan, PlannedReplicaChange
 from edge.model import Image, PlatformImage
 from edge.names import NodeName
 from edge.placement import platforms
-from edge.text_utils import join_some, pluralise
-from node.device.disk_space import DISK_RESERVE, UNPACK_FACTOR
+from edge.text_utils import join_truncated, pluralise
+from node.device.disk_space import DISK_RESERVE, IMAGE_UNPACK_SIZE_FACTOR
 
 CHANGE_KINDS_WITHOUT_PULL = frozenset({"unchanged", "removed"})
 LayerSizes = Mapping[str, int]
@@ -62,11 +62,11 @@ def _new_and_old(
     """Return a replica's new images, and the old images that they replace."""
     if change.kind in CHANGE_KINDS_WITHOUT_PULL or _has_same_images(inputs, change):
         return [], []
-    current = inputs.current_workload(change) if change.kind == "changed" else None
+    current = inputs.workload_running_in_replica(change) if change.kind == "changed" else None
     new, old = (
         [(e, platform) for e in images if (platform := _platform(inputs, change, e))]
         for images in (
-            inputs.new_workloads[change.workload].images,
+            inputs.workloads_after_deploy[change.workload].images,
             current.images if current else (),
         )
     )
@@ -75,10 +75,10 @@ def _new_and_old(
 
 def _has_same_images(inputs: DeployImpactInput, change: PlannedReplicaChange) -> bool:
     """Return whether the change leaves the workload's images as they are."""
-    current = inputs.current_workload(change)
+    current = inputs.workload_running_in_replica(change)
     if change.kind != "changed" or current is None:
         return False
-    return current.images == inputs.new_workloads[change.workload].images
+    return current.images == inputs.workloads_after_deploy[change.workload].images
 
 
 def _platform(
@@ -122,11 +122,11 @@ def _describe_pulls(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str
         note = f"; revision {inputs.after.fallback}'s images are kept for rollback"
         yield (
             f"{units.format_mib(sum(known.values()))} on {pluralise(len(known), 'device')}, "
-            f"at most {units.format_mib(largest)} on one{note if inputs.rollout else ''}"
+            f"at most {units.format_mib(largest)} on one{note if inputs.rollout_settings else ''}"
         )
     pulling = [each for each in plan.changes if each.kind not in CHANGE_KINDS_WITHOUT_PULL]
     if unknown := {each.workload for each in pulling if each.pull is None}:
-        yield f"unknown for {join_some(sorted(unknown))}: the registry reported no size"
+        yield f"unknown for {join_truncated(sorted(unknown))}: the registry reported no size"
 
 
 def _by_node(plan: DeployPlan) -> Mapping[str, int]:
@@ -140,7 +140,7 @@ def _by_node(plan: DeployPlan) -> Mapping[str, int]:
 def _disk_shortages(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     for name, pull in sorted(_by_node(plan).items()):
         free = inputs.free_disk.get(NodeName(name), 0)
-        needed = DISK_RESERVE + UNPACK_FACTOR * pull
+        needed = DISK_RESERVE + IMAGE_UNPACK_SIZE_FACTOR * pull
         if free and free < needed:
             yield (
                 f"{name} has {units.format_mib(free)} of disk free and needs about "

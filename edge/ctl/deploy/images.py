@@ -45,11 +45,11 @@ def volumes_by_workload(
     registry is contacted. Workloads without such paths are left out.
     """
     missing = _image_names(workloads).keys() - declared.keys()
-    known = {**image_resolver(opened).cached_volumes(missing), **declared}
+    known = {**image_resolver(opened).cached_image_volume_paths(missing), **declared}
     by_workload = {}
     for workload in workloads:
         paths = (p for each in _image_names([workload]) for p in known.get(each, ()))
-        if uncovered := image_volumes.unmounted_paths(workload, paths):
+        if uncovered := image_volumes.unmounted_volume_paths(workload, paths):
             by_workload[workload.name] = uncovered
     return by_workload
 
@@ -105,7 +105,7 @@ class ManifestImages:
         old = _image_names(self._deployed)
         # A repository that the manifest no longer uses may be unreachable.
         old = {image_id: name for image_id, name in old.items() if name in new.values()}
-        declared = self._resolver.volumes(new | old, logins)
+        declared = self._resolver.fetch_image_volume_paths(new | old, logins)
         for name in sorted({new[each] for each in new.keys() - declared.keys()}):
             terminal.print_message(
                 f"warning: cannot read the configuration of image {name}, "
@@ -119,7 +119,9 @@ class ManifestImages:
         """Raise if a virtual machine's new ``disk`` image contains no disk file."""
         seen = [each.disk for each in self._deployed]
         for name in sorted({each.disk for each in self._manifest.workloads} - {""}):
-            if images[name] not in seen and self._resolver.lacks_disk(images[name], logins):
+            if images[name] not in seen and self._resolver.image_has_no_vm_disk(
+                images[name], logins
+            ):
                 problem = (
                     f"cannot boot {name}: it has no file under /disk; push one with "
                     "`edgectl image disk`, or write `image` for a container"
@@ -135,7 +137,7 @@ class ManifestImages:
             each.name: next(
                 platform.image_id
                 for platform in (each.disk or each.image).platforms
-                if not platforms.is_unresolved(platform)
+                if not platforms.lacks_image_id(platform)
             )
             for each in workloads
             if each.name in wanted
@@ -157,7 +159,7 @@ class ManifestImages:
         refused = {e.image for e in resolved.values() if isinstance(e, RegistryAccessError)}
         if private := refused | self._resolver.non_public:
             registry_logins.fetch_logins(self._opened, sorted(private))
-        scope = self._opened.scope_of(self._manifest.name)
+        scope = self._opened.deployment_permission_scope(self._manifest.name)
         return registry_logins.logins_for_scope(self._opened, scope) if refused else {}
 
     @property
@@ -174,7 +176,7 @@ def _image_names(workloads: Iterable[Workload]) -> dict[str, str]:
         for each in workloads
         if not (each.run or each.disk)
         for platform in each.image.platforms
-        if not platforms.is_unresolved(platform)
+        if not platforms.lacks_image_id(platform)
     }
 
 

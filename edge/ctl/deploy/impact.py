@@ -24,7 +24,7 @@ from edge.placement.views import SYSTEM_RESERVED_MEMORY
 from edge.rollout import order, strategies, waves
 from edge.rollout.shapes import Rollout
 from edge.secret_files import SECRET_FILES_FEATURE
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from edge.virtual_machines import KVM_DEVICE
 
 CONTAINER_START_SECONDS = 2.0
@@ -90,7 +90,7 @@ class DeployImpactInput(Struct, frozen=True, kw_only=True, dict=True):
     """The same for `before`."""
 
     @property
-    def rollout(self) -> Rollout | None:
+    def rollout_settings(self) -> Rollout | None:
         """Return the rollout settings, or None if there is no revision to roll back to."""
         return self.after.rollout if self.after.fallback else None
 
@@ -100,17 +100,19 @@ class DeployImpactInput(Struct, frozen=True, kw_only=True, dict=True):
         return sorted(self.missing_secrets.intersection(names))
 
     @cached_property
-    def old_workloads(self) -> Mapping[str, Workload]:
+    def workloads_before_deploy(self) -> Mapping[str, Workload]:
         """Return the workloads of the previous revision, by name."""
         workloads = self.before.workloads if self.before else ()
         return {each.name: each for each in workloads}
 
-    def current_workload(self, change: PlannedReplicaChange) -> Workload | None:
+    def workload_running_in_replica(self, change: PlannedReplicaChange) -> Workload | None:
         """Return the workload definition that a replica runs before the deploy."""
-        return self.older_workloads.get(change.slot, self.old_workloads.get(change.workload))
+        return self.older_workloads.get(
+            change.slot, self.workloads_before_deploy.get(change.workload)
+        )
 
     @cached_property
-    def new_workloads(self) -> Mapping[str, Workload]:
+    def workloads_after_deploy(self) -> Mapping[str, Workload]:
         """Return the workloads of the new revision, by name."""
         return {each.name: each for each in self.after.workloads}
 
@@ -142,7 +144,7 @@ def _fresh_volumes(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]
         if paths := [each for each in inputs.image_volumes.get(name, ()) if each in old]:
             yield (
                 f"{name}: the new replica starts beside the old one, so it gets a "
-                f"fresh volume for {join_some(paths)} (a VOLUME of its image). The old "
+                f"fresh volume for {join_truncated(paths)} (a VOLUME of its image). The old "
                 "data stays in `edgectl volumes`. To keep using it, deploy with order ="
                 ' "stop-first" and a rolling or canary strategy; if it is not needed, '
                 "add the path to `tmpfs`"
@@ -156,7 +158,7 @@ def _unmounted_volumes(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[
         new = inputs.image_volumes.get(name, ())
         if paths := [each for each in inputs.old_image_volumes[name] if each not in new]:
             yield (
-                f"{name}: the data in {join_some(paths)} (a VOLUME of its previous image) is "
+                f"{name}: the data in {join_truncated(paths)} (a VOLUME of its previous image) is "
                 "no longer mounted. It stays in `edgectl volumes`; to keep using it, "
                 "put the name shown there into `volumes`"
             )
@@ -175,18 +177,18 @@ def _too_old_devices(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[st
     old = [each.name for each in unmoved if 0 < each.schema < number]
     if old and plan.is_new_version:
         why = f"their edge-node is too old for `{name}`: upgrade it"
-        yield f"{join_some(old)} will stay on the previous revision: {why}"
+        yield f"{join_truncated(old)} will stay on the previous revision: {why}"
 
 
 def _hidden_by_secrets(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     """Warn of devices whose older edge-node hides a folder when it mounts a secret file in it."""
-    for name, workload in sorted(inputs.new_workloads.items()):
-        paths = secret_files.paths_needing_feature(workload)
+    for name, workload in sorted(inputs.workloads_after_deploy.items()):
+        paths = secret_files.singly_mounted_secret_paths(workload)
         views = _devices(inputs, (each for each in plan.changes if each.workload == name))
         old = [v.name for v in views if v.is_known and SECRET_FILES_FEATURE not in v.features]
         if paths and old:
             yield (
-                f"{name}: on {join_some(old)} the secret {paths[0]} hides the rest of its "
+                f"{name}: on {join_truncated(old)} the secret {paths[0]} hides the rest of its "
                 "folder and only the container's user can read it: upgrade edge-node "
                 "there, and the hub"
             )
@@ -198,7 +200,10 @@ def _emulated(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
         views = _devices(inputs, (each for each in plan.changes if each.workload == name))
         slow = [each.name for each in views if each.is_known and KVM_DEVICE not in each.devices]
         if slow:
-            yield f"{name}: no {KVM_DEVICE} on {join_some(slow)}: it is emulated, and much slower"
+            yield (
+                f"{name}: no {KVM_DEVICE} on {join_truncated(slow)}:"
+                " it is emulated, and much slower"
+            )
 
 
 def _with_wave_and_order(
@@ -207,23 +212,28 @@ def _with_wave_and_order(
     is_kept = change.kind == "unchanged" and not _health_check_changed(inputs, change)
     if is_kept or change.kind == "removed":
         return change
-    wave, order, rollout = 0, "", inputs.rollout
+    wave, order, rollout = 0, "", inputs.rollout_settings
     if rollout is not None:
         wave = waves.wave_of(inputs.after.name, rollout, change.node) + 1
     if change.kind == "changed":
-        order = update_order(inputs.new_workloads[change.workload], inputs.after.rollout).order
+        order = update_order(
+            inputs.workloads_after_deploy[change.workload], inputs.after.rollout
+        ).order
     return msgspec.structs.replace(change, wave=wave, order=order)
 
 
 def _health_check_changed(inputs: DeployImpactInput, change: PlannedReplicaChange) -> bool:
     """Return whether a replica keeps its container but gets a different health check."""
-    current = inputs.current_workload(change)
-    return current is not None and current.health != inputs.new_workloads[change.workload].health
+    current = inputs.workload_running_in_replica(change)
+    return (
+        current is not None
+        and current.health != inputs.workloads_after_deploy[change.workload].health
+    )
 
 
 def _describe_rollout(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     """Yield a summary of the rollout settings, then each wave with its devices."""
-    rollout, touched = inputs.rollout, [each for each in plan.changes if each.wave]
+    rollout, touched = inputs.rollout_settings, [each for each in plan.changes if each.wave]
     if rollout is None or not touched:
         return
     rollback = f"rolls back to revision {inputs.after.fallback}"
@@ -231,7 +241,7 @@ def _describe_rollout(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[s
     yield f"{rollout.strategy}, {_describe_limits(rollout)}; {on_failure} when one fails"
     for number, wave in enumerate(rollout.waves, start=1):
         names = sorted({each.node for each in touched if each.wave == number})
-        devices = join_some(names) if names else "no devices yet"
+        devices = join_truncated(names) if names else "no devices yet"
         yield f"wave {number} ({revision_diff.format_wave(wave)}): {devices}"
 
 
@@ -241,12 +251,12 @@ def _describe_limits(rollout: Rollout) -> str:
     limit = revision_diff.format_max_unavailable(rollout.max_unavailable)
     count = f"at most {limit} unavailable{alone}"
     if strategies.get_strategy(rollout.strategy).has_two_sets:
-        kept = f"and {units.exact_duration(rollout.keep_for)} after it"
+        kept = f"and {units.format_exact_duration(rollout.keep_for)} after it"
         count = f"old replicas run until promotion {kept}"
-    proof = f"each must stay healthy for {units.exact_duration(rollout.healthy_for)}"
+    proof = f"each must stay healthy for {units.format_exact_duration(rollout.healthy_for)}"
     if not (window := rollout.window):
         return f"{count}; {proof}"
-    when = f"{window.opens}, {window.zone}, for {units.exact_duration(window.lasts)}"
+    when = f"{window.opens}, {window.zone}, for {units.format_exact_duration(window.lasts)}"
     return f"{count}; {proof}; starts only while its window is open ({when})"
 
 
@@ -254,16 +264,19 @@ def _describe_downtime(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[
     changed = Counter(each.workload for each in plan.changes if each.order)
     placed = Counter(each.workload for each in plan.changes if each.node)
     for name, count in sorted(changed.items()):
-        workload, rollout = inputs.new_workloads[name], inputs.rollout
+        workload, rollout = inputs.workloads_after_deploy[name], inputs.rollout_settings
         unset = inputs.unset_secrets(workload)
         if unset and rollout is None:  # the hub places neither new nor old replica
-            yield f"{name}: stops now, and starts when {join_some(unset)} is set"
+            yield f"{name}: stops now, and starts when {join_truncated(unset)} is set"
             continue
         update = update_order(workload, inputs.after.rollout)
         prefix = f"{name}: {update.order}, because {update.why}"
         if update.order == "start-first":
             memory = _extra_memory(inputs, name)
-            note = f"; needs {units.exact_size(memory)} more memory on its device during the update"
+            note = (
+                f"; needs {units.format_exact_size(memory)} more"
+                " memory on its device during the update"
+            )
             yield f"{name}: no downtime (start-first: {update.why}){note if memory else ''}"
             continue
         at_once = _max_unavailable(plan, rollout, count)
@@ -286,9 +299,9 @@ def _extra_memory(inputs: DeployImpactInput, name: str) -> int:
 
     In a blue-green rollout this is the old replica's, as the new one is permanent.
     """
-    rollout, new = inputs.rollout, inputs.new_workloads[name]
+    rollout, new = inputs.rollout_settings, inputs.workloads_after_deploy[name]
     is_blue_green = rollout is not None and strategies.get_strategy(rollout.strategy).has_two_sets
-    return (inputs.old_workloads.get(name, new) if is_blue_green else new).reserved
+    return (inputs.workloads_before_deploy.get(name, new) if is_blue_green else new).reserved
 
 
 def _max_unavailable(plan: DeployPlan, rollout: Rollout | None, count: int) -> int:
@@ -316,7 +329,7 @@ def _memory_shortages(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[s
         promised[held.node] += held.workload.reserved
     for change in plan.changes:
         if change.node:
-            promised[change.node] += inputs.new_workloads[change.workload].reserved
+            promised[change.node] += inputs.workloads_after_deploy[change.workload].reserved
     for change in plan.changes:
         node = inputs.nodes.get(NodeName(change.node))
         if change.order != "start-first" or node is None or not node.memory:

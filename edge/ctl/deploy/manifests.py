@@ -16,7 +16,7 @@ from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, Comp
 from edge.ctl.deploy import images, planner, wave_resolution
 from edge.ctl.deploy.images import ManifestImages
 from edge.ctl.deploy.plan import DeployPlan
-from edge.ctl.deploy.planner import DeployDraft, DeployRequest
+from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
 from edge.ctl.output import terminal
@@ -102,7 +102,7 @@ class ProjectFolder:
             raise OSError(EFBIG, f"{FILE_TOO_LARGE_MESSAGE}; shorten it, or put it into an image")
         return content
 
-    def list_sizes(self, name: str) -> Mapping[str, int] | None:
+    def list_file_sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the files in a folder with their sizes, at most `MAX_LISTED_FILES`."""
         path = self._resolve(name)
         if not path.exists():
@@ -132,7 +132,7 @@ def prepare_deploy_from_file(
     *,
     is_dry: bool,
     is_yes: bool = False,
-) -> DeployDraft:
+) -> PreparedDeploy:
     """Load a manifest, resolve its images to digests, and preview the deploy.
 
     The registries and the hub are queried in parallel.
@@ -157,7 +157,7 @@ def prepare_deploy_from_file(
 
 def prepare_deploy_from_request(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
-) -> DeployDraft:
+) -> PreparedDeploy:
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft = planner.prepare_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
@@ -199,7 +199,10 @@ def _apply_fallback(
         return request
     from edge.ctl.deploy import plaintext  # only for some Compose files
 
-    before, scope = (opened.ledger.deployments.get(request.name), opened.scope_of(request.name))
+    before, scope = (
+        opened.ledger.deployments.get(request.name),
+        opened.deployment_permission_scope(request.name),
+    )
     # The plan of a first deploy assumes approval, as it does for all other secrets.
     can_approve = is_yes or sys.stdin.isatty() or (is_dry and before is None)
     devices = eligibility.load_secret_eligibility(opened, rows, lambda _: False)
@@ -222,7 +225,7 @@ def _apply_fallback(
         given=request.given,
         optional_secrets=request.optional_secrets,
     )
-    chosen, warnings = plaintext.fall_back_to_plaintext(sealed, before, targets)
+    chosen, warnings = plaintext.fall_back_to_plaintext_secrets(sealed, before, targets)
     for warning in warnings:
         terminal.print_message(warning)
     return replace(request, workloads=chosen.workloads)
@@ -246,14 +249,14 @@ def _changed_secrets(opened: Fleet, request: DeployRequest, *, is_dry: bool) -> 
     changed = []
     for name in sealed:
         with suppress(TrustError):  # deploy sets a value that it cannot open again
-            box, opener = opened.boxes[name], opened.operator.opener
+            box, opener = opened.boxes[name], opened.operator_key.opener
             if trust.open_secret(box, opener, opened.ledger) == given[name]:
                 continue
         changed.append(name)
     return tuple(changed)
 
 
-def plan_with_pull_sizes(opened: Fleet, draft: DeployDraft) -> DeployPlan:
+def plan_with_pull_sizes(opened: Fleet, draft: PreparedDeploy) -> DeployPlan:
     """Add image download sizes to the deploy preview, except on a first deploy."""
     if draft.before is None:
         return draft.plan

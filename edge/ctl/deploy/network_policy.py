@@ -14,9 +14,9 @@ from edge.documents import Deployment
 from edge.errors import EdgeError
 from edge.model import Serve
 from edge.names import deployment_of
-from edge.placement.ports import FUNCTION_PORT_MIN, SUGGESTED_PORT, function_ports
+from edge.placement.ports import FUNCTION_PORT_MIN, SUGGESTED_PORT, http_trigger_host_ports
 from edge.services import explanations, policy
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 DeploymentsByName = Mapping[str, Deployment]
 ALL_WORKLOADS = "*"
@@ -34,7 +34,7 @@ def add_network_policy_changes(
     """Return the deploy preview with the connections between workloads that it will allow."""
     after = {**before, deployment.name: deployment}
     name = deployment.name
-    notes = (*network_policy_notes(after, name), *_function_notes(before.get(name), deployment))
+    notes = (*network_policy_messages(after, name), *_function_notes(before.get(name), deployment))
     return msgspec.structs.replace(
         plan, calls=diff_allowed_connections(before, after, name), call_notes=notes
     )
@@ -58,20 +58,20 @@ def format_allowed_connections(
     """Format allowed connections for the user, grouping the clients of each service."""
     callers: dict[tuple[ReplicaChangeKind, str, str], list[str]] = {}
     for call in calls:
-        key = (call.kind, _short(call.service, name), join_some(call.ports))
+        key = (call.kind, _short(call.service, name), join_truncated(call.ports))
         callers.setdefault(key, []).append(_short(call.caller, name))
     return tuple(
-        CALL_TEMPLATES[kind].format(who=join_some(names), service=service, ports=ports)
+        CALL_TEMPLATES[kind].format(who=join_truncated(names), service=service, ports=ports)
         for kind in CALL_TEMPLATES
         for (call_kind, service, ports), names in callers.items()
         if call_kind == kind
     )
 
 
-def network_policy_notes(after: DeploymentsByName, name: str) -> tuple[str, ...]:
+def network_policy_messages(after: DeploymentsByName, name: str) -> tuple[str, ...]:
     """Return notes on declared connections that will be blocked or reach another service."""
     closed = (
-        explanations.explain_denied(after, caller, service)
+        explanations.explain_denied_connection(after, caller, service)
         for caller, service in sorted(_declared_calls(after))
         if name in {deployment_of(caller), deployment_of(service)}
     )
@@ -128,13 +128,13 @@ def _compared(
 
 def _function_notes(before: Deployment | None, after: Deployment) -> Iterator[str]:
     """Yield whether each HTTP-triggered function is reachable from the LAN."""
-    old = {e.name: function_ports(e) for e in before.workloads} if before else {}
+    old = {e.name: http_trigger_host_ports(e) for e in before.workloads} if before else {}
     for workload in after.workloads:
         if workload.run is None or not workload.run.http:
             continue
-        if opened := function_ports(workload):
+        if opened := http_trigger_host_ports(workload):
             where = "a device of its site" if workload.publish == "site" else "its device"
-            at = join_some(map(revision_diff.format_host_port, opened))
+            at = join_truncated(map(revision_diff.format_host_port, opened))
             who = f"anyone who reaches port {at} of {where}"
             yield f"{workload.name} is open to the LAN: {who} can start it"
             continue
@@ -161,7 +161,7 @@ def _shadowed_names(deployments: DeploymentsByName, name: str) -> Iterator[str]:
     """Yield a note where a service's short name resolves to another service."""
     own = deployments[name].workloads
     for workload in own:
-        short = policy.short_names(name, own, workload)
+        short = policy.service_name_aliases(name, own, workload)
         for target in policy.reachable_services(deployments, name, workload.name):
             meant = short[target.service.workload]
             if meant != target.service.name:

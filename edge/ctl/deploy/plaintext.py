@@ -18,7 +18,7 @@ from edge.manifest.mounts import SECRET_VARIABLE_PREFIX
 from edge.model import Workload
 from edge.names import Slot, workload_of
 from edge.placement import Held, NodeView, substitution
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 
 class WorkloadsWithSecrets(Struct, frozen=True, kw_only=True):
@@ -42,7 +42,7 @@ class DeviceSecretSupport(Struct, frozen=True, kw_only=True):
     """Devices that this command cannot seal a secret for."""
 
 
-def fall_back_to_plaintext(
+def fall_back_to_plaintext_secrets(
     content: WorkloadsWithSecrets, before: Deployment | None, targets: DeviceSecretSupport
 ) -> tuple[WorkloadsWithSecrets, tuple[str, ...]]:
     """Turn auto-detected secrets back into plain text where devices cannot receive them.
@@ -124,10 +124,10 @@ def _eligible(workload: Workload, targets: DeviceSecretSupport) -> set[str]:
 
 def _obstacle(hosts: set[str], targets: DeviceSecretSupport) -> str:
     """Return why the devices cannot take the secrets, and the remedy; or ""."""
-    if outdated := join_some(sorted(hosts & targets.outdated)):
+    if outdated := join_truncated(sorted(hosts & targets.outdated)):
         problem = f"encrypted secrets need a newer edge-node on {outdated}, and a current hub"
         return f"{problem}; upgrade, then deploy again"
-    if unapproved := join_some(sorted(hosts & targets.unapproved)):
+    if unapproved := join_truncated(sorted(hosts & targets.unapproved)):
         problem = f"no operator approved {unapproved} for secrets"
         return f"{problem}; run `edgectl node approve`, then deploy again"
     return ""
@@ -141,7 +141,7 @@ def _risks(
 ) -> Iterator[str]:
     """Yield warnings about a workload's auto-detected credentials that stay encrypted."""
     names = [name for name in workload.secrets if name in optional]
-    outdated = join_some(sorted(_eligible(workload, targets) & targets.outdated))
+    outdated = join_truncated(sorted(_eligible(workload, targets) & targets.outdated))
     if names and outdated:
         problem = f"{_listed(workload, names)} may not work if it runs on {outdated}"
         yield f"{workload.name}: {problem}; upgrade edge-node there, and the hub"

@@ -153,7 +153,7 @@ def _is_kept(old: Workload | None, new: Workload | None) -> bool:
     """Return whether a device keeps a replica's existing container in the new revision."""
     if old is None or new is None:
         return False
-    return old is new or replacement.keeps_container(old, new)
+    return old is new or replacement.can_keep_container(old, new)
 
 
 def _kind(node: str, current: str, *, is_same: bool) -> ReplicaChangeKind:

@@ -10,8 +10,14 @@ from edge.ctl.output.tables import pick_fields
 from edge.names import replica_of
 from edge.revision_diff import FieldDiff, SectionDiff
 
-CHANGE_MARKS = {"new": "+", "moved": ">", "changed": "~", "unchanged": "=", "removed": "-"}
-DIFF_SECTION_MARKS = {"added": "+", "removed": "-", "changed": "~"}
+REPLICA_CHANGE_SYMBOLS = {
+    "new": "+",
+    "moved": ">",
+    "changed": "~",
+    "unchanged": "=",
+    "removed": "-",
+}
+DIFF_SECTION_SYMBOLS = {"added": "+", "removed": "-", "changed": "~"}
 REPLICA_CHANGE_JSON_FIELDS = ("slot", "workload", "kind", "node", "before", "wave", "order", "pull")
 NETWORK_POLICY_JSON_FIELDS = ("caller", "service", "ports", "kind")
 PLAN_JSON_FIELDS = (
@@ -63,7 +69,7 @@ def _title(plan: DeployPlan) -> str:
 
 def _parts(parts: Iterable[SectionDiff]) -> Iterator[str]:
     for part in parts:
-        yield f"  {DIFF_SECTION_MARKS[part.kind]} {part.name}"
+        yield f"  {DIFF_SECTION_SYMBOLS[part.kind]} {part.name}"
         yield from (f"      {_field(each)}" for each in part.fields)
 
 
@@ -77,7 +83,7 @@ def _field(field: FieldDiff) -> str:
 
 def _change(change: PlannedReplicaChange) -> str:
     line = (
-        f"  {CHANGE_MARKS[change.kind]} {change.kind:9} {replica_of(change.slot):20}"
+        f"  {REPLICA_CHANGE_SYMBOLS[change.kind]} {change.kind:9} {replica_of(change.slot):20}"
         f" {_location(change.before, change.node)}"
     )
     how = ", ".join(_details(change))

@@ -74,7 +74,7 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Builds the error for a host port conflict between blue and green replicas."""
 
 
-class DeployDraft(msgspec.Struct, frozen=True, kw_only=True):
+class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     """A planned deploy, ready to be reviewed and signed."""
 
     deployment: Deployment
@@ -106,7 +106,7 @@ def fetch_state_for_deployments(
     opened.fetch("deployment/")
     for name in wanted:
         newest = opened.ledger.deployments.get(name)
-        if newest is not None and wave_resolution.is_unpromoted(newest, None):
+        if newest is not None and wave_resolution.awaits_promotion(newest, None):
             opened.fetch(f"control/{name}")
     opened.print_warnings()
     return FleetStatus(nodes=opened.hub.nodes(), replicas=opened.hub.replicas())
@@ -114,7 +114,7 @@ def fetch_state_for_deployments(
 
 def prepare_deploy(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool = False
-) -> DeployDraft:
+) -> PreparedDeploy:
     """Return the next revision, unsigned, with a preview of its effects.
 
     A dry run never prompts or decrypts.
@@ -136,11 +136,11 @@ def _next_revision(opened: Fleet, request: DeployRequest) -> Deployment:
     deployment = Deployment(
         fleet=opened.context.fleet,
         name=request.name,
-        version=opened.store.next_version(stream),
+        version=opened.store.next_document_version(stream),
         issued_at=opened.now(),
         workloads=request.workloads,
         parent=head.digest if head else "",
-        scope=opened.scope_of(request.name),
+        scope=opened.deployment_permission_scope(request.name),
         together=request.together,
         set=request.set or (before.set if before else ""),
     )
@@ -171,10 +171,12 @@ def _seal_secrets(
     holders = eligibility.load_secret_eligibility(opened, *known)
     distributor = SecretDistributor(holders=holders, given=request.given)
     if is_dry:
-        return distributor.preview(deployment)
+        return distributor.preview_secret_recipients(deployment)
     changes = distributor.seal_for_deployment(deployment)
     for login in logins:
-        changes.add(registry_logins.share_login(distributor, login, [deployment]))
+        changes.merge_changes(
+            registry_logins.share_registry_login(distributor, login, [deployment])
+        )
     return changes
 
 
@@ -184,25 +186,27 @@ def _plan(
     deployment: Deployment,
     rows: FleetStatus,
     sealed: SecretChanges,
-) -> DeployDraft:
+) -> PreparedDeploy:
     """Predict the hub's placement, assuming that the secrets are submitted."""
     ledger = opened.ledger
     before = ledger.deployments.get(deployment.name)
     others = [each for each in ledger.deployments.values() if each is not before]
-    known = device_rows.add_labels(device_rows.node_views(rows.nodes, ledger), rows.labels)
+    known = device_rows.add_labels_to_node_views(
+        device_rows.scheduler_node_views(rows.nodes, ledger), rows.labels
+    )
     views = distribution.devices_after_secret_changes(known, sealed)
-    current = device_rows.current_assignments(rows.replicas, ledger.deployments.values())
+    current = device_rows.current_replica_assignments(rows.replicas, ledger.deployments.values())
     counts = replica_counts.count_replicas(row.slot for row in rows.replicas if row.wanted)
     sized = replica_counts.with_replica_counts(deployment, counts)
     placed = placement.assign([sized], views, current)
-    where = device_rows.deployment_assignments(rows.replicas, deployment.name)
+    where = device_rows.deployment_replica_assignments(rows.replicas, deployment.name)
     fleet = wave_resolution.rollout_devices(views, placed.places, where)
     deployment, is_new = _revision_to_deploy(opened, request, deployment, rows, fleet)
     inputs = FailoverPredictionInput(
         deployment=deployment,
         nodes=views,
         places=placed.places,
-        others=device_rows.current_assignments(rows.replicas, others),
+        others=device_rows.current_replica_assignments(rows.replicas, others),
         colocated=frozenset(e.name for e in (*others, deployment) if e.together),
         ids={NodeName(row.name): row.id for row in rows.nodes},
     )
@@ -227,7 +231,7 @@ def _plan(
     plan = data_warnings.add_data_warnings(plan, impact_input, request.default_failover)
     secrets = (*(f"secret {name} was never set" for name in sealed.missing), *sealed.notes)
     plan = replace(plan, voters=failover.voters, prospects=failover.predictions, secrets=secrets)
-    return DeployDraft(
+    return PreparedDeploy(
         deployment=deployment,
         before=before,
         plan=_with_site_conflicts(opened, plan, inputs, is_new=is_new),
@@ -278,7 +282,7 @@ def _with_site_conflicts(
     known = opened.ledger.deployments.values()
     contested = tuple(port_conflicts.find_site_conflicts(known, inputs.deployment, sites))
     if is_new:
-        check_site_ports(inputs.deployment, opened.own_operator.scope, contested)
+        check_site_ports(inputs.deployment, opened.local_operator_entry.scope, contested)
     notes = (*plan.call_notes, *(each.problem for each in contested))
     return replace(plan, call_notes=notes)
 
@@ -295,11 +299,11 @@ def _needs_new_revision(opened: Fleet, before: Deployment, deployment: Deploymen
 
 def _check_scope(opened: Fleet, deployment: Deployment) -> None:
     """Raise if a deployment's name, placement or privileges exceed the operator's permissions."""
-    scope, owner = opened.own_operator.scope, opened.ledger.owner(deployment.stream)
-    if not authority.covers_name(scope, owner, deployment.scope):
+    scope, owner = opened.local_operator_entry.scope, opened.ledger.owner(deployment.stream)
+    if not authority.may_sign_for_scope(scope, owner, deployment.scope):
         raise _refusal(deployment, "it belongs to another scope; choose another name")
     for workload in deployment.workloads:
-        if not authority.covers_workload(scope, workload):
+        if not authority.scope_covers_workload(scope, workload):
             problem = f"workload {workload.name!r} exceeds your permission scope"
             raise _refusal(deployment, f"{problem}; limit it with {_scope_selectors(scope)}")
     if (refused := trust.overreach(deployment, [scope])) is not None:

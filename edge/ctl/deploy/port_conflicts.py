@@ -29,7 +29,7 @@ def find_blue_green_conflict(old: Deployment, new: Deployment) -> BlueGreenPortC
     before = {each.name: each for each in old.workloads}
     for workload in new.workloads:
         previous = before.get(workload.name)
-        if previous is not None and replacement.keeps_container(previous, workload):
+        if previous is not None and replacement.can_keep_container(previous, workload):
             continue
         for port, other_port, holder in _conflicting_ports(workload, old.workloads):
             return BlueGreenPortConflict(
@@ -81,7 +81,7 @@ def _conflicting_ports(
 ) -> Iterator[tuple[Port, Port, str]]:
     for other in others:
         for port, other_port in product(workload.ports, other.ports):
-            if ports.conflicts(port, other_port):
+            if ports.ports_conflict(port, other_port):
                 yield port, other_port, other.name
 
 

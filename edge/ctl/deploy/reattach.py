@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from edge import placement
 from edge.ctl.deploy import planner
-from edge.ctl.deploy.planner import DeployDraft, DeployRequest
+from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.names import deployment_of, workload_of
@@ -16,7 +16,7 @@ from edge.placement import Load, locality
 from edge.placement.left_behind import LeftBehindVolume
 
 
-def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDraft:
+def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> PreparedDeploy:
     """Return an unsigned revision that moves a replica back to the device with its volume.
 
     Raises `CommandExit` if the replica would not move.
@@ -30,12 +30,12 @@ def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDr
         state = f"revision {current.version} does not run everywhere yet"
         advice = f"see `edgectl rollout status {name}`"
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}; {advice}")
-    revision = opened.store.next_version(current.stream)
+    revision = opened.store.next_document_version(current.stream)
     workloads = tuple(
-        locality.with_move(workload, volume.slot, volume.node, revision)
+        locality.with_replica_move_request(workload, volume.slot, volume.node, revision)
         if workload.name == workload_of(volume.slot)
         else workload
-        for workload in map(locality.without_moves, current.workloads)
+        for workload in map(locality.without_move_requests, current.workloads)
     )
     request = DeployRequest(
         name=name,
@@ -53,7 +53,7 @@ def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDr
     return draft
 
 
-def _refusal(draft: DeployDraft, volume: LeftBehindVolume) -> str:
+def _refusal(draft: PreparedDeploy, volume: LeftBehindVolume) -> str:
     """Return why a replica cannot be scheduled on the device that holds its volume."""
     load, deployment = Load(), draft.deployment
     scheduling = draft.impact_input.nodes[volume.node].scheduling

@@ -7,28 +7,28 @@ import click
 
 from edge.ctl.deploy import data_warnings, network_policy, plan_text
 from edge.ctl.deploy.plan import PlannedReplicaChange
-from edge.ctl.deploy.planner import DeployDraft
+from edge.ctl.deploy.planner import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt
 from edge.documents import Document
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 
-def check_schedulable(draft: DeployDraft, *, allow_unplaced: bool) -> None:
+def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
     """Raise if a workload would run nowhere, before a revision number is used up."""
     if draft.plan.hopeless and not allow_unplaced:
-        reasons = join_some(draft.plan.unplaced, separator="; ") or "no device is available"
+        reasons = join_truncated(draft.plan.unplaced, separator="; ") or "no device is available"
         names = ", ".join(draft.plan.hopeless)
         problem = f"{names} would run nowhere: {reasons}; nothing was signed"
-        if draft.secret_changes.awaits_approval:
+        if draft.secret_changes.has_device_awaiting_approval:
             cause = "devices are not approved to receive its secrets"
-            problem = f"{cause} ({approval_prompt.APPROVAL_ADVICE}); {problem}"
+            problem = f"{cause} ({approval_prompt.APPROVE_DEVICES_HINT}); {problem}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot deploy {draft.plan.name}: {problem}")
 
 
-def confirm_data_location(draft: DeployDraft, *, is_yes: bool, advice: str) -> None:
+def confirm_data_location(draft: PreparedDeploy, *, is_yes: bool, advice: str) -> None:
     """Print which devices will store a Compose project's volumes, and require confirmation.
 
     Without a terminal this needs ``--yes``; on a terminal, `confirm` asks afterwards. ``advice``
@@ -37,8 +37,8 @@ def confirm_data_location(draft: DeployDraft, *, is_yes: bool, advice: str) -> N
     changes = _auto_placed_data(draft)
     if not changes:
         return
-    name, nodes = draft.plan.name, join_some(sorted({each.node for each in changes}))
-    left = join_some(sorted({each.before for each in changes if each.before}))
+    name, nodes = draft.plan.name, join_truncated(sorted({each.node for each in changes}))
+    left = join_truncated(sorted({each.before for each in changes if each.before}))
     behind = f", and leave its data on {left} behind" if left else ""
     if is_yes or sys.stdin.isatty():
         terminal.print_message(f"{name} will keep its data on {nodes}{behind}")
@@ -47,7 +47,7 @@ def confirm_data_location(draft: DeployDraft, *, is_yes: bool, advice: str) -> N
     raise CommandExit(ExitCode.FAILURE, f"{problem}{behind}; {advice}, or confirm with --yes")
 
 
-def _auto_placed_data(draft: DeployDraft) -> list[PlannedReplicaChange]:
+def _auto_placed_data(draft: PreparedDeploy) -> list[PlannedReplicaChange]:
     """Return the replicas with volumes for which the hub, not the user, chose the device."""
     if not draft.is_compose or not draft.plan.is_new_version:
         return []
@@ -67,7 +67,7 @@ def _auto_placed_data(draft: DeployDraft) -> list[PlannedReplicaChange]:
     ]
 
 
-def confirm_deploy(draft: DeployDraft, *, is_yes: bool, is_shown: bool = False) -> None:
+def confirm_deploy(draft: PreparedDeploy, *, is_yes: bool, is_shown: bool = False) -> None:
     """On a terminal, show the deploy preview and ask; otherwise print notes and warnings.
 
     ``is_shown`` always prints the whole preview, for commands that have no manifest.
@@ -78,7 +78,7 @@ def confirm_deploy(draft: DeployDraft, *, is_yes: bool, is_shown: bool = False) 
             terminal.print_message(line)
     else:
         _print_notes(draft)
-    if replaced := data_warnings.replacement_warning(draft.before, draft.deployment):
+    if replaced := data_warnings.replaced_project_warning(draft.before, draft.deployment):
         terminal.print_message(replaced)
     if not is_asked:
         return
@@ -87,7 +87,7 @@ def confirm_deploy(draft: DeployDraft, *, is_yes: bool, is_shown: bool = False) 
     click.confirm(question, abort=True, err=True)
 
 
-def _print_notes(draft: DeployDraft) -> None:
+def _print_notes(draft: PreparedDeploy) -> None:
     plan = draft.plan
     changed = tuple(each for each in plan.calls if each.kind != "unchanged")
     for line in (
@@ -112,7 +112,7 @@ def submit_without_duplicates(opened: Fleet, documents: Iterable[Document]) -> N
         opened.submit(*by_stream.values())
 
 
-def sign_and_submit_deploy(opened: Fleet, draft: DeployDraft) -> None:
+def sign_and_submit_deploy(opened: Fleet, draft: PreparedDeploy) -> None:
     """Sign the documents of a prepared deploy, and send them to the hub in one request."""
     documents: list[Document] = [*draft.secret_changes.documents, *draft.voters]
     deployment = draft.deployment

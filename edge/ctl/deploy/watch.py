@@ -15,12 +15,12 @@ from edge.ctl.hub.api import HubClient
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.output import live, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.output.live import LiveView, LogView
+from edge.ctl.output.live import PlainTextProgressView, RolloutProgressView
 from edge.ctl.rollout import all_at_once, drain_status, outcome, rollout_text
 from edge.documents import Deployment
 from edge.errors import RequestError, Unreachable
 from edge.model import Workload
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 LONG_POLL_SECONDS = 20.0  # proxies close requests after 30 or 60 s
 REDRAW_INTERVAL = 1.0  # seconds; the time left is shown to the second
@@ -78,7 +78,7 @@ def all_at_once_rollout_poller(
     def ask(etag: str, wait: float) -> tuple[RolloutView | None, str]:
         status, etag = hub.status(name, etag, wait)
         rollout = all_at_once.rollout_from_status(status, workloads) if status else None
-        return (hub.unseal_logs(rollout) if rollout else None), etag
+        return (hub.decrypt_rollout_logs(rollout) if rollout else None), etag
 
     return ask
 
@@ -89,17 +89,21 @@ def wait_until_deployed(
     """Watch until the revision is healthy everywhere; raise on any other outcome."""
     began = time.monotonic()
     name, version = deployment.name, deployment.version
-    ask: PollFunction[RolloutView] = partial(opened.hub.rollout, name)
+    ask: PollFunction[RolloutView] = partial(opened.hub.get_rollout_status, name)
     if not has_staged_rollout(deployment):
         ask = all_at_once_rollout_poller(opened.hub, name, deployment.workloads)
         timeout = DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
-    last = watch_rollout(ask, name, version, live.create_view(), timeout=timeout)
+    last = watch_rollout(ask, name, version, live.create_progress_view(), timeout=timeout)
     status, _ = opened.hub.status(name)
     assert status is not None  # noqa: S101 - only a request with an ETag returns None
     if status.unplaced and not allow_unplaced:
-        problem = join_some([each.problem or each.slot for each in status.unplaced], separator="; ")
+        problem = join_truncated(
+            [each.problem or each.slot for each in status.unplaced], separator="; "
+        )
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot schedule all of {name}: {problem}")
-    terminal.print_message(outcome.format_success(last, f"{time.monotonic() - began:.1f} s"))
+    terminal.print_message(
+        outcome.format_rollout_success(last, f"{time.monotonic() - began:.1f} s")
+    )
     return status
 
 
@@ -112,7 +116,7 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
     poll: PollFunction[RolloutView],
     name: str,
     version: int,
-    view: LiveView,
+    view: RolloutProgressView,
     *,
     timeout: float | None = None,
     on_change: RolloutChangeCallback = lambda _: None,
@@ -125,7 +129,7 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
     rollout: RolloutView | None = None
     try:
         while watch.seconds_left > 0:
-            is_ticking = view.is_live and rollout is not None
+            is_ticking = view.redraws_in_place and rollout is not None
             update = watch.poll(REDRAW_INTERVAL if is_ticking else LONG_POLL_SECONDS)
             rollout = update or rollout
             if rollout is None or rollout.version < version:
@@ -151,7 +155,7 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
 
 def wait_until_deleted(hub: HubClient, name: str, version: int, timeout: float) -> None:
     """Wait until no online device runs any replica of the deployment."""
-    watch, log = LongPoller(partial(hub.status, name), timeout), LogView()
+    watch, log = LongPoller(partial(hub.status, name), timeout), PlainTextProgressView()
     lines: tuple[str, ...] = ()
     try:
         while watch.seconds_left > 0:
@@ -161,7 +165,9 @@ def wait_until_deleted(hub: HubClient, name: str, version: int, timeout: float) 
             if status.version > version:
                 problem = f"cannot finish deleting {name}: someone deployed it again"
                 raise CommandExit(ExitCode.OVERTAKEN, problem)
-            if status.version == version and drain_status.is_fully_deleted(status.replicas):
+            if status.version == version and drain_status.is_deployment_fully_deleted(
+                status.replicas
+            ):
                 return
             lines = drain_status.format_replicas(status.replicas)
             log.show((), lines)
@@ -176,11 +182,11 @@ def wait_until_drained(
     hub: HubClient, nodes: frozenset[str], timeout: float, staying: Collection[str] = ()
 ) -> None:
     """Wait until the online drained devices run only the replicas listed in ``staying``."""
-    log, deadline = LogView(), time.monotonic() + timeout
+    log, deadline = PlainTextProgressView(), time.monotonic() + timeout
     lines: tuple[str, ...] = ()
     while time.monotonic() < deadline:
         rows = hub.replicas()
-        slots = {row.slot for row in drain_status.remaining_replicas(rows, nodes)} - {*staying}
+        slots = {row.slot for row in drain_status.replicas_left_on_device(rows, nodes)} - {*staying}
         if not slots:
             return
         lines = drain_status.format_replicas(drain_status.status_rows_for_replicas(rows, slots))
@@ -194,7 +200,7 @@ def _is_done(rollout: RolloutView, version: int) -> bool:
     match outcome.classify_rollout(rollout, version):
         case outcome.RolloutDone() | outcome.RolloutReadyToPromote() as result:
             if result.waiting:
-                names = join_some(result.waiting)
+                names = join_truncated(result.waiting)
                 terminal.print_message(f"  offline, will update on reconnecting: {names}")
             if isinstance(result, outcome.RolloutDone) and result.remark:
                 terminal.print_message(f"  {result.remark}")

@@ -82,7 +82,7 @@ def rollback_target(
     """
     if before is None:
         return 0
-    if before.fallback and is_unpromoted(before, control):
+    if before.fallback and awaits_promotion(before, control):
         return before.fallback
     healthy = Counter(row.revision for row in rows if row.deployment == before.name and row.healthy)
     if before.fallback and healthy[before.fallback] > healthy[before.version]:
@@ -90,7 +90,7 @@ def rollback_target(
     return before.version
 
 
-def is_unpromoted(deployment: Deployment, control: Control | None) -> bool:
+def awaits_promotion(deployment: Deployment, control: Control | None) -> bool:
     """Return whether a blue-green revision still waits to be promoted."""
     rollout = deployment.rollout
     if rollout is None or not strategies.get_strategy(rollout.strategy).has_two_sets:

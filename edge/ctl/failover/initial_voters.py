@@ -33,10 +33,14 @@ def plan_failover(
     sites = prediction.sites_with_strict_failover(inputs)
     rest = {*sites} - named.keys()
     ledger = opened.ledger
-    initial = voter_status.choose_initial_voters(ledger, opened.own_operator, rest) if rest else {}
+    initial = (
+        voter_status.choose_initial_voters(ledger, opened.local_operator_entry, rest)
+        if rest
+        else {}
+    )
     names = voter_status.voter_names(ledger, sites, initial) | dict(named)
     return FailoverPlan(
-        documents=tuple(next_voters_document(opened, site, initial[site]) for site in initial),
+        documents=tuple(next_voter_list_document(opened, site, initial[site]) for site in initial),
         voters=tuple(_describe_voters(opened, site, names[site]) for site in initial),
         predictions=prediction.describe_failover(msgspec.structs.replace(inputs, voters=names)),
     )
@@ -46,16 +50,16 @@ def _describe_voters(opened: Fleet, site: str, names: tuple[str, ...]) -> str:
     """Describe a site's new lease quorum members, with advice if their number is not ideal."""
     devices = len(voters.approved_site_devices(opened.ledger, site))
     summary = f"{', '.join(names)} will be the voters of site {site}"
-    return "; ".join((summary, *voters.quorum_notes(len(names), devices)[1:]))
+    return "; ".join((summary, *voters.voter_quorum_messages(len(names), devices)[1:]))
 
 
-def next_voters_document(opened: Fleet, site: str, devices: tuple[str, ...]) -> Voters:
+def next_voter_list_document(opened: Fleet, site: str, devices: tuple[str, ...]) -> Voters:
     """Return the next version of a site's list of lease quorum members (voters), unsigned."""
     return Voters(
         fleet=opened.context.fleet,
         site=site,
-        version=opened.store.next_version(f"voters/{site}"),
+        version=opened.store.next_document_version(f"voters/{site}"),
         voters=devices,
         issued_at=opened.now(),
-        scope=opened.own_operator.scope.name,
+        scope=opened.local_operator_entry.scope.name,
     )

@@ -16,8 +16,8 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, replica_of, workload_of
 from edge.placement import Ask, Held, Load, NodeView, colocation, slot_kinds, volumes
-from edge.placement.takeover_order import sort_candidates
-from edge.text_utils import join_some
+from edge.placement.takeover_order import sort_failover_candidates
+from edge.text_utils import join_truncated
 
 
 class PredictedTakeover(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,13 +42,15 @@ class SiteSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     colocated: frozenset[str] = frozenset()
     """Deployments whose workloads are co-located on one device."""
 
-    def colocated_slots(self, slot: Slot) -> tuple[Slot, ...]:
+    def colocated_replica_ids(self, slot: Slot) -> tuple[Slot, ...]:
         """Return the sorted IDs of a replica and of all replicas that must share its device."""
         if deployment_of(slot) not in self.colocated:
             return (slot,)
         siblings = (e for e in self.running if deployment_of(e) == deployment_of(slot))
-        group = colocation.group_key(slot)
-        return tuple(sorted(each for each in siblings if colocation.group_key(each) == group))
+        group = colocation.colocation_group_key(slot)
+        return tuple(
+            sorted(each for each in siblings if colocation.colocation_group_key(each) == group)
+        )
 
 
 def predict_takeovers(site: SiteSnapshot, lost: NodeName) -> tuple[PredictedTakeover, ...]:
@@ -64,7 +66,7 @@ def predict_takeovers(site: SiteSnapshot, lost: NodeName) -> tuple[PredictedTake
     for slot, held in sorted(site.running.items()):
         if held.node != lost or held.workload.failover == "none" or "@" in slot:
             continue
-        slots = site.colocated_slots(slot)
+        slots = site.colocated_replica_ids(slot)
         if slot != slots[0]:
             continue  # it moves with the first slot of its group
         takeover = _predict_takeover(site, slots, loads, holders)
@@ -98,11 +100,11 @@ def _predict_takeover(
             reasons[node.name] = why
         else:
             eligible.append(node.name)
-    standby = next(iter(sort_candidates(slot, eligible, holders, site.ids)), "")
+    standby = next(iter(sort_failover_candidates(slot, eligible, holders, site.ids)), "")
     return PredictedTakeover(slot=slot, standby=NodeName(standby), reasons=reasons)
 
 
-DEVICES_IN_PAIR = 2
+TWO_DEVICE_SITE_SIZE = 2
 NO_FAILOVER_MESSAGE = "cannot fail over"
 MAX_SIMULATED_FAILURES = 50  # per site; simulating 1,000 devices would take minutes
 MAX_SITES_SHOWN = 3  # a thousand similar sites need not print a thousand lines
@@ -163,7 +165,7 @@ def _describe_workload(
     if placed and slot_kinds.is_per_device(workload):
         yield "runs on every matching device, so it does not fail over"
     elif placed and (services := _volume_sharers(inputs.deployment, workload)):
-        yield f"runs where {join_some(services)} runs, because they share a volume"
+        yield f"runs where {join_truncated(services)} runs, because they share a volume"
     elif placed and workload.failover == "none":
         yield "no failover; if its device goes down, it waits for that device"
     else:
@@ -175,7 +177,7 @@ def _describe_workload(
 
 
 def _volume_sharers(deployment: Deployment, job: Workload) -> list[str]:
-    services = volumes.followed_services(deployment.workloads, job)
+    services = volumes.services_sharing_volume(deployment.workloads, job)
     return [] if deployment.together else [service.name for service in services]
 
 
@@ -198,7 +200,7 @@ def _describe_strict(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
             f"stops if {voters[0]}, the only voter, goes down;"
             f" otherwise {_describe_moves(site, slots)}"
         )
-    if count == DEVICES_IN_PAIR:
+    if count == TWO_DEVICE_SITE_SIZE:
         return (
             f"stops without failover if {voters[0]} or {voters[1]} goes down, as it"
             f" needs both voters; add a third voter (a witness) at {site.name}"
@@ -209,13 +211,13 @@ def _describe_strict(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     also = f"; failover needs {half} of {len(site.nodes)} devices connected"
     return (
         f"{moves}; never runs twice, and needs {need} of {count} voters"
-        f" ({join_some(voters)}){also if needs_half else ''}"
+        f" ({join_truncated(voters)}){also if needs_half else ''}"
     )
 
 
 def _describe_split_brain(site_size: int, workload: str) -> str:
     """Describe the split-brain risk of a workload with ``failover = "available"``."""
-    if site_size == DEVICES_IN_PAIR:
+    if site_size == TWO_DEVICE_SITE_SIZE:
         return (
             "warning: with only two devices, a network split looks like a failure,"
             f" so both may run {workload} until the split ends"
@@ -238,7 +240,7 @@ def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     stuck = [each for each in takeovers if not each.standby]
     if not moved:
         return f"{NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
-    targets = join_some(f"{replica_of(each.slot)} → {each.standby}" for each in moved)
+    targets = join_truncated(f"{replica_of(each.slot)} → {each.standby}" for each in moved)
     moves = f"fails over if a device goes down ({targets})"
     if len(slots) == 1:
         moves = f"fails over to {moved[0].standby} if {holders[0]} goes down"
@@ -246,7 +248,7 @@ def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
         moves = f"{moves}, checked for {MAX_SIMULATED_FAILURES} of {len(holders)} devices"
     if not stuck:
         return moves
-    replicas = join_some(replica_of(each.slot) for each in stuck)
+    replicas = join_truncated(replica_of(each.slot) for each in stuck)
     return f"{moves}; {replicas} {NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
 
 
@@ -286,4 +288,4 @@ def _why(reasons: Mapping[NodeName, str]) -> str:
     by_reason: dict[str, list[str]] = {}
     for name, why in sorted(reasons.items()):
         by_reason.setdefault(why, []).append(name)
-    return "; ".join(f"{why} ({join_some(names)})" for why, names in by_reason.items())
+    return "; ".join(f"{why} ({join_truncated(names)})" for why, names in by_reason.items())

@@ -75,7 +75,7 @@ def choose_initial_voters(
     voters_by_site: dict[str, tuple[str, ...]] = {}
     for site in sorted(set(sites) - ledger.voters.keys()):
         devices = voters.default_voters(voters.approved_site_devices(ledger, site))
-        in_scope = authority.covers_device(operator.scope, site, {})
+        in_scope = authority.scope_covers_device(operator.scope, site, {})
         if devices and in_scope and not ledger.is_hidden(f"voters/{site}"):
             voters_by_site[site] = devices
     return voters_by_site

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 import msgspec
 
 from edge.ctl.fleet import approval
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.documents import Voters
 from edge.errors import ConfigError
 from edge.trust import Ledger
@@ -35,12 +35,14 @@ class VoterChangeRequest(msgspec.Struct, frozen=True, kw_only=True):
     removed: str = ""
 
 
-def approved_site_devices(ledger: Ledger, site: str) -> tuple[MemberDevice, ...]:
+def approved_site_devices(ledger: Ledger, site: str) -> tuple[EnrolledDevice, ...]:
     """Return the approved devices of a site, sorted by name."""
-    return tuple(d for d in approval.devices(ledger) if d.site == site and ledger.may_run(d.id))
+    return tuple(
+        d for d in approval.list_enrolled_devices(ledger) if d.site == site and ledger.may_run(d.id)
+    )
 
 
-def default_voters(devices: Iterable[MemberDevice]) -> tuple[str, ...]:
+def default_voters(devices: Iterable[EnrolledDevice]) -> tuple[str, ...]:
     """Return the IDs of a site's default lease quorum members: its first five devices at most."""
     ordered = sorted(devices, key=lambda each: each.name)
     return tuple(each.id for each in ordered[:MAX_INITIAL_VOTERS])
@@ -55,7 +57,7 @@ def resolve_voters(
     before: Voters | None,
     request: VoterChangeRequest,
     site: str,
-    devices: Sequence[MemberDevice],
+    devices: Sequence[EnrolledDevice],
     names: Mapping[str, str],
 ) -> tuple[str, ...]:
     """Return the device IDs of a site's lease quorum members after the requested change.
@@ -92,7 +94,7 @@ def voter_transition_steps(
     return tuple(versions)
 
 
-def quorum_notes(voters: int, devices: int) -> tuple[str, ...]:
+def voter_quorum_messages(voters: int, devices: int) -> tuple[str, ...]:
     """Describe how many failures a quorum of ``voters`` out of ``devices`` devices tolerates."""
     need, lost = quorum_size(voters), voters - quorum_size(voters)
     notes = [f"a lease needs {need} of {voters} voters: {lost or 'none'} may fail"]
@@ -109,7 +111,7 @@ def quorum_notes(voters: int, devices: int) -> tuple[str, ...]:
 
 
 def _ids(
-    wanted: Iterable[str], site: str, devices: Sequence[MemberDevice], current: Sequence[str] = ()
+    wanted: Iterable[str], site: str, devices: Sequence[EnrolledDevice], current: Sequence[str] = ()
 ) -> tuple[str, ...]:
     known = {each.name: each.id for each in devices} | {each.id: each.id for each in devices}
     for name in wanted:

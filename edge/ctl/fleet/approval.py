@@ -23,7 +23,7 @@ from edge.trust import Enrolled, Ledger
 LABEL_SYNTAX_HINT = "write key=value in letters, digits, '.', '_', '-' (and '/' in keys)"
 
 
-class MemberDevice(msgspec.Struct, frozen=True, kw_only=True):
+class EnrolledDevice(msgspec.Struct, frozen=True, kw_only=True):
     """An enrolled device with its site and labels, from its approval or its join token."""
 
     enrolled: Enrolled
@@ -43,14 +43,14 @@ class MemberDevice(msgspec.Struct, frozen=True, kw_only=True):
         return self.enrolled.member.device
 
 
-def devices(ledger: Ledger) -> tuple[MemberDevice, ...]:
+def list_enrolled_devices(ledger: Ledger) -> tuple[EnrolledDevice, ...]:
     """Return the enrolled devices that were not revoked, sorted by name."""
     members = (e for e in ledger.members.values() if not ledger.is_revoked(e.member.device))
     return tuple(sorted((_device(ledger, e) for e in members), key=lambda device: device.name))
 
 
-def bulk_rejection_reason(
-    device: MemberDevice, ledger: Ledger, first_seen: Mapping[str, float], now: float
+def bulk_approval_blocker(
+    device: EnrolledDevice, ledger: Ledger, first_seen: Mapping[str, float], now: float
 ) -> str | None:
     """Return why a device cannot be approved in bulk, or None if it can."""
     voucher = ledger.vouchers[device.enrolled.member.voucher]
@@ -66,7 +66,7 @@ def bulk_rejection_reason(
     return None
 
 
-def build_device_approval(device: MemberDevice, version: int, scope: str, now: float) -> Node:
+def build_device_approval(device: EnrolledDevice, version: int, scope: str, now: float) -> Node:
     """Return the next version of a device's signed labels and approval (`node` document).
 
     ``scope`` is the signing operator's permission scope. Site, labels and scheduling are unchanged.
@@ -85,16 +85,16 @@ def build_device_approval(device: MemberDevice, version: int, scope: str, now: f
     )
 
 
-def with_scheduling(node: Node, scheduling: Scheduling, *, leave_data: bool = False) -> Node:
+def with_scheduling_state(node: Node, scheduling: Scheduling, *, leave_data: bool = False) -> Node:
     """Return a device's signed settings with a new scheduling state, such as cordoned.
 
     ``leave_data`` applies until the scheduling state changes again.
     """
-    from edge.placement.volumes import LEAVE_DATA_LABEL
+    from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 
-    labels = {key: value for key, value in node.labels.items() if key != LEAVE_DATA_LABEL}
+    labels = {key: value for key, value in node.labels.items() if key != DRAIN_LEAVE_DATA_LABEL}
     if leave_data:
-        labels[LEAVE_DATA_LABEL] = "true"
+        labels[DRAIN_LEAVE_DATA_LABEL] = "true"
     return msgspec.structs.replace(node, scheduling=scheduling, labels=labels)
 
 
@@ -128,7 +128,7 @@ def parse_labels(texts: Iterable[str]) -> dict[str, str]:
     return labels
 
 
-def _device(ledger: Ledger, enrolled: Enrolled) -> MemberDevice:
+def _device(ledger: Ledger, enrolled: Enrolled) -> EnrolledDevice:
     node = ledger.nodes.get(enrolled.member.device)
     source: Node | Voucher = node or ledger.vouchers[enrolled.member.voucher]
-    return MemberDevice(enrolled=enrolled, site=source.site, labels=source.labels, node=node)
+    return EnrolledDevice(enrolled=enrolled, site=source.site, labels=source.labels, node=node)

@@ -20,7 +20,7 @@ from edge.trust.ledger import root_fingerprint
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NewFleet:
+class NewFleetSettings:
     """The settings of a new fleet; without ``passphrase`` the keys are unencrypted."""
 
     fleet: str
@@ -31,11 +31,11 @@ class NewFleet:
     insecure_registries: tuple[str, ...] = ()
 
 
-def create(settings: NewFleet, now: float, home: Path | None = None) -> Context:
+def create_fleet(settings: NewFleetSettings, now: float, home: Path | None = None) -> Context:
     """Create a fleet and its edgectl context, switch to the context and return it."""
     if not names.is_name(settings.fleet):
         raise ConfigError(f"cannot name a fleet {settings.fleet!r}: use {names.NAME_RULE}")
-    check_name_available(settings.context, home)
+    check_context_name_available(settings.context, home)
     base = home or contexts.home_folder()
     try:
         base.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
@@ -44,14 +44,14 @@ def create(settings: NewFleet, now: float, home: Path | None = None) -> Context:
         raise StoreError(f"cannot write in {base}: {error.strerror}") from error
     try:
         context = _write_files(staging, settings, now)
-        contexts.install_context(settings.context, context, staging, home)
+        contexts.add_context_from_folder(settings.context, context, staging, home)
     finally:
         shutil.rmtree(staging, ignore_errors=True)
     contexts.use(settings.context, home)
     return context
 
 
-def check_name_available(name: str, home: Path | None = None) -> None:
+def check_context_name_available(name: str, home: Path | None = None) -> None:
     """Reject a context name that is taken, before prompting for a passphrase."""
     contexts.check_name(name)
     if name in contexts.load(home).contexts or contexts.context_folder(name, home).exists():
@@ -60,7 +60,7 @@ def check_name_available(name: str, home: Path | None = None) -> None:
         raise ConfigError(f"{problem} {contexts.context_folder(name, home)}; {advice}")
 
 
-def _write_files(folder: Path, settings: NewFleet, now: float) -> Context:
+def _write_files(folder: Path, settings: NewFleetSettings, now: float) -> Context:
     """Write the keys and the trust store into the staging folder."""
     root_key = keys.generate("root", settings.fleet, settings.passphrase)
     operator_key = keys.generate("operator", settings.operator, settings.passphrase)
@@ -74,9 +74,9 @@ def _write_files(folder: Path, settings: NewFleet, now: float) -> Context:
     )
     document = trust_chain.initial_trust_document(settings.fleet, root_key.public, operator, now)
     anchor = root_fingerprint(document.root)
-    signer = sealing.SigningKey(keys.decrypt_seeds(root_key, settings.passphrase))
+    signer = sealing.SigningKey(keys.decrypt_private_key_seeds(root_key, settings.passphrase))
     store = trust_store.load(folder, settings.fleet, anchor)
-    verdict = store.verify_and_record(documents.sign(document, signer), now)
+    verdict = store.verify_and_store_document(documents.sign(document, signer), now)
     assert isinstance(verdict, trust.Accepted)  # noqa: S101 - just signed
     store.save()
     return Context(

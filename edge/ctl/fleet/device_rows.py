@@ -16,13 +16,13 @@ from edge.documents import Deployment, Node, Scheduling
 from edge.model import Workload
 from edge.names import FACT_PREFIX, NodeName, SiteName, Slot
 from edge.placement import Held, NodeView
-from edge.placement.left_behind import LeftBehindVolume, find_left_behind
+from edge.placement.left_behind import LeftBehindVolume, find_left_behind_volumes
 from edge.trust import Ledger
 
 
-def node_views(rows: Iterable[NodeRow], ledger: Ledger) -> tuple[NodeView, ...]:
+def scheduler_node_views(rows: Iterable[NodeRow], ledger: Ledger) -> tuple[NodeView, ...]:
     """Return the scheduler's view of each unrevoked device, sorted by name."""
-    known = {device.name: device for device in approval.devices(ledger)}
+    known = {device.name: device for device in approval.list_enrolled_devices(ledger)}
     held = _secrets_by_device(ledger)
     members = (row for row in rows if row.state != "revoked")
     views = (_view(row, known.get(row.name), held.get(row.id, ())) for row in members)
@@ -36,7 +36,7 @@ def filter_by_labels(
     return tuple(row for row in rows if _labels(row).items() >= set(wanted))
 
 
-def add_labels(
+def add_labels_to_node_views(
     views: tuple[NodeView, ...], labels: Mapping[str, Mapping[str, str]]
 ) -> tuple[NodeView, ...]:
     """Return the scheduler's device views with extra labels, given by device name."""
@@ -46,7 +46,9 @@ def add_labels(
     )
 
 
-def with_labels(views: Iterable[NodeView], documents: Iterable[Node]) -> list[NodeView]:
+def node_views_with_signed_labels(
+    views: Iterable[NodeView], documents: Iterable[Node]
+) -> list[NodeView]:
     """Return the scheduler's views of some devices, with the labels from these signed settings."""
     labels = {node.name: node.labels for node in documents}
     return [
@@ -60,7 +62,7 @@ def with_labels(views: Iterable[NodeView], documents: Iterable[Node]) -> list[No
     ]
 
 
-def current_assignments(
+def current_replica_assignments(
     rows: Iterable[ReplicaRow], deployments: Iterable[Deployment]
 ) -> dict[Slot, Held]:
     """Return the device that each replica is assigned to, in the scheduler's input format."""
@@ -68,7 +70,9 @@ def current_assignments(
     return placement.held(deployments, assigned)
 
 
-def deployment_assignments(rows: Iterable[ReplicaRow], deployment: str) -> Mapping[Slot, NodeName]:
+def deployment_replica_assignments(
+    rows: Iterable[ReplicaRow], deployment: str
+) -> Mapping[Slot, NodeName]:
     """Return the device that each replica of one deployment is assigned to."""
     return {
         Slot(row.slot): NodeName(row.node)
@@ -77,13 +81,15 @@ def deployment_assignments(rows: Iterable[ReplicaRow], deployment: str) -> Mappi
     }
 
 
-def left_behind_volumes(
+def volumes_of_moved_replicas(
     node_rows: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
 ) -> tuple[LeftBehindVolume, ...]:
     """Return the volumes whose replica is assigned to another device."""
     by_term = sorted(replicas, key=lambda row: row.term)  # two during a handover
     assigned = {Slot(r.slot): NodeName(r.node) for r in by_term if r.node and r.wanted}
-    return find_left_behind(ledger.deployments, node_views(node_rows, ledger), assigned)
+    return find_left_behind_volumes(
+        ledger.deployments, scheduler_node_views(node_rows, ledger), assigned
+    )
 
 
 def running_workloads(
@@ -109,7 +115,7 @@ def _labels(row: NodeRow) -> dict[str, str]:
     return {"site": row.site, **row.labels, **facts}
 
 
-def _view(row: NodeRow, device: approval.MemberDevice | None, held: Iterable[str]) -> NodeView:
+def _view(row: NodeRow, device: approval.EnrolledDevice | None, held: Iterable[str]) -> NodeView:
     node = device.node if device else None
     labels = dict(device.labels if device else row.labels)
     facts = row.facts
@@ -139,7 +145,7 @@ def _view(row: NodeRow, device: approval.MemberDevice | None, held: Iterable[str
     )
 
 
-def _scheduling(row: NodeRow, device: approval.MemberDevice | None) -> Scheduling:
+def _scheduling(row: NodeRow, device: approval.EnrolledDevice | None) -> Scheduling:
     """Return whether a device is cordoned or drained, from its signed settings or the hub."""
     if device is not None:
         return "active"

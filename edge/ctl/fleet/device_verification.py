@@ -12,7 +12,7 @@ from edge.trust import Ledger
 
 SMALL_FLEET_MAX_DEVICES = 200
 """The number of devices whose documents are verified in about 0.1 s."""
-FETCH_COST_IN_VERIFICATIONS = 50
+FETCH_TO_VERIFY_COST_RATIO = 50
 """Fetching one device's documents takes as long as verifying this many devices."""
 
 
@@ -22,10 +22,10 @@ def devices_to_verify(rows: Sequence[NodeRow], ledger: Ledger) -> frozenset[str]
         return None
     ids = set(ledger.names.values()) - {row.id for row in rows}
     ids.update(row.id for row in rows if row.state != "revoked" and not _is_known(row, ledger))
-    return frozenset(ids) if len(ids) * FETCH_COST_IN_VERIFICATIONS <= len(rows) else None
+    return frozenset(ids) if len(ids) * FETCH_TO_VERIFY_COST_RATIO <= len(rows) else None
 
 
-def device_document_names(devices: Collection[str]) -> tuple[str, ...]:
+def device_signed_document_names(devices: Collection[str]) -> tuple[str, ...]:
     """Return the names of these devices' signed documents, in the order to verify them."""
     own = [f"{kind}/{each}" for each in sorted(devices) for kind in ("member", "node")]
     return ("voucher/", *own) if own else ()

@@ -6,16 +6,16 @@ from msgspec import Struct
 
 from edge.api.hub import Event
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.output.tables import format_state
+from edge.ctl.output.tables import format_replica_state
 from edge.documents import Deployment, schemas
 from edge.events.query import happened_at, sort_chronologically
 from edge.model import WELL
 from edge.names import Slot
 from edge.placement import Ask, Load, NodeView, reason
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 MAX_HISTORY_STEPS = 20
-KEPT_FIRST_STEPS = 3
+OLDEST_HISTORY_STEPS_KEPT = 3
 """Steps always kept from the start of a long history: they show the deploy."""
 ASSIGNMENT_EVENT_KINDS = frozenset({"placed", "takeover"})
 """Event kinds that assign a replica to a device."""
@@ -23,13 +23,13 @@ DEVICE_EVENT_KINDS = frozenset(
     {"silent", "heard", "dead", "alive", "leaving", "takeover", "placed", "started"}
 )
 """Event kinds that describe a device's state."""
-SENTENCE_KINDS = frozenset(
+SELF_DESCRIBING_EVENT_KINDS = frozenset(
     {"placed", "takeover", "served", "started", "restarted", "trial", "proved", "bad", "went back"}
 )
 """Event kinds whose text is clear without the kind before it."""
 
 
-class DecisionStep(Struct, frozen=True, kw_only=True):
+class DecisionHistoryEntry(Struct, frozen=True, kw_only=True):
     """One decision in a history: its time, its author and its description."""
 
     at: float
@@ -38,7 +38,7 @@ class DecisionStep(Struct, frozen=True, kw_only=True):
     text: str
 
 
-class Explanation(Struct, frozen=True, kw_only=True):
+class StateExplanation(Struct, frozen=True, kw_only=True):
     """The current state of a replica or device, and the decisions that led to it."""
 
     subject: str
@@ -47,10 +47,10 @@ class Explanation(Struct, frozen=True, kw_only=True):
     """What it waits for, or why nothing runs there; "" if it is healthy."""
     elsewhere: tuple[str, ...] = ()
     """Other devices that had the replica or are getting it, each with its state."""
-    steps: tuple[DecisionStep, ...] = ()
+    steps: tuple[DecisionHistoryEntry, ...] = ()
 
 
-def matches_name(row: ReplicaRow, name: str) -> bool:
+def replica_matches_name(row: ReplicaRow, name: str) -> bool:
     """Return whether ``name`` refers to a replica, its workload or its deployment."""
     workload = f"{row.deployment}/{row.workload}"
     return name in {row.deployment, row.workload, workload, row.slot, row.replica}
@@ -58,7 +58,7 @@ def matches_name(row: ReplicaRow, name: str) -> bool:
 
 def explain_replicas(
     rows: Iterable[ReplicaRow], events: Collection[Event]
-) -> Iterator[Explanation]:
+) -> Iterator[StateExplanation]:
     """Yield one explanation for each replica, however many devices report it.
 
     ``events`` are those of its deployment.
@@ -78,10 +78,10 @@ def _rank(row: ReplicaRow) -> tuple[bool, bool, int]:
 
 def _explain_replica(
     row: ReplicaRow, others: Iterable[ReplicaRow], events: Iterable[Event]
-) -> Explanation:
-    state = f"{format_state(row)} on {row.node}" if row.node else "not scheduled"
+) -> StateExplanation:
+    state = f"{format_replica_state(row)} on {row.node}" if row.node else "not scheduled"
     is_healthy = row.healthy and row.state in WELL
-    return Explanation(
+    return StateExplanation(
         subject=row.slot,
         now=f"{state}, revision {row.revision}",
         waits_for="" if is_healthy else row.reason,
@@ -94,7 +94,7 @@ def _describe_copy(serving: ReplicaRow, other: ReplicaRow) -> str:
     """Describe a replica's other instance: its device was lost, or it is starting or stopping."""
     if other.state == "unknown" and other.term < serving.term:
         return f"no longer on {other.node}: {other.reason}"
-    return f"also on {other.node}: {format_state(other)}, revision {other.revision}"
+    return f"also on {other.node}: {format_replica_state(other)}, revision {other.revision}"
 
 
 def explain_device(
@@ -102,24 +102,24 @@ def explain_device(
     replicas: Sequence[ReplicaRow],
     refusals: Mapping[str, str],
     events: Iterable[Event],
-) -> Explanation:
+) -> StateExplanation:
     """Explain what a device runs; ``refusals`` says why other workloads do not."""
     slots = [each.slot for each in replicas if each.node == row.name]
     verb = "last ran" if row.state in {"dead", "offline"} else "runs"
-    runs = f"{verb} {join_some(slots, 10)}" if slots else "has nothing to run"
+    runs = f"{verb} {join_truncated(slots, 10)}" if slots else "has nothing to run"
     state = f"{row.state} ({row.reason})" if row.reason else row.state
     state = row.reason if row.reason.startswith(row.state) else state
     why = [f"{what}: {text}" for what, text in sorted(refusals.items())]
     relevant = [each for each in sort_chronologically(events) if each.kind in DEVICE_EVENT_KINDS]
-    return Explanation(
+    return StateExplanation(
         subject=row.name,
         now=f"{state}, {runs}",
-        waits_for="" if slots else join_some(why, 10, "; ") or "nothing is deployed",
+        waits_for="" if slots else join_truncated(why, 10, "; ") or "nothing is deployed",
         steps=_steps(relevant, with_slots=True),
     )
 
 
-def placement_rejections(
+def scheduling_rejection_reasons(
     view: NodeView, deployments: Iterable[Deployment], replicas: Sequence[ReplicaRow]
 ) -> dict[str, str]:
     """Return why each workload that is not on a device is not there."""
@@ -145,7 +145,7 @@ def _elsewhere(rows: Sequence[ReplicaRow]) -> str:
     holders = sorted({row.node for row in rows if row.node})
     if not holders:
         return "could run here, but is not scheduled yet"
-    return f"could run here, but runs on {join_some(holders)}"
+    return f"could run here, but runs on {join_truncated(holders)}"
 
 
 def _history(row: ReplicaRow, events: Sequence[Event]) -> Iterator[Event]:
@@ -190,7 +190,7 @@ def _causes(event: Event, events: Sequence[Event]) -> Iterator[Event]:
     yield from earlier[-1:]
 
 
-def observing_devices(events: Iterable[Event]) -> list[str]:
+def devices_reacting_to_peer_state(events: Iterable[Event]) -> list[str]:
     """Return the devices that acted because they saw a neighbour's state change.
 
     Such a change is an event about a device, so it is not among a deployment's events.
@@ -198,26 +198,28 @@ def observing_devices(events: Iterable[Event]) -> list[str]:
     return sorted({e.node for e in events if e.cause.split(" ")[0] in DEVICE_EVENT_KINDS})
 
 
-def _steps(events: Iterable[Event], *, with_slots: bool = False) -> tuple[DecisionStep, ...]:
+def _steps(
+    events: Iterable[Event], *, with_slots: bool = False
+) -> tuple[DecisionHistoryEntry, ...]:
     """Convert events to the steps that `edgectl why` shows, without repetitions."""
-    unique: dict[tuple[str, str], DecisionStep] = {}
+    unique: dict[tuple[str, str], DecisionHistoryEntry] = {}
     for event in events:
         by, text = event.node if _is_from_device(event) else "hub", _event_text(event)
         text = f"{event.slot}: {text}" if with_slots and event.slot else text
         unique.pop((by, text), None)
-        unique[by, text] = DecisionStep(at=happened_at(event), by=by, text=text)
+        unique[by, text] = DecisionHistoryEntry(at=happened_at(event), by=by, text=text)
     steps = tuple(unique.values())
     if len(steps) > MAX_HISTORY_STEPS:  # actions matter less than their causes
         steps = tuple(event for event in steps if not event.text.startswith("action"))
-    first = steps[:KEPT_FIRST_STEPS]
-    return (*first, *steps[len(first) :][-(MAX_HISTORY_STEPS - KEPT_FIRST_STEPS) :])
+    first = steps[:OLDEST_HISTORY_STEPS_KEPT]
+    return (*first, *steps[len(first) :][-(MAX_HISTORY_STEPS - OLDEST_HISTORY_STEPS_KEPT) :])
 
 
 def _event_text(event: Event) -> str:
     """Format an event's kind, peer, text and operator, without repeating any."""
     peer = event.peer if event.peer not in event.text else ""
     what = "remote call" if event.kind == "called" else f"{event.kind} {peer}".rstrip()
-    if event.text.startswith(what) or what in SENTENCE_KINDS:
+    if event.text.startswith(what) or what in SELF_DESCRIBING_EVENT_KINDS:
         what = ""
     text = ": ".join(part for part in (what, event.text) if part)
     is_named = not event.operator or "signed by" in text

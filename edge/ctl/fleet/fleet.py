@@ -17,7 +17,7 @@ from msgspec import Struct, field, structs
 from edge import documents, tls, trust
 from edge.api.hub import Result
 from edge.ctl.fleet import approval, log_tails
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.prefetch import PrefetchedRequests
 from edge.ctl.home import agent, contexts, keys, trust_store
 from edge.ctl.home.contexts import Context
@@ -38,7 +38,7 @@ OPERATOR_KEY_FILE = "operator.key"
 DEFAULT_HUB_PORT = 8443  # the hub's own default
 # In dependency order: a document comes after those that it relies on.
 DEVICE_DOCUMENT_PREFIXES = ("voucher/", "revocation", "member/", "node/")
-EXPECTED_REJECTIONS = frozenset({("member", "revoked"), ("node", "unknown-device")})
+EXPECTED_DOCUMENT_REJECTIONS = frozenset({("member", "revoked"), ("node", "unknown-device")})
 """Rejections that are not reported: a revoked device's documents stay on the hub."""
 MAX_WARNINGS_SHOWN = 5
 UNLOCK_HINT = ", or run `edgectl key unlock` at a terminal first"
@@ -82,7 +82,7 @@ class Fleet(Struct, kw_only=True):
         return self.store.ledger
 
     @property
-    def trust(self) -> Trust:
+    def trusted_keys(self) -> Trust:
         """Return the newest version of the fleet's signed list of operator and hub keys."""
         if self.ledger.trust is None:
             problem = f"cannot use context {self.name!r}: its list of trusted keys is missing"
@@ -103,7 +103,7 @@ class Fleet(Struct, kw_only=True):
             return self._spare.pop()
         return HubClient(self._new_connection(), self._credentials())
 
-    def prefetch(
+    def prefetch_hub_responses(
         self, *paths: str, calls: int = 0, prefetched: PrefetchedRequests | None = None
     ) -> None:
         """Start the hub requests that are needed soon, while imports continue.
@@ -113,7 +113,7 @@ class Fleet(Struct, kw_only=True):
         """
         with suppress(ConfigError):  # raised again when the hub is used
             if prefetched and self._matches_hub(prefetched.session) and self._connection:
-                self._connection.use_prefetch(prefetched.thread)
+                self._connection.adopt_prefetched_responses(prefetched.thread)
             else:
                 self.hub.prefetch(*paths)
             for _ in range(2 * calls):
@@ -123,20 +123,20 @@ class Fleet(Struct, kw_only=True):
 
     def _matches_hub(self, cached: CachedSession) -> bool:
         """Return whether a cached session is for the hub and CA that the fleet now trusts."""
-        return (cached.hub, cached.ca) == (self.hub.address, self.trust.ca)
+        return (cached.hub, cached.ca) == (self.hub.address, self.trusted_keys.ca)
 
     @property
-    def certificate(self) -> Mapping[str, object]:
+    def hub_certificate(self) -> Mapping[str, object]:
         """Return the hub's certificate; empty before the first request."""
         return self._connection.certificate if self._connection else {}
 
     @property
-    def operator(self) -> OperatorKey:
+    def operator_key(self) -> OperatorKey:
         """Return the operator's key: from the agent, or from its file."""
         if self._operator is None:
             path = self.folder / OPERATOR_KEY_FILE
             key = keys.read(path)
-            held = agent.find_key(key.public) if key.is_locked else None
+            held = agent.find_unlocked_key(key.public) if key.is_locked else None
             self._operator = held or keys.unlock_operator(path, UNLOCK_HINT)[0]
         return self._operator
 
@@ -147,46 +147,46 @@ class Fleet(Struct, kw_only=True):
             key = keys.read(self.folder / OPERATOR_KEY_FILE)
         except EdgeError:
             return False
-        return not key.is_locked or agent.find_key(key.public) is not None
+        return not key.is_locked or agent.find_unlocked_key(key.public) is not None
 
     @property
-    def own_operator(self) -> Operator:
+    def local_operator_entry(self) -> Operator:
         """Return this machine's entry in the fleet's list of operators; raise if absent."""
-        public = self.public_key
-        for operator in self.trust.operators:
+        public = self.operator_public_key
+        for operator in self.trusted_keys.operators:
             if operator.key == public:
                 return operator
         problem = f"cannot sign: fleet {self.context.fleet!r} has no operator"
         raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem} with key {public}")
 
-    def next_node_document(self, device: MemberDevice) -> Node:
+    def next_device_settings_version(self, device: EnrolledDevice) -> Node:
         """Return the next version of a device's signed labels and approval, content unchanged."""
-        version = self.store.next_version(f"node/{device.id}")
+        version = self.store.next_document_version(f"node/{device.id}")
         return approval.build_device_approval(
-            device, version, self.own_operator.scope.name, self.now()
+            device, version, self.local_operator_entry.scope.name, self.now()
         )
 
-    def scope_of(self, name: str) -> str:
+    def deployment_permission_scope(self, name: str) -> str:
         """Return the permission scope to sign a deployment in: the operator's, or its current."""
         head = self.ledger.head(f"deployment/{name}")
-        return self.own_operator.scope.name or (head.scope if head else "")
+        return self.local_operator_entry.scope.name or (head.scope if head else "")
 
-    def own_deployments(self) -> tuple[Deployment, ...]:
+    def permitted_deployments(self) -> tuple[Deployment, ...]:
         """Return the deployments that are within this operator's permission scope."""
-        scope, known = self.own_operator.scope.name, self.ledger.deployments.values()
+        scope, known = self.local_operator_entry.scope.name, self.ledger.deployments.values()
         return tuple(each for each in known if scope in {"", each.scope})
 
-    def tombstone(self, name: str) -> Tombstone:
+    def build_deployment_tombstone(self, name: str) -> Tombstone:
         """Return the deletion record that, once signed, deletes a deployment."""
         stream = f"deployment/{name}"
         head = self.ledger.head(stream)
         return Tombstone(
             fleet=self.context.fleet,
             name=name,
-            version=self.store.next_version(stream),
+            version=self.store.next_document_version(stream),
             issued_at=self.now(),
             parent=head.digest if head else "",
-            scope=self.scope_of(name),
+            scope=self.deployment_permission_scope(name),
         )
 
     def root_key(self, path: Path | None = None) -> SigningKey:
@@ -194,8 +194,8 @@ class Fleet(Struct, kw_only=True):
 
         The key's passphrase is asked for once.
         """
-        key = self._root or keys.unlock_root(path or self.folder / ROOT_KEY_FILE)
-        if key.public not in self.trust.root.keys:
+        key = self._root or keys.unlock_root_key(path or self.folder / ROOT_KEY_FILE)
+        if key.public not in self.trusted_keys.root.keys:
             problem = f"cannot change the trusted keys of fleet {self.context.fleet!r}"
             raise CommandExit(
                 ExitCode.NOT_ALLOWED, f"{problem}: the given key is another fleet's root key"
@@ -209,14 +209,16 @@ class Fleet(Struct, kw_only=True):
 
     def sync_trust(self) -> None:
         """Fetch updates to the fleet's trusted-key list; raise `TrustError` for a forgery."""
-        self.accept_trust(self.hub.trust_since(self.trust.version))
+        self.verify_and_store_trusted_keys(
+            self.hub.get_trusted_key_updates(self.trusted_keys.version)
+        )
 
-    def accept_trust(self, newer: tuple[bytes, ...]) -> None:
+    def verify_and_store_trusted_keys(self, newer: tuple[bytes, ...]) -> None:
         """Verify and store new versions of the trusted-key list; raise `TrustError` if forged."""
         for data in newer:
             before = self._signed_url
-            verdict = self.store.verify_and_record(data, self.now())
-            trust_store.require_valid(verdict, "the hub's trust document")
+            verdict = self.store.verify_and_store_document(data, self.now())
+            trust_store.require_verified_document(verdict, "the hub's trust document")
             self._follow_hub_move(before, self._signed_url)
         if newer:
             self.store.save()
@@ -229,20 +231,20 @@ class Fleet(Struct, kw_only=True):
 
     @property
     def _signed_url(self) -> str:
-        return next((hub.url for hub in self.trust.hubs), "")
+        return next((hub.url for hub in self.trusted_keys.hubs), "")
 
     def fetch(self, *prefixes: str) -> None:
         """Fetch and verify the newest signed documents with these name prefixes, in order."""
         for prefix in prefixes:
-            for data in self.hub.documents(prefix):
+            for data in self.hub.list_signed_documents(prefix):
                 self._verify(data)
-            for stream in self.store.missing_streams(prefix):
+            for stream in self.store.documents_missing_from_hub(prefix):
                 problem = f"the hub no longer has {stream}, which this machine saw earlier"
                 self.problems.append(
                     f"{problem}: the hub was restored from a backup, or is hiding the document"
                 )
 
-    def refresh(self, *prefixes: str) -> None:
+    def refresh_keys_and_documents(self, *prefixes: str) -> None:
         """Fetch the trusted keys and the named documents, and warn about rejected ones."""
         self.sync_trust()
         self.fetch(*prefixes)
@@ -250,31 +252,31 @@ class Fleet(Struct, kw_only=True):
 
     def require_deployment(self, name: str) -> Deployment:
         """Fetch and return a deployment's newest verified revision; raise if there is none."""
-        self.refresh(f"deployment/{name}")
+        self.refresh_keys_and_documents(f"deployment/{name}")
         if name not in self.ledger.deployments:
             raise not_found(f"cannot find deployment {name!r}; see `edgectl get deployments`")
         return self.ledger.deployments[name]
 
     def sign(self, document: Document) -> bytes:
         """Sign a document with the operator's key and return the signed envelope."""
-        return documents.sign(document, self.operator.signer)
+        return documents.sign(document, self.operator_key.signer)
 
     def submit(self, *drafts: Document) -> tuple[Result, ...]:
         """Sign documents as the operator and submit them; raise if one is invalid."""
-        return self.submit_signed(drafts, [self.sign(each) for each in drafts])
+        return self.submit_signed_documents(drafts, [self.sign(each) for each in drafts])
 
-    def submit_signed(
+    def submit_signed_documents(
         self, drafts: Iterable[Document], sealed: Iterable[bytes]
     ) -> tuple[Result, ...]:
         """Submit signed documents, and record them once the hub accepts them."""
         drafts, sealed, now = tuple(drafts), tuple(sealed), self.now()
-        check_hub_supports(drafts, self.hub)
+        check_hub_supports_documents(drafts, self.hub)
         for document, data in zip(drafts, sealed, strict=True):
             _precheck(data, self.ledger, now, document)
-        self.store.reserve(*drafts)
-        results = self.hub.post(sealed)
+        self.store.reserve_document_versions(*drafts)
+        results = self.hub.submit_signed_documents(sealed)
         for data in sealed:
-            self.store.verify_and_record(data, now)
+            self.store.verify_and_store_document(data, now)
         self.store.save()
         return results
 
@@ -286,27 +288,30 @@ class Fleet(Struct, kw_only=True):
             terminal.print_message(f"warning: and {more} more similar warnings")
         self.problems.clear()
 
-    def record_locally(self, data: bytes) -> None:
+    def record_in_trust_store(self, data: bytes) -> None:
         """Record a signed document in the trust store without submitting it."""
-        verdict = self.store.verify_and_record(data, self.now())
-        trust_store.require_valid(verdict, "the document that was just signed")
+        verdict = self.store.verify_and_store_document(data, self.now())
+        trust_store.require_verified_document(verdict, "the document that was just signed")
         self.store.save()
 
     def _verify(self, data: bytes) -> None:
-        verdict = self.store.verify_and_record(data, self.now())
+        verdict = self.store.verify_and_store_document(data, self.now())
         if isinstance(verdict, Refused):
-            self.store.record_rejected(data)
-            if (verdict.kind, verdict.reason) not in EXPECTED_REJECTIONS:
+            self.store.record_rejected_document(data)
+            if (verdict.kind, verdict.reason) not in EXPECTED_DOCUMENT_REJECTIONS:
                 what = verdict.kind or "a document"
                 message = f"rejected {what} from the hub: {verdict.problem}"
                 self.problems += [] if message in self.problems else [message]
             return
         document = verdict.document
-        if isinstance(document, Secret) and document.recipient == f"operator:{self.public_key}":
+        if (
+            isinstance(document, Secret)
+            and document.recipient == f"operator:{self.operator_public_key}"
+        ):
             self.boxes[document.name] = document
 
     @property
-    def public_key(self) -> str:
+    def operator_public_key(self) -> str:
         """Return this machine's operator's public key, which needs no unlocking."""
         if not self._public:
             self._public = keys.read(self.folder / OPERATOR_KEY_FILE).public
@@ -314,11 +319,11 @@ class Fleet(Struct, kw_only=True):
 
     def _new_connection(self) -> http_client.HubConnection:
         url = self.context.hub or self._signed_url
-        if not url or not self.trust.ca:
+        if not url or not self.trusted_keys.ca:
             problem = f"cannot reach a hub: fleet {self.context.fleet!r} has none yet"
             raise ConfigError(f"{problem}; run `edgectl hub adopt`")
         if self._tls is None:
-            self._tls = tls.client_context(self.trust.ca.encode())
+            self._tls = tls.client_context(self.trusted_keys.ca.encode())
         address = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
         return http_client.HubConnection(address, self._tls, self._check_certificate)
 
@@ -329,13 +334,13 @@ class Fleet(Struct, kw_only=True):
     def _credentials(self) -> api.HubCredentials:
         return api.HubCredentials(
             fleet=self.context.fleet,
-            hubs=frozenset(hub.key for hub in self.trust.hubs),
-            signer=lambda: self.operator.signer,
+            hubs=frozenset(hub.key for hub in self.trusted_keys.hubs),
+            signer=lambda: self.operator_key.signer,
             now=self.now,
             session=self.folder / session.SESSION_FILE,
-            ca=self.trust.ca,
+            ca=self.trusted_keys.ca,
             floor=self.ledger.floor,
-            trust=self.trust.version,
+            trust=self.trusted_keys.version,
             unseal=lambda stage: log_tails.decrypt_log_tails(stage, self._key_if_unlocked),
         )
 
@@ -343,7 +348,7 @@ class Fleet(Struct, kw_only=True):
         """Return the operator's key, or None if that would need a passphrase."""
         key = keys.read(self.folder / OPERATOR_KEY_FILE)
         is_available = self._operator is not None or not key.is_locked
-        return self.operator if is_available else agent.find_key(key.public)
+        return self.operator_key if is_available else agent.find_unlocked_key(key.public)
 
 
 def open_fleet(name: str | None = None) -> Fleet:
@@ -354,7 +359,7 @@ def open_fleet(name: str | None = None) -> Fleet:
     return Fleet(name=context_name, context=context, folder=folder, store=store)
 
 
-def check_hub_supports(drafts: Iterable[Document], hub: HubClient) -> None:
+def check_hub_supports_documents(drafts: Iterable[Document], hub: HubClient) -> None:
     """Reject documents that the hub is too old for, before a version number is reserved."""
     needs = (schemas.required_schema(document) for document in drafts)
     number, name = max(needs, default=(schemas.FIRST_SCHEMA, ""))

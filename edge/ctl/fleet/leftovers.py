@@ -20,7 +20,7 @@ from edge.errors import WireError
 from edge.trust import Ledger
 
 
-class OperatorLeftovers(msgspec.Struct, frozen=True, kw_only=True):
+class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
     """The join tokens, device approvals and deployments that a removed operator signed."""
 
     tokens: dict[str, tuple[str, ...]]
@@ -47,7 +47,7 @@ class OperatorLeftovers(msgspec.Struct, frozen=True, kw_only=True):
         return (*tokens, *approvals, *deployments)
 
 
-def find_signed_by_key(ledger: Ledger, key: str) -> OperatorLeftovers:
+def find_documents_signed_by_key(ledger: Ledger, key: str) -> RemovedOperatorResources:
     """Return the documents signed by ``key`` that are still in force."""
     revoked = ledger.revocation.vouchers if ledger.revocation else ()
     tokens = (
@@ -66,14 +66,14 @@ def find_signed_by_key(ledger: Ledger, key: str) -> OperatorLeftovers:
         for each in ledger.deployments.values()
         if key in ledger.signed.get(each.stream, ())
     )
-    return OperatorLeftovers(
+    return RemovedOperatorResources(
         tokens={token: _joined(ledger, token) for token in sorted(tokens)},
         approvals=tuple(sorted(approvals)),
         deployments=tuple(sorted(deployments)),
     )
 
 
-def certificate_names(rows: Iterable[CertificateRow], operator: str) -> list[str]:
+def mqtt_certificates_to_revoke(rows: Iterable[CertificateRow], operator: str) -> list[str]:
     """Return the valid MQTT certificates that are revoked when an operator is removed.
 
     This applies to operators with unrestricted permissions. It includes certificates for which an
@@ -95,7 +95,7 @@ def _joined(ledger: Ledger, token: str) -> tuple[str, ...]:
     )
 
 
-def deployments_beyond_scope(envelopes: Iterable[bytes], ledger: Ledger) -> dict[str, str]:
+def deployments_lacking_host_access(envelopes: Iterable[bytes], ledger: Ledger) -> dict[str, str]:
     """Return deployment → the host access that it needs but its signers may not grant.
 
     ``envelopes`` are signed deployments from the hub; only those verified here are checked.

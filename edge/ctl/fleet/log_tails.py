@@ -11,11 +11,11 @@ from edge.errors import EdgeError
 from edge.text_utils import sanitise_output
 
 KEY_LOCKED_NOTICE = "(its last log lines are encrypted; run `edgectl key unlock` to read them)"
-GetUnlockedKey = Callable[[], OperatorKey | None]
+UnlockedKeyGetter = Callable[[], OperatorKey | None]
 """Returns the operator's key, or None if that would need a passphrase."""
 
 
-def decrypt_log_tails(rollout: RolloutView, unlocked: GetUnlockedKey) -> RolloutView:
+def decrypt_log_tails(rollout: RolloutView, unlocked: UnlockedKeyGetter) -> RolloutView:
     """Add each replica's last log lines to a rollout's status, or why they cannot be read."""
     if not any(each.log for each in rollout.units):
         return rollout
@@ -29,7 +29,7 @@ def _read(unit: RolloutReplicaView, key: OperatorKey | None) -> RolloutReplicaVi
     if key is None:
         return structs.replace(unit, last_lines=(KEY_LOCKED_NOTICE,))
     try:
-        text = sealed_text.unseal(unit.log, key.seal, key.opener)
+        text = sealed_text.decrypt_text(unit.log, key.seal, key.opener)
     except EdgeError as error:
         return structs.replace(unit, last_lines=(f"({error})",))
     return structs.replace(unit, last_lines=tuple(map(sanitise_output, text.splitlines())))

@@ -45,7 +45,7 @@ def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificat
         fleet=fleet.context.fleet,
         subject=subject,
         key=SigningKey(seed).public,
-        serial=fleet.store.next_version(stream),
+        serial=fleet.store.next_document_version(stream),
     )
     (result,) = fleet.submit(request)
     if not result.certificate:
@@ -57,13 +57,13 @@ def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificat
     return IssuedCertificate(
         certificate=certificate,
         expires_at=tls.validity(result.certificate.encode()).not_after,
-        broker=fleet.trust.hubs[0].broker,
+        broker=fleet.trusted_keys.hubs[0].broker,
     )
 
 
 def fetch_unverified_document(fleet: Fleet, stream: str) -> Document | None:
     """Return the hub's newest version of a signed document, unverified and possibly stale."""
-    for data in fleet.hub.documents(stream):
+    for data in fleet.hub.list_signed_documents(stream):
         sealed = envelope.decode(data)
         document = documents.parse(sealed.payload_type, sealed.body)
         if document.stream == stream:
@@ -87,5 +87,5 @@ def _warn_of_lost_request(fleet: Fleet, name: str, stream: str) -> None:
 
 def write_ca(fleet: Fleet, folder: Path) -> None:
     """Write the CA certificate that verifies the hub and the broker."""
-    authority = hubkeys.ca_certificate(fleet.trust.ca).encode()
+    authority = hubkeys.ca_certificate(fleet.trusted_keys.ca).encode()
     files.write(folder / CA_FILE, authority, mode=PUBLIC_FILE_MODE)

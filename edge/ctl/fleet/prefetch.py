@@ -2,7 +2,7 @@
 
 Imports take most of a short command's time, so the requests use the cached session
 meanwhile. The responses are used only if the opened fleet has the same hub and CA
-(`edge.ctl.fleet.fleet.Fleet.prefetch`).
+(`edge.ctl.fleet.fleet.Fleet.prefetch_hub_responses`).
 """
 
 import time
@@ -14,7 +14,7 @@ from msgspec import Struct
 from edge import tls
 from edge.ctl.home import contexts
 from edge.ctl.hub import http_client, paths, session
-from edge.ctl.hub.http_client import Prefetch
+from edge.ctl.hub.http_client import PrefetchThread
 from edge.ctl.hub.session import CachedSession
 from edge.errors import EdgeError
 
@@ -23,11 +23,11 @@ class PrefetchedRequests(Struct, frozen=True, kw_only=True):
     """Requests in flight, and the cached session that they were sent with."""
 
     session: CachedSession
-    thread: Prefetch
+    thread: PrefetchThread
 
 
 @cache
-def start_for_deploy(context: str | None) -> PrefetchedRequests | None:
+def prefetch_deploy_requests(context: str | None) -> PrefetchedRequests | None:
     """Prefetch a deploy's hub requests and let devices prepare; None without a cached session.
 
     Runs once for each context. Errors are reported later, when the fleet is opened.
@@ -36,18 +36,18 @@ def start_for_deploy(context: str | None) -> PrefetchedRequests | None:
         return None
     saved, connection = cached
     headers = {"Authorization": f"Bearer {saved.token}", "Tutti-Deploying": "yes"}
-    thread = Prefetch(connection, paths.deploy_prefetch_paths(saved.trust), headers)
+    thread = PrefetchThread(connection, paths.deploy_prefetch_paths(saved.trust), headers)
     return PrefetchedRequests(session=saved, thread=thread)
 
 
 @cache
-def start_for_nodes(context: str | None) -> PrefetchedRequests | None:
+def prefetch_device_list(context: str | None) -> PrefetchedRequests | None:
     """Prefetch the whole device list, which in a large fleet takes as long as the imports."""
     if (cached := _connection(context)) is None:
         return None
     saved, connection = cached
     headers = {"Authorization": f"Bearer {saved.token}"}
-    thread = Prefetch(connection, (paths.NODES_PATH,), headers, _next_page)
+    thread = PrefetchThread(connection, (paths.NODES_PATH,), headers, _next_page)
     return PrefetchedRequests(session=saved, thread=thread)
 
 
@@ -60,7 +60,7 @@ def _next_page(reply: http_client.HttpReply) -> str:
         name = msgspec.json.decode(reply.body, type=_Page).next
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return ""  # the reader of the response reports the error
-    return paths.nodes_path_after(name) if name else ""
+    return paths.next_nodes_page_path(name) if name else ""
 
 
 def _connection(context: str | None) -> tuple[CachedSession, http_client.HubConnection] | None:

@@ -11,12 +11,12 @@ import msgspec
 from edge.api.nodes import NodeRow
 from edge.documents import HubSite, KeySet, Operator, Trust, schemas
 from edge.errors import ConfigError
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from edge.trust import hubkeys
 from edge.trust.hubkeys import HubKeys
 from edge.units import DAY
 
-OPERATOR_LIFETIME = 365 * DAY
+OPERATOR_KEY_LIFETIME = 365 * DAY
 
 
 def initial_trust_document(fleet: str, root: str, operator: Operator, now: float) -> Trust:
@@ -26,7 +26,7 @@ def initial_trust_document(fleet: str, root: str, operator: Operator, now: float
     )
 
 
-def with_hub(trust: Trust, hub: HubSite, ca: str, version: int, now: float) -> Trust:
+def with_trusted_hub(trust: Trust, hub: HubSite, ca: str, version: int, now: float) -> Trust:
     """Return the next trusted-key list, with this hub and its CA replacing the previous ones.
 
     A different hub increments the generation counter: it does not know its predecessor's state.
@@ -42,11 +42,11 @@ def with_hub_key_backup(trust: Trust, keys: HubKeys, version: int, now: float) -
     The backup is encrypted for the fleet's root key and appended to the CA certificate.
     """
     certificate = hubkeys.ca_certificate(trust.ca)
-    ca = f"{certificate.rstrip()}\n{hubkeys.seal(keys, trust.root)}"
+    ca = f"{certificate.rstrip()}\n{hubkeys.encrypt_hub_key_backup(keys, trust.root)}"
     return _next(trust, version, now, ca=ca)
 
 
-def with_operator(trust: Trust, operator: Operator, version: int, now: float) -> Trust:
+def with_trusted_operator(trust: Trust, operator: Operator, version: int, now: float) -> Trust:
     """Return the next trusted-key list, with an operator added, or renewed by name."""
     taken = [each.name for each in trust.operators if each.key == operator.key]
     if taken and taken != [operator.name]:
@@ -58,7 +58,7 @@ def with_operator(trust: Trust, operator: Operator, version: int, now: float) ->
     return _next(trust, version, now, operators=tuple(operators))
 
 
-def check_host_scope_supported(hub: int, nodes: Iterable[NodeRow]) -> None:
+def check_host_access_supported(hub: int, nodes: Iterable[NodeRow]) -> None:
     """Reject granting an operator host access if the hub or a device is too old for it.
 
     Too old means that it reads only the first document schema. `Scope.host` has no schema number,
@@ -68,12 +68,12 @@ def check_host_scope_supported(hub: int, nodes: Iterable[NodeRow]) -> None:
     old += [e.name for e in nodes if e.schema == schemas.FIRST_SCHEMA and e.state != "revoked"]
     if old:
         problem = (
-            f"cannot add --host: {join_some(old)} would reject all updates to the trusted keys"
+            f"cannot add --host: {join_truncated(old)} would reject all updates to the trusted keys"
         )
         raise ConfigError(f"{problem}, being too old for --host; upgrade first")
 
 
-def without_operator(trust: Trust, name: str, version: int, now: float) -> Trust:
+def without_trusted_operator(trust: Trust, name: str, version: int, now: float) -> Trust:
     """Return the next trusted-key list without an operator; the last one cannot be removed."""
     remaining = tuple(each for each in trust.operators if each.name != name)
     if len(remaining) == len(trust.operators):

@@ -9,9 +9,9 @@ from edge import units
 from edge.api.nodes import ReplicaRow
 from edge.api.telemetry import FiguresRow
 from edge.ctl.output import tables
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
-RATE_SUFFIX = "_per_s"
+RATE_METRIC_SUFFIX = "_per_s"
 """Appended to a counter's name for its rate per second."""
 MetricValue = float | None
 """None if the device did not report the metric."""
@@ -54,17 +54,19 @@ class WorkloadUsage(Struct, frozen=True, kw_only=True):
 
 
 UsageT = TypeVar("UsageT", DeviceUsage, WorkloadUsage)
-SortKeys = Mapping[str, Callable[[UsageT], MetricValue]]
-DEVICE_METRICS = tuple(each.removesuffix(RATE_SUFFIX) for each in DeviceUsage.__struct_fields__[4:])
+UsageSortKeys = Mapping[str, Callable[[UsageT], MetricValue]]
+DEVICE_METRICS = tuple(
+    each.removesuffix(RATE_METRIC_SUFFIX) for each in DeviceUsage.__struct_fields__[4:]
+)
 WORKLOAD_METRICS = ("cpu_percent", "mem_used_bytes", "probe_ms")
-DEVICE_SORT_KEYS: SortKeys[DeviceUsage] = {
+DEVICE_SORT_KEYS: UsageSortKeys[DeviceUsage] = {
     "cpu": lambda row: row.cpu_percent,
     "memory": lambda row: _share(row.mem_used_bytes, row.mem_total_bytes),
     "disk": lambda row: _share(row.disk_free_bytes, row.disk_total_bytes, -1),
     "temperature": lambda row: row.temp_c,
     "network": lambda row: _sum(row.net_rx_bytes_per_s, row.net_tx_bytes_per_s),
 }
-WORKLOAD_SORT_KEYS: SortKeys[WorkloadUsage] = {
+WORKLOAD_SORT_KEYS: UsageSortKeys[WorkloadUsage] = {
     "cpu": lambda row: row.cpu_percent,
     "memory": lambda row: row.mem_used_bytes,
     "restarts": lambda row: row.restarts,
@@ -75,7 +77,7 @@ WORKLOAD_SORT_KEYS: SortKeys[WorkloadUsage] = {
 
 def device_usage(row: FiguresRow) -> DeviceUsage:
     """Return a device's usage from its latest metrics."""
-    rates = {f"{key}{RATE_SUFFIX}": value for key, value in row.speeds.items()}
+    rates = {f"{key}{RATE_METRIC_SUFFIX}": value for key, value in row.speeds.items()}
     metrics = {**row.latest, **rates}
     return DeviceUsage(
         node=row.node,
@@ -132,7 +134,9 @@ def sort_rows(rows: Iterable[UsageT], order: str | None) -> list[UsageT]:
     return sorted(rows, key=sort_key)
 
 
-def devices_table(rows: Sequence[DeviceUsage], now: float, *, is_wide: bool = False) -> str:
+def format_device_usage_table(
+    rows: Sequence[DeviceUsage], now: float, *, is_wide: bool = False
+) -> str:
     """Format device usage as a table, with the age of the metrics."""
     titles = ("NODE", "SITE", "CPU", "MEMORY", "DISK FREE", "TEMPERATURE")
     more = ("LOAD", "UPTIME") if is_wide else ()
@@ -155,12 +159,14 @@ def devices_table(rows: Sequence[DeviceUsage], now: float, *, is_wide: bool = Fa
     return tables.format_table((*titles, "NET IN", "NET OUT", *more, "AGE", ""), lines)
 
 
-def workloads_table(rows: Sequence[WorkloadUsage], now: float, *, is_wide: bool = False) -> str:
+def format_workload_usage_table(
+    rows: Sequence[WorkloadUsage], now: float, *, is_wide: bool = False
+) -> str:
     """Format workload usage as a table, with the age of the metrics."""
     titles = ("REPLICA", "NODE", *(("SITE",) if is_wide else ()), "STATE")
     lines = (
         (
-            join_some(f"{row.deployment}/{each}" for each in row.replicas),
+            join_truncated(f"{row.deployment}/{each}" for each in row.replicas),
             row.node,
             *((row.site,) if is_wide else ()),
             row.state,
@@ -200,7 +206,9 @@ def _format(value: MetricValue, template: str) -> str:
 
 
 def _percent(value: MetricValue) -> str:
-    return _format(value, "{:.1f} %" if (value or 0) < units.SHOW_DECIMAL_BELOW else "{:.0f} %")
+    return _format(
+        value, "{:.1f} %" if (value or 0) < units.DECIMAL_DISPLAY_THRESHOLD else "{:.0f} %"
+    )
 
 
 def _size(value: MetricValue) -> str:

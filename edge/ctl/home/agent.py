@@ -16,7 +16,7 @@ import msgspec
 
 from edge import files, sealing
 from edge.ctl.home import contexts, keyring
-from edge.ctl.home.keyring import AgentResponse, HeldKey
+from edge.ctl.home.keyring import AgentResponse, UnlockedKeyInfo
 from edge.ctl.home.keys import OperatorKey
 from edge.errors import ConfigError
 
@@ -33,7 +33,7 @@ INHERITED_ENV_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
 """Variables that the interpreter and its libraries read at startup."""
 
 
-class AgentSigner:
+class KeyAgentSigner:
     """An operator's signing key that only the agent holds."""
 
     def __init__(self, path: Path, public: str) -> None:
@@ -47,7 +47,7 @@ class AgentSigner:
         return sealing.from_text(_request_value(self._path, request))
 
 
-class AgentOpener:
+class KeyAgentDecryptor:
     """An operator's decryption key that only the key agent holds."""
 
     def __init__(self, path: Path, public: str) -> None:
@@ -57,7 +57,7 @@ class AgentOpener:
 
     def open(self, box: bytes) -> bytes:
         """Decrypt a message (NaCl sealed box) that was encrypted for the operator."""
-        request = keyring.OpenRequest(key=self._key, box=sealing.to_text(box))
+        request = keyring.DecryptRequest(key=self._key, box=sealing.to_text(box))
         return sealing.from_text(_request_value(self._path, request))
 
 
@@ -69,7 +69,7 @@ def socket_path() -> Path:
     return contexts.home_folder() / SOCKET_NAME
 
 
-def find_key(public: str) -> OperatorKey | None:
+def find_unlocked_key(public: str) -> OperatorKey | None:
     """Return the operator key if the agent holds it, None if not or if none runs."""
     for held in list_keys():
         if held.public == public:
@@ -77,30 +77,30 @@ def find_key(public: str) -> OperatorKey | None:
                 name=held.name,
                 public=public,
                 seal=held.seal,
-                signer=AgentSigner(socket_path(), public),
-                opener=AgentOpener(socket_path(), public),
+                signer=KeyAgentSigner(socket_path(), public),
+                opener=KeyAgentDecryptor(socket_path(), public),
             )
     return None
 
 
-def list_keys() -> tuple[HeldKey, ...]:
+def list_keys() -> tuple[UnlockedKeyInfo, ...]:
     """Return the keys the agent holds; none when no agent runs."""
-    answer = _request(socket_path(), keyring.ListRequest())
+    answer = _request(socket_path(), keyring.ListKeysRequest())
     return answer.keys if answer else ()
 
 
 def add_key(name: str, seeds: bytes, hold_for: float) -> None:
     """Add an operator key for ``hold_for`` seconds, starting the agent if needed."""
     address = socket_path()
-    if _request(address, keyring.ListRequest()) is None:
-        start("edge.ctl.home.agent_process", address)
-    request = keyring.AddRequest(name=name, seeds=sealing.to_text(seeds), hold_for=hold_for)
+    if _request(address, keyring.ListKeysRequest()) is None:
+        start_socket_daemon("edge.ctl.home.agent_process", address)
+    request = keyring.AddKeyRequest(name=name, seeds=sealing.to_text(seeds), hold_for=hold_for)
     _request_value(address, request)
 
 
-def lock() -> bool:
+def drop_keys_and_stop_agent() -> bool:
     """Make the agent drop every key and exit; return whether one was running."""
-    return _request(socket_path(), keyring.LockRequest()) is not None
+    return _request(socket_path(), keyring.DropAllKeysRequest()) is not None
 
 
 def is_listening(address: Path) -> bool:
@@ -110,14 +110,14 @@ def is_listening(address: Path) -> bool:
     return False  # the path is too long for a socket
 
 
-def is_same_user(peer: socket.socket) -> bool:
+def is_socket_peer_same_user(peer: socket.socket) -> bool:
     """Return whether the socket's peer runs as this user (SO_PEERCRED)."""
     credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED_STRUCT.size)
     _, uid, _ = UCRED_STRUCT.unpack(credentials)
     return bool(uid == os.getuid())
 
 
-def _request_value(address: Path, request: keyring.AnyRequest) -> str:
+def _request_value(address: Path, request: keyring.AnyAgentRequest) -> str:
     answer = _request(address, request)
     if answer is None:
         raise ConfigError("cannot use the key agent: it exited; run `edgectl key unlock`")
@@ -126,7 +126,7 @@ def _request_value(address: Path, request: keyring.AnyRequest) -> str:
     return answer.value
 
 
-def _request(address: Path, request: keyring.AnyRequest) -> AgentResponse | None:
+def _request(address: Path, request: keyring.AnyAgentRequest) -> AgentResponse | None:
     """Return the agent's response, or None if no agent is running."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as peer:
         peer.settimeout(RESPONSE_TIMEOUT)
@@ -134,7 +134,7 @@ def _request(address: Path, request: keyring.AnyRequest) -> AgentResponse | None
             peer.connect(str(address))
         except OSError:
             return None
-        if not is_same_user(peer):
+        if not is_socket_peer_same_user(peer):
             raise ConfigError(f"cannot use {address}: it is another user's key agent")
         try:
             peer.sendall(msgspec.json.encode(request) + b"\n")
@@ -149,7 +149,7 @@ def _request(address: Path, request: keyring.AnyRequest) -> AgentResponse | None
         raise ConfigError(f"{problem}; run `edgectl key lock`") from error
 
 
-def start(module: str, address: Path) -> None:
+def start_socket_daemon(module: str, address: Path) -> None:
     """Start a module as a daemon on a socket that already listens, so no caller waits.
 
     The process outlives the shell, so it inherits only the variables that it needs. The

@@ -22,9 +22,9 @@ from edge.ctl.home import agent, keyring
 from edge.ctl.home.keyring import Keyring
 
 REQUEST_TIMEOUT = 5.0  # seconds; a silent client blocks the others this long
-FIRST_KEY_TIMEOUT = 30.0  # seconds; the caller adds the key at once
+WAIT_FOR_FIRST_KEY_TIMEOUT = 30.0  # seconds; the caller adds the key at once
 EXPIRY_CHECK_INTERVAL = 60.0  # seconds; timeouts do not count time in suspend
-TIMEOUT_MIN = 0.001  # seconds; a timeout of 0 would not wait at all
+MIN_SOCKET_TIMEOUT = 0.001  # seconds; a timeout of 0 would not wait at all
 PR_SET_DUMPABLE = 4  # linux/prctl.h
 
 
@@ -45,13 +45,13 @@ def main(arguments: list[str]) -> None:
 
 
 def _serve(listener: socket.socket) -> None:
-    ring, first_key_by = Keyring(), _now() + FIRST_KEY_TIMEOUT
+    ring, first_key_by = Keyring(), _now() + WAIT_FOR_FIRST_KEY_TIMEOUT
     while True:
         ring.drop_expired(_now())
         end = ring.next_expiry if ring.was_used else first_key_by
         if end is None or end <= _now():
             return
-        listener.settimeout(min(max(end - _now(), TIMEOUT_MIN), EXPIRY_CHECK_INTERVAL))
+        listener.settimeout(min(max(end - _now(), MIN_SOCKET_TIMEOUT), EXPIRY_CHECK_INTERVAL))
         with suppress(TimeoutError):
             peer, _ = listener.accept()
             with peer, suppress(OSError):
@@ -59,12 +59,12 @@ def _serve(listener: socket.socket) -> None:
 
 
 def _answer(peer: socket.socket, ring: Keyring) -> None:
-    if not agent.is_same_user(peer):
+    if not agent.is_socket_peer_same_user(peer):
         return
     peer.settimeout(REQUEST_TIMEOUT)
     with peer.makefile("rb") as stream:
         line = stream.readline(keyring.MAX_AGENT_MESSAGE_BYTES)
-    peer.sendall(msgspec.json.encode(ring.handle(line, _now())) + b"\n")
+    peer.sendall(msgspec.json.encode(ring.handle_agent_request(line, _now())) + b"\n")
 
 
 def _disable_dumps() -> None:

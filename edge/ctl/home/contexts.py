@@ -24,9 +24,9 @@ from edge.units import MIB
 CONTEXTS_FILE = "contexts.json"
 MAX_CONTEXTS_FILE_BYTES = MIB  # bytes; some hundred per context
 CONTEXTS_FOLDER = "contexts"
-CONTEXT_VARIABLE = "EDGE_CONTEXT"
+CONTEXT_ENV_VARIABLE = "EDGE_CONTEXT"
 STORAGE_FORMAT_VERSION = 1
-"""The storage format version of edgectl's home (`edge.files.check_format`)."""
+"""The storage format version of edgectl's home (`edge.files.check_state_format_version`)."""
 
 
 class Context(Value, frozen=True):
@@ -68,7 +68,7 @@ def context_folder(name: str, home: Path | None = None) -> Path:
 
 def load(home: Path | None = None) -> Contexts:
     """Return all contexts; raise `StoreError` if the file is damaged or too new."""
-    files.check_format(home or home_folder(), STORAGE_FORMAT_VERSION, "edgectl")
+    files.check_state_format_version(home or home_folder(), STORAGE_FORMAT_VERSION, "edgectl")
     path = (home or home_folder()) / CONTEXTS_FILE
     content = files.read(path, at_most=MAX_CONTEXTS_FILE_BYTES)
     if content is None:
@@ -83,22 +83,22 @@ def load(home: Path | None = None) -> Contexts:
 def get(name: str | None = None, home: Path | None = None) -> tuple[str, Context]:
     """Return the name and content of a context; by default the selected one."""
     stored = load(home)
-    selected = name or selected_name(stored)
+    selected = name or selected_context_name(stored)
     if not selected and stored.contexts:
         problem = "cannot select a fleet: no context is current"
         raise ConfigError(f"{problem}; choose one with `edgectl context use NAME`")
     if not selected:
         problem = "cannot select a fleet: there is no context yet"
         raise ConfigError(f"{problem}; create one with `edgectl fleet init NAME`")
-    return selected, _require(stored, selected, "" if name else CONTEXT_VARIABLE)
+    return selected, _require(stored, selected, "" if name else CONTEXT_ENV_VARIABLE)
 
 
-def selected_name(stored: Contexts) -> str:
+def selected_context_name(stored: Contexts) -> str:
     """Return the name of the default context, or "" if there is none.
 
     ``EDGE_CONTEXT`` overrides the one set by `edgectl context use`.
     """
-    return os.environ.get(CONTEXT_VARIABLE) or stored.current
+    return os.environ.get(CONTEXT_ENV_VARIABLE) or stored.current
 
 
 def create_context(name: str, context: Context, home: Path | None = None) -> Path:
@@ -113,7 +113,9 @@ def create_context(name: str, context: Context, home: Path | None = None) -> Pat
     return path
 
 
-def install_context(name: str, context: Context, prepared: Path, home: Path | None = None) -> None:
+def add_context_from_folder(
+    name: str, context: Context, prepared: Path, home: Path | None = None
+) -> None:
     """Add a context by atomically moving its prepared folder into place."""
     check_name(name)
     with _editing(home) as stored:
@@ -192,15 +194,15 @@ def _save(contexts: Contexts, home: Path | None) -> None:
 @contextmanager
 def _editing(home: Path | None) -> Iterator[Contexts]:
     """Hold the lock of the file while it is read, changed and written."""
-    files.check_format(
+    files.check_state_format_version(
         home or home_folder(), STORAGE_FORMAT_VERSION, "edgectl"
     )  # before there is a lock
-    with locked((home or home_folder()) / f"{CONTEXTS_FILE}.lock"):
+    with hold_file_lock((home or home_folder()) / f"{CONTEXTS_FILE}.lock"):
         yield load(home)
 
 
 @contextmanager
-def locked(path: Path) -> Iterator[None]:
+def hold_file_lock(path: Path) -> Iterator[None]:
     """Hold an exclusive lock on ``path``, creating the file if needed."""
     try:
         path.parent.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)

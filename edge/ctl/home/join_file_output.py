@@ -21,7 +21,7 @@ READABLE_BY_OTHERS = stat.S_IRGRP | stat.S_IROTH
 
 
 @contextmanager
-def write_during_submit(file: Path | None, text: str, token: str) -> Iterator[None]:
+def write_join_file_on_submit(file: Path | None, text: str, token: str) -> Iterator[None]:
     """Write a join file with private permissions while its token is submitted to the hub.
 
     The file is removed if submitting fails. Without a path, nothing happens.

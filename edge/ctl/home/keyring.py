@@ -19,21 +19,21 @@ from edge.names import KeyText, Short
 from edge.units import DAY
 
 MAX_AGENT_MESSAGE_BYTES = 2 * envelope.ENVELOPE_MAX  # a payload in base64, in a request
-UNLOCK_SECONDS_MAX = 7 * DAY  # seconds; a forgotten unlock ends within a week
+MAX_KEY_UNLOCK_SECONDS = 7 * DAY  # seconds; a forgotten unlock ends within a week
 DSSE_PREFIX = b"DSSEv1 "
-PAYLOAD_TYPE_SEARCH_BYTES = 64  # bytes; the payload type follows its length
+DSSE_HEADER_SEARCH_BYTES = 64  # bytes; the payload type follows its length
 
 
 class AgentRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A request to the key agent."""
 
 
-class AddRequest(AgentRequest, frozen=True, tag="add"):
+class AddKeyRequest(AgentRequest, frozen=True, tag="add"):
     """Hold an operator key for ``hold_for`` seconds."""
 
     name: Short
     seeds: Annotated[str, Meta(max_length=128)]
-    hold_for: Annotated[float, Meta(gt=0, le=UNLOCK_SECONDS_MAX)]
+    hold_for: Annotated[float, Meta(gt=0, le=MAX_KEY_UNLOCK_SECONDS)]
 
 
 class SignRequest(AgentRequest, frozen=True, tag="sign"):
@@ -43,22 +43,22 @@ class SignRequest(AgentRequest, frozen=True, tag="sign"):
     message: str
 
 
-class OpenRequest(AgentRequest, frozen=True, tag="open"):
+class DecryptRequest(AgentRequest, frozen=True, tag="open"):
     """A request to decrypt a NaCl sealed box (base64url) with an operator's key."""
 
     key: KeyText
     box: str
 
 
-class ListRequest(AgentRequest, frozen=True, tag="show"):
+class ListKeysRequest(AgentRequest, frozen=True, tag="show"):
     """List the keys that the agent holds."""
 
 
-class LockRequest(AgentRequest, frozen=True, tag="forget"):
+class DropAllKeysRequest(AgentRequest, frozen=True, tag="forget"):
     """A request that the key agent drop every key and exit."""
 
 
-class HeldKey(msgspec.Struct, frozen=True, kw_only=True):
+class UnlockedKeyInfo(msgspec.Struct, frozen=True, kw_only=True):
     """The public part of a key in the agent."""
 
     name: str
@@ -72,11 +72,13 @@ class AgentResponse(msgspec.Struct, frozen=True, kw_only=True):
     """The key agent's response: a value, a list of keys, or an error."""
 
     value: str = ""
-    keys: tuple[HeldKey, ...] = ()
+    keys: tuple[UnlockedKeyInfo, ...] = ()
     problem: str = ""
 
 
-AnyRequest = AddRequest | SignRequest | OpenRequest | ListRequest | LockRequest
+AnyAgentRequest = (
+    AddKeyRequest | SignRequest | DecryptRequest | ListKeysRequest | DropAllKeysRequest
+)
 
 
 class Keyring(Struct):
@@ -100,10 +102,10 @@ class Keyring(Struct):
         """Return when the next key is dropped, None when none is held."""
         return min((until for _, until in self.held.values()), default=None)
 
-    def handle(self, data: bytes, now: float) -> AgentResponse:
+    def handle_agent_request(self, data: bytes, now: float) -> AgentResponse:
         """Return the response to an encoded request; bad input never raises."""
         try:
-            request = msgspec.json.decode(data, type=AnyRequest)
+            request = msgspec.json.decode(data, type=AnyAgentRequest)
         except (msgspec.MsgspecError, RecursionError) as error:
             return AgentResponse(problem=f"cannot read the request: {error}")
         self.drop_expired(now)
@@ -112,21 +114,21 @@ class Keyring(Struct):
         except (binascii.Error, ValueError, TrustError) as error:
             return AgentResponse(problem=f"cannot serve the request: {error}")
 
-    def _dispatch(self, request: AnyRequest, now: float) -> AgentResponse:
+    def _dispatch(self, request: AnyAgentRequest, now: float) -> AgentResponse:
         match request:
-            case AddRequest():
+            case AddKeyRequest():
                 return self._add(request, now)
             case SignRequest():
                 return self._sign(request)
-            case OpenRequest():
+            case DecryptRequest():
                 return self._open(request)
-            case ListRequest():
+            case ListKeysRequest():
                 return AgentResponse(keys=self._list(now))
-            case LockRequest():
+            case DropAllKeysRequest():
                 self.held = {}
                 return AgentResponse()
 
-    def _add(self, request: AddRequest, now: float) -> AgentResponse:
+    def _add(self, request: AddKeyRequest, now: float) -> AgentResponse:
         body = sealing.from_text(request.seeds)
         if len(body) != 2 * sealing.SEED_BYTES:
             return AgentResponse(
@@ -140,12 +142,12 @@ class Keyring(Struct):
     def _sign(self, request: SignRequest) -> AgentResponse:
         key = self._key(request.key)
         message = sealing.from_text(request.message)
-        is_ours = envelope.TYPE_PREFIX.encode() in message[:PAYLOAD_TYPE_SEARCH_BYTES]
+        is_ours = envelope.TYPE_PREFIX.encode() in message[:DSSE_HEADER_SEARCH_BYTES]
         if not (message.startswith(DSSE_PREFIX) and is_ours):
             return AgentResponse(problem="cannot sign: it is not a Tutti document")
         return AgentResponse(value=sealing.to_text(key.signer.sign(message)))
 
-    def _open(self, request: OpenRequest) -> AgentResponse:
+    def _open(self, request: DecryptRequest) -> AgentResponse:
         key = self._key(request.key)
         return AgentResponse(value=sealing.to_text(key.opener.open(sealing.from_text(request.box))))
 
@@ -154,8 +156,8 @@ class Keyring(Struct):
             raise ValueError("the key is locked; run `edgectl key unlock`")
         return self.held[public][0]
 
-    def _list(self, now: float) -> tuple[HeldKey, ...]:
+    def _list(self, now: float) -> tuple[UnlockedKeyInfo, ...]:
         return tuple(
-            HeldKey(name=key.name, public=public, seal=key.seal, left=until - now)
+            UnlockedKeyInfo(name=key.name, public=public, seal=key.seal, left=until - now)
             for public, (key, until) in sorted(self.held.items())
         )

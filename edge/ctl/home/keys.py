@@ -34,8 +34,8 @@ KDF_OPERATIONS = 3
 KDF_MEMORY = 256 * MIB
 KDF_MEMORY_MAX = 4 * GIB  # a tampered file must not exhaust memory
 KDF_OPERATIONS_MAX = 64
-PASSPHRASE_MIN = 8  # characters; fewer are guessed in hours, argon2id or not
-PASSPHRASE_MAX = 1024
+MIN_PASSPHRASE_LENGTH = 8  # characters; fewer are guessed in hours, argon2id or not
+MAX_PASSPHRASE_LENGTH = 1024
 PASSPHRASE_VARIABLE = "EDGE_PASSPHRASE_FILE"  # noqa: S105 - a name, not a secret
 NO_PASSPHRASE_HINT = ", or create an unencrypted key with --no-passphrase"  # noqa: S105
 
@@ -117,7 +117,7 @@ def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
         raise StoreError(problem) from error
 
 
-def decrypt_seeds(key: KeyFile, passphrase: str | None) -> bytes:
+def decrypt_private_key_seeds(key: KeyFile, passphrase: str | None) -> bytes:
     """Return a key's private seeds; raise `ConfigError` for a wrong passphrase."""
     try:
         body = sealing.from_text(key.body)
@@ -132,10 +132,10 @@ def decrypt_seeds(key: KeyFile, passphrase: str | None) -> bytes:
     return body
 
 
-def unlock_root(path: Path) -> sealing.SigningKey:
+def unlock_root_key(path: Path) -> sealing.SigningKey:
     """Return the root key, asking for its passphrase when it has one."""
     key = _read_kind(path, "root")
-    return sealing.SigningKey(decrypt_seeds(key, _ask_passphrase(key)))
+    return sealing.SigningKey(decrypt_private_key_seeds(key, _ask_passphrase(key)))
 
 
 def unlock_operator(path: Path, instead: str = "") -> tuple[OperatorKey, bytes]:
@@ -144,7 +144,7 @@ def unlock_operator(path: Path, instead: str = "") -> tuple[OperatorKey, bytes]:
     ``instead`` is an extra hint for the error when there is no terminal to prompt on.
     """
     key = _read_kind(path, "operator")
-    body = decrypt_seeds(key, _ask_passphrase(key, instead))
+    body = decrypt_private_key_seeds(key, _ask_passphrase(key, instead))
     return operator_key_from_seeds(key.name, body), body
 
 
@@ -161,9 +161,9 @@ def new_passphrase(subject: str) -> str:
     """Return a passphrase for a new key, typed twice or read from its file."""
     from_file = _passphrase_from_file()
     passphrase = _prompt(f"New passphrase for {subject}: ", from_file, NO_PASSPHRASE_HINT)
-    if len(passphrase) < PASSPHRASE_MIN:
+    if len(passphrase) < MIN_PASSPHRASE_LENGTH:
         problem = f"cannot use a passphrase of {len(passphrase)} characters"
-        raise ConfigError(f"{problem}: at least {PASSPHRASE_MIN} are required")
+        raise ConfigError(f"{problem}: at least {MIN_PASSPHRASE_LENGTH} are required")
     if _prompt("Repeat the passphrase: ", from_file) != passphrase:
         raise ConfigError("cannot use the passphrase: the entries differ; try again")
     return passphrase
@@ -246,7 +246,7 @@ def _passphrase_from_file() -> str | None:
     path = os.environ.get(PASSPHRASE_VARIABLE)
     if not path:
         return None
-    content = files.read(Path(path), at_most=PASSPHRASE_MAX)
+    content = files.read(Path(path), at_most=MAX_PASSPHRASE_LENGTH)
     if content is None:
         raise ConfigError(f"cannot read the passphrase: there is no {path}")
     try:

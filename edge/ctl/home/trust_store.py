@@ -22,14 +22,14 @@ from edge.trust import Accepted, Approval, Head, Known, Ledger, Refused, Word
 from edge.units import MIB
 
 TRUST_CHAIN_FILE = "trust.jsonl"
-LATEST_VERSIONS_FILE = "heads.json"
+DOCUMENT_VERSIONS_FILE = "heads.json"
 COMPLETION_NAMES_FILE = "names.json"
 LOCK_FILE = "memory.lock"
 MAX_TRUST_CHAIN_BYTES = 16 * MIB  # bytes; a hundred trust documents of the largest kind
-MAX_LATEST_VERSIONS_BYTES = 256 * MIB  # bytes; some million streams
+MAX_VERSIONS_FILE_BYTES = 256 * MIB  # bytes; some million streams
 
 
-class StoredLatestVersion(Value, frozen=True):
+class LatestDocumentVersion(Value, frozen=True):
     """The version number and digest of the newest version seen of one signed document."""
 
     counter: tuple[int, ...]
@@ -37,10 +37,10 @@ class StoredLatestVersion(Value, frozen=True):
     scope: str = ""
 
 
-class LatestVersionsFile(Value, frozen=True):
+class DocumentVersionsFile(Value, frozen=True):
     """The content of ``heads.json``: the newest version seen of each signed document."""
 
-    heads: dict[str, StoredLatestVersion] = {}  # noqa: RUF012 - msgspec copies it
+    heads: dict[str, LatestDocumentVersion] = {}  # noqa: RUF012 - msgspec copies it
     signed: dict[str, int] = {}  # noqa: RUF012
     """Stream → the highest version that this machine has signed."""
     names: dict[str, str] = {}  # noqa: RUF012
@@ -75,7 +75,7 @@ class TrustStore(Struct, kw_only=True):
     used_versions: dict[str, int] = field(default_factory=dict)
     """Stream → the version that a removed operator used there, as the hub has it."""
 
-    def verify_and_record(self, data: bytes, now: float) -> Accepted | Known | Refused:
+    def verify_and_store_document(self, data: bytes, now: float) -> Accepted | Known | Refused:
         """Verify a signed document from the hub, store it if valid, and return the verdict.
 
         The hub accepted the document earlier, under the rules of that time.
@@ -104,7 +104,7 @@ class TrustStore(Struct, kw_only=True):
         approval = self.ledger.approvals.get(document.device)
         return approval.words if approval else ()
 
-    def record_rejected(self, data: bytes) -> None:
+    def record_rejected_document(self, data: bytes) -> None:
         """Record that the hub served a document, although this machine rejected it."""
         try:
             sealed = envelope.decode(data)
@@ -115,13 +115,13 @@ class TrustStore(Struct, kw_only=True):
         if envelope.signers(sealed) & self.ledger.operators.keys():
             self.used_versions[document.stream] = document.counter[0]
 
-    def next_version(self, stream: str) -> int:
+    def next_document_version(self, stream: str) -> int:
         """Return a document's next version number, above any seen or signed on this machine."""
         head = self.ledger.head(stream)
         seen = head.counter[0] if head else 0
         return max(seen, self.signed.get(stream, 0), self.used_versions.get(stream, 0)) + 1
 
-    def reserve(self, *documents: Document) -> None:
+    def reserve_document_versions(self, *documents: Document) -> None:
         """Save documents' versions before they are sent, so that none is reused."""
         for document in documents:
             if document.stream:
@@ -137,26 +137,26 @@ class TrustStore(Struct, kw_only=True):
             with suppress(OSError):  # a full disk must not fail the command
                 (self.folder / COMPLETION_NAMES_FILE).write_bytes(msgspec.json.encode(after))
 
-    def missing_streams(self, prefix: str) -> tuple[str, ...]:
+    def documents_missing_from_hub(self, prefix: str) -> tuple[str, ...]:
         """Return the names of documents seen earlier that the hub did not serve this time."""
         seen = {each for each in self.ledger.heads if each.startswith(prefix)}
         return tuple(sorted(seen - self.served))
 
     def save(self) -> None:
         """Write the trust store durably, keeping newer versions saved by another command."""
-        with contexts.locked(self.folder / LOCK_FILE):
+        with contexts.hold_file_lock(self.folder / LOCK_FILE):
             if not self.is_chain_saved:
                 files.write(self.folder / TRUST_CHAIN_FILE, b"\n".join(self.chain))
                 self.is_chain_saved = True
             content = msgspec.json.encode(_merged(self, _read(self.folder)))
-            files.write(self.folder / LATEST_VERSIONS_FILE, content)
+            files.write(self.folder / DOCUMENT_VERSIONS_FILE, content)
         self.is_saved = True
 
 
 def load_completion_names(folder: Path) -> CompletionNames:
     """Return the devices and deployments that this machine saw last."""
     try:
-        content = files.read(folder / COMPLETION_NAMES_FILE, at_most=MAX_LATEST_VERSIONS_BYTES)
+        content = files.read(folder / COMPLETION_NAMES_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
         return msgspec.json.decode(content or b"{}", type=CompletionNames)
     except (msgspec.MsgspecError, StoreError):
         return CompletionNames()
@@ -187,7 +187,7 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
     return store
 
 
-def require_valid(verdict: Accepted | Known | Refused, subject: str) -> None:
+def require_verified_document(verdict: Accepted | Known | Refused, subject: str) -> None:
     """Raise `TrustError` if a required document failed verification."""
     if isinstance(verdict, Refused):
         raise TrustError(verdict.reason, f"cannot trust {subject}: {verdict.problem}")
@@ -209,35 +209,35 @@ def _updated_names(
     return CompletionNames(nodes=tuple(sorted(nodes)), deployments=tuple(sorted(deployments)))
 
 
-def _read(folder: Path) -> LatestVersionsFile:
-    content = files.read(folder / LATEST_VERSIONS_FILE, at_most=MAX_LATEST_VERSIONS_BYTES)
+def _read(folder: Path) -> DocumentVersionsFile:
+    content = files.read(folder / DOCUMENT_VERSIONS_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
     try:
         return (
-            msgspec.json.decode(content, type=LatestVersionsFile)
+            msgspec.json.decode(content, type=DocumentVersionsFile)
             if content
-            else LatestVersionsFile()
+            else DocumentVersionsFile()
         )
     except msgspec.MsgspecError as error:
-        raise _damaged(folder / LATEST_VERSIONS_FILE, str(error)) from error
+        raise _damaged(folder / DOCUMENT_VERSIONS_FILE, str(error)) from error
 
 
 def _damaged(path: Path, why: str) -> StoreError:
     return StoreError(f"cannot use {path}: {why}; restore it from a backup")
 
 
-def _merged(store: TrustStore, stored: LatestVersionsFile) -> LatestVersionsFile:
+def _merged(store: TrustStore, stored: DocumentVersionsFile) -> DocumentVersionsFile:
     """Merge the trust store with its file: newer versions and a name's first owner win."""
     heads = dict(stored.heads)
     for stream, head in store.ledger.heads.items():
         before = heads.get(stream)
         if before is None or before.counter < head.counter:
-            heads[stream] = StoredLatestVersion(
+            heads[stream] = LatestDocumentVersion(
                 counter=head.counter, digest=head.digest, scope=head.scope
             )
     signed = dict(stored.signed)
     for stream, number in store.signed.items():
         signed[stream] = max(number, signed.get(stream, 0))
-    return LatestVersionsFile(
+    return DocumentVersionsFile(
         heads=heads,
         signed=signed,
         names=_all_names(store.ledger, stored),
@@ -246,13 +246,13 @@ def _merged(store: TrustStore, stored: LatestVersionsFile) -> LatestVersionsFile
     )
 
 
-def _all_names(ledger: Ledger, stored: LatestVersionsFile) -> dict[str, str]:
+def _all_names(ledger: Ledger, stored: DocumentVersionsFile) -> dict[str, str]:
     """Return the first owner of each device name; a revoked device loses its claim."""
     first = {n: d for n, d in stored.names.items() if not ledger.is_revoked(d)}
     return {**stored.names, **ledger.names, **first}
 
 
-def _all_approvals(ledger: Ledger, stored: LatestVersionsFile) -> dict[str, Approval]:
+def _all_approvals(ledger: Ledger, stored: DocumentVersionsFile) -> dict[str, Approval]:
     """Return the approvals seen here, merged with those that other commands saved."""
     approvals = {}
     for device, seen in ledger.approvals.items():

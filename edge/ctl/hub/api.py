@@ -41,10 +41,10 @@ from edge.ctl.hub import session
 from edge.ctl.hub.http_client import HttpReply, HubConnection
 from edge.ctl.hub.paths import (
     NODES_PATH,
-    documents_path,
-    nodes_path_after,
+    next_nodes_page_path,
     replicas_path,
-    trust_path,
+    signed_documents_api_path,
+    trusted_keys_api_path,
 )
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.hub.session import CachedSession
@@ -53,7 +53,7 @@ from edge.sealing import Signer
 
 HTTP_OK, HTTP_NOT_MODIFIED, HTTP_UNAUTHORISED, HTTP_NOT_FOUND = 200, 304, 401, 404
 HUB_ERROR_PREFIX = "the hub returned an error: "
-SUCCESS_RESULTS = frozenset({"accepted", "known"})
+SUBMIT_SUCCESS_RESULTS = frozenset({"accepted", "known"})
 SESSION_EXPIRY_MARGIN = 30.0  # seconds; a token this close to expiry is not used
 MAX_BATCH_PAYLOAD_BYTES = envelope.BUNDLE_MAX - 1024  # bytes; the rest is the frame
 RECENT_EVENTS_MAX = 100
@@ -121,17 +121,17 @@ class HubClient:
         """Return the hub's unauthenticated description of itself."""
         return _decode(self._connection.get("/v1/hub"), HubWord)
 
-    def hubs(self) -> tuple[HubRow, ...]:
+    def list_leader_and_standbys(self) -> tuple[HubRow, ...]:
         """Return the leading hub and its standbys; empty for an older, single hub."""
         reply = self._get_unchecked("/v1/hubs")
         return () if reply.status == HTTP_NOT_FOUND else _decode(reply, Hubs).hubs
 
-    def packages(self) -> tuple[str, ...]:
+    def list_device_packages(self) -> tuple[str, ...]:
         """Return the device packages that the hub serves; an older hub has none."""
         reply = self._connection.get("/v1/packages")
         return () if reply.status == HTTP_NOT_FOUND else _decode(reply, Packages).packages
 
-    def clock(self) -> float | None:
+    def get_hub_time(self) -> float | None:
         """Return the hub's time from its Date header, or None if there is none."""
         from email.utils import parsedate_to_datetime
 
@@ -141,12 +141,14 @@ class HubClient:
         except ValueError:
             return None
 
-    def trust_since(self, version: int) -> tuple[bytes, ...]:
+    def get_trusted_key_updates(self, version: int) -> tuple[bytes, ...]:
         """Return the fleet's signed key lists that are newer than ``version``, oldest first."""
-        reply = self._connection.get(trust_path(version))
+        reply = self._connection.get(trusted_keys_api_path(version))
         return envelope.unbundle(_require_ok(reply).body)
 
-    def post(self, sealed: Iterable[bytes], code: str = "", keys: str = "") -> tuple[Result, ...]:
+    def submit_signed_documents(
+        self, sealed: Iterable[bytes], code: str = "", keys: str = ""
+    ) -> tuple[Result, ...]:
         """Submit signed documents in order; raise `RequestError` at the first rejection.
 
         ``code`` is the one-time code that adds a new hub to the fleet. ``keys`` are the keys of a
@@ -168,11 +170,11 @@ class HubClient:
             results += _results(reply)
         return tuple(results)
 
-    def documents(self, prefix: str) -> Iterator[bytes]:
+    def list_signed_documents(self, prefix: str) -> Iterator[bytes]:
         """Yield the newest version of each signed document whose name has this prefix."""
         after = ""
         for _ in range(PAGES_MAX):
-            reply = self._get(documents_path(prefix, after))
+            reply = self._get(signed_documents_api_path(prefix, after))
             yield from envelope.unbundle(reply.body)
             after = reply.headers.get("tutti-next", "")
             if not after:
@@ -181,9 +183,11 @@ class HubClient:
 
     def nodes(self) -> tuple[NodeRow, ...]:
         """Return all devices as the hub sees them."""
-        return self.nodes_since("", 0.0)[0] or ()
+        return self.list_nodes_if_changed("", 0.0)[0] or ()
 
-    def nodes_since(self, etag: str, wait: float) -> tuple[tuple[NodeRow, ...] | None, str]:
+    def list_nodes_if_changed(
+        self, etag: str, wait: float
+    ) -> tuple[tuple[NodeRow, ...] | None, str]:
         """Return all devices and an ETag; None if the first page has not changed.
 
         Watching the first page is enough: in a fleet with several pages, some device on it always
@@ -196,22 +200,22 @@ class HubClient:
         for _ in range(PAGES_MAX):
             if not page.next:
                 return tuple(rows), etag
-            page = _decode(self._get(nodes_path_after(page.next)), Nodes)
+            page = _decode(self._get(next_nodes_page_path(page.next)), Nodes)
             rows += page.nodes
         raise WireError("cannot read the devices: the hub returns too many pages")
 
     def replicas(self, deployment: str = "") -> tuple[ReplicaRow, ...]:
         """Return all replicas, or one deployment's, as the hub sees them."""
-        return self.replicas_since(deployment, "", 0.0)[0] or ()
+        return self.list_replicas_if_changed(deployment, "", 0.0)[0] or ()
 
-    def replicas_since(
+    def list_replicas_if_changed(
         self, deployment: str, etag: str, wait: float
     ) -> tuple[tuple[ReplicaRow, ...] | None, str]:
         """Return replicas and their ETag, None if nothing changed."""
         response, etag = self._long_poll(replicas_path(deployment), Replicas, etag, wait)
         return (response.replicas if response else None), etag
 
-    def deployments_since(
+    def list_deployments_if_changed(
         self, etag: str, wait: float
     ) -> tuple[tuple[DeploymentRow, ...] | None, str]:
         """Return deployment summaries and their ETag, None if nothing changed."""
@@ -224,20 +228,20 @@ class HubClient:
         """Return a deployment's status and its ETag, None if nothing changed."""
         return self._long_poll(f"/v1/deployments/{quote(deployment, safe='')}", Status, etag, wait)
 
-    def rollout(
+    def get_rollout_status(
         self, deployment: str, etag: str = "", wait: float = 0.0
     ) -> tuple[RolloutView | None, str]:
         """Return a rollout's status and its ETag, None if nothing changed."""
         path = f"/v1/rollouts/{quote(deployment, safe='')}"
         view, etag = self._long_poll(path, RolloutView, etag, wait)
-        return (self.unseal_logs(view) if view else None), etag
+        return (self.decrypt_rollout_logs(view) if view else None), etag
 
-    def sealed_rollout(self, deployment: str) -> RolloutView | None:
+    def get_rollout_with_encrypted_logs(self, deployment: str) -> RolloutView | None:
         """Return the status of a rollout without decrypting any container's output."""
         path = f"/v1/rollouts/{quote(deployment, safe='')}"
         return self._long_poll(path, RolloutView, "", 0.0)[0]
 
-    def unseal_logs(self, rollout: RolloutView) -> RolloutView:
+    def decrypt_rollout_logs(self, rollout: RolloutView) -> RolloutView:
         """Return a rollout's status with the logs that this operator can decrypt."""
         return self._credentials.unseal(rollout)
 
@@ -271,7 +275,7 @@ class HubClient:
             recent = (*recent, *newer)[-RECENT_EVENTS_MAX:]
         return recent
 
-    def alerts_since(self, etag: str, wait: float) -> tuple[Alerts | None, str]:
+    def list_alerts_if_changed(self, etag: str, wait: float) -> tuple[Alerts | None, str]:
         """Return the alerts and their ETag, None if nothing changed."""
         try:
             return self._long_poll("/v1/alerts", Alerts, etag, wait)
@@ -280,7 +284,7 @@ class HubClient:
                 raise
             raise _too_old("alerts") from error
 
-    def vouchers(self) -> tuple[VoucherRow, ...]:
+    def list_join_tokens(self) -> tuple[VoucherRow, ...]:
         """Return every join token on the hub, whether or not it is trusted here."""
         return _decode(self._get("/v1/vouchers"), Vouchers).vouchers
 
@@ -300,17 +304,17 @@ class HubClient:
                 return tuple(rows)
         raise WireError("cannot read the metrics: the hub returns too many pages")
 
-    def costs(self) -> Costs:
+    def get_traffic_and_disk_writes(self) -> Costs:
         """Return each device's network traffic and disk writes."""
         return _decode(self._get("/v1/costs"), Costs)
 
-    def counters(self) -> dict[str, int]:
+    def get_rejection_counts(self) -> dict[str, int]:
         """Return the hub's rejection counts, keyed by ``<kind>: <reason>``."""
         return _decode(self._get("/v1/counters"), Counters).counters
 
     def check_broker(self) -> tuple[BrokerCheck, ...]:
         """Ask the hub to test its MQTT broker, which takes some seconds."""
-        self.counters()  # renews the session
+        self.get_rejection_counts()  # renews the session
         path, signed = "/v1/broker/checks", self._auth_header()
         reply = self._connection.send("POST", path, None, signed, BROKER_CHECKS_TIMEOUT)
         if reply.status == HTTP_NOT_FOUND:
@@ -326,7 +330,7 @@ class HubClient:
         is_page = reply.headers.get("content-type", "").startswith("text/html")
         return reply if is_page or reply.status == HTTP_NOT_MODIFIED else _require_ok(reply)
 
-    def live(self, path: str) -> Iterator[bytes]:
+    def stream_dashboard_events(self, path: str) -> Iterator[bytes]:
         """Return the endless event stream of a live dashboard page."""
         self._token = self._token or self._cached_token() or self._log_in()
         reply, chunks = self._connection.stream(
@@ -339,19 +343,19 @@ class HubClient:
         _require_ok(reply)
         return chunks
 
-    def create_link(self, request: LinkWish) -> LinkMade:
+    def create_dashboard_link(self, request: LinkWish) -> LinkMade:
         """Create a dashboard link for a wall display or a phone."""
         return _decode(self._send("POST", "/v1/links", msgspec.json.encode(request)), LinkMade)
 
-    def links(self) -> tuple[LinkRow, ...]:
+    def list_dashboard_links(self) -> tuple[LinkRow, ...]:
         """Return the dashboard share links that are still valid."""
         return _decode(self._get("/v1/links"), Links).links
 
-    def revoke_link(self, name: str) -> None:
+    def revoke_dashboard_link(self, name: str) -> None:
         """Revoke a dashboard share link."""
         self._send("DELETE", f"/v1/links/{quote(name, safe='')}", None)
 
-    def certificates(self) -> tuple[CertificateRow, ...]:
+    def list_mqtt_certificates(self) -> tuple[CertificateRow, ...]:
         """Return the read-only MQTT certificates that have not expired."""
         reply = self._get_unchecked("/v1/certificates")
         if reply.status == HTTP_NOT_FOUND:
@@ -360,7 +364,7 @@ class HubClient:
 
     def revoke_certificates(self, name: str) -> None:
         """Revoke every MQTT certificate that was issued to the named client."""
-        self.certificates()  # an older hub's 404 must not read as "no such name"
+        self.list_mqtt_certificates()  # an older hub's 404 must not read as "no such name"
         self._send("DELETE", f"/v1/certificates/{quote(name, safe='')}", None)
 
     def revoked_integrations(self) -> tuple[str, ...]:
@@ -373,13 +377,15 @@ class HubClient:
         """Close the connection; the next request reopens it."""
         self._connection.close()
 
-    def send_frames(self, node: str, frames: Iterable[bytes]) -> None:
+    def send_frames_to_device(self, node: str, frames: Iterable[bytes]) -> None:
         """Send encrypted frames of a remote call (exec, logs…) to a device through the hub."""
         body = msgspec.json.encode(Outbound(frames=tuple(frames)))
         path = f"/v1/nodes/{quote(node, safe='')}/calls"
         _require_ok(self._authenticated(lambda auth: self._connection.post(path, body, auth)))
 
-    def receive_frames(self, node: str, call: bytes, after: int, wait: float) -> Inbound:
+    def receive_frames_from_device(
+        self, node: str, call: bytes, after: int, wait: float
+    ) -> Inbound:
         """Return a device's frames of a remote call (exec, logs…); wait up to ``wait`` s."""
         path = f"/v1/nodes/{quote(node, safe='')}/calls/{call.hex()}"
         return _decode(self._get(f"{path}?after={after}&wait={wait:g}", wait=wait), Inbound)
@@ -478,7 +484,7 @@ def _results(reply: HttpReply) -> tuple[Result, ...]:
     except (msgspec.MsgspecError, RecursionError):
         results = ()
     last = results[-1] if results else None
-    if last is not None and last.result not in SUCCESS_RESULTS:
+    if last is not None and last.result not in SUBMIT_SUCCESS_RESULTS:
         subject = last.stream or last.kind or "a document"
         problem = f"cannot submit {subject}: {last.problem or last.reason}"
         raise RequestError(reply.status, last.reason, problem)

@@ -36,7 +36,7 @@ PREFETCH_MAX_AGE = 5.0
 """Seconds after which prefetched responses are discarded, as when the user typed a
 passphrase meanwhile. They go stale, and the hub closes an unused connection after 10 s.
 """
-PREFETCH_MAX = 16  # requests
+MAX_PREFETCH_REQUESTS = 16  # requests
 MAX_READ_BYTES = 64 * 1024  # bytes per read of a streaming response
 
 
@@ -92,7 +92,7 @@ class HubConnection:
         self._check_certificate = check_certificate
         self._inner: http.client.HTTPConnection | None = None
         self._used_at = 0.0
-        self._prefetch: Prefetch | None = None
+        self._prefetch: PrefetchThread | None = None
         self._prefetched: dict[str, HttpReply] = {}
 
     def __enter__(self) -> Self:
@@ -122,9 +122,9 @@ class HubConnection:
         Any error is raised when the connection is first used.
         """
         background = HubConnection(self.at, self._context, self._check_certificate)
-        self._prefetch = Prefetch(background, paths, headers)
+        self._prefetch = PrefetchThread(background, paths, headers)
 
-    def use_prefetch(self, prefetch: "Prefetch") -> None:
+    def adopt_prefetched_responses(self, prefetch: "PrefetchThread") -> None:
         """Use the connection and responses of a prefetch started elsewhere."""
         self._prefetch = prefetch
 
@@ -132,9 +132,12 @@ class HubConnection:
         """Connect and verify the server's certificate, unless already connected."""
         if self._inner is None or self._inner.sock is None:  # the server closed it
             problem = f"cannot reach {self.at}"
-            with client.as_unreachable(problem), client.as_trust_error(self.at):
+            with (
+                client.translate_network_errors(problem),
+                client.translate_certificate_errors(self.at),
+            ):
                 self._inner = self._connect()
-            self._inner.response_class = client.TimedResponse
+            self._inner.response_class = client.DeadlineHttpResponse
             self._used_at = time.monotonic()
 
     def get(
@@ -202,7 +205,7 @@ class HubConnection:
 
     def _read_chunks(self, response: http.client.HTTPResponse) -> Iterator[bytes]:
         try:
-            with client.as_unreachable(f"lost the connection to {self.at}"):
+            with client.translate_network_errors(f"lost the connection to {self.at}"):
                 while chunk := response.read1(MAX_READ_BYTES):
                     yield chunk
         finally:
@@ -234,7 +237,7 @@ class HubConnection:
     @contextmanager
     def _errors(self) -> Iterator[None]:
         try:
-            with client.as_unreachable(f"cannot get a response from {self.at}"):
+            with client.translate_network_errors(f"cannot get a response from {self.at}"):
                 yield
         except Unreachable:
             self.close()
@@ -242,13 +245,15 @@ class HubConnection:
 
     def _connect(self) -> http.client.HTTPConnection:
         host, port, context = self.at.host, self.at.port, self._context
-        proxy = proxies.choose(self.at.scheme, host, port, os.environ) if context else None
+        proxy = proxies.choose_proxy(self.at.scheme, host, port, os.environ) if context else None
         inner = client.new_connection(host, port, context, proxy, CONNECT_TIMEOUT)
         resolved = addresses.resolve(host, port) if context and not proxy else ()
         self.has_several_addresses = len(resolved) > 1
         try:
             if context and self.has_several_addresses:
-                inner.sock = addresses.connect_first(resolved, partial(self._connect_tls, context))
+                inner.sock = addresses.connect_to_first_reachable(
+                    resolved, partial(self._connect_tls, context)
+                )
             else:
                 inner.connect()
             _enable_keepalive(inner.sock)
@@ -271,7 +276,7 @@ class HubConnection:
         return HttpReply(status=response.status, body=body, headers=headers)
 
 
-class Prefetch(threading.Thread):
+class PrefetchThread(threading.Thread):
     """A thread that connects and prefetches responses while the program loads."""
 
     def __init__(
@@ -303,7 +308,9 @@ class Prefetch(threading.Thread):
                 reply = self.connection.get(path, self._headers)
                 if reply.status == http.HTTPStatus.OK:
                     self.replies[path] = reply
-                    if len(self._paths) < PREFETCH_MAX and (more := self._next_path(reply)):
+                    if len(self._paths) < MAX_PREFETCH_REQUESTS and (
+                        more := self._next_path(reply)
+                    ):
                         self._paths.append(more)
         except Exception as error:  # noqa: BLE001 - re-raised by the joining thread
             self.error = error

@@ -7,27 +7,27 @@ NODES_PATH = "/v1/nodes?limit=1000"
 
 def deploy_prefetch_paths(trust_version: int) -> tuple[str, ...]:
     """Return the hub API paths that `edgectl deploy` and `edgectl plan` request first."""
-    documents = documents_path("deployment/")
-    return documents, trust_path(trust_version), NODES_PATH, replicas_path()
+    documents = signed_documents_api_path("deployment/")
+    return documents, trusted_keys_api_path(trust_version), NODES_PATH, replicas_path()
 
 
-def remote_prefetch_paths(name: str) -> tuple[str, ...]:
+def remote_command_prefetch_paths(name: str) -> tuple[str, ...]:
     """Return the hub API paths needed before exec, logs or cp on a deployment's replicas."""
-    devices = documents_path("voucher/"), documents_path("revocation")
+    devices = signed_documents_api_path("voucher/"), signed_documents_api_path("revocation")
     return replicas_path(name.partition("/")[0]), *devices
 
 
-def nodes_path_after(name: str) -> str:
+def next_nodes_page_path(name: str) -> str:
     """Return the path of the page of devices that follows ``name``."""
     return f"{NODES_PATH}&after={quote(name, safe='')}"
 
 
-def trust_path(version: int) -> str:
+def trusted_keys_api_path(version: int) -> str:
     """Return the API path of the fleet's signed key lists that are newer than ``version``."""
     return f"/v1/trust?since={version}"
 
 
-def documents_path(prefix: str, after: str = "") -> str:
+def signed_documents_api_path(prefix: str, after: str = "") -> str:
     """Return the API path of the newest signed documents whose names have a prefix."""
     return f"/v1/documents?prefix={quote(prefix, safe='')}&after={quote(after, safe='')}"
 

@@ -22,7 +22,9 @@ def has_hostname(url: str) -> bool:
     return False
 
 
-def choose_urls(typed: str, info: HubWord, *, is_advertised_ok: bool) -> tuple[str, str]:
+def choose_hub_and_broker_urls(
+    typed: str, info: HubWord, *, is_advertised_ok: bool
+) -> tuple[str, str]:
     """Return the hub URL and the broker URL to sign.
 
     ``is_advertised_ok`` means that the same hub answered at its advertised URL. A

@@ -21,7 +21,7 @@ SOURCE_ROOT = Path(__file__).parents[3]
 
 def start(lab: LabLayout) -> None:
     """Start the lab's dashboard server unless it is running; the hub must be up."""
-    if processes.load_record(_pid_file(lab)) is not None:
+    if processes.load_process_record(_pid_file(lab)) is not None:
         return
     files.remove(_link_file(lab))
     arguments = ("--context", lab.name, "dashboard", "--no-browser")
@@ -34,37 +34,39 @@ def start(lab: LabLayout) -> None:
         },
         log=_log_file(lab),
     )
-    processes.save_record(_pid_file(lab), process)
+    processes.save_process_record(_pid_file(lab), process)
 
 
-def wait_for_link(lab: LabLayout) -> str:
+def wait_for_login_link(lab: LabLayout) -> str:
     """Wait for the dashboard to write an unused one-time login link, and return it."""
     deadline = time.monotonic() + LOGIN_LINK_TIMEOUT
-    while not (url := current_link(lab)):
-        if time.monotonic() > deadline or processes.load_record(_pid_file(lab)) is None:
+    while not (url := current_login_link(lab)):
+        if time.monotonic() > deadline or processes.load_process_record(_pid_file(lab)) is None:
             raise LabError(f"cannot start the dashboard: see {_log_file(lab)}")
         time.sleep(POLL_INTERVAL)
     return url
 
 
-def current_link(lab: LabLayout) -> str:
+def current_login_link(lab: LabLayout) -> str:
     """Return an unused login link, or "" if the server is not running."""
-    if processes.load_record(_pid_file(lab)) is None:
+    if processes.load_process_record(_pid_file(lab)) is None:
         return ""
     return (files.read(_link_file(lab), at_most=MAX_LOGIN_LINK_BYTES) or b"").decode().strip()
 
 
 def stop(lab: LabLayout) -> None:
     """Stop the server, even if its pid file was lost."""
-    process = processes.load_record(_pid_file(lab))
+    process = processes.load_process_record(_pid_file(lab))
     if process is not None:
         processes.terminate(process, within=STOP_TIMEOUT)
-    processes.kill_matching(processes.with_arguments("dashboard", str(_link_file(lab))))
+    processes.kill_matching_processes(
+        processes.match_process_arguments("dashboard", str(_link_file(lab)))
+    )
     files.remove(_pid_file(lab))
 
 
 def _pid_file(lab: LabLayout) -> Path:
-    return lab.process_dir / "dashboard"
+    return lab.pid_records_dir / "dashboard"
 
 
 def _link_file(lab: LabLayout) -> Path:

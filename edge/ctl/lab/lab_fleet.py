@@ -30,14 +30,20 @@ from edge.errors import ConfigError, LabError
 from edge.lab import podman, programs
 from edge.lab.controller import LabController
 from edge.lab.faults import FaultInjector
-from edge.lab.layout import BROKER_MACHINE, DATABASE_MACHINE, HUB_MACHINE, LabLayout, LabMachine
+from edge.lab.layout import (
+    BROKER_MACHINE_NAME,
+    DATABASE_MACHINE_NAME,
+    HUB_MACHINE_NAME,
+    LabLayout,
+    LabMachine,
+)
 from edge.lab.servers import postgresql
 from node.device.device import CERTIFICATE_FILE
 
 HUB_PORT, BROKER_PORT = 8443, 8883
 ENROL_TIMEOUT = 90.0
 """Seconds for all devices to enrol; three take about four on two cores."""
-LISTEN_TIMEOUT = 90.0
+SERVER_START_TIMEOUT = 90.0
 """Seconds for a server to listen; a hub takes one, a cluster of brokers ten."""
 POLL_INTERVAL = 0.2
 EXECUTABLE_MODE = 0o755
@@ -72,13 +78,13 @@ export PYTHONPATH={root} EDGE_HUB_STATE={state}
 exec {python} -Pm hub.cli "$@"
 """
 
-StepLogger = Callable[[str], None]
+ProgressLogger = Callable[[str], None]
 
 
 class LabFleet:
     """Starts, stops and inspects the programs of one lab."""
 
-    def __init__(self, substrate: LabController, log: StepLogger) -> None:
+    def __init__(self, substrate: LabController, log: ProgressLogger) -> None:
         """Start nothing yet; ``log`` is called with a message for each step."""
         self.substrate = substrate
         self.faults = FaultInjector(substrate)
@@ -86,14 +92,14 @@ class LabFleet:
         self._log = log
 
     @property
-    def context(self) -> str:
+    def context_name(self) -> str:
         """Return the name of the lab's context in edgectl's home."""
         return self.lab.name
 
     @property
     def hub_url(self) -> str:
         """Return the URL of the lab's hub."""
-        return f"https://{self.lab.server_host(HUB_MACHINE)}:{HUB_PORT}"
+        return f"https://{self.lab.hub_or_broker_host(HUB_MACHINE_NAME)}:{HUB_PORT}"
 
     def up(self, *, has_dashboard: bool = True) -> None:
         """Start everything that is not running; raise `LabError` on failure."""
@@ -101,11 +107,11 @@ class LabFleet:
         self._check_servers()
         self.substrate.up()
         self._write_scripts()
-        for each in self.lab.machines_of_kind(DATABASE_MACHINE):
+        for each in self.lab.machines_of_kind(DATABASE_MACHINE_NAME):
             self.start(each.name)
         if not (self.lab.hub.state / "hub.toml").exists():
             self._init_fleet()
-        self.start(HUB_MACHINE)
+        self.start(HUB_MACHINE_NAME)
         self._adopt()
         self._start_others()
         if has_dashboard:
@@ -115,71 +121,73 @@ class LabFleet:
         self._log("waiting for the devices to enrol")
         self.wait_ready()
         if has_dashboard:
-            lab_dashboard.wait_for_link(self.lab)
+            lab_dashboard.wait_for_login_link(self.lab)
 
     def down(self) -> None:
         """Stop and remove everything, and restore the previous context."""
         lab_dashboard.stop(self.lab)
         self.substrate.down()
-        if self.context in contexts.load().contexts:
-            contexts.remove(self.context)
+        if self.context_name in contexts.load().contexts:
+            contexts.remove(self.context_name)
 
     def start(self, name: str) -> None:
         """Start a machine's daemon if the machine is on and it is not running."""
-        program = self.program_of(name)
+        program = self.machine_daemon_name(name)
         if not program or self.substrate.pid_of(name, program) is not None:
             return
-        argv, environment = self.program(name)
+        argv, environment = self.daemon_command_and_env(name)
         if program == NODE_PROGRAM:
             self._copy_join_file(self.lab.machine(name))
         self._log(f"{name}: {program} run")
         self.substrate.start(name, program, argv, environment)
-        if name == DATABASE_MACHINE:
+        if name == DATABASE_MACHINE_NAME:
             self._wait(name, postgresql.PORT)
 
-    def program(self, name: str) -> tuple[tuple[str, ...], dict[str, str]]:
+    def daemon_command_and_env(self, name: str) -> tuple[tuple[str, ...], dict[str, str]]:
         """Return the command line and environment of a machine's daemon."""
         machine = self.lab.machine(name)
-        if name == DATABASE_MACHINE:
+        if name == DATABASE_MACHINE_NAME:
             return postgresql.server_command(machine.state, machine.address), {}
-        if self.program_of(name) == BROKER_PROGRAM:
+        if self.machine_daemon_name(name) == BROKER_PROGRAM:
             return self._cluster_member(machine)
         hub_argv = (sys.executable, "-Pm", "hub.cli", "run", "--state", str(machine.state))
-        argv = hub_argv if name.startswith(HUB_MACHINE) else self._node_argv(machine)
+        argv = hub_argv if name.startswith(HUB_MACHINE_NAME) else self._node_argv(machine)
         return argv, self._environment(machine)
 
-    def program_of(self, name: str) -> str:
+    def machine_daemon_name(self, name: str) -> str:
         """Return the name of a machine's daemon; the hub supervises a non-clustered broker."""
         self.lab.machine(name)
         broker = BROKER_PROGRAM if self._has_cluster else ""
         servers = {
-            HUB_MACHINE: HUB_PROGRAM,
-            BROKER_MACHINE: broker,
-            DATABASE_MACHINE: DATABASE_PROGRAM,
+            HUB_MACHINE_NAME: HUB_PROGRAM,
+            BROKER_MACHINE_NAME: broker,
+            DATABASE_MACHINE_NAME: DATABASE_PROGRAM,
         }
         return servers.get(name.rstrip("0123456789"), NODE_PROGRAM)
 
     def freeze(self, name: str) -> None:
         """Freeze a machine's daemon (SIGSTOP)."""
-        self.faults.freeze(name, self.program_of(name))
+        self.faults.freeze(name, self.machine_daemon_name(name))
 
     def thaw(self, name: str) -> None:
         """Resume a machine's daemon (SIGCONT)."""
-        self.faults.thaw(name, self.program_of(name))
+        self.faults.thaw(name, self.machine_daemon_name(name))
 
     def heal(self, name: str | None) -> None:
         """Clear the faults of a machine, or of all; power is not restored."""
         if name is None:
             self.faults.heal_all(self._programs())
         else:
-            self.faults.heal(name, self.program_of(name))
+            self.faults.heal(name, self.machine_daemon_name(name))
 
     def active_faults(self) -> dict[str, tuple[str, ...]]:
         """Return descriptions of each machine's active faults."""
-        return self.faults.describe(self._programs())
+        return self.faults.describe_active_faults(self._programs())
 
     def _programs(self) -> dict[str, str]:
-        return {machine.name: self.program_of(machine.name) for machine in self.lab.machines}
+        return {
+            machine.name: self.machine_daemon_name(machine.name) for machine in self.lab.machines
+        }
 
     def boot(self, name: str) -> None:
         """Power a machine on and start its daemon, as init would."""
@@ -190,17 +198,17 @@ class LabFleet:
     def command(self, name: str, argv: Sequence[str]) -> tuple[str, ...]:
         """Return the command line that runs ``argv`` on a machine."""
         machine = self.lab.machine(name)
-        path = f"{machine.etc / 'bin'}:{os.environ.get('PATH', programs.SEARCH_PATH)}"
-        return (*self.substrate.command_prefix(name), "env", f"PATH={path}", *argv)
+        path = f"{machine.podman_config_dir / 'bin'}:{os.environ.get('PATH', programs.SEARCH_PATH)}"
+        return (*self.substrate.machine_exec_prefix(name), "env", f"PATH={path}", *argv)
 
     def status(self) -> dict[str, object]:
         """Return what `edgectl lab status -o json` prints."""
         return {
             "name": self.lab.name,
-            "context": self.context,
+            "context": self.context_name,
             "hub": self.hub_url,
             "registry": self.lab.registry,
-            "dashboard": lab_dashboard.current_link(self.lab),
+            "dashboard": lab_dashboard.current_login_link(self.lab),
             "nodes": [
                 {
                     "name": node.name,
@@ -227,29 +235,32 @@ class LabFleet:
 
     def _init_fleet(self) -> None:
         """Create the fleet's keys and initialise its hub; join files are created later."""
-        if self.context in contexts.load().contexts:
-            contexts.remove(self.context)
+        if self.context_name in contexts.load().contexts:
+            contexts.remove(self.context_name)
         self._log("edgectl fleet init, edge-hub init")
-        self._edgectl("fleet", "init", self.context, "--no-passphrase", bare=True)
-        contexts.use(self.context)
-        context = contexts.get(self.context)[1]
+        self._edgectl("fleet", "init", self.context_name, "--no-passphrase", bare=True)
+        contexts.use(self.context_name)
+        context = contexts.get(self.context_name)[1]
         changed = msgspec.structs.replace(context, insecure_registries=(self.lab.registry,))
-        contexts.update(self.context, changed)
+        contexts.update(self.context_name, changed)
         shared = [
             f"--database={postgresql.database_url(each.state, each.address)}"
-            for each in self.lab.machines_of_kind(DATABASE_MACHINE)
+            for each in self.lab.machines_of_kind(DATABASE_MACHINE_NAME)
         ]
         self._hub(
             *("init", "--state", str(self.lab.hub.state), "--root", context.anchor),
             *("--url", self.hub_url, "--listen", self.lab.hub.address),
-            *("--broker", f"mqtts://{self.lab.server_host(BROKER_MACHINE)}:{BROKER_PORT}"),
+            *(
+                "--broker",
+                f"mqtts://{self.lab.hub_or_broker_host(BROKER_MACHINE_NAME)}:{BROKER_PORT}",
+            ),
             *(() if self._has_cluster else ("--mosquitto", str(self._broker_script))),
             *shared,
         )
 
     @property
     def _has_cluster(self) -> bool:
-        return len(self.lab.machines_of_kind(BROKER_MACHINE)) > 1
+        return len(self.lab.machines_of_kind(BROKER_MACHINE_NAME)) > 1
 
     @property
     def _rules(self) -> Path:
@@ -258,8 +269,8 @@ class LabFleet:
 
     def _check_servers(self) -> None:
         """Raise if a required program is missing, before anything is created."""
-        if DATABASE_MACHINE in self.lab.servers:
-            postgresql.program_command(DATABASE_PROGRAM)
+        if DATABASE_MACHINE_NAME in self.lab.servers:
+            postgresql.postgres_tool_command(DATABASE_PROGRAM)
         if self._has_cluster:
             from edge.lab.servers import ejabberd
 
@@ -268,12 +279,12 @@ class LabFleet:
     def _start_others(self) -> None:
         """Set up and start the additional hubs and the broker cluster, as an operator would."""
         first = ("--state", str(self.lab.hub.state))
-        brokers = self.lab.machines_of_kind(BROKER_MACHINE) if self._has_cluster else ()
+        brokers = self.lab.machines_of_kind(BROKER_MACHINE_NAME) if self._has_cluster else ()
         if brokers and not self._rules.exists():
             self._hub("broker", str(self._rules), "--for", BROKER_PROGRAM, *first)
         for machine in brokers:
             self.start(machine.name)
-        for machine in self.lab.machines_of_kind(HUB_MACHINE)[1:]:
+        for machine in self.lab.machines_of_kind(HUB_MACHINE_NAME)[1:]:
             if not (machine.state / "hub.key").exists():
                 backup, own = str(machine.run / "hub.backup"), str(machine.state)
                 self._hub("backup", backup, *first)
@@ -286,19 +297,19 @@ class LabFleet:
     def _cluster_member(self, own: LabMachine) -> tuple[tuple[str, ...], dict[str, str]]:
         from edge.lab.servers import ejabberd
 
-        peers = tuple(each.address for each in self.lab.machines_of_kind(BROKER_MACHINE))
+        peers = tuple(each.address for each in self.lab.machines_of_kind(BROKER_MACHINE_NAME))
         member = ejabberd.ClusterMember(folder=own.state, address=own.address, peers=peers)
-        prepared = ejabberd.prepare_member(self._rules, member)
+        prepared = ejabberd.prepare_cluster_member(self._rules, member)
         return prepared.argv, dict(prepared.environment)
 
     def _adopt(self) -> None:
-        if contexts.get(self.context)[1].hub:
+        if contexts.get(self.context_name)[1].hub:
             return
-        self._wait(HUB_MACHINE, HUB_PORT)
+        self._wait(HUB_MACHINE_NAME, HUB_PORT)
         self._log("edgectl hub adopt")
         from hub.keys import identity  # imported late: other commands do not need it
 
-        proof = identity.fingerprint(identity.load(self.lab.hub.state))
+        proof = identity.server_cert_fingerprint(identity.load(self.lab.hub.state))
         self._edgectl("hub", "adopt", self.hub_url, "--fingerprint", proof)
         for name in MIRRORED_REGISTRIES:
             self._edgectl("registry", "mirror", name, f"{self.lab.registry}/{name}")
@@ -311,7 +322,7 @@ class LabFleet:
 
     def _wait(self, name: str, port: int) -> None:
         """Wait until a server listens; raise `LabError` if it does not."""
-        end, program = time.monotonic() + LISTEN_TIMEOUT, self.program_of(name)
+        end, program = time.monotonic() + SERVER_START_TIMEOUT, self.machine_daemon_name(name)
         address = self.lab.machine(name).address
         while self.substrate.pid_of(name, program) and time.monotonic() < end:
             try:
@@ -349,7 +360,7 @@ class LabFleet:
         broker = BROKER_SCRIPT.format(namespace=self.lab.broker.namespace_path)
         files.write(self._broker_script, broker.encode(), mode=EXECUTABLE_MODE)
         root, python = shlex.quote(str(SOURCE_ROOT)), shlex.quote(sys.executable)
-        for hub in self.lab.machines_of_kind(HUB_MACHINE):
+        for hub in self.lab.machines_of_kind(HUB_MACHINE_NAME):
             script = HUB_SCRIPT.format(root=root, python=python, state=hub.state)
             self._write(hub, HUB_PROGRAM, script)
         for node in self.lab.nodes:
@@ -361,7 +372,7 @@ class LabFleet:
             self._write(node, NODE_PROGRAM, script)
 
     def _write(self, node: LabMachine, name: str, script: str) -> None:
-        files.write(node.etc / "bin" / name, script.encode(), mode=EXECUTABLE_MODE)
+        files.write(node.podman_config_dir / "bin" / name, script.encode(), mode=EXECUTABLE_MODE)
 
     def _environment(self, machine: LabMachine) -> dict[str, str]:
         return {
@@ -371,13 +382,13 @@ class LabFleet:
             "PYTHONUNBUFFERED": "1",
             # Sites must meet at the leader, not at any address behind the hubs' name.
             **({"EDGE_HUB_RELAY": machine.address} if self.lab.servers else {}),
-            debug_log.VARIABLE: os.environ.get(debug_log.VARIABLE, ""),
+            debug_log.LOG_LEVEL_ENV_VAR: os.environ.get(debug_log.LOG_LEVEL_ENV_VAR, ""),
             "EDGE_NODE_HOOKS": str(podman.hooks_dir(machine)),
         }
 
     def _edgectl(self, *arguments: str, bare: bool = False) -> str:
         """Run edgectl in this process, where it is loaded; return its stdout."""
-        context_args = () if bare else ("--context", self.context)
+        context_args = () if bare else ("--context", self.context_name)
         stdout, stderr = io.StringIO(), io.StringIO()
         try:
             with redirect_stdout(stdout), redirect_stderr(stderr):
@@ -407,7 +418,7 @@ def _run_folder(machine: LabMachine) -> Path:
 
 
 def _join_file(machine: LabMachine) -> Path:
-    return machine.etc / "join.toml"
+    return machine.podman_config_dir / "join.toml"
 
 
 def check_context_name_free(lab: LabLayout) -> None:
@@ -417,7 +428,7 @@ def check_context_name_free(lab: LabLayout) -> None:
         context
         and context.hub
         and str(lab.subnet).rpartition(".")[0] not in context.hub
-        and urlsplit(context.hub).hostname != lab.server_host(HUB_MACHINE)
+        and urlsplit(context.hub).hostname != lab.hub_or_broker_host(HUB_MACHINE_NAME)
     ):
         problem = f"cannot bring up lab {lab.name}: another context has that name"
         raise ConfigError(f"{problem}; use --name")

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from node.logs import messages, records
 from node.logs.messages import LogChunk
 
-LINE_MAX = 64 * 1024  # bytes
+MAX_LINE_BYTES = 64 * 1024  # bytes
 
 
 class LogTarget(NamedTuple):
@@ -60,7 +60,7 @@ class LineAssembler(Struct):
             )
             if start := self._partial.pop(key, None):
                 line = replace(start, text=start.text + record.text)
-            if record.is_end or len(line.text) >= LINE_MAX:
+            if record.is_end or len(line.text) >= MAX_LINE_BYTES:
                 complete.append(line)
             else:
                 self._partial[key] = line

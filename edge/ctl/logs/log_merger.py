@@ -14,9 +14,9 @@ from node.logs.records import NANOS_PER_SECOND
 
 REORDER_DELAY = 0.3
 """Seconds that a line is buffered; a device polls for new lines every 0.1 s."""
-BACKLOG_TIMEOUT = 2.0
+INITIAL_LINES_TIMEOUT = 2.0
 """Seconds that the first lines wait for sources that have sent nothing."""
-CLOCK_SKEW_MIN = 5.0
+MIN_CORRECTED_CLOCK_SKEW = 5.0
 """Seconds; a smaller offset may just be the latency of the response."""
 
 
@@ -37,19 +37,19 @@ class LogMerger(Struct, kw_only=True):
         """Buffer lines that have just arrived."""
         self._waiting += [(now, line) for line in lines]
 
-    def mark_caught_up(self, log: LogTarget) -> None:
+    def mark_source_caught_up(self, log: LogTarget) -> None:
         """Record that a log source has sent all of its past lines, or never will."""
         self.awaited.discard(log)
 
     def set_clock_offset(self, node: str, behind: float) -> None:
         """Note how many seconds a device's clock is behind this machine's."""
-        if abs(behind) > CLOCK_SKEW_MIN:
+        if abs(behind) > MIN_CORRECTED_CLOCK_SKEW:
             self._behind[node] = int(behind * NANOS_PER_SECOND)
 
-    def pop_due(self, now: float, *, is_over: bool = False) -> list[LogLine]:
+    def pop_lines_ready_to_print(self, now: float, *, is_over: bool = False) -> list[LogLine]:
         """Return the lines whose reorder delay is over, oldest first; all if ``is_over``."""
         if not self._has_begun and not is_over:
-            if self.awaited and now < self.started_at + BACKLOG_TIMEOUT:
+            if self.awaited and now < self.started_at + INITIAL_LINES_TIMEOUT:
                 return []
             self._has_begun = is_over = True
         came_before = float("inf") if is_over else now - self.delay

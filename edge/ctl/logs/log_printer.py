@@ -19,7 +19,7 @@ from edge.ctl.remote import call_client
 from edge.errors import EdgeError
 from edge.remote.bodies import DeviceLogsRequest, ReplicaLogsRequest
 
-QUEUE_MAX = 64
+MAX_QUEUED_LOG_UPDATES = 64
 """Updates queued for a slow terminal; beyond that, the devices are slowed down."""
 FLUSH_INTERVAL = 0.05
 """Seconds between checks for buffered lines that are due."""
@@ -40,7 +40,9 @@ class LogPrinter(Struct, kw_only=True):
     """Formats a line for printing, including the newline."""
     find_targets: Callable[[ReplicaRows], tuple[LogTarget, ...]]
     """Returns the logs to read, given the current replicas."""
-    _updates: Queue[LogUpdate | ReplicaRows] = field(default_factory=lambda: Queue(QUEUE_MAX))
+    _updates: Queue[LogUpdate | ReplicaRows] = field(
+        default_factory=lambda: Queue(MAX_QUEUED_LOG_UPDATES)
+    )
     _readers: dict[LogTarget, LogReader] = field(default_factory=dict)
     _has_begun: threading.Event = field(default_factory=threading.Event)
     _code: ExitCode = ExitCode.OK
@@ -50,8 +52,8 @@ class LogPrinter(Struct, kw_only=True):
         started = time.monotonic()
         # Fetch device keys and prompt for the passphrase before any thread starts.
         for target in targets:
-            call_client.verified_enrolment(self.fleet, target.node)
-        _ = self.fleet.operator
+            call_client.verified_device_enrolment(self.fleet, target.node)
+        _ = self.fleet.operator_key
         is_alone = len(targets) == 1 and bool(targets[0].slot)
         merger = LogMerger(
             started_at=started, awaited=set(targets), delay=0.0 if is_alone else REORDER_DELAY
@@ -63,8 +65,8 @@ class LogPrinter(Struct, kw_only=True):
         try:
             while self._readers:
                 self._drain_updates(merger)
-                self._print(merger.pop_due(time.monotonic()))
-            self._print(merger.pop_due(time.monotonic(), is_over=True))
+                self._print(merger.pop_lines_ready_to_print(time.monotonic()))
+            self._print(merger.pop_lines_ready_to_print(time.monotonic(), is_over=True))
         finally:
             for log in self._readers.values():
                 log.close()
@@ -77,9 +79,9 @@ class LogPrinter(Struct, kw_only=True):
 
     def _call(self, target: LogTarget, request: DeviceLogsRequest) -> LogStream:
         if not target.slot:
-            return call_client.call(self.fleet, target.node, "logs", request)
+            return call_client.open_remote_session(self.fleet, target.node, "logs", request)
         body = ReplicaLogsRequest(slot=target.slot, **structs.asdict(request))
-        return call_client.call(self.fleet, target.node, "log", body)
+        return call_client.open_remote_session(self.fleet, target.node, "log", body)
 
     def _watch(self) -> None:
         """Queue the replica list whenever it changes, as replicas move or are added."""
@@ -87,7 +89,7 @@ class LogPrinter(Struct, kw_only=True):
         hub, etag = self.fleet.new_hub_client(), ""
         while True:
             try:
-                rows, etag = hub.replicas_since("", etag, POLL_TIMEOUT if etag else 0.0)
+                rows, etag = hub.list_replicas_if_changed("", etag, POLL_TIMEOUT if etag else 0.0)
             except EdgeError:
                 time.sleep(RETRY_DELAY)
             else:
@@ -99,7 +101,7 @@ class LogPrinter(Struct, kw_only=True):
         with suppress(Empty):
             update = self._updates.get(timeout=FLUSH_INTERVAL)
             self._has_begun.set()
-            for _ in range(QUEUE_MAX):
+            for _ in range(MAX_QUEUED_LOG_UPDATES):
                 if isinstance(update, LogUpdate):
                     self._handle_update(update, merger)
                 else:
@@ -110,12 +112,12 @@ class LogPrinter(Struct, kw_only=True):
         merger.add(update.lines, time.monotonic())
         if update.clock is not None:
             merger.set_clock_offset(update.target.node, self.fleet.now() - update.clock)
-            merger.mark_caught_up(update.target)
+            merger.mark_source_caught_up(update.target)
         if update.notice:
             terminal.print_message(f"edgectl: {update.notice}")
-            merger.mark_caught_up(update.target)
+            merger.mark_source_caught_up(update.target)
         if update.is_over:
-            merger.mark_caught_up(update.target)
+            merger.mark_source_caught_up(update.target)
             del self._readers[update.target]
         if update.end is not None:
             terminal.print_message(f"edgectl: {update.end}")
@@ -126,7 +128,7 @@ class LogPrinter(Struct, kw_only=True):
         with suppress(EdgeError):  # no replica is left, or the hub is down: retry later
             for target in self.find_targets(rows):
                 if target not in self._readers:
-                    call_client.verified_enrolment(self.fleet, target.node)
+                    call_client.verified_device_enrolment(self.fleet, target.node)
                     since = time.monotonic() - started_at
                     self._start_reader(
                         target, structs.replace(self.request, lines=None, since=since)

@@ -9,11 +9,11 @@ from edge.ctl.remote import targets
 
 MAX_LOG_STREAMS = 64
 """The most logs read at once; each takes two connections to the hub."""
-BUILTIN_SELECTORS = ("site", "name")
+BUILTIN_SELECTOR_KEYS = ("site", "name")
 """Device attributes that can be selected like labels."""
 
 
-def find_targets(
+def find_log_sources(
     name: str,
     labels: Iterable[tuple[str, str]],
     replicas: Collection[ReplicaRow],
@@ -54,10 +54,10 @@ def _named(
 def _labelled(rows: Iterable[NodeRow], labels: dict[str, str]) -> Iterable[NodeRow]:
     from edge.ctl.fleet import device_rows  # imported late: it loads the scheduler
 
-    plain_labels = {key: value for key, value in labels.items() if key not in BUILTIN_SELECTORS}
+    plain_labels = {key: value for key, value in labels.items() if key not in BUILTIN_SELECTOR_KEYS}
     matches = (
         row
         for row in rows
-        if all(labels.get(key) in {None, getattr(row, key)} for key in BUILTIN_SELECTORS)
+        if all(labels.get(key) in {None, getattr(row, key)} for key in BUILTIN_SELECTOR_KEYS)
     )
     return device_rows.filter_by_labels(matches, plain_labels.items())

@@ -5,19 +5,21 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from edge import revision_diff
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.output.findings import Finding, passed, problem, warning
+from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
 from edge.documents import Deployment, schemas
 from edge.model import Workload
 from edge.names import deployment_of
 from edge.services import explanations, firewalls, policy
-from edge.text_utils import closest_match, join_some
+from edge.text_utils import closest_match, join_truncated
 
 DeploymentsByName = Mapping[str, Deployment]
 """Deployments by name."""
 ReplicaRows = Sequence[ReplicaRow]
 
 
-def resolve_endpoints(deployments: DeploymentsByName, caller: str, service: str) -> tuple[str, str]:
+def resolve_client_and_service(
+    deployments: DeploymentsByName, caller: str, service: str
+) -> tuple[str, str]:
     """Return the full names of caller and service: ``reports/daily``, ``shop/db``.
 
     The service may be given by the short name that the caller uses. Raises if a name is
@@ -30,7 +32,7 @@ def resolve_endpoints(deployments: DeploymentsByName, caller: str, service: str)
     }
     calling = _resolve(known, caller)
     owner = deployment_of(calling)
-    short = policy.short_names(owner, deployments[owner].workloads, known[calling])
+    short = policy.service_name_aliases(owner, deployments[owner].workloads, known[calling])
     return calling, _resolve(known, short.get(service, service))
 
 
@@ -39,7 +41,7 @@ def _resolve(known: Mapping[str, Workload], query: str) -> str:
     if len(matches) == 1:
         return matches[0]
     if matches:
-        unclear = f"cannot choose: {query!r} matches {join_some(matches)}"
+        unclear = f"cannot choose: {query!r} matches {join_truncated(matches)}"
         raise CommandExit(ExitCode.USAGE, f"{unclear}; name one of them")
     near = closest_match(query, [*known, *(each.name for each in known.values())])
     hint = f"did you mean {near}?" if near else "see `edgectl get deployments`"
@@ -74,17 +76,17 @@ def check_connectivity(
 
 def _check_policy(deployments: DeploymentsByName, caller: str, service: str) -> Iterator[Finding]:
     """Yield findings for the network policy, and for the service's host names."""
-    if why := explanations.explain_denied(deployments, caller, service):
-        yield problem("rule", why, "allow it in the manifest, then edgectl deploy")
+    if why := explanations.explain_denied_connection(deployments, caller, service):
+        yield problem_finding("rule", why, "allow it in the manifest, then edgectl deploy")
         return
-    yield passed("rule", explanations.explain_allowed(caller, service))
+    yield passed_finding("rule", explanations.explain_allowed_connection(caller, service))
     owner, _, workload = caller.partition("/")
     reached = policy.reachable_services(deployments, owner, workload)
     matches = [each for each in reached if each.service.name == service]
     names = " and ".join(each.name for each in matches)
-    ports = join_some(map(revision_diff.format_served_port, matches[0].service.serves))
+    ports = join_truncated(map(revision_diff.format_served_port, matches[0].service.serves))
     advice = f"`edgectl exec {caller} -- cat /etc/hosts` shows the names in the container"
-    yield passed("names", f"{names}: {matches[0].address}, port {ports}", advice)
+    yield passed_finding("names", f"{names}: {matches[0].address}, port {ports}", advice)
 
 
 def _check_service(deployments: DeploymentsByName, service: str, called: ReplicaRows) -> Finding:
@@ -92,7 +94,7 @@ def _check_service(deployments: DeploymentsByName, service: str, called: Replica
     if not healthy:
         why = next((f": {row.reason}" for row in called if row.reason), "")
         text = f"{service} has no healthy replica{why}"
-        return problem("service", text, f"edgectl why {service}")
+        return problem_finding("service", text, f"edgectl why {service}")
     unhealthy = [row for row in called if not row.healthy]
     others = f", not healthy: {_format_locations(unhealthy)}" if unhealthy else ""
     owner, _, name = service.partition("/")
@@ -100,13 +102,13 @@ def _check_service(deployments: DeploymentsByName, service: str, called: Replica
     is_probed = any(each.health for each in workloads if each.name == name)
     advice = f"the service has no health check: `edgectl logs {service}` may show if it listens"
     text = f"healthy: {_format_locations(healthy)}{others}"
-    return passed("service", text, "" if is_probed else advice)
+    return passed_finding("service", text, "" if is_probed else advice)
 
 
 def _check_caller(caller: str, calling: ReplicaRows) -> Finding:
     if calling:
-        return passed("caller", f"runs: {_format_locations(calling)}")
-    return problem("caller", f"{caller} is not running", f"edgectl why {caller}")
+        return passed_finding("caller", f"runs: {_format_locations(calling)}")
+    return problem_finding("caller", f"{caller} is not running", f"edgectl why {caller}")
 
 
 def _check_reach(
@@ -118,7 +120,7 @@ def _check_reach(
     ``is_open``. While any device of a site is too old for that, the name resolves only on the
     caller's own device.
     """
-    since = schemas.FEATURE_SCHEMAS[schemas.DEVICE_NUMBER_FEATURE]
+    since = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.DEVICE_NUMBER_FEATURE]
     old = {row.site for row in nodes if 0 < row.schema < since}
     healthy = [row for row in called if row.healthy]
     near = {_area(row, old) for row in healthy}
@@ -132,7 +134,7 @@ def _check_reach(
     if blocked_sites:
         advice = f"upgrade edge-node on every device of site {min(blocked_sites)}"
     text = f"no healthy replica within reach of the client: {_format_locations(far)}"
-    finding = problem if len(far) == len(calling) else warning
+    finding = problem_finding if len(far) == len(calling) else warning_finding
     yield finding("reach", text, advice)
 
 
@@ -143,10 +145,12 @@ def _area(row: ReplicaRow, old: set[str]) -> tuple[str, str]:
 def _check_firewalls(nodes: Iterable[NodeRow], concerned: set[str]) -> Iterator[Finding]:
     for row in nodes:
         if row.firewall and row.name in concerned:
-            text = f"{row.name}: {firewalls.describe_problem(row.firewall)}"
+            text = f"{row.name}: {firewalls.describe_blocking_firewall(row.firewall)}"
             # Calls to a service name pass firewalld; calls to the LAN do not.
-            finding = warning if row.firewall == firewalls.FIREWALLD else problem
-            yield finding("firewall", text, f"on it: {firewalls.fix_command(row.firewall)}")
+            finding = warning_finding if row.firewall == firewalls.FIREWALLD else problem_finding
+            yield finding(
+                "firewall", text, f"on it: {firewalls.allow_containers_command(row.firewall)}"
+            )
 
 
 def _workload(row: ReplicaRow) -> str:
@@ -154,4 +158,4 @@ def _workload(row: ReplicaRow) -> str:
 
 
 def _format_locations(rows: ReplicaRows) -> str:
-    return join_some(f"{row.replica} on {row.node or 'no device'}" for row in rows)
+    return join_truncated(f"{row.replica} on {row.node or 'no device'}" for row in rows)

@@ -11,19 +11,19 @@ from edge import units
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables
-from edge.ctl.output.findings import Finding, passed, problem, warning
+from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
 from edge.ctl.remote import call_client
 from edge.errors import EdgeError, WireError
 from edge.names import replica_of
 from edge.remote.bodies import ConnectionAttempts, PingServiceRequest
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
-CALLERS_MAX = 20
+MAX_SOURCE_REPLICAS = 20
 """The most callers tested, one on each device, to keep the output readable."""
 CONCURRENCY = 5
 RESPONSE_TIMEOUT = 15.0
 """Seconds to wait for a device's response."""
-RESPONSE_MAX = units.MIB
+MAX_RESPONSE_BYTES = units.MIB
 """Bytes; a hundred replicas need about a hundredth of it."""
 CONNECTION_REFUSED = "refused"
 NO_TARGETS_MESSAGE = "nothing to test: no reachable healthy replica, or only UDP ports"
@@ -44,22 +44,22 @@ class PingResult(Struct, frozen=True, kw_only=True):
     problem: str = ""
 
 
-def pick_callers(rows: Iterable[ReplicaRow], workload: str) -> tuple[ReplicaRow, ...]:
+def pick_source_replicas(rows: Iterable[ReplicaRow], workload: str) -> tuple[ReplicaRow, ...]:
     """Return the replicas of a workload to test from, one on each device."""
     by_node: dict[str, ReplicaRow] = {}
     for row in rows:
         if f"{row.deployment}/{row.workload}" == workload and row.node:
             by_node.setdefault(row.node, row)
-    return tuple(by_node.values())[:CALLERS_MAX]
+    return tuple(by_node.values())[:MAX_SOURCE_REPLICAS]
 
 
 def ping_service(
     fleet: Fleet, calling_rows: Sequence[ReplicaRow], service: str
 ) -> tuple[PingResult, ...]:
     """Test a service from each replica; may prompt for the passphrase."""
-    _ = fleet.operator  # unlock now: threads cannot prompt
+    _ = fleet.operator_key  # unlock now: threads cannot prompt
     for row in calling_rows:
-        call_client.verified_enrolment(fleet, row.node)
+        call_client.verified_device_enrolment(fleet, row.node)
     with ThreadPoolExecutor(CONCURRENCY, "ping") as pool:
         results = pool.map(lambda row: _ping_from(fleet, row, service), calling_rows)
         return tuple(each for several in results for each in several)
@@ -88,8 +88,8 @@ def _ping_from(fleet: Fleet, row: ReplicaRow, service: str) -> tuple[PingResult,
 
 def _request_attempts(fleet: Fleet, row: ReplicaRow, service: str) -> ConnectionAttempts:
     body = PingServiceRequest(slot=row.slot, service=service)
-    with call_client.call(fleet, row.node, "reach", body) as stream:
-        response = stream.read_all(RESPONSE_MAX, RESPONSE_TIMEOUT)
+    with call_client.open_remote_session(fleet, row.node, "reach", body) as stream:
+        response = stream.read_all(MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT)
     try:
         return msgspec.json.decode(response, type=ConnectionAttempts)
     except (msgspec.MsgspecError, RecursionError) as error:
@@ -115,16 +115,16 @@ def summarise_ping_results(results: Sequence[PingResult], service: str) -> Findi
     bad = [each for each in results if each.seconds is None and each.address]
     untried = [each for each in results if not each.address]
     if untried and not bad:
-        text = join_some(f"{each.replica} on {each.node}: {each.problem}" for each in untried)
-        return warning("connection", f"not tested from {text}", "edgectl net ping")
+        text = join_truncated(f"{each.replica} on {each.node}: {each.problem}" for each in untried)
+        return warning_finding("connection", f"not tested from {text}", "edgectl net ping")
     if not bad:
         slowest = max(each.seconds or 0.0 for each in results)
-        return passed("connection", f"connected within {_format_latency(slowest)}")
-    text = join_some(f"{e.replica} on {e.node} to {e.to_node}: {e.problem}" for e in bad)
+        return passed_finding("connection", f"connected within {_format_latency(slowest)}")
+    text = join_truncated(f"{e.replica} on {e.node} to {e.to_node}: {e.problem}" for e in bad)
     advice = f"edgectl logs {service}"
     if all(each.problem != CONNECTION_REFUSED for each in bad):
         advice = f"edgectl net links {bad[0].node}"
-    return problem("connection", text, advice)
+    return problem_finding("connection", text, advice)
 
 
 def _format_latency(seconds: float) -> str:

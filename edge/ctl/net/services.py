@@ -11,13 +11,13 @@ from edge.documents import Deployment
 from edge.placement import ports
 from edge.services import policy
 from edge.services.policy import Service
-from edge.text_utils import LIST_ITEMS_SHOWN, closest_match, join_some
+from edge.text_utils import LIST_ITEMS_SHOWN, closest_match, join_truncated
 
 DeploymentsByName = Mapping[str, Deployment]
 """Deployments by name."""
 ALL_WORKLOADS_SUFFIX = "/*"
 """As in ``shop/*``: every workload of a deployment may call its services."""
-SERVES_HINT = "add `serves = [ … ]` to a workload's manifest to make it a service"
+DECLARE_SERVICE_HINT = "add `serves = [ … ]` to a workload's manifest to make it a service"
 
 
 class ServiceRow(Struct, frozen=True, kw_only=True):
@@ -49,9 +49,11 @@ def service_rows(
     services = {service.name: service for service in policy.list_services(deployments)}
     lan: dict[str, tuple[str, ...]] = {}
     for owner, deployment in deployments.items():
-        for service in filter(ports.function_ports, deployment.workloads):
+        for service in filter(ports.http_trigger_host_ports, deployment.workloads):
             name = f"{owner}/{service.name}"
-            lan[name] = tuple(map(revision_diff.format_host_port, ports.function_ports(service)))
+            lan[name] = tuple(
+                map(revision_diff.format_host_port, ports.http_trigger_host_ports(service))
+            )
             # A function signed with a host port has no service address and is open to
             # all.
             nameless = Service(deployment=owner, workload=service.name, address="", serves=())
@@ -91,7 +93,7 @@ def _row(
     )
 
 
-def matches_name(row: ServiceRow, name: str) -> bool:
+def service_matches_name(row: ServiceRow, name: str) -> bool:
     """Return whether ``name`` is a service's name, part of it, or its address."""
     return name in {"", *row.service.split("/"), row.service, row.address}
 
@@ -105,7 +107,7 @@ def not_found_message(deployments: DeploymentsByName, query: str) -> str:
         for query in (name, each.name, f"{name}/{each.name}")
     }
     if query in known:
-        return f"cannot find a service of {query}: {SERVES_HINT}"
+        return f"cannot find a service of {query}: {DECLARE_SERVICE_HINT}"
     near = closest_match(query, sorted(known))
     hint = f"did you mean {near}?" if near else "see `edgectl net`"
     return f"cannot find a service {query!r}; {hint}"
@@ -130,9 +132,9 @@ def format_services(services: Iterable[ServiceRow], *, is_wide: bool = False) ->
 
 def _caller_texts(row: ServiceRow, limit: int) -> Iterator[str]:
     if row.callers:
-        yield join_some(map(_format_caller, row.callers), limit)
+        yield join_truncated(map(_format_caller, row.callers), limit)
     if row.lan:
-        yield f"the LAN on {join_some(row.lan)}"
+        yield f"the LAN on {join_truncated(row.lan)}"
 
 
 def _format_caller(caller: str) -> str:

@@ -79,7 +79,7 @@ def not_found(problem: str) -> CommandExit:
 
 
 @contextmanager
-def hint_if_unreachable() -> Iterator[None]:
+def add_unreachable_hub_hint() -> Iterator[None]:
     """Add a hint to the error if a hub address that was just typed is unreachable."""
     try:
         yield

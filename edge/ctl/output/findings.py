@@ -20,17 +20,17 @@ class Finding(Struct, frozen=True, kw_only=True):
     advice: str = ""
 
 
-def problem(subject: str, text: str, advice: str) -> Finding:
+def problem_finding(subject: str, text: str, advice: str) -> Finding:
     """Return a finding for something that is broken now."""
     return Finding(level="problem", subject=subject, text=text, advice=advice)
 
 
-def warning(subject: str, text: str, advice: str) -> Finding:
+def warning_finding(subject: str, text: str, advice: str) -> Finding:
     """Return a finding for something that will break later."""
     return Finding(level="warning", subject=subject, text=text, advice=advice)
 
 
-def passed(subject: str, text: str, advice: str = "") -> Finding:
+def passed_finding(subject: str, text: str, advice: str = "") -> Finding:
     """Return a finding for a check that passed."""
     return Finding(level="ok", subject=subject, text=text, advice=advice)
 

@@ -16,21 +16,21 @@ PROMPT_MARGIN_LINES = 1  # lines of the screen left for the prompt
 ELLIPSIS = "…"
 
 
-class LiveView(Protocol):
+class RolloutProgressView(Protocol):
     """A display for the progress of a rollout."""
 
     @property
-    def is_live(self) -> bool:
+    def redraws_in_place(self) -> bool:
         """Return whether the view is redrawn as time passes."""
 
     def show(self, frame: Sequence[str], messages: Sequence[str]) -> None:
         """Display the state: a terminal draws ``frame``, a log prints the new ``messages``."""
 
 
-class LogView:
+class PlainTextProgressView:
     """Prints each new progress line to stderr."""
 
-    is_live = False
+    redraws_in_place = False
 
     def __init__(self, print_line: Callable[[str], None] = terminal.print_message) -> None:
         """Start with no lines printed."""
@@ -45,10 +45,10 @@ class LogView:
         self._printed = frozenset(messages)
 
 
-class TerminalView:
+class TerminalProgressView:
     """Redraws progress in place on a terminal; the last frame stays visible."""
 
-    is_live = True
+    redraws_in_place = True
 
     def __init__(self, out: TextIO, size: Callable[[], tuple[int, int]] = terminal.size) -> None:
         """``size`` returns columns and lines."""
@@ -61,7 +61,7 @@ class TerminalView:
         columns, rows = self._size()
         lines = [
             _truncate(replace_unprintable(line), columns)
-            for line in fit_lines(frame, rows - PROMPT_MARGIN_LINES)
+            for line in truncate_lines_to_fit(frame, rows - PROMPT_MARGIN_LINES)
         ]
         up = ANSI_CURSOR_UP.format(self._drawn) if self._drawn else ""
         self._out.write(f"{up}{ANSI_CLEAR_BELOW}" + "".join(f"{line}\n" for line in lines))
@@ -69,12 +69,12 @@ class TerminalView:
         self._drawn = len(lines)
 
 
-def create_view() -> LiveView:
-    """Return a `TerminalView` if stderr is a terminal, else a `LogView`."""
-    return TerminalView(sys.stderr) if sys.stderr.isatty() else LogView()
+def create_progress_view() -> RolloutProgressView:
+    """Return a `TerminalProgressView` if stderr is a terminal, else a `PlainTextProgressView`."""
+    return TerminalProgressView(sys.stderr) if sys.stderr.isatty() else PlainTextProgressView()
 
 
-def fit_lines(lines: Sequence[str], height: int) -> Sequence[str]:
+def truncate_lines_to_fit(lines: Sequence[str], height: int) -> Sequence[str]:
     """Return the lines that fit, followed by a count of the omitted ones."""
     if len(lines) <= height:
         return lines

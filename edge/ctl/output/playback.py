@@ -10,11 +10,11 @@ import msgspec
 from edge.ctl.output import tables
 from edge.sim.event_loop import TraceEntry
 from edge.sim.results import availability
-from edge.sim.results.availability import ReplicaSummary
+from edge.sim.results.availability import ReplicaAvailability
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 
-WARMUP_SECONDS = 30.0
+SIMULATION_WARMUP_SECONDS = 30.0
 """The simulated time of the timeline's second 0."""
 PROGRESS_INTERVAL = 10.0
 """Simulated seconds between progress updates."""
@@ -24,7 +24,7 @@ MIN_REPORTED_OUTAGE = 0.05
 """Seconds; shorter outages are not reported."""
 
 
-class ReplicaOutcome(msgspec.Struct, frozen=True, kw_only=True):
+class SimulatedReplicaOutcome(msgspec.Struct, frozen=True, kw_only=True):
     """The outcome of a simulation for one replica."""
 
     replica: str
@@ -60,7 +60,7 @@ class SimulationResult(msgspec.Struct, frozen=True, kw_only=True):
     devices: dict[str, int]
     """Site → number of devices."""
     timeline: tuple[TimelineEntry, ...]
-    replicas: tuple[ReplicaOutcome, ...]
+    replicas: tuple[SimulatedReplicaOutcome, ...]
     unmatched: tuple[str, ...]
     """Workloads that match no device."""
     digest: str
@@ -75,20 +75,22 @@ def run_simulation(
     while (before := world.kernel.now) < scenario.duration:
         world.run(min(scenario.duration, before + PROGRESS_INTERVAL))
         tick(world.kernel.now - before)
-    entries = (_entry(line) for line in world.trace.lines if line.at > WARMUP_SECONDS)
+    entries = (_entry(line) for line in world.trace.lines if line.at > SIMULATION_WARMUP_SECONDS)
     unmatched = world.hub.state.placement.unmatched
     return SimulationResult(
         seed=scenario.seed,
-        seconds=scenario.duration - WARMUP_SECONDS,
+        seconds=scenario.duration - SIMULATION_WARMUP_SECONDS,
         devices=dict(scenario.sites),
         timeline=(*_initial_entries(world), *entries),
-        replicas=tuple(map(_replica, availability.summarise_replicas(world, WARMUP_SECONDS))),
+        replicas=tuple(
+            map(_replica, availability.summarise_replicas(world, SIMULATION_WARMUP_SECONDS))
+        ),
         unmatched=tuple(f"{each.deployment}/{each.workload}" for each in unmatched),
         digest=world.trace.digest,
     )
 
 
-def format_result(result: SimulationResult) -> str:
+def format_simulation_result(result: SimulationResult) -> str:
     """Format the timeline, followed by a table of replicas."""
     lines = [_line(each) for each in result.timeline if each.kind not in HIDDEN_EVENT_KINDS]
     titles = ("REPLICA", "FINAL NODE", "DOWNTIME", "TAKEOVERS", "RAN TWICE")
@@ -101,7 +103,7 @@ def format_result(result: SimulationResult) -> str:
 
 def _initial_entries(world: Simulation) -> list[TimelineEntry]:
     """Return an entry for each replica that is running at second 0."""
-    ran = availability.running_at(world.container_runs, WARMUP_SECONDS)
+    ran = availability.containers_running_at(world.container_runs, SIMULATION_WARMUP_SECONDS)
     return [
         TimelineEntry(at=0.0, node=each.node, kind="runs", replica=each.slot, term=each.term)
         for each in ran
@@ -110,7 +112,7 @@ def _initial_entries(world: Simulation) -> list[TimelineEntry]:
 
 def _entry(line: TraceEntry) -> TimelineEntry:
     return TimelineEntry(
-        at=round(line.at - WARMUP_SECONDS, 3),
+        at=round(line.at - SIMULATION_WARMUP_SECONDS, 3),
         node=line.node,
         kind=line.kind.partition(" ")[0],
         replica=line.slot,
@@ -119,13 +121,13 @@ def _entry(line: TraceEntry) -> TimelineEntry:
     )
 
 
-def _replica(summary: ReplicaSummary) -> ReplicaOutcome:
+def _replica(summary: ReplicaAvailability) -> SimulatedReplicaOutcome:
     gaps = (
-        (a - WARMUP_SECONDS, b - WARMUP_SECONDS)
+        (a - SIMULATION_WARMUP_SECONDS, b - SIMULATION_WARMUP_SECONDS)
         for a, b in summary.gaps
         if b - a >= MIN_REPORTED_OUTAGE
     )
-    return ReplicaOutcome(
+    return SimulatedReplicaOutcome(
         replica=summary.slot,
         nodes=summary.nodes,
         term=summary.term,
@@ -147,7 +149,7 @@ def _line(entry: TimelineEntry) -> str:
     return f"{entry.at:9.3f} s  {entry.node:<6}  {entry.kind:<9} {text}".rstrip()
 
 
-def _row(replica: ReplicaOutcome) -> tuple[str, ...]:
+def _row(replica: SimulatedReplicaOutcome) -> tuple[str, ...]:
     where = replica.job or ", ".join(replica.nodes) or f"none: {replica.why}"
     downtime = " + ".join(f"{end - begin:.1f} s" for begin, end in replica.gaps)
     twice = f"{replica.doubled_seconds:.1f} s" if replica.doubled_seconds else ""

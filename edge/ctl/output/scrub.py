@@ -74,7 +74,7 @@ def redact(message: str, quoted: Sequence[str] = ()) -> str:
     return message
 
 
-def select(data: object, rule: Rule, quoted: Sequence[str] = ()) -> object:
+def filter_by_allowlist(data: object, rule: Rule, quoted: Sequence[str] = ()) -> object:
     """Return a copy of JSON data with only the values that the allowlist ``rule`` permits.
 
     All field names and their order stay. Data of another type than the rule expects is removed.
@@ -83,71 +83,75 @@ def select(data: object, rule: Rule, quoted: Sequence[str] = ()) -> object:
     if callable(rule):
         return rule(data)
     if isinstance(data, list | tuple):
-        return [select(item, rule, quoted) for item in data]
+        return [filter_by_allowlist(item, rule, quoted) for item in data]
     if isinstance(rule, TextRedactionRule):
-        return redact(data, quoted) if isinstance(data, str) else remove(data)
+        return redact(data, quoted) if isinstance(data, str) else redact_whole_value(data)
     if not isinstance(data, Mapping):
-        return remove(data)
+        return redact_whole_value(data)
     return {
-        redact(str(key)): select(value, _rule_for(rule, str(key), value), quoted)
+        redact(str(key)): filter_by_allowlist(value, _rule_for(rule, str(key), value), quoted)
         for key, value in data.items()
     }
 
 
 def _rule_for(parent: Mapping[str, Rule] | MappingRedactionRule, key: str, value: object) -> Rule:
     if not isinstance(parent, MappingRedactionRule):
-        return parent.get(key, remove)
-    return remove if isinstance(value, str) and SECRET_NAME_PATTERN.search(key) else parent.rule
+        return parent.get(key, redact_whole_value)
+    return (
+        redact_whole_value
+        if isinstance(value, str) and SECRET_NAME_PATTERN.search(key)
+        else parent.rule
+    )
 
 
-def keep(data: object) -> object:
+def keep_plain_value(data: object) -> object:
     """Redaction rule: keep a number, a boolean or a short string, or a list of them."""
     if isinstance(data, list | tuple):
-        return [keep(item) for item in data]
+        return [keep_plain_value(item) for item in data]
     if isinstance(data, Mapping):
-        return remove(data)
+        return redact_whole_value(data)
     return redact(data) if isinstance(data, str) else data
 
 
-def remove(data: object) -> object:
+def redact_whole_value(data: object) -> object:
     """Redaction rule: hide the value, and show only whether one was set."""
     if isinstance(data, list | tuple):
         return [REDACTED_PLACEHOLDER] * len(data)
     return REDACTED_PLACEHOLDER if data else data
 
 
-def keep_keys(data: object) -> object:
+def keep_only_mapping_keys(data: object) -> object:
     """Redaction rule: keep only a mapping's keys, such as environment variable names."""
     if not isinstance(data, Mapping):
-        return remove(data)
+        return redact_whole_value(data)
     return {redact(str(key)): REDACTED_PLACEHOLDER for key in data}
 
 
-def keep_program(data: object) -> object:
+def keep_only_program_name(data: object) -> object:
     """Redaction rule: keep only a command's program, as any argument may be a password."""
     match data:
         case [str(program), *arguments] if PROGRAM_NAME_PATTERN.fullmatch(program):
             return [redact(program), *[REDACTED_PLACEHOLDER] * len(arguments)]
         case _:
-            return remove(data)
+            return redact_whole_value(data)
 
 
-def keep_origin(data: object) -> object:
+def keep_only_url_origin(data: object) -> object:
     """Redaction rule: keep only the scheme, host and port of a URL."""
     match = URL_ORIGIN_PATTERN.fullmatch(data) if isinstance(data, str) else None
     if match is None:
-        return remove(data)
+        return redact_whole_value(data)
     scheme, host, rest = match.groups()
     return scheme + host + (rest if rest in {"", "/"} else f"/{REDACTED_PLACEHOLDER}")
 
 
-def removed_values(data: object, rule: Rule) -> tuple[str, ...]:
+def collect_redacted_values(data: object, rule: Rule) -> tuple[str, ...]:
     """Return the lines of text that ``rule`` removes from ``data``, longest first.
 
     A line that also appears in a field that is kept, such as a service's name in a
     variable, is not secret.
     """
-    kept = "\n".join(_lines(select(data, rule)))
+    kept = "\n".join(_lines(filter_by_allowlist(data, rule)))
     lines = {line for line in _lines(data) if len(line) >= MIN_REDACTED_LENGTH}
     removed = (line for line in lines if line not in kept)
     return tuple(sorted(removed, key=lambda line: (-len(line), line)))

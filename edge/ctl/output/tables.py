@@ -88,7 +88,7 @@ def format_replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = F
         **({"TERM": lambda row: str(row.term or "")} if has_terms else {}),
         "NODE": lambda row: row.node,
         "SITE": lambda row: row.site,
-        "STATE": format_state,
+        "STATE": format_replica_state,
         "SINCE": lambda row: format_age(row.since, now),
         "ADDRESS": lambda row: row.address,
         **({"RESTARTS": lambda row: str(row.restarts)} if is_wide else {}),
@@ -176,19 +176,19 @@ def _column(title: str, *texts: str) -> list[str]:
 
 
 def _replica_note(row: ReplicaRow) -> str:
-    note = units.format_restarts(row.reason, row.restarts)
+    note = units.format_reason_with_restarts(row.reason, row.restarts)
     if row.healthy and row.state not in IDLE_JOB_STATES:
         note = row.scale
     left = f"its data was left behind on {row.data_left_on}" if row.data_left_on else ""
     return "; ".join(filter(None, (note, left)))
 
 
-def format_state(row: ReplicaRow) -> str:
+def format_replica_state(row: ReplicaRow) -> str:
     """Return a replica's state; ``healthy`` if it runs and passes its health check."""
     return "healthy" if row.healthy and row.state == "running" else row.state
 
 
-def format_scope(limits: Scope) -> str:
+def format_permission_scope(limits: Scope) -> str:
     """Format an operator's permission scope; "" if the operator is unrestricted."""
     if limits == Scope():
         return ""

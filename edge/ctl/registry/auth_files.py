@@ -66,7 +66,7 @@ def find_login(
     for server in spellings:
         if name := (helpers or {}).get(server):
             return CredentialHelper(name, spellings)
-    for key in access.login_prefixes(f"{registry}/{repository}"):
+    for key in access.credential_lookup_prefixes(f"{registry}/{repository}"):
         if login := _access((auths or {}).get(key)):
             return login
     for key, entry in (auths or {}).items():
@@ -118,7 +118,7 @@ def _access(entry: _Entry | None) -> RegistryAccess | None:
     return RegistryAccess(username=name, password=password.strip("\0")) if name else None
 
 
-def ca_folders(environment: Mapping[str, str], home: str) -> tuple[str, ...]:
+def registry_ca_cert_folders(environment: Mapping[str, str], home: str) -> tuple[str, ...]:
     """Return the ``certs.d`` folders, which hold one CA subfolder per registry."""
     config = environment.get("XDG_CONFIG_HOME") or f"{home}/.config"
     folders = (f"{config}/containers", "/etc/containers", "/etc/docker")

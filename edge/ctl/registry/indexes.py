@@ -82,7 +82,7 @@ class OciRuntimeConfig(_RegistryJson, frozen=True, rename="pascal"):
     """The keys are its `VOLUME` paths."""
 
 
-class OciConfig(_RegistryJson, frozen=True):
+class OciImageConfig(_RegistryJson, frozen=True):
     """An image's configuration, whose digest is the image's ID."""
 
     config: OciRuntimeConfig | None = None
@@ -100,9 +100,9 @@ def with_exposed_ports(known: Iterable[Serve], names: Iterable[str]) -> tuple[Se
     return tuple(ports)[:MAX_SERVICE_PORTS]
 
 
-def volume_paths(body: bytes) -> tuple[str, ...]:
+def declared_volume_paths(body: bytes) -> tuple[str, ...]:
     """Return the `VOLUME` paths in an image's configuration."""
-    config = decode_response(body, OciConfig).config
+    config = decode_response(body, OciImageConfig).config
     return tuple(sorted((config.volumes if config else None) or ()))
 
 
@@ -129,7 +129,9 @@ def entries_by_architecture(entries: Iterable[OciDescriptor]) -> dict[str, OciDe
     return {name: best[name] for name in sorted(best)}
 
 
-def needed_architectures(available: Collection[str], wanted: Collection[str]) -> frozenset[str]:
+def required_cpu_architectures(
+    available: Collection[str], wanted: Collection[str]
+) -> frozenset[str]:
     """Return those of an image's architectures that the fleet's devices would run."""
     return frozenset(_best_match(each, available) for each in wanted) - {""}
 
@@ -143,11 +145,11 @@ def merge_with_deployed_image(
     device. Devices with an architecture in ``old`` need the image ID to be signed.
     """
     by_arch = {each.architecture: each for each in image.platforms}
-    needed = {name for name, each in by_arch.items() if not platforms.is_unresolved(each)}
+    needed = {name for name, each in by_arch.items() if not platforms.lacks_image_id(each)}
     for other in known:
         if (other.reference, other.digest) != (image.reference, image.digest):
             continue
-        read = {e.architecture for e in other.platforms if not platforms.is_unresolved(e)}
+        read = {e.architecture for e in other.platforms if not platforms.lacks_image_id(e)}
         if needed <= read | ({e.architecture for e in other.platforms} - {*old}):
             return replace(image, platforms=other.platforms)
         by_arch |= {e.architecture: e for e in other.platforms if e.architecture in read}

@@ -12,7 +12,7 @@ from edge.ctl.output import terminal
 from edge.ctl.registry import auth_files
 from edge.ctl.registry.auth_files import AuthFile, CredentialHelper
 from edge.errors import ConfigError
-from edge.registry.access import ANONYMOUS, RegistryAccess
+from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 from edge.units import MIB
 
 MAX_AUTH_FILE_BYTES = MIB
@@ -28,7 +28,7 @@ class LocalLogins:
         self._home = environment.get("HOME") or str(Path.home())
         self._helper_results: dict[tuple[str, str], RegistryAccess | None] = {}
 
-    def find(self, registry: str, repository: str) -> RegistryAccess:
+    def find_login_for_image(self, registry: str, repository: str) -> RegistryAccess:
         """Return the login for an image, or anonymous access if there is none.
 
         A broken file or helper is only a warning, because most images need no login.
@@ -44,11 +44,11 @@ class LocalLogins:
                 login = self._query_helper(login)
             if login is not None:
                 return login
-        return ANONYMOUS
+        return ANONYMOUS_ACCESS
 
     def _ca_certificates(self, registry: str) -> str:
         """Return the CA certificates from the registry's first ``certs.d`` folder."""
-        for path in auth_files.ca_folders(self._environment, self._home):
+        for path in auth_files.registry_ca_cert_folders(self._environment, self._home):
             folder = Path(path) / registry
             if folder.is_dir():
                 contents = (

@@ -31,7 +31,7 @@ from edge.placement import platforms
 from edge.registry import access, mirrors
 from edge.registry.access import RegistryAccess
 from edge.registry.client import RegistryClient
-from edge.registry.connection import NoTls
+from edge.registry.connection import ServerLacksTlsError
 from edge.registry.mirrors import PullSource
 from edge.units import MIB
 
@@ -70,7 +70,7 @@ class ImageLookup:
         for client in self._clients.values():
             client.close()
 
-    def prefetch(self, reference: Reference) -> None:
+    def prefetch_manifest(self, reference: Reference) -> None:
         """Fetch the manifest or index that a reference points to, ahead of `resolve`.
 
         Raises the same errors as `resolve`.
@@ -81,7 +81,7 @@ class ImageLookup:
             raise explain_registry_error(reference, error) from error
         self._root_manifests[reference] = body
 
-    def resolve(self, reference: Reference, wanted: Collection[str]) -> Image:
+    def resolve_reference(self, reference: Reference, wanted: Collection[str]) -> Image:
         """Resolve a reference, with image IDs for the architectures in ``wanted``.
 
         Other architectures get only the digests from the index. Raises `ManifestError`
@@ -89,7 +89,7 @@ class ImageLookup:
         access is denied, and `TemporaryError` if the registry is unreachable.
         """
         if reference not in self._root_manifests:
-            self.prefetch(reference)
+            self.prefetch_manifest(reference)
         registry, name = reference.registry, reference.repository
         body = self._root_manifests[reference]
         try:
@@ -100,13 +100,13 @@ class ImageLookup:
         except (RequestError, TrustError, TemporaryError) as error:
             raise explain_registry_error(reference, error) from error
         return Image(
-            reference=f"{registry}/{access.repository(registry, name)}",
+            reference=f"{registry}/{access.repository_path(registry, name)}",
             digest=indexes.content_digest(body),
             platforms=known,
             tag=reference.tag,
         )
 
-    def layers(self, name: str, digest: str) -> dict[str, int]:
+    def layer_sizes_by_digest(self, name: str, digest: str) -> dict[str, int]:
         """Return digest and compressed size of each layer of one manifest."""
         body = self._query(name, lambda repo: repo.manifest(digest))
         listing = indexes.decode_response(body, OciManifest)
@@ -115,15 +115,15 @@ class ImageLookup:
     def exposed_ports(self, name: str, image_id: str) -> tuple[str, ...]:
         """Return the ports that an image exposes, such as ``5432/tcp``."""
         body = self._query(name, lambda repo: repo.blob(image_id))
-        config = indexes.decode_response(body, indexes.OciConfig).config
+        config = indexes.decode_response(body, indexes.OciImageConfig).config
         return tuple(sorted((config.exposed_ports if config else None) or ()))
 
-    def volumes(self, name: str, image_id: str) -> tuple[str, ...]:
+    def declared_volume_paths(self, name: str, image_id: str) -> tuple[str, ...]:
         """Return the `VOLUME` paths that an image declares."""
         body = self._query(name, lambda repo: repo.blob(image_id))
-        return indexes.volume_paths(body)
+        return indexes.declared_volume_paths(body)
 
-    def lacks_disk(self, name: str, digest: str) -> bool:
+    def has_no_vm_disk(self, name: str, digest: str) -> bool:
         """Return whether an image's layers are known to contain no virtual machine disk."""
         return self._query(name, lambda repo: repo.lacks_disk(digest))
 
@@ -196,12 +196,14 @@ class _Repository:
             return (self._single(body, listing),)
         entries = self._entries(listing)
         by_architecture = indexes.entries_by_architecture(entries)
-        needed = indexes.needed_architectures(by_architecture, wanted)
-        if needed or indexes.needed_architectures(by_architecture, indexes.DEFAULT_ARCHITECTURES):
+        needed = indexes.required_cpu_architectures(by_architecture, wanted)
+        if needed or indexes.required_cpu_architectures(
+            by_architecture, indexes.DEFAULT_ARCHITECTURES
+        ):
             return tuple(
                 self._platform(name, each)
                 if name in needed
-                else platforms.unresolved_platform(name, each.digest)
+                else platforms.platform_without_image_id(name, each.digest)
                 for name, each in by_architecture.items()
             )
         # An entry without a platform is the fallback for all architectures.
@@ -246,12 +248,12 @@ class _Repository:
 
     def blob(self, digest: str) -> bytes:
         """Return a small blob by digest, verified and cached like a manifest."""
-        return self._checked(digest, lambda: self._client.small_blob(self.repository, digest))
+        return self._checked(digest, lambda: self._client.fetch_small_blob(self.repository, digest))
 
     def lacks_disk(self, digest: str) -> bool:
         """Return whether no layer contains a VM disk, reading as little as possible."""
         for layer in reversed(indexes.decode_response(self.manifest(digest), OciManifest).layers):
-            with self._client.blob(self.repository, layer.digest) as blob:
+            with self._client.open_blob(self.repository, layer.digest) as blob:
                 if layer_may_contain_vm_disk(blob.read):
                     return False
         return True
@@ -285,7 +287,7 @@ def explain_registry_error(reference: Reference, error: EdgeError) -> EdgeError:
         case TrustError() | RequestError(reason="wants-tls"):
             advice = f"if it uses a private CA, run `{login} --ca FILE`"
             return RegistryAccessError(image, f"{error}; {advice}")
-        case NoTls():
+        case ServerLacksTlsError():
             advice = f"to allow plain HTTP, run `{login} --plain-http`"
             return RegistryAccessError(image, f"{error}; {advice}")
         case Unreachable():

@@ -23,7 +23,7 @@ from edge.errors import EdgeError, ManifestError, TemporaryError
 from edge.manifest import Reference
 from edge.model import Image
 from edge.registry import access, mirrors
-from edge.registry.access import ANONYMOUS, RegistryAccess
+from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 
 LOOKUP_TIMEOUT = 300.0  # seconds for all images of a manifest; a slow link takes ten
 IMAGE_CONFIG_TIMEOUT = 30.0  # seconds for image configs; a deploy continues without
@@ -123,41 +123,41 @@ class ImageResolver:
             fleet, lambda lookup: {each: lookup.exposed_ports(name, each) for name, each in pairs}
         ).result()
 
-    def cached_volumes(self, image_ids: Iterable[str]) -> dict[str, tuple[str, ...]]:
+    def cached_image_volume_paths(self, image_ids: Iterable[str]) -> dict[str, tuple[str, ...]]:
         """Return image ID → `VOLUME` paths, for the images whose config is cached."""
         paths = {}
         for image_id in image_ids:
             if (body := self._cache.get(image_id)) is not None:
                 with suppress(EdgeError):
-                    paths[image_id] = indexes.volume_paths(body)
+                    paths[image_id] = indexes.declared_volume_paths(body)
         return paths
 
-    def volumes(
+    def fetch_image_volume_paths(
         self, wanted: Mapping[str, str], fleet: Mapping[str, RegistryAccess]
     ) -> dict[str, tuple[str, ...]]:
         """Return image ID → `VOLUME` paths; ``wanted`` maps image IDs to image names.
 
         An image whose configuration cannot be read in time is left out.
         """
-        paths = self.cached_volumes(wanted)
+        paths = self.cached_image_volume_paths(wanted)
         missing = [each for each in wanted if each not in paths]
 
         def read_missing(lookup: ImageLookup) -> None:
             for image_id in missing:
                 with suppress(EdgeError):
-                    paths[image_id] = lookup.volumes(wanted[image_id], image_id)
+                    paths[image_id] = lookup.declared_volume_paths(wanted[image_id], image_id)
 
         if missing:
             with suppress(TemporaryError):
                 self._start(fleet, read_missing).result(IMAGE_CONFIG_TIMEOUT)
         return dict(paths)
 
-    def lacks_disk(self, image: Image, fleet: Mapping[str, RegistryAccess]) -> bool:
+    def image_has_no_vm_disk(self, image: Image, fleet: Mapping[str, RegistryAccess]) -> bool:
         """Return whether an image is known to contain no virtual machine disk."""
         name, digest = image.reference, image.platforms[0].manifest
-        return self._start(fleet, lambda lookup: lookup.lacks_disk(name, digest)).result()
+        return self._start(fleet, lambda lookup: lookup.has_no_vm_disk(name, digest)).result()
 
-    def local_access(self, registry: str, repository: str) -> RegistryAccess:
+    def local_registry_access(self, registry: str, repository: str) -> RegistryAccess:
         """Return this machine's access settings for a registry and its mirror."""
         settings = self._direct_access(registry, repository)
         known = self._mirrors.get(registry)
@@ -168,10 +168,10 @@ class ImageResolver:
         login = msgspec.structs.replace(
             login, ca=login.ca or known.ca, is_plain=login.is_plain or known.is_plain
         )
-        return mirrors.with_mirror(settings, known.registry, login)
+        return mirrors.access_with_mirror(settings, known.registry, login)
 
     def _direct_access(self, registry: str, repository: str) -> RegistryAccess:
-        settings = self._logins.find(registry, repository)
+        settings = self._logins.find_login_for_image(registry, repository)
         is_local = urlsplit(f"//{registry}").hostname in LOOPBACK_HOSTS
         if registry in self._insecure or (is_local and not settings.ca):
             return msgspec.structs.replace(settings, is_plain=True)
@@ -184,9 +184,9 @@ class ImageResolver:
 
         def find_access(registry: str, repository: str) -> RegistryAccess:
             image = f"{registry}/{repository}"
-            settings = access.select_access(image, fleet.get)
-            settings = settings or self.local_access(registry, repository)
-            if settings != ANONYMOUS:
+            settings = access.select_registry_access(image, fleet.get)
+            settings = settings or self.local_registry_access(registry, repository)
+            if settings != ANONYMOUS_ACCESS:
                 self.non_public.add(image)
             return settings
 
@@ -204,13 +204,13 @@ def _resolve_all(
     resolved = ResolvedImages()
     for text, reference in names.items():
         try:
-            lookup.prefetch(reference)
+            lookup.prefetch_manifest(reference)
         except ManifestError as error:
             resolved[text] = error
     architectures = wanted()
     for text in [each for each in names if each not in resolved]:
         try:
-            resolved[text] = lookup.resolve(names[text], architectures)
+            resolved[text] = lookup.resolve_reference(names[text], architectures)
         except ManifestError as error:
             resolved[text] = error
     return resolved
@@ -224,7 +224,7 @@ def _read_layers(
         registry = name.partition("/")[0]
         try:
             if registry not in unreachable:
-                sizes[digest] = lookup.layers(name, digest)
+                sizes[digest] = lookup.layer_sizes_by_digest(name, digest)
         except TemporaryError:
             unreachable.add(registry)
         except EdgeError:

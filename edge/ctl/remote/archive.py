@@ -17,7 +17,7 @@ from typing import IO, Protocol, cast
 from edge.errors import ConfigError, WireError
 
 BLOCK_SIZE = 16 * 1024
-UNNAMED_TOP_FOLDER = "…"
+DEFAULT_TOP_FOLDER_NAME = "…"
 """A placeholder for an archive's top folder if it has no name."""
 
 
@@ -31,7 +31,7 @@ class ByteStream(Protocol):
         """Return the next bytes, None at the end."""
 
 
-class StreamFile:
+class ByteStreamFileAdapter:
     """Adapts the byte stream to a device to the file object that `tarfile` needs."""
 
     def __init__(self, stream: ByteStream) -> None:
@@ -62,7 +62,7 @@ def pack(source: Path, name: str, stream: ByteStream) -> None:
         raise ConfigError(f"cannot copy {source}: there is no such file")
     try:
         with tarfile.open(
-            fileobj=cast("IO[bytes]", StreamFile(stream)),
+            fileobj=cast("IO[bytes]", ByteStreamFileAdapter(stream)),
             mode="w|",
             format=tarfile.PAX_FORMAT,
             bufsize=BLOCK_SIZE,
@@ -77,7 +77,7 @@ def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
     """Extract the stream to ``target``; yield a message for each skipped entry."""
     try:
         with tarfile.open(
-            fileobj=cast("IO[bytes]", StreamFile(stream)), mode="r|", bufsize=BLOCK_SIZE
+            fileobj=cast("IO[bytes]", ByteStreamFileAdapter(stream)), mode="r|", bufsize=BLOCK_SIZE
         ) as archive:
             for member in _rooted_members(archive):
                 yield from _write(archive, member, target)
@@ -95,9 +95,9 @@ def _rooted_members(archive: tarfile.TarFile) -> Iterator[TarInfo]:
         if is_bare is None:
             is_bare = member.name.strip("/") in {"", "."}
         if is_bare:
-            member.name = f"{UNNAMED_TOP_FOLDER}/{member.name.lstrip('/')}"
+            member.name = f"{DEFAULT_TOP_FOLDER_NAME}/{member.name.lstrip('/')}"
             if member.islnk():
-                member.linkname = f"{UNNAMED_TOP_FOLDER}/{member.linkname.lstrip('/')}"
+                member.linkname = f"{DEFAULT_TOP_FOLDER_NAME}/{member.linkname.lstrip('/')}"
         yield member
 
 

@@ -12,31 +12,31 @@ import msgspec
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.remote.stream import CallStream, FrameTransport
+from edge.ctl.remote.stream import HubFrameTransport, RemoteSessionStream
 from edge.documents import Command, Member
 from edge.model import Value
 from edge.remote import frames, handshake
-from edge.remote.channel import CallChannel
+from edge.remote.channel import RemoteCallChannel
 from edge.remote.handshake import KEY_BYTES, EphemeralKey
 
 HANDSHAKE_TIMEOUT = 15.0
 """Seconds for a device to answer the handshake; a mobile link needs about one."""
 
 
-def call(fleet: Fleet, node: str, name: str, body: Value) -> CallStream:
+def open_remote_session(fleet: Fleet, node: str, name: str, body: Value) -> RemoteSessionStream:
     """Open a remote call (exec, logs…) to a device and return its byte stream, or raise.
 
     ``name`` is a key in `node.remote.handlers`, and ``body`` is the request, of a type from
     `edge.remote.bodies`. Several calls may run at once, each in its own thread.
     """
-    member = verified_enrolment(fleet, node)
+    member = verified_device_enrolment(fleet, node)
     call_id, ephemeral = (os.urandom(frames.CALL_ID_BYTES), EphemeralKey(os.urandom(KEY_BYTES)))
-    transport = FrameTransport(
+    transport = HubFrameTransport(
         node, call_id, out=fleet.new_hub_client(), back=fleet.new_hub_client()
     )
-    transport.send(frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(ephemeral))
+    transport.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(ephemeral))
     answer = _await_handshake(transport)
-    device_key = handshake.verify_introduction(call_id, ephemeral, answer, member.keys.sign)
+    device_key = handshake.verify_device_hello(call_id, ephemeral, answer, member.keys.sign)
     command = Command(
         fleet=fleet.context.fleet,
         device=member.device,
@@ -46,9 +46,9 @@ def call(fleet: Fleet, node: str, name: str, body: Value) -> CallStream:
         issued_at=fleet.now(),
         body=msgspec.json.encode(body).decode(),
     )
-    channel = CallChannel(key=ephemeral.shared_key(device_key), is_device=False)
+    channel = RemoteCallChannel(key=ephemeral.shared_key(device_key), is_device=False)
     transport.send(frames.ENCRYPTED_FRAME, channel.seal(fleet.sign(command)))
-    return CallStream(channel, transport)
+    return RemoteSessionStream(channel, transport)
 
 
 def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
@@ -56,7 +56,7 @@ def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
     return fleet.hub.replicas(text.partition("/")[0]) or fleet.hub.replicas()
 
 
-def verified_enrolment(fleet: Fleet, node: str) -> Member:
+def verified_device_enrolment(fleet: Fleet, node: str) -> Member:
     """Return a device's verified enrolment record; raise if it is unknown or revoked."""
     if fleet.ledger.member_named(node) is None:
         known = fleet.ledger.names.get(node)
@@ -73,7 +73,7 @@ def verified_enrolment(fleet: Fleet, node: str) -> Member:
     return enrolled.member
 
 
-def _await_handshake(transport: FrameTransport) -> bytes:
+def _await_handshake(transport: HubFrameTransport) -> bytes:
     deadline = time.monotonic() + HANDSHAKE_TIMEOUT
     while (left := deadline - time.monotonic()) > 0:
         for frame in transport.receive(left):

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
-from edge.ctl.remote.stream import CallStream
+from edge.ctl.remote.stream import RemoteSessionStream
 from edge.errors import EdgeError, StoreError
 from edge.remote import exec_stream
 from edge.remote.bodies import TerminalSize
@@ -71,19 +71,19 @@ def raw_mode() -> Iterator[None]:
         termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
 
 
-def forward_stdin(stream: CallStream) -> None:
+def forward_stdin(stream: RemoteSessionStream) -> None:
     """Send stdin to the device from a separate thread, until end of file."""
 
     def read() -> None:
         with suppress(EdgeError):  # the thread that reads the output reports it
             while content := os.read(sys.stdin.fileno(), READ_SIZE):
                 stream.send(exec_stream.STDIN + content)
-            stream.finish()
+            stream.send_eof()
 
     threading.Thread(target=read, name="input", daemon=True).start()
 
 
-def forward_resizes(stream: CallStream) -> None:
+def forward_resizes(stream: RemoteSessionStream) -> None:
     """Send the new terminal size to the device whenever the window is resized."""
 
     def on_resize(_number: int, _frame: object) -> None:
@@ -97,7 +97,7 @@ def forward_resizes(stream: CallStream) -> None:
     signal.signal(signal.SIGWINCH, on_resize)
 
 
-def print_output(stream: CallStream, *, is_raw: bool) -> int:
+def print_output(stream: RemoteSessionStream, *, is_raw: bool) -> int:
     """Print the remote program's output until it exits; return its exit code.
 
     Control characters are replaced on a terminal, unless ``is_raw``.

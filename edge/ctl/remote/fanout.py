@@ -11,7 +11,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import call_client
 from edge.errors import EdgeError, WireError
 from edge.model import Value
-from edge.remote.bodies import DescribeRequest
+from edge.remote.bodies import DeviceDiagnosticsRequest
 from edge.units import MIB
 
 DEVICES_MAX = 20
@@ -20,7 +20,7 @@ CONCURRENCY = 5
 RESPONSE_TIMEOUT = 60.0
 """Seconds for all devices together; the rest then count as unreachable."""
 EVENTS_PER_DEVICE = 200
-RESPONSE_MAX = 2 * MIB
+MAX_RESPONSE_BYTES = 2 * MIB
 """Bytes; a device with a hundred containers sends about a tenth of it."""
 
 
@@ -31,38 +31,38 @@ class FanoutResult(Struct, frozen=True, kw_only=True):
     errors: Mapping[str, str]
 
 
-def devices_by_priority(rows: Iterable[NodeRow]) -> tuple[str, ...]:
+def devices_in_query_order(rows: Iterable[NodeRow]) -> tuple[str, ...]:
     """Return the devices to query: online ones first, unhealthy before healthy."""
     known = [row for row in rows if row.state != "revoked"]
     known.sort(key=lambda row: (not row.reporting, row.state == "ready", row.name))
     return tuple(row.name for row in known)
 
 
-def describe_devices(fleet: Fleet, named: Collection[str]) -> FanoutResult:
+def fetch_device_status_reports(fleet: Fleet, named: Collection[str]) -> FanoutResult:
     """Return the status report of each named device, or of up to `DEVICES_MAX` devices."""
     skipped: dict[str, str] = {}
-    names = tuple(named) or devices_by_priority(fleet.hub.nodes())
+    names = tuple(named) or devices_in_query_order(fleet.hub.nodes())
     if not named and (more := len(names) - DEVICES_MAX) > 0:
         names = names[:DEVICES_MAX]
         skipped["the others"] = f"{more} were not queried; name the devices that you need"
-    request = DescribeRequest(events=EVENTS_PER_DEVICE)
-    result = call_devices(fleet, names, "describe", request, RESPONSE_TIMEOUT)
+    request = DeviceDiagnosticsRequest(events=EVENTS_PER_DEVICE)
+    result = query_devices_in_parallel(fleet, names, "describe", request, RESPONSE_TIMEOUT)
     return FanoutResult(responses=result.responses, errors={**skipped, **result.errors})
 
 
-def call_devices(
+def query_devices_in_parallel(
     fleet: Fleet, names: Iterable[str], call: str, body: Value, within: float | None = None
 ) -> FanoutResult:
     """Return each device's JSON response; ``within`` is the timeout for all."""
     responses: dict[str, object] = {}
     errors: dict[str, str] = {}
     # Threads must not prompt for a passphrase or fetch device keys from the hub.
-    _ = fleet.operator
+    _ = fleet.operator_key
     pool = ThreadPoolExecutor(CONCURRENCY, "inquiry")
     futures: dict[Future[object], str] = {}
     for name in names:
         try:
-            call_client.verified_enrolment(fleet, name)
+            call_client.verified_device_enrolment(fleet, name)
         except EdgeError as error:
             errors[name] = str(error)
         else:
@@ -81,8 +81,8 @@ def call_devices(
 
 def _call_device(fleet: Fleet, name: str, call: str, body: Value) -> object:
     try:
-        with call_client.call(fleet, name, call, body) as stream:
-            return msgspec.json.decode(stream.read_all(RESPONSE_MAX, RESPONSE_TIMEOUT))
+        with call_client.open_remote_session(fleet, name, call, body) as stream:
+            return msgspec.json.decode(stream.read_all(MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT))
     except TimeoutError as error:
         raise WireError(f"the response stalled for {RESPONSE_TIMEOUT:g} s") from error
     except (msgspec.MsgspecError, RecursionError) as error:

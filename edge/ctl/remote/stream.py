@@ -16,8 +16,8 @@ from edge.ctl.hub.api import HUB_ERROR_PREFIX, HubClient
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import EdgeError, RequestError, WireError
 from edge.remote import channel, frames
-from edge.remote.channel import CallChannel, CallEnd, DataChunk
-from edge.remote.frames import CallFrame
+from edge.remote.channel import DataChunk, RemoteCallChannel, RemoteCallResult
+from edge.remote.frames import RemoteCallFrame
 from edge.units import MIB
 
 POLL_TIMEOUT = 20.0  # seconds of one long poll
@@ -31,7 +31,7 @@ CLOSE_TIMEOUT = 2.0
 PERMISSION_DENIED_REASONS = frozenset({"out-of-scope", "not-authorised", "expired-key"})
 
 
-class FrameTransport:
+class HubFrameTransport:
     """Carries a remote call's frames through the hub, on one connection per direction."""
 
     def __init__(self, node: str, call: bytes, out: HubClient, back: HubClient) -> None:
@@ -43,31 +43,31 @@ class FrameTransport:
 
     def send(self, kind: int, content: bytes) -> None:
         """Send one frame."""
-        frame = CallFrame(call=self.call, kind=kind, content=content)
+        frame = RemoteCallFrame(call=self.call, kind=kind, content=content)
         try:
-            self._out.send_frames(self.node, [frames.encode(frame)])
+            self._out.send_frames_to_device(self.node, [frames.encode(frame)])
         except RequestError as error:
             raise _call_error(self.node, error) from error
 
-    def receive(self, wait: float) -> tuple[CallFrame, ...]:
+    def receive(self, wait: float) -> tuple[RemoteCallFrame, ...]:
         """Return the incoming frames, waiting up to ``wait`` seconds for one."""
         try:
-            inbound = self._back.receive_frames(self.node, self.call, self._after, wait)
+            inbound = self._back.receive_frames_from_device(self.node, self.call, self._after, wait)
         except RequestError as error:
             raise _call_error(self.node, error) from error
         self._after = inbound.last
         return tuple(map(frames.decode, inbound.frames))
 
 
-class CallStream:
+class RemoteSessionStream:
     """A two-way byte stream to a device; leaving its ``with`` block closes it."""
 
-    def __init__(self, sealed: CallChannel, transport: FrameTransport) -> None:
+    def __init__(self, sealed: RemoteCallChannel, transport: HubFrameTransport) -> None:
         """Start the receiving thread."""
         self._channel = sealed
         self._transport = transport
         self._chunks: deque[bytes] = deque()
-        self._end: CallEnd | None = None
+        self._end: RemoteCallResult | None = None
         self._failure: EdgeError | None = None
         self._send_lock = threading.Lock()  # numbered frames must be sent in order
         self._changed = threading.Condition()  # acquire only after the send lock
@@ -84,7 +84,7 @@ class CallStream:
         self.close()
 
     @property
-    def is_over(self) -> bool:
+    def has_session_ended(self) -> bool:
         """Return whether the remote call has ended."""
         return self._end is not None or self._failure is not None
 
@@ -94,9 +94,9 @@ class CallStream:
             while not self._encode_and_send(partial(self._encode_chunk, chunk)):
                 with self._changed:
                     self._changed.wait_for(
-                        lambda each=chunk: self.is_over or self._channel.can_send(each)  # type: ignore[misc]
+                        lambda each=chunk: self.has_session_ended or self._channel.can_send(each)  # type: ignore[misc]
                     )
-                if self.is_over:
+                if self.has_session_ended:
                     self._raise_error()
                     return
 
@@ -107,14 +107,18 @@ class CallStream:
         seconds.
         """
         with self._changed:
-            is_ready = self._changed.wait_for(lambda: self._chunks or self.is_over, within)
+            is_ready = self._changed.wait_for(
+                lambda: self._chunks or self.has_session_ended, within
+            )
             if not is_ready:
                 raise TimeoutError
             chunk = self._chunks.popleft() if self._chunks else None
         if chunk is None:
             self._raise_error()
             return None
-        self._encode_and_send(lambda: self._channel.consume(chunk))  # flow control credit, if due
+        self._encode_and_send(
+            lambda: self._channel.mark_chunk_read(chunk)
+        )  # flow control credit, if due
         return chunk
 
     def read_all(self, limit: int, idle_timeout: float) -> bytes:
@@ -126,25 +130,25 @@ class CallStream:
                 raise WireError(f"the response exceeds {limit // MIB} MiB")
         return response
 
-    def wait_for_end(self) -> None:
+    def wait_for_session_end(self) -> None:
         """Discard the remaining input until the call ends; raise if it fails."""
         while self.take() is not None:
             pass
 
-    def finish(self) -> None:
+    def send_eof(self) -> None:
         """Signal the end of input to the device."""
         self._encode_and_send(self._channel.encode_end_of_stream)
 
     def close(self) -> None:
         """End the remote call on this machine and on the device."""
-        if not self.is_over:
+        if not self.has_session_ended:
             with suppress(EdgeError):  # the device times out by itself
-                self._encode_and_send(lambda: self._channel.encode_end(CallEnd()))
+                self._encode_and_send(lambda: self._channel.encode_call_result(RemoteCallResult()))
         self._receiver.join(CLOSE_TIMEOUT)
 
     def _encode_chunk(self, chunk: bytes) -> bytes | None:
         """Encode a chunk; return None if the remote call ended or flow control blocks it."""
-        if self.is_over or not self._channel.can_send(chunk):
+        if self.has_session_ended or not self._channel.can_send(chunk):
             return None
         return self._channel.encode_chunk(chunk)
 
@@ -169,24 +173,24 @@ class CallStream:
     def _receive(self) -> None:
         """Receive frames until the call ends."""
         try:
-            while not self.is_over:
+            while not self.has_session_ended:
                 left = self._keepalive_at - time.monotonic()
                 if left <= 0:
                     self._keepalive_at = time.monotonic() + KEEPALIVE_INTERVAL
-                    self._encode_and_send(self._channel.encode_credit)
+                    self._encode_and_send(self._channel.encode_flow_credit)
                 for frame in self._transport.receive(min(max(left, 0.0), POLL_TIMEOUT)):
                     self._handle_frame(frame)
         except EdgeError as error:
             self._failure = error
         finally:
             with self._changed:
-                if not self.is_over:  # Python prints the traceback
+                if not self.has_session_ended:  # Python prints the traceback
                     self._failure = WireError(
                         "cannot continue the remote session: a bug in edgectl"
                     )
                 self._changed.notify_all()
 
-    def _handle_frame(self, frame: CallFrame) -> None:
+    def _handle_frame(self, frame: RemoteCallFrame) -> None:
         if frame.kind == frames.UNKNOWN_CALL_FRAME:
             problem = f"{self._transport.node} lost the connection; try again"
             self._failure = CommandExit(ExitCode.UNREACHABLE, problem)
@@ -196,7 +200,7 @@ class CallStream:
             message = self._channel.receive(frame.content)
             if isinstance(message, DataChunk):
                 self._chunks.append(message.content)
-            elif isinstance(message, CallEnd):
+            elif isinstance(message, RemoteCallResult):
                 self._end = message
             self._changed.notify_all()
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable
 from edge import names
 from edge.api.nodes import ReplicaRow
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
 ReplicaRows = tuple[ReplicaRow, ...]
 NAME_FORMS: tuple[Callable[[ReplicaRow], tuple[str, ...]], ...] = (
@@ -38,6 +38,6 @@ def pick_replica(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
     matches = matching_replicas(rows, text)
     workloads = {f"{each.deployment}/{each.workload}": None for each in matches}
     if len(workloads) > 1:
-        problem = f"cannot choose: {text!r} matches {join_some(workloads)}"
+        problem = f"cannot choose: {text!r} matches {join_truncated(workloads)}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
     return max(matches, key=lambda each: (each.healthy, each.state == "running"))

@@ -14,14 +14,14 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import fanout
-from edge.placement.left_behind import LeftBehindVolume, detached_volumes
+from edge.placement.left_behind import LeftBehindVolume, unused_image_volumes
 from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeListing, VolumeRequest
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from edge.trust import Ledger, authority
 
 VOLUME_PATH_PREFIX = "volume/"
 """Distinguishes a volume from a workload in an argument that accepts both."""
-LEFT_BEHIND_STATE = "left-behind"
+VOLUME_STATE_LEFT_BEHIND = "left-behind"
 NAME_PATTERN = names.NAME.pattern
 VOLUME_REFERENCE_PATTERN = re.compile(
     rf"(?:{VOLUME_PATH_PREFIX})?(?P<of>{NAME_PATTERN})/(?P<volume>{NAME_PATTERN})(?:@(?P<node>{NAME_PATTERN}))?"
@@ -66,41 +66,45 @@ def parse_reference(text: str) -> tuple[VolumeRequest, str]:
 
 def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> FleetVolumes:
     """Return the volumes of these devices, or of all devices that the operator may access."""
-    fleet.refresh("deployment/")
+    fleet.refresh_keys_and_documents("deployment/")
     rows = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     if unknown := sorted({*nodes} - {each.name for each in rows}):
-        raise not_found(f"cannot find a device {join_some(unknown)}; see `edgectl get nodes`")
-    scope = fleet.own_operator.scope
-    own = {e.name for e in rows if authority.covers_device(scope, e.site, e.labels)}
+        raise not_found(f"cannot find a device {join_truncated(unknown)}; see `edgectl get nodes`")
+    scope = fleet.local_operator_entry.scope
+    own = {e.name for e in rows if authority.scope_covers_device(scope, e.site, e.labels)}
     if beyond := sorted({*nodes} - own):
         raise CommandExit(
             ExitCode.NOT_ALLOWED,
-            f"cannot query {join_some(beyond)}: outside your scope of permissions",
+            f"cannot query {join_truncated(beyond)}: outside your scope of permissions",
         )
     selected = {*nodes} or own
     offline = selected - {each.name for each in rows if each.reporting}
     body = ListVolumesRequest(has_sizes=has_sizes)
-    result = fanout.call_devices(fleet, sorted(selected - offline), "volumes", body)
-    listing = build_listing(result, offline, fleet.ledger)
+    result = fanout.query_devices_in_parallel(fleet, sorted(selected - offline), "volumes", body)
+    listing = merge_device_volume_lists(result, offline, fleet.ledger)
     if all(each.state != "unused" for each in listing.volumes):
         return listing
-    return with_left_behind(listing, rows, fleet.hub.replicas(), fleet.ledger)
+    return mark_volumes_of_moved_replicas(listing, rows, fleet.hub.replicas(), fleet.ledger)
 
 
-def with_left_behind(
+def mark_volumes_of_moved_replicas(
     listing: FleetVolumes, nodes: Sequence[NodeRow], replicas: Sequence[ReplicaRow], ledger: Ledger
 ) -> FleetVolumes:
     """Mark as ``left-behind`` each unused volume whose replica moved to another device."""
-    left = {each.name for each in left_behind_volumes(listing, nodes, replicas, ledger)}
-    left.update(detached_volumes(ledger.deployments, device_rows.node_views(nodes, ledger)))
+    left = {each.name for each in volumes_of_moved_replicas(listing, nodes, replicas, ledger)}
+    left.update(
+        unused_image_volumes(ledger.deployments, device_rows.scheduler_node_views(nodes, ledger))
+    )
     rows = (
-        replace(row, state=LEFT_BEHIND_STATE) if row.state == "unused" and row.name in left else row
+        replace(row, state=VOLUME_STATE_LEFT_BEHIND)
+        if row.state == "unused" and row.name in left
+        else row
         for row in listing.volumes
     )
     return replace(listing, volumes=tuple(rows))
 
 
-def left_behind_volumes(
+def volumes_of_moved_replicas(
     listing: FleetVolumes, nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
 ) -> tuple[LeftBehindVolume, ...]:
     """Return the volumes whose replica moved to another device.
@@ -115,10 +119,10 @@ def left_behind_volumes(
         replace(node, volumes=tuple(by_node.get(node.name, ()))) if node.volumes is None else node
         for node in nodes
     )
-    return device_rows.left_behind_volumes(complete, replicas, ledger)
+    return device_rows.volumes_of_moved_replicas(complete, replicas, ledger)
 
 
-def build_listing(
+def merge_device_volume_lists(
     result: fanout.FanoutResult, offline: Collection[str], ledger: Ledger
 ) -> FleetVolumes:
     """Combine the devices' responses into one listing."""
@@ -154,7 +158,7 @@ def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
     """Return the volume with this name; raise if several devices have one, or might have."""
     key = (wanted.deployment, wanted.volume)
     rows = [each for each in listing.volumes if (each.deployment, each.volume) == key]
-    unlisted = join_some(
+    unlisted = join_truncated(
         (f"{node}: {why}" for node, why in listing.unheard.items()), separator="; "
     )
     if not rows and unlisted:
@@ -164,12 +168,14 @@ def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
     if len(rows) > 1 or unlisted:
         why = f"others may have it, too ({unlisted})" if unlisted else "several devices have it"
         problem = f"cannot choose a device for {wanted.title}: {why}"
-        raise CommandExit(ExitCode.USAGE, f"{problem}; name one: {join_some(e.name for e in rows)}")
+        raise CommandExit(
+            ExitCode.USAGE, f"{problem}; name one: {join_truncated(e.name for e in rows)}"
+        )
     return rows[0]
 
 
 def format_volume_size(row: VolumeRow) -> str:
-    text = "unknown" if row.size is None else units.exact_size(row.size)
+    text = "unknown" if row.size is None else units.format_exact_size(row.size)
     return f"{text}B" if text.isdecimal() else text
 
 
@@ -181,7 +187,7 @@ def format_volumes(listing: FleetVolumes) -> str:
             e.node,
             format_volume_size(e),
             e.state,
-            join_some(e.used_by),
+            join_truncated(e.used_by),
             e.scope,
         )
         for e in listing.volumes

@@ -49,7 +49,11 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
 def _awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
     """Return the jobs whose completion a deploy waits for."""
     known = {each.name: each for each in workloads}
-    causes = {e.name: known[dependencies.root_job(e.name, known)].run for e in workloads if e.run}
+    causes = {
+        e.name: known[dependencies.first_job_of_workflow(e.name, known)].run
+        for e in workloads
+        if e.run
+    }
     return {name for name, cause in causes.items() if cause and cause.is_once}
 
 
@@ -75,7 +79,7 @@ def _unit(
         healthy=is_up,
         proved=is_up,
         bad=is_current and (is_refused or is_crash_looping or failure is not None),
-        reason=units.format_restarts(reason, row.restarts) if not is_up else "",
+        reason=units.format_reason_with_restarts(reason, row.restarts) if not is_up else "",
         log=failure.log if failure else None,
     )
 

@@ -15,20 +15,20 @@ from collections.abc import Mapping
 from typing import Literal
 
 from edge.ctl.hub.rollout_views import RolloutView
-from edge.ctl.rollout.outcome import failed_everywhere, failed_replicas, is_paused_by_operator
+from edge.ctl.rollout.outcome import failed_on_all_devices, failed_replicas, is_paused_by_operator
 from edge.documents import Control, Deployment
 from edge.rollout import strategies
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from edge.trust import evidence
 from edge.trust.evidence import Seen
 
 RolloutAction = Literal["pause", "resume", "promote", "abort"]
-WATCH_ADVICE = "`edgectl rollout watch {name}` shows its progress"
+ROLLOUT_WATCH_HINT = "`edgectl rollout watch {name}` shows its progress"
 FINISHED_PHASES: Mapping[str, tuple[str, str]] = {
     "done": ("its rollout is done", "`edgectl rollout undo {name}` rolls it back"),
     "failed": ("its rollout failed and was rolled back", "`edgectl deploy` a fixed revision"),
     "aborted": ("its rollout was aborted", "`edgectl deploy` a fixed revision"),
-    "going-back": ("it is already rolling back", WATCH_ADVICE),
+    "going-back": ("it is already rolling back", ROLLOUT_WATCH_HINT),
 }
 """Phase → why no command applies any more, and what to do instead."""
 
@@ -154,7 +154,7 @@ def last_wave_to_force_start(
 
 def format_blocked_devices(rollout: RolloutView) -> str:
     """List a few devices whose update is blocked because no other device can confirm health."""
-    return join_some(rollout.stranded)
+    return join_truncated(rollout.stranded)
 
 
 def _is_rescue(rollout: RolloutView, action: RolloutAction) -> bool:
@@ -185,13 +185,13 @@ def _wrong_phase(rollout: RolloutView, action: RolloutAction) -> tuple[str, str]
     """Return why the command does not fit the phase of a running rollout."""
     if _is_rescue(rollout, action):
         return "", ""
-    if action in {"resume", "promote"} and failed_everywhere(rollout):
+    if action in {"resume", "promote"} and failed_on_all_devices(rollout):
         advice = "`edgectl rollout abort {name}`, or `edgectl deploy` a fixed revision"
         return "it failed everywhere", advice
     if action == "pause" and rollout.phase == "paused":
         return "it is paused", "`edgectl rollout resume {name}` continues it"
     if action == "resume" and rollout.phase != "paused":
-        return "it is not paused", WATCH_ADVICE
+        return "it is not paused", ROLLOUT_WATCH_HINT
     if action == "promote" and rollout.phase != "promotable":
         return _too_early_to_promote(rollout)
     return "", ""
@@ -200,12 +200,17 @@ def _wrong_phase(rollout: RolloutView, action: RolloutAction) -> tuple[str, str]
 def _too_early_to_promote(rollout: RolloutView) -> tuple[str, str]:
     """Return why a promote would neither start a rollout wave nor switch blue to green."""
     if rollout.phase == "waiting":
-        return "its maintenance window is closed", f"devices start when it opens; {WATCH_ADVICE}"
+        return (
+            "its maintenance window is closed",
+            f"devices start when it opens; {ROLLOUT_WATCH_HINT}",
+        )
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         if rollout.phase == "paused":
             return "it is paused", "`edgectl rollout resume {name}` continues it"
-        return "the new replicas are not healthy yet", WATCH_ADVICE
-    return ("its last wave is open", WATCH_ADVICE) if rollout.wave >= rollout.waves else ("", "")
+        return "the new replicas are not healthy yet", ROLLOUT_WATCH_HINT
+    return (
+        ("its last wave is open", ROLLOUT_WATCH_HINT) if rollout.wave >= rollout.waves else ("", "")
+    )
 
 
 def _failed_while_paused(rollout: RolloutView) -> tuple[str, str]:
@@ -220,7 +225,7 @@ def _why_no_proofs(rollout: RolloutView) -> str:
     nodes = sorted({each.node for each in failed_replicas(rollout)})
     if not nodes:
         return f"no device of wave {rollout.wave} can confirm that the revision is healthy"
-    return f"it failed on {join_some(nodes)}"
+    return f"it failed on {join_truncated(nodes)}"
 
 
 def _next_wave(rollout: RolloutView) -> int:

@@ -15,7 +15,7 @@ from edge.documents import Deployment
 from edge.model import Failover
 from edge.names import Slot, deployment_of
 from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds, volumes
-from edge.text_utils import join_some, pluralise
+from edge.text_utils import join_truncated, pluralise
 
 DRAIN_BEHAVIOUR: Mapping[Failover, str] = {
     "available": "stays until its replacement is healthy",
@@ -42,7 +42,7 @@ def describe_drain(
         if row.node not in names or not row.wanted:
             continue
         subject = f"{row.deployment}/{row.replica} on {row.node}"
-        stored = join_some(data.get(row.slot, ()))
+        stored = join_truncated(data.get(row.slot, ()))
         if row.slot in staying:
             why = (
                 f"the replica has data in volume {stored}"
@@ -63,8 +63,8 @@ def simulate_drain(
     """Return the fleet as it will be once these devices are drained."""
     result = []
     for node in nodes:
-        labels = {k: v for k, v in node.labels.items() if k != volumes.LEAVE_DATA_LABEL}
-        labels |= {volumes.LEAVE_DATA_LABEL: "true"} if leave_data else {}
+        labels = {k: v for k, v in node.labels.items() if k != volumes.DRAIN_LEAVE_DATA_LABEL}
+        labels |= {volumes.DRAIN_LEAVE_DATA_LABEL: "true"} if leave_data else {}
         drained = replace(node, scheduling="drained", labels=labels)
         result.append(drained if node.name in names else node)
     return tuple(result)
@@ -112,12 +112,14 @@ def eviction_warnings(
         data = volumes.data_on_node(node, slot, held.workload)
         group = colocation.colocated_workloads(deployments[deployment_of(slot)], held.workload)
         if data and any(placement.eligible(w, site=node.site, labels=node.labels) for w in group):
-            stays = f"its data in {join_some(data)} stays on this device"
+            stays = f"its data in {join_truncated(data)} stays on this device"
             warnings.append(f"{slot} has to leave {node.name}; {stays}")
     return tuple(warnings)
 
 
-def remaining_replicas(rows: Iterable[ReplicaRow], names: frozenset[str]) -> tuple[ReplicaRow, ...]:
+def replicas_left_on_device(
+    rows: Iterable[ReplicaRow], names: frozenset[str]
+) -> tuple[ReplicaRow, ...]:
     """Return the replicas that are, or may still be, on the named devices.
 
     An offline device learns of the drain when it reconnects.
@@ -136,19 +138,19 @@ def status_rows_for_replicas(
 def describe_deletion(deployment: Deployment, rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
     """Describe the effects of deleting a deployment, one line each."""
     name, placed = deployment.name, [row for row in rows if row.node]
-    places = join_some(sorted({row.node for row in placed}))
+    places = join_truncated(sorted({row.node for row in placed}))
     runs = f"{pluralise(len(placed), 'replica')} on {places}" if placed else "no replicas"
     secrets = sorted({each for workload in deployment.workloads for each in workload.secrets})
     sources = {volume.source for workload in deployment.workloads for volume in workload.volumes}
     volumes = sorted(source for source in sources if not source.startswith("/"))
     return (
         f"deleting {name} (revision {deployment.version}) stops {runs}",
-        *([f"its secrets are removed from devices: {join_some(secrets)}"] if secrets else ()),
-        *([f"its volumes stay on the devices: {join_some(volumes)}"] if volumes else ()),
+        *([f"its secrets are removed from devices: {join_truncated(secrets)}"] if secrets else ()),
+        *([f"its volumes stay on the devices: {join_truncated(volumes)}"] if volumes else ()),
     )
 
 
-def is_fully_deleted(rows: Iterable[ReplicaRow]) -> bool:
+def is_deployment_fully_deleted(rows: Iterable[ReplicaRow]) -> bool:
     """Return whether no online device has a replica of the deleted deployment.
 
     An offline device stops its replicas when it reconnects.

@@ -64,7 +64,7 @@ def was_rolled_back(opened: Fleet, newest: Deployment) -> bool:
     """
     if not newest.fallback:
         return False
-    rollout, _ = opened.hub.rollout(newest.name)
+    rollout, _ = opened.hub.get_rollout_status(newest.name)
     return (
         rollout is not None
         and rollout.version == newest.version

@@ -84,7 +84,7 @@ def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
     return RolloutInProgress()
 
 
-def format_success(rollout: RolloutView, took: str = "") -> str:
+def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
     """Return the final line of a successful rollout; ``took`` is its duration."""
     subject, after = f"{rollout.name}: revision {rollout.version}", took and f" ({took})"
     if rollout.phase != "promotable":
@@ -107,7 +107,7 @@ def failed_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
     return tuple(each for each in rollout.units if each.bad)
 
 
-def failed_everywhere(rollout: RolloutView) -> bool:
+def failed_on_all_devices(rollout: RolloutView) -> bool:
     """Return whether the new revision failed on every replica."""
     return bool(rollout.units) and len(failed_replicas(rollout)) == len(rollout.units)
 
@@ -123,7 +123,7 @@ def _stalled_message(rollout: RolloutView) -> str:
     subject = f"cannot continue revision {rollout.version} of {rollout.name}"
     abort = f"`edgectl rollout abort {rollout.name}`"
     advice = f"`edgectl rollout resume {rollout.name}` or {abort}"
-    if failed_everywhere(rollout):
+    if failed_on_all_devices(rollout):
         advice = f"{abort}, or `edgectl deploy` a fixed revision"
     elif failed_replicas(rollout):
         resume = f"`edgectl rollout resume {rollout.name}` skips the failed devices"

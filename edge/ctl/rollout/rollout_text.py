@@ -66,7 +66,7 @@ HINTS_BY_LOG_PATTERN = (
 )
 
 
-def format_summary(rollout: RolloutView) -> str:
+def format_rollout_summary(rollout: RolloutView) -> str:
     """Return a one-line summary of the rollout."""
     over = f", replacing {rollout.fallback}" if rollout.fallback else ""
     kind = f" ({rollout.strategy}{over})" if rollout.strategy else ""
@@ -76,7 +76,7 @@ def format_summary(rollout: RolloutView) -> str:
     return f"{line}, wave {rollout.wave} of {rollout.waves}"
 
 
-def phase_reason(rollout: RolloutView) -> str:
+def rollout_phase_reason(rollout: RolloutView) -> str:
     """Return the hub's explanation of the rollout's current phase, or ""."""
     return "" if is_paused_by_operator(rollout) else rollout.reason
 
@@ -135,14 +135,18 @@ def format_replicas(rollout: RolloutView) -> tuple[str, ...]:
 
 def progress_log_lines(rollout: RolloutView) -> tuple[str, ...]:
     """Return rollout progress as lines for a log; the caller prints only the new ones."""
-    head = ": ".join(part for part in (format_summary(rollout), phase_reason(rollout)) if part)
+    head = ": ".join(
+        part for part in (format_rollout_summary(rollout), rollout_phase_reason(rollout)) if part
+    )
     return (head, *_details(rollout))
 
 
 def live_view_lines(rollout: RolloutView, now: float) -> tuple[str, ...]:
     """Return all lines of the live view, which is redrawn continuously."""
-    notes = [part for part in (phase_reason(rollout), format_countdown(rollout, now)) if part]
-    return (format_summary(rollout), *_indented((*notes, *_details(rollout))))
+    notes = [
+        part for part in (rollout_phase_reason(rollout), format_countdown(rollout, now)) if part
+    ]
+    return (format_rollout_summary(rollout), *_indented((*notes, *_details(rollout))))
 
 
 def _details(rollout: RolloutView) -> tuple[str, ...]:

@@ -12,36 +12,36 @@ import click
 
 from edge.api.nodes import NodeRow
 from edge.ctl.fleet import approval
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
 from edge.documents import Node
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 
-APPROVAL_ADVICE = "if the devices are yours, add --yes, or run `edgectl node approve` for each"
+APPROVE_DEVICES_HINT = "if the devices are yours, add --yes, or run `edgectl node approve` for each"
 
 
 def make_approval_prompt(rows: Iterable[NodeRow], *, is_yes: bool) -> ApprovalPrompt:
     """Return the approval prompt; without a terminal, only ``--yes`` approves."""
     joined = {row.id: row.joined_at for row in rows}
 
-    def ask(devices: Sequence[MemberDevice]) -> bool:
+    def ask(devices: Sequence[EnrolledDevice]) -> bool:
         terminal.print_message("these devices are not approved yet:")
         for device in devices:
             terminal.print_message(f"  {describe_device(device, joined.get(device.id, 0.0))}")
         if is_yes:
             return True
         if not sys.stdin.isatty():
-            terminal.print_message(f"warning: they get no secrets: {APPROVAL_ADVICE}")
+            terminal.print_message(f"warning: they get no secrets: {APPROVE_DEVICES_HINT}")
             return False
         return click.confirm("Approve these devices to receive secrets?", err=True)
 
     return ask
 
 
-def describe_device(device: MemberDevice, joined_at: float) -> str:
+def describe_device(device: EnrolledDevice, joined_at: float) -> str:
     """Format the details that identify a device, including the ID that it displays itself."""
     when = f" {tables.format_time(joined_at)} UTC" if joined_at else ""
     token = device.enrolled.member.voucher
@@ -56,9 +56,9 @@ def device_label_updates(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> t
     if not rows.labels:
         return ()
     opened.fetch(*DEVICE_DOCUMENT_PREFIXES)
-    known = {each.name: each for each in approval.devices(opened.ledger)}
+    known = {each.name: each for each in approval.list_enrolled_devices(opened.ledger)}
     if unknown := sorted(rows.labels.keys() - known.keys()):
-        raise not_found(f"cannot label {join_some(unknown)}: there is no such device")
+        raise not_found(f"cannot label {join_truncated(unknown)}: there is no such device")
     wanted = rows.labels.items()
     lacking = [known[n] for n, e in wanted if not e.items() <= known[n].labels.items()]
     unapproved = [each for each in lacking if each.node is None]
@@ -67,21 +67,21 @@ def device_label_updates(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> t
 
 
 def _require_approval(
-    opened: Fleet, devices: Sequence[MemberDevice], rows: FleetStatus, *, is_yes: bool
+    opened: Fleet, devices: Sequence[EnrolledDevice], rows: FleetStatus, *, is_yes: bool
 ) -> None:
     """Raise unless the user confirms that these new devices are theirs."""
     for device in devices:
         seen, now = opened.store.first_seen, opened.now()
-        if why := approval.bulk_rejection_reason(device, opened.ledger, seen, now):
+        if why := approval.bulk_approval_blocker(device, opened.ledger, seen, now):
             advice = f"if the device is yours, run `edgectl node approve {device.name}`"
             raise CommandExit(ExitCode.FAILURE, f"cannot use {device.name}: {why}; {advice}")
     ask = make_approval_prompt(rows.nodes, is_yes=is_yes)
     if devices and not ask(devices):
-        names = join_some(device.name for device in devices)
+        names = join_truncated(device.name for device in devices)
         problem = f"cannot use {names}: not approved yet"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}; {APPROVAL_ADVICE}")
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {APPROVE_DEVICES_HINT}")
 
 
-def _labelled(opened: Fleet, device: MemberDevice, labels: Mapping[str, str]) -> Node:
+def _labelled(opened: Fleet, device: EnrolledDevice, labels: Mapping[str, str]) -> Node:
     pairs = [f"{key}={value}" for key, value in labels.items()]
-    return approval.with_label_changes(opened.next_node_document(device), pairs)
+    return approval.with_label_changes(opened.next_device_settings_version(device), pairs)

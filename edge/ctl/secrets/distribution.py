@@ -13,7 +13,7 @@ from msgspec import Struct, field
 
 from edge import trust
 from edge.ctl.fleet import approval
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.secrets import recipients, sealed
 from edge.ctl.secrets.eligibility import REASON_UNAPPROVED, SecretEligibility
@@ -38,13 +38,13 @@ class SecretChanges(Struct, kw_only=True):
     denied: dict[str, dict[str, str]] = field(default_factory=dict)
     """Full name → device that needs the secret but does not get it → reason."""
 
-    def add(self, other: "SecretChanges") -> None:
+    def merge_changes(self, other: "SecretChanges") -> None:
         """Append the documents and notes of ``other``."""
         self.documents += other.documents
         self.notes += other.notes
 
     @property
-    def awaits_approval(self) -> bool:
+    def has_device_awaiting_approval(self) -> bool:
         """Whether a device lacks a secret only because it is not approved."""
         return any(REASON_UNAPPROVED in nodes.values() for nodes in self.denied.values())
 
@@ -79,7 +79,7 @@ class SecretDistributor(Struct, kw_only=True):
                 self._seal(changes, value, {each: keys[each] for each in lacking})
         return changes
 
-    def preview(self, deployment: Deployment) -> SecretChanges:
+    def preview_secret_recipients(self, deployment: Deployment) -> SecretChanges:
         """Predict which secrets a deploy would encrypt for which devices, without decrypting."""
         changes = SecretChanges(notes=list(recipients.self_reported_label_errors(deployment)))
         existing, new = self._existing(changes, deployment), set()
@@ -107,8 +107,8 @@ class SecretDistributor(Struct, kw_only=True):
         self._seal(changes, value, self.recipient_keys(devices, value.scope))
         return changes
 
-    def share_value(
-        self, value: PlainSecret, devices: Iterable[MemberDevice], title: str
+    def share_with_missing_recipients(
+        self, value: PlainSecret, devices: Iterable[EnrolledDevice], title: str
     ) -> SecretChanges:
         """Encrypt a secret's current value for the devices and operators that lack a copy."""
         changes = SecretChanges()
@@ -121,7 +121,7 @@ class SecretDistributor(Struct, kw_only=True):
             self._seal(changes, value, {each: keys[each] for each in lacking}, title)
         return changes
 
-    def approve_all(self) -> SecretChanges:
+    def approve_pending_devices(self) -> SecretChanges:
         """Return an approval for every unapproved device, if the user confirms."""
         changes, newcomers = SecretChanges(), self.holders.unapproved_devices()
         self.holders.prompt_for_approval(newcomers)
@@ -129,10 +129,12 @@ class SecretDistributor(Struct, kw_only=True):
         self._approve(changes, known, "")
         return changes
 
-    def recipient_keys(self, devices: Iterable[MemberDevice], scope: str) -> dict[str, str]:
+    def recipient_keys(self, devices: Iterable[EnrolledDevice], scope: str) -> dict[str, str]:
         """Return the public encryption keys of these devices and of the permitted operators."""
         keys = {each.id: each.enrolled.member.keys.seal for each in devices}
-        return keys | sealed.operator_encryption_keys(self._opened.trust, scope, self._opened.now())
+        return keys | sealed.operator_encryption_keys(
+            self._opened.trusted_keys, scope, self._opened.now()
+        )
 
     @property
     def _opened(self) -> Fleet:
@@ -154,28 +156,30 @@ class SecretDistributor(Struct, kw_only=True):
 
     def _recipients(
         self, changes: SecretChanges, deployment: Deployment, name: str
-    ) -> tuple[MemberDevice, ...]:
+    ) -> tuple[EnrolledDevice, ...]:
         """Return a secret's recipients, and record the devices that are denied it."""
-        devices = self.holders.recipients_of(deployment, name)
+        devices = self.holders.devices_receiving_secret(deployment, name)
         full = f"{deployment.name}/{name}"
         changes.sealed[full] = frozenset(device.name for device in devices)
-        changes.denied[full] = self.holders.denied_devices(deployment, name, devices)
+        changes.denied[full] = self.holders.devices_denied_secret(deployment, name, devices)
         return devices
 
-    def _approve(self, changes: SecretChanges, devices: Iterable[MemberDevice], scope: str) -> None:
+    def _approve(
+        self, changes: SecretChanges, devices: Iterable[EnrolledDevice], scope: str
+    ) -> None:
         for device in devices:
             if not self.holders.needs_approval(device, scope) or device.id in self.approved:
                 continue
             self.approved.add(device.id)
-            version = self._opened.store.next_version(f"node/{device.id}")
-            now, limit = self._opened.now(), self.holders.approval_scope(device)
+            version = self._opened.store.next_document_version(f"node/{device.id}")
+            now, limit = self._opened.now(), self.holders.permission_scope_to_approve(device)
             changes.documents.append(approval.build_device_approval(device, version, limit, now))
             changes.notes.append(f"approved {device.name} ({device.id})")
 
     def _seal(
         self, changes: SecretChanges, value: PlainSecret, keys: dict[str, str], title: str = ""
     ) -> None:
-        signer, now = self._opened.operator.signer, self._opened.now()
+        signer, now = self._opened.operator_key.signer, self._opened.now()
         changes.documents += sealed.seal_secret(value, keys, signer, now)
         count = sum(
             not recipient.startswith(sealed.OPERATOR_RECIPIENT_PREFIX) for recipient in keys
@@ -195,7 +199,7 @@ class SecretDistributor(Struct, kw_only=True):
                 if self._value(name, scope).content == content:
                     return None
         streams = (f"secret/{name}/{recipient}" for recipient in keys)
-        version = max(opened.store.next_version(stream) for stream in streams)
+        version = max(opened.store.next_document_version(stream) for stream in streams)
         return PlainSecret(
             fleet=opened.context.fleet,
             name=name,
@@ -215,7 +219,7 @@ class SecretDistributor(Struct, kw_only=True):
             problem = f"cannot open secret {name}: its newest version was not sealed"
             advice = "ask the operator who set it to run `edgectl secret sync`"
             raise TrustError("not-sealed-to-us", f"{problem} to you; {advice}")
-        content = trust.open_secret(box, opened.operator.opener, opened.ledger)
+        content = trust.open_secret(box, opened.operator_key.opener, opened.ledger)
         return PlainSecret(
             fleet=box.fleet, name=name, version=version, content=content, scope=scope
         )

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from edge import trust
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import approval, device_rows
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.secrets import recipients
 from edge.ctl.secrets.recipients import RecipientCandidates
@@ -26,7 +26,7 @@ REASON_UNTRUSTED_JOIN_TOKEN = (
     "its join token is no longer trusted: revoke the device, and let it join again"  # noqa: S105 - not a secret
 )
 
-ApprovalPrompt = Callable[[Sequence[MemberDevice]], bool]
+ApprovalPrompt = Callable[[Sequence[EnrolledDevice]], bool]
 """Shows new devices to the user; returns whether the user approves them."""
 
 
@@ -52,7 +52,7 @@ class SecretEligibility(Struct, kw_only=True):
     prompt: ApprovalPrompt
     placement: RecipientCandidates
     """All devices that the hub reports, allowed or not, and the current placement."""
-    members: dict[str, MemberDevice] = field(default_factory=dict)
+    members: dict[str, EnrolledDevice] = field(default_factory=dict)
     """The devices that are not revoked, by name."""
     untrusted: dict[str, str] = field(default_factory=dict)
     """Device name → why it gets no secrets, whether approved or not."""
@@ -60,7 +60,7 @@ class SecretEligibility(Struct, kw_only=True):
     """Ids of the new devices that the user approved during this command."""
     is_declined: bool = False
     """Whether the user declined; then no new device gets any secret."""
-    allowed: dict[str, dict[str, MemberDevice]] = field(default_factory=dict)
+    allowed: dict[str, dict[str, EnrolledDevice]] = field(default_factory=dict)
     """Cache of scope → eligible devices by name; cleared after each prompt."""
 
     def prompt_for_recipients(self, deployment: Deployment, names: Iterable[str]) -> None:
@@ -70,12 +70,12 @@ class SecretEligibility(Struct, kw_only=True):
         unapproved = {
             device.id: device
             for name in (names if new else ())  # computing recipients is slow
-            for device in self.recipients_of(deployment, name)
+            for device in self.devices_receiving_secret(deployment, name)
             if device.id in new
         }
         self.prompt_for_approval(unapproved.values())
 
-    def prompt_for_approval(self, devices: Iterable[MemberDevice]) -> None:
+    def prompt_for_approval(self, devices: Iterable[EnrolledDevice]) -> None:
         """Ask the user to approve those devices that are not admitted yet."""
         unknown = [each for each in devices if each.id not in self.admitted]
         if not unknown:
@@ -86,9 +86,9 @@ class SecretEligibility(Struct, kw_only=True):
         else:
             self.is_declined = True
 
-    def eligible_devices(
-        self, devices: Iterable[MemberDevice], scope: str
-    ) -> tuple[MemberDevice, ...]:
+    def devices_eligible_for_secrets(
+        self, devices: Iterable[EnrolledDevice], scope: str
+    ) -> tuple[EnrolledDevice, ...]:
         """Return the devices that may hold the secrets of a permission scope.
 
         Asks the user to approve new devices.
@@ -97,7 +97,7 @@ class SecretEligibility(Struct, kw_only=True):
         self.prompt_for_approval(each for each in candidates if self.needs_approval(each, scope))
         return tuple(each for each in candidates if self.denial_reason(each, scope) is None)
 
-    def unapproved_devices(self) -> tuple[MemberDevice, ...]:
+    def unapproved_devices(self) -> tuple[EnrolledDevice, ...]:
         """Return the devices that no current operator has approved, in any permission scope."""
         return tuple(
             device
@@ -105,13 +105,15 @@ class SecretEligibility(Struct, kw_only=True):
             if not trust.approvers(self.opened.ledger, device.id) and self._problem(device) is None
         )
 
-    def recipients_of(self, deployment: Deployment, name: str) -> tuple[MemberDevice, ...]:
+    def devices_receiving_secret(
+        self, deployment: Deployment, name: str
+    ) -> tuple[EnrolledDevice, ...]:
         """Return the devices that get secret ``name`` of a deployment."""
         return self._chosen(deployment, name, self._allowed(deployment.scope).values())
 
     def _chosen(
-        self, deployment: Deployment, name: str, eligible: Iterable[MemberDevice]
-    ) -> tuple[MemberDevice, ...]:
+        self, deployment: Deployment, name: str, eligible: Iterable[EnrolledDevice]
+    ) -> tuple[EnrolledDevice, ...]:
         """Return which of the eligible devices get the secret."""
         names = {device.name for device in eligible}
         candidates = RecipientCandidates(
@@ -122,8 +124,8 @@ class SecretEligibility(Struct, kw_only=True):
         chosen |= names & self._consumers(deployment, name)
         return tuple(self.members[node] for node in sorted(chosen))
 
-    def denied_devices(
-        self, deployment: Deployment, name: str, holders: Iterable[MemberDevice]
+    def devices_denied_secret(
+        self, deployment: Deployment, name: str, holders: Iterable[EnrolledDevice]
     ) -> dict[str, str]:
         """Return the devices that need a secret and do not get it, with the reason."""
         devices = self.members.values()
@@ -165,17 +167,17 @@ class SecretEligibility(Struct, kw_only=True):
             return set()
         return {device.name for device in chosen if device.name in refused}
 
-    def ineligible_devices(self) -> dict[str, str]:
+    def devices_ineligible_for_secrets(self) -> dict[str, str]:
         """Return the devices that get none of this operator's secrets, with reasons."""
-        scope = self.opened.own_operator.scope.name
+        scope = self.opened.local_operator_entry.scope.name
         reasons = {name: self.denial_reason(each, scope) for name, each in self.members.items()}
         return {name: why for name, why in sorted(reasons.items()) if why}
 
-    def needs_approval(self, device: MemberDevice, scope: str) -> bool:
+    def needs_approval(self, device: EnrolledDevice, scope: str) -> bool:
         """Return whether the device still needs an operator's approval in this permission scope."""
         return not trust.approvers(self.opened.ledger, device.id) & {"", scope}
 
-    def denial_reason(self, device: MemberDevice, scope: str) -> str | None:
+    def denial_reason(self, device: EnrolledDevice, scope: str) -> str | None:
         """Return why a device may not get the secrets of a permission scope, None if it may.
 
         An approval within one scope is valid only for that scope's secrets.
@@ -186,38 +188,40 @@ class SecretEligibility(Struct, kw_only=True):
             return None
         if (problem := self._problem(device)) is not None:
             return problem
-        if (token_scope := self.approval_scope(device)) not in {"", scope}:
+        if (token_scope := self.permission_scope_to_approve(device)) not in {"", scope}:
             advice = _approve_advice(device)
             return f"its join token is for scope {token_scope!r} alone; {advice}"
         if self.is_declined and device.id not in self.admitted:
             return REASON_UNAPPROVED
         return None
 
-    def approval_scope(self, device: MemberDevice) -> str:
+    def permission_scope_to_approve(self, device: EnrolledDevice) -> str:
         """Return the permission scope in which to approve a device when approving all at once.
 
         It is never wider than the scope of the device's join token. Otherwise a restricted token
         would give access to the secrets of the whole fleet.
         """
         voucher = self.opened.ledger.vouchers[device.enrolled.member.voucher]
-        return self.opened.own_operator.scope.name or voucher.scope
+        return self.opened.local_operator_entry.scope.name or voucher.scope
 
-    def _allowed(self, scope: str) -> dict[str, MemberDevice]:
+    def _allowed(self, scope: str) -> dict[str, EnrolledDevice]:
         """Return the devices that may hold the secrets of a permission scope, by name; cached."""
         if scope not in self.allowed:
             eligible = (d for d in self.members.values() if self.denial_reason(d, scope) is None)
             self.allowed[scope] = {device.name: device for device in eligible}
         return self.allowed[scope]
 
-    def _problem(self, device: MemberDevice) -> str | None:
+    def _problem(self, device: EnrolledDevice) -> str | None:
         """Return why a new device is not even offered for approval."""
         if device.name in self.untrusted:
             return self.untrusted[device.name]
         opened = self.opened
-        if not authority.covers_device(opened.own_operator.scope, device.site, device.labels):
+        if not authority.scope_covers_device(
+            opened.local_operator_entry.scope, device.site, device.labels
+        ):
             return "the device is outside your scope, and no other operator approved it"
         seen = opened.store.first_seen
-        why = approval.bulk_rejection_reason(device, opened.ledger, seen, opened.now())
+        why = approval.bulk_approval_blocker(device, opened.ledger, seen, opened.now())
         return f"{why}; {_approve_advice(device)}" if why else None
 
     def _non_members(self, deployment: Deployment, name: str) -> list[str]:
@@ -239,7 +243,7 @@ class SecretEligibility(Struct, kw_only=True):
         return {(r.workload, r.node) for r in self.rows.replicas if r.deployment == deployment.name}
 
 
-def _approve_advice(device: MemberDevice) -> str:
+def _approve_advice(device: EnrolledDevice) -> str:
     return f"if the device is yours, run `edgectl node approve {device.name}`"
 
 
@@ -249,11 +253,13 @@ def load_secret_eligibility(
     """Return the rules for which devices may get secrets, from the newest signed approvals."""
     ledger = opened.ledger
     candidates = RecipientCandidates(
-        nodes=device_rows.add_labels(device_rows.node_views(rows.nodes, ledger), rows.labels),
-        current=device_rows.current_assignments(rows.replicas, ledger.deployments.values()),
+        nodes=device_rows.add_labels_to_node_views(
+            device_rows.scheduler_node_views(rows.nodes, ledger), rows.labels
+        ),
+        current=device_rows.current_replica_assignments(rows.replicas, ledger.deployments.values()),
     )
     result = SecretEligibility(opened=opened, rows=rows, prompt=prompt, placement=candidates)
-    for device in approval.devices(ledger):
+    for device in approval.list_enrolled_devices(ledger):
         labels = {**device.labels, **rows.labels.get(device.name, {})}
         result.members[device.name] = replace(device, labels=labels)
         if (distrust := trust.doubt(ledger, device.id)) is not None:

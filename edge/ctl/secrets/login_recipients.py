@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.secrets.recipients import may_run_workload
 from edge.documents import Deployment
 from edge.model import Workload
@@ -22,18 +22,22 @@ def registry_login_prefixes(deployments: Iterable[Deployment]) -> tuple[str, ...
     """Return the registries and repository prefixes whose login could apply to the images."""
     workloads = (workload for each in deployments for workload in each.workloads)
     names = (image.reference for workload in workloads for image in workload.images)
-    return tuple(sorted({prefix for name in names for prefix in access.login_prefixes(name)}))
+    return tuple(
+        sorted({prefix for name in names for prefix in access.credential_lookup_prefixes(name)})
+    )
 
 
 def devices_needing_login(
-    deployments: Iterable[Deployment], name: str, devices: Iterable[MemberDevice]
-) -> tuple[MemberDevice, ...]:
+    deployments: Iterable[Deployment], name: str, devices: Iterable[EnrolledDevice]
+) -> tuple[EnrolledDevice, ...]:
     """Return the devices that may run an image covered by the login for ``name``."""
     workloads = [
         _without_facts(workload)
         for each in deployments
         for workload in each.workloads
-        if any(name in access.login_prefixes(image.reference) for image in workload.images)
+        if any(
+            name in access.credential_lookup_prefixes(image.reference) for image in workload.images
+        )
     ]
     return tuple(
         device for device in devices if any(may_run_workload(each, device) for each in workloads)

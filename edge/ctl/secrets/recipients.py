@@ -16,7 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from edge import placement
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import FACT_PREFIX, NodeName, Slot, workload_of
@@ -36,7 +36,9 @@ def choose_recipients(
 ) -> tuple[NodeName, ...]:
     """Return the sorted devices that get a copy of a secret; ``name`` is its short name."""
     names: set[NodeName] = set()
-    deployment = replica_counts.at_max_scale(deployment)  # autoscaling cannot seal secrets later
+    deployment = replica_counts.with_max_replica_count(
+        deployment
+    )  # autoscaling cannot seal secrets later
     for workload in _consumers(deployment, name):
         names |= _workload_recipients(deployment, workload, name, candidates)
     return tuple(sorted(names))
@@ -45,7 +47,7 @@ def choose_recipients(
 def devices_using_secret(
     deployment: Deployment,
     name: str,
-    devices: Mapping[str, MemberDevice],
+    devices: Mapping[str, EnrolledDevice],
     running: Iterable[tuple[str, str]],
 ) -> set[str]:
     """Return the devices that run a workload with this secret and are still allowed to.
@@ -63,7 +65,7 @@ def devices_using_secret(
 
 
 def per_device_workload_recipients(
-    deployment: Deployment, name: str, devices: Iterable[MemberDevice]
+    deployment: Deployment, name: str, devices: Iterable[EnrolledDevice]
 ) -> set[str]:
     """Return the devices that need a secret for a workload that runs on every matching device."""
     consumers = [e for e in _consumers(deployment, name) if slot_kinds.is_per_device(e)]
@@ -74,7 +76,7 @@ def _consumers(deployment: Deployment, name: str) -> list[Workload]:
     return [each for each in deployment.workloads if name in each.secrets]
 
 
-def may_run_workload(workload: Workload, device: MemberDevice) -> bool:
+def may_run_workload(workload: Workload, device: EnrolledDevice) -> bool:
     """Return whether a device's operator-signed site and labels match a workload's selectors."""
     return placement.eligible(workload, site=device.site, labels=device.labels) is None
 

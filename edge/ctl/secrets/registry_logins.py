@@ -12,7 +12,7 @@ from functools import partial
 import msgspec
 
 from edge import trust
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.registry.resolver import BackgroundTask
 from edge.ctl.secrets import login_recipients, sealed
@@ -30,8 +30,8 @@ LOGIN_CHECK_TIMEOUT = 15.0  # seconds for one registry
 
 def fetch_logins(opened: Fleet, images: Iterable[str]) -> None:
     """Fetch the logins for these images' registries and repository prefixes."""
-    prefixes = {prefix for each in images for prefix in access.login_prefixes(each)}
-    names = map(access.secret_name, sorted(prefixes))
+    prefixes = {prefix for each in images for prefix in access.credential_lookup_prefixes(each)}
+    names = map(access.login_secret_name, sorted(prefixes))
     opened.fetch(*(f"secret/{each}/" for each in names))
 
 
@@ -40,7 +40,7 @@ def decrypt_logins(opened: Fleet) -> dict[str, RegistryAccess]:
 
     Decrypting needs the operator's key, which may prompt for its passphrase.
     """
-    names = [name for name in opened.boxes if access.is_secret_name(name)]
+    names = [name for name in opened.boxes if access.is_login_secret_name(name)]
     logins = (_decrypt(opened, name) for name in sorted(names))
     return {each.registry: each for each in logins if each and not each.is_logged_out}
 
@@ -50,7 +50,7 @@ def logins_for_scope(opened: Fleet, scope: str) -> dict[str, RegistryAccess]:
     logins = decrypt_logins(opened)
 
     def scope_of(prefix: str) -> str:
-        box = opened.boxes.get(access.secret_name(prefix))
+        box = opened.boxes.get(access.login_secret_name(prefix))
         return box.scope if box else ""
 
     chosen = (
@@ -59,7 +59,7 @@ def logins_for_scope(opened: Fleet, scope: str) -> dict[str, RegistryAccess]:
     return {each.registry: logins[each.registry] for each in chosen if each}
 
 
-def rejected_logins(opened: Fleet) -> dict[str, str]:
+def logins_rejected_by_registry(opened: Fleet) -> dict[str, str]:
     """Return the registries that reject the fleet's login, with their reason.
 
     A registry that is unreachable from here is skipped, as devices may still reach it.
@@ -93,25 +93,27 @@ def _check_login(login: RegistryAccess) -> str:
 
 def registries_in_secrets(opened: Fleet, secrets: Iterable[str]) -> tuple[str, ...]:
     """Return the registries whose logins are among these secret names."""
-    wanted = {name for name in secrets if access.is_secret_name(name)}
+    wanted = {name for name in secrets if access.is_login_secret_name(name)}
     if not wanted:
         return ()
-    return tuple(each for each in decrypt_logins(opened) if access.secret_name(each) in wanted)
+    return tuple(
+        each for each in decrypt_logins(opened) if access.login_secret_name(each) in wanted
+    )
 
 
 def logins_for_deployment(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
     """Return the registries and prefixes of a deployment's images that have a login."""
     prefixes = login_recipients.registry_login_prefixes([deployment])
-    return tuple(each for each in prefixes if access.secret_name(each) in opened.boxes)
+    return tuple(each for each in prefixes if access.login_secret_name(each) in opened.boxes)
 
 
-def share_login(
+def share_registry_login(
     distributor: SecretDistributor, registry: str, deployments: Iterable[Deployment]
 ) -> SecretChanges:
     """Encrypt a registry's login for the devices that may need it and have no copy."""
-    opened, name = distributor.holders.opened, access.secret_name(registry)
+    opened, name = distributor.holders.opened, access.login_secret_name(registry)
     box = opened.boxes.get(name)
-    if box is None or opened.own_operator.scope.name not in {"", box.scope}:
+    if box is None or opened.local_operator_entry.scope.name not in {"", box.scope}:
         return SecretChanges()
     devices = _devices(distributor, registry, deployments)
     heads = sealed.secret_versions_by_recipient(opened.ledger, name, box.scope)
@@ -126,22 +128,22 @@ def share_login(
         fleet=box.fleet,
         name=name,
         version=box.version,
-        content=access.encode(login),
+        content=access.encode_registry_access(login),
         scope=box.scope,
     )
-    eligible = distributor.holders.eligible_devices(devices, box.scope)
-    return distributor.share_value(value, eligible, _title(login))
+    eligible = distributor.holders.devices_eligible_for_secrets(devices, box.scope)
+    return distributor.share_with_missing_recipients(value, eligible, _title(login))
 
 
-def replace_login(
+def replace_registry_login(
     distributor: SecretDistributor, login: RegistryAccess, deployments: Iterable[Deployment]
 ) -> SecretChanges:
     """Encrypt a new registry login for the devices that may need it or hold the old one.
 
     A logout also replaces the old login in this way.
     """
-    opened, name = distributor.holders.opened, access.secret_name(login.registry)
-    scope = opened.own_operator.scope.name
+    opened, name = distributor.holders.opened, access.login_secret_name(login.registry)
+    scope = opened.local_operator_entry.scope.name
     holding = opened.ledger.secrets.get(name, {})
     wanted = {each.id for each in _devices(distributor, login.registry, deployments)}
     if login.is_logged_out:
@@ -149,22 +151,22 @@ def replace_login(
     candidates = (
         d for d in distributor.holders.members.values() if d.id in wanted or d.id in holding
     )
-    devices = distributor.holders.eligible_devices(candidates, scope)
+    devices = distributor.holders.devices_eligible_for_secrets(candidates, scope)
     keys = distributor.recipient_keys(devices, scope)
-    versions = [opened.store.next_version(f"secret/{name}/{each}") for each in keys]
+    versions = [opened.store.next_document_version(f"secret/{name}/{each}") for each in keys]
     value = PlainSecret(
         fleet=opened.context.fleet,
         name=name,
         version=max(versions),
-        content=sealed.check_secret_size(access.encode(login)),
+        content=sealed.check_secret_size(access.encode_registry_access(login)),
         scope=scope,
     )
-    return distributor.share_value(value, devices, _title(login))
+    return distributor.share_with_missing_recipients(value, devices, _title(login))
 
 
 def devices_with_login(opened: Fleet, registry: str) -> tuple[str, ...]:
     """Return the names of the devices that hold the newest login of a registry."""
-    heads = opened.ledger.secrets.get(access.secret_name(registry), {})
+    heads = opened.ledger.secrets.get(access.login_secret_name(registry), {})
     newest, members = sealed.newest_secret_version(heads), opened.ledger.members
     holders = (each for each, version in heads.items() if each in members and version >= newest)
     return tuple(sorted(members[each].member.name for each in holders))
@@ -172,7 +174,7 @@ def devices_with_login(opened: Fleet, registry: str) -> tuple[str, ...]:
 
 def _devices(
     distributor: SecretDistributor, registry: str, deployments: Iterable[Deployment]
-) -> tuple[MemberDevice, ...]:
+) -> tuple[EnrolledDevice, ...]:
     members = distributor.holders.members.values()
     return login_recipients.devices_needing_login(deployments, registry, members)
 
@@ -181,8 +183,8 @@ def _decrypt(opened: Fleet, name: str) -> RegistryAccess | None:
     """Decrypt this operator's copy of a registry login; return None if that fails."""
     box = opened.boxes[name]
     try:
-        content = trust.open_secret(box, opened.operator.opener, opened.ledger)
-        return access.decode(content)
+        content = trust.open_secret(box, opened.operator_key.opener, opened.ledger)
+        return access.decode_registry_access(content)
     except (TrustError, WireError):
         return None
 

@@ -40,7 +40,7 @@ def build_image_parts(
         ImageError: a tool is missing or failed; includes its last output.
     """
     report("building edge-node", 0.0)
-    payload.create_payload(spec, options, folder / "payload")
+    payload.create_rootfs_overlay(spec, options, folder / "payload")
     _install(spec, options, folder, report)
     return _collect_parts(spec, folder, report)
 
@@ -61,7 +61,9 @@ def _install(
     # first time before all of its contents are installed.
     epoch = str(payload.source_date_epoch(spec.common))
     extra = {"SOURCE_DATE_EPOCH": epoch, "INITRD": "No"}
-    tools.stream_command(*mmdebstrap_command(spec, options, folder), on_line=on_line, env=extra)
+    tools.run_and_stream_output(
+        *mmdebstrap_command(spec, options, folder), on_line=on_line, env=extra
+    )
 
 
 def mmdebstrap_command(spec: ImageRecipe, options: BuildOptions, folder: Path) -> list[str]:
@@ -120,12 +122,12 @@ def _collect_parts(spec: ImageRecipe, folder: Path, report: ProgressCallback) ->
         options=recipe.kernel_cmdline(spec),
         packages=package_list,
         sbom=spdx,
-        extra=extra_esp_files(out / "esp"),
+        extra=extra_efi_partition_files(out / "esp"),
         epoch=epoch,
     )
 
 
-def extra_esp_files(folder: Path) -> tuple[tuple[str, Path], ...]:
+def extra_efi_partition_files(folder: Path) -> tuple[tuple[str, Path], ...]:
     """Return the firmware that a board's boot ROM reads, by path in the EFI partition."""
     paths = sorted(path for path in folder.rglob("*") if path.is_file())
     return tuple((str(path.relative_to(folder)), path) for path in paths)

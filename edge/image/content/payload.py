@@ -17,17 +17,17 @@ from edge.install import apparmor, oci_hook
 
 FALLBACK_SOURCE_DATE_EPOCH = 1_735_689_600
 """File timestamp (2025-01-01) that keeps builds reproducible without git history."""
-UNIT_DIR = "usr/lib/systemd/system"
+SYSTEMD_UNIT_DIR = "usr/lib/systemd/system"
 CONFIG_DIR_PATTERN = re.compile(r"^ConfigurationDirectory=(.*)$", re.MULTILINE)
 
 
-def create_payload(recipe: ImageRecipe, options: BuildOptions, folder: Path) -> None:
+def create_rootfs_overlay(recipe: ImageRecipe, options: BuildOptions, folder: Path) -> None:
     """Collect the files that Tutti adds to Debian in the new directory ``folder``.
 
     Raises:
         ImageError: Tutti's wheel cannot be built, or a dependency has no wheel.
     """
-    source = source_root(recipe.common)
+    source = tutti_source_dir(recipe.common)
     copy_system_files(source, recipe.common, folder)
     lock = recipe.common / "requirements.lock"
     wheels.create_venv(source, lock, recipe.architecture, folder)
@@ -35,10 +35,10 @@ def create_payload(recipe: ImageRecipe, options: BuildOptions, folder: Path) -> 
     hook_file.parent.mkdir(parents=True)
     hook_file.write_text(oci_hook.render_hook_json(f"/{wheels.VENV_DIR}/{wheels.SITE_PACKAGES}"))
     configure_ssh(folder, options)
-    normalise_metadata(folder, source_date_epoch(recipe.common))
+    normalise_modes_and_mtimes(folder, source_date_epoch(recipe.common))
 
 
-def source_root(common: Path) -> Path:
+def tutti_source_dir(common: Path) -> Path:
     """Return the directory with Tutti's source code.
 
     That is the git clone that contains the image recipes, or else edgectl's site-packages.
@@ -70,8 +70,8 @@ def copy_system_files(source: Path, common: Path, payload: Path) -> None:
     rules = payload / apparmor.APPARMOR_RULES_FILE.path[1:]
     rules.parent.mkdir(parents=True, exist_ok=True)
     rules.write_text(apparmor.APPARMOR_RULES_FILE.text)
-    shutil.copytree(source / "node" / "systemd", payload / UNIT_DIR, dirs_exist_ok=True)
-    for unit in filter(Path.is_file, (payload / UNIT_DIR).rglob("*")):
+    shutil.copytree(source / "node" / "systemd", payload / SYSTEMD_UNIT_DIR, dirs_exist_ok=True)
+    for unit in filter(Path.is_file, (payload / SYSTEMD_UNIT_DIR).rglob("*")):
         for names in CONFIG_DIR_PATTERN.findall(unit.read_text()):
             for name in names.split():
                 (payload / "etc" / name).mkdir(parents=True, exist_ok=True)
@@ -81,14 +81,14 @@ def configure_ssh(payload: Path, options: BuildOptions) -> None:
     """Install the operator's SSH key, or remove the SSH files if there is none."""
     if not options.ssh_key:
         shutil.rmtree(payload / "etc" / "ssh")
-        (payload / UNIT_DIR / "tutti-ssh-keys.service").unlink()
+        (payload / SYSTEMD_UNIT_DIR / "tutti-ssh-keys.service").unlink()
         return
     keys = payload / "etc" / "tutti" / "authorized_keys"
     keys.parent.mkdir(exist_ok=True)
     keys.write_text(f"{options.ssh_key.strip()}\n")
 
 
-def normalise_metadata(payload: Path, epoch: int) -> None:
+def normalise_modes_and_mtimes(payload: Path, epoch: int) -> None:
     """Set fixed file modes and timestamps, so that builds are reproducible."""
     for path in (payload, *sorted(payload.rglob("*"))):
         if not path.is_symlink():

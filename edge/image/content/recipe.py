@@ -48,19 +48,19 @@ class ImageRecipe:
     options: str
 
 
-def list_recipes(folder: Path) -> list[str]:
+def list_image_recipes(folder: Path) -> list[str]:
     return sorted(each.parent.name for each in folder.glob("*/recipe.toml"))
 
 
-def read_recipe(folder: Path, name: str) -> ImageRecipe:
+def read_image_recipe(folder: Path, name: str) -> ImageRecipe:
     """Read the recipe ``name`` from ``folder``.
 
     Raises:
         ImageError: it does not exist or is invalid.
     """
     path = folder / name / "recipe.toml"
-    if name not in list_recipes(folder):
-        known = ", ".join(list_recipes(folder)) or "none"
+    if name not in list_image_recipes(folder):
+        known = ", ".join(list_image_recipes(folder)) or "none"
         raise ImageError(f"cannot find the recipe {name!r} in {folder}; found: {known}")
     try:
         table = tomllib.loads(_read_text(path))
@@ -88,7 +88,7 @@ def _validate(table: dict[str, Any]) -> str:
 
 def debian_packages(recipe: ImageRecipe, build_options: BuildOptions) -> tuple[str, ...]:
     """Return the names of the Debian packages to install, sorted."""
-    selected = {*read_list_file(recipe.common / "packages"), *recipe.packages}
+    selected = {*read_recipe_list_file(recipe.common / "packages"), *recipe.packages}
     if build_options.has_firmware:
         selected.update(recipe.firmware)
     if build_options.ssh_key:
@@ -100,7 +100,7 @@ def dpkg_path_filters(recipe: ImageRecipe) -> tuple[str, ...]:
     """Return the dpkg options that exclude files from the image, in the order they apply."""
     return tuple(
         f"path-include={line[1:]}" if line.startswith("!") else f"path-exclude={line}"
-        for line in read_list_file(recipe.common / "exclude")
+        for line in read_recipe_list_file(recipe.common / "exclude")
     )
 
 
@@ -108,7 +108,7 @@ def kernel_cmdline(recipe: ImageRecipe) -> str:
     return f"{BASE_KERNEL_CMDLINE} {recipe.options}"
 
 
-def read_list_file(path: Path) -> list[str]:
+def read_recipe_list_file(path: Path) -> list[str]:
     """Return the lines of a list file, without comments and blank lines."""
     stripped = (line.strip() for line in _read_text(path).splitlines())
     return [line for line in stripped if line and not line.startswith("#")]

@@ -16,7 +16,7 @@ from edge.errors import ImageError
 
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # The Debian package that provides each program.
-DEBIAN_PACKAGES = {
+DEBIAN_PACKAGE_BY_PROGRAM = {
     "mmdebstrap": "mmdebstrap",
     "tar2sqfs": "squashfs-tools-ng",
     "unsquashfs": "squashfs-tools",
@@ -37,7 +37,7 @@ DEBIAN_PACKAGES = {
 # Errors quote the end of a program's output, where the cause usually is.
 MAX_ERROR_CHARS = 2000
 MAX_ERROR_LINES = 12
-MAX_COMMAND_CHARS = 80
+MAX_SHOWN_COMMAND_CHARS = 80
 
 
 def find_program(name: str) -> str:
@@ -48,12 +48,12 @@ def find_program(name: str) -> str:
     """
     path = shutil.which(name, path=SEARCH_PATH)
     if path is None:
-        package = DEBIAN_PACKAGES.get(name, name)
+        package = DEBIAN_PACKAGE_BY_PROGRAM.get(name, name)
         raise ImageError(f"cannot find the program {name}: install the Debian package {package}")
     return path
 
 
-def clean_environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
+def reproducible_environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
     """Return an environment without the user's settings, locale or time zone."""
     return {
         "PATH": SEARCH_PATH,
@@ -85,7 +85,7 @@ def run_command(
                 command,
                 stdin=stdin,
                 capture_output=True,
-                env=clean_environment(env),
+                env=reproducible_environment(env),
                 timeout=timeout,
                 check=True,
             )
@@ -110,7 +110,7 @@ def _open_input(data: bytes | Path) -> Iterator[IO[bytes]]:
             yield file
 
 
-def stream_command(
+def run_and_stream_output(
     *argv: str | Path, on_line: Callable[[str], None], env: Mapping[str, str]
 ) -> None:
     """Run a slow program and pass each line of its output to ``on_line``.
@@ -129,7 +129,7 @@ def stream_command(
         stderr=subprocess.STDOUT,
         text=True,
         errors="replace",
-        env=clean_environment(env),
+        env=reproducible_environment(env),
     ) as process:
         try:
             for line in process.stdout or ():
@@ -150,7 +150,7 @@ def sha256_file(path: Path) -> str:
 def format_command(argv: tuple[str | Path, ...]) -> str:
     """Format a command as a shell line, shortened for an error message."""
     text = shlex.join(map(str, argv))
-    return text if len(text) <= MAX_COMMAND_CHARS else f"{text[:MAX_COMMAND_CHARS]}…"
+    return text if len(text) <= MAX_SHOWN_COMMAND_CHARS else f"{text[:MAX_SHOWN_COMMAND_CHARS]}…"
 
 
 def _exit_error(argv: tuple[str | Path, ...], output: str, code: int) -> ImageError:

@@ -35,7 +35,7 @@ def assemble_image(
                 f"cannot make an image of {parts.root}: it is not a squashfs file system"
             )
     digest, size = tools.sha256_file(parts.root), parts.root.stat().st_size
-    table = gpt.plan_partitions(parts.architecture, size, digest)
+    table = gpt.build_partition_table(parts.architecture, size, digest)
     with image.open("xb") as file:
         file.truncate(table.size)
     tools.run_command("sfdisk", "--quiet", image, data=gpt.sfdisk_script(table).encode())
@@ -55,15 +55,15 @@ def write_config_partition(
 ) -> None:
     """Reformat the image's configuration partition (TUTTI) and write its files."""
     partition = table[gpt.CONFIG_PARTITION_NAME]
-    volume = fat.partition_volume(image, partition, epoch)
-    fat.format_volume(volume, 16, gpt.volume_id(partition.guid))
+    volume = fat.fat_volume_in_partition(image, partition, epoch)
+    fat.format_volume(volume, 16, gpt.fat_volume_id(partition.guid))
     fat.write_files(volume, card.files)
 
 
 def _write_esp(parts: ImageParts, image: Path, table: PartitionTable) -> None:
     partition = table[gpt.ESP_NAME]
-    volume = fat.partition_volume(image, partition, parts.epoch)
-    fat.format_volume(volume, 32, gpt.volume_id(partition.guid))
+    volume = fat.fat_volume_in_partition(image, partition, parts.epoch)
+    fat.format_volume(volume, 32, gpt.fat_volume_id(partition.guid))
     files: dict[str, bytes | Path] = {
         systemd_boot.LOADER_PATHS[parts.architecture]: parts.loader,
         systemd_boot.LOADER_CONFIG_PATH: systemd_boot.LOADER_CONFIG.encode(),

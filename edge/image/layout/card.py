@@ -13,7 +13,7 @@ from edge.errors import ConfigError
 from edge.networkfile import NetworkFile
 
 JOIN_FILE, NETWORK_FILE, README_FILE = "join.toml", "network.toml", "README.txt"
-NETWORK_TEMPLATE = """\
+NETWORK_FILE_TEMPLATE = """\
 # Network settings. If this file is empty, the device uses DHCP. It is read at every
 # boot. Uncomment the lines you need:
 #
@@ -47,7 +47,7 @@ class ConfigPartitionFiles:
     """The validated files of an image's configuration partition; "" means missing."""
 
     join: str = ""
-    network: str = NETWORK_TEMPLATE
+    network: str = NETWORK_FILE_TEMPLATE
 
     @property
     def files(self) -> dict[str, bytes]:
@@ -56,7 +56,7 @@ class ConfigPartitionFiles:
         return {name: text.encode() for name, text in texts.items() if text}
 
     @property
-    def voucher(self) -> Voucher | None:
+    def read_join_token(self) -> Voucher | None:
         """The join token (voucher) in the join file, or None without a join file."""
         return joinfile.voucher(joinfile.parse(self.join)) if self.join else None
 

@@ -57,7 +57,7 @@ def decompress(compressed: Path, image: Path, report: ProgressCallback) -> None:
 
 
 @contextmanager
-def atomic_output(target: Path, mode: int = PRIVATE_FILE_MODE) -> Iterator[Path]:
+def atomic_output_file(target: Path, mode: int = PRIVATE_FILE_MODE) -> Iterator[Path]:
     """Yield a temporary path that replaces ``target`` when the block succeeds.
 
     The file is synced before the rename, and removed after a failure or Ctrl-C. It is
@@ -87,7 +87,11 @@ def _run(argv: tuple[str, ...], source: Path, activity: str, report: ProgressCal
     with source.open("rb") as file:
         size = os.fstat(file.fileno()).st_size or 1
         with subprocess.Popen(
-            command, stdin=file, stderr=subprocess.PIPE, env=tools.clean_environment(), umask=0o077
+            command,
+            stdin=file,
+            stderr=subprocess.PIPE,
+            env=tools.reproducible_environment(),
+            umask=0o077,
         ) as process:
             try:
                 while _is_running(process):

@@ -37,17 +37,17 @@ class FatVolume:
     epoch: int
 
     @property
-    def drive(self) -> str:
+    def mtools_image_argument(self) -> str:
         """The volume in the notation of mtools' ``-i`` option."""
         return f"{self.image}@@{self.start}"
 
     @property
-    def environment(self) -> dict[str, str]:
+    def mtools_environment(self) -> dict[str, str]:
         """Environment variables for mtools; they turn off its floppy geometry check."""
         return {"SOURCE_DATE_EPOCH": str(self.epoch), "MTOOLS_SKIP_CHECK": "1"}
 
 
-def partition_volume(image: Path, partition: Partition, epoch: int) -> FatVolume:
+def fat_volume_in_partition(image: Path, partition: Partition, epoch: int) -> FatVolume:
     """Return the FAT file system in a partition of a disk image."""
     return FatVolume(
         image=image, start=partition.start, size=partition.size, label=partition.name, epoch=epoch
@@ -60,7 +60,7 @@ def format_volume(volume: FatVolume, bits: int, volume_id: str) -> None:
         *("mkfs.vfat", f"--offset={volume.start // SECTOR_BYTES}"),
         *("-F", str(bits), "-s", str(SECTORS_PER_CLUSTER), "-i", volume_id),
         *(volume.image, str(volume.size // MKFS_BLOCK_BYTES)),
-        env=volume.environment,
+        env=volume.mtools_environment,
     )
     # mkfs.vfat would give the label entry the current time.
     _mtools(volume, "mlabel", f"::{volume.label}")
@@ -115,9 +115,9 @@ def _folder_name(folder: PurePosixPath) -> str:
 def _mtools(
     volume: FatVolume, name: str, *arguments: str, data: bytes | Path = b"", ignore_error: str = ""
 ) -> bytes:
-    command = (name, "-i", volume.drive, *arguments)
+    command = (name, "-i", volume.mtools_image_argument, *arguments)
     try:
-        return tools.run_command(*command, data=data, env=volume.environment)
+        return tools.run_command(*command, data=data, env=volume.mtools_environment)
     except ImageError as error:
         message = str(error).lower()
         if ignore_error and ignore_error in message:

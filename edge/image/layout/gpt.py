@@ -16,7 +16,7 @@ from edge.units import MIB
 SECTOR_BYTES = 512
 FIRST_PARTITION_OFFSET = MIB
 """Offset of the first partition, and the alignment of all partitions."""
-BACKUP_TABLE_BYTES = MIB
+BACKUP_GPT_BYTES = MIB
 """Space for the backup partition table at the end of an image."""
 ESP_SIZE = 160 * MIB
 """Size of the EFI system partition.
@@ -27,7 +27,7 @@ CONFIG_PARTITION_SIZE = 64 * MIB
 """Size of the configuration partition: the smallest that every OS handles as FAT."""
 MIN_ROOT_PARTITION_SIZE = 384 * MIB
 """Minimum size of a root partition: 2.5 times today's content, to fit future versions."""
-ROOT_PARTITION_SIZE_STEP = 64 * MIB
+ROOT_PARTITION_SIZE_MULTIPLE = 64 * MIB
 ESP_NAME, CONFIG_PARTITION_NAME = "TUTTI-ESP", "TUTTI"
 ROOT_A_PARTITION_NAME, ROOT_B_PARTITION_NAME = "tutti-root-a", "tutti-root-b"
 ESP_TYPE_GUID = "C12A7328-F81F-11D2-BA4B-00A0C93EC93B"
@@ -63,7 +63,7 @@ class PartitionTable:
         return {each.name: each for each in self.partitions}[name]
 
 
-def plan_partitions(architecture: str, root_bytes: int, digest: str) -> PartitionTable:
+def build_partition_table(architecture: str, root_bytes: int, digest: str) -> PartitionTable:
     """Return the partition table for a root file system of this size and SHA-256."""
     kind, slot = ROOT_TYPES[architecture], root_partition_size(root_bytes)
     layout = (
@@ -79,15 +79,15 @@ def plan_partitions(architecture: str, root_bytes: int, digest: str) -> Partitio
         start += size
     return PartitionTable(
         guid=derive_guid(digest, "disk"),
-        size=start + BACKUP_TABLE_BYTES,
+        size=start + BACKUP_GPT_BYTES,
         partitions=tuple(partitions),
     )
 
 
 def root_partition_size(root_bytes: int) -> int:
     """Return the size in bytes of each of the two root partitions (A/B slots)."""
-    steps = -(-root_bytes // ROOT_PARTITION_SIZE_STEP)
-    return max(MIN_ROOT_PARTITION_SIZE, steps * ROOT_PARTITION_SIZE_STEP)
+    steps = -(-root_bytes // ROOT_PARTITION_SIZE_MULTIPLE)
+    return max(MIN_ROOT_PARTITION_SIZE, steps * ROOT_PARTITION_SIZE_MULTIPLE)
 
 
 def derive_guid(digest: str, name: str) -> str:
@@ -100,7 +100,7 @@ def derive_guid(digest: str, name: str) -> str:
     return "-".join((text[:8], text[8:12], text[12:16], text[16:20], text[20:]))
 
 
-def volume_id(guid: str) -> str:
+def fat_volume_id(guid: str) -> str:
     """Return the 32-bit FAT volume ID for a partition GUID, in hexadecimal."""
     return guid[:8]
 

@@ -24,7 +24,7 @@ CONFIG_MEDIA_TYPE = "application/vnd.oci.image.config.v1+json"
 LAYER_MEDIA_TYPE = "application/vnd.oci.image.layer.v1.tar+gzip"
 CHUNK_BYTES = 64 * KIB  # small enough that a slow link does not time out
 GZIP_LEVEL = 4  # higher levels take minutes on a large disk and gain little
-FILE_MODE = 0o755
+LAYER_FILE_MODE = 0o755
 
 
 class OciLayer(Struct, frozen=True, kw_only=True):
@@ -50,14 +50,17 @@ class OciLayer(Struct, frozen=True, kw_only=True):
 def pack_layer(files: Mapping[str, Path], path: Path) -> OciLayer:
     """Write a layer to ``path``; ``files`` maps archive names to source files."""
     try:
-        with open_layer(path) as packed, tarfile.open(fileobj=packed, mode="w") as archive:
+        with (
+            open_layer_for_writing(path) as packed,
+            tarfile.open(fileobj=packed, mode="w") as archive,
+        ):
             for folder in sorted({up for e in files for up in Path(e).parents[:-1]}):
                 entry = tarfile.TarInfo(str(folder))
-                entry.type, entry.mode = tarfile.DIRTYPE, FILE_MODE
+                entry.type, entry.mode = tarfile.DIRTYPE, LAYER_FILE_MODE
                 archive.addfile(entry)
             for name, source in sorted(files.items()):
                 entry = tarfile.TarInfo(name)
-                entry.size, entry.mode = source.stat().st_size, FILE_MODE
+                entry.size, entry.mode = source.stat().st_size, LAYER_FILE_MODE
                 with source.open("rb") as read:
                     archive.addfile(entry, read)
         return read_layer(path)
@@ -66,7 +69,7 @@ def pack_layer(files: Mapping[str, Path], path: Path) -> OciLayer:
 
 
 @contextmanager
-def open_layer(path: Path) -> Iterator[gzip.GzipFile]:
+def open_layer_for_writing(path: Path) -> Iterator[gzip.GzipFile]:
     """Open a layer for writing. Its gzip header has no file name and no time."""
     with path.open("wb") as file, gzip.GzipFile("", "wb", GZIP_LEVEL, file, 0) as packed:
         yield packed
@@ -84,7 +87,7 @@ def push_image(
     registry: RegistryClient, name: Reference, layers: Mapping[str, OciLayer], entrypoint: str = ""
 ) -> str:
     """Push a multi-architecture image with one layer per architecture; return its digest."""
-    repository = access.repository(name.registry, name.repository)
+    repository = access.repository_path(name.registry, name.repository)
     entries = []
     for architecture, layer in sorted(layers.items()):
         platform = {"architecture": architecture, "os": "linux"}

@@ -15,8 +15,8 @@ from edge.image.content import tools
 DEBIAN_SUITE = "bookworm"
 SCRIPTS_DIR = Path(__file__).parent / "scripts"
 ENTRYPOINT = "/tutti/start"
-COMMON_PACKAGES = ("busybox-static", "qemu-utils", "socat")
-COMMON_FILES = ("bin/busybox", "usr/bin/qemu-img", "usr/bin/socat")
+COMMON_QEMU_PACKAGES = ("busybox-static", "qemu-utils", "socat")
+COMMON_QEMU_FILES = ("bin/busybox", "usr/bin/qemu-img", "usr/bin/socat")
 PACKAGE_DOWNLOAD_TIMEOUT = 3600.0  # seconds, for 60 MB
 # From elf(5), for 64-bit little-endian files.
 ELF_MAGIC = b"\x7fELF\x02\x01"
@@ -25,7 +25,7 @@ ELF_SECTION = struct.Struct("<4xI16xQQI20x")  # type, offset, size, string table
 SHT_DYNAMIC, DT_NEEDED = 6, 1
 
 
-class QemuTarget(Struct, frozen=True, kw_only=True):
+class QemuArchitectureSpec(Struct, frozen=True, kw_only=True):
     """The QEMU packages, dynamic loader and firmware files of one architecture."""
 
     name: str
@@ -34,8 +34,8 @@ class QemuTarget(Struct, frozen=True, kw_only=True):
     files: tuple[str, ...]
 
 
-QEMU_TARGETS = {
-    "amd64": QemuTarget(
+QEMU_SPECS_BY_ARCHITECTURE = {
+    "amd64": QemuArchitectureSpec(
         name="x86_64",
         packages=("qemu-system-x86", "ovmf"),
         loader="lib64/ld-linux-x86-64.so.2",
@@ -47,7 +47,7 @@ QEMU_TARGETS = {
             "usr/share/seabios/vgabios-stdvga.bin",
         ),
     ),
-    "arm64": QemuTarget(
+    "arm64": QemuArchitectureSpec(
         name="aarch64",
         packages=("qemu-system-arm", "qemu-efi-aarch64"),
         loader="lib/ld-linux-aarch64.so.1",
@@ -58,7 +58,7 @@ QEMU_TARGETS = {
 
 def unpack_packages(architecture: str, root: Path) -> None:
     """Download the Debian packages and unpack them into the new folder ``root``."""
-    packages = (*COMMON_PACKAGES, *QEMU_TARGETS[architecture].packages)
+    packages = (*COMMON_QEMU_PACKAGES, *QEMU_SPECS_BY_ARCHITECTURE[architecture].packages)
     tools.run_command(
         *("mmdebstrap", "--variant=extract", "--mode=chrootless", "--skip=check/qemu"),
         f"--architectures={architecture}",
@@ -68,15 +68,15 @@ def unpack_packages(architecture: str, root: Path) -> None:
     )
 
 
-def collect_files(architecture: str, root: Path) -> dict[str, Path]:
+def collect_qemu_image_files(architecture: str, root: Path) -> dict[str, Path]:
     """Map each path in the QEMU container image to the file that it is copied from.
 
     Most source files are below ``root``, where the Debian packages were unpacked.
     """
-    target = QEMU_TARGETS[architecture]
+    target = QEMU_SPECS_BY_ARCHITECTURE[architecture]
     folder = f"lib/{target.name}-linux-gnu"
     paths = {target.loader: _find(root, f"{folder}/{Path(target.loader).name}")}
-    pending = [*COMMON_FILES, *target.files, f"usr/bin/qemu-system-{target.name}"]
+    pending = [*COMMON_QEMU_FILES, *target.files, f"usr/bin/qemu-system-{target.name}"]
     while pending:
         name = pending.pop()
         if name not in paths:

@@ -95,9 +95,11 @@ def build_deb(
         _create_venv(package, arch, wheel, home)
         add_files(home)
         add_system_files(package, root)
-        payload.normalise_metadata(root, payload.source_date_epoch(SOURCE_ROOT))
+        payload.normalise_modes_and_mtimes(root, payload.source_date_epoch(SOURCE_ROOT))
         size = sum(path.lstat().st_size for path in root.rglob("*")) // KIB
-        add_control_files(package, root, debian.render_control(package, __version__, arch, size))
+        add_control_files(
+            package, root, debian.render_control_file(package, __version__, arch, size)
+        )
         # zstd takes a tenth of the time of xz, and the package is a quarter larger.
         pack = ("--root-owner-group", "-Zzstd", "-z9", "--build")
         tools.run_command("dpkg-deb", *pack, root, deb)
@@ -111,7 +113,9 @@ def _create_venv(package: DebianPackage, arch: Architecture, wheel: Path, home: 
         "tutti-edge", package.extra, lambda each: metadata.requires(each) or ()
     )
     lock = home.parent / "lock"
-    lock.write_text(locks.filter_lock((SOURCE_ROOT / "requirements.lock").read_text(), names))
+    lock.write_text(
+        locks.filter_lock_file_entries((SOURCE_ROOT / "requirements.lock").read_text(), names)
+    )
     for python in debian.PYTHON_VERSIONS:
         fetched = home.parent / python
         wheels.install_dependencies(lock, arch, python, fetched)
@@ -119,10 +123,10 @@ def _create_venv(package: DebianPackage, arch: Architecture, wheel: Path, home: 
         shutil.rmtree(fetched)
         (home / "lib" / f"python{python}").symlink_to("python3")
     lock.unlink()
-    add_program(package, wheel, home)
+    add_modules_and_launcher(package, wheel, home)
 
 
-def add_program(package: DebianPackage, wheel: Path, home: Path) -> None:
+def add_modules_and_launcher(package: DebianPackage, wheel: Path, home: Path) -> None:
     """Add Tutti's modules, the Python symlink and the launcher to a package's venv."""
     wheels.unpack_wheel(wheel, home / SITE_PACKAGES)
     # edgectl needs everything: it runs hubs and devices in labs, and builds images.
@@ -144,9 +148,9 @@ def add_system_files(package: DebianPackage, root: Path) -> None:
     units = SOURCE_ROOT / package.source / "systemd"
     for unit in units.rglob("*") if package.units else ():
         if unit.is_file():
-            path = root / steps.PACKAGE_UNIT_DIR[1:] / unit.relative_to(units)
+            path = root / steps.PACKAGED_SYSTEMD_UNIT_DIR[1:] / unit.relative_to(units)
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(steps.relocate_unit(unit.read_text(), package.venv))
+            path.write_text(steps.rewrite_unit_for_venv(unit.read_text(), package.venv))
     if package is NODE_PACKAGE:
         hook = steps.FileSpec(
             path=f"{oci_hook.HOOKS_DIR}/{oci_hook.HOOK_FILE_NAME}",

@@ -82,7 +82,9 @@ EDGECTL_PACKAGE = DebianPackage(
 )
 
 
-def render_control(package: DebianPackage, version: str, architecture: str, kibibytes: int) -> str:
+def render_control_file(
+    package: DebianPackage, version: str, architecture: str, kibibytes: int
+) -> str:
     """Render the control file; ``kibibytes`` is the installed size."""
     python = (f"python3 (>= {PYTHON_VERSIONS[0]})", f"python3 (<< {FIRST_UNSUPPORTED_PYTHON})")
     fields = {

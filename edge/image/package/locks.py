@@ -32,7 +32,7 @@ def _applies(requirement: Requirement, extra: str) -> bool:
     )
 
 
-def filter_lock(lock: str, names: frozenset[str]) -> str:
+def filter_lock_file_entries(lock: str, names: frozenset[str]) -> str:
     """Return the lock file entries with these names, including their hashes."""
     entries = lock.replace("\\\n", "\\").splitlines()
     selected = (each for each in entries if each.partition("==")[0] in names)

@@ -20,8 +20,8 @@ STOP_TIMEOUT = 1.0
 
 def set_delay(lab: LabLayout, machine: LabMachine, least: float, most: float) -> None:
     """Delay every frame in both directions by ``least`` to ``most`` seconds."""
-    if switch.delayed_port_name(machine) in switch.link_states(lab):
-        processes.stop_recorded(_record(lab, machine), within=STOP_TIMEOUT)
+    if switch.delay_proxy_port_name(machine) in switch.link_states(lab):
+        processes.stop_recorded_process(_record(lab, machine), within=STOP_TIMEOUT)
     else:
         _splice(lab, machine)
     args = (*_interfaces(machine), str(least), str(most))
@@ -29,30 +29,30 @@ def set_delay(lab: LabLayout, machine: LabMachine, least: float, most: float) ->
         (sys.executable, "-Pm", delay_proxy.__name__, *args),
         environ={"PYTHONPATH": str(Path(__file__).parents[3]), "LANG": "C.UTF-8"},
         log=lab.logs / f"{machine.name}.relay.log",
-        namespace=NETNS_DIR / lab.lan,
+        namespace=NETNS_DIR / lab.switch_namespace,
     )
-    processes.save_record(_record(lab, machine), process)
+    processes.save_process_record(_record(lab, machine), process)
 
 
 def remove_delay(lab: LabLayout, machine: LabMachine) -> None:
     """Restore the machine's direct link, if it has a delay."""
-    processes.stop_recorded(_record(lab, machine), within=STOP_TIMEOUT)
-    raw = switch.delayed_port_name(machine)
+    processes.stop_recorded_process(_record(lab, machine), within=STOP_TIMEOUT)
+    raw = switch.delay_proxy_port_name(machine)
     if raw not in switch.link_states(lab):
         return
     state = _link_state(lab, machine)
-    switch.ip_batch(
+    switch.run_ip_batch(
         f"link delete dev {machine.port}",
         f"link set dev {raw} down",
         f"link set dev {raw} name {machine.port}",
         f"link set dev {machine.port} master {BRIDGE_NAME} {state}",
-        namespace=lab.lan,
+        namespace=lab.switch_namespace,
     )
 
 
 def current_delay(lab: LabLayout, machine: LabMachine) -> tuple[float, float] | None:
     """Return the minimum and maximum delay in seconds, or None without a delay."""
-    process = processes.load_record(_record(lab, machine))
+    process = processes.load_process_record(_record(lab, machine))
     if process is None:
         return None
     argv = processes.command_line(process.pid)
@@ -62,7 +62,7 @@ def current_delay(lab: LabLayout, machine: LabMachine) -> tuple[float, float] | 
 def _splice(lab: LabLayout, machine: LabMachine) -> None:
     port, state = machine.port, _link_state(lab, machine)
     raw, proxy_end = _interfaces(machine)
-    switch.ip_batch(
+    switch.run_ip_batch(
         # Before Linux 6.2, an interface must be down to be renamed.
         f"link set dev {port} down",
         f"link set dev {port} nomaster",
@@ -71,7 +71,7 @@ def _splice(lab: LabLayout, machine: LabMachine) -> None:
         f"link set dev {port} master {BRIDGE_NAME} {state}",
         f"link set dev {proxy_end} up",
         f"link set dev {raw} {state}",
-        namespace=lab.lan,
+        namespace=lab.switch_namespace,
     )
 
 
@@ -81,8 +81,8 @@ def _link_state(lab: LabLayout, machine: LabMachine) -> str:
 
 
 def _interfaces(machine: LabMachine) -> tuple[str, str]:
-    return switch.delayed_port_name(machine), f"{machine.port}.relay"
+    return switch.delay_proxy_port_name(machine), f"{machine.port}.relay"
 
 
 def _record(lab: LabLayout, machine: LabMachine) -> Path:
-    return lab.process_dir / f"{machine.name}.relay"
+    return lab.pid_records_dir / f"{machine.name}.relay"

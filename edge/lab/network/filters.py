@@ -16,90 +16,98 @@ from edge.lab import programs
 from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.state import NETNS_DIR
 
-LOSS_RESOLUTION = 10_000  # loss is set in hundredths of a per cent
-LOSS_RULE_PATTERN = re.compile(r'iifname "(\w+)" (?:numgen random mod \d+ < (\d+) )?drop')
-CHAIN_TEMPLATE = "{ type filter hook %s priority 0; policy accept; }"
-PARTITION_TABLE = "partition"
+PACKET_LOSS_RANDOM_MODULUS = 10_000  # loss is set in hundredths of a per cent
+PACKET_LOSS_RULE_PATTERN = re.compile(r'iifname "(\w+)" (?:numgen random mod \d+ < (\d+) )?drop')
+NFT_CHAIN_TEMPLATE = "{ type filter hook %s priority 0; policy accept; }"
+NETWORK_PARTITION_NFT_TABLE = "partition"
 
-Direction = Literal["in", "out"]
+TrafficDirection = Literal["in", "out"]
 # The netfilter hook and the interface match for each direction.
 NFT_HOOKS_BY_DIRECTION = {"out": ("prerouting", "iifname"), "in": ("postrouting", "oifname")}
 
 
-def set_loss(lab: LabLayout, machine: LabMachine, percent: float) -> None:
+def set_packet_loss(lab: LabLayout, machine: LabMachine, percent: float) -> None:
     """Drop ``percent`` of the frames in each direction, independently; 0 drops none."""
     table = f"loss_{machine.port}"
     rules = _delete_table(table)
     if percent > 0:
-        steps = round(percent * LOSS_RESOLUTION / 100)
+        steps = round(percent * PACKET_LOSS_RANDOM_MODULUS / 100)
         # nft refuses a condition that is always true.
-        chance = f"numgen random mod {LOSS_RESOLUTION} < {steps}" if steps < LOSS_RESOLUTION else ""
+        chance = (
+            f"numgen random mod {PACKET_LOSS_RANDOM_MODULUS} < {steps}"
+            if steps < PACKET_LOSS_RANDOM_MODULUS
+            else ""
+        )
         rules += [*_drop(table, machine, "out", chance), *_drop(table, machine, "in", chance)]
     _nft(lab, rules)
 
 
-def loss_percentages(lab: LabLayout) -> dict[str, float]:
+def packet_loss_by_machine(lab: LabLayout) -> dict[str, float]:
     """Return the packet loss in per cent of each machine that has any."""
     rules = (rule for table, rule in _ruleset_lines(lab) if table.startswith("loss_"))
     return {
-        port: int(steps or LOSS_RESOLUTION) * 100 / LOSS_RESOLUTION
+        port: int(steps or PACKET_LOSS_RANDOM_MODULUS) * 100 / PACKET_LOSS_RANDOM_MODULUS
         for rule in rules
-        for port, steps in LOSS_RULE_PATTERN.findall(rule)
+        for port, steps in PACKET_LOSS_RULE_PATTERN.findall(rule)
     }
 
 
-def block_direction(lab: LabLayout, machine: LabMachine, direction: Direction) -> None:
+def block_traffic_direction(
+    lab: LabLayout, machine: LabMachine, direction: TrafficDirection
+) -> None:
     """Drop all frames that the machine sends (``out``) or receives (``in``)."""
     table = f"oneway_{machine.port}"
     _nft(lab, [*_delete_table(table), *_drop(table, machine, direction)])
 
 
-def unblock_directions(lab: LabLayout, machine: LabMachine) -> None:
+def unblock_traffic_directions(lab: LabLayout, machine: LabMachine) -> None:
     _nft(lab, _delete_table(f"oneway_{machine.port}"))
 
 
-def blocked_directions(lab: LabLayout) -> dict[str, Direction]:
+def blocked_directions(lab: LabLayout) -> dict[str, TrafficDirection]:
     """Return, for each machine with a one-way link, the direction that is dropped."""
-    blocked: dict[str, Direction] = {}
+    blocked: dict[str, TrafficDirection] = {}
     for table, rule in _ruleset_lines(lab):
         if table.startswith("oneway_") and rule.endswith("drop"):
             blocked[table.removeprefix("oneway_")] = "out" if "iifname" in rule else "in"
     return blocked
 
 
-def partition(lab: LabLayout, groups: Sequence[Iterable[LabMachine]]) -> None:
+def partition_network(lab: LabLayout, groups: Sequence[Iterable[LabMachine]]) -> None:
     """Block traffic between the groups. Machines in no group are not affected."""
-    rules = _delete_table(PARTITION_TABLE)
-    rules += [f"add table bridge {PARTITION_TABLE}"]
-    rules += [f"add chain bridge {PARTITION_TABLE} forward {CHAIN_TEMPLATE % 'forward'}"]
+    rules = _delete_table(NETWORK_PARTITION_NFT_TABLE)
+    rules += [f"add table bridge {NETWORK_PARTITION_NFT_TABLE}"]
+    rules += [
+        f"add chain bridge {NETWORK_PARTITION_NFT_TABLE} forward {NFT_CHAIN_TEMPLATE % 'forward'}"
+    ]
     for number, group in enumerate(groups):
         ports = ", ".join(f'"{machine.port}"' for machine in group)
         definition = f"{{ type ifname; elements = {{ {ports} }}; }}"
-        rules.append(f"add set bridge {PARTITION_TABLE} g{number} {definition}")
+        rules.append(f"add set bridge {NETWORK_PARTITION_NFT_TABLE} g{number} {definition}")
     for source, target in permutations(range(len(groups)), 2):
         between = f"iifname @g{source} oifname @g{target}"
-        rules.append(f"add rule bridge {PARTITION_TABLE} forward {between} drop")
+        rules.append(f"add rule bridge {NETWORK_PARTITION_NFT_TABLE} forward {between} drop")
     _nft(lab, rules)
 
 
-def end_partition(lab: LabLayout) -> None:
-    _nft(lab, _delete_table(PARTITION_TABLE))
+def end_network_partition(lab: LabLayout) -> None:
+    _nft(lab, _delete_table(NETWORK_PARTITION_NFT_TABLE))
 
 
-def partition_groups(lab: LabLayout) -> tuple[tuple[str, ...], ...]:
+def network_partition_groups(lab: LabLayout) -> tuple[tuple[str, ...], ...]:
     """Return the bridge ports on each side of the network partition, if there is one."""
     output = _nft_output(lab, "-j", "list", "ruleset")
     objects = json.loads(output)["nftables"] if output else []
     sets = (each["set"] for each in objects if "set" in each)
-    group_sets = (each for each in sets if each["table"] == PARTITION_TABLE)
+    group_sets = (each for each in sets if each["table"] == NETWORK_PARTITION_NFT_TABLE)
     return tuple(tuple(sorted(each.get("elem", ()))) for each in group_sets)
 
 
-def remove_from_partition(lab: LabLayout, machine: LabMachine) -> None:
+def remove_from_network_partition(lab: LabLayout, machine: LabMachine) -> None:
     """Take a machine out of the network partition, so that it reaches all others again."""
     rules = [
-        f'delete element bridge {PARTITION_TABLE} g{number} {{ "{machine.port}" }}'
-        for number, ports in enumerate(partition_groups(lab))
+        f'delete element bridge {NETWORK_PARTITION_NFT_TABLE} g{number} {{ "{machine.port}" }}'
+        for number, ports in enumerate(network_partition_groups(lab))
         if machine.port in ports
     ]
     _nft(lab, rules)
@@ -110,11 +118,13 @@ def _delete_table(table: str) -> list[str]:
     return [f"add table bridge {table}", f"delete table bridge {table}"]
 
 
-def _drop(table: str, machine: LabMachine, direction: Direction, condition: str = "") -> list[str]:
+def _drop(
+    table: str, machine: LabMachine, direction: TrafficDirection, condition: str = ""
+) -> list[str]:
     hook, side = NFT_HOOKS_BY_DIRECTION[direction]
     return [
         f"add table bridge {table}",
-        f"add chain bridge {table} {direction} {CHAIN_TEMPLATE % hook}",
+        f"add chain bridge {table} {direction} {NFT_CHAIN_TEMPLATE % hook}",
         f'add rule bridge {table} {direction} {side} "{machine.port}" {condition} drop',
     ]
 
@@ -130,13 +140,15 @@ def _ruleset_lines(lab: LabLayout) -> list[tuple[str, str]]:
 
 
 def _nft_output(lab: LabLayout, *args: str) -> str:
-    if not (NETNS_DIR / lab.lan).exists():
+    if not (NETNS_DIR / lab.switch_namespace).exists():
         return ""
-    return programs.run_command("nsenter", f"--net={NETNS_DIR / lab.lan}", "nft", *args)
+    return programs.run_command(
+        "nsenter", f"--net={NETNS_DIR / lab.switch_namespace}", "nft", *args
+    )
 
 
 def _nft(lab: LabLayout, rules: Sequence[str]) -> None:
-    namespace = f"--net={NETNS_DIR / lab.lan}"
+    namespace = f"--net={NETNS_DIR / lab.switch_namespace}"
     if rules:
         script = "\n".join(rules) + "\n"
         programs.run_command("nsenter", namespace, "nft", "-f", "-", text=script)

@@ -12,7 +12,7 @@ from pathlib import Path
 from edge import files
 from edge.errors import LabError
 from edge.lab import processes, programs
-from edge.lab.layout import FIRST_GUEST_OCTET, MAX_GUESTS, SWITCH_OCTET, LabLayout, mac_address
+from edge.lab.layout import FIRST_VM_IP_OCTET, MAX_VMS, SWITCH_IP_OCTET, LabLayout, mac_address
 from edge.lab.network import switch
 from edge.lab.state import NETNS_DIR
 
@@ -20,7 +20,7 @@ DHCP_LEASE_SECONDS = 3600  # a renewal always gives the same address
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GuestPort:
+class VmSwitchPort:
     """A virtual machine's port on the lab's bridge: a TAP device in ``namespace``."""
 
     tap: str
@@ -29,68 +29,68 @@ class GuestPort:
     namespace: Path
 
     @property
-    def command_prefix(self) -> tuple[str, ...]:
+    def nsenter_prefix(self) -> tuple[str, ...]:
         """The arguments to put before a command so that it can open the TAP device."""
         return ("nsenter", f"--net={self.namespace}")
 
 
-def plan_guest_port(lab: LabLayout, number: int) -> GuestPort:
+def build_vm_switch_port(lab: LabLayout, number: int) -> VmSwitchPort:
     """Return the port of guest ``number``, counted from 1, without creating it.
 
     Raises:
         LabError: the number is out of range.
     """
-    if not 1 <= number <= MAX_GUESTS:
-        raise LabError(f"cannot attach VM {number}: VM numbers range from 1 to {MAX_GUESTS}")
-    address = lab.subnet[FIRST_GUEST_OCTET + number - 1]
-    return GuestPort(
+    if not 1 <= number <= MAX_VMS:
+        raise LabError(f"cannot attach VM {number}: VM numbers range from 1 to {MAX_VMS}")
+    address = lab.subnet[FIRST_VM_IP_OCTET + number - 1]
+    return VmSwitchPort(
         tap=f"g{number}",
         mac=mac_address(address),
         address=str(address),
-        namespace=NETNS_DIR / lab.lan,
+        namespace=NETNS_DIR / lab.switch_namespace,
     )
 
 
-def attach_guest(lab: LabLayout, number: int) -> GuestPort:
+def attach_vm_to_switch(lab: LabLayout, number: int) -> VmSwitchPort:
     """Create a guest's port and start the DHCP server, unless they exist.
 
     Raises:
         LabError: the lab is not up, or the number is out of range.
     """
-    port = plan_guest_port(lab, number)
+    port = build_vm_switch_port(lab, number)
     if not port.namespace.exists():
         raise LabError(f"cannot attach a VM: lab {lab.name} is not up")
     _start_dhcp(lab)
     if port.tap not in switch.link_states(lab):
-        switch.ip_batch(
+        switch.run_ip_batch(
             f"tuntap add dev {port.tap} mode tap",
             f"link set dev {port.tap} master {switch.BRIDGE_NAME} up",
-            namespace=lab.lan,
+            namespace=lab.switch_namespace,
         )
     return port
 
 
-def detach_guest(lab: LabLayout, number: int) -> None:
+def detach_vm_from_switch(lab: LabLayout, number: int) -> None:
     """Remove a virtual machine's TAP device from the lab's bridge, if it exists."""
-    port = plan_guest_port(lab, number)
+    port = build_vm_switch_port(lab, number)
     if port.tap in switch.link_states(lab):
-        programs.run_command("ip", "-n", lab.lan, "link", "delete", "dev", port.tap)
+        programs.run_command("ip", "-n", lab.switch_namespace, "link", "delete", "dev", port.tap)
 
 
-def set_link(lab: LabLayout, number: int, *, up: bool) -> None:
+def set_vm_link_state(lab: LabLayout, number: int, *, up: bool) -> None:
     """Set a guest's switch port up or down."""
     state = "up" if up else "down"
-    tap = plan_guest_port(lab, number).tap
-    programs.run_command("ip", "-n", lab.lan, "link", "set", "dev", tap, state)
+    tap = build_vm_switch_port(lab, number).tap
+    programs.run_command("ip", "-n", lab.switch_namespace, "link", "set", "dev", tap, state)
 
 
 def render_dhcp_config(lab: LabLayout, folder: Path) -> str:
     """Render udhcpd's configuration: static leases and the lab's gateway."""
-    planned = [plan_guest_port(lab, number) for number in range(1, MAX_GUESTS + 1)]
+    planned = [build_vm_switch_port(lab, number) for number in range(1, MAX_VMS + 1)]
     lines = (
         f"start {planned[0].address}",
         f"end {planned[-1].address}",
-        f"max_leases {MAX_GUESTS}",
+        f"max_leases {MAX_VMS}",
         f"interface {switch.BRIDGE_NAME}",
         f"lease_file {folder / 'dhcp.leases'}",
         f"pidfile {folder / 'dhcp.pid'}",
@@ -104,12 +104,14 @@ def render_dhcp_config(lab: LabLayout, folder: Path) -> str:
 
 def _start_dhcp(lab: LabLayout) -> None:
     """Start the DHCP server unless it is running. It ends with the switch."""
-    record = lab.process_dir / "dhcp"
-    if processes.load_record(record) is not None:
+    record = lab.pid_records_dir / "dhcp"
+    if processes.load_process_record(record) is not None:
         return
     # The DHCP server needs an address on the bridge to reply from.
-    address = f"{lab.subnet[SWITCH_OCTET]}/{lab.subnet.prefixlen}"
-    switch.ip_batch(f"address replace {address} dev {switch.BRIDGE_NAME}", namespace=lab.lan)
+    address = f"{lab.subnet[SWITCH_IP_OCTET]}/{lab.subnet.prefixlen}"
+    switch.run_ip_batch(
+        f"address replace {address} dev {switch.BRIDGE_NAME}", namespace=lab.switch_namespace
+    )
     config = lab.run / "dhcp.conf"
     files.write(config, render_dhcp_config(lab, lab.run).encode())
     (lab.run / "dhcp.leases").touch()
@@ -117,6 +119,6 @@ def _start_dhcp(lab: LabLayout) -> None:
         ("busybox", "udhcpd", "-f", "-S", str(config)),
         environ={},
         log=lab.logs / "dhcp.log",
-        namespace=NETNS_DIR / lab.lan,
+        namespace=NETNS_DIR / lab.switch_namespace,
     )
-    processes.save_record(record, process)
+    processes.save_process_record(record, process)

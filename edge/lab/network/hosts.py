@@ -9,28 +9,28 @@ import os
 from pathlib import Path
 
 from edge.errors import LabError
-from edge.lab.layout import BROKER_MACHINE, HUB_MACHINE, LabLayout
+from edge.lab.layout import BROKER_MACHINE_NAME, HUB_MACHINE_NAME, LabLayout
 
 HOSTS_FILE = Path("/etc/hosts")
 
 
-def add_entries(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
+def add_etc_hosts_entries(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
     """Add /etc/hosts entries: one host name for all hubs, and one for all brokers."""
     lines = [
-        f"{each.address} {lab.server_host(kind)}".encode()
-        for kind in (HUB_MACHINE, BROKER_MACHINE)
+        f"{each.address} {lab.hub_or_broker_host(kind)}".encode()
+        for kind in (HUB_MACHINE_NAME, BROKER_MACHINE_NAME)
         for each in lab.machines_of_kind(kind)
-        if each.address != lab.server_host(kind)
+        if each.address != lab.hub_or_broker_host(kind)
     ]
-    set_entries(lab, lines, path)
+    set_etc_hosts_entries(lab, lines, path)
 
 
-def remove_entries(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
+def remove_etc_hosts_entries(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
     """Remove this lab's entries from /etc/hosts, and keep all others."""
-    set_entries(lab, [], path)
+    set_etc_hosts_entries(lab, [], path)
 
 
-def set_entries(lab: LabLayout, lines: list[bytes], path: Path = HOSTS_FILE) -> None:
+def set_etc_hosts_entries(lab: LabLayout, lines: list[bytes], path: Path = HOSTS_FILE) -> None:
     """Replace this lab's entries with ``lines``.
 
     The file is edited in place, because in a container it is a mount point.

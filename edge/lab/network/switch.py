@@ -22,7 +22,7 @@ HOST_BRIDGE_PORT = "host"
 HOST_NETNS = Path("/proc/self/ns/net")
 MIN_ROUTE_PREFIX_LENGTH = 8  # wider routes are VPN catch-alls, which ours overrides
 MACHINE_INTERFACE = "eth0"
-DELAYED_PORT_SUFFIX = ".raw"  # added to a port's name while a delay proxy replaces it
+DELAY_PROXY_PORT_SUFFIX = ".raw"  # added to a port's name while a delay proxy replaces it
 
 
 def create_switch(lab: LabLayout) -> None:
@@ -31,23 +31,23 @@ def create_switch(lab: LabLayout) -> None:
     Raises:
         LabError: another interface of the host uses the subnet.
     """
-    if (NETNS_DIR / lab.lan).exists() and _has_host_link(lab):
+    if (NETNS_DIR / lab.switch_namespace).exists() and _has_host_link(lab):
         return
     _refuse_overlap(lab)
     remove_switch(lab)
-    programs.run_command("ip", "netns", "add", lab.lan)
-    ip_batch(
-        f"link add name {lab.lan} address {lab.host_mac} type veth"
-        f" peer name {HOST_BRIDGE_PORT} netns {lab.lan}",
-        f"address add {lab.host_address}/{lab.subnet.prefixlen} dev {lab.lan}",
-        f"link set dev {lab.lan} up",
+    programs.run_command("ip", "netns", "add", lab.switch_namespace)
+    run_ip_batch(
+        f"link add name {lab.switch_namespace} address {lab.host_mac} type veth"
+        f" peer name {HOST_BRIDGE_PORT} netns {lab.switch_namespace}",
+        f"address add {lab.host_address}/{lab.subnet.prefixlen} dev {lab.switch_namespace}",
+        f"link set dev {lab.switch_namespace} up",
     )
-    ip_batch(
+    run_ip_batch(
         "link set dev lo up",
         f"link add name {BRIDGE_NAME} type bridge mcast_snooping 0",
         f"link set dev {BRIDGE_NAME} up",
         f"link set dev {HOST_BRIDGE_PORT} master {BRIDGE_NAME} up",
-        namespace=lab.lan,
+        namespace=lab.switch_namespace,
     )
 
 
@@ -55,24 +55,24 @@ def remove_switch(lab: LabLayout) -> None:
     """Remove the switch and all its veth pairs, if it exists."""
     # Delete the veth pair first: the kernel cleans up a deleted namespace only later.
     if _has_host_link(lab):
-        programs.run_command("ip", "link", "delete", "dev", lab.lan)
-    inside = processes.namespace_id(NETNS_DIR / lab.lan)
+        programs.run_command("ip", "link", "delete", "dev", lab.switch_namespace)
+    inside = processes.namespace_id(NETNS_DIR / lab.switch_namespace)
     if inside is not None and inside != processes.namespace_id(HOST_NETNS):
-        processes.kill_matching(processes.in_namespace(inside))
-    remove_namespace(lab.lan)
+        processes.kill_matching_processes(processes.match_network_namespace(inside))
+    remove_namespace(lab.switch_namespace)
 
 
 def attach_machine(lab: LabLayout, machine: LabMachine) -> None:
     """Create a machine's namespace and its veth pair to the switch."""
     programs.run_command("ip", "netns", "add", machine.namespace)
-    ip_batch(
+    run_ip_batch(
         f"link add name {machine.port} type veth peer name {MACHINE_INTERFACE}"
         f" address {machine.mac} netns {machine.namespace}",
         f"link set dev {machine.port} master {BRIDGE_NAME} up",
-        namespace=lab.lan,
+        namespace=lab.switch_namespace,
     )
     prefix = lab.subnet.prefixlen
-    ip_batch(
+    run_ip_batch(
         "link set dev lo up",
         f"address add {machine.address}/{prefix} broadcast + dev {MACHINE_INTERFACE}",
         f"link set dev {MACHINE_INTERFACE} up",
@@ -83,17 +83,19 @@ def attach_machine(lab: LabLayout, machine: LabMachine) -> None:
 
 def detach_machine(lab: LabLayout, machine: LabMachine) -> None:
     """Remove a machine's veth pair and namespace, if they exist."""
-    for name in link_states(lab).keys() & {machine.port, delayed_port_name(machine)}:
-        programs.run_command("ip", "-n", lab.lan, "link", "delete", "dev", name)
+    for name in link_states(lab).keys() & {machine.port, delay_proxy_port_name(machine)}:
+        programs.run_command("ip", "-n", lab.switch_namespace, "link", "delete", "dev", name)
     remove_namespace(machine.namespace)
 
 
-def set_link(lab: LabLayout, machine: LabMachine, *, up: bool) -> None:
+def set_machine_link_state(lab: LabLayout, machine: LabMachine, *, up: bool) -> None:
     """Set a machine's switch port up or down. The machine sees the carrier change."""
     state = "up" if up else "down"
-    programs.run_command("ip", "-n", lab.lan, "link", "set", "dev", machine.port, state)
-    if (raw := delayed_port_name(machine)) in link_states(lab):
-        programs.run_command("ip", "-n", lab.lan, "link", "set", "dev", raw, state)
+    programs.run_command(
+        "ip", "-n", lab.switch_namespace, "link", "set", "dev", machine.port, state
+    )
+    if (raw := delay_proxy_port_name(machine)) in link_states(lab):
+        programs.run_command("ip", "-n", lab.switch_namespace, "link", "set", "dev", raw, state)
 
 
 def port_states(lab: LabLayout) -> dict[str, bool]:
@@ -106,18 +108,20 @@ def port_states(lab: LabLayout) -> dict[str, bool]:
 
 def link_states(lab: LabLayout) -> dict[str, bool]:
     """Return every interface in the switch, and whether it is up."""
-    if not (NETNS_DIR / lab.lan).exists():
+    if not (NETNS_DIR / lab.switch_namespace).exists():
         return {}
-    listing = json.loads(programs.run_command("ip", "-n", lab.lan, "-json", "link", "show"))
+    listing = json.loads(
+        programs.run_command("ip", "-n", lab.switch_namespace, "-json", "link", "show")
+    )
     return {link["ifname"]: "UP" in link["flags"] for link in listing}
 
 
-def delayed_port_name(machine: LabMachine) -> str:
+def delay_proxy_port_name(machine: LabMachine) -> str:
     """Return the name that a machine's bridge port has while latency is injected."""
-    return f"{machine.port}{DELAYED_PORT_SUFFIX}"
+    return f"{machine.port}{DELAY_PROXY_PORT_SUFFIX}"
 
 
-def ip_batch(*lines: str, namespace: str | None = None) -> None:
+def run_ip_batch(*lines: str, namespace: str | None = None) -> None:
     """Run ``ip`` commands as one batch, optionally in a namespace."""
     inside = ("-n", namespace) if namespace else ()
     programs.run_command("ip", *inside, "-batch", "-", text="\n".join(lines) + "\n")
@@ -166,11 +170,11 @@ def host_routes() -> list[tuple[str, IPv4Network]]:
 def _refuse_overlap(lab: LabLayout) -> None:
     """Raise `LabError` if a host interface uses the lab's subnet: packets would misroute."""
     for device, network in host_routes():
-        if device != lab.lan and network.overlaps(lab.subnet):
+        if device != lab.switch_namespace and network.overlaps(lab.subnet):
             problem = f"cannot use {lab.subnet} for lab {lab.name}: interface {device} uses it"
             raise LabError(f"{problem}; choose another subnet with --subnet")
 
 
 def _has_host_link(lab: LabLayout) -> bool:
     links = json.loads(programs.run_command("ip", "-json", "link", "show", "type", "veth"))
-    return any(link["ifname"] == lab.lan for link in links)
+    return any(link["ifname"] == lab.switch_namespace for link in links)

@@ -62,7 +62,7 @@ def build_and_push(lab: LabLayout, folder: Path, name: str, settings: LabImageCo
     Raises:
         LabError: the name or folder is invalid, or the registry is unreachable.
     """
-    with workspace(lab) as scratch:
+    with temporary_build_dir(lab) as scratch:
         return push_image(lab, (build_layer(folder, scratch / "layer"),), name, settings)
 
 
@@ -74,7 +74,7 @@ def build_layer(folder: Path, path: Path) -> OciLayer:
     argv = (*TAR_COMMAND, f"--file={archive}", f"--directory={folder}", ".")
     programs.run_command(*argv, within=TAR_TIMEOUT)
     try:
-        with archive.open("rb") as plain, oci.open_layer(path) as packed:
+        with archive.open("rb") as plain, oci.open_layer_for_writing(path) as packed:
             shutil.copyfileobj(plain, packed)
         archive.unlink()
         return oci.read_layer(path)
@@ -98,7 +98,7 @@ def push_image(
 
 
 @contextmanager
-def workspace(lab: LabLayout) -> Iterator[Path]:
+def temporary_build_dir(lab: LabLayout) -> Iterator[Path]:
     """Yield a temporary folder on the lab's disk for building layers."""
     with tempfile.TemporaryDirectory(dir=lab.folder, prefix=".image.") as folder:
         yield Path(folder)

@@ -19,7 +19,7 @@ HTTP_PORT = 80
 USER_ID = 1000
 BUSYBOX_APPLETS = ("sh", "cat", "hostname", "httpd", "kill", "nc", "sleep", "wget")
 EXECUTABLE_MODE = 0o755
-READABLE_MODE = 0o644
+READABLE_FILE_MODE = 0o644
 
 ETC_PASSWD = f"root:x:0:0:root:/:/bin/sh\nweb:x:{USER_ID}:{USER_ID}:web:/:/bin/sh\n"
 ETC_GROUP = f"root:x:0:\nweb:x:{USER_ID}:\n"
@@ -45,7 +45,7 @@ printf 'Content-Type: text/plain\\r\\n\\r\\nweb %s on %s\\n' "$version" "$host"
 """
 
 # Read the whole request first: closing with unread bytes resets the connection.
-UNHEALTHY_SCRIPT = """\
+UNHEALTHY_CGI_SCRIPT = """\
 #!/bin/sh
 read -r verb path rest
 while read -r line && [ "${#line}" -gt 1 ]; do :; done
@@ -63,7 +63,7 @@ exec /www/cgi-bin/index.cgi
 
 def push_sample_images(lab: LabLayout) -> None:
     """Build the sample web server images and push them to the lab's registry."""
-    with images.workspace(lab) as scratch:
+    with images.temporary_build_dir(lab) as scratch:
         lower = images.build_layer(_base(scratch / "base"), scratch / "base.layer")
         for tag, user in (("1", ""), ("2", ""), ("bad", ""), ("user", str(USER_ID))):
             root = _version(scratch / tag, tag)
@@ -99,11 +99,11 @@ def _version(root: Path, tag: str) -> Path:
     server = UNHEALTHY_SERVER_COMMAND if is_unhealthy else HEALTHY_SERVER_COMMAND
     _file(root / "init", INIT_SCRIPT.format(server=server), EXECUTABLE_MODE)
     if is_unhealthy:
-        _file(root / "answer", UNHEALTHY_SCRIPT, EXECUTABLE_MODE)
+        _file(root / "answer", UNHEALTHY_CGI_SCRIPT, EXECUTABLE_MODE)
     return root
 
 
-def _file(path: Path, text: str, mode: int = READABLE_MODE) -> None:
+def _file(path: Path, text: str, mode: int = READABLE_FILE_MODE) -> None:
     _folder(path.parent)
     path.write_text(text)
     path.chmod(mode)

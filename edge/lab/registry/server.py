@@ -21,7 +21,7 @@ CONNECTION_TEST_SCRIPT = "import socket, sys; socket.create_connection(sys.argv[
 
 def start(lab: LabLayout) -> None:
     """Start the registry unless it is running. It is ready about 50 ms later."""
-    if processes.load_record(_record(lab)) is not None:
+    if processes.load_process_record(_record(lab)) is not None:
         return
     config = _config(lab)
     files.write(config, _render_config(lab).encode())
@@ -30,14 +30,14 @@ def start(lab: LabLayout) -> None:
         environ={"HOME": str(lab.registry_folder)},
         log=_log(lab),
     )
-    processes.save_record(_record(lab), process)
+    processes.save_process_record(_record(lab), process)
 
 
 def wait_until_ready(lab: LabLayout) -> None:
     """Wait until the registry responds; raise `LabError` if it does not."""
     deadline = time.monotonic() + START_TIMEOUT
     while not is_ready(lab):
-        if time.monotonic() > deadline or processes.load_record(_record(lab)) is None:
+        if time.monotonic() > deadline or processes.load_process_record(_record(lab)) is None:
             raise LabError(f"cannot reach the registry at {lab.registry}: see {_log(lab)}")
         time.sleep(POLL_INTERVAL)
 
@@ -52,7 +52,7 @@ def check_reachable(lab: LabLayout, machine: LabMachine) -> None:
         programs.run_command(*enter, CONNECTION_TEST_SCRIPT, lab.host_address, str(REGISTRY_PORT))
     except LabError as error:
         problem = f"cannot reach the registry at {lab.registry} from {machine.name}"
-        advice = f"allow incoming traffic in the host's firewall on {lab.lan}"
+        advice = f"allow incoming traffic in the host's firewall on {lab.switch_namespace}"
         raise LabError(f"{problem}: {advice}") from error
 
 
@@ -71,8 +71,10 @@ def is_ready(lab: LabLayout) -> bool:
 
 def stop(lab: LabLayout) -> None:
     """Stop the registry, even if its process record was lost."""
-    processes.stop_recorded(_record(lab), within=STOP_TIMEOUT)
-    processes.kill_matching(processes.with_arguments(REGISTRY_PROGRAM, str(_config(lab))))
+    processes.stop_recorded_process(_record(lab), within=STOP_TIMEOUT)
+    processes.kill_matching_processes(
+        processes.match_process_arguments(REGISTRY_PROGRAM, str(_config(lab)))
+    )
 
 
 def _render_config(lab: LabLayout) -> str:
@@ -94,7 +96,7 @@ def _config(lab: LabLayout) -> Path:
 
 
 def _record(lab: LabLayout) -> Path:
-    return lab.process_dir / "registry"
+    return lab.pid_records_dir / "registry"
 
 
 def _log(lab: LabLayout) -> Path:

@@ -97,7 +97,7 @@ def check_installed() -> None:
     _find_installation()
 
 
-def prepare_member(config_dir: Path, member: ClusterMember) -> ProcessSpec:
+def prepare_cluster_member(config_dir: Path, member: ClusterMember) -> ProcessSpec:
     """Write a member's configuration and return the command that starts it.
 
     ``config_dir`` is the output of ``edge-hub broker --for ejabberd``, and is read at
@@ -134,7 +134,7 @@ def _erl_args(member: ClusterMember, folder: Path) -> tuple[str, ...]:
         *("+Bd", "-noinput", "-name", f"ejabberd@{member.address}"),
         *("-start_epmd", "false", "-erl_epmd_port", str(member.peer_port)),
         *("-kernel", "inet_dist_use_interface", interface),
-        *("-kernel", "net_ticktime", str(ejabberd.NET_TICK_TIME)),
+        *("-kernel", "net_ticktime", str(ejabberd.ERLANG_NET_TICKTIME_SECONDS)),
         *("-mnesia", "dir", f'"{folder}/database"', "core_dir", f'"{folder}"'),
         *("-eval", " ".join(f"Peers = [{peers}], {CLUSTER_SCRIPT}".split())),
     )

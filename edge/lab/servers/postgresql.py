@@ -16,7 +16,7 @@ PORT, USER, ADMINISTRATOR = 5432, "tutti", "postgres"
 INSTALL_DIR = Path("/usr/lib/postgresql")
 DATA_DIR, PASSWORD_FILE = "data", "password"
 INIT_TIMEOUT = 120.0  # seconds; it takes about one on an idle machine
-UNSHARE_PREFIX = ("unshare", "--user", "--map-user=65534", "--map-group=65534", "--ipc")
+UNSHARE_COMMAND_PREFIX = ("unshare", "--user", "--map-user=65534", "--map-group=65534", "--ipc")
 """PostgreSQL refuses to run as root, but only root can access a lab's folders.
 
 The IPC namespace ensures that a killed server leaves no shared memory behind.
@@ -28,12 +28,12 @@ SERVER_SETTINGS = (
 )
 
 
-def program_command(name: str) -> tuple[str, ...]:
+def postgres_tool_command(name: str) -> tuple[str, ...]:
     """Return the command for a PostgreSQL program; raise `LabError` if missing."""
     matches = sorted(INSTALL_DIR.glob(f"*/bin/{name}"))
     if not matches:
         raise LabError("cannot find PostgreSQL: run apt-get install postgresql")
-    return (*(UNSHARE_PREFIX if os.geteuid() == 0 else ()), str(matches[-1]))
+    return (*(UNSHARE_COMMAND_PREFIX if os.geteuid() == 0 else ()), str(matches[-1]))
 
 
 def server_command(folder: Path, address: str, port: int = PORT) -> tuple[str, ...]:
@@ -42,7 +42,7 @@ def server_command(folder: Path, address: str, port: int = PORT) -> tuple[str, .
         _create_database(folder)
     files.remove(folder / DATA_DIR / "postmaster.pid")  # stale after a power loss
     args = ("-D", str(folder / DATA_DIR), "-h", address, "-p", str(port))
-    return (*program_command("postgres"), *args, *(f"--{each}" for each in SERVER_SETTINGS))
+    return (*postgres_tool_command("postgres"), *args, *(f"--{each}" for each in SERVER_SETTINGS))
 
 
 def database_url(
@@ -62,12 +62,12 @@ def _create_database(folder: Path) -> None:
     password = secrets.token_hex()
     files.write(folder / PASSWORD_FILE, password.encode())
     programs.run_command(
-        *(*program_command("initdb"), str(staging), "--no-sync", "--no-locale", "-E", "UTF8"),
+        *(*postgres_tool_command("initdb"), str(staging), "--no-sync", "--no-locale", "-E", "UTF8"),
         *("-U", ADMINISTRATOR, f"--pwfile={folder / PASSWORD_FILE}"),
         within=INIT_TIMEOUT,
     )
     programs.run_command(
-        *(*program_command("postgres"), "--single", "-F", "-D", str(staging)),
+        *(*postgres_tool_command("postgres"), "--single", "-F", "-D", str(staging)),
         *("--exit_on_error=on", *(f"--{each}" for each in SERVER_SETTINGS), "postgres"),
         text=f"CREATE USER {USER} PASSWORD '{password}'\nCREATE DATABASE {USER} OWNER {USER}\n",
         within=INIT_TIMEOUT,

@@ -16,7 +16,7 @@ from edge.sim import fleet
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.disk import FAKE_PATH, SimJournal
 from edge.sim.device.failover import SimFailoverLoop, SimFailoverStore, SimLeaseFiles
-from edge.sim.device.jobs import SimRuns
+from edge.sim.device.jobs import SimJobRunStore
 from edge.sim.device.mesh import MeshCallbacks, SimMesh
 from edge.sim.device.reconciler import SimReconciler
 from edge.sim.device.uplink import SimUplink
@@ -64,7 +64,7 @@ class SimDaemon:
         """Start like the real daemon: load stored state and run the main loop once."""
         context = self.context
         self.wall = ClockJumpDetector(context.wall() - self.now)
-        self.rng = context.kernel.random(f"daemon {context.instance}")
+        self.rng = context.kernel.random_generator_for(f"daemon {context.instance}")
         self.agent = self._read_disk()
         self.mesh = self._make_mesh()
         self.site = self._make_site()
@@ -78,21 +78,21 @@ class SimDaemon:
         self.exchange = DocumentSync(
             agent=self.agent,
             mesh=self.mesh,
-            rng=context.kernel.random(f"exchange {context.instance}"),
+            rng=context.kernel.random_generator_for(f"exchange {context.instance}"),
             clock=lambda: self.now,
-            call_later=self.later,
+            call_later=self.call_later,
             on_bundle=self._accept_document,
         )
         self._run_pass()
         context.broker.join(self.uplink.session)
-        self.later(FULL_DISK_RETRY_INTERVAL, self._catch_up)
-        self.later(STATUS_REPORT_INTERVAL, self._report_periodically)
+        self.call_later(FULL_DISK_RETRY_INTERVAL, self._catch_up)
+        self.call_later(STATUS_REPORT_INTERVAL, self._report_periodically)
 
     def terminate(self) -> None:
         """End the process, as after a crash or power loss."""
         self.is_ended = self.mesh.is_ended = True
-        self.context.broker.leave(self.uplink.session)
-        self.context.disk.power_cut()
+        self.context.broker.drop_client(self.uplink.session)
+        self.context.disk.simulate_power_loss()
 
     def freeze(self, until: float) -> None:
         """Pause the daemon until ``until``, as SIGSTOP, CPU load or suspend would."""
@@ -103,9 +103,9 @@ class SimDaemon:
         """Schedule one iteration of the daemon's main loop."""
         if not self._is_due:
             self._is_due = True
-            self.later(MAIN_LOOP_WAKE_DELAY, self._run_pass)
+            self.call_later(MAIN_LOOP_WAKE_DELAY, self._run_pass)
 
-    def later(self, seconds: float, action: Callable[[], None]) -> None:
+    def call_later(self, seconds: float, action: Callable[[], None]) -> None:
         """Run ``action`` after ``seconds``, if this process is still alive then."""
         kernel = self.context.kernel
 
@@ -120,16 +120,16 @@ class SimDaemon:
 
         kernel.after(seconds, run_when_ready)
 
-    def leave(self) -> None:
+    def hand_over_replicas(self) -> None:
         """Hand replicas over to other devices, as before a shutdown."""
         self.site.leave()
         self.wake()
 
-    def report_soon(self) -> None:
+    def schedule_status_report(self) -> None:
         """Schedule a status report to the hub."""
         if not self._is_reporting:
             self._is_reporting = True
-            self.later(STATUS_REPORT_DELAY, self._report)
+            self.call_later(STATUS_REPORT_DELAY, self._report)
 
     @property
     def now(self) -> float:
@@ -139,7 +139,7 @@ class SimDaemon:
     def _run_pass(self) -> None:
         """Run one main loop iteration: decide, write to disk, and only then act."""
         self._is_due = False
-        self.mesh.defer_calls()
+        self.mesh.defer_membership_calls()
         self._schedule_wake(min(self.site.step(), self.site.next_lease_deadline()))
         self._after_fsync(self._act)
 
@@ -148,7 +148,7 @@ class SimDaemon:
         before = self.reconciler.statuses
         self._schedule_wake(self.reconciler.reconcile())
         if self.reconciler.statuses != before:
-            self.report_soon()
+            self.schedule_status_report()
             self.wake()
 
     def _after_fsync(self, action: Callable[[], None]) -> None:
@@ -158,13 +158,13 @@ class SimDaemon:
         is_slow = self.rng.random() < SLOW_FSYNC_CHANCE
         duration = self.rng.uniform(*(SLOW_FSYNC_SECONDS if is_slow else FSYNC_SECONDS))
         self.busy_until = self.context.kernel.now + duration
-        self.later(duration, action)
+        self.call_later(duration, action)
 
     def _schedule_wake(self, wake_at: float) -> None:
         at = wake_at + self.context.booted_at
         if self._wake_at <= self.context.kernel.now or at < self._wake_at - 1e-3:
             self._wake_at = at
-            self.later(max(0.0, at - self.context.kernel.now), lambda: self._on_timer(at))
+            self.call_later(max(0.0, at - self.context.kernel.now), lambda: self._on_timer(at))
 
     def _on_timer(self, at: float) -> None:
         if self._wake_at == at:
@@ -175,7 +175,7 @@ class SimDaemon:
         if "/mesh/" in topic:
             self.mesh.receive(payload, None)
         elif topic != topics.reads(FleetName(fleet.FLEET_NAME)):
-            self.later(0.0, lambda: self._accept_document(payload))
+            self.call_later(0.0, lambda: self._accept_document(payload))
 
     def _accept_document(self, payload: bytes) -> None:
         newest = self.agent.journal.last_seq
@@ -184,53 +184,53 @@ class SimDaemon:
             self.busy_until = self.context.kernel.now + self.rng.uniform(*FSYNC_SECONDS)
             self.wake()
         if is_new or self.agent.journal.last_seq > newest:
-            self.report_soon()
+            self.schedule_status_report()
 
     def _on_connection(self, is_up: bool) -> None:
         def update() -> None:
             self.mesh.set_links(is_up=is_up)
             if is_up:
                 self.uplink.publish_status("online")
-                self.report_soon()
+                self.schedule_status_report()
 
-        self.later(0.0, update)
+        self.call_later(0.0, update)
 
     def _catch_up(self) -> None:
-        self.agent.check_clock()
-        self.exchange.tick(has_hub=self.uplink.session.is_up)
+        self.agent.handle_clock_jump()
+        self.exchange.start_sync_if_due(has_hub=self.uplink.session.is_up)
         if self.agent.retry_after_store_error():
             self.wake()
             self.context.broker.reconnect(self.uplink.session)
-        self.later(FULL_DISK_RETRY_INTERVAL, self._catch_up)
+        self.call_later(FULL_DISK_RETRY_INTERVAL, self._catch_up)
 
     def _report_periodically(self) -> None:
-        self.report_soon()
-        self.later(STATUS_REPORT_INTERVAL, self._report_periodically)
+        self.schedule_status_report()
+        self.call_later(STATUS_REPORT_INTERVAL, self._report_periodically)
 
     def _report(self) -> None:
         self._is_reporting = False
-        if not self.uplink.report(self.reconciler.statuses, self.site.neighbours()):
-            self.later(FULL_DISK_RETRY_INTERVAL, self.report_soon)
+        if not self.uplink.report(self.reconciler.statuses, self.site.neighbour_statuses()):
+            self.call_later(FULL_DISK_RETRY_INTERVAL, self.schedule_status_report)
 
     def _forward(self, device: str, datagram: bytes) -> None:
-        self.uplink.forward(device, datagram)
+        self.uplink.relay_gossip_datagram(device, datagram)
 
     def _on_message(self, device: str, body: bytes) -> None:
         def handle() -> None:
             if self.exchange.handle_message(device, body):
                 return
-            self.mesh.defer_calls()
+            self.mesh.defer_membership_calls()
             self.site.receive([(device, body)])
             self._after_fsync(self._commit)
             if self.site.wakeup.is_set():
                 self.site.wakeup.clear()
                 self.wake()
 
-        self.later(0.0, handle)
+        self.call_later(0.0, handle)
 
     def _commit(self) -> None:
         self.context.disk.fsync()
-        self.mesh.run_deferred()
+        self.mesh.run_deferred_membership_calls()
 
     def _read_disk(self) -> Agent:
         context = self.context
@@ -239,7 +239,7 @@ class SimDaemon:
         machine = context.spec
         identity = Identity(
             sign=machine.signing_key,
-            seal=machine.opening_key,
+            seal=machine.secret_decryption_key,
             public=machine.keys,
             tls=b"",
             mesh=b"",
@@ -257,7 +257,7 @@ class SimDaemon:
         return SimMesh(
             device=context.spec.id,
             kernel=context.kernel,
-            rng=context.kernel.random(f"mesh {context.instance}"),
+            rng=context.kernel.random_generator_for(f"mesh {context.instance}"),
             callbacks=MeshCallbacks(
                 on_change=self.wake,
                 on_message=self._on_message,
@@ -278,7 +278,7 @@ class SimDaemon:
             port=fleet.MESH_PORT,
             clock=lambda: self.now,
             on_desired_change=lambda: None,
-            request_report=self.report_soon,
+            request_report=self.schedule_status_report,
             on_owner_change=lambda: None,
             wakeup=asyncio.Event(),
             containers=context.containers,
@@ -290,9 +290,9 @@ class SimDaemon:
             agent=self.agent,
             site=self.site,
             runtime=self.context.containers,
-            later=self.later,
+            later=self.call_later,
             wake=self.wake,
-            runs=SimRuns(
+            runs=SimJobRunStore(
                 folder=FAKE_PATH,
                 node=self.context.spec.name,
                 outputs_folder="",
@@ -301,7 +301,7 @@ class SimDaemon:
                 clock=lambda: self.now,
                 emit_event=self.agent.emit_event,
                 wake_reconciler=self.wake,
-                record_note=self.site.record_note,
+                record_note=self.site.record_job_run,
                 disk=self.context.disk,
             ),
         )

@@ -77,7 +77,7 @@ class SimDisk(StateStore):
         self.content.files.update(self.unsynced)
         self.unsynced.clear()
 
-    def power_cut(self) -> None:
+    def simulate_power_loss(self) -> None:
         """Keep or lose each unsynced file at random."""
         for name, data in sorted(self.unsynced.items()):
             if self.rng.random() < 0.5:  # noqa: PLR2004 - as likely as not
@@ -154,22 +154,22 @@ class SimDisk(StateStore):
             self.missing.add(stream)
             ledger.forget_secret(stream)
 
-    def read_assigned(self) -> tuple[model.ReplicaPlace, ...]:
+    def read_assigned_replicas(self) -> tuple[model.ReplicaPlace, ...]:
         """Return the replicas that this device last ran."""
         return self.content.places
 
-    def write_assigned(self, places: Iterable[model.ReplicaPlace]) -> None:
+    def write_assigned_replicas(self, places: Iterable[model.ReplicaPlace]) -> None:
         """Store which replicas this device runs."""
         current = tuple(places)
         if current != self.content.places:
             self._require_space()
             self.content.places = current
 
-    def read_bake_state(self) -> bytes:
+    def read_rollout_health_state(self) -> bytes:
         """Return the stored progress of the health checks of new revisions."""
         return self.content.trials
 
-    def write_bake_state(self, content: bytes) -> None:
+    def write_rollout_health_state(self, content: bytes) -> None:
         """Store the progress of the health checks of new revisions (their bake time)."""
         self._require_space()
         self.content.trials = content
@@ -196,7 +196,7 @@ class SimJournal(Journal):
         super().__init__(path=FAKE_PATH, events=deque(maxlen=MAX_EVENTS))
         self.on_event = on_event
 
-    def save_sent(self) -> None:
+    def save_last_sent_sequence(self) -> None:
         """Do nothing: the simulated log does not store which events were sent."""
 
     def _append(self, event: Event) -> None:
@@ -210,4 +210,4 @@ def _name(document: Document) -> str:
 
 
 def _rank(document: Document) -> tuple[int, tuple[int, ...]]:
-    return kinds.verification_rank(document.stream), document.counter
+    return kinds.verification_order_index(document.stream), document.counter

@@ -11,16 +11,16 @@ from edge.sim.device.runtime import SimRuntime
 from node.failover.loop import FailoverLoop
 from node.failover.models import LocalReplicaState
 from node.failover.state_store import STATE_FILE, FailoverStore
-from node.lease.guard import GuardedLease, LeaseGuard
-from node.lease.protocol import LeasePromise
+from node.lease.guard import LeaseFileContent, LeaseGuard
+from node.lease.protocol import LeaseVote
 
 
 @dataclass(slots=True, kw_only=True)
 class SimTmpfs:
     """State that survives a daemon restart but not a reboot."""
 
-    leases: dict[Slot, GuardedLease] = field(default_factory=dict)
-    promises: dict[str, LeasePromise] | None = None
+    leases: dict[Slot, LeaseFileContent] = field(default_factory=dict)
+    promises: dict[str, LeaseVote] | None = None
 
 
 class SimLeaseFiles(LeaseGuard):
@@ -38,17 +38,17 @@ class SimLeaseFiles(LeaseGuard):
 
     def write(self, slot: Slot, deadline: float, pidfile: Path, container: str) -> None:
         """Have the lease guard kill a replica's container at ``deadline``."""
-        self._ram.leases[slot] = GuardedLease(
+        self._ram.leases[slot] = LeaseFileContent(
             deadline=deadline, pidfile=pidfile, container=container
         )
-        self._containers.set_lease(slot, deadline + self._booted_at)
+        self._containers.set_lease_deadline(slot, deadline + self._booted_at)
 
     def remove(self, slot: Slot) -> None:
         """Remove a replica's lease, so that the lease guard no longer watches it."""
         self._ram.leases.pop(slot, None)
-        self._containers.set_lease(slot, None)
+        self._containers.set_lease_deadline(slot, None)
 
-    def read_all(self) -> Mapping[Slot, GuardedLease]:
+    def read_all(self) -> Mapping[Slot, LeaseFileContent]:
         return dict(self._ram.leases)
 
     def is_guarded(self, now: float) -> bool:  # noqa: ARG002 - as the real one
@@ -71,7 +71,7 @@ class SimFailoverStore(FailoverStore):
         self._simulated = disk
         self._ram = ram
 
-    def read_promises(self) -> Mapping[str, LeasePromise] | None:
+    def read_lease_votes(self) -> Mapping[str, LeaseVote] | None:
         """Return the leases that this device has granted as a quorum member since boot."""
         return self._ram.promises
 
@@ -81,7 +81,7 @@ class SimFailoverStore(FailoverStore):
     def _store(self, content: bytes) -> None:
         self._simulated.write_unsynced(STATE_FILE, content)
 
-    def _store_promises(self, promises: Mapping[str, LeasePromise]) -> None:
+    def _store_promises(self, promises: Mapping[str, LeaseVote]) -> None:
         self._ram.promises = dict(promises)
 
 
@@ -99,7 +99,7 @@ class SimFailoverLoop(FailoverLoop):
             return container, FAKE_PATH
 
         try:
-            self.admit(slot, container, inspect).send(None)
+            self.check_container_may_start(slot, container, inspect).send(None)
         except StopIteration:
             return
         raise RuntimeFailure(f"cannot start {slot}: the pre-start check would block the simulation")
@@ -111,6 +111,6 @@ class SimFailoverLoop(FailoverLoop):
             is_running=bool(runs) or slot in here.busy,
             is_healthy=here.healthy_revision(slot) > 0,
             running_for=now - min((each.began_at for each in runs), default=now),
-            is_prepared=self.agent.is_prepared(slot),
-            version=self.agent.revision_of(slot),
+            is_prepared=self.agent.has_image_for_replica(slot),
+            version=self.agent.assigned_revision(slot),
         )

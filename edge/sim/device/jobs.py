@@ -5,17 +5,17 @@ from edge.sim.device.disk import SimDisk
 from node.runs import record
 from node.runs.record import JobRecord
 from node.runs.scheduler import JobScheduler
-from node.runs.state_machine import JobObservation
+from node.runs.state_machine import JobStateMachineInput
 
-RUNS_DIR = "runs/"
+JOB_RUNS_DIR = "runs/"
 
 
-class SimRuns(JobScheduler, kw_only=True):
+class SimJobRunStore(JobScheduler, kw_only=True):
     """The job runs of a simulated device. Jobs pass no output to each other."""
 
     disk: SimDisk
 
-    def now(self) -> JobObservation:
+    def now(self) -> JobStateMachineInput:
         """Return the device's time, and whether its clock can be trusted.
 
         The clock is trusted unless it is earlier than the device's signed documents show it must
@@ -23,7 +23,7 @@ class SimRuns(JobScheduler, kw_only=True):
         """
         wall = self.wall()
         has_clock = wall >= self.floor()
-        return JobObservation(wall=wall, since_boot=self.clock(), has_clock=has_clock)
+        return JobStateMachineInput(wall=wall, since_boot=self.clock(), has_clock=has_clock)
 
     def _output_size(self, slot: Slot, *, is_running: bool) -> int:  # noqa: ARG002 - as the real one
         return 0
@@ -35,9 +35,9 @@ class SimRuns(JobScheduler, kw_only=True):
         """Do nothing: there is no job output to remove."""
 
     def _read(self, slot: Slot) -> JobRecord:
-        content = self.disk.read_file(f"{RUNS_DIR}{slot}")
-        return record.decode(content) if content else JobRecord()
+        content = self.disk.read_file(f"{JOB_RUNS_DIR}{slot}")
+        return record.decode_job_record(content) if content else JobRecord()
 
     def _write(self, slot: Slot, changed: JobRecord) -> None:
-        self.disk.write_synced(f"{RUNS_DIR}{slot}", record.encode(changed))
+        self.disk.write_synced(f"{JOB_RUNS_DIR}{slot}", record.encode_job_record(changed))
         self._records[slot] = changed

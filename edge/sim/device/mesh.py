@@ -15,18 +15,18 @@ from netmesh.membership import (
     LocalMember,
     Membership,
     MembershipSettings,
-    MeshEffect,
+    MeshIoAction,
     ViewChanged,
 )
-from netmesh.transport import SendByBroker, SendDatagram
-from netmesh.view import Address, MeshView, Roster
+from netmesh.transport import SendDatagram, SendViaMqttBroker
+from netmesh.view import Address, MeshView, SiteMemberList
 
 MEMBERSHIP_VIEW_MAX_AGE = 1.0
 """Seconds after which an unchanged membership view is rebuilt, as in `netmesh.mesh`."""
 NEVER = float("inf")
 CLOCK_TOLERANCE = 1e-6
 """Seconds of rounding error between the simulation's clock and a machine's."""
-MembershipCall = Callable[[Membership, float], list[MeshEffect]]
+DeferredMembershipCall = Callable[[Membership, float], list[MeshIoAction]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +51,7 @@ class SimMesh:
     sequence: int
     frozen_until: float = 0.0
     is_ended: bool = False
-    deferred: list[MembershipCall] | None = None
+    deferred: list[DeferredMembershipCall] | None = None
     """Calls that wait until the daemon's current writes are on disk."""
     membership: Membership = field(init=False)
     _view: MeshView | None = None
@@ -78,13 +78,15 @@ class SimMesh:
             self._view = self.membership.view(self.now)
         return self._view
 
-    def set_roster(self, roster: Roster) -> None:
+    def set_roster(self, roster: SiteMemberList) -> None:
         """Set which devices belong to the site."""
         self._submit(lambda machine, now: machine.set_roster(roster, now))
 
     def set_links(self, *, is_up: bool) -> None:
         """Set whether the hub and the broker are reachable."""
-        self._perform(lambda machine, now: machine.set_links(hub=is_up, broker=is_up, now=now))
+        self._perform(
+            lambda machine, now: machine.set_hub_connectivity(hub=is_up, broker=is_up, now=now)
+        )
 
     def announce(self, key: str, body: bytes) -> None:
         """Gossip a value to all devices, including those that join later."""
@@ -102,11 +104,11 @@ class SimMesh:
         """Announce that this device is leaving."""
         self._submit(lambda machine, now: machine.leave(now))
 
-    def defer_calls(self) -> None:
+    def defer_membership_calls(self) -> None:
         """Queue all operations on the gossip membership until `run_deferred` is called."""
         self.deferred = self.deferred or []
 
-    def run_deferred(self) -> None:
+    def run_deferred_membership_calls(self) -> None:
         waiting, self.deferred = self.deferred or [], None
         for each in waiting:
             self._perform(each)
@@ -118,19 +120,19 @@ class SimMesh:
         if self.kernel.now < self.frozen_until:
             self._when_thawed(lambda: self.receive(datagram, source))
             return
-        self.apply_effects(self.membership.receive(datagram, source, self.now))
+        self.perform_gossip_actions(self.membership.receive(datagram, source, self.now))
 
-    def _submit(self, request: MembershipCall) -> None:
+    def _submit(self, request: DeferredMembershipCall) -> None:
         if self.deferred is not None:
             self.deferred.append(request)
         else:
             self._perform(request)
 
-    def _perform(self, request: MembershipCall) -> None:
+    def _perform(self, request: DeferredMembershipCall) -> None:
         if not self.is_ended:
-            self.apply_effects(request(self.membership, self.now))
+            self.perform_gossip_actions(request(self.membership, self.now))
 
-    def apply_effects(self, effects: list[MeshEffect]) -> None:
+    def perform_gossip_actions(self, effects: list[MeshIoAction]) -> None:
         """Perform the actions, such as sends, that the gossip state machine returned."""
         callbacks, is_changed = self.callbacks, False
         for effect in effects:
@@ -140,7 +142,7 @@ class SimMesh:
                 callbacks.on_message(effect.device, effect.body)
             elif isinstance(effect, ViewChanged):
                 is_changed = True
-            elif isinstance(effect, SendByBroker):
+            elif isinstance(effect, SendViaMqttBroker):
                 callbacks.send_by_broker(effect.device, effect.datagram)
         if is_changed:
             self._view = None
@@ -165,7 +167,7 @@ class SimMesh:
         self._armed = NEVER
         deadline = self.membership.deadline
         if deadline <= self.now + CLOCK_TOLERANCE:
-            self.apply_effects(self.membership.tick(max(self.now, deadline)))
+            self.perform_gossip_actions(self.membership.tick(max(self.now, deadline)))
         else:
             self._arm(deadline)
 

@@ -19,7 +19,7 @@ from edge.sim.fleet import DeviceSpec
 from edge.sim.network import SimNetwork
 from edge.trust import Accepted, Ledger, judge
 from netmesh.view import Address
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.log_config import LogLocations
 from node.device.journal import Event
 
@@ -76,10 +76,10 @@ class SimDevice:
     def __post_init__(self) -> None:
         """Create the device, enrolled and powered off."""
         name, shared = self.spec.name, self.environment
-        self.disk = SimDisk(shared.kernel.random(f"disk {name}"))
+        self.disk = SimDisk(shared.kernel.random_generator_for(f"disk {name}"))
         self._enrol()
         self.containers = SimRuntime(
-            host=HostConfig(
+            host=ContainerHostSettings(
                 fleet=fleet.FLEET_NAME,
                 node=name,
                 architecture=self.spec.facts.architecture,
@@ -88,7 +88,7 @@ class SimDevice:
             ),
             kernel=shared.kernel,
             trace=shared.trace,
-            rng=shared.kernel.random(f"containers {name}"),
+            rng=shared.kernel.random_generator_for(f"containers {name}"),
             on_change=self._wake_daemon,
             container_runs=shared.container_runs,
             job_failure_rate=shared.job_failure_rate,
@@ -106,18 +106,18 @@ class SimDevice:
         self.is_on = True
         self.booted_at = self.environment.kernel.now - DAEMON_START_UPTIME
         self.ram = SimTmpfs()
-        self.containers.start_guard()
+        self.containers.start_lease_watchdog()
         self.log("boot", "boots")
         self.start_daemon()
 
-    def kill(self) -> None:
+    def cut_power(self) -> None:
         """Cut the device's power."""
         if not self.is_on:
             return
         self.log("kill", "loses power")
         self.is_on = self.is_asleep = False
         self.kill_daemon()
-        self.containers.power_cut()
+        self.containers.simulate_power_loss()
 
     def start_daemon(self) -> None:
         if not self.is_on or self.daemon is not None:
@@ -139,16 +139,16 @@ class SimDevice:
             self.log("suspend", "suspends")
             self.is_asleep, self.wakes_at = True, until
             self.containers.sleep()
-            self.freeze(until)
+            self.freeze_daemon(until)
 
-    def wake(self) -> None:
+    def resume_from_suspend(self) -> None:
         """Resume from suspend."""
         if self.is_asleep:
             self.log("resume", "resumes")
             self.is_asleep = False
-            self.containers.wake()
+            self.containers.resume_from_suspend()
 
-    def freeze(self, until: float) -> None:
+    def freeze_daemon(self, until: float) -> None:
         """Pause the daemon. Its containers keep running."""
         if self.daemon is not None:
             self.daemon.freeze(until)
@@ -160,14 +160,14 @@ class SimDevice:
         self.address = address
         by_address[(address, fleet.MESH_PORT)] = self
         if self.daemon is not None:
-            self.daemon.report_soon()
+            self.daemon.schedule_status_report()
 
-    def receive(self, datagram: bytes, source: Address) -> None:
+    def receive_datagram(self, datagram: bytes, source: Address) -> None:
         """Deliver a datagram to the daemon, if it is running."""
         if self.daemon is not None and not self.is_asleep:
             self.daemon.mesh.receive(datagram, source)
 
-    def wall(self) -> float:
+    def wall_clock_time(self) -> float:
         """Return the device's wall clock time."""
         return max(0.0, fleet.SIM_START_UNIX_TIME + self.environment.kernel.now + self.clock_offset)
 
@@ -189,7 +189,7 @@ class SimDevice:
         latency = shared.network.datagram_delay(self.name, target.name, len(datagram))
         if latency is not None:
             source = (self.address, fleet.MESH_PORT)
-            shared.kernel.after(latency, lambda: target.receive(datagram, source))
+            shared.kernel.after(latency, lambda: target.receive_datagram(datagram, source))
 
     def _on_event(self, event: Event) -> None:
         if event.kind in TIMELINE_EVENT_KINDS:
@@ -207,7 +207,7 @@ class SimDevice:
             ram=self.ram,
             containers=self.containers,
             booted_at=self.booted_at,
-            wall=self.wall,
+            wall=self.wall_clock_time,
             address=lambda: self.address,
             on_event=self._on_event,
             send=self._send,

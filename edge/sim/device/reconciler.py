@@ -11,7 +11,7 @@ from functools import partial
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model import ReplicaStatus
 from edge.sim.device.failover import SimFailoverLoop
-from edge.sim.device.jobs import SimRuns
+from edge.sim.device.jobs import SimJobRunStore
 from edge.sim.device.runtime import NEVER, SimRuntime
 from node.containers.actions import Action, Start
 from node.containers.replica import Replica, RuntimeSnapshot
@@ -36,7 +36,7 @@ class SimReconciler:
     later: Callable[[float, Callable[[], None]], None]
     """Runs an action after so many seconds, if the daemon is still alive."""
     wake: Callable[[], None]
-    runs: SimRuns
+    runs: SimJobRunStore
     statuses: tuple[ReplicaStatus, ...] = ()
     _history: RestartHistory = field(default_factory=dict)
     _probes: dict[str, ProbeState] = field(default_factory=dict)
@@ -49,13 +49,13 @@ class SimReconciler:
         """Start the container actions that are due; return when to reconcile next."""
         agent, now = self.agent, self.site.clock()
         agent.apply_due_updates()
-        agent.rollouts.expire_blues(now)
+        agent.rollouts.remove_expired_old_replicas(now)
         inventory = self._inventory()
         newer = self.runs.advance(agent.replicas(), inventory.containers, self._busy, self._history)
         replicas = (*agent.blue_replicas(), *newer)
         probe_at = self._probe(replicas, now)
         observed = PlannerInput(
-            standbys=agent.standbys(),
+            standbys=agent.standby_replicas(),
             snapshot=inventory,
             jobs=self.runs.states,
             secret_digests=dict(self.runtime.provided),
@@ -63,7 +63,9 @@ class SimReconciler:
             busy=frozenset(self._busy),
             clock=max(agent.device.clock(), agent.ledger.floor),
         )
-        plan = planner.plan(replicas, observed, self._history, self.runtime.host, now)
+        plan = planner.plan_container_actions(
+            replicas, observed, self._history, self.runtime.host, now
+        )
         self._history, self.statuses = plan.history, plan.statuses
         failing = self._check_rollouts(plan, now)
         for chain in plan.chains:
@@ -76,14 +78,14 @@ class SimReconciler:
             busy=frozenset(self._busy),
             statuses=self.statuses,
         )
-        times = (probe_at, plan.wake_at, agent.rollouts.bake.wake_at())
+        times = (probe_at, plan.wake_at, agent.rollouts.bake.next_evaluation_time())
         return min(each for each in times if each is not None)
 
     def _inventory(self) -> RuntimeSnapshot:
         """Return the containers, except those whose signed deployment was lost."""
         agent = self.agent
-        untouchable = agent.frozen_slots()
-        lost = agent.rollouts.lost_blues(agent.assigned, agent.revisions)
+        untouchable = agent.replicas_missing_revision()
+        lost = agent.rollouts.old_replicas_missing_revision(agent.assigned, agent.revisions)
         containers = (
             each
             for each in self.runtime.created.values()
@@ -119,7 +121,7 @@ class SimReconciler:
             history = plan.history[status.slot]
             probe = self._probes.get(history.process_key)
             observations.append(health.health_sample(status, history, probe))
-        result = self.agent.evaluate_bake(observations, now)
+        result = self.agent.evaluate_rollout_health(observations, now)
         for slot, reason in result.failing.items():
             self.agent.fail_revision(slot, reason, "")
         if result.passed or result.failing:
@@ -148,23 +150,25 @@ class SimReconciler:
         """Begin a container action. A start must first pass the admission check."""
         if isinstance(action, Start):
             self.site.admit_now(action.slot, action.container)
-            self.agent.rollouts.mark_started(action.slot, action.version)
+            self.agent.rollouts.mark_revision_started(action.slot, action.version)
             self.runs.mark_started(action.slot, action.version)
         terms = {slot: each.term for slot, each in self.agent.assigned.items()}
-        self.runtime.perform(action, terms, lambda: self.later(0.0, proceed))
+        self.runtime.perform_container_action(action, terms, lambda: self.later(0.0, proceed))
 
     def _is_recorded(self, action: Action) -> bool:
         """Return whether a quorum of devices has recorded the job attempt about to start.
 
         Raises `RuntimeFailure` if too few record it in time.
         """
-        if not isinstance(action, Start) or not (note := self.runs.start_note(action.slot)):
+        if not isinstance(action, Start) or not (
+            note := self.runs.attempt_record_for_quorum(action.slot)
+        ):
             return True
         now, leasing = self.site.clock(), self.site.failover.leasing
         deadline = self._vote_deadlines.get(note)
         if deadline is None:
             self._vote_deadlines[note] = now + WAIT_TIMEOUT
-            self.site.record_note(action.slot, note)
+            self.site.record_job_run(action.slot, note)
             self.wake()
             return False
         if leasing.is_note_recorded(action.slot, note):

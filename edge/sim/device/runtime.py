@@ -20,7 +20,7 @@ from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from node.containers import actions, container_spec
 from node.containers.actions import Action
 from node.containers.config import config_mounts
-from node.containers.container_spec import HostConfig
+from node.containers.container_spec import ContainerHostSettings
 from node.containers.replica import Container, JobAttempt
 
 CONTAINER_START_SECONDS = (0.2, 0.8)
@@ -32,15 +32,15 @@ CONTAINER_STOP_SECONDS = (0.05, 0.6)
 SLOW_STOP_SECONDS = (2.0, 10.0)
 """Range of seconds to stop a container that ignores SIGTERM and waits for SIGKILL."""
 SLOW_STOP_CHANCE = 0.1
-KILL_SECONDS = (0.0, 0.1)
+CONTAINER_KILL_SECONDS = (0.0, 0.1)
 """Range of seconds from SIGKILL to the exit of a container whose lease expired."""
 LEASE_CHECK_INTERVAL = 0.5
 """Seconds between two checks for containers whose lease has expired."""
-JOB_SECONDS = (0.5, 20.0)
+JOB_DURATION_SECONDS = (0.5, 20.0)
 """Range of seconds that a job run takes."""
 SIGTERM_EXIT_CODE = 143
 NEVER = float("inf")
-PULL_SECONDS = (1.0, 6.0)
+IMAGE_PULL_SECONDS = (1.0, 6.0)
 """Range of seconds for pulling an image from a registry on the LAN."""
 
 
@@ -74,7 +74,7 @@ class ContainerRun:
 class SimRuntime:
     """The containers of one simulated machine. A container's name is also its ID."""
 
-    host: HostConfig
+    host: ContainerHostSettings
     kernel: SimEventLoop
     trace: SimTrace
     rng: Random
@@ -99,7 +99,9 @@ class SimRuntime:
     epoch: int = 0
     """Increases with each power loss, which cancels all pending actions."""
 
-    def perform(self, action: Action, terms: Mapping[str, int], done: Callable[[], None]) -> None:
+    def perform_container_action(
+        self, action: Action, terms: Mapping[str, int], done: Callable[[], None]
+    ) -> None:
         """Perform a container action after a simulated delay, then call ``done``.
 
         The action completes even if the daemon dies. ``terms`` has each replica's current takeover
@@ -108,7 +110,7 @@ class SimRuntime:
         match action:
             case actions.Pull():
                 fetch = partial(self.images.add, action.platform.image_id)
-                self._later(self.rng.uniform(*PULL_SECONDS), fetch, done)
+                self._later(self.rng.uniform(*IMAGE_PULL_SECONDS), fetch, done)
                 return
             case actions.Start():
                 container, now = self.created[action.container], self.kernel.now
@@ -130,7 +132,7 @@ class SimRuntime:
                 del self.created[action.container]
                 self.strict.discard(action.container)
             case actions.Reload():
-                texts = config_mounts.digest(action.replica.workload.files)
+                texts = config_mounts.config_files_digest(action.replica.workload.files)
                 existing = self.created[action.container]
                 self.created[action.container] = replace(existing, files=texts)
             case actions.ProvideSecrets():
@@ -139,19 +141,19 @@ class SimRuntime:
                 del self.provided[action.container]
         done()
 
-    def crash(self, container: str) -> None:
+    def crash_container(self, container: str) -> None:
         """Make a container exit in a way that Podman does not restart."""
         if self.slept_at is None and container in self.running:
             self._exit_action(container, "crashed")()
 
-    def set_lease(self, slot: str, kill_at: float | None) -> None:
+    def set_lease_deadline(self, slot: str, kill_at: float | None) -> None:
         """Set when a replica's lease expires and its container is killed; None clears it."""
         if kill_at is None:
             self.leases.pop(slot, None)
         else:
             self.leases[slot] = kill_at
 
-    def start_guard(self) -> None:
+    def start_lease_watchdog(self) -> None:
         """Start the watchdog that kills containers with expired leases, until power-off."""
         epoch = self.epoch
 
@@ -164,10 +166,10 @@ class SimRuntime:
 
         self.kernel.after(self.rng.random() * LEASE_CHECK_INTERVAL, check)
 
-    def power_cut(self) -> None:
+    def simulate_power_loss(self) -> None:
         """Stop all containers as a power loss does; containers and images stay on disk."""
         self.epoch += 1
-        self.wake()
+        self.resume_from_suspend()
         self.provided.clear()
         self.leases.clear()
         for container in sorted(self.running):
@@ -177,7 +179,7 @@ class SimRuntime:
         """Suspend the machine."""
         self.slept_at = self.kernel.now
 
-    def wake(self) -> None:
+    def resume_from_suspend(self) -> None:
         """Resume the machine. Its containers continue until something ends them."""
         if self.slept_at is None:
             return
@@ -187,7 +189,7 @@ class SimRuntime:
 
     def _stop_duration(self, *, at_once: bool) -> float:
         if at_once:
-            return self.rng.uniform(*KILL_SECONDS)
+            return self.rng.uniform(*CONTAINER_KILL_SECONDS)
         is_slow = self.rng.random() < SLOW_STOP_CHANCE
         return self.rng.uniform(*(SLOW_STOP_SECONDS if is_slow else CONTAINER_STOP_SECONDS))
 
@@ -195,7 +197,7 @@ class SimRuntime:
         for container, run in sorted(self.running.items()):
             if run.is_strict and self.kernel.now >= self.leases.get(run.slot, NEVER):
                 end = self._exit_action(container, "killed: its lease expired")
-                self._later(self.rng.uniform(*KILL_SECONDS), end)
+                self._later(self.rng.uniform(*CONTAINER_KILL_SECONDS), end)
 
     def _later(
         self, seconds: float, effect: Callable[[], None], done: Callable[[], None] = lambda: None
@@ -228,10 +230,10 @@ class SimRuntime:
             image_id=container_spec.image_id(replica, self.host.architecture),
             state="created",
             ports=replica.workload.ports,
-            files=config_mounts.digest(replica.workload.files),
+            files=config_mounts.config_files_digest(replica.workload.files),
             attempt=replica.attempt,
         )
-        if replica.is_strict:
+        if replica.is_at_most_once:
             self.strict.add(create.container)
 
     def _started(self, container: Container, term: int, begun_at: float) -> None:
@@ -265,10 +267,10 @@ class SimRuntime:
         """Schedule the exit of a job's container, with success or failure."""
         current = self.created[container]
         self.created[container] = replace(current, started_at=self._wall, exited_at=0)
-        rng = self.kernel.random(f"{self.host.node} {container} {attempt}")
+        rng = self.kernel.random_generator_for(f"{self.host.node} {container} {attempt}")
         code = int(rng.random() < self.job_failure_rate)
         end = self._exit_action(container, f"exited with code {code}", code)
-        self._later(rng.uniform(*JOB_SECONDS), end)
+        self._later(rng.uniform(*JOB_DURATION_SECONDS), end)
 
     @property
     def _wall(self) -> int:

@@ -76,7 +76,7 @@ class SimUplink:
         topic = topics.status(FleetName(fleet.FLEET_NAME), name)
         return topic, msgspec.json.encode({"state": state})
 
-    def forward(self, device: str, datagram: bytes) -> None:
+    def relay_gossip_datagram(self, device: str, datagram: bytes) -> None:
         """Relay a gossip datagram to another device through the MQTT broker."""
         target = self.context.name_of(device)
         if target:

@@ -15,7 +15,7 @@ TimeSpan = tuple[float, float]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ReplicaSummary:
+class ReplicaAvailability:
     """The history of one replica, in simulated time."""
 
     slot: str
@@ -38,28 +38,28 @@ class ReplicaSummary:
         return sum(end - begin for begin, end in self.gaps)
 
 
-def summarise_replicas(simulation: Simulation, since: float) -> tuple[ReplicaSummary, ...]:
+def summarise_replicas(simulation: Simulation, since: float) -> tuple[ReplicaAvailability, ...]:
     """Summarise every replica, counting from the time ``since``."""
     placement = simulation.hub.state.placement
     ran = (each.slot for each in simulation.container_runs)
     unplaced = (each.slot for each in placement.unplaced)
-    slots = {*simulation.slots, *placement.places, *unplaced, *ran}
+    slots = {*simulation.movable_replica_ids, *placement.places, *unplaced, *ran}
     return tuple(_summarise(simulation, str(slot), since) for slot in sorted(slots))
 
 
-def running_at(runs: Iterable[ContainerRun], at: float) -> Iterator[ContainerRun]:
+def containers_running_at(runs: Iterable[ContainerRun], at: float) -> Iterator[ContainerRun]:
     """Yield the container runs that were active at a time, sorted by replica ID."""
     for run in sorted(runs, key=lambda each: (each.slot, each.node)):
         if run.began_at <= at and (run.ended_at is None or run.ended_at > at):
             yield run
 
 
-def _summarise(simulation: Simulation, slot: str, since: float) -> ReplicaSummary:
+def _summarise(simulation: Simulation, slot: str, since: float) -> ReplicaAvailability:
     now = simulation.kernel.now
     runs = [each for each in simulation.container_runs if each.slot == slot]
-    last = list(running_at(runs, now))
+    last = list(containers_running_at(runs, now))
     job = _job(simulation.nodes, Slot(slot))
-    return ReplicaSummary(
+    return ReplicaAvailability(
         slot=slot,
         job=job,
         gaps=() if job else tuple(_gaps(runs, since, now)),

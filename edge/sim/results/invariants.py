@@ -22,11 +22,16 @@ from edge.model import Workload
 from edge.names import deployment_of
 from edge.placement import colocation, slot_kinds
 from edge.runs import dependencies
-from edge.sim.device.runtime import KILL_SECONDS, LEASE_CHECK_INTERVAL, NEVER, ContainerRun
+from edge.sim.device.runtime import (
+    CONTAINER_KILL_SECONDS,
+    LEASE_CHECK_INTERVAL,
+    NEVER,
+    ContainerRun,
+)
 
-FENCED_AFTER_RESUME_SECONDS = LEASE_CHECK_INTERVAL + KILL_SECONDS[1] + 0.01
+FENCED_AFTER_RESUME_SECONDS = LEASE_CHECK_INTERVAL + CONTAINER_KILL_SECONDS[1] + 0.01
 """Time after a resume within which the guard must kill containers without a lease."""
-FencedSpan = tuple[float, float, bool]
+FencedTimeSpan = tuple[float, float, bool]
 """Start, end, and whether the copy may be fenced in that period."""
 
 
@@ -64,7 +69,7 @@ def find_split_brain(history: Iterable[ContainerRun], now: float) -> list[SplitB
     ]
 
 
-def find_unsigned_runs(
+def find_unsigned_revisions_run(
     history: Iterable[ContainerRun],
     signed: Mapping[tuple[str, int], Deployment],
     sites: Mapping[str, str],
@@ -81,7 +86,7 @@ def find_unsigned_runs(
     ]
 
 
-def find_wrong_copy_counts(
+def find_wrong_replica_counts(
     history: Iterable[ContainerRun], slots: Iterable[str], *, is_down: frozenset[str]
 ) -> list[str]:
     """Report replicas that do not run exactly once at the end of the simulation.
@@ -126,7 +131,7 @@ def find_repeated_jobs(
     ]
 
 
-def find_early_steps(
+def find_jobs_run_out_of_order(
     history: Iterable[ContainerRun], signed: Mapping[tuple[str, int], Deployment]
 ) -> list[str]:
     """Report workflow steps that began before a dependency finished on their device.
@@ -167,7 +172,7 @@ def find_colocation_violations(
     names = set(colocated)
     for each in history:
         if each.is_running and (name := deployment_of(each.slot)) in names:
-            group = (name, colocation.group_key(each.slot))
+            group = (name, colocation.colocation_group_key(each.slot))
             nodes.setdefault(group, set()).add(each.node)
     return [
         f"{name} ({group}) is on {', '.join(sorted(devices))}, not on one device"
@@ -186,7 +191,7 @@ def _overlap(one: ContainerRun, other: ContainerRun, now: float) -> SplitBrain |
     return None
 
 
-def _spans(run: ContainerRun, now: float) -> Iterator[FencedSpan]:
+def _spans(run: ContainerRun, now: float) -> Iterator[FencedTimeSpan]:
     """Yield the periods in which a container ran, leaving out suspends of its machine."""
     begin = run.began_at
     end = run.ended_at if run.ended_at is not None else now
@@ -196,7 +201,7 @@ def _spans(run: ContainerRun, now: float) -> Iterator[FencedSpan]:
         begin, woke = woke_at, woke_at
 
 
-def _awake(begin: float, end: float, woke: float | None) -> Iterator[FencedSpan]:
+def _awake(begin: float, end: float, woke: float | None) -> Iterator[FencedTimeSpan]:
     """Yield a container's running period; just after a resume, it is marked as fenced."""
     if woke is None:
         if end > begin:
@@ -213,4 +218,4 @@ def _workload(run: ContainerRun, signed: Mapping[tuple[str, int], Deployment]) -
     """Return the signed workload of a container run, or None."""
     deployment = signed.get((deployment_of(run.slot), run.version))
     workloads = deployment.workloads if deployment else ()
-    return next((e for e in workloads if slot_kinds.has_slot(e, run.slot)), None)
+    return next((e for e in workloads if slot_kinds.workload_has_replica(e, run.slot)), None)

@@ -52,7 +52,9 @@ def run_healthy_scenario(scenario: Scenario) -> SimResult:
 def _unsettled(simulation: Simulation) -> list[str]:
     """Report replicas with a wrong copy count or not co-located, and unstarted jobs."""
     runs = simulation.container_runs
-    problems = invariants.find_wrong_copy_counts(runs, simulation.slots, is_down=frozenset())
+    problems = invariants.find_wrong_replica_counts(
+        runs, simulation.movable_replica_ids, is_down=frozenset()
+    )
     problems += invariants.find_unstarted_jobs(runs, simulation.jobs)
     return problems + invariants.find_colocation_violations(runs, simulation.scenario.together)
 
@@ -62,9 +64,9 @@ def check_invariants(simulation: Simulation) -> list[str]:
     runs, signed = simulation.container_runs, simulation.monitor.signed
     sites = {name: node.spec.site for name, node in simulation.nodes.items()}
     problems = [str(each) for each in invariants.find_split_brain(runs, simulation.kernel.now)]
-    problems += invariants.find_unsigned_runs(runs, signed, sites)
+    problems += invariants.find_unsigned_revisions_run(runs, signed, sites)
     problems += invariants.find_repeated_jobs(runs, signed)
-    problems += invariants.find_early_steps(runs, signed)
+    problems += invariants.find_jobs_run_out_of_order(runs, signed)
     problems += simulation.monitor.violations
     return problems + _unsettled(simulation)
 

@@ -32,8 +32,8 @@ def parse_faults(
         for kind in DEVICE_FAULT_KINDS
         for text in options.get(kind, ())
     ]
-    parsed += [faults.parse_cut(text, nodes) for text in options.get("cut", ())]
-    parsed += [faults.parse_partition(text, nodes) for text in options.get("partition", ())]
+    parsed += [faults.parse_link_cut(text, nodes) for text in options.get("cut", ())]
+    parsed += [faults.parse_network_partition(text, nodes) for text in options.get("partition", ())]
     parsed.sort(key=lambda each: each.at)
     for text in options.get("boot", ()):
         _boot(parsed, text, nodes)
@@ -55,11 +55,11 @@ def _heal(parsed: list[SimFault], text: str, nodes: Sequence[str]) -> None:
     subject, _, when = text.rpartition("@")
     is_all = subject == ALL_LINKS
     if is_all:
-        heal = faults.parse_cut(f"{HUB}-{BROKER}@{when}", nodes)
+        heal = faults.parse_link_cut(f"{HUB}-{BROKER}@{when}", nodes)
     elif "|" in text:
-        heal = faults.parse_partition(text, nodes)
+        heal = faults.parse_network_partition(text, nodes)
     else:
-        heal = faults.parse_cut(text, nodes)
+        heal = faults.parse_link_cut(text, nodes)
     healed = 0
     for index, fault in _ongoing(parsed, heal.at):
         if fault.kind == "cut" and (is_all or set(fault.pairs) == set(heal.pairs)):

@@ -36,10 +36,10 @@ leave: an orderly shutdown.
 """
 
 DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
-SECONDS_PER_UNIT = {"ms": 0.001, "s": 1.0, "m": MINUTE, "h": HOUR}
+SECONDS_PER_TIME_UNIT = {"ms": 0.001, "s": 1.0, "m": MINUTE, "h": HOUR}
 WARM_UP_SECONDS = 15.0
 """Time for the fleet to start up before the first random fault."""
-SETTLE_SECONDS = 90.0
+FAULT_FREE_END_SECONDS = 90.0
 """Time without faults at the end, in which the fleet must recover."""
 
 
@@ -70,7 +70,7 @@ def parse_duration(text: str) -> float:
     parts = DURATION_PATTERN.fullmatch(text)
     if parts is None:
         raise ConfigError(f"cannot read {text!r} as a time; write 500ms, 10s or 2m")
-    return float(parts[1]) * SECONDS_PER_UNIT[parts[2]]
+    return float(parts[1]) * SECONDS_PER_TIME_UNIT[parts[2]]
 
 
 def parse_device_fault(kind: FaultKind, text: str, nodes: Sequence[str]) -> SimFault:
@@ -80,7 +80,7 @@ def parse_device_fault(kind: FaultKind, text: str, nodes: Sequence[str]) -> SimF
     return SimFault(kind=kind, at=at, until=until, node=subject)
 
 
-def parse_cut(text: str, nodes: Sequence[str]) -> SimFault:
+def parse_link_cut(text: str, nodes: Sequence[str]) -> SimFault:
     """Parse ``n3-n4@20s``, ``n3>n4@20s``, ``n3@20s`` or ``hub@5s`` into a link cut."""
     subject, at, until = _split_times(text)
     hosts = [*nodes, HUB, BROKER]
@@ -88,19 +88,19 @@ def parse_cut(text: str, nodes: Sequence[str]) -> SimFault:
     for each in (one, other) if sign else (one,):
         _check_host(each, hosts, text)
     if not sign:
-        pairs = network.links_of(one, hosts)
+        pairs = network.links_of_host(one, hosts)
     else:
-        pairs = ((one, other),) if sign == ">" else network.both_directions([(one, other)])
+        pairs = ((one, other),) if sign == ">" else network.links_in_both_directions([(one, other)])
     return SimFault(kind="cut", at=at, until=until, pairs=pairs, text=f"cut {subject}")
 
 
-def parse_partition(text: str, nodes: Sequence[str]) -> SimFault:
+def parse_network_partition(text: str, nodes: Sequence[str]) -> SimFault:
     """Parse ``n1,n2|n3@30s-60s``. Hosts that are in no group are not affected."""
     subject, at, until = _split_times(text)
     groups = [part.split(",") for part in subject.split("|")]
     for each in (name for group in groups for name in group):
         _check_host(each, [*nodes, HUB, BROKER], text)
-    pairs = network.links_between(*groups)
+    pairs = network.links_between_groups(*groups)
     return SimFault(kind="cut", at=at, until=until, pairs=pairs, text=f"partition {subject}")
 
 
@@ -129,7 +129,7 @@ class RandomFaultConfig:
     @property
     def faults_end_at(self) -> float:
         """Return the time by which all faults must have ended."""
-        return self.duration - SETTLE_SECONDS
+        return self.duration - FAULT_FREE_END_SECONDS
 
 
 def random_faults(config: RandomFaultConfig, rng: Random) -> tuple[SimFault, ...]:
@@ -186,21 +186,21 @@ def _random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...]
     """Return the links of a random network failure, and its description."""
     style = rng.choice(["shape", "shape", "node", "wire", "one-way", "hub", "broker"])
     if style in {HUB, BROKER}:
-        return network.links_of(style, [*nodes, HUB, BROKER]), f"cut {style}"
+        return network.links_of_host(style, [*nodes, HUB, BROKER]), f"cut {style}"
     if style == "node":
         one = rng.choice(nodes)
-        return network.links_of(one, [*nodes, BROKER]), f"cut {one}"
+        return network.links_of_host(one, [*nodes, BROKER]), f"cut {one}"
     if style == "shape":
-        name = rng.choice(sorted(network.PARTITION_SHAPES))
-        pairs = network.PARTITION_SHAPES[name](nodes, rng)
+        name = rng.choice(sorted(network.PARTITION_TOPOLOGIES))
+        pairs = network.PARTITION_TOPOLOGIES[name](nodes, rng)
         if rng.random() < 0.5:  # noqa: PLR2004 - as likely as not
             return pairs, f"partition {name}"
-        pairs += network.links_of(BROKER, [*nodes, HUB])
+        pairs += network.links_of_host(BROKER, [*nodes, HUB])
         return pairs, f"partition {name} without broker"
     one, other = rng.sample(nodes, 2)
     if style == "one-way":
         return ((one, other),), f"cut {one}>{other}"
-    return network.both_directions([(one, other)]), f"cut {one}-{other}"
+    return network.links_in_both_directions([(one, other)]), f"cut {one}-{other}"
 
 
 def _voter_changes(config: RandomFaultConfig, rng: Random) -> Iterable[SimFault]:

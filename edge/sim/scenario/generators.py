@@ -12,11 +12,11 @@ from edge.sim.scenario.faults import RandomFaultConfig
 from edge.sim.scenario.scenario import Scenario
 from edge.units import HOUR
 
-GENERAL_SCENARIO_SECONDS = 200.0
-STRICT_SCENARIO_SECONDS = 360.0
+MIXED_FAULTS_SCENARIO_SECONDS = 200.0
+AT_MOST_ONCE_SCENARIO_SECONDS = 360.0
 JOBS_SCENARIO_SECONDS = 300.0
 HEALTHY_SCENARIO_SECONDS = HOUR
-BAD_NETWORK = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
+BAD_NETWORK_QUALITY = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
 """The worst network that must not cause a false failover: 20 % loss, 50 to 250 ms."""
 
 
@@ -25,24 +25,26 @@ def fake_workload(name: str, failover: str, replicas: int = 0, **more: object) -
     return Workload(image=fleet.fake_image("registry.example/app:1"), **fields)  # type: ignore[arg-type]
 
 
-def general_scenario(seed: int) -> Scenario:
+def mixed_faults_scenario(seed: int) -> Scenario:
     """Return a fleet of one or two sites with random faults of all kinds."""
     rng = _rng(seed, "general")
     sites = rng.choice([{"a": 2}, {"a": 3}, {"a": 3}, {"a": 5}, {"a": 3, "b": 2}])
     policy: Rejoin = rng.choice(["keep_original", "keep_taker", "keep_longest"])
     web = fake_workload("web", "available", rng.randint(1, 3), rejoin=policy)
     fixed = fake_workload("fixed", "none", 1)
-    quality = rng.choice([GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK])
+    quality = rng.choice(
+        [GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK_QUALITY]
+    )
     rec = fake_workload("rec", "strict", 1, lease=_lease(quality, rng))
     names = tuple(each.name for each in fleet.device_specs(sites))
     config = RandomFaultConfig(
-        nodes=names, duration=GENERAL_SCENARIO_SECONDS, has_voters=len(sites) == 1
+        nodes=names, duration=MIXED_FAULTS_SCENARIO_SECONDS, has_voters=len(sites) == 1
     )
     return Scenario(
         seed=seed,
         sites=sites,
         deployments={"web": (web, fixed), "rec": (rec,)},
-        duration=GENERAL_SCENARIO_SECONDS,
+        duration=MIXED_FAULTS_SCENARIO_SECONDS,
         link_quality=quality,
         faults=faults.random_faults(config, rng),
     )
@@ -56,7 +58,9 @@ def multi_site_scenario(seed: int) -> Scenario:
     rng = _rng(seed, "sites")
     sizes = rng.choice([{"a": 2, "b": 2}, {"a": 3, "b": 2}, {"a": 3, "b": 1, "c": 2}])
     policy: Rejoin = rng.choice(["keep_original", "keep_taker", "keep_longest"])
-    quality = rng.choice([GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK])
+    quality = rng.choice(
+        [GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK_QUALITY]
+    )
     broker = fake_workload("broker", "available", rejoin=policy, every="site")
     till = fake_workload("till", "strict", lease=_lease(quality, rng), every="site")
     fixed = fake_workload("fixed", "none", sites=("a",), every="site")
@@ -65,7 +69,9 @@ def multi_site_scenario(seed: int) -> Scenario:
     api = fake_workload("api", "available", 2, rejoin=policy)
     near = [fake_workload(each, "available", every="site") for each in ("log", "view")]
     names = tuple(each.name for each in fleet.device_specs(sizes))
-    config = RandomFaultConfig(nodes=names, duration=GENERAL_SCENARIO_SECONDS, has_voters=False)
+    config = RandomFaultConfig(
+        nodes=names, duration=MIXED_FAULTS_SCENARIO_SECONDS, has_voters=False
+    )
     return Scenario(
         seed=seed,
         sites=sizes,
@@ -77,13 +83,13 @@ def multi_site_scenario(seed: int) -> Scenario:
             "near": tuple(near),
         },
         together=frozenset({"shop", "near"}),
-        duration=GENERAL_SCENARIO_SECONDS,
+        duration=MIXED_FAULTS_SCENARIO_SECONDS,
         link_quality=quality,
         faults=faults.random_faults(config, rng),
     )
 
 
-def strict_scenario(seed: int) -> Scenario:
+def at_most_once_scenario(seed: int) -> Scenario:
     """Return a scenario with one at-most-once (``strict``) replica and many faults.
 
     The site has 2, 3 or 5 devices.
@@ -91,19 +97,28 @@ def strict_scenario(seed: int) -> Scenario:
     rng = _rng(seed, "strict")
     count = (2, 3, 5)[seed % 3]
     quality = rng.choice(
-        [GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.1), BAD_NETWORK]
+        [
+            GOOD_LAN_QUALITY,
+            GOOD_LAN_QUALITY,
+            GOOD_LAN_QUALITY,
+            LinkQuality(loss=0.1),
+            BAD_NETWORK_QUALITY,
+        ]
     )
     rec = fake_workload("rec", "strict", 1, lease=_lease(quality, rng))
     scenario = Scenario(
         seed=seed,
         sites={"a": count},
         deployments={"rec": (rec,)},
-        duration=STRICT_SCENARIO_SECONDS,
+        duration=AT_MOST_ONCE_SCENARIO_SECONDS,
         link_quality=quality,
     )
     names = tuple(f"n{each + 1}" for each in range(count))
     config = RandomFaultConfig(
-        nodes=names, duration=STRICT_SCENARIO_SECONDS, max_faults=30, weights=faults.STRICT_WEIGHTS
+        nodes=names,
+        duration=AT_MOST_ONCE_SCENARIO_SECONDS,
+        max_faults=30,
+        weights=faults.STRICT_WEIGHTS,
     )
     return replace(scenario, faults=faults.random_faults(config, rng))
 
@@ -119,7 +134,9 @@ def jobs_scenario(seed: int) -> Scenario:
         fake_workload("backup", "none", 1, run=minutely),
         fake_workload("count", "available", 1, run=once),
     )
-    quality = rng.choice([GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK])
+    quality = rng.choice(
+        [GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK_QUALITY]
+    )
     lease = _lease(quality, rng)
     pay = (
         fake_workload("pay", "strict", 1, lease=lease, run=once),
@@ -152,15 +169,15 @@ def healthy_scenario(seed: int, lasts: float = HEALTHY_SCENARIO_SECONDS) -> Scen
         sites={"a": 5},
         deployments={"web": (web,), "rec": (rec,)},
         duration=lasts,
-        link_quality=BAD_NETWORK,
+        link_quality=BAD_NETWORK_QUALITY,
         busy=("n3",),
     )
 
 
 GENERATORS: Mapping[str, Callable[[int], Scenario]] = {
-    "general": general_scenario,
+    "general": mixed_faults_scenario,
     "sites": multi_site_scenario,
-    "strict": strict_scenario,
+    "strict": at_most_once_scenario,
     "jobs": jobs_scenario,
     "quiet": healthy_scenario,
 }

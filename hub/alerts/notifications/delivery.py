@@ -20,9 +20,9 @@ from hub.alerts.notifications.receivers import AlertReceiver, Email, Webhook
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 
-OUTBOX_META_KEY = "alerts-outbox"
+ALERT_OUTBOX_DB_KEY = "alerts-outbox"
 """Key of the outbox in the database's metadata."""
-POLL_INTERVAL = 5.0
+OUTBOX_POLL_INTERVAL = 5.0
 """Seconds between checks of the outbox and of ``alerts.toml``."""
 
 LogFunction = Callable[[str], None]
@@ -49,20 +49,22 @@ class AlertNotifier(Struct, kw_only=True):
     problem: str = ""
     """The file's current error, remembered so that it is logged only once."""
 
-    def load(self) -> None:
+    def load_outbox(self) -> None:
         """Load the stored outbox; start with an empty one if it is corrupt."""
         try:
             self.queue = msgspec.json.decode(
-                self.writer.get_meta(OUTBOX_META_KEY) or "{}", type=Outbox
+                self.writer.get_db_metadata(ALERT_OUTBOX_DB_KEY) or "{}", type=Outbox
             )
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.writer.emit_event("damaged", OUTBOX_META_KEY, "cannot read pending notifications")
+            self.writer.emit_event(
+                "damaged", ALERT_OUTBOX_DB_KEY, "cannot read pending notifications"
+            )
 
     def enqueue(self, rows: tuple[AlertRow, ...]) -> dict[str, str]:
         """Queue notifications; return the metadata to commit with the alerts."""
         if not rows:
             return {}
-        self.queue = outbox.add(self.queue, rows, self.writer.clock())
+        self.queue = outbox.add_notifications(self.queue, rows, self.writer.clock())
         return self._serialise()
 
     async def run(self) -> None:
@@ -74,7 +76,7 @@ class AlertNotifier(Struct, kw_only=True):
                     pass
             except StoreError as error:
                 self.log(str(error))
-            await asyncio.sleep(POLL_INTERVAL)
+            await asyncio.sleep(OUTBOX_POLL_INTERVAL)
 
     def reload_receivers(self) -> None:
         """Reload ``alerts.toml`` if it changed; report an invalid file and skip it."""
@@ -84,7 +86,7 @@ class AlertNotifier(Struct, kw_only=True):
             if content == self.content:
                 return
             self.content = content
-            self.receivers = receivers.parse(content, str(path))
+            self.receivers = receivers.parse_receivers(content, str(path))
         except ConfigError as error:
             if str(error) != self.problem:
                 self.problem = str(error)
@@ -113,7 +115,9 @@ class AlertNotifier(Struct, kw_only=True):
     async def _notify(self, name: str, notification: AlertNotification) -> bool:
         try:
             fleet, now = self.writer.state.ledger.fleet, self.writer.clock()
-            await asyncio.to_thread(send, self.receivers[name], notification, fleet, now)
+            await asyncio.to_thread(
+                send_notification, self.receivers[name], notification, fleet, now
+            )
         except Unreachable as error:
             failures = self.backoffs.get(name, ReceiverBackoff()).failures + 1
             until = self.writer.clock() + outbox.retry_delay(failures)
@@ -126,15 +130,17 @@ class AlertNotifier(Struct, kw_only=True):
         return True
 
     def _serialise(self) -> dict[str, str]:
-        return {OUTBOX_META_KEY: msgspec.json.encode(self.queue).decode()}
+        return {ALERT_OUTBOX_DB_KEY: msgspec.json.encode(self.queue).decode()}
 
 
-def send(receiver: AlertReceiver, notification: AlertNotification, fleet: str, now: float) -> None:
+def send_notification(
+    receiver: AlertReceiver, notification: AlertNotification, fleet: str, now: float
+) -> None:
     """Send one notification; raise `Unreachable` unless it is accepted."""
     match receiver:
         case Webhook():
             content = messages.webhook_body(notification, fleet)
-            headers = messages.webhook_headers(notification, content, receiver.key, now)
+            headers = messages.webhook_headers(notification, content, receiver.signing_key, now)
             transports.post_webhook(receiver, content, headers)
         case Email():
             transports.send_email(receiver, messages.build_email(notification, fleet, receiver))
@@ -147,9 +153,9 @@ def send_test_alert(folder: Path, fleet: str, now: float) -> dict[str, str]:
     text = "this is a test alert; nothing is wrong"
     row = AlertRow(id=f"trial-{now:.0f}", kind="trial", text=text, began_at=now)
     errors: dict[str, str] = {}
-    for name, receiver in receivers.parse(content, str(path)).items():
+    for name, receiver in receivers.parse_receivers(content, str(path)).items():
         try:
-            send(receiver, AlertNotification(number=0, at=now, row=row), fleet, now)
+            send_notification(receiver, AlertNotification(number=0, at=now, row=row), fleet, now)
             errors[name] = ""
         except Unreachable as error:
             errors[name] = str(error)

@@ -14,18 +14,18 @@ from email.utils import format_datetime
 
 import msgspec
 
-from edge.text_utils import join_some, one_line
+from edge.text_utils import join_truncated, to_single_line
 from hub.alerts.notifications.outbox import AlertNotification
 from hub.alerts.notifications.receivers import Email
 
 EMAIL_SUBJECT_MAX_CHARS = 120
-LISTED_NAMES_MAX = 20
+NAMES_PER_NOTIFICATION_MAX = 20
 
 
 def webhook_body(notification: AlertNotification, fleet: str) -> bytes:
     """Return the JSON body of a webhook request."""
     payload = {
-        "type": f"alert.{notification.transition}",
+        "type": f"alert.{notification.began_or_ended}",
         "timestamp": _utc(notification.at).isoformat(),
         "data": {"fleet": fleet, **msgspec.to_builtins(notification.row)},
     }
@@ -38,11 +38,11 @@ def webhook_headers(
     """Return the headers of a webhook request, signed if there is a key."""
     fields = {
         "Content-Type": "application/json",
-        "webhook-id": notification.key,
+        "webhook-id": notification.idempotency_key,
         "webhook-timestamp": f"{now:.0f}",
     }
     if key:
-        signed = f"{notification.key}.{now:.0f}.".encode() + content
+        signed = f"{notification.idempotency_key}.{now:.0f}.".encode() + content
         signature = base64.b64encode(hmac.digest(key, signed, hashlib.sha256)).decode()
         fields["webhook-signature"] = f"v1,{signature}"
     return fields
@@ -52,12 +52,12 @@ def build_email(notification: AlertNotification, fleet: str, receiver: Email) ->
     """Build an alert's email; a resolved alert's email is a reply to the one that announced it."""
     row, message = notification.row, EmailMessage()
     first = f"<{row.id}.{fleet}.began@tutti>"
-    is_over = notification.transition == "ended"
+    is_over = notification.began_or_ended == "ended"
     subject = f"{'Ended' if is_over else 'Alert'} in {fleet}: {row.text}"
-    message["Subject"] = one_line(subject, EMAIL_SUBJECT_MAX_CHARS)
+    message["Subject"] = to_single_line(subject, EMAIL_SUBJECT_MAX_CHARS)
     message["From"], message["To"] = receiver.sender, ", ".join(receiver.to)
     message["Date"] = format_datetime(_utc(notification.at))
-    message["Message-ID"] = f"<{row.id}.{fleet}.{notification.transition}@tutti>"
+    message["Message-ID"] = f"<{row.id}.{fleet}.{notification.began_or_ended}@tutti>"
     message["Auto-Submitted"] = "auto-generated"
     if is_over:
         message["In-Reply-To"] = message["References"] = first
@@ -66,10 +66,10 @@ def build_email(notification: AlertNotification, fleet: str, receiver: Email) ->
         "What to do": "" if is_over else row.advice,
         "Since": f"{_utc(row.began_at):%Y-%m-%d %H:%M:%S} UTC",
         "Until": f"{_utc(row.ended_at):%Y-%m-%d %H:%M:%S} UTC" if is_over else "",
-        "Affects": join_some(row.subjects, LISTED_NAMES_MAX),
-        "Sites": join_some(row.sites, LISTED_NAMES_MAX),
+        "Affects": join_truncated(row.subjects, NAMES_PER_NOTIFICATION_MAX),
+        "Sites": join_truncated(row.sites, NAMES_PER_NOTIFICATION_MAX),
     }
-    body_lines = (f"{key}: {one_line(text)}" for key, text in lines.items() if text)
+    body_lines = (f"{key}: {to_single_line(text)}" for key, text in lines.items() if text)
     message.set_content("\n".join((*body_lines, "", "List all alerts: edgectl alerts")))
     return message
 

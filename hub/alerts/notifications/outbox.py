@@ -30,14 +30,14 @@ class AlertNotification(msgspec.Struct, frozen=True, kw_only=True):
     row: AlertRow
 
     @property
-    def transition(self) -> str:
+    def began_or_ended(self) -> str:
         """Return whether the alert "began" or "ended", as that word."""
         return "ended" if self.row.ended_at else "began"
 
     @property
-    def key(self) -> str:
+    def idempotency_key(self) -> str:
         """Return the idempotency key, which is the same for every retry."""
-        return f"{self.row.id}.{self.transition}"
+        return f"{self.row.id}.{self.began_or_ended}"
 
 
 class Outbox(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -51,7 +51,7 @@ class Outbox(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Receiver → sequence number of the last notification delivered to it."""
 
 
-def add(outbox: Outbox, rows: Iterable[AlertRow], now: float) -> Outbox:
+def add_notifications(outbox: Outbox, rows: Iterable[AlertRow], now: float) -> Outbox:
     """Append notifications, dropping the oldest if the outbox is full."""
     fresh = tuple(
         AlertNotification(number=number, at=now, row=row)

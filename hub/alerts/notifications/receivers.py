@@ -46,7 +46,7 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """Whether its host name may resolve to a private address."""
 
     @property
-    def key(self) -> bytes:
+    def signing_key(self) -> bytes:
         """Return the signing key, or b"" if there is none."""
         return base64.b64decode(self.secret.removeprefix(WEBHOOK_SECRET_PREFIX))
 
@@ -72,7 +72,7 @@ class _File(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     email: dict[Name, Email] = {}
 
 
-def parse(content: bytes, source: str) -> dict[str, AlertReceiver]:
+def parse_receivers(content: bytes, source: str) -> dict[str, AlertReceiver]:
     """Return the receivers by name (``webhook.ops``); raise `ConfigError` if invalid.
 
     ``source`` names the file in errors. An empty file has no receivers.

@@ -30,7 +30,11 @@ def post_webhook(
     parts, port = receivers.split_url(webhook.url)
     host = parts.hostname or ""
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    with _errors(host), _connect(host, port, webhook) as sock, client.deadline(sock, timeout):
+    with (
+        _errors(host),
+        _connect(host, port, webhook) as sock,
+        client.connection_deadline(sock, timeout),
+    ):
         connection = http.client.HTTPConnection(host, port)
         connection.sock = _wrap_tls(sock, host) if parts.scheme == "https" else sock
         try:
@@ -58,7 +62,7 @@ def send_email(receiver: Email, message: EmailMessage) -> None:
             else smtplib.SMTP(host, port, timeout=SEND_TIMEOUT)
         )
         assert server.sock is not None  # noqa: S101 - it has just been opened
-        with server, client.deadline(server.sock, SEND_TIMEOUT):
+        with server, client.connection_deadline(server.sock, SEND_TIMEOUT):
             if not is_secure:
                 server.starttls(context=context)
             if receiver.user:

@@ -16,7 +16,9 @@ CHUNK_SIZE = 64 * 1024  # bytes
 StreamPair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-async def run(addresses: Sequence[HostPort], target: str, stop: asyncio.Event) -> None:
+async def run_port_forwarding(
+    addresses: Sequence[HostPort], target: str, stop: asyncio.Event
+) -> None:
     """Forward until the event is set; raise `ConfigError` if a port is in use."""
     async with AsyncExitStack() as servers:
         for listen in addresses:

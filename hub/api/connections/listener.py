@@ -16,7 +16,7 @@ from functools import partial
 from edge.mqtt import dial
 from hub.api.connections import proxy_protocol
 from hub.fleet import rate_limits
-from hub.fleet.rate_limits import ConnectionLimits, Quota
+from hub.fleet.rate_limits import ConnectionLimits, ResourceQuota
 
 READ_MAX_BYTES = 32 * 1024
 """Bytes that asyncio reads from a connection at once: two TLS records."""
@@ -26,7 +26,7 @@ ACCEPT_RETRY_DELAY = 1.0
 ProtocolFactory = Callable[[asyncio.Event, str], asyncio.Protocol]
 """Creates the protocol for a client address; it sets the event on disconnect."""
 ConnectionHandler = Callable[[socket.socket, str], Coroutine[None, None, None]]
-IsHubAddress = Callable[[str], bool]
+HubAddressPredicate = Callable[[str], bool]
 """Returns whether an address is a hub, which may forward other clients' connections."""
 
 
@@ -38,12 +38,12 @@ class TlsListener:
         context: ssl.SSLContext,
         limits: ConnectionLimits,
         counters: Counter[str],
-        is_hub: IsHubAddress | None,
+        is_hub: HubAddressPredicate | None,
     ) -> None:
         """``counters`` counts the connections that exceed the limit."""
         self._context = context
         self._is_hub = is_hub
-        self._quotas = Quota(total_max=limits.open_max, sender_max=limits.address_max)
+        self._quotas = ResourceQuota(total_max=limits.open_max, sender_max=limits.address_max)
         self._timeout = limits.header_timeout
         self._counters = counters
 
@@ -70,7 +70,7 @@ class TlsListener:
             connection.close()
             return
         with self._quotas.reserve(rate_limits.rate_limit_key(address)) as quota:
-            if not quota.grow(1):
+            if not quota.try_reserve_more(1):
                 self._counters["connection: too-many"] += 1
                 connection.close()
                 return

@@ -23,7 +23,11 @@ from edge.mqtt.connection import LastWill, MqttSettings
 from edge.names import FleetName, NodeName
 from edge.units import KIB
 from hub.broker.checks import probe_clients
-from hub.broker.checks.probe_clients import BLOCKED_MESSAGE_TIMEOUT, ProbeClient, ProbeInbox
+from hub.broker.checks.probe_clients import (
+    FORBIDDEN_MESSAGE_WAIT,
+    ProbeClient,
+    ReceivedTestMessages,
+)
 from hub.broker.publisher import MessageSink
 from hub.keys.authority import BROKER_TEST_CN_PREFIX
 
@@ -49,13 +53,13 @@ CheckOutcome = tuple[bool, str]
 """Whether the check passed, and a detail for the message."""
 
 
-class CheckSuite(Struct, kw_only=True):
+class BrokerCheckSuite(Struct, kw_only=True):
     """One run of the MQTT broker checks; a check that cannot run raises `EdgeError`."""
 
     fleet: FleetName
     devices: frozenset[str]
     hub: MessageSink
-    inbox: ProbeInbox
+    inbox: ReceivedTestMessages
     """The probe messages that the hub received."""
     logins: Mapping[str, MqttSettings]
     addresses: Sequence[str]
@@ -119,14 +123,14 @@ class CheckSuite(Struct, kw_only=True):
             await self.hub.publish(other, token := self._token())
             if not await self._reaches(client, own) and not await client.wait_closed(0):
                 raise Unreachable("a device receives no messages at all")
-            return not await client.inbox.count(token, within=BLOCKED_MESSAGE_TIMEOUT)
+            return not await client.inbox.count(token, within=FORBIDDEN_MESSAGE_WAIT)
 
     async def _drops_forgery(self, index: int) -> bool:
         async with self._connect(TEST_CLIENT_B, index=index) as other:
             await other.publish(topics.report(self.fleet, TEST_CLIENT_A), token := self._token())
         if not await self._hub_receives(index):
             raise Unreachable("the hub receives no messages at all")
-        return not await self.inbox.count(token, within=BLOCKED_MESSAGE_TIMEOUT)
+        return not await self.inbox.count(token, within=FORBIDDEN_MESSAGE_WAIT)
 
     async def _closes_first_connection(self, index: int) -> CheckOutcome:
         async with self._connect(TEST_CLIENT_A) as first, self._connect(TEST_CLIENT_A, index=index):
@@ -142,7 +146,7 @@ class CheckSuite(Struct, kw_only=True):
             with suppress(Unreachable):
                 async with self._connect(TEST_CLIENT_B, client_id=TEST_CLIENT_A):
                     pass
-            return not await client.wait_closed(BLOCKED_MESSAGE_TIMEOUT), ""
+            return not await client.wait_closed(FORBIDDEN_MESSAGE_WAIT), ""
 
     async def _case_sensitivity(self) -> CheckOutcome:
         """Check whether the broker treats user names as case-sensitive.
@@ -174,7 +178,7 @@ class CheckSuite(Struct, kw_only=True):
         topic = topics.event(self.fleet, TEST_CLIENT_A)
         will = LastWill(topic=topic, payload=self._token(), retain=False)
         async with self._connect(TEST_CLIENT_A, index=-1, will=will) as client:
-            client.connection.end("connection closed to test the MQTT last will")
+            client.connection.close_and_wake_waiters("connection closed to test the MQTT last will")
         return bool(await self.inbox.count(will.payload)), ""
 
     async def _retained(self) -> CheckOutcome:

@@ -12,11 +12,11 @@ from edge.mqtt.connection import MqttConnection, MqttSettings, ReceivedPacket
 from edge.mqtt.dial import DialTarget
 
 RECEIVE_TIMEOUT = 5.0  # seconds to wait for an expected message
-BLOCKED_MESSAGE_TIMEOUT = 0.3
+FORBIDDEN_MESSAGE_WAIT = 0.3
 """Seconds to wait for a message that must not arrive, once a later one has arrived."""
 
 
-class ProbeInbox(Struct):
+class ReceivedTestMessages(Struct):
     """Records which expected MQTT test payloads arrived, and ignores all others."""
 
     expected: set[bytes] = field(default_factory=set)
@@ -43,7 +43,7 @@ class ProbeClient(Struct, frozen=True):
     """An MQTT connection that never reconnects, and the messages it received."""
 
     connection: MqttConnection
-    inbox: ProbeInbox
+    inbox: ReceivedTestMessages
 
     async def publish(self, topic: str, payload: bytes) -> None:
         """Publish a message without retaining it."""
@@ -60,7 +60,7 @@ async def connect_test_client(
     settings: MqttSettings, expected: set[bytes], *topics: str
 ) -> AsyncIterator[ProbeClient]:
     """Connect a test client and subscribe; raise `Unreachable` or `TrustError`."""
-    inbox, loop = ProbeInbox(expected), asyncio.get_running_loop()
+    inbox, loop = ReceivedTestMessages(expected), asyncio.get_running_loop()
 
     def receive(connection: MqttConnection, received: ReceivedPacket) -> bool:
         inbox.put(received.message.payload)
@@ -83,4 +83,4 @@ async def connect_test_client(
         yield ProbeClient(connection, inbox)
         await connection.disconnect(with_will=False)
     finally:
-        connection.end("closed by the hub")
+        connection.close_and_wake_waiters("closed by the hub")

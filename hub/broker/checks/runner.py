@@ -18,9 +18,9 @@ from hub.broker.checks.conformance import (
     ANONYMOUS_TEST_CLIENT,
     TEST_CLIENT_A,
     TEST_CLIENT_B,
-    CheckSuite,
+    BrokerCheckSuite,
 )
-from hub.broker.checks.probe_clients import RECEIVE_TIMEOUT, ProbeInbox
+from hub.broker.checks.probe_clients import RECEIVE_TIMEOUT, ReceivedTestMessages
 from hub.intake.writer import StateWriter
 from hub.keys import authority
 from hub.keys.authority import BROKER_TEST_CN_PREFIX
@@ -34,11 +34,11 @@ class CheckRunner(Struct):
     writer: StateWriter
     broker: MqttClient
     settings: MqttSettings
-    inbox: ProbeInbox = field(default_factory=ProbeInbox)
+    inbox: ReceivedTestMessages = field(default_factory=ReceivedTestMessages)
     disconnect_reason: str = ""
     """Why the hub last lost its connection."""
 
-    def consume(self, event: MqttEvent) -> bool:
+    def consume_test_message(self, event: MqttEvent) -> bool:
         """Inspect an MQTT event; return whether it was a message from a check's test client."""
         if isinstance(event, Disconnected):
             self.disconnect_reason = event.reason
@@ -56,12 +56,12 @@ class CheckRunner(Struct):
             while True:
                 await queue.broker_check_due.wait()
                 results = [each async for each in self._run_checks()]
-                self.inbox = ProbeInbox()
-                queue.finish_broker_check(BrokerChecks(checks=tuple(results)))
+                self.inbox = ReceivedTestMessages()
+                queue.deliver_broker_check_results(BrokerChecks(checks=tuple(results)))
         finally:
             queue.can_check_broker = False
             stopped = messages.inconclusive_result("hub-login", "the hub is stopping")
-            queue.finish_broker_check(BrokerChecks(checks=(stopped,)))
+            queue.deliver_broker_check_results(BrokerChecks(checks=(stopped,)))
 
     async def _run_checks(self) -> AsyncIterator[BrokerCheck]:
         is_connected = self.broker.is_connected
@@ -72,7 +72,7 @@ class CheckRunner(Struct):
         deadline = asyncio.get_running_loop().time() + BROKER_CHECKS_TIMEOUT
         ledger = self.writer.state.ledger
         members = (n for n, each in ledger.names.items() if not ledger.is_revoked(each))
-        suite = CheckSuite(
+        suite = BrokerCheckSuite(
             fleet=self._fleet,
             devices=frozenset(members),
             hub=self.broker,

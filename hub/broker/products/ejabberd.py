@@ -8,7 +8,7 @@ from hub.broker.products import grants
 from hub.broker.products.grants import ExternalBroker
 
 CONFIG_FILE, RULES_FILE = "ejabberd.yml", "tutti-rules.yml"
-NET_TICK_TIME = 8
+ERLANG_NET_TICKTIME_SECONDS = 8
 """Seconds until a cluster node counts as down; logins on the others block meanwhile."""
 
 CONFIG_TEMPLATE = """\
@@ -30,7 +30,7 @@ listen:
     max_payload_size: {limits.packet_max}
     max_fsm_queue: {limits.queued_max}
 """
-RULES_TEMPLATE = """\
+ACL_RULES_TEMPLATE = """\
 modules:
   mod_mqtt:
     max_queue: {limits.queued_max}
@@ -46,8 +46,8 @@ modules:
 
 def render_files(broker: ExternalBroker) -> Mapping[str, str]:
     """Return ejabberd's configuration files by name."""
-    allowed = grants.list_grants(broker)
-    rules = RULES_TEMPLATE.format(
+    allowed = grants.list_topic_permissions(broker)
+    rules = ACL_RULES_TEMPLATE.format(
         limits=BrokerLimits(),
         reads=_rules((topic, e.user) for e in allowed for topic in e.reads),
         writes=_rules((topic, e.user) for e in allowed for topic in e.writes),
@@ -65,7 +65,7 @@ def render_config(folder: str, port: int, address: str = "::") -> str:
         rules=RULES_FILE,
         address=address,
         port=port,
-        tick_time=NET_TICK_TIME,
+        tick_time=ERLANG_NET_TICKTIME_SECONDS,
         limits=BrokerLimits(),
     )
 

@@ -58,7 +58,7 @@ def render_files(broker: ExternalBroker) -> Mapping[str, str]:
 
 
 def _rules(broker: ExternalBroker) -> Iterator[str]:
-    for grant in grants.list_grants(broker, "${username}"):
+    for grant in grants.list_topic_permissions(broker, "${username}"):
         subject = f'{{username, "{grant.user}"}}' if grant.user else "all"
         for verb, topics in (("subscribe", grant.reads), ("publish", grant.writes)):
             for topic in topics:

@@ -37,7 +37,7 @@ class TopicGrant(Struct, frozen=True, kw_only=True):
     writes: tuple[str, ...] = ()
 
 
-def list_grants(
+def list_topic_permissions(
     broker: ExternalBroker, placeholder: str = USERNAME_PLACEHOLDER
 ) -> tuple[TopicGrant, ...]:
     """Return all MQTT topic permissions; ``placeholder`` is the broker's user name variable."""

@@ -68,13 +68,13 @@ cat >"$into/hivemq-extension.xml" <<END
 </hivemq-extension>
 END
 """
-EXTENSION_SOURCE = Path(__file__).with_name(RULES_FILE)
+JAVA_EXTENSION_SOURCE_PATH = Path(__file__).with_name(RULES_FILE)
 """Java source of the extension, with the placeholders ``@RULES@`` and ``@CRL@``."""
 
 
 def render_files(broker: ExternalBroker) -> Mapping[str, str]:
     """Return HiveMQ's configuration files by name."""
-    source = EXTENSION_SOURCE.read_text().replace("@RULES@", "".join(_rules(broker)))
+    source = JAVA_EXTENSION_SOURCE_PATH.read_text().replace("@RULES@", "".join(_rules(broker)))
     folder = shlex.quote(broker.folder)
     script = SCRIPT_TEMPLATE.format(
         folder=folder, ca=CA_FILE, certificate=CERT_FILE, key=KEY_FILE, rules=RULES_FILE
@@ -87,7 +87,7 @@ def render_files(broker: ExternalBroker) -> Mapping[str, str]:
 
 
 def _rules(broker: ExternalBroker) -> Iterator[str]:
-    for grant in grants.list_grants(broker):
+    for grant in grants.list_topic_permissions(broker):
         for verb, topics in (("SUBSCRIBE", grant.reads), ("PUBLISH", grant.writes)):
             for topic in topics:
                 yield f'    {{"{grant.user}", "{verb}", "{topic}"}},\n'

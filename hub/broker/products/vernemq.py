@@ -42,7 +42,7 @@ allow_publish_during_netsplit = on
 allow_subscribe_during_netsplit = on
 allow_unsubscribe_during_netsplit = on
 """
-LOGIN_SCRIPT = """\
+LUA_AUTH_SCRIPT = """\
 -- TLS has checked the certificate, and the user name is the name in it.
 function is_itself(client)
     return client.username ~= nil and client.username == client.client_id
@@ -66,11 +66,11 @@ def render_files(broker: ExternalBroker) -> Mapping[str, str]:
         script=SCRIPT_FILE,
         limits=BrokerLimits(),
     )
-    return {CONFIG_FILE: config, RULES_FILE: "".join(_rules(broker)), SCRIPT_FILE: LOGIN_SCRIPT}
+    return {CONFIG_FILE: config, RULES_FILE: "".join(_rules(broker)), SCRIPT_FILE: LUA_AUTH_SCRIPT}
 
 
 def _rules(broker: ExternalBroker) -> Iterator[str]:
-    for grant in grants.list_grants(broker):
+    for grant in grants.list_topic_permissions(broker):
         if grant.user:
             yield f"user {grant.user}\n"
         kind = "topic" if grant.user else "pattern"

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.text_utils import join_some, pluralise
+from edge.text_utils import join_truncated, pluralise
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.replicas import ReplicaSummary
 from hub.rollouts.manager import RolloutState
@@ -80,11 +80,13 @@ def _summarise(
     return DeploymentSummary(
         name=newest.name,
         version=rollout.target_revision if rollout else newest.version,
-        where=join_some(dict.fromkeys(map(_where, newest.workloads)), separator="; "),
+        where=join_truncated(dict.fromkeys(map(_where, newest.workloads)), separator="; "),
         healthy=badges.pop("ok", 0),
         total=len(replicas),
         missing=badges,
-        failover=join_some(dict.fromkeys(FAILOVER_LABELS[e.failover] for e in newest.workloads)),
+        failover=join_truncated(
+            dict.fromkeys(FAILOVER_LABELS[e.failover] for e in newest.workloads)
+        ),
         badge=badge,
         state=state,
         issued_at=newest.issued_at,
@@ -107,7 +109,7 @@ def _rollout_state(
 
 
 def _where(workload: Workload) -> str:
-    sites = f" at {join_some(workload.sites)}" if workload.sites else ""
+    sites = f" at {join_truncated(workload.sites)}" if workload.sites else ""
     if workload.every == "*":
         return f"every device{sites}"
     if workload.every:

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from edge.api.nodes import ReplicaRow
 from edge.names import NodeName
-from edge.text_utils import join_some, pluralise
+from edge.text_utils import join_truncated, pluralise
 from hub.api import rows
 from hub.dashboard.model.badges import DEVICE_BADGES, Badge
 from hub.dashboard.model.replicas import ReplicaSummary
@@ -18,7 +18,7 @@ from hub.store.state import FleetView
 DIGITS_PATTERN = re.compile(r"(\d+)")
 SORT_KEY_CACHE_SIZE = 65_536
 """Sort keys to cache: all names are sorted again for every snapshot."""
-STATE_REASONS = {
+DEVICE_STATE_EXPLANATIONS = {
     "pending": "awaiting approval",
     "drained": "drained by an operator",
     "cordoned": "cordoned by an operator",
@@ -48,7 +48,7 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
     @property
     def short_name(self) -> str:
         """Return the device's name without the site prefix."""
-        return short_name(self.name, self.site)
+        return strip_site_prefix(self.name, self.site)
 
     @property
     def search_text(self) -> str:
@@ -61,7 +61,7 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
         if self.state in {"dead", "revoked"}:
             return ""
         revisions = {e.row.deployment: e.row.revision for e in self.replicas}
-        return join_some(f"{name} {version}" for name, version in sorted(revisions.items()))
+        return join_truncated(f"{name} {version}" for name, version in sorted(revisions.items()))
 
     @property
     def down_replicas(self) -> tuple[ReplicaSummary, ...]:
@@ -76,8 +76,8 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
         if self.down_replicas:
             first = self.down_replicas[0]
             why = f": {first.row.reason}" if first.row.reason else ""
-            return f"{first.name} {describe_exits(first.row)}{why}"
-        return STATE_REASONS.get(self.state, self.reason)
+            return f"{first.name} {describe_container_exits(first.row)}{why}"
+        return DEVICE_STATE_EXPLANATIONS.get(self.state, self.reason)
 
 
 def summarise_devices(
@@ -100,7 +100,7 @@ def summarise_devices(
 def device_states(view: FleetView) -> dict[str, str]:
     """Return each device's state, by name."""
     return {
-        name: rows.device_state(each, rows.connectivity(view, each))
+        name: rows.device_state(each, rows.device_connectivity(view, each))
         for name, each in view.statuses.items()
     }
 
@@ -112,7 +112,7 @@ def natural_sort_key(name: str) -> tuple[str | int, ...]:
     return tuple(int(each) if i % 2 else each for i, each in enumerate(parts))
 
 
-def as_sentence(reason: str) -> str:
+def format_as_sentence(reason: str) -> str:
     """Format a status reason as a sentence; a name at its start is not capitalised."""
     first = reason.partition(" ")[0]
     is_name = "-" in first or any(each.isdigit() for each in first)
@@ -120,12 +120,12 @@ def as_sentence(reason: str) -> str:
     return text if text.endswith((".", "…")) or not text else f"{text}."
 
 
-def short_name(name: str, site: str) -> str:
+def strip_site_prefix(name: str, site: str) -> str:
     """Return a device's name without its site prefix."""
     return name.removeprefix(f"{site}-") or name
 
 
-def describe_exits(row: ReplicaRow) -> str:
+def describe_container_exits(row: ReplicaRow) -> str:
     """Return "exited N times", or "is not running" if the replica never restarted."""
     if not row.restarts:
         return "is not running"
@@ -156,7 +156,7 @@ def _summarise(
         site=device.site,
         badge="down" if is_down else badge,
         state="down" if is_down and badge == "ok" else state,
-        reason=rows.connectivity(view, device).reason or alarm or device.trouble,
+        reason=rows.device_connectivity(view, device).reason or alarm or device.not_ready_reason,
         since=device.last_seen,
         labels=device.labels,
         replicas=tuple(assigned),
@@ -176,7 +176,7 @@ def _moved(
 
 def _failover_summary(device: DeviceSummary) -> str:
     """Describe what happened to the replicas of a dead device."""
-    down = join_some(each.name for each in device.down_replicas)
+    down = join_truncated(each.name for each in device.down_replicas)
     parts = [f"{down} {is_or_are(len(device.down_replicas))} down until it is back"] if down else []
     if len(device.moved) == 1:
         (only,) = device.moved

@@ -10,13 +10,13 @@ from msgspec import Struct, field
 
 from edge.api.hub import Event
 
-SAME_FAILURE_WINDOW = 60.0
+FAILURE_DEDUPLICATION_WINDOW = 60.0
 """Seconds within which reports from several devices describe one failure."""
-TAKEOVER_WINDOW = 600.0
+FAILOVER_ATTRIBUTION_WINDOW = 600.0
 """Seconds after a failure within which a takeover is attributed to it."""
 
 
-class ReplicaTakeover(Struct, kw_only=True):
+class ReplicaFailover(Struct, kw_only=True):
     """A replica that failed over from a dead device to another device at the same site."""
 
     slot: str
@@ -38,7 +38,7 @@ class DeviceFailure(Struct, kw_only=True):
     reason: str
     reported_by: set[str] = field(default_factory=set)
     """The neighbours that declared it dead."""
-    moves: dict[str, ReplicaTakeover] = field(default_factory=dict)
+    moves: dict[str, ReplicaFailover] = field(default_factory=dict)
     """By slot."""
     back_at: float = 0.0
     """When a neighbour reached it again."""
@@ -56,7 +56,7 @@ def find_failures(events: Iterable[Event]) -> Sequence[DeviceFailure]:
     for event in events:
         failure, at = newest.get(event.peer), event.happened_at or event.at
         if event.kind == "dead" and event.peer:
-            if failure is None or failure.back_at or at - failure.at > SAME_FAILURE_WINDOW:
+            if failure is None or failure.back_at or at - failure.at > FAILURE_DEDUPLICATION_WINDOW:
                 failure = newest[event.peer] = DeviceFailure(
                     peer=event.peer,
                     site=event.site,
@@ -70,7 +70,7 @@ def find_failures(events: Iterable[Event]) -> Sequence[DeviceFailure]:
             continue
         elif event.kind == "alive":
             failure.back_at = failure.back_at or at
-        elif event.slot and event.node and at - failure.at <= TAKEOVER_WINDOW:
+        elif event.slot and event.node and at - failure.at <= FAILOVER_ATTRIBUTION_WINDOW:
             _record_move(failure, event)
     return tuple(reversed(failures))
 
@@ -78,7 +78,7 @@ def find_failures(events: Iterable[Event]) -> Sequence[DeviceFailure]:
 def _record_move(failure: DeviceFailure, event: Event) -> None:
     """Add a replica's failover to the device failure, replacing another device's attempt."""
     if event.kind in {"takeover", "served"}:
-        failure.moves[event.slot] = ReplicaTakeover(
+        failure.moves[event.slot] = ReplicaFailover(
             slot=event.slot,
             node=event.node,
             term=event.term,

@@ -28,7 +28,7 @@ TURN_LABELS: Mapping[str, tuple[Badge, str]] = {
     "waiting": ("wait", "waiting"),
     "passed over": ("wait", "not needed"),
 }
-NO_JOB_STATUS = JobRow()
+EMPTY_JOB_STATUS = JobRow()
 
 
 class JobOnDevice(Struct, frozen=True, kw_only=True, gc=False):
@@ -87,7 +87,7 @@ def _summaries(
 ) -> Iterator[JobSummary]:
     workloads = {each.name: each for each in document.workloads}
     runs = {each.name: each.run for each in document.workloads if each.run}
-    first = {name: dependencies.root_job(name, workloads) for name in runs}
+    first = {name: dependencies.first_job_of_workflow(name, workloads) for name in runs}
     for name in sorted(
         runs, key=lambda e: (first[e], dependencies.count_dependencies(workloads, e), e)
     ):
@@ -106,12 +106,12 @@ def _summaries(
             ]
             or [("wait", "on no device")],
             next_at=min((e.next_at for e in devices if e.next_at), default=0.0),
-            last=max((e.job for e in devices), key=lambda e: e.ended_at, default=NO_JOB_STATUS),
+            last=max((e.job for e in devices), key=lambda e: e.ended_at, default=EMPTY_JOB_STATUS),
         )
 
 
 def _on_device(replica: ReplicaSummary) -> JobOnDevice:
-    row, job = replica.row, replica.row.job or NO_JOB_STATUS
+    row, job = replica.row, replica.row.job or EMPTY_JOB_STATUS
     badge, state = _run_state(replica, job)
     next_at = 0.0 if row.state == "unknown" else job.next_at
     return JobOnDevice(node=row.node, badge=badge, state=state, job=job, next_at=next_at)

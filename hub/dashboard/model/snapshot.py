@@ -19,13 +19,13 @@ from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.failures import DeviceFailure
 from hub.dashboard.model.jobs import JobSummary
 from hub.dashboard.model.replicas import ReplicaSummary
-from hub.fleet.devices import online_status_known_at
+from hub.fleet.devices import time_when_liveness_is_known
 from hub.keys import enrolment
 from hub.store.state import HubState
 from hub.telemetry.history import MetricsHistory
 
 
-class SnapshotExtras(Struct, frozen=True, kw_only=True):
+class ExtraDashboardData(Struct, frozen=True, kw_only=True):
     """Dashboard data that is not part of the hub's fleet state."""
 
     version: str = ""
@@ -50,7 +50,7 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     taken_at: float
     rollouts: rollout_rows.RolloutSnapshot
     """The underlying state, for the pages of single devices and rollouts."""
-    extras: SnapshotExtras = field(default_factory=SnapshotExtras)
+    extras: ExtraDashboardData = field(default_factory=ExtraDashboardData)
     known_at: float = 0.0
     """When the hub will know which devices are offline; 0.0 if it already does."""
     listens_since: float = 0.0
@@ -76,16 +76,16 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
         return tuple(each for each in self.devices.values() if each.state == "pending")
 
 
-def take_snapshot(state: HubState, extras: SnapshotExtras, now: float) -> DashboardSnapshot:
+def take_snapshot(state: HubState, extras: ExtraDashboardData, now: float) -> DashboardSnapshot:
     """Return the dashboard's snapshot as of ``now``."""
-    view = rollout_rows.take_snapshot(state, now)
+    view = rollout_rows.take_rollout_snapshot(state, now)
     states = devices.device_states(view.fleet)
     slots = replicas.summarise_replicas(rows.replica_rows(view.fleet), states)
     return DashboardSnapshot(
         fleet=state.ledger.fleet,
         taken_at=now,
         extras=extras,
-        known_at=online_status_known_at(state.ledger, state.signals),
+        known_at=time_when_liveness_is_known(state.ledger, state.device_liveness_data),
         listens_since=state.subscribed_since,
         recovering=state.recovery.summary,
         devices=devices.summarise_devices(view.fleet, states, slots),

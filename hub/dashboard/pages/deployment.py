@@ -17,7 +17,7 @@ from hub.dashboard.parts import differences, waves
 from hub.dashboard.parts.attention import SuggestedAction
 from hub.dashboard.parts.differences import DiffRow
 from hub.dashboard.parts.times import TimeFormatter, format_duration
-from hub.dashboard.parts.waves import WaveView
+from hub.dashboard.parts.waves import RolloutWaveProgress
 
 ROLLOUT_HEADLINES = {
     "idle": "{new} is rolling out to all devices at once.",
@@ -50,7 +50,7 @@ class DeploymentPage(Struct, frozen=True, kw_only=True):
     title: str
     text: str
     tab: str
-    waves: Sequence[WaveView]
+    waves: Sequence[RolloutWaveProgress]
     limits: Sequence[tuple[str, str]]
     workflows: Sequence[Sequence[JobSummary]]
     jobs: Sequence[tuple[JobSummary, JobOnDevice]]
@@ -67,14 +67,14 @@ def build_page(
     snapshot: DashboardSnapshot, name: str, clock: TimeFormatter
 ) -> DeploymentPage | None:
     """Build a deployment's page, or return None if it does not exist."""
-    row = rollout_rows.rollout_row(snapshot.rollouts, name)
+    row = rollout_rows.build_rollout_status(snapshot.rollouts, name)
     if row is None:
         return None
     fleet = snapshot.rollouts.fleet
     newest, history = fleet.ledger.deployments[name], fleet.cache.history
     limits = newest.rollout or rollout_rows.ALL_AT_ONCE_ROLLOUT
     is_staged = bool(newest.rollout and newest.fallback)
-    revisions = rollout_rows.revision_rows(history, name)
+    revisions = rollout_rows.list_deployment_revisions(history, name)
     before = newest.fallback or max(
         (each.version for each in revisions if each.version < newest.version), default=0
     )
@@ -111,7 +111,7 @@ def _title(
     if not is_staged:
         behind = any(each.row.revision != row.version for each in replicas)
         phase = "idle" if behind else "done"
-    updated, left = waves.update_counts(row)
+    updated, left = waves.count_updated_replicas(row)
     opens = f" It opens at {clock.short_time(row.deadline)}." if row.deadline else ""
     return ROLLOUT_HEADLINES[phase].format(
         new=f"Revision {row.version} of {row.name}",
@@ -151,7 +151,7 @@ def _pending_replicas(
     for replica in replicas:
         unit = units.get(replica.row.slot)
         if unit and not is_over and unit.wave <= row.wave and not unit.proved:
-            badge = waves.badge(row, unit)
+            badge = waves.replica_progress_badge(row, unit)
             labels = {"down": "failed", "offline": "offline", "busy": "updating"}
             state, text = labels.get(badge, "waiting"), _progress_text(row, unit)
         elif replica.badge != "ok":
@@ -175,7 +175,7 @@ def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
 
 def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
     """Yield the `edgectl rollout` commands that the operator can run now, with their effects."""
-    updated, left = waves.update_counts(row)
+    updated, left = waves.count_updated_replicas(row)
     new, old = row.version, row.fallback
 
     def action(name: str, hint: str, text: str) -> SuggestedAction:

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from edge.api.nodes import VoucherRow
 from edge.names import NodeName
-from edge.text_utils import join_some, pluralise
+from edge.text_utils import join_truncated, pluralise
 from hub.dashboard.model.devices import group_by_site
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PageFilters
@@ -27,7 +27,7 @@ class PendingDevice(Struct, frozen=True, kw_only=True):
     is_chosen: bool
 
 
-class JoinTokenLine(Struct, frozen=True, kw_only=True):
+class JoinTokenRow(Struct, frozen=True, kw_only=True):
     """A join token that is still valid or expired today."""
 
     site: str
@@ -46,7 +46,7 @@ class EnrolPage(Struct, frozen=True, kw_only=True):
     sites: Sequence[tuple[str, Sequence[PendingDevice]]]
     more: int
     command: str
-    tokens: Sequence[JoinTokenLine]
+    tokens: Sequence[JoinTokenRow]
 
 
 def build_page(
@@ -103,13 +103,13 @@ def _pending_device(
     )
 
 
-def _token(token: VoucherRow, clock: TimeFormatter) -> JoinTokenLine:
-    labels = join_some(f"{key}={value}" for key, value in sorted(token.labels.items()))
+def _token(token: VoucherRow, clock: TimeFormatter) -> JoinTokenRow:
+    labels = join_truncated(f"{key}={value}" for key, value in sorted(token.labels.items()))
     is_full, is_over = token.used >= token.uses, token.closes_at <= clock.now
     status = "Used up." if is_full else f"Expires {clock.exact_time(token.closes_at)[:-3]}."
     status = f"Expired at {clock.short_time(token.closes_at)}." if is_over else status
     status += " Requires approval." if token.approve else ""
-    return JoinTokenLine(
+    return JoinTokenRow(
         site=token.site,
         used=f"{token.used} of {token.uses} used",
         share=min(100.0 * token.used / max(token.uses, 1), 100.0),

@@ -51,7 +51,7 @@ class EventGroup(Struct, frozen=True, kw_only=True):
         )
 
 
-class EventDay(Struct, frozen=True, kw_only=True):
+class EventGroupsOfDay(Struct, frozen=True, kw_only=True):
     """The event groups of one day, newest first."""
 
     name: str
@@ -62,7 +62,7 @@ class EventDay(Struct, frozen=True, kw_only=True):
 class EventsPage(Struct, frozen=True, kw_only=True):
     """The data of the events page."""
 
-    days: Sequence[EventDay]
+    days: Sequence[EventGroupsOfDay]
     newest: int
     """The ID of the newest event."""
     new: int
@@ -81,7 +81,7 @@ def build_page(events: Sequence[Event], filters: PageFilters, clock: TimeFormatt
     for _, same_day in groupby(shown, key=lambda each: clock.short_date(each.first.at)):
         of_day = tuple(same_day)
         at = of_day[0].first.at
-        days.append(EventDay(name=_day(at, clock), date=clock.long_date(at), groups=of_day))
+        days.append(EventGroupsOfDay(name=_day(at, clock), date=clock.long_date(at), groups=of_day))
     return EventsPage(
         days=days,
         newest=events[-1].id if events else 0,
@@ -102,7 +102,7 @@ def group_events(events: Sequence[Event]) -> Iterator[EventGroup]:
             ordered.append(group)
         group.append(event)
     for group in reversed(ordered):
-        yield EventGroup(events=group, badge=worst_badge(map(event_log.badge, group)))
+        yield EventGroup(events=group, badge=worst_badge(map(event_log.event_status_badge, group)))
 
 
 def _topic(event: Event) -> str:
@@ -113,7 +113,7 @@ def _topic(event: Event) -> str:
 
 def _matches(event: Event, filters: PageFilters) -> bool:
     text = f"{event.subject} {event.kind} {event.text}".lower()
-    return not filters.is_filtered or filters.matches(text, event_log.badge(event))
+    return not filters.is_filtered or filters.matches(text, event_log.event_status_badge(event))
 
 
 def _day(at: float, clock: TimeFormatter) -> str:

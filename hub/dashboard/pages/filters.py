@@ -15,10 +15,15 @@ PAGE_SIZE = 100
 """Rows of a list on one page."""
 SEARCH_TEXT_MAX, SEARCH_WORDS_MAX, QUERY_FIELDS_MAX = 200, 8, 32
 NUMBER_PATTERN = re.compile(r"0|[1-9][0-9]{0,14}")
-OLD_BADGE_NAMES = {"look": "warning", "silent": "offline", "alone": "isolated", "rest": "inactive"}
+LEGACY_STATE_FILTER_ALIASES = {
+    "look": "warning",
+    "silent": "offline",
+    "alone": "isolated",
+    "rest": "inactive",
+}
 """Values of ``state`` in earlier releases, which bookmarks may still have → their badge."""
 
-Row = TypeVar("Row")
+RowT = TypeVar("RowT")
 
 
 class PageFilters(Struct, frozen=True, kw_only=True):
@@ -53,7 +58,7 @@ class PageFilters(Struct, frozen=True, kw_only=True):
         is_wanted = not self.badges or badge in self.badges
         return is_wanted and all(word in text for word in self.search_terms)
 
-    def page_slice(self, rows: Sequence[Row]) -> Sequence[Row]:
+    def page_slice(self, rows: Sequence[RowT]) -> Sequence[RowT]:
         """Return the rows of the requested page."""
         return rows[(self.page - 1) * PAGE_SIZE : self.page * PAGE_SIZE]
 
@@ -65,7 +70,7 @@ class PageFilters(Struct, frozen=True, kw_only=True):
         """Return the query string for the events before an event ID."""
         return replace(self, before=event, after=None).query_string()
 
-    def query_after(self, event: int) -> str:
+    def newer_events_query(self, event: int) -> str:
         """Return the query string for the events after an event ID."""
         return replace(self, after=event if self.after is None else self.after).query_string()
 
@@ -87,7 +92,7 @@ def _number(fields: Mapping[str, Sequence[str]], name: str) -> int | None:
     return int(match[0]) if match else None
 
 
-def parse(query: str) -> PageFilters:
+def parse_page_filters(query: str) -> PageFilters:
     """Parse the filters from a URL's query string."""
     try:
         fields = parse_qs(query, max_num_fields=QUERY_FIELDS_MAX)
@@ -95,7 +100,9 @@ def parse(query: str) -> PageFilters:
         return PageFilters()
     return PageFilters(
         text=fields.get("q", [""])[-1][:SEARCH_TEXT_MAX].strip(),
-        badges=tuple(dict.fromkeys(OLD_BADGE_NAMES.get(e, e) for e in fields.get("state", []))),
+        badges=tuple(
+            dict.fromkeys(LEGACY_STATE_FILTER_ALIASES.get(e, e) for e in fields.get("state", []))
+        ),
         is_list=fields.get("view", [""])[-1] == "list",
         page=_number(fields, "page") or 1,
         devices=tuple(dict.fromkeys(fields.get("device", []))),

@@ -7,11 +7,16 @@ from msgspec import Struct
 from edge.api.nodes import NodeRow
 from edge.model import Facts
 from edge.names import NodeName
-from edge.text_utils import join_some, pluralise
+from edge.text_utils import join_truncated, pluralise
 from edge.units import GIB
 from hub.api import rows
 from hub.dashboard.model.badges import Badge, count_badges
-from hub.dashboard.model.devices import DeviceSummary, as_sentence, is_or_are, short_name
+from hub.dashboard.model.devices import (
+    DeviceSummary,
+    format_as_sentence,
+    is_or_are,
+    strip_site_prefix,
+)
 from hub.dashboard.model.replicas import REPLICA_LABELS, ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts import attention, charts, event_log
@@ -83,7 +88,7 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
         device=device,
         title=f"{name} {DEVICE_STATE_HEADLINES.get(device.state, f'is {device.state}')}.",
         text=tuple(_replica_counts(device)),
-        reason=as_sentence(device.reason),
+        reason=format_as_sentence(device.reason),
         attention=attention.site_notices(snapshot, device.site, {name}),
         replicas=tuple(_replicas(device, _downtimes(snapshot, device), clock)),
         events=event_log.device_log(snapshot.extras.events, name, EVENTS_SHOWN_MAX),
@@ -128,7 +133,7 @@ def _replicas(
         yield DeviceReplica(
             replica=replica,
             node="" if is_here else row.node,
-            where=where if is_here else short_name(row.node, device.site),
+            where=where if is_here else strip_site_prefix(row.node, device.site),
             logs=f"edgectl logs {replica.workload}",
             downtime=clock.age(device.since) if is_down else downtime,
         )
@@ -174,9 +179,9 @@ def _facts(row: NodeRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:
         yield "Address", row.address
     labels = [f"{k}={v}" for k, v in row.labels.items() if not k.startswith("fact.")]
     if labels:
-        yield "Labels", join_some(labels, at_most=12)
+        yield "Labels", join_truncated(labels, at_most=12)
     if row.sealed:
-        yield "Secrets", join_some(row.sealed, at_most=12)
+        yield "Secrets", join_truncated(row.sealed, at_most=12)
     if row.version:
         yield "Software", f"edge-node {row.version}"
     by_token = f"with token {row.voucher}" if row.voucher else ""

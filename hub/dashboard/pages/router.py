@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
-from edge.text_utils import closest_match, one_line
+from edge.text_utils import closest_match, to_single_line
 from hub.dashboard.model.badges import DEVICE_FILTER_LABELS
 from hub.dashboard.model.replicas import REPLICA_LABELS
 from hub.dashboard.model.snapshot import DashboardSnapshot
@@ -52,7 +52,9 @@ def render_page(
     ``query`` is the part of the URL after the ``?``.
     """
     clock = TimeFormatter(now=now, zone=snapshot.extras.zone)
-    request = PageRequest(snapshot=snapshot, filters=filters.parse(query), clock=clock, path=path)
+    request = PageRequest(
+        snapshot=snapshot, filters=filters.parse_page_filters(query), clock=clock, path=path
+    )
     kind, _, name = path.removeprefix("/").partition("/")
     page = PAGES.get(kind if name else path)
     return page(request, name) if page else None
@@ -94,7 +96,7 @@ def _events(request: PageRequest, _name: str) -> RenderedPage:
     recent = request.snapshot.extras.events
     page = events.build_page(recent, request.filters, request.clock)
     title = f"Events · {request.snapshot.fleet}"
-    stream = f"{LIVE_UPDATES_PATH_PREFIX}/events{request.filters.query_after(page.newest)}"
+    stream = f"{LIVE_UPDATES_PATH_PREFIX}/events{request.filters.newer_events_query(page.newest)}"
     values = {"title": title, "page": page, "stream": stream, "kinds": events.FILTER_LABELS}
     return _in_layout(request, "events.html", "Events", **values)
 
@@ -116,7 +118,7 @@ def _wall(request: PageRequest, _name: str) -> RenderedPage:
 
 def _missing(request: PageRequest, name: str, known: Iterable[str], kind: str) -> RenderedPage:
     """Render the "not found" page, with the closest existing name."""
-    name = one_line(name, at_most=NOT_FOUND_NAME_MAX_CHARS)
+    name = to_single_line(name, at_most=NOT_FOUND_NAME_MAX_CHARS)
     suggestion = closest_match(name, known)
     values = {"name": name, "suggestion": suggestion, "kind": kind, "title": f"{name} not found"}
     return _in_layout(request, "not_found.html", "", stream="", **values)

@@ -5,9 +5,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from edge.names import NodeName, Slot
-from edge.text_utils import join_some, pluralise
+from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
-from hub.api.takeover_reasons import TakeoverCandidates, TakeoverInput
+from hub.api.takeover_reasons import FailoverCandidates, FailoverEligibilityInput
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.failures import DeviceFailure
@@ -68,13 +68,13 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
         text=_text(devices),
         tab="healthy" if worst == "ok" else f"{count} {worst}",
         attention=attention.site_notices(snapshot, name, {each.name for each in devices}),
-        mesh=mesh.build_mesh(
+        mesh=mesh.build_mesh_diagram(
             devices, snapshot.rollouts.fleet.statuses, _current_failure(snapshot, name)
         ),
         timeline=_timeline(snapshot, name),
         outlook=_outlook(snapshot, name, devices),
         services=services.site_services(snapshot, devices),
-        tunnels=services.tunnels(snapshot, name),
+        tunnels=services.list_site_tunnels(snapshot, name),
         online_text=f"{online} of {pluralise(len(devices), 'device')} online",
         rows=filters.page_slice(devices),
         size=len(devices),
@@ -106,7 +106,7 @@ def _title(name: str, devices: Sequence[DeviceSummary]) -> str:
         return f"{name} is awaiting approval."
     dead = [each.short_name for each in devices if each.state == "dead"]
     if dead:
-        return f"{name} is running without {join_some(dead)}."
+        return f"{name} is running without {join_truncated(dead)}."
     down = sum(len(each.down_replicas) for each in devices)
     return f"{name}: {pluralise(down, 'replica')} down." if down else f"{name} is up."
 
@@ -135,7 +135,7 @@ def _outlook(
     ]
     if not online or len(online) > FAILOVER_CHECK_DEVICES_MAX:
         return None
-    inputs = TakeoverInput(
+    inputs = FailoverEligibilityInput(
         deployments=view.ledger.deployments, assignments=view.assignments, sealed=view.sealed
     )
     moving = {each.name: _movable_slots(each, inputs) for each in online}
@@ -150,7 +150,7 @@ def _outlook(
     return FailoverReadiness(badge="ok", text=text, voters=voters)
 
 
-def _movable_slots(device: DeviceStatus, inputs: TakeoverInput) -> list[Slot]:
+def _movable_slots(device: DeviceStatus, inputs: FailoverEligibilityInput) -> list[Slot]:
     """Return the IDs of the replicas that would fail over if this device went down."""
     assignment = inputs.assignments.get(device.device)
     slots = [Slot(each.slot) for each in assignment.replicas] if assignment else []
@@ -161,16 +161,18 @@ def _movable_slots(device: DeviceStatus, inputs: TakeoverInput) -> list[Slot]:
 
 
 def _failover_problems(
-    online: Sequence[DeviceStatus], moving: Mapping[NodeName, list[Slot]], inputs: TakeoverInput
+    online: Sequence[DeviceStatus],
+    moving: Mapping[NodeName, list[Slot]],
+    inputs: FailoverEligibilityInput,
 ) -> Iterator[str]:
     """Yield a message for each replica that could not fail over if its device went down."""
     for lost in online:
         others = [each for each in online if each is not lost]
-        candidates = TakeoverCandidates(others, inputs)
+        candidates = FailoverCandidates(others, inputs)
         for slot in moving[lost.name]:
             reasons = candidates.reasons(slot)
             if reasons or not others:
-                why = join_some((f"{n}: {why}" for n, why in reasons.items()), separator="; ")
+                why = join_truncated((f"{n}: {why}" for n, why in reasons.items()), separator="; ")
                 because = why or "it has no neighbour"
                 yield f"Without {lost.name} no device could run {slot}: {because}."
 
@@ -182,6 +184,6 @@ def _voters(snapshot: DashboardSnapshot, site: str, online: Mapping[str, str]) -
         return ""
     needed, total = len(document.voters) // 2 + 1, len(document.voters)
     present = [online[each] for each in document.voters if each in online]
-    names = f": {join_some(present)}" if present else ""
+    names = f": {join_truncated(present)}" if present else ""
     quorum = f"Strict failover needs {needed} of {pluralise(total, 'voter')}."
     return f"{quorum} {len(present)} {is_or_are(len(present))} online{names}."

@@ -12,12 +12,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
-from edge.text_utils import join_some, pluralise
+from edge.text_utils import join_truncated, pluralise
 from hub.dashboard.model.badges import WORST_FIRST, Badge
 from hub.dashboard.model.devices import (
     DeviceSummary,
-    as_sentence,
-    describe_exits,
+    describe_container_exits,
+    format_as_sentence,
     group_by_site,
     is_or_are,
 )
@@ -27,7 +27,7 @@ from hub.dashboard.parts.times import TimeFormatter
 
 SIMULTANEOUS_OFFLINE_WINDOW = 2.0
 """Seconds within which a site's devices count as having gone offline together."""
-OFFLINE_TEXT = "The device is unreachable. It keeps its last configuration."
+DEVICE_OFFLINE_TEXT = "The device is unreachable. It keeps its last configuration."
 REDUNDANT_ALERT_KINDS = frozenset({"device-gone", "work-unplaced"})
 """Alert kinds that the snapshot already shows, sooner and with their impact."""
 DEPLOYMENT_ALERT_KINDS = frozenset({"rollout-stuck", "secret-unsealed"})
@@ -66,10 +66,10 @@ def find_problems(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
         *_blocked_rollouts(snapshot),
         *_awaiting_approval(snapshot.pending_devices),
     ]
-    return sort_items(items)
+    return sort_by_severity(items)
 
 
-def sort_items(items: Iterable[AttentionItem]) -> tuple[AttentionItem, ...]:
+def sort_by_severity(items: Iterable[AttentionItem]) -> tuple[AttentionItem, ...]:
     """Sort the "Needs attention" items by severity, then newest first."""
     return tuple(sorted(items, key=lambda e: (WORST_FIRST.index(e.badge), -e.at, e.title)))
 
@@ -93,14 +93,14 @@ def _dead(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         subject, href = _subject_and_link(site, group)
         if down:
             back = "it is back" if len(group) == 1 else "they are back"
-            outage = f"{join_some(dict.fromkeys(down))} {is_or_are(len(down))} down"
+            outage = f"{join_truncated(dict.fromkeys(down))} {is_or_are(len(down))} down"
             also = f", {pluralise(moved, 'replica')} moved" if moved else ""
             where = " to neighbours" if moved else ""
             text = f"{outage} until {back}{also}{where}. Check its power and network."
             brief = f"{outage}{also}."
         else:
             covered = "a neighbour took over" if moved else "the device had no replicas to run"
-            text, brief = f"No service is down: {covered}.", as_sentence(covered)
+            text, brief = f"No service is down: {covered}.", format_as_sentence(covered)
         yield AttentionItem(
             badge="down" if down else "warning",
             title=f"{subject} {is_or_are(len(group))} dead",
@@ -124,7 +124,7 @@ def _failing(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         is_one, row = len(failures) == 1, first.row
         is_one_site = len({each.site for each, _ in failures}) == 1
         place = f"in {device.site}" if is_one_site else f"on {len(failures)} devices"
-        ended = "failed" if row.job else describe_exits(row)
+        ended = "failed" if row.job else describe_container_exits(row)
         why = f"{'. Status' if row.job else ''}: {row.reason}" if row.reason else ""
         named = device.short_name if is_one_site else device.name
         yield AttentionItem(
@@ -182,7 +182,7 @@ def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         subject, href = _subject_and_link(site, group)
         title = f"{subject} {is_or_are(len(group))} offline"
         if len(group) == 1:
-            text = brief = OFFLINE_TEXT
+            text = brief = DEVICE_OFFLINE_TEXT
         elif len(group) == sizes[site]:
             title = f"{site} is offline"
             text = (
@@ -209,7 +209,7 @@ def _isolated(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         is_parted = all(each.state == "partitioned" for each in group)
         subject, href = _subject_and_link(site, group)
         problem = "cannot reach neighbours" if is_parted else "cannot reach the hub"
-        reason = as_sentence(group[0].reason)
+        reason = format_as_sentence(group[0].reason)
         advice = "Check its network." if is_parted else "Check its uplink."
         yield AttentionItem(
             badge="isolated",
@@ -249,7 +249,7 @@ def _blocked_rollouts(snapshot: DashboardSnapshot) -> Iterator[AttentionItem]:
 
 def _awaiting_approval(devices: tuple[DeviceSummary, ...]) -> Iterator[AttentionItem]:
     if devices:
-        sites = join_some(site for site, _ in group_by_site(devices))
+        sites = join_truncated(site for site, _ in group_by_site(devices))
         fingerprints = "their fingerprints" if len(devices) > 1 else "its fingerprint"
         yield AttentionItem(
             badge="new",
@@ -260,7 +260,7 @@ def _awaiting_approval(devices: tuple[DeviceSummary, ...]) -> Iterator[Attention
         )
 
 
-def merge_alerts(
+def merge_alerts_into_problems(
     problems: Iterable[AttentionItem], snapshot: DashboardSnapshot
 ) -> tuple[AttentionItem, ...]:
     """Merge the hub's alerts into the "Needs attention" items, without duplicates, worst first."""
@@ -278,7 +278,7 @@ def merge_alerts(
             item = items[index]
             text = f"{item.text} {_capitalise(alert, alert.text)}.".strip()
             items[index] = replace(item, text=text)
-    return sort_items(items)
+    return sort_by_severity(items)
 
 
 def site_notices(
@@ -286,7 +286,7 @@ def site_notices(
 ) -> Sequence[AttentionItem]:
     """Return a site's maintenance notice and the alerts for these devices."""
     items = [_alert_item(e, snapshot) for e in _alerts(snapshot) if _devices(e) & set(devices)]
-    return (*_maintenance(snapshot, site), *sort_items(items))
+    return (*_maintenance(snapshot, site), *sort_by_severity(items))
 
 
 def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionItem]:
@@ -320,7 +320,7 @@ def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
         title=_capitalise(alert, title),
         href=_href(alert, snapshot),
         at=alert.began_at,
-        text=as_sentence(more),
+        text=format_as_sentence(more),
         advice=_format_advice(alert.advice),
     )
 
@@ -328,7 +328,7 @@ def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
 def _capitalise(alert: AlertRow, text: str) -> str:
     """Capitalise an alert's text, unless it starts with the name of an affected object."""
     is_name = text.startswith(alert.subjects)
-    return text if is_name else as_sentence(text).removesuffix(".")
+    return text if is_name else format_as_sentence(text).removesuffix(".")
 
 
 def _href(alert: AlertRow, snapshot: DashboardSnapshot) -> str:
@@ -344,7 +344,7 @@ def _href(alert: AlertRow, snapshot: DashboardSnapshot) -> str:
 def _format_advice(advice: str) -> str:
     """Put the `edgectl` command at the start of an alert's suggested fix in backticks."""
     if not advice.startswith("edgectl "):
-        return as_sentence(advice)
+        return format_as_sentence(advice)
     command, comma, where = advice.partition(", ")
     return f"`{command}`{comma}{where}"
 

@@ -35,7 +35,7 @@ def device_charts(history: MetricsHistory | None, node: str, now: float) -> tupl
     """Return a chart for each metric that the device has reported."""
     if history is None:
         return ()
-    series = history.last_day(
+    series = history.points_of_last_day(
         node, (CPU_METRIC, MEMORY_METRIC, TEMPERATURE_METRIC, RX_BYTES_METRIC, TX_BYTES_METRIC)
     )
     day = {key: [e for e in row if now - e.at <= DAY] for key, row in series.items()}

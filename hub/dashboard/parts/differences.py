@@ -6,7 +6,7 @@ from edge import revision_diff
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.revision_diff import FieldDiff
-from edge.text_utils import one_line
+from edge.text_utils import to_single_line
 
 VALUE_MAX_CHARS = 120
 CONTEXT_CHARS = 20
@@ -51,7 +51,7 @@ def _shortened_row(workload: str, field: FieldDiff) -> DiffRow:
     start = common - CONTEXT_CHARS if common > VALUE_MAX_CHARS // 2 else 0
     prefix = "…" if start else ""
     before, after = (
-        one_line(f"{prefix}{value[start:]}" if value else "", at_most=VALUE_MAX_CHARS)
+        to_single_line(f"{prefix}{value[start:]}" if value else "", at_most=VALUE_MAX_CHARS)
         for value in (old, new)
     )
     return DiffRow(workload=workload, field=field.path, before=before, after=after)

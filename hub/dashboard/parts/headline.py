@@ -26,7 +26,7 @@ class FleetHeadline(Struct, frozen=True, kw_only=True):
         return f"{self.text.partition('. ')[0].rstrip('.')}."
 
 
-class HubNotice(Struct, frozen=True, kw_only=True):
+class IncompleteDataBanner(Struct, frozen=True, kw_only=True):
     """A banner that explains why the hub's data is still incomplete."""
 
     badge: Badge
@@ -61,17 +61,19 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
     return FleetHeadline(title=title, text=text, tab="healthy")
 
 
-def incomplete_data_banners(snapshot: DashboardSnapshot, now: float) -> tuple[HubNotice, ...]:
+def incomplete_data_banners(
+    snapshot: DashboardSnapshot, now: float
+) -> tuple[IncompleteDataBanner, ...]:
     """Return the warning banners to show after a hub restart or restore, while data is missing."""
     banners = []
     if snapshot.recovering:
         title = "The hub was restored from a backup."
         text = "It makes no decisions until it has recovered the missing data from the devices."
-        banners.append(HubNotice(badge="warning", title=title, text=text))
+        banners.append(IncompleteDataBanner(badge="warning", title=title, text=text))
     if now < snapshot.known_at and not isinf(snapshot.known_at):
         title = f"The hub started {format_duration(max(0.0, now - snapshot.listens_since))} ago."
         text = f"All states are known in {format_duration(snapshot.known_at - now)}."
-        banners.append(HubNotice(badge="busy", title=title, text=text))
+        banners.append(IncompleteDataBanner(badge="busy", title=title, text=text))
     return tuple(banners)
 
 

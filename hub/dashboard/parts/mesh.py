@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from edge.model import Neighbour
 from edge.names import NodeName, replica_of
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.failures import DeviceFailure
 from hub.fleet.devices import DeviceStatus
@@ -26,7 +26,7 @@ MeshLinks = Mapping[tuple[str, str], str]
 """(Device, peer) → ``yes``, ``no`` or ``through others``; absent if unreported."""
 
 
-class MeshDot(Struct, frozen=True, kw_only=True):
+class MeshDiagramDevice(Struct, frozen=True, kw_only=True):
     """A device's position and label in the diagram."""
 
     name: str
@@ -49,7 +49,7 @@ class FailoverArrow(Struct, frozen=True, kw_only=True):
     anchor: str
 
 
-class MeshRow(Struct, frozen=True, kw_only=True):
+class ReachabilityTableRow(Struct, frozen=True, kw_only=True):
     """One device's row in the reachability table."""
 
     name: str
@@ -61,14 +61,14 @@ class MeshDiagram(Struct, frozen=True, kw_only=True):
     """The mesh diagram, with its text description and its table."""
 
     description: str
-    dots: Sequence[MeshDot]
-    lines: Sequence[tuple[MeshDot, MeshDot, bool]]
+    dots: Sequence[MeshDiagramDevice]
+    lines: Sequence[tuple[MeshDiagramDevice, MeshDiagramDevice, bool]]
     """Pairs of connected devices, and whether the link is only indirect."""
     arrows: Sequence[FailoverArrow]
-    rows: Sequence[MeshRow]
+    rows: Sequence[ReachabilityTableRow]
 
 
-def build_mesh(
+def build_mesh_diagram(
     devices: Sequence[DeviceSummary],
     statuses: Mapping[NodeName, DeviceStatus],
     failure: DeviceFailure | None = None,
@@ -127,7 +127,7 @@ def _is_reachable(name: str, links: MeshLinks) -> bool:
     return bool(states & REACHABLE_LINK_STATES) or not states
 
 
-def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> MeshDot:
+def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> MeshDiagramDevice:
     angle = 2 * pi * index / count
     right, up = sin(angle), cos(angle)
     x, y = CENTRE[0] + RADIUS * right, CENTRE[1] - RADIUS * up
@@ -137,7 +137,7 @@ def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> Mes
     else:
         side = 1 if right > 0 else -1
         text, anchor = (x + LABEL_OFFSET_BESIDE * side, y + 5), "start" if side > 0 else "end"
-    return MeshDot(
+    return MeshDiagramDevice(
         name=device.short_name,
         x=round(x),
         y=round(y),
@@ -148,17 +148,19 @@ def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> Mes
     )
 
 
-def _arrows(failure: DeviceFailure, dots: Mapping[str, MeshDot]) -> Iterator[FailoverArrow]:
+def _arrows(
+    failure: DeviceFailure, dots: Mapping[str, MeshDiagramDevice]
+) -> Iterator[FailoverArrow]:
     """Yield an arrow from the failed device to each device that took over one of its replicas."""
     taken: dict[str, list[str]] = {}
     for move in failure.moves.values():
         taken.setdefault(move.node, []).append(replica_of(move.slot))
     for node, replicas in sorted(taken.items()):
         if failure.peer in dots and node in dots:
-            yield _arrow(dots[failure.peer], dots[node], join_some(replicas))
+            yield _arrow(dots[failure.peer], dots[node], join_truncated(replicas))
 
 
-def _arrow(source: MeshDot, target: MeshDot, text: str) -> FailoverArrow:
+def _arrow(source: MeshDiagramDevice, target: MeshDiagramDevice, text: str) -> FailoverArrow:
     x, y = (source.x + target.x) / 2, (source.y + target.y) / 2
     right, down = _unit(x - CENTRE[0], y - CENTRE[1])
     x, y = x + ARROW_BEND * right, y + ARROW_BEND * down
@@ -186,9 +188,11 @@ def _unit(x: float, y: float) -> tuple[float, float]:
     return (x / length, y / length) if length else (0.0, -1.0)
 
 
-def _row(device: DeviceSummary, devices: Sequence[DeviceSummary], links: MeshLinks) -> MeshRow:
+def _row(
+    device: DeviceSummary, devices: Sequence[DeviceSummary], links: MeshLinks
+) -> ReachabilityTableRow:
     cells = ("" if each is device else links.get((device.name, each.name), "?") for each in devices)
-    return MeshRow(name=device.short_name, cells=tuple(cells))
+    return ReachabilityTableRow(name=device.short_name, cells=tuple(cells))
 
 
 def _describe(count: int, unreachable: Sequence[str]) -> str:
@@ -196,4 +200,4 @@ def _describe(count: int, unreachable: Sequence[str]) -> str:
         return f"{count} devices can reach each other."
     reachable = count - len(unreachable)
     others = f"{reachable} devices can reach each other. " if reachable > 1 else ""
-    return f"{others}No device can reach {join_some(unreachable)}."
+    return f"{others}No device can reach {join_truncated(unreachable)}."

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct
 
 from edge.services import policy
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from hub.dashboard.model.badges import Badge
 from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.replicas import BADGES_HEALTHIEST_FIRST, ReplicaSummary
@@ -33,7 +33,7 @@ class SiteTunnel(Struct, frozen=True, kw_only=True):
     state: str
 
 
-def tunnels(snapshot: DashboardSnapshot, site: str) -> Sequence[SiteTunnel]:
+def list_site_tunnels(snapshot: DashboardSnapshot, site: str) -> Sequence[SiteTunnel]:
     """Return a site's tunnels to other sites, and whether each carries traffic."""
     ledger = snapshot.rollouts.fleet.ledger
     plan = ledger.plans.get(site)
@@ -74,7 +74,7 @@ def site_services(
                 SiteService(
                     name=service.name,
                     deployment=own,
-                    callers=join_some([f"all of {own}", *others]),
+                    callers=join_truncated([f"all of {own}", *others]),
                     badge=min(badges, key=BADGES_HEALTHIEST_FIRST.index),
                     state=f"{badges.count('ok')} of {len(badges)} healthy",
                 )

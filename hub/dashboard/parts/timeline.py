@@ -10,9 +10,9 @@ from math import ceil
 from msgspec import Struct
 
 from edge.names import replica_of
-from edge.text_utils import join_some, pluralise
-from hub.dashboard.model.devices import short_name
-from hub.dashboard.model.failures import DeviceFailure, ReplicaTakeover
+from edge.text_utils import join_truncated, pluralise
+from hub.dashboard.model.devices import strip_site_prefix
+from hub.dashboard.model.failures import DeviceFailure, ReplicaFailover
 from hub.dashboard.parts.recoveries import format_seconds
 
 SECONDS_BEFORE_FAILURE, SECONDS_AFTER_FAILURE_MIN = 2.0, 10.0
@@ -38,7 +38,7 @@ class TimelineBar(Struct, frozen=True, kw_only=True):
     """Its start in seconds after the failure; None if it started before."""
 
 
-class TimelineGap(Struct, frozen=True, kw_only=True):
+class TimelineDowntime(Struct, frozen=True, kw_only=True):
     """A replica's downtime in the timeline, with a line to the device that took it over."""
 
     y: int
@@ -48,7 +48,7 @@ class TimelineGap(Struct, frozen=True, kw_only=True):
     since: float = 0.0
 
 
-class TimelineTrack(Struct, frozen=True, kw_only=True):
+class TimelineDeviceRow(Struct, frozen=True, kw_only=True):
     """One device's row in the failover timeline; ``lanes`` is its number of replica bars."""
 
     name: str
@@ -75,9 +75,9 @@ class FailoverTimeline(Struct, frozen=True, kw_only=True):
     """Seconds after the failure at which the timeline ends."""
     failure_x: float
     height: int
-    tracks: Sequence[TimelineTrack]
+    tracks: Sequence[TimelineDeviceRow]
     bars: Sequence[TimelineBar]
-    gaps: Sequence[TimelineGap]
+    gaps: Sequence[TimelineDowntime]
     steps: Sequence[TimelineStep]
 
 
@@ -92,18 +92,18 @@ def build_timeline(failure: DeviceFailure, bound: Sequence[str]) -> FailoverTime
         return None
     last = max([failure.dead_after, *(e.served_after or e.taken_after for e in moves)])
     until = max(SECONDS_AFTER_FAILURE_MIN, float(ceil(last * 1.2)))
-    return _TimelineBuilder(failure, moves, join_some(bound), until).build()
+    return _TimelineBuilder(failure, moves, join_truncated(bound), until).build()
 
 
 class _TimelineBuilder:
     """Lays out the failover timeline's rows, one per device, from top to bottom."""
 
     def __init__(
-        self, failure: DeviceFailure, moves: Sequence[ReplicaTakeover], bound: str, until: float
+        self, failure: DeviceFailure, moves: Sequence[ReplicaFailover], bound: str, until: float
     ) -> None:
         self._failure, self._moves, self._bound, self._until = failure, moves, bound, until
         self._y = 0
-        self._tracks: list[TimelineTrack] = []
+        self._tracks: list[TimelineDeviceRow] = []
         self._bars: list[TimelineBar] = []
 
     def build(self) -> FailoverTimeline:
@@ -129,7 +129,7 @@ class _TimelineBuilder:
             self._end_track("", 1, pluralise(len(others), "other"))
         return FailoverTimeline(
             failure=self._failure,
-            name=short_name(self._failure.peer, self._failure.site),
+            name=strip_site_prefix(self._failure.peer, self._failure.site),
             until=self._until,
             failure_x=failure_x,
             height=self._y,
@@ -151,15 +151,22 @@ class _TimelineBuilder:
 
     def _end_track(self, node: str, lanes: int, name: str = "") -> None:
         self._y += LANE_HEIGHT * lanes + 8
-        name, href = name or short_name(node, self._failure.site), f"/nodes/{node}" if node else ""
-        self._tracks.append(TimelineTrack(name=name, href=href, lanes=lanes, bottom=self._y - 0.5))
+        name, href = (
+            name or strip_site_prefix(node, self._failure.site),
+            f"/nodes/{node}" if node else "",
+        )
+        self._tracks.append(
+            TimelineDeviceRow(name=name, href=href, lanes=lanes, bottom=self._y - 0.5)
+        )
 
-    def _gaps(self, failed_y: dict[str, int], moved_y: dict[str, int]) -> Iterator[TimelineGap]:
+    def _gaps(
+        self, failed_y: dict[str, int], moved_y: dict[str, int]
+    ) -> Iterator[TimelineDowntime]:
         for move in self._moves:
             text, since = replica_of(move.slot), move.served_after
             ends = self._position(since) if since else 100.0
             has_room = ends - self._position(0.0) > LABEL_WIDTH
-            yield TimelineGap(
+            yield TimelineDowntime(
                 y=failed_y[text],
                 text=(format_seconds(since) if since else "still down") if has_room else "",
                 ends=ends,
@@ -167,19 +174,19 @@ class _TimelineBuilder:
                 since=since,
             )
         if self._bound:
-            text = f"down until {short_name(self._failure.peer, self._failure.site)} is back"
-            yield TimelineGap(y=failed_y[self._bound], text=text, ends=100.0)
+            text = f"down until {strip_site_prefix(self._failure.peer, self._failure.site)} is back"
+            yield TimelineDowntime(y=failed_y[self._bound], text=text, ends=100.0)
 
     def _steps(self) -> Iterator[TimelineStep]:
         failure = self._failure
-        name = short_name(failure.peer, failure.site)
+        name = strip_site_prefix(failure.peer, failure.site)
         yield self._step(0.0, f"{name} is last seen.", "Its replicas stop answering.")
         agree = "neighbours agree: it is dead"
         agree = "neighbour declares it dead" if len(failure.reported_by) == 1 else agree
         reason = f"{failure.reason[:1].upper()}{failure.reason[1:]}." if failure.reason else ""
         yield self._step(failure.dead_after, f"{len(failure.reported_by)} {agree}.", reason)
         for move in self._moves:
-            text, where = replica_of(move.slot), short_name(move.node, failure.site)
+            text, where = replica_of(move.slot), strip_site_prefix(move.node, failure.site)
             if move.served_after:
                 taken = format_seconds(move.taken_after)
                 detail = f"Taken over after {taken}, in term {move.term}."

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from edge.units import DAY, HOUR, MINUTE
 
-SECONDS_FORMAT_THRESHOLD = 120.0
+SHOW_AS_SECONDS_BELOW = 120.0
 """Durations below this are shown in seconds."""
 
 
@@ -65,7 +65,7 @@ class TimeFormatter(Struct, frozen=True, kw_only=True):
 
 def format_duration(seconds: float) -> str:
     """Format a duration in seconds, minutes, hours or days."""
-    if seconds < SECONDS_FORMAT_THRESHOLD:
+    if seconds < SHOW_AS_SECONDS_BELOW:
         return f"{seconds:.0f} s"
     if seconds < 2 * HOUR:
         return f"{seconds / MINUTE:.0f} min"

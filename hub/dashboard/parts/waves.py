@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from edge.api.deployments import RolloutRow, UnitRow
 from edge.rollout.shapes import Rollout
-from edge.text_utils import join_some, pluralise
+from edge.text_utils import join_truncated, pluralise
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import is_or_are
 
@@ -16,7 +16,7 @@ BADGES_PER_WAVE_MAX = 150
 BADGE_ORDER: tuple[Badge, ...] = ("ok", "down", "busy", "offline", "wait")
 
 
-class WaveView(Struct, frozen=True, kw_only=True):
+class RolloutWaveProgress(Struct, frozen=True, kw_only=True):
     """The progress of one wave: the devices that get a revision together."""
 
     number: int
@@ -28,12 +28,12 @@ class WaveView(Struct, frozen=True, kw_only=True):
     counts: Mapping[Badge, int]
 
 
-def rollout_waves(row: RolloutRow, limits: Rollout) -> tuple[WaveView, ...]:
+def rollout_waves(row: RolloutRow, limits: Rollout) -> tuple[RolloutWaveProgress, ...]:
     """Return the waves of a rollout."""
     return tuple(_wave(row, limits, number) for number in range(1, row.waves + 1))
 
 
-def badge(row: RolloutRow, unit: UnitRow) -> Badge:
+def replica_progress_badge(row: RolloutRow, unit: UnitRow) -> Badge:
     """Return the badge for a replica's progress in the rollout."""
     if unit.bad:
         return "down"
@@ -44,8 +44,8 @@ def badge(row: RolloutRow, unit: UnitRow) -> Badge:
     return "busy" if row.version in {unit.wanted, unit.version} else "wait"
 
 
-def _wave(row: RolloutRow, limits: Rollout, number: int) -> WaveView:
-    badges = [badge(row, each) for each in row.units if each.wave == number]
+def _wave(row: RolloutRow, limits: Rollout, number: int) -> RolloutWaveProgress:
+    badges = [replica_progress_badge(row, each) for each in row.units if each.wave == number]
     counts = count_badges(badges)
     wave = limits.waves[number - 1]
     share = f"{wave.share / 100:g}%" if wave.share else ""
@@ -53,9 +53,9 @@ def _wave(row: RolloutRow, limits: Rollout, number: int) -> WaveView:
     position: Literal["past", "here", "later"] = "here" if number == row.wave else "later"
     verified, total = counts.get("ok", 0), len(badges)
     is_waiting = position == "later" and not is_past
-    return WaveView(
+    return RolloutWaveProgress(
         number=number,
-        targets=", ".join(filter(None, (join_some(wave.nodes), share))),
+        targets=", ".join(filter(None, (join_truncated(wave.nodes), share))),
         position="past" if is_past else position,
         headline=f"{total} waiting" if is_waiting else f"{verified} of {total} verified",
         text=_text(row, number, counts, is_past=is_past),
@@ -86,7 +86,7 @@ def _later(count: int) -> str:
     return f"{'updates' if count == 1 else 'update'} when back online"
 
 
-def update_counts(row: RolloutRow) -> tuple[int, int]:
+def count_updated_replicas(row: RolloutRow) -> tuple[int, int]:
     """Return how many replicas have the new revision, and how many do not."""
     updated = sum(row.version in {each.version, each.wanted} for each in row.units)
     return updated, len(row.units) - updated

@@ -22,8 +22,8 @@ from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
 from edge.errors import StoreAway, StoreError
 from edge.mqtt import dial
-from hub.settings import without_password
-from hub.store.records import HubSession
+from hub.settings import redact_database_url
+from hub.store.records import HubDatabaseSession
 
 LEADER_LOCK_ID = 0x74757474
 """The id of the leader's advisory lock: "tutt" in ASCII."""
@@ -44,7 +44,7 @@ SERVER_OPTIONS = {
     "tcp_keepalives_count": 3,
     "tcp_user_timeout": TCP_TIMEOUT_MS,
 }
-APPLICATION_PREFIX = "edge-hub "
+APPLICATION_NAME_PREFIX = "edge-hub "
 HUB_SESSIONS_QUERY = """
 SELECT pid, application_name, extract(epoch FROM backend_start)::float8,
     coalesce(extract(epoch FROM
@@ -75,7 +75,7 @@ class PostgresEngine:
 
     def __init__(self, url: str, passwords: Path, *, writes: bool = True) -> None:
         """Connect; ``passwords`` is an optional file in ``.pgpass`` format."""
-        self.name = without_password(url)
+        self.name = redact_database_url(url)
         self._mutex = threading.RLock()
         try:
             options: dict[str, Any] = {**CLIENT_CONNECTION_OPTIONS, **conninfo_to_dict(url)}
@@ -108,44 +108,44 @@ class PostgresEngine:
             yield connection
             connection.commit()
 
-    def try_lock(self) -> bool:
+    def try_acquire_leader_lock(self) -> bool:
         """Take the leader lock if it is free; return whether this hub holds it."""
         return bool(self._query("SELECT pg_try_advisory_lock(%s)", LEADER_LOCK_ID)[0][0])
 
     @property
-    def own_address(self) -> str:
+    def local_socket_address(self) -> str:
         """Return the local address of the connection, or "" for a Unix socket."""
         return dial.local_address(self._socket)
 
     def register_hub(self, address: str) -> None:
         """Publish this hub's API address to the other hubs."""
         self._query(
-            "SELECT set_config('application_name', %s, false)", APPLICATION_PREFIX + address
+            "SELECT set_config('application_name', %s, false)", APPLICATION_NAME_PREFIX + address
         )
 
-    def hub_sessions(self) -> tuple[HubSession, ...]:
+    def hub_sessions(self) -> tuple[HubDatabaseSession, ...]:
         """Return the connected hubs; this query is also this hub's heartbeat."""
         return tuple(
-            HubSession(
+            HubDatabaseSession(
                 pid=process,
-                address=name.removeprefix(APPLICATION_PREFIX),
+                address=name.removeprefix(APPLICATION_NAME_PREFIX),
                 since=since,
                 last_seen=last_seen,
                 has_lock=has_lock,
             )
             for process, name, since, last_seen, has_lock in self._query(
-                HUB_SESSIONS_QUERY, LEADER_LOCK_ID, APPLICATION_PREFIX
+                HUB_SESSIONS_QUERY, LEADER_LOCK_ID, APPLICATION_NAME_PREFIX
             )
         )
 
-    def terminate_session(self, session: HubSession) -> None:
+    def terminate_session(self, session: HubDatabaseSession) -> None:
         """Terminate another hub's database connection, which releases its leader lock."""
         self._query("SELECT pg_terminate_backend(%s)", session.pid)
 
     @contextmanager
-    def exclusive(self) -> Iterator[None]:
+    def hold_leader_lock(self) -> Iterator[None]:
         """Stop any hub from becoming leader; raise `StoreAway` if there is a leader already."""
-        if not self.try_lock():
+        if not self.try_acquire_leader_lock():
             problem = f"cannot lock {self.name}: another hub is its leader"
             raise StoreAway(f"{problem}; stop every other hub first")
         try:
@@ -158,7 +158,7 @@ class PostgresEngine:
         """Make a transaction read one consistent snapshot."""
         connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
 
-    def reset_sequence(self, connection: Connection, table: sa.Table) -> None:
+    def reset_id_sequence(self, connection: Connection, table: sa.Table) -> None:
         """Set a table's id sequence to its highest id."""
         sequence = sa.func.pg_get_serial_sequence(table.name, "id")
         connection.execute(sa.select(sa.func.setval(sequence, sa.func.max(table.c.id))))

@@ -46,7 +46,7 @@ class SqliteEngine:
             advice = "check the disk's free space and permissions"
             raise StoreError(f"cannot {verb} {self.name}: {cause}; {advice}") from error
 
-    def exclusive(self) -> AbstractContextManager[None]:
+    def hold_leader_lock(self) -> AbstractContextManager[None]:
         """Take no leader lock: no other machine can use an SQLite file."""
         return nullcontext()
 
@@ -54,7 +54,7 @@ class SqliteEngine:
         """Begin a transaction now; Python's driver would wait for a write."""
         connection.exec_driver_sql("BEGIN")
 
-    def reset_sequence(self, connection: Connection, table: sa.Table) -> None:
+    def reset_id_sequence(self, connection: Connection, table: sa.Table) -> None:
         """Leave the id sequence alone: SQLite continues after the highest id by itself."""
 
     def close(self) -> None:

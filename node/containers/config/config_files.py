@@ -11,10 +11,10 @@ from pathlib import Path
 from threading import Lock
 
 from edge import files
-from node.containers.config.config_mounts import digest, host_paths
+from node.containers.config.config_mounts import config_file_host_paths, config_files_digest
 
 FILE_MODE, FOLDER_MODE = 0o644, 0o755
-CONTAINER_PREFIX = "tutti-"
+CONTAINER_NAME_PREFIX = "tutti-"
 """Only folders with this prefix are ever removed."""
 LOADED_DIGEST_FILE, MAX_DIGEST_BYTES = "told", 64
 """Holds the digest of the files that the process has loaded; survives a power cut."""
@@ -34,11 +34,11 @@ class ConfigFiles:
         with self._lock:
             self._known = (self._known or frozenset()) - {container}
             files.make_folder(Path(self._root, container), mode=FOLDER_MODE)
-            for target, path in host_paths(self._root, container, texts).items():
+            for target, path in config_file_host_paths(self._root, container, texts).items():
                 files.write(Path(path), texts[target].encode(), mode=FILE_MODE)
-        self.mark_loaded(container, texts)
+        self.mark_loaded_by_container(container, texts)
 
-    def rewrite(self, container: str, texts: Mapping[str, str]) -> None:
+    def overwrite_in_place(self, container: str, texts: Mapping[str, str]) -> None:
         """Overwrite the files in place, as a bind mount does not follow a rename.
 
         First checks that the new content fits on the disk, because the old content is
@@ -49,20 +49,20 @@ class ConfigFiles:
             self._loaded.pop(container, None)
             files.write(marker, "".join(texts.values()).encode())
             files.remove(marker)
-            for target, path in host_paths(self._root, container, texts).items():
+            for target, path in config_file_host_paths(self._root, container, texts).items():
                 with Path(path).open("r+b") as file:
                     file.write(texts[target].encode())
                     file.truncate()
                     os.fsync(file.fileno())
 
-    def mark_loaded(self, container: str, texts: Mapping[str, str]) -> None:
+    def mark_loaded_by_container(self, container: str, texts: Mapping[str, str]) -> None:
         """Record that a container's process has loaded these files."""
         with self._lock:
-            checksum = digest(texts)
+            checksum = config_files_digest(texts)
             files.write(Path(self._root, container, LOADED_DIGEST_FILE), checksum.encode())
             self._loaded[container] = checksum
 
-    def loaded_digest(self, container: str) -> str:
+    def loaded_config_digest(self, container: str) -> str:
         """Return the digest of the files that a container has loaded, or ""."""
         with self._lock:
             if container not in self._loaded:
@@ -81,7 +81,9 @@ class ConfigFiles:
         existing, root = frozenset(containers), Path(self._root)
         with self._lock:
             if self._known is None:
-                self._known = frozenset(each.name for each in root.glob(f"{CONTAINER_PREFIX}*"))
+                self._known = frozenset(
+                    each.name for each in root.glob(f"{CONTAINER_NAME_PREFIX}*")
+                )
             for name in self._known - existing:
                 shutil.rmtree(root / name, ignore_errors=True)
                 self._loaded.pop(name, None)

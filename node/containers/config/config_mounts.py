@@ -4,12 +4,12 @@ import hashlib
 from collections.abc import Iterable, Mapping
 
 
-def host_paths(root: str, container: str, targets: Iterable[str]) -> dict[str, str]:
+def config_file_host_paths(root: str, container: str, targets: Iterable[str]) -> dict[str, str]:
     """Map each config file's path in the container to its path on the host."""
     return {target: f"{root}/{container}/{number}" for number, target in enumerate(sorted(targets))}
 
 
-def digest(texts: Mapping[str, str]) -> str:
+def config_files_digest(texts: Mapping[str, str]) -> str:
     """Return the SHA-256 digest of a set of config files, or "" if it is empty."""
     hasher = hashlib.sha256()
     for target in sorted(texts):

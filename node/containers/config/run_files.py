@@ -15,15 +15,15 @@ from edge import files
 from edge.errors import StoreError
 from edge.units import MIB
 from node.containers.config.run_mounts import (
-    MAX_OUTPUT_BYTES,
-    host_paths,
-    message_folder,
-    run_folder,
+    MAX_JOB_OUTPUT_BYTES,
+    job_mount_host_paths,
+    trigger_message_folder,
+    workflow_run_folder,
 )
 from node.containers.replica import Replica
 
 RESPONSE_FILE, MAX_RESPONSE_BYTES = "answer", 16 * MIB
-MIN_FILE_BYTES = 4096
+MIN_COUNTED_FILE_BYTES = 4096
 """Disk space counted for even the smallest file, so that many tiny files add up."""
 MESSAGE_FILE, FILE_MODE = "message", 0o644
 OUTPUT_MODE, INPUT_MODE = 0o1777, 0o755
@@ -36,26 +36,26 @@ PARENT_FOLDERS_TO_FSYNC = 4
 
 def prepare_job_folders(root: str, replica: Replica) -> None:
     """Create a job's input and output folders, discarding the previous attempt's output."""
-    for host_path, is_written in host_paths(root, replica).values():
+    for host_path, is_written in job_mount_host_paths(root, replica).values():
         if is_written:
-            remove(host_path)
+            remove_job_folder(host_path)
         path = Path(host_path)
         if not path.exists():
             path.mkdir(parents=True, exist_ok=True)
             path.chmod(OUTPUT_MODE if is_written else INPUT_MODE)
     if replica.message is not None and replica.attempt is not None:
-        run = run_folder(root, replica.deployment, replica.attempt.run)
-        message_file = Path(message_folder(run, replica.workload.name), MESSAGE_FILE)
+        run = workflow_run_folder(root, replica.deployment, replica.attempt.run)
+        message_file = Path(trigger_message_folder(run, replica.workload.name), MESSAGE_FILE)
         message_file.write_bytes(replica.message.payload)
         message_file.chmod(FILE_MODE)
 
 
-def read_response(root: str, deployment: str, run: str, workload: str) -> bytes:
+def read_function_response(root: str, deployment: str, run: str, workload: str) -> bytes:
     """Return the response file that a serverless function wrote, or b"" if there is none.
 
     A symlink is ignored, because it would resolve to a file on the host.
     """
-    path = f"{run_folder(root, deployment, run)}/{workload}/{RESPONSE_FILE}"
+    path = f"{workflow_run_folder(root, deployment, run)}/{workload}/{RESPONSE_FILE}"
     with suppress(OSError):
         if stat.S_ISREG(os.lstat(path).st_mode):
             with os.fdopen(os.open(path, OPEN_FILE_FLAGS), "rb") as file:
@@ -68,13 +68,13 @@ def folder_size(path: str) -> int:
     total = 0
     for parent, name in _walk(path):
         with suppress(OSError):  # the job may have just removed it
-            total += max(os.lstat(name, dir_fd=parent).st_size, MIN_FILE_BYTES)
-        if total > MAX_OUTPUT_BYTES:
+            total += max(os.lstat(name, dir_fd=parent).st_size, MIN_COUNTED_FILE_BYTES)
+        if total > MAX_JOB_OUTPUT_BYTES:
             break
     return total
 
 
-def sync_to_disk(path: str) -> None:
+def fsync_job_output(path: str) -> None:
     """Fsync a job's output so that it survives a power cut; raise `StoreError`."""
     try:
         for parent, name in _walk(path):
@@ -91,7 +91,7 @@ def sync_to_disk(path: str) -> None:
         raise StoreError(f"cannot save {path}: {error.strerror}") from error
 
 
-def remove(path: str) -> None:
+def remove_job_folder(path: str) -> None:
     """Remove a job's folder recursively."""
     for parent, name in _walk(path):
         with suppress(OSError):  # retried with the next run
@@ -100,13 +100,13 @@ def remove(path: str) -> None:
         Path(path).rmdir()
 
 
-def prune_run_outputs(root: str, deployment: str, runs: Iterable[str]) -> None:
+def prune_job_outputs(root: str, deployment: str, runs: Iterable[str]) -> None:
     """Delete the output folders of a deployment's job runs, except those listed in ``runs``."""
-    retained = {run_folder(root, deployment, each) for each in runs}
+    retained = {workflow_run_folder(root, deployment, each) for each in runs}
     with suppress(OSError):
         for path in Path(root, deployment).iterdir():
             if str(path) not in retained:
-                remove(str(path))
+                remove_job_folder(str(path))
 
 
 def _remove(parent: int, name: str) -> None:

@@ -9,26 +9,26 @@ from node.containers.replica import Replica
 
 OUTPUT_PATH, INPUT_PATH = "/run/edge/out", "/run/edge/in"
 """Paths in the container; inputs have one subfolder per earlier step."""
-MAX_OUTPUT_BYTES = 64 * MIB
+MAX_JOB_OUTPUT_BYTES = 64 * MIB
 """The most that a step may pass on; larger data belongs in a volume."""
 
 
-def host_paths(root: str, replica: Replica) -> dict[str, tuple[str, bool]]:
+def job_mount_host_paths(root: str, replica: Replica) -> dict[str, tuple[str, bool]]:
     """Map each path in a job's container to (host folder, is writable)."""
     if replica.attempt is None:
         return {}
-    run = run_folder(root, replica.deployment, replica.attempt.run)
+    run = workflow_run_folder(root, replica.deployment, replica.attempt.run)
     inputs = {f"{INPUT_PATH}/{each}": (f"{run}/{each}", False) for each in replica.inputs}
     if replica.message is not None:
-        inputs |= {INPUT_PATH: (message_folder(run, replica.workload.name), False)}
+        inputs |= {INPUT_PATH: (trigger_message_folder(run, replica.workload.name), False)}
     return {OUTPUT_PATH: (f"{run}/{replica.workload.name}", True), **inputs}
 
 
-def message_folder(run: str, workload: str) -> str:
+def trigger_message_folder(run: str, workload: str) -> str:
     """Return the folder that holds the MQTT or HTTP message that triggered a function run."""
     return f"{run}/{workload}.in"
 
 
-def run_folder(root: str, deployment: str, run: str) -> str:
+def workflow_run_folder(root: str, deployment: str, run: str) -> str:
     """Return the host folder of one workflow run; ``run`` is the run name of any of its jobs."""
     return f"{root}/{deployment}/{run.partition('@')[2].replace(':', '-')}"

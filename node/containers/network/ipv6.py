@@ -17,7 +17,7 @@ from msgspec import Struct
 from edge import files
 from netmesh import addresses, netlink
 from netmesh.addresses import NetworkState
-from node.containers.podman_api import PodmanApi, PodmanCall
+from node.containers.podman_api import PodmanApi, PodmanRequest
 
 NETWORK_NAME = "tutti"
 IPV6_NETWORK_SPEC = {
@@ -26,7 +26,7 @@ IPV6_NETWORK_SPEC = {
     "ipv6_enabled": True,
     "dns_enabled": False,
 }
-LINK_LOCAL = "169.254."  # self-assigned when there is no IPv4 network
+IPV4_LINK_LOCAL_PREFIX = "169.254."  # self-assigned when there is no IPv4 network
 IPV6_SYSCTLS = Path("/proc/sys/net/ipv6/conf")
 ACCEPT_RA_UNLESS_FORWARDING = "1"
 """The ``accept_ra`` value that ignores router advertisements while forwarding."""
@@ -34,7 +34,7 @@ ACCEPT_RA_UNLESS_FORWARDING = "1"
 
 def is_ipv6_only(machine: NetworkState) -> bool:
     own = addresses.external_addresses(machine)
-    is_ipv4 = any(":" not in each and not each.startswith(LINK_LOCAL) for each in own)
+    is_ipv4 = any(":" not in each and not each.startswith(IPV4_LINK_LOCAL_PREFIX) for each in own)
     return bool(own) and not is_ipv4
 
 
@@ -50,13 +50,13 @@ class Ipv6Network(Struct, kw_only=True):
         if spec["netns"]["nsmode"] != "bridge" or self.is_unsupported:
             return spec
         machine = netlink.read_network_state()
-        if not is_ipv6_only(machine) or forwarding_drops_addresses(machine, IPV6_SYSCTLS):
+        if not is_ipv6_only(machine) or forwarding_breaks_slaac(machine, IPV6_SYSCTLS):
             return spec
         if not self.api.exists(f"/networks/{NETWORK_NAME}"):
-            self.api.call(PodmanCall("POST", "/networks/create", body=IPV6_NETWORK_SPEC))
+            self.api.send_request(PodmanRequest("POST", "/networks/create", body=IPV6_NETWORK_SPEC))
         return {**spec, "Networks": {NETWORK_NAME: {}}}
 
-    def caused_failure(self, container: str, problem: str) -> bool:
+    def caused_start_failure(self, container: str, problem: str) -> bool:
         """Return whether this network is why a container failed to start.
 
         A minimal kernel may lack IPv6 NAT. The network is then not used again until the
@@ -69,7 +69,7 @@ class Ipv6Network(Struct, kw_only=True):
         return self.is_unsupported
 
 
-def forwarding_drops_addresses(machine: NetworkState, sysctls: Path) -> bool:
+def forwarding_breaks_slaac(machine: NetworkState, sysctls: Path) -> bool:
     """Return whether enabling forwarding would drop autoconfigured addresses."""
     if _read(sysctls / "all" / "forwarding") == "1":
         return False
@@ -81,4 +81,4 @@ def forwarding_drops_addresses(machine: NetworkState, sysctls: Path) -> bool:
 
 def _read(path: Path) -> str:
     """Return a sysctl's value; "" if the interface is gone, or there is no IPv6."""
-    return files.read_small(str(path)).strip()
+    return files.read_small_file_or_empty(str(path)).strip()

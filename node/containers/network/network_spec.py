@@ -14,7 +14,7 @@ from node.containers.network.veth import ADDRESS_LABEL, NAME_LABEL, PORTS_LABEL,
 from node.containers.replica import Replica
 
 HOST_NAME_MAX = 63  # RFC 1035: a DNS label
-UNPRIVILEGED_PORTS = "net.ipv4.ip_unprivileged_port_start"
+UNPRIVILEGED_PORT_SYSCTL = "net.ipv4.ip_unprivileged_port_start"
 HOSTS_FILE, RESOLVER_FILE = ETC_FILES = ("hosts", "resolv.conf")
 """The files in /etc that Podman would write for a container on its own networks."""
 
@@ -32,7 +32,9 @@ def host_name(replica: Replica) -> str:
     return replica.workload.hostname or name[:HOST_NAME_MAX].rstrip("-")
 
 
-def render(replica: Replica, attachment: VethAttachment | None) -> dict[str, Any]:
+def build_podman_network_fields(
+    replica: Replica, attachment: VethAttachment | None
+) -> dict[str, Any]:
     """Return the spec's network fields; with ``attachment`` they use a veth pair."""
     workload = replica.workload
     network: dict[str, Any] = {"netns": {"nsmode": workload.network}}
@@ -44,7 +46,7 @@ def render(replica: Replica, attachment: VethAttachment | None) -> dict[str, Any
     network["hostname"] = host_name(replica)
     # Without capabilities a process cannot bind port 80. Allowing that is safe in a
     # private network namespace.
-    network["sysctl"] = {UNPRIVILEGED_PORTS: "0"}
+    network["sysctl"] = {UNPRIVILEGED_PORT_SYSCTL: "0"}
     if workload.network != "bridge":
         return network
     if attachment is None:
@@ -56,7 +58,7 @@ def render(replica: Replica, attachment: VethAttachment | None) -> dict[str, Any
     fields, address = _managed_files(attachment, ETC_FILES), attachment.endpoint.address
     fields["labels"] |= {
         ADDRESS_LABEL: address,
-        PORTS_LABEL: veth.encode_ports(container_ports(workload)),
+        PORTS_LABEL: veth.encode_ports_label(container_ports(workload)),
     }
     fields["netns"] = {"nsmode": "none"}  # the OCI hook adds the interface
     fields["annotations"] = {ADDRESS_LABEL: address}

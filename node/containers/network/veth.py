@@ -18,14 +18,14 @@ from edge.names import DeploymentName, Slot, WorkloadName
 from edge.placement.ports import container_ports
 from node.containers.replica import Replica
 
-ADDRESS_LABEL = oci_hook.ADDRESS_ANNOTATION
+ADDRESS_LABEL = oci_hook.CONTAINER_IP_ANNOTATION
 """Also the annotation that makes Podman run the hook for a container."""
 PORTS_LABEL, NAME_LABEL = "tutti.ports", "tutti.hostname"
 SUBNET, SUBNET_6 = "240.0.0.", "fd54:7574:7469::"
 """LANs, VPNs and mobile networks do not use 240.0.0.0/4, so this never conflicts."""
 GATEWAY_ADDRESS = SUBNET + "1"
 FIRST_HOST_OCTET, LAST_HOST_OCTET = 2, 253
-SELFTEST_HOST_OCTET = 254
+SELFTEST_IP_LAST_OCTET = 254
 """The host number that `edge-node install` uses to test the hook."""
 
 
@@ -53,14 +53,16 @@ class AddressAllocator(Struct):
     _seen: frozenset[str] = frozenset()
     _last: int = 0
 
-    def sync(self, endpoints: Iterable[ContainerEndpoint]) -> frozenset[str]:
+    def sync_with_containers(self, endpoints: Iterable[ContainerEndpoint]) -> frozenset[str]:
         """Record the existing containers; return the names of those that are gone."""
         current = {each.name: each for each in endpoints}
         gone = self._seen - current.keys()
         self._seen = frozenset(current)
         self.taken = {k: v for k, v in self.taken.items() if k not in gone} | current
         if not self._last:
-            self._last = max((host_octet(each.address) for each in current.values()), default=0)
+            self._last = max(
+                (last_ipv4_octet(each.address) for each in current.values()), default=0
+            )
         return gone
 
     def allocate(self, replica: Replica, name: str, host_name: str) -> ContainerEndpoint:
@@ -80,7 +82,7 @@ class AddressAllocator(Struct):
         return endpoint
 
     def _next_address(self, replica: Replica, name: str) -> str:
-        used = {host_octet(e.address) for e in self.taken.values() if e.name != name}
+        used = {last_ipv4_octet(e.address) for e in self.taken.values() if e.name != name}
         hosts = range(FIRST_HOST_OCTET, LAST_HOST_OCTET + 1)
         later = range(max(self._last + 1, FIRST_HOST_OCTET), LAST_HOST_OCTET + 1)
         number = next((each for each in (*later, *hosts) if each not in used), 0)
@@ -91,24 +93,24 @@ class AddressAllocator(Struct):
         return f"{SUBNET}{number}"
 
 
-def host_octet(address: str) -> int:
+def last_ipv4_octet(address: str) -> int:
     """Return the last octet of an IPv4 address, or 0 for ""."""
     return int(address.rpartition(".")[2] or 0)
 
 
 def ipv6_address(address: str) -> str:
     """Return the IPv6 address of the container with this IPv4 address."""
-    return str(ipaddress.IPv6Address(f"{SUBNET_6}{host_octet(address)}"))
+    return str(ipaddress.IPv6Address(f"{SUBNET_6}{last_ipv4_octet(address)}"))
 
 
-def encode_ports(ports: Iterable[Port]) -> str:
+def encode_ports_label(ports: Iterable[Port]) -> str:
     """Encode ports as a label; Podman lists ports only for its own networks."""
     return " ".join(
         f"{each.address}|{each.host}|{each.container}|{each.protocol}" for each in ports
     )
 
 
-def decode_ports(label: str) -> tuple[Port, ...]:
+def decode_ports_label(label: str) -> tuple[Port, ...]:
     """Decode a label made by `encode_ports`."""
     entries = (word.split("|") for word in label.split())
     return tuple(

@@ -32,10 +32,10 @@ class VethManager:
         """Return all endpoints, including those of containers being created."""
         return tuple(self._addresses.taken.values())
 
-    def sync(self, containers: Iterable[Container]) -> None:
+    def sync_with_containers(self, containers: Iterable[Container]) -> None:
         """Record the existing containers, and remove the files of deleted ones."""
         endpoints = [_endpoint(each) for each in containers if each.host_name]
-        gone = self._addresses.sync(endpoints)
+        gone = self._addresses.sync_with_containers(endpoints)
         if self.is_ready and not self._is_swept:  # removed while the daemon was down
             self._is_swept = True
             names = {each.name for each in endpoints}
@@ -64,7 +64,7 @@ class VethManager:
         endpoint = self._addresses.allocate(replica, name, network_spec.host_name(replica))
         return VethAttachment(endpoint=endpoint, folder=str(folder))
 
-    def write_files(self, endpoint: ContainerEndpoint, files: dict[str, str]) -> None:
+    def write_container_etc_files(self, endpoint: ContainerEndpoint, files: dict[str, str]) -> None:
         """Update a container's changed network files in place; raises `OSError`.
 
         Each file is bind-mounted, so the container would not see a renamed replacement.
@@ -79,7 +79,7 @@ class VethManager:
 
 def interface_exists(endpoint: ContainerEndpoint) -> bool:
     """Return whether the host side of a container's veth pair exists."""
-    return Path(f"/proc/sys/net/ipv4/conf/tt{veth.host_octet(endpoint.address)}").exists()
+    return Path(f"/proc/sys/net/ipv4/conf/tt{veth.last_ipv4_octet(endpoint.address)}").exists()
 
 
 def _remove(folder: Path) -> None:

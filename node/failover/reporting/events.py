@@ -10,7 +10,7 @@ from msgspec import Struct, field
 
 from edge.events.details import DeviceEventFields
 from edge.names import Slot
-from netmesh.view import NEVER, MeshView, Peer
+from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer
 from node.desired.observed import ObservedState
 from node.failover.conflicts import is_drained
 from node.failover.models import FailoverEvent, FailoverInput
@@ -48,7 +48,7 @@ def _takeover_cause(inputs: FailoverInput, device: str) -> str:
 
 def _dead_after(peer: Peer) -> float:
     """Return how long a peer was silent before it was declared dead; 0.0 if unseen."""
-    if peer.state != "dead" or peer.heard_at == NEVER:
+    if peer.state != "dead" or peer.heard_at == NEVER_TIMESTAMP:
         return 0.0
     return round(max(0.01, peer.since - peer.heard_at), 2)
 
@@ -60,7 +60,7 @@ class PeerEventTracker(Struct):
     _awaited: dict[Slot, tuple[float, DeviceEventFields]] = field(default_factory=dict)
     """Taken-over replica → its old owner's last heartbeat, and the takeover's details."""
 
-    def peer_changes(self, view: MeshView) -> list[FailoverEvent]:
+    def peer_state_change_events(self, view: MeshView) -> list[FailoverEvent]:
         """Return an event for each peer whose state changed since the last call."""
         events: list[FailoverEvent] = []
         for device, peer in sorted(view.peers.items()):
@@ -75,14 +75,14 @@ class PeerEventTracker(Struct):
             events.append(event)
         return events
 
-    def watch_takeovers(self, events: Iterable[FailoverEvent], now: float) -> None:
+    def track_failed_over_replicas(self, events: Iterable[FailoverEvent], now: float) -> None:
         """Remember the replicas that were just taken over from a dead device."""
         for event in events:
             taken_after = event.parts.get("taken_after", 0.0)
             if event.kind == "takeover" and taken_after:
                 self._awaited[Slot(event.subject)] = (now - taken_after, event.parts)
 
-    def recovery_events(
+    def replica_recovered_events(
         self, owned: Collection[Slot], local: ObservedState, now: float
     ) -> list[FailoverEvent]:
         """Return one event for each taken-over replica that is serving again."""

@@ -11,22 +11,22 @@ import msgspec
 from msgspec import Struct
 
 from edge.placement import NodeView
-from edge.text_utils import one_line
+from edge.text_utils import to_single_line
 from netmesh.view import MeshView
 
 GOSSIP_KEY = "trouble"
 """The gossip key for Podman errors; unlike a replica ID, it contains no slash."""
-BODY_MAX = 128  # bytes in a gossip entry
+MAX_GOSSIP_BODY_BYTES = 128  # bytes in a gossip entry
 
 
 def encode(fault: str) -> bytes:
     """Encode a Podman error message as a gossip body, truncated to fit."""
-    return one_line(fault).encode()[:BODY_MAX]
+    return to_single_line(fault).encode()[:MAX_GOSSIP_BODY_BYTES]
 
 
 def decode(body: bytes) -> str:
     """Decode a neighbour's Podman error message, made safe to display; "" for none."""
-    return one_line(body.decode(errors="ignore"))
+    return to_single_line(body.decode(errors="ignore"))
 
 
 def nodes_with_podman_faults(
@@ -45,7 +45,7 @@ def nodes_with_podman_faults(
     }
 
 
-class FaultAnnouncer(Struct):
+class PodmanFaultAnnouncer(Struct):
     """Gossips this device's Podman fault whenever it changes."""
 
     announce: Callable[[str, bytes], None]

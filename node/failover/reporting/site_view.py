@@ -13,23 +13,23 @@ from msgspec import Struct, field
 from edge.model import Detour, Neighbour
 from edge.names import Slot
 from edge.sealing import to_text
-from netmesh.view import NEVER, MeshView, Peer
+from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer
 from node.failover import claims
 from node.failover.models import FailoverOutcome
 from node.failover.owners import ReplicaOwner
 from node.lease.protocol import Lease
 
 MAX_REASON_LENGTH = 200  # characters of a neighbour's reason in a report
-NEIGHBOURS_MAX = 100
+MAX_NEIGHBOURS_PER_REPORT = 100
 """Neighbours per report (`edge.documents.Report`).
 
 Beyond that, healthy ones that reach the hub themselves are omitted first.
 """
 
 
-def report_neighbours(view: MeshView) -> tuple[Neighbour, ...]:
+def build_neighbour_report(view: MeshView) -> tuple[Neighbour, ...]:
     """Return the state of the neighbours, for this device's status report to the hub."""
-    peers = sorted(view.peers.values(), key=_is_healthy)[:NEIGHBOURS_MAX]
+    peers = sorted(view.peers.values(), key=_is_healthy)[:MAX_NEIGHBOURS_PER_REPORT]
     return tuple(
         Neighbour(
             device=each.device,
@@ -86,8 +86,8 @@ def replica_status_rows(
 
 
 def _peer(peer: Peer, now: float) -> dict[str, Any]:
-    last_seen = None if peer.heard_at == NEVER else round(now - peer.heard_at, 1)
-    since = None if peer.since == NEVER else round(now - peer.since, 1)
+    last_seen = None if peer.heard_at == NEVER_TIMESTAMP else round(now - peer.heard_at, 1)
+    since = None if peer.since == NEVER_TIMESTAMP else round(now - peer.since, 1)
     return {
         "name": peer.name,
         "device": peer.device,
@@ -117,7 +117,7 @@ HEARTBEAT_FORWARD_INTERVAL = 15.0
 
 A heartbeat is made every 10 s, and the hub trusts one for 45 s.
 """
-ROUTE_STABLE_INTERVALS = 4
+PEER_ROUTE_DEBOUNCE_INTERVALS = 4
 """Intervals for which an indirect route must stay the same before it is reported."""
 
 
@@ -147,7 +147,7 @@ class HeartbeatForwarder(Struct, kw_only=True):
         return self.me in sorted([*connected, self.me])[:HEARTBEAT_FORWARDERS_PER_SITE]
 
 
-class RouteReporter(Struct, kw_only=True):
+class IndirectPeerReportTimer(Struct, kw_only=True):
     """Decides when to report peers that are reachable only through other devices.
 
     On a lossy network those routes change constantly, so only stable ones are reported.
@@ -161,7 +161,9 @@ class RouteReporter(Struct, kw_only=True):
     _suspected: frozenset[str] = frozenset()
     _cleared: float = float("-inf")
 
-    def record_reported(self, neighbours: tuple[Neighbour, ...]) -> tuple[Neighbour, ...]:
+    def record_reported_neighbours(
+        self, neighbours: tuple[Neighbour, ...]
+    ) -> tuple[Neighbour, ...]:
         """Remember which neighbours a report lists as possibly down; return all neighbours."""
         self._suspected = frozenset(e.device for e in neighbours if e.state == "suspect")
         return neighbours
@@ -176,7 +178,7 @@ class RouteReporter(Struct, kw_only=True):
         current = {device: path for device, path in paths.items() if path}
         if current != self._current:
             self._current, self._since = current, now
-        is_stable = now >= self._since + ROUTE_STABLE_INTERVALS * self.interval
+        is_stable = now >= self._since + PEER_ROUTE_DEBOUNCE_INTERVALS * self.interval
         if current == self._reported or not is_stable:
             return False
         self._reported = current

@@ -3,12 +3,12 @@
 import msgspec
 
 from edge.errors import EdgeError, RequestError, TemporaryError, Unreachable
-from edge.registry.access import ANONYMOUS, RegistryAccess
+from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 
 HTTP_UNAUTHORISED = 401
 
 
-class ServeImage(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
+class ServeImageRequest(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
     """Asks the proxy to serve an image to Podman."""
 
     id: str
@@ -17,7 +17,7 @@ class ServeImage(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
     """The registry's host, as in image references."""
     repository: str
     manifest: str
-    access: RegistryAccess = ANONYMOUS
+    access: RegistryAccess = ANONYMOUS_ACCESS
     store: str = ""
     """Podman's storage folder, checked for existing layers and for free space."""
     reserve: int = 0
@@ -28,7 +28,7 @@ class ServeImage(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
     """Whether all operators who deployed the image lack host access (``--host``)."""
 
 
-class CloseImage(msgspec.Struct, frozen=True, kw_only=True, tag="close"):
+class StopServingImageRequest(msgspec.Struct, frozen=True, kw_only=True, tag="close"):
     """Asks the proxy to stop serving an image."""
 
     id: str
@@ -64,12 +64,12 @@ class PullProgress(msgspec.Struct, frozen=True, kw_only=True, tag="step"):
     words: str
 
 
-ProxyRequest = ServeImage | CloseImage
+ProxyRequest = ServeImageRequest | StopServingImageRequest
 ProxyReply = ImageReady | PullError
 ProxyMessage = ProxyReply | PullProgress
 
 
-def encode(message: ProxyRequest | ProxyMessage) -> bytes:
+def encode_message(message: ProxyRequest | ProxyMessage) -> bytes:
     """Encode a message between daemon and registry proxy as one line of JSON."""
     return msgspec.json.encode(message) + b"\n"
 
@@ -86,7 +86,7 @@ def decode_message(line: bytes) -> ProxyMessage:
     return message
 
 
-def pull_error(request_id: str, error: EdgeError, advice: str = "") -> PullError:
+def exception_to_pull_error(request_id: str, error: EdgeError, advice: str = "") -> PullError:
     """Convert an exception to the message that reports it to the daemon."""
     problem, retry_after, is_locked_out = f"{error}{advice}", 0.0, True
     match error:

@@ -36,11 +36,11 @@ class PartialDownload:
         self._known = _index(folder) if folder else {}
         self._buffers: dict[str, tuple[int, bytearray]] = {}
 
-    def has(self, digest: str) -> bool:
+    def has_chunks_of_layer(self, digest: str) -> bool:
         """Return whether any chunk of a layer is saved."""
         return bool(self._known.get(digest))
 
-    def covers(self, digest: str, at: int) -> bool:
+    def has_byte_at_offset(self, digest: str, at: int) -> bool:
         """Return whether a saved chunk contains a layer's byte at offset ``at``."""
         return self._chunk_start(digest, at) is not None
 
@@ -59,7 +59,7 @@ class PartialDownload:
             return b""
         return chunk[at - begin :]
 
-    def add(self, digest: str, at: int, part: bytes) -> None:
+    def buffer_received_data(self, digest: str, at: int, part: bytes) -> None:
         """Buffer data received at offset ``at``, and save each full chunk."""
         begin, chunk = self._buffers.get(digest, (at, bytearray()))
         if at != begin + len(chunk):
@@ -70,7 +70,7 @@ class PartialDownload:
             begin, chunk = at + len(part), bytearray()
         self._buffers[digest] = (begin, chunk)
 
-    def drop(self, digest: str = "") -> None:
+    def delete_chunks(self, digest: str = "") -> None:
         """Delete the chunks of one layer, or of all layers."""
         for each in (digest,) if digest else tuple(self._known):
             for begin in self._known.pop(each, {}):

@@ -7,11 +7,11 @@ from typing import cast
 
 from node.images.registry_proxy import messages
 from node.images.registry_proxy.messages import (
-    CloseImage,
     ProxyReply,
     PullError,
     PullProgress,
-    ServeImage,
+    ServeImageRequest,
+    StopServingImageRequest,
 )
 
 PROXY_COMMAND = (sys.executable, "-Pm", "node.images.registry_proxy.server")
@@ -29,7 +29,7 @@ class RegistryProxyProcess:
         self._process: _Subprocess | None = None
         self._open: set[str] = set()
 
-    async def serve(self, request: ServeImage) -> ProxyReply:
+    async def serve(self, request: ServeImageRequest) -> ProxyReply:
         """Ask the proxy to serve an image until `close`, and return its reply."""
         self._open.add(request.id)
         async with self._starting:
@@ -95,7 +95,7 @@ class _Subprocess(asyncio.SubprocessProtocol):
         for request_id in self._open:
             self._on_reply(PullError(id=request_id, problem=problem))
 
-    async def ask(self, request: ServeImage) -> ProxyReply:
+    async def ask(self, request: ServeImageRequest) -> ProxyReply:
         """Send a request and return the proxy's reply."""
         answer: asyncio.Future[ProxyReply] = asyncio.get_running_loop().create_future()
         self._waiting[request.id] = answer
@@ -111,10 +111,10 @@ class _Subprocess(asyncio.SubprocessProtocol):
         self._open.discard(request_id)
         self.errors.pop(request_id, None)
         self.progress.pop(request_id, None)
-        self._send(CloseImage(id=request_id))
+        self._send(StopServingImageRequest(id=request_id))
 
-    def _send(self, message: ServeImage | CloseImage) -> None:
-        self._input().write(messages.encode(message))
+    def _send(self, message: ServeImageRequest | StopServingImageRequest) -> None:
+        self._input().write(messages.encode_message(message))
 
     def end(self) -> None:
         """Close the process's input, which makes it exit."""

@@ -17,14 +17,14 @@ from threading import Lock, Thread
 from edge.errors import EdgeError, TrustError
 from edge.registry import error_responses
 from edge.registry.client import RegistryClient
-from edge.services.zones import RedirectGuard
+from edge.services.zones import RegistryRedirectGuard
 from node.images.registry_proxy import messages
 from node.images.registry_proxy.messages import (
-    CloseImage,
     ImageReady,
     ProxyMessage,
     PullProgress,
-    ServeImage,
+    ServeImageRequest,
+    StopServingImageRequest,
 )
 from node.images.registry_proxy.source import ImageSource
 
@@ -48,7 +48,7 @@ class RegistryProxyServer(ThreadingHTTPServer):
     def handle_line(self, line: bytes) -> None:
         """Handle one request from the daemon."""
         request = messages.decode_request(line)
-        if isinstance(request, CloseImage):
+        if isinstance(request, StopServingImageRequest):
             if source := self.sources.pop(request.id, None):
                 source.close()
         else:
@@ -57,16 +57,18 @@ class RegistryProxyServer(ThreadingHTTPServer):
     def send(self, message: ProxyMessage) -> None:
         """Send a message to the daemon."""
         with self._output_lock, suppress(BrokenPipeError):  # the daemon is gone, so we exit soon
-            sys.stdout.buffer.write(messages.encode(message))
+            sys.stdout.buffer.write(messages.encode_message(message))
             sys.stdout.buffer.flush()
 
-    def _open(self, request: ServeImage) -> None:
+    def _open(self, request: ServeImageRequest) -> None:
         source = ImageSource(
             request,
             lambda origin: RegistryClient(
                 origin.registry,
                 origin.access,
-                check_peer=RedirectGuard().check if request.is_confined else None,
+                check_peer=RegistryRedirectGuard().check_redirect_target
+                if request.is_confined
+                else None,
             ),
             time.monotonic,
             time.sleep,
@@ -76,7 +78,7 @@ class RegistryProxyServer(ThreadingHTTPServer):
             needed = source.open()
         except EdgeError as error:
             source.close()
-            self.send(messages.pull_error(request.id, error, _advice(request, error)))
+            self.send(messages.exception_to_pull_error(request.id, error, _advice(request, error)))
             return
         self.sources[request.id] = source
         name = f"{LISTEN_ADDRESS}:{self.server_port}/{request.id}"
@@ -134,13 +136,13 @@ class _Handler(BaseHTTPRequestHandler):
         try:
             for part in source.read(digest, at):
                 self.wfile.write(part)
-                if text := source.progress.add(len(part), time.monotonic()):
+                if text := source.progress.count_received_bytes(len(part), time.monotonic()):
                     self.server.send(PullProgress(id=source.request.id, words=text))
                 if source.request.id not in self.server.sources:
                     return  # the pull was cancelled
         except EdgeError as error:
             self.server.sources.pop(source.request.id, None)
-            self.server.send(messages.pull_error(source.request.id, error))
+            self.server.send(messages.exception_to_pull_error(source.request.id, error))
         else:
             self.close_connection = False
 
@@ -159,7 +161,7 @@ class _Handler(BaseHTTPRequestHandler):
         return int(start) if start.isdecimal() else 0
 
 
-def _advice(request: ServeImage, error: EdgeError) -> str:
+def _advice(request: ServeImageRequest, error: EdgeError) -> str:
     """Return a hint with the command that fixes a registry's TLS error."""
     command = error_responses.login_command(request.registry).removesuffix("`")
     if isinstance(error, TrustError):

@@ -18,11 +18,11 @@ from edge.registry.mirrors import PullSource
 from node.images import podman_store
 from node.images.registry_proxy import manifest
 from node.images.registry_proxy.manifest import GZIP_SIZE_FIELD_BYTES, ImageLayer
-from node.images.registry_proxy.messages import ServeImage
+from node.images.registry_proxy.messages import ServeImageRequest
 from node.images.registry_proxy.partial import CHUNK_BYTES, PartialDownload
 
 READ_CHUNK_BYTES = 64 * 1024
-MIN_REPORTED_RETRY_DELAY = 15.0
+MIN_RETRY_DELAY_TO_REPORT = 15.0
 """Retry pauses of at least this many seconds are shown to users."""
 SAVE_PARTIAL_AFTER_SECONDS = 15.0
 """Seconds after which a layer's download is saved to disk; this limits flash wear."""
@@ -51,7 +51,7 @@ class DownloadBackoff(Struct):
     _tries: int = 0
     _received: int = 0
 
-    def record_bytes(self, size: int, now: float) -> None:
+    def record_received_bytes(self, size: int, now: float) -> None:
         """Record received data, which restarts the stall timeout."""
         self.received_at = now
         self._received += size
@@ -76,12 +76,12 @@ class ProgressReporter(Struct):
     _received: int = 0
     _reported: int = 0
 
-    def report_next(self) -> None:
+    def skip_rate_limit_once(self) -> None:
         """Skip the rate limit once, so that progress replaces a "waiting" message."""
         self._reported = -self.total
         self.reported_at -= PROGRESS_INTERVAL
 
-    def add(self, size: int, now: float) -> str:
+    def count_received_bytes(self, size: int, now: float) -> str:
         """Count received bytes; return "12 of 50 MiB" if a message is due, or ""."""
         self._received += size
         is_time = now >= self.reported_at + PROGRESS_INTERVAL
@@ -96,7 +96,7 @@ class ImageSource:
 
     def __init__(
         self,
-        request: ServeImage,
+        request: ServeImageRequest,
         connect: Callable[[PullSource], RegistryClient],
         clock: Callable[[], float],
         sleep: Callable[[float], None],
@@ -132,7 +132,7 @@ class ImageSource:
         self.progress.total = sum(each.size for each in missing.values())
         self._needed = manifest.peak_disk_bytes(missing.values(), self._unpacked)
         if not self._has_room_to_spare():
-            self._partial.drop()
+            self._partial.delete_chunks()
         return self._needed
 
     def close(self) -> None:
@@ -169,7 +169,7 @@ class ImageSource:
         """
         blob = self._blobs[digest]
         parts = self._parts(blob, at)
-        if at or not self._partial.has(digest):
+        if at or not self._partial.has_chunks_of_layer(digest):
             yield from parts
             return
         whole = hashlib.sha256()  # verify saved chunks before Podman gets the last one
@@ -177,7 +177,7 @@ class ImageSource:
             whole.update(part)
             at += len(part)
             if at >= blob.size and f"sha256:{whole.hexdigest()}" != digest:
-                self._partial.drop(digest)
+                self._partial.delete_chunks(digest)
                 problem = f"cannot use layer {digest}: digest mismatch"
                 raise TemporaryError(f"{problem}; downloading it again")
             yield part
@@ -185,7 +185,7 @@ class ImageSource:
     def _parts(self, blob: ImageLayer, at: int) -> Iterator[bytes]:
         """Yield a blob from the saved chunks where possible, else from a registry."""
         origin, backoff = self._first, self._backoff(self._first)
-        is_old = self._partial.has(blob.digest)
+        is_old = self._partial.has_chunks_of_layer(blob.digest)
         keep_at = self._clock() + (0.0 if is_old else SAVE_PARTIAL_AFTER_SECONDS)
         while at < blob.size:
             if saved := self._partial.read(blob.digest, at):
@@ -195,11 +195,11 @@ class ImageSource:
             try:
                 for part in self._download(origin, blob, at):
                     if self._clock() >= keep_at and self._has_room_to_spare():
-                        self._partial.add(blob.digest, at, part)
+                        self._partial.buffer_received_data(blob.digest, at, part)
                     at += len(part)
                     yield part  # the consumer may be slower than the network
-                    backoff.record_bytes(len(part), self._clock())
-                    if self._partial.covers(blob.digest, at):
+                    backoff.record_received_bytes(len(part), self._clock())
+                    if self._partial.has_byte_at_offset(blob.digest, at):
                         break
             except RuntimeFailure:
                 raise
@@ -224,16 +224,16 @@ class ImageSource:
         pause = backoff.next_delay(self._clock(), retry_after)
         if pause is None:
             return False
-        if pause >= MIN_REPORTED_RETRY_DELAY:
+        if pause >= MIN_RETRY_DELAY_TO_REPORT:
             self._on_progress(f"waiting for the registry: {error}")
-            self.progress.report_next()
+            self.progress.skip_rate_limit_once()
         self._sleep(pause)
         return True
 
     def _download(self, origin: int, blob: ImageLayer, at: int) -> Iterator[bytes]:
         """Yield the data received over one connection."""
         client, repository = self._origins[origin]
-        with client.blob(repository, blob.digest, at) as answer:
+        with client.open_blob(repository, blob.digest, at) as answer:
             while at < blob.size:
                 self._check_room(blob, at)
                 part = answer.read(min(READ_CHUNK_BYTES, blob.size - at))
@@ -251,7 +251,7 @@ class ImageSource:
         free, reserve = self._free(), self.request.reserve
         rest = blob.size - at + self._unpacked.get(blob.digest, 0)
         if free < reserve + rest:
-            self._partial.drop()
+            self._partial.delete_chunks()
             free = self._free()
         if free < reserve + rest:
             problem = f"cannot finish the pull: it needs {rest // MIB} MiB of disk, "
@@ -273,7 +273,7 @@ class ImageSource:
         client, repository = self._origins[self._first]
         tail, at = b"", max(0, layer.size - GZIP_SIZE_FIELD_BYTES)
         try:
-            with client.blob(repository, layer.digest, at) as answer:
+            with client.open_blob(repository, layer.digest, at) as answer:
                 while part := answer.read(GZIP_SIZE_FIELD_BYTES - len(tail)):
                     tail += part
         except (TemporaryError, WireError):

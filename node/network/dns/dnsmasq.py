@@ -19,7 +19,7 @@ from msgspec import Struct
 from edge.services.policy import SERVICE_DOMAIN, ServiceRecord
 from node.network.commands import SEARCH_PATH
 from node.network.nft_table import LOOPBACK
-from node.network.peers import LanRecords
+from node.network.peers import LanDnsRecords
 
 ServiceNames = tuple[ServiceRecord, ...]
 """The names that one container may call, sorted."""
@@ -35,7 +35,7 @@ DNSMASQ_COMMON_ARGS = (
 CONTAINER_DNS_ARGS = ("--bind-interfaces", f"--listen-address={LOOPBACK}")
 LAN_DNS_ARGS = ("--bind-dynamic", "--local-service")
 """Answer only clients on a network that this device is attached to."""
-EXIT_WITH_PARENT_PREFIX = ("setpriv", "--pdeathsig", "TERM", "--")
+EXIT_WITH_PARENT_WRAPPER = ("setpriv", "--pdeathsig", "TERM", "--")
 
 
 class _Server(Struct):
@@ -54,7 +54,7 @@ class DnsmasqPool:
     def __init__(self) -> None:
         self._servers: dict[DnsmasqArgs, _Server] = {}
 
-    def serve(self, configs: Iterable[DnsmasqArgs]) -> dict[DnsmasqArgs, int]:
+    def sync_processes(self, configs: Iterable[DnsmasqArgs]) -> dict[DnsmasqArgs, int]:
         """Run one dnsmasq per argument list, and return the port of each.
 
         The result is empty if dnsmasq is not installed.
@@ -74,7 +74,7 @@ class DnsmasqPool:
 def _start(program: str, args: DnsmasqArgs) -> _Server:
     port = _free_port()
     process = subprocess.Popen(
-        (*EXIT_WITH_PARENT_PREFIX, program, *DNSMASQ_COMMON_ARGS, f"--port={port}", *args),
+        (*EXIT_WITH_PARENT_WRAPPER, program, *DNSMASQ_COMMON_ARGS, f"--port={port}", *args),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
@@ -96,7 +96,7 @@ def container_dns_args(names: ServiceNames) -> DnsmasqArgs:
     return tuple(args)
 
 
-def lan_dns_args(names: LanRecords) -> DnsmasqArgs:
+def lan_dns_args(names: LanDnsRecords) -> DnsmasqArgs:
     """Return dnsmasq arguments that serve address and SRV records to the LAN."""
     args = [*LAN_DNS_ARGS]
     for name, (addresses, ports) in names.items():

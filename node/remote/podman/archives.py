@@ -9,13 +9,13 @@ from contextlib import closing, suppress
 import msgspec
 
 from edge.errors import ConfigError, WireError
-from edge.remote.bodies import CopyTarget
+from edge.remote.bodies import CopyDestinationInfo
 from node.containers.podman_api import HTTP_NOT_FOUND
 from node.remote.podman import podman_stream
 from node.remote.podman.podman_stream import CHUNK_SIZE, PodmanStream, StreamingRequest
 
 GO_DIRECTORY_MODE_BIT = 1 << 31  # the directory bit of Go's file modes
-STAT_HEADER = "x-docker-container-path-stat"
+PATH_STAT_HTTP_HEADER = "x-docker-container-path-stat"
 
 
 class _Stat(msgspec.Struct):
@@ -53,21 +53,21 @@ class ContainerFiles(msgspec.Struct, frozen=True):
                 raise self._missing(folder)
         return size
 
-    async def resolve_target(self, path: str) -> tuple[CopyTarget, str]:
+    async def resolve_copy_destination(self, path: str) -> tuple[CopyDestinationInfo, str]:
         """Return whether a path is a folder, and the folder to extract a copy into."""
         if await self._is_folder(path):
-            return CopyTarget(is_folder=True), path
+            return CopyDestinationInfo(is_folder=True), path
         folder = posixpath.dirname(path.rstrip("/")) or "/"
         if not await self._is_folder(folder):
             raise self._missing(folder)
-        return CopyTarget(), folder
+        return CopyDestinationInfo(), folder
 
     async def _is_folder(self, path: str) -> bool:
         with closing(await self._request("HEAD", path)) as response:
             if await response.read_status(f"look at {path}") == HTTP_NOT_FOUND:
                 return False
         try:
-            stat = base64.urlsafe_b64decode(response.headers.get(STAT_HEADER, ""))
+            stat = base64.urlsafe_b64decode(response.headers.get(PATH_STAT_HTTP_HEADER, ""))
             return bool(msgspec.json.decode(stat, type=_Stat).mode & GO_DIRECTORY_MODE_BIT)
         except (binascii.Error, msgspec.MsgspecError) as error:
             raise WireError(f"cannot determine the file type of {path}") from error

@@ -14,7 +14,7 @@ from edge.errors import RuntimeFailure, Unreachable
 from edge.remote import exec_stream
 from edge.remote.bodies import ExecRequest, TerminalSize
 from node.containers import podman_api
-from node.containers.podman_api import PodmanApi, PodmanCall
+from node.containers.podman_api import PodmanApi, PodmanRequest
 from node.remote.podman import podman_stream
 from node.remote.podman.podman_stream import PodmanStream, StreamingRequest
 
@@ -126,8 +126,8 @@ class ExecSession:
     async def _call(
         self, verb: str, what: str, query: Mapping[str, str] | None = None
     ) -> podman_api.PodmanReply:
-        request = PodmanCall(verb, f"/exec/{self._name}/{what}", query or {})
-        return await podman_api.run_in_thread(self._api.call, request)
+        request = PodmanRequest(verb, f"/exec/{self._name}/{what}", query or {})
+        return await podman_api.run_in_thread(self._api.send_request, request)
 
 
 async def create_session(podman: str, container: str, execute: ExecRequest) -> ExecSession:
@@ -141,6 +141,6 @@ async def create_session(podman: str, container: str, execute: ExecRequest) -> E
         "DetachKeys": DETACH_KEYS,
         "Env": [f"TERM={execute.kind}"] if execute.kind else [],
     }
-    request = PodmanCall("POST", f"/containers/{container}/exec", body=body)
-    response = await podman_api.run_in_thread(PodmanApi(podman).call, request)
+    request = PodmanRequest("POST", f"/containers/{container}/exec", body=body)
+    response = await podman_api.run_in_thread(PodmanApi(podman).send_request, request)
     return ExecSession(podman, str(response.json()["Id"]), execute)

@@ -18,13 +18,13 @@ from node.containers.podman_api import (
     HELPER_CONTAINER_SUFFIX,
     HTTP_NOT_FOUND,
     PodmanApi,
-    PodmanCall,
     PodmanReply,
+    PodmanRequest,
 )
 from node.containers.stored_volumes import VolumeListing
 from node.containers.volume_store import EMPTY_IMAGE, VolumeStore
 from node.remote import call as calls
-from node.remote.call import CallContext
+from node.remote.call import RemoteHandlerContext
 
 HELPER_CONTAINER_LABEL = "tutti.carrier"
 STAGING_FOLDER = "/.tutti-cp"
@@ -43,34 +43,36 @@ class HelperContainer(msgspec.Struct, frozen=True, kw_only=True):
     """The mount point of the volume."""
 
 
-def volume_store(context: CallContext) -> VolumeStore:
+def volume_store(context: RemoteHandlerContext) -> VolumeStore:
     """Return the volume store of this device."""
     return VolumeStore(PodmanApi(context.podman))
 
 
-async def list_podman_volumes(context: CallContext) -> VolumeListing:
+async def list_podman_volumes(context: RemoteHandlerContext) -> VolumeListing:
     """Return the volumes that Podman has now."""
-    return await podman_api.run_in_thread(volume_store(context).inventory)
+    return await podman_api.run_in_thread(volume_store(context).list_volumes)
 
 
-async def podman_volume_name(context: CallContext, volume: VolumeRequest) -> str:
-    return (await list_podman_volumes(context)).data_name(volume.deployment, volume.volume)
+async def podman_volume_name(context: RemoteHandlerContext, volume: VolumeRequest) -> str:
+    return (await list_podman_volumes(context)).podman_volume_name(volume.deployment, volume.volume)
 
 
 async def call_podman(
-    context: CallContext, request: PodmanCall, *, missing_is_fine: bool = False
+    context: RemoteHandlerContext, request: PodmanRequest, *, missing_is_fine: bool = False
 ) -> PodmanReply:
     """Send a request to Podman and return its response."""
     api = PodmanApi(context.podman)
-    return await podman_api.run_in_thread(api.call, request, missing_is_fine=missing_is_fine)
+    return await podman_api.run_in_thread(
+        api.send_request, request, missing_is_fine=missing_is_fine
+    )
 
 
 @asynccontextmanager
 async def mount_volume(
-    context: CallContext, volume: VolumeRequest
+    context: RemoteHandlerContext, volume: VolumeRequest
 ) -> AsyncIterator[HelperContainer]:
     """Yield a helper container that mounts a volume, and remove it afterwards."""
-    await remove_stale(context)
+    await remove_stale_helper_containers(context)
     helper = await _choose_helper(context, volume)
     mount = {"Name": await podman_volume_name(context, volume), "Dest": helper.folder}
     spec = {
@@ -85,34 +87,34 @@ async def mount_volume(
     }
     context.helper_containers.add(helper.name)
     try:
-        await call_podman(context, PodmanCall("POST", "/containers/create", body=spec))
+        await call_podman(context, PodmanRequest("POST", "/containers/create", body=spec))
         yield helper
     finally:
         context.helper_containers.discard(helper.name)
         await _remove(context, helper.name)
 
 
-async def remove_stale(context: CallContext) -> None:
+async def remove_stale_helper_containers(context: RemoteHandlerContext) -> None:
     """Remove the helper containers that a power cut left behind."""
     if context.helper_containers:  # Podman would list one only when its copy is over
         return
     filters = msgspec.json.encode(
         {"label": [f"{HELPER_CONTAINER_LABEL}={context.host.fleet}"]}
     ).decode()
-    request = PodmanCall("GET", "/containers/json", {"all": "true", "filters": filters})
+    request = PodmanRequest("GET", "/containers/json", {"all": "true", "filters": filters})
     for container in (await call_podman(context, request)).json() or ():
         if context.helper_containers.isdisjoint(container["Names"]):
             await _remove(context, container["Id"])
 
 
-async def volume_path(context: CallContext, volume: VolumeRequest) -> Path | None:
+async def volume_path(context: RemoteHandlerContext, volume: VolumeRequest) -> Path | None:
     """Return a volume's path on the device, or None if it does not exist."""
-    request = PodmanCall("GET", f"/volumes/{await podman_volume_name(context, volume)}/json")
+    request = PodmanRequest("GET", f"/volumes/{await podman_volume_name(context, volume)}/json")
     response = await call_podman(context, request, missing_is_fine=True)
     return None if response.status == HTTP_NOT_FOUND else Path(response.json()["Mountpoint"])
 
 
-async def _choose_helper(context: CallContext, volume: VolumeRequest) -> HelperContainer:
+async def _choose_helper(context: RemoteHandlerContext, volume: VolumeRequest) -> HelperContainer:
     """Return the settings of a helper container that runs as the owner of a volume's files.
 
     Before the workload's first start the volume has no owner. The helper then copies the workload's
@@ -123,7 +125,9 @@ async def _choose_helper(context: CallContext, volume: VolumeRequest) -> HelperC
     )
     path = await volume_path(context, volume)
     owner = path.stat() if path else None
-    for replica in () if owner and owner.st_uid else calls.volume_users(context, volume):
+    for replica in (
+        () if owner and owner.st_uid else calls.replicas_mounting_volume(context, volume)
+    ):
         image = container_spec.image_id(replica, context.host.architecture)
         if await _has_image(context, image := image.removeprefix("sha256:")):
             work = replica.workload
@@ -135,12 +139,12 @@ async def _choose_helper(context: CallContext, volume: VolumeRequest) -> HelperC
     return HelperContainer(name=helper_name, user=f"{owner.st_uid}:{owner.st_gid}")
 
 
-async def _has_image(context: CallContext, image: str) -> bool:
-    request = PodmanCall("GET", f"/images/{image}/exists")
+async def _has_image(context: RemoteHandlerContext, image: str) -> bool:
+    request = PodmanRequest("GET", f"/images/{image}/exists")
     return (await call_podman(context, request, missing_is_fine=True)).status != HTTP_NOT_FOUND
 
 
-async def _remove(context: CallContext, helper: str) -> None:
+async def _remove(context: RemoteHandlerContext, helper: str) -> None:
     """Remove a helper container and its `STAGING_FOLDER` volume.
 
     Podman's option to remove anonymous volumes is not used: it would also remove an anonymous
@@ -148,9 +152,9 @@ async def _remove(context: CallContext, helper: str) -> None:
     """
     path, mounts = f"/containers/{helper}", []
     with suppress(EdgeError):  # one that a power cut damaged is removed anyway
-        mounts = (await call_podman(context, PodmanCall("GET", f"{path}/json"))).json()["Mounts"]
+        mounts = (await call_podman(context, PodmanRequest("GET", f"{path}/json"))).json()["Mounts"]
     with suppress(EdgeError):  # `remove_stale` tries again later
-        await call_podman(context, PodmanCall("DELETE", path, {"force": "true"}))
+        await call_podman(context, PodmanRequest("DELETE", path, {"force": "true"}))
         for mount in mounts:
             if mount["Destination"] == STAGING_FOLDER:
-                await call_podman(context, PodmanCall("DELETE", f"/volumes/{mount['Name']}"))
+                await call_podman(context, PodmanRequest("DELETE", f"/volumes/{mount['Name']}"))

@@ -7,23 +7,23 @@ import msgspec
 from edge import image_volumes
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeListing, VolumeRequest
-from edge.text_utils import join_some
+from edge.text_utils import join_truncated
 from edge.trust import host_access
 from node.containers import podman_api, stored_volumes
-from node.containers.podman_api import PodmanCall
+from node.containers.podman_api import PodmanRequest
 from node.remote import call as calls
-from node.remote.call import CallContext, RemoteCall
-from node.remote.stream import CallStream
+from node.remote.call import RemoteCall, RemoteHandlerContext
+from node.remote.stream import RemoteSessionStream
 from node.remote.volumes import helper_containers
 
 DISK_USAGE_TIMEOUT = 40.0
 """Seconds for Podman to count every file; the operator waits for 60."""
 
 
-async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
+async def list_volumes(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Send the volumes that the operator may access, including those not yet created."""
     request, context = call.decode_body(ListVolumesRequest), call.context
-    await helper_containers.remove_stale(context)
+    await helper_containers.remove_stale_helper_containers(context)
     inventory = await helper_containers.list_podman_volumes(context)
     existing = {
         VolumeRequest(deployment=e.deployment, volume=e.volume)
@@ -36,21 +36,23 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
         ListedVolume(
             deployment=e.deployment,
             volume=e.volume,
-            size=sizes.get(inventory.data_name(e.deployment, e.volume)) if e in existing else 0,
+            size=sizes.get(inventory.podman_volume_name(e.deployment, e.volume))
+            if e in existing
+            else 0,
             used_by=_slots(context, e, inventory),
         )
         for e in known
-        if call.may_access(calls.volume_auth_target(context, e))
+        if call.may_access(calls.workload_to_authorize_volume(context, e))
     )
     await stream.send(msgspec.json.encode(VolumeListing(volumes=volumes)))
 
 
-async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
+async def remove_volume(call: RemoteCall, _stream: RemoteSessionStream) -> None:
     """Remove an unused volume; a job's volume is in use between its runs too."""
     request, context = call.decode_body(VolumeRequest), call.context
     if slots := _slots(context, request, await helper_containers.list_podman_volumes(context)):
-        raise ConfigError(f"cannot remove {request.title}: it is in use by {join_some(slots)}")
-    await helper_containers.remove_stale(context)
+        raise ConfigError(f"cannot remove {request.title}: it is in use by {join_truncated(slots)}")
+    await helper_containers.remove_stale_helper_containers(context)
     # Without force, so Podman also refuses while any container mounts it.
     await podman_api.run_in_thread(
         helper_containers.volume_store(context).remove, request.deployment, request.volume
@@ -58,9 +60,9 @@ async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
 
 
 def _slots(
-    context: CallContext, volume: VolumeRequest, inventory: stored_volumes.VolumeListing
+    context: RemoteHandlerContext, volume: VolumeRequest, inventory: stored_volumes.VolumeListing
 ) -> tuple[str, ...]:
-    slots: set[str] = {each.slot for each in calls.volume_users(context, volume)}
+    slots: set[str] = {each.slot for each in calls.replicas_mounting_volume(context, volume)}
     image_volume = inventory.find(volume.deployment, volume.volume)
     if image_volume and _is_in_use(context, image_volume, inventory):
         slots.add(image_volume.slot)
@@ -68,7 +70,7 @@ def _slots(
 
 
 def _is_in_use(
-    context: CallContext,
+    context: RemoteHandlerContext,
     volume: stored_volumes.ImageVolume,
     inventory: stored_volumes.VolumeListing,
 ) -> bool:
@@ -76,15 +78,15 @@ def _is_in_use(
     containers = [e for e in context.agent.observed.containers if e.slot == volume.slot]
     if containers:
         return any(volume.data in each.volumes for each in containers)
-    is_current = inventory.of_slot(volume.slot, volume.path)[-1] == volume
+    is_current = inventory.volumes_of_replica(volume.slot, volume.path)[-1] == volume
     return is_current and any(
-        image_volumes.unmounted_paths(each.workload, [volume.path])
+        image_volumes.unmounted_volume_paths(each.workload, [volume.path])
         for each in calls.assigned_replicas(context)
         if each.slot == volume.slot
     )
 
 
-def _declared_volumes(context: CallContext) -> set[VolumeRequest]:
+def _declared_volumes(context: RemoteHandlerContext) -> set[VolumeRequest]:
     """Return the volumes that this device's replicas declare, even if not yet created.
 
     A job's volumes are created by its first run.
@@ -97,11 +99,11 @@ def _declared_volumes(context: CallContext) -> set[VolumeRequest]:
     }
 
 
-async def _sizes(context: CallContext) -> Mapping[str, int]:
+async def _sizes(context: RemoteHandlerContext) -> Mapping[str, int]:
     """Return Podman's volume name → bytes; empty if Podman cannot count them."""
     try:
         response = await helper_containers.call_podman(
-            context, PodmanCall("GET", "/system/df", within=DISK_USAGE_TIMEOUT)
+            context, PodmanRequest("GET", "/system/df", within=DISK_USAGE_TIMEOUT)
         )
     except EdgeError:  # too many files, or one was deleted meanwhile
         return {}

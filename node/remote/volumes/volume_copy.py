@@ -17,12 +17,12 @@ from node.containers import podman_api
 from node.remote import copy_handler
 from node.remote.call import RemoteCall
 from node.remote.podman.archives import ContainerFiles
-from node.remote.stream import CallStream
+from node.remote.stream import RemoteSessionStream
 from node.remote.volumes import helper_containers
 from node.remote.volumes.helper_containers import STAGING_FOLDER
 
 
-async def copy_out(call: RemoteCall, stream: CallStream) -> None:
+async def copy_from_volume(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Send a file or folder from the volume to the operator."""
     request, context = call.decode_body(CopyVolumeRequest), call.context
     async with helper_containers.mount_volume(context, request) as helper:
@@ -30,7 +30,7 @@ async def copy_out(call: RemoteCall, stream: CallStream) -> None:
         await copy_handler.send_archive(files, request.path, stream)
 
 
-async def copy_in(call: RemoteCall, stream: CallStream) -> None:
+async def copy_into_volume(call: RemoteCall, stream: RemoteSessionStream) -> None:
     """Receive a file or folder into the volume."""
     request, context = call.decode_body(CopyVolumeRequest), call.context
     async with (
@@ -39,7 +39,7 @@ async def copy_in(call: RemoteCall, stream: CallStream) -> None:
     ):
         files = ContainerFiles(context.podman, helper.name, request.title, helper.folder)
         staging = ContainerFiles(context.podman, other.name, request.title)
-        target, folder = await files.resolve_target(request.path)
+        target, folder = await files.resolve_copy_destination(request.path)
         await stream.send(msgspec.json.encode(target))
         size = await staging.write(STAGING_FOLDER, copy_handler.receive_archive(stream))
         path = await helper_containers.volume_path(context, request)

@@ -52,12 +52,12 @@ class DocumentSync:
     def __post_init__(self) -> None:
         self._client = SyncClient(rng=self.rng, held=self._stored_versions)
 
-    def tick(self, *, has_hub: bool) -> None:
+    def start_sync_if_due(self, *, has_hub: bool) -> None:
         """Start a sync round if one is due; called every few seconds."""
         self._served = None
         peers = self.mesh.view.peers.values()
         alive = [each.device for each in peers if each.state == "alive"]
-        self._send(self._client.start_round(alive, self.clock(), has_hub=has_hub))
+        self._send(self._client.start_sync_round(alive, self.clock(), has_hub=has_hub))
 
     def handle_message(self, device: str, body: bytes) -> bool:
         """Handle a neighbour's message; return False if it is not a sync message."""
@@ -71,10 +71,10 @@ class DocumentSync:
                 answer = messages.encode(CompareVersionsReply(message.number, streams))
                 self.mesh.send_message(device, answer)
             case ChunkRequest():
-                chunk = sync_server.chunk_reply(message, self._bundle_for(device, message))
+                chunk = sync_server.build_chunk_reply(message, self._bundle_for(device, message))
                 self.mesh.send_message(device, messages.encode(chunk))
             case _:
-                self._on_reply(self._client.receive(device, message, self.clock()))
+                self._on_reply(self._client.handle_reply(device, message, self.clock()))
         return True
 
     def _stored_versions(self) -> messages.DocumentVersions:
@@ -82,7 +82,7 @@ class DocumentSync:
 
     def _bundle_for(self, device: str, request: ChunkRequest) -> bytes:
         """Return the requested signed documents, or b"" if the neighbour may not have them."""
-        if not sync_server.may_fetch(device, request.stream, self.agent.ledger):
+        if not sync_server.may_peer_fetch_document(device, request.stream, self.agent.ledger):
             return b""
         key = (request.stream, request.above)
         if self._served is None or self._served[0] != key:
@@ -100,7 +100,7 @@ class DocumentSync:
         if self._client.is_busy:
             self._wake()
         elif bundle:
-            self.tick(has_hub=False)
+            self.start_sync_if_due(has_hub=False)
 
     def _send(self, outgoing: OutgoingRequest | None) -> None:
         if outgoing is not None:
@@ -114,6 +114,6 @@ class DocumentSync:
 
         def poll() -> None:
             if self._client.wake_at == at:
-                self._send(self._client.poll(self.clock()))
+                self._send(self._client.next_request_to_send(self.clock()))
 
         self.call_later(max(0.0, at - self.clock()), poll)

@@ -15,13 +15,13 @@ from edge.names import Counter
 
 BODY_MAX = 600  # bytes of one message (`netmesh.wire`)
 CHUNK_BYTES = 512  # bytes of a bundle in one message
-COMPARE_PAGE_BYTES = 540  # for the streams of one request
+VERSION_LIST_PAGE_BYTES = 540  # for the streams of one request
 MAX_DOCUMENTS_PER_REQUEST = 64
-BATCH_DIGEST_BYTES = 8
-Stream = Annotated[str, Meta(max_length=100)]
-DocumentCounter = Annotated[tuple[Counter, ...], Meta(max_length=4)]
+DOCUMENT_BATCH_DIGEST_BYTES = 8
+DocumentName = Annotated[str, Meta(max_length=100)]
+DocumentVersionCounter = Annotated[tuple[Counter, ...], Meta(max_length=4)]
 """A document's version counter; empty if none is stored."""
-DocumentVersions = tuple[tuple[Stream, DocumentCounter], ...]
+DocumentVersions = tuple[tuple[DocumentName, DocumentVersionCounter], ...]
 
 
 class CompareVersionsRequest(msgspec.Struct, frozen=True, array_like=True, tag="compare"):
@@ -35,15 +35,15 @@ class CompareVersionsReply(msgspec.Struct, frozen=True, array_like=True, tag="ne
     """The names of the requested documents of which the neighbour has a newer version."""
 
     number: Counter
-    streams: Annotated[tuple[Stream, ...], Meta(max_length=MAX_DOCUMENTS_PER_REQUEST)]
+    streams: Annotated[tuple[DocumentName, ...], Meta(max_length=MAX_DOCUMENTS_PER_REQUEST)]
 
 
 class ChunkRequest(msgspec.Struct, frozen=True, array_like=True, tag="read"):
     """Requests one chunk, by byte offset, of the versions of a document newer than ours."""
 
     number: Counter
-    stream: Stream
-    above: DocumentCounter
+    stream: DocumentName
+    above: DocumentVersionCounter
     offset: Annotated[int, Meta(ge=0, le=envelope.BUNDLE_MAX)]
 
 
@@ -51,7 +51,7 @@ class ChunkReply(msgspec.Struct, frozen=True, array_like=True, tag="piece"):
     """One chunk of a batch of signed documents; the last is shorter than `CHUNK_BYTES`."""
 
     number: Counter
-    mark: Annotated[bytes, Meta(max_length=BATCH_DIGEST_BYTES)]
+    mark: Annotated[bytes, Meta(max_length=DOCUMENT_BATCH_DIGEST_BYTES)]
     """A hash of the whole batch of documents, to detect a change between chunks."""
     data: Annotated[bytes, Meta(max_length=CHUNK_BYTES)]
 
@@ -74,15 +74,17 @@ def decode(body: bytes) -> SyncMessage | None:
     return message
 
 
-def paginate(versions: Iterable[tuple[str, DocumentCounter]]) -> Iterator[DocumentVersions]:
+def paginate_document_versions(
+    versions: Iterable[tuple[str, DocumentVersionCounter]],
+) -> Iterator[DocumentVersions]:
     """Split a list of document versions into pages that each fit into one request."""
-    page: list[tuple[str, DocumentCounter]] = []
-    room = COMPARE_PAGE_BYTES
+    page: list[tuple[str, DocumentVersionCounter]] = []
+    room = VERSION_LIST_PAGE_BYTES
     for entry in versions:
         size = len(msgspec.msgpack.encode(entry))
         if page and (size > room or len(page) == MAX_DOCUMENTS_PER_REQUEST):
             yield tuple(page)
-            page, room = [], COMPARE_PAGE_BYTES
+            page, room = [], VERSION_LIST_PAGE_BYTES
         page.append(entry)
         room -= size
     if page:

@@ -30,7 +30,7 @@ REPLY_TIMEOUT = 1.0
 MAX_TRIES = 4
 REQUEST_INTERVAL = 0.02
 """Seconds between requests; a peer accepts 150 datagrams/s, heartbeats included."""
-NEVER = float("inf")
+NO_DEADLINE = float("inf")
 OutgoingRequest = tuple[str, CompareVersionsRequest | ChunkRequest]
 
 
@@ -39,14 +39,14 @@ class SyncClient(Struct, kw_only=True):
 
     rng: Random
     held: Callable[[], DocumentVersions]
-    wake_at: float = NEVER
+    wake_at: float = NO_DEADLINE
     """When to call `poll` next."""
     _peer: str = ""
     _silent: set[str] = field(default_factory=set)
     """Neighbours that did not answer; skipped until no other is left."""
     _asked: DocumentVersions = ()
-    _asked_at: float = -NEVER
-    _ends_at: float = NEVER
+    _asked_at: float = -NO_DEADLINE
+    _ends_at: float = NO_DEADLINE
     _request: CompareVersionsRequest | ChunkRequest | None = None
     _tries: int = 0
     _number: int = 0
@@ -60,7 +60,7 @@ class SyncClient(Struct, kw_only=True):
         """Return whether a request to a neighbour is awaiting its reply."""
         return self._request is not None
 
-    def start_round(
+    def start_sync_round(
         self, neighbours: Iterable[str], now: float, *, has_hub: bool = False
     ) -> OutgoingRequest | None:
         """Start syncing with a random neighbour, unless a sync is running or not yet due.
@@ -81,20 +81,22 @@ class SyncClient(Struct, kw_only=True):
             self._silent.clear()
             return None
         self._peer, self._ends_at = self.rng.choice(others), now + SYNC_ROUND_TIMEOUT
-        self._pages, self._wanted = [*messages.paginate(versions)], []
+        self._pages, self._wanted = [*messages.paginate_document_versions(versions)], []
         self._content.clear()
         self._ask_next()
         return self._send(now)
 
-    def poll(self, now: float) -> OutgoingRequest | None:
+    def next_request_to_send(self, now: float) -> OutgoingRequest | None:
         """Return the request to send or repeat; give up after too many tries."""
         if self._tries == MAX_TRIES or now >= self._ends_at:
             self._silent.add(self._peer)
-            self._request, self._asked_at, self.wake_at = None, -NEVER, NEVER
+            self._request, self._asked_at, self.wake_at = None, -NO_DEADLINE, NO_DEADLINE
             return None
         return self._send(now)
 
-    def receive(self, device: str, answer: CompareVersionsReply | ChunkReply, now: float) -> bytes:
+    def handle_reply(
+        self, device: str, answer: CompareVersionsReply | ChunkReply, now: float
+    ) -> bytes:
         """Process a neighbour's reply; return the downloaded documents if complete, else b""."""
         request, bundle = self._request, b""
         if request is None or (device, answer.number) != (self._peer, request.number):
@@ -108,7 +110,7 @@ class SyncClient(Struct, kw_only=True):
         else:
             return b""
         self._ask_next()
-        self.wake_at = now + REQUEST_INTERVAL if self._request else NEVER
+        self.wake_at = now + REQUEST_INTERVAL if self._request else NO_DEADLINE
         return bundle
 
     def _add(self, request: ChunkRequest, chunk: ChunkReply) -> bytes:

@@ -17,8 +17,8 @@ from edge.trust import Ledger
 from node.desired import inventory
 from node.uplink import recovery
 from node.uplink.neighbours.messages import (
-    BATCH_DIGEST_BYTES,
     CHUNK_BYTES,
+    DOCUMENT_BATCH_DIGEST_BYTES,
     ChunkReply,
     ChunkRequest,
     DocumentVersions,
@@ -27,7 +27,7 @@ from node.uplink.neighbours.messages import (
 ReadSignedDocuments = Callable[[str], tuple[bytes, ...]]
 """Returns the stored, signed versions of the named document, oldest first."""
 FLEET_WIDE_DOCUMENTS = ("trust", "revocation")
-DEPLOYMENT_KINDS = frozenset({"deployment", "control"})
+DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control"})
 
 
 def documents_to_sync(ledger: Ledger, missing: AbstractSet[str]) -> DocumentVersions:
@@ -37,7 +37,9 @@ def documents_to_sync(ledger: Ledger, missing: AbstractSet[str]) -> DocumentVers
     """
     site = ledger.site_of(ledger.me)
     streams = {*FLEET_WIDE_DOCUMENTS, f"plan/{site}", f"voters/{site}", f"node/{ledger.me}"}
-    streams |= {each for each in ledger.heads if each.partition("/")[0] in DEPLOYMENT_KINDS}
+    streams |= {
+        each for each in ledger.heads if each.partition("/")[0] in DEPLOYMENT_DOCUMENT_KINDS
+    }
     if ledger.plan is not None:
         streams |= {f"deployment/{each}" for each in _planned(ledger.plan)}
         outdated = (
@@ -58,11 +60,11 @@ def newer_document_names(
         and head.digest
         and head.counter > above
         and stream not in missing
-        and may_fetch(neighbour, stream, ledger)
+        and may_peer_fetch_document(neighbour, stream, ledger)
     )
 
 
-def may_fetch(neighbour: str, stream: str, ledger: Ledger) -> bool:
+def may_peer_fetch_document(neighbour: str, stream: str, ledger: Ledger) -> bool:
     """Return whether a neighbour may fetch the signed document with this name."""
     kind, _, about = stream.partition("/")
     site = ledger.site_of(ledger.me)
@@ -70,7 +72,7 @@ def may_fetch(neighbour: str, stream: str, ledger: Ledger) -> bool:
         return False
     if kind in {"plan", "voters"}:
         return about == site
-    if kind in DEPLOYMENT_KINDS:
+    if kind in DEPLOYMENT_DOCUMENT_KINDS:
         return _may_run(neighbour, about, ledger)
     return stream in FLEET_WIDE_DOCUMENTS or kind in {"member", "node"}
 
@@ -95,9 +97,9 @@ def build_document_batch(
     return next(recovery.pack_document_batches(streams, ledger.heads, wanted), b"")
 
 
-def chunk_reply(request: ChunkRequest, content: bytes) -> ChunkReply:
+def build_chunk_reply(request: ChunkRequest, content: bytes) -> ChunkReply:
     """Return the requested chunk of a batch of signed documents."""
-    mark = hashlib.blake2b(content, digest_size=BATCH_DIGEST_BYTES).digest()
+    mark = hashlib.blake2b(content, digest_size=DOCUMENT_BATCH_DIGEST_BYTES).digest()
     data = content[request.offset : request.offset + CHUNK_BYTES]
     return ChunkReply(request.number, mark, data)
 

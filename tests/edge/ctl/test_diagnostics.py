@@ -188,7 +188,10 @@ def test_ignores_messages_from_a_revoked_device():
 
 def test_extracts_the_quoted_command_as_advice():
     text = "there is no context yet; begin with `edgectl fleet init NAME`"
-    assert diagnostics.extract_advice(text, "edgectl context list") == "edgectl fleet init NAME"
+    assert (
+        diagnostics.extract_suggested_command(text, "edgectl context list")
+        == "edgectl fleet init NAME"
+    )
 
 
 def test_reports_an_unscheduled_replica_without_a_device():

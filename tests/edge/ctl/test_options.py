@@ -91,7 +91,7 @@ def test_yaml_output_matches_json_output():
     text = GlobalOptions(output="yaml").format_data(value)
     assert yaml.safe_load(text) == json.loads(GlobalOptions(output="json").format_data(value))
     assert text.startswith("b:\n")
-    lines = [GlobalOptions(output="yaml").format_line(each) for each in (value, {"a": 1})]
+    lines = [GlobalOptions(output="yaml").format_stream_item(each) for each in (value, {"a": 1})]
     assert yaml.safe_load("\n".join(lines))[1] == {"a": 1}
 
 

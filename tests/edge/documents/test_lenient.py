@@ -57,7 +57,7 @@ def test_known_fields_are_still_validated():
 
 def test_an_unknown_enum_value_without_a_fallback_raises():
     with pytest.raises(LookupError):
-        lenient.decode_known(b'{"host":9,"container":9,"protocol":"sctp"}', Port)
+        lenient.decode_known_fields(b'{"host":9,"container":9,"protocol":"sctp"}', Port)
 
 
 def test_rejects_a_deployment_with_an_unknown_field():

@@ -7,7 +7,7 @@ import pytest
 
 from edge import documents, envelope
 from edge.documents import schemas
-from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
+from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
 from edge.errors import WireError
 from edge.model import ReplicaStatus, Volume, Workload
 from tests.support import builders as a
@@ -22,7 +22,7 @@ FEATURE = SchemaFeature(Workload, "stop_after")
 @pytest.fixture
 def newer_release(monkeypatch):
     """Pretend that ``stop_after`` was added in schema 3."""
-    monkeypatch.setitem(FEATURE_SCHEMAS, FEATURE, 3)
+    monkeypatch.setitem(SCHEMA_VERSION_BY_FEATURE, FEATURE, 3)
 
 
 def schema_of(document) -> str:
@@ -40,8 +40,8 @@ def test_a_plan_needs_schema_2_above_a_hundred_devices(count, schema):
 
 
 def test_the_oldest_device_limits_the_plan_size():
-    assert schemas.max_plan_members([2, 3]) == 250
-    assert schemas.max_plan_members([2, 1]) == 100
+    assert schemas.max_failover_plan_devices([2, 3]) == 250
+    assert schemas.max_failover_plan_devices([2, 1]) == 100
 
 
 @pytest.mark.usefixtures("newer_release")
@@ -62,7 +62,7 @@ def test_a_new_value_of_an_old_field_needs_a_new_schema():
 
 def test_an_older_release_rejects_a_newer_schema_and_advises_upgrading(monkeypatch):
     with monkeypatch.context() as newer_release:
-        newer_release.setitem(FEATURE_SCHEMAS, FEATURE, NEWEST + 1)
+        newer_release.setitem(SCHEMA_VERSION_BY_FEATURE, FEATURE, NEWEST + 1)
         signed = envelope.decode(a.signed(NEWER))
     expected = rf"schema {NEWEST + 1}: .* reads up to {NEWEST}; upgrade it"
     with pytest.raises(WireError, match=expected):
@@ -87,19 +87,23 @@ def test_the_first_releases_capabilities_mean_schema_1():
 
 def test_capabilities_carry_the_release():
     """Every hub ignores this entry, so reports need no new schema."""
-    assert schemas.reported_release(schemas.encode_capabilities(2, "0.3.1")) == "0.3.1"
-    assert schemas.reported_release(("application/vnd.tutti.deployment.v1+json", "2")) == ""
+    assert schemas.reported_edge_node_version(schemas.encode_capabilities(2, "0.3.1")) == "0.3.1"
+    assert (
+        schemas.reported_edge_node_version(("application/vnd.tutti.deployment.v1+json", "2")) == ""
+    )
 
 
 @pytest.mark.parametrize("payload", [b"", b"[]", b'{"schema":"x"}', b'{"schema":-7}'])
 def test_an_unreadable_notice_means_schema_1(payload):
-    assert schemas.decode_notice(payload) == schemas.Notice(schema=1, hub=1)
+    assert schemas.decode_schema_announcement(payload) == schemas.Notice(schema=1, hub=1)
 
 
 def test_a_notice_has_the_fleets_and_the_hubs_schema():
     here = schemas.newest_schema()
-    assert schemas.decode_notice(schemas.encode_notice(2)) == schemas.Notice(schema=2, hub=here)
-    older = schemas.decode_notice(b'{"schema":3,"name":"x"}')
+    assert schemas.decode_schema_announcement(
+        schemas.encode_schema_announcement(2)
+    ) == schemas.Notice(schema=2, hub=here)
+    older = schemas.decode_schema_announcement(b'{"schema":3,"name":"x"}')
     assert older == schemas.Notice(schema=3, hub=3)
 
 
@@ -115,23 +119,27 @@ def test_a_report_keeps_all_replicas_that_the_hub_can_read():
 
 
 def test_downgrade_removes_newer_fields_and_values(monkeypatch):
-    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(ReplicaStatus, "restarts"), 2)
-    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(ReplicaStatus, "state", ("failed",)), 3)
+    monkeypatch.setitem(SCHEMA_VERSION_BY_FEATURE, SchemaFeature(ReplicaStatus, "restarts"), 2)
+    monkeypatch.setitem(
+        SCHEMA_VERSION_BY_FEATURE, SchemaFeature(ReplicaStatus, "state", ("failed",)), 3
+    )
     web, api = a.status("web/web.1"), a.status("api/api.1", state="failed")
     often = msgspec.structs.replace(web, restarts=4)
     report = a.report(Device("n1"), replicas=(often, api))
-    assert schemas.downgrade(report, 3) == report
-    assert schemas.downgrade(report, 2).replicas == (often,)
-    assert schemas.downgrade(report, 1).replicas == (web,)
-    assert schemas.required_schema(schemas.downgrade(report, 1))[0] == schemas.FIRST_SCHEMA
+    assert schemas.downgrade_to_schema(report, 3) == report
+    assert schemas.downgrade_to_schema(report, 2).replicas == (often,)
+    assert schemas.downgrade_to_schema(report, 1).replicas == (web,)
+    assert (
+        schemas.required_schema(schemas.downgrade_to_schema(report, 1))[0] == schemas.FIRST_SCHEMA
+    )
 
 
 def test_an_empty_default_factory_value_is_not_a_use(monkeypatch):
-    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "env"), 2)
+    monkeypatch.setitem(SCHEMA_VERSION_BY_FEATURE, SchemaFeature(Workload, "env"), 2)
     expected = a.workload(env={"N": "1"})
     assert schemas.required_schema(a.workload(env={}))[0] == 1
     assert schemas.required_schema(expected)[0] == 2
-    assert schemas.downgrade(expected, 1).env == {}
+    assert schemas.downgrade_to_schema(expected, 1).env == {}
 
 
 def test_a_secret_in_a_variable_needs_schema_8():

@@ -28,7 +28,7 @@ def event(**changes: object) -> DeviceEvent:
     ],
 )
 def test_derives_slot_and_deployment_from_the_subject(subject, expected):
-    assert details.fields_from_subject(subject) == expected
+    assert details.parse_event_subject(subject) == expected
 
 
 def test_omits_empty_fields():

@@ -21,7 +21,7 @@ def work_dir(tmp_path, monkeypatch):
     folder.mkdir()
     monkeypatch.setenv("TMPDIR", str(folder))
     # A gigabyte of empty slots takes seconds to compress and to hash.
-    monkeypatch.setattr(gpt, "MIN_ROOT_PARTITION_SIZE", gpt.ROOT_PARTITION_SIZE_STEP)
+    monkeypatch.setattr(gpt, "MIN_ROOT_PARTITION_SIZE", gpt.ROOT_PARTITION_SIZE_MULTIPLE)
     return folder
 
 
@@ -102,7 +102,7 @@ def test_rejects_an_unwritable_output_path(tmp_path):
 
 def test_scales_a_steps_progress_into_its_range():
     reports = []
-    report = build.scale_progress(
+    report = build.scaled_progress_callback(
         lambda activity, fraction: reports.append((activity, fraction)), 0.5, 1.0
     )
     report("x", 0.0)

@@ -22,14 +22,14 @@ def test_native_architecture_needs_no_emulation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake_amd64_host(tmp_path, monkeypatch, runs_others=False)
-    build.check_emulation("amd64")
+    build.check_cpu_emulation("amd64")
 
 
 def test_accepts_another_architecture_with_emulation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake_amd64_host(tmp_path, monkeypatch, runs_others=True)
-    build.check_emulation("arm64")
+    build.check_cpu_emulation("arm64")
 
 
 def test_error_explains_how_to_install_emulation(
@@ -37,7 +37,7 @@ def test_error_explains_how_to_install_emulation(
 ) -> None:
     fake_amd64_host(tmp_path, monkeypatch, runs_others=False)
     with pytest.raises(ImageError, match="arm64 on this amd64 machine: install the"):
-        build.check_emulation("arm64")
+        build.check_cpu_emulation("arm64")
 
 
 def test_error_names_arch_test_if_it_is_missing(
@@ -46,4 +46,4 @@ def test_error_names_arch_test_if_it_is_missing(
     fake_amd64_host(tmp_path, monkeypatch, runs_others=True)
     (tmp_path / "arch-test").unlink()
     with pytest.raises(ImageError, match="arch-test"):
-        build.check_emulation("arm64")
+        build.check_cpu_emulation("arm64")

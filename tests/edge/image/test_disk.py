@@ -20,7 +20,7 @@ def image(tmp_path, monkeypatch):
     """A raw image with a join file of fleet shop."""
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     monkeypatch.setattr(
-        gpt, "MIN_ROOT_PARTITION_SIZE", gpt.ROOT_PARTITION_SIZE_STEP
+        gpt, "MIN_ROOT_PARTITION_SIZE", gpt.ROOT_PARTITION_SIZE_MULTIPLE
     )  # or compressing takes seconds
     return images.image(tmp_path)[0]
 
@@ -43,7 +43,7 @@ def test_replaces_the_join_file_and_nothing_else(image):
     configure(image, join=images.join_text("other"))
     contents = disk.read_config_partition(image, disk.read_partition_table(image))
     assert joinfile.parse(contents.join).fleet == "other"
-    assert contents.network == card.NETWORK_TEMPLATE
+    assert contents.network == card.NETWORK_FILE_TEMPLATE
     assert read_root(image) == before
     assert disk.read_partition_table(image) == table
     blocks = images.nonzero_blocks(image).values()
@@ -87,14 +87,14 @@ def test_damaged_card_is_recreated_if_both_files_are_given(image):
 
 
 def test_full_card_is_reformatted(image):
-    volume = fat.partition_volume(
+    volume = fat.fat_volume_in_partition(
         image, disk.read_partition_table(image)[gpt.CONFIG_PARTITION_NAME], images.EPOCH
     )
     fat.write_files(volume, {"photo": b"x" * 60 * MIB})
     configure(image, join=images.join_text("other"))
     table = disk.read_partition_table(image)
     assert "photo" not in fat.list_folder(
-        fat.partition_volume(image, table[gpt.CONFIG_PARTITION_NAME], 0)
+        fat.fat_volume_in_partition(image, table[gpt.CONFIG_PARTITION_NAME], 0)
     )
 
 

@@ -32,7 +32,7 @@ def raw(tmp_path):
 
 def test_writes_the_image_and_erases_the_old_backup_table(disk, raw):
     reports: list[tuple[str, float]] = []
-    digest = flash.flash(raw, disk, lambda *step: reports.append(step))
+    digest = flash.flash_image_to_disk(raw, disk, lambda *step: reports.append(step))
     size = raw.stat().st_size
     content = disk.read_bytes()
     assert content[:size] == raw.read_bytes()
@@ -52,7 +52,7 @@ def test_interrupted_write_leaves_no_partition_table(disk, raw):
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        flash.flash(raw, disk, fail)
+        flash.flash_image_to_disk(raw, disk, fail)
     assert disk.read_bytes()[:MIB] == bytes(MIB)
 
 
@@ -65,4 +65,4 @@ def test_rejects_a_path_that_is_not_a_block_device(disk, tmp_path):
 
 def test_write_error_names_the_disk(raw):
     with pytest.raises(ImageError, match="cannot write to /dev/full"):
-        flash.flash(raw, Path("/dev/full"), images.ignore_progress)
+        flash.flash_image_to_disk(raw, Path("/dev/full"), images.ignore_progress)

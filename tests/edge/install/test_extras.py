@@ -14,7 +14,7 @@ IMPORTED = {"paho-mqtt": "paho", "pyyaml": "yaml"}
 
 def exit_message(missing: str, extra: str) -> str:
     """Return the exit message of a program that cannot import a package."""
-    with pytest.raises(SystemExit) as exited, extras.MissingExtraHandler("edge-x", extra):
+    with pytest.raises(SystemExit) as exited, extras.MissingPipExtraHandler("edge-x", extra):
         raise ModuleNotFoundError(name=missing)
     return str(exited.value)
 
@@ -37,8 +37,8 @@ def test_missing_dependency_error_names_the_extra(missing, extra, expected):
 
 def test_explains_missing_modules_of_several_extras():
     """``python -S`` has no third-party packages at all."""
-    assert extras.explain_missing_extras(*extras.MODULES_BY_EXTRA) == ""
-    call = f"{extras.explain_missing_extras.__name__}(*{list(extras.MODULES_BY_EXTRA)})"
+    assert extras.explain_missing_pip_extras(*extras.MODULES_BY_PIP_EXTRA) == ""
+    call = f"{extras.explain_missing_pip_extras.__name__}(*{list(extras.MODULES_BY_PIP_EXTRA)})"
     script = f"from {extras.__name__} import *; print({call})"
     bare = [sys.executable, "-S", "-c", script]
     result = subprocess.run(bare, cwd=ROOT, capture_output=True, text=True, check=True)
@@ -47,8 +47,8 @@ def test_explains_missing_modules_of_several_extras():
 
 
 def test_cli_extra_is_enough_to_import_every_command():
-    every = {name for names in extras.MODULES_BY_EXTRA.values() for name in names}
-    others = sorted(every - set(extras.MODULES_BY_EXTRA["cli"]))
+    every = {name for names in extras.MODULES_BY_PIP_EXTRA.values() for name in names}
+    others = sorted(every - set(extras.MODULES_BY_PIP_EXTRA["cli"]))
     modules = [target.partition(":")[0] for target, _ in COMMANDS.values()]
     script = (
         "import importlib, sys\n"
@@ -60,13 +60,13 @@ def test_cli_extra_is_enough_to_import_every_command():
 
 def test_missing_tutti_module_is_not_hidden():
     """It is a bug that no extra would fix."""
-    with pytest.raises(ModuleNotFoundError), extras.MissingExtraHandler("x", "cli"):
+    with pytest.raises(ModuleNotFoundError), extras.MissingPipExtraHandler("x", "cli"):
         __import__("edge.no_such")
 
 
 def test_extra_modules_cover_pyproject_toml():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    for extra, known in extras.MODULES_BY_EXTRA.items():
+    for extra, known in extras.MODULES_BY_PIP_EXTRA.items():
         expected = {IMPORTED.get(each, each) for each in project["optional-dependencies"][extra]}
         assert expected <= set(known)
 

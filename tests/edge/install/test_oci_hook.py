@@ -10,7 +10,7 @@ from edge.install import oci_hook
 def test_hook_matches_only_the_address_annotation():
     config = json.loads(oci_hook.render_hook_json("/opt/tutti/lib"))
     (name,) = config["when"]["annotations"]
-    assert re.search(name, oci_hook.ADDRESS_ANNOTATION)
+    assert re.search(name, oci_hook.CONTAINER_IP_ANNOTATION)
     assert not re.search(name, "tuttixaddress")
     assert config["hook"]["args"][1] == "/opt/tutti/lib/node/containers/network/cable.sh"
 

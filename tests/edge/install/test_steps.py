@@ -2,23 +2,23 @@ from dataclasses import replace
 
 from edge.install import steps
 from edge.install.steps import (
-    BackUpUnit,
-    CreateLink,
+    BackUpUnitFile,
+    CreateSymlink,
     FileSpec,
     InstallPackages,
     InstallRequirements,
     ReloadSystemd,
     RemoveFile,
-    StartUnit,
-    StopUnit,
+    StartSystemdUnit,
+    StopSystemdUnit,
     SystemState,
     WriteFile,
 )
 
 CONF = FileSpec(path="/etc/containers/containers.conf.d/tutti.conf", text="[engine]\n")
 UNIT = FileSpec(path="edge-node.service", text="ExecStart=/usr/bin/edge-node run\n")
-COPY = replace(UNIT, path=f"{steps.ADMIN_UNIT_DIR}/{UNIT.path}")
-PACKAGED = replace(UNIT, path=f"{steps.PACKAGE_UNIT_DIR}/{UNIT.path}")
+COPY = replace(UNIT, path=f"{steps.ETC_SYSTEMD_UNIT_DIR}/{UNIT.path}")
+PACKAGED = replace(UNIT, path=f"{steps.PACKAGED_SYSTEMD_UNIT_DIR}/{UNIT.path}")
 LINK = "/usr/local/bin/edge-node"
 PROGRAM = "/opt/tutti/bin/edge-node"
 NEEDS = InstallRequirements(
@@ -41,11 +41,11 @@ def test_plans_all_steps_in_order_on_a_new_machine() -> None:
     assert steps.plan_install(NEEDS, SystemState(missing_packages=("podman",))) == (
         InstallPackages(("podman",)),
         WriteFile(CONF),
-        CreateLink(LINK, PROGRAM),
+        CreateSymlink(LINK, PROGRAM),
         WriteFile(COPY),
         ReloadSystemd(),
-        StartUnit("podman.socket"),
-        StartUnit("edge-node.service"),
+        StartSystemdUnit("podman.socket"),
+        StartSystemdUnit("edge-node.service"),
     )
 
 
@@ -58,17 +58,19 @@ def test_resumes_an_interrupted_install() -> None:
     assert steps.plan_install(NEEDS, partial) == (
         WriteFile(COPY),
         ReloadSystemd(),
-        StartUnit("edge-node.service"),
+        StartSystemdUnit("edge-node.service"),
     )
 
 
 def test_restarts_a_service_whose_unit_changed() -> None:
-    old = replace(COPY, text=steps.relocate_unit("ExecStart=/opt/tutti/bin/edge-node", "/x"))
+    old = replace(
+        COPY, text=steps.rewrite_unit_for_venv("ExecStart=/opt/tutti/bin/edge-node", "/x")
+    )
     state = replace(DONE, files={**DONE.files, COPY.path: old})
     assert steps.plan_install(NEEDS, state) == (
         WriteFile(COPY),
         ReloadSystemd(),
-        StartUnit("edge-node.service", restart=True),
+        StartSystemdUnit("edge-node.service", restart=True),
     )
 
 
@@ -88,15 +90,15 @@ def test_backs_up_a_unit_that_overrides_the_packaged_one() -> None:
     """It would keep starting the old release, but may hold local changes."""
     state = replace(DONE, files={**DONE.files, PACKAGED.path: PACKAGED})
     assert steps.plan_install(NEEDS, state) == (
-        BackUpUnit(COPY.path),
+        BackUpUnitFile(COPY.path),
         ReloadSystemd(),
-        StartUnit("edge-node.service", restart=True),
+        StartSystemdUnit("edge-node.service", restart=True),
     )
 
 
 def test_uninstall_leaves_shared_services_running() -> None:
     assert steps.plan_uninstall(NEEDS, DONE) == (
-        StopUnit("edge-node.service"),
+        StopSystemdUnit("edge-node.service"),
         RemoveFile(COPY.path),
         ReloadSystemd(),
         RemoveFile(CONF.path),

@@ -23,7 +23,9 @@ counts = st.integers(min_value=1, max_value=layout.MAX_NODES)
 
 def lab(name: str = "lab", nodes: int = 3) -> LabLayout:
     """Return a lab on the default subnet."""
-    return layout.plan_lab(name, layout.DEFAULT_SUBNET, layout.parse_nodes(nodes, None), HOME)
+    return layout.build_lab_layout(
+        name, layout.DEFAULT_SUBNET, layout.parse_nodes(nodes, None), HOME
+    )
 
 
 def test_addresses_are_the_documented_ones() -> None:
@@ -53,7 +55,7 @@ def test_mac_is_derived_from_the_address() -> None:
 def test_names_fit_the_kernels_length_limits(name: str, nodes: int) -> None:
     planned = lab(name, nodes)
     machines = planned.machines
-    assert len(planned.lan) <= LONGEST_INTERFACE
+    assert len(planned.switch_namespace) <= LONGEST_INTERFACE
     assert all(len(machine.port) <= LONGEST_INTERFACE for machine in machines)
     assert all(len(str(machine.socket)) <= LONGEST_SOCKET for machine in machines)
 
@@ -97,12 +99,12 @@ def test_rejects_an_invalid_lab_name(name: str) -> None:
 )
 def test_rejects_a_subnet_that_is_not_a_private_24(subnet: str) -> None:
     with pytest.raises(LabError, match="cannot use subnet"):
-        layout.plan_lab("lab", subnet, (NodeSpec(name="n1", site="a"),), HOME)
+        layout.build_lab_layout("lab", subnet, (NodeSpec(name="n1", site="a"),), HOME)
 
 
 def test_rejects_a_lab_without_nodes() -> None:
     with pytest.raises(LabError, match="cannot plan lab lab without nodes"):
-        layout.plan_lab("lab", layout.DEFAULT_SUBNET, (), HOME)
+        layout.build_lab_layout("lab", layout.DEFAULT_SUBNET, (), HOME)
 
 
 def test_numbers_nodes_across_sites() -> None:
@@ -186,6 +188,6 @@ def test_rejects_packet_loss_out_of_range(text: str) -> None:
 )
 def test_chooses_the_first_free_subnet(taken: tuple[str, ...], free: str) -> None:
     nodes = layout.parse_nodes(1, None)
-    actual = layout.free_subnet([IPv4Network(each) for each in taken])
+    actual = layout.find_free_subnet([IPv4Network(each) for each in taken])
     assert actual == free
-    assert str(layout.plan_lab("lab", actual, nodes, HOME).subnet) == free
+    assert str(layout.build_lab_layout("lab", actual, nodes, HOME).subnet) == free

@@ -94,40 +94,40 @@ def test_terminate_is_idempotent(tmp_path: Path) -> None:
 
 def test_terminate_spares_a_reused_pid() -> None:
     """The same PID with another start time is another process."""
-    myself = processes.identify_process(os.getpid())
+    myself = processes.read_process_identity(os.getpid())
     assert myself is not None
     processes.terminate(msgspec.structs.replace(myself, started=1), within=0.1)
     assert processes.is_alive(myself)
 
 
 def test_a_process_of_an_earlier_boot_is_not_alive() -> None:
-    myself = processes.identify_process(os.getpid())
+    myself = processes.read_process_identity(os.getpid())
     assert myself is not None
     assert not processes.is_alive(msgspec.structs.replace(myself, boot="earlier"))
 
 
 def test_loads_a_saved_record(tmp_path: Path) -> None:
-    myself = processes.identify_process(os.getpid())
+    myself = processes.read_process_identity(os.getpid())
     assert myself is not None
-    processes.save_record(tmp_path / "me", myself)
-    assert processes.load_record(tmp_path / "me") == myself
+    processes.save_process_record(tmp_path / "me", myself)
+    assert processes.load_process_record(tmp_path / "me") == myself
 
 
 @pytest.mark.parametrize("content", [b"", b"{", b"[]", b"\0" * 9999])
 def test_damaged_record_loads_as_none(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "me").write_bytes(content)
-    assert processes.load_record(tmp_path / "me") is None
+    assert processes.load_process_record(tmp_path / "me") is None
 
 
 def test_missing_record_loads_as_none(tmp_path: Path) -> None:
-    assert processes.load_record(tmp_path / "me") is None
+    assert processes.load_process_record(tmp_path / "me") is None
 
 
 def test_kills_all_matching_processes(tmp_path: Path) -> None:
     mark = f"mark-{tmp_path.name}-{os.getpid()}"
     wait = "while :; do sleep 0.05; done"
     pair = [start(tmp_path / "log", "sh", "-c", wait, "sh", mark) for _ in range(2)]
-    processes.kill_matching(processes.with_arguments("sh", mark))
+    processes.kill_matching_processes(processes.match_process_arguments("sh", mark))
     assert not any(processes.is_alive(process) for process in pair)
 
 
@@ -136,16 +136,18 @@ def test_kill_returns_while_a_supervisor_respawns_processes(tmp_path: Path) -> N
     respawn = f"while :; do sleep {mark} & done"
     outside = start(tmp_path / "log", "sh", "-c", respawn)
     try:
-        processes.kill_matching(processes.with_arguments("sleep", mark), within=0.3)
+        processes.kill_matching_processes(
+            processes.match_process_arguments("sleep", mark), within=0.3
+        )
     finally:
         processes.terminate(outside, within=0)
-        processes.kill_matching(processes.with_arguments("sleep", mark))
+        processes.kill_matching_processes(processes.match_process_arguments("sleep", mark))
 
 
 def test_kill_does_not_wait_for_a_zombie(tmp_path: Path) -> None:
     child = os.posix_spawn("/bin/sleep", ["sleep", "60.4321"], {})
     os.kill(child, signal.SIGKILL)
-    processes.kill_matching(lambda pid: pid == child)
+    processes.kill_matching_processes(lambda pid: pid == child)
     os.waitpid(child, 0)
 
 
@@ -160,7 +162,7 @@ def test_finds_a_process_that_is_entering_a_namespace(tmp_path: Path) -> None:
     log = tmp_path / "log"
     process = start(log, *argv)
     opened = within(5, lambda: has_lines(log, 1))
-    enters = processes.entering_namespace(path, network)
+    enters = processes.match_nsenter_processes(path, network)
     matches = enters(process.pid), enters(os.getpid())
     processes.terminate(process, within=1)
     assert opened

@@ -14,7 +14,9 @@ NAME = "teststate"  # must be unused: name claims and namespaces are host-wide
 @pytest.fixture
 def lab(tmp_path: Path) -> LabLayout:
     """A saved lab with two sites."""
-    planned = layout.plan_lab(NAME, "10.91.33.0/24", layout.parse_nodes(None, "a:2,b:1"), tmp_path)
+    planned = layout.build_lab_layout(
+        NAME, "10.91.33.0/24", layout.parse_nodes(None, "a:2,b:1"), tmp_path
+    )
     state.save_lab(planned)
     return planned
 
@@ -41,55 +43,55 @@ def test_unknown_lab_loads_as_none(tmp_path: Path) -> None:
     ],
 )
 def test_rejects_a_damaged_record(lab: LabLayout, record: bytes) -> None:
-    lab.record_file.write_bytes(record)
+    lab.definition_file.write_bytes(record)
     with pytest.raises(LabError, match="cannot"):
         state.load_lab(NAME, lab.home)
 
 
 def test_recovers_a_damaged_lab_from_its_folders(lab: LabLayout) -> None:
     lab.machine("n3").folder.mkdir(parents=True)
-    lab.record_file.write_bytes(b"{")
-    recovered = state.recover_layout(NAME, lab.home)
+    lab.definition_file.write_bytes(b"{")
+    recovered = state.layout_of_crashed_lab(NAME, lab.home)
     assert [machine.namespace for machine in recovered.nodes] == [f"{NAME}-n3"]
 
 
 def test_recovery_adds_machines_that_the_record_lacks(lab: LabLayout) -> None:
     (lab.folder / "machines" / "n9").mkdir(parents=True)
-    names = [machine.name for machine in state.recover_layout(NAME, lab.home).nodes]
+    names = [machine.name for machine in state.layout_of_crashed_lab(NAME, lab.home).nodes]
     assert names == ["n1", "n2", "n3", "n9"]
 
 
 def test_recovers_a_lab_that_does_not_exist(tmp_path: Path) -> None:
     """Running `down` twice is not an error."""
-    assert state.recover_layout(NAME, tmp_path).name == NAME
+    assert state.layout_of_crashed_lab(NAME, tmp_path).name == NAME
 
 
 def test_name_cannot_be_claimed_from_a_second_folder(lab: LabLayout, tmp_path: Path) -> None:
     """Namespaces are host-wide, so two labs of one name would collide."""
-    other = layout.plan_lab(NAME, str(lab.subnet), lab.node_specs, tmp_path / "other")
-    state.claim_name(lab)
+    other = layout.build_lab_layout(NAME, str(lab.subnet), lab.node_specs, tmp_path / "other")
+    state.reserve_lab_name(lab)
     try:
         with pytest.raises(LabError, match=f"it belongs to {lab.folder}"):
-            state.check_name_claim(other)
+            state.check_lab_name_available(other)
     finally:
-        state.release_name(lab)
+        state.release_lab_name(lab)
 
 
 def test_claim_ends_when_its_folder_is_gone(lab: LabLayout) -> None:
-    state.claim_name(lab)
+    state.reserve_lab_name(lab)
     try:
         lab.folder.rename(lab.home / "moved")
-        other = layout.plan_lab(NAME, str(lab.subnet), lab.node_specs, lab.home / "other")
-        state.check_name_claim(other)
+        other = layout.build_lab_layout(NAME, str(lab.subnet), lab.node_specs, lab.home / "other")
+        state.check_lab_name_available(other)
     finally:
-        state.release_name(lab)
+        state.release_lab_name(lab)
 
 
 def save_labs(home: Path, *names: str) -> Path:
     """Return a folder with labs of these names."""
     for name in names:
         nodes = layout.parse_nodes(1, None)
-        state.save_lab(layout.plan_lab(name, "10.91.33.0/24", nodes, home))
+        state.save_lab(layout.build_lab_layout(name, "10.91.33.0/24", nodes, home))
     return home
 
 
@@ -106,12 +108,12 @@ def save_labs(home: Path, *names: str) -> Path:
 def test_default_lab_is_the_context_then_the_default_name_then_the_only_one(
     tmp_path: Path, labs: tuple[str, ...], current: str, expected: str
 ) -> None:
-    assert state.default_lab(current, save_labs(tmp_path, *labs)) == expected
+    assert state.default_lab_name(current, save_labs(tmp_path, *labs)) == expected
 
 
 def test_default_lab_is_an_error_if_ambiguous(tmp_path: Path) -> None:
     with pytest.raises(LabError, match="there are docs, sec; add --name"):
-        state.default_lab("shop", save_labs(tmp_path, "docs", "sec"))
+        state.default_lab_name("shop", save_labs(tmp_path, "docs", "sec"))
 
 
 def test_used_subnets_skips_damaged_records(lab: LabLayout) -> None:

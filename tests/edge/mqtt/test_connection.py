@@ -53,7 +53,7 @@ async def link() -> AsyncIterator[Link]:
     assert await opened.connection.connect() is False
     opened.from_client()
     yield opened
-    opened.connection.end("test is over")
+    opened.connection.close_and_wake_waiters("test is over")
     opened.broker.close()
 
 
@@ -87,7 +87,7 @@ async def test_connect_sends_the_limits_and_the_last_will():
     for part in (b"MQTT\x05", b"\x21\x00\x07", b"\x11\x00\x00\x00\x09", b"gone"):
         assert part in sent
     assert b"\x27" + (1000).to_bytes(4, "big") in sent
-    link.connection.end("done")
+    link.connection.close_and_wake_waiters("done")
     link.broker.close()
 
 
@@ -181,7 +181,7 @@ async def test_limits_publishes_in_flight(link):
     waiting = asyncio.gather(*sends)
     await asyncio.sleep(0.01)
     assert link.from_client().count(b"\x32") == SETTINGS.in_flight
-    link.connection.end("enough")
+    link.connection.close_and_wake_waiters("enough")
     await waiting
 
 
@@ -193,7 +193,7 @@ async def test_honours_the_brokers_receive_maximum():
     waiting = asyncio.gather(*sends)
     await asyncio.sleep(0.01)
     assert link.from_client().count(b"\x32") == 3
-    link.connection.end("enough")
+    link.connection.close_and_wake_waiters("enough")
     await waiting
     link.broker.close()
 
@@ -217,7 +217,7 @@ async def test_honours_the_brokers_maximum_packet_size():
     await link.connection.connect()
     outcome = await link.connection.publish("t", b"x" * 200, 1, retain=False)
     assert outcome is PublishResult.REFUSED
-    link.connection.end("done")
+    link.connection.close_and_wake_waiters("done")
     link.broker.close()
 
 
@@ -322,7 +322,7 @@ async def run_script(script: bytes) -> list[dict[str, object]]:
     async with asyncio.timeout(5):
         results = await asyncio.gather(publishing, subscribing)
     assert isinstance(results[0], PublishResult)
-    link.connection.end("done")
+    link.connection.close_and_wake_waiters("done")
     link.broker.close()
     await asyncio.sleep(0)
     return problems
@@ -353,7 +353,7 @@ async def test_reads_a_flood_in_batches_while_publishes_are_pending():
     link.broker.send(b"".join(publish(b"x", packet=each) for each in range(1, 900)))
     while not link.received:  # noqa: ASYNC110 - one turn of the loop is what counts
         await asyncio.sleep(0)
-    link.connection.end("done")
+    link.connection.close_and_wake_waiters("done")
     link.broker.close()
     await unanswered
     assert 20 < len(link.received) <= 64

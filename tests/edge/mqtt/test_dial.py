@@ -12,21 +12,21 @@ import pytest
 from edge import tls
 from edge.errors import TrustError, Unreachable
 from edge.mqtt import dial
-from edge.mqtt.dial import LimitedSocket
+from edge.mqtt.dial import ReadSizeLimitedSocket
 from hub.keys import authority
 
 NOW = 1_790_000_000.0
 WINDOW = tls.Validity(not_before=NOW - 1000, not_after=NOW + 1000)
 CA_KEY = authority.generate_key()
-CA_PEM = authority.create(CA_KEY, "shop", NOW)
-CA = authority.load(CA_PEM, CA_KEY)
+CA_PEM = authority.create_ca_certificate(CA_KEY, "shop", NOW)
+CA = authority.load_ca(CA_PEM, CA_KEY)
 
 
 def server_context(tmp_path, *hosts: str) -> ssl.SSLContext:
     """A server of our CA for these names and addresses."""
     key = authority.generate_key()
     file = tmp_path / "server.pem"
-    file.write_bytes(authority.issue_server(CA, hosts, key, WINDOW) + key)
+    file.write_bytes(authority.issue_server_certificate(CA, hosts, key, WINDOW) + key)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(file)
     return context
@@ -130,11 +130,11 @@ async def test_cancelling_a_connection_attempt_closes_its_socket():
             assert peer.recv(4096) == b""
 
 
-def pair(read_max: int) -> tuple[LimitedSocket, socket.socket]:
+def pair(read_max: int) -> tuple[ReadSizeLimitedSocket, socket.socket]:
     """A limited socket and its other end."""
     ours, theirs = socket.socketpair()
     ours.settimeout(0)
-    return LimitedSocket(ours, read_max=read_max), theirs
+    return ReadSizeLimitedSocket(ours, read_max=read_max), theirs
 
 
 def test_limited_socket_refuses_an_oversized_read():

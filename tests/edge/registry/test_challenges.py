@@ -10,12 +10,14 @@ BASIC = 'Basic realm="Registry"'
 
 def chosen(*headers, has_login=True):
     """Return the chosen scheme, "" for none."""
-    challenge = challenges.choose(challenges.parse(headers), has_login=has_login)
+    challenge = challenges.choose_auth_challenge(
+        challenges.parse_auth_challenges(headers), has_login=has_login
+    )
     return challenge.scheme if challenge else ""
 
 
 def test_parses_bearer_parameters_with_quoted_commas():
-    (challenge,) = challenges.parse([TOKEN])
+    (challenge,) = challenges.parse_auth_challenges([TOKEN])
     assert challenge.parameters == {
         "realm": "https://auth.example/token",
         "service": "registry",
@@ -49,5 +51,5 @@ def test_ignores_unusable_challenges(header):
 
 
 def test_tolerates_case_spaces_and_escapes():
-    (challenge,) = challenges.parse([r'BEARER Realm = "a\"b" , SERVICE=x'])
+    (challenge,) = challenges.parse_auth_challenges([r'BEARER Realm = "a\"b" , SERVICE=x'])
     assert (challenge.scheme, challenge.parameters) == ("bearer", {"realm": 'a"b', "service": "x"})

@@ -105,7 +105,7 @@ def test_does_not_send_credentials_to_another_host():
             return ScriptedResponse(302, headers=(("Location", f"http://{other.name}/there"),))
 
         with serve_scripted(rule) as server, RegistryClient(server.name, LOGGED_IN, {}) as client:
-            with client.blob("web", "sha256:1") as blob:
+            with client.open_blob("web", "sha256:1") as blob:
                 assert blob.read(10) == BLOB[:10]
             assert server.paths()[-1] == "/here?a=b"
         assert [each.headers["Authorization"] for each in other.asked] == [None]
@@ -132,7 +132,7 @@ def test_resumes_a_blob_with_or_without_range_support():
     for rule in (ranged, lambda _: ScriptedResponse(body=BLOB)):
         with serve_scripted(rule) as server, RegistryClient(server.name, ANONYMOUS, {}) as client:
             for offset in (0, 1, 5000, len(BLOB)):
-                with client.blob("web", "sha256:1", offset) as blob:
+                with client.open_blob("web", "sha256:1", offset) as blob:
                     assert (blob.at, blob.size) == (offset, len(BLOB))
                     content = b"".join(iter(lambda: blob.read(4096), b""))
                 assert content == BLOB[offset:]
@@ -143,7 +143,7 @@ def test_a_truncated_blob_raises_unreachable():
     with (
         serve_scripted(lambda _: ScriptedResponse(body=BLOB, headers=length)) as server,
         RegistryClient(server.name, ANONYMOUS, {}) as client,
-        client.blob("web", "sha256:1") as blob,
+        client.open_blob("web", "sha256:1") as blob,
     ):
         while blob.at < len(BLOB):
             blob.read(4096)
@@ -157,7 +157,7 @@ def test_rejects_the_wrong_byte_range():
         serve_scripted(lambda _: wrong) as server,
         RegistryClient(server.name, ANONYMOUS, {}) as client,
         pytest.raises(WireError, match="wrong range"),
-        client.blob("web", "sha256:1", 5),
+        client.open_blob("web", "sha256:1", 5),
     ):
         pass
 

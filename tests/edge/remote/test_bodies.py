@@ -12,8 +12,8 @@ REQUEST = ExecRequest(slot="web/web.1", command=("ls", "-l"), terminal=TerminalS
 
 def test_a_request_body_round_trips():
     body = msgspec.json.encode(REQUEST)
-    assert bodies.decode_body(body, ExecRequest) == REQUEST
-    assert bodies.slot_of(body.decode()) == "web/web.1"
+    assert bodies.decode_request_body(body, ExecRequest) == REQUEST
+    assert bodies.target_replica_id(body.decode()) == "web/web.1"
 
 
 @pytest.mark.parametrize(
@@ -29,10 +29,10 @@ def test_a_request_body_round_trips():
 )
 def test_rejects_a_body_of_the_wrong_type(body):
     with pytest.raises(WireError, match="cannot"):
-        bodies.decode_body(body, RestartRequest)
+        bodies.decode_request_body(body, RestartRequest)
 
 
 @pytest.mark.parametrize("body", ["", "{}", '{"slot":"x"}', "[" * 5000])
 def test_slot_of_rejects_a_body_without_a_valid_slot(body):
     with pytest.raises(WireError, match="target container"):
-        bodies.slot_of(body)
+        bodies.target_replica_id(body)

@@ -6,7 +6,13 @@ from hypothesis import strategies as st
 
 from edge.errors import WireError
 from edge.remote import channel
-from edge.remote.channel import CallChannel, CallEnd, CreditGranted, DataChunk, EndOfStream
+from edge.remote.channel import (
+    DataChunk,
+    EndOfStream,
+    FlowCreditGranted,
+    RemoteCallChannel,
+    RemoteCallResult,
+)
 from edge.remote.handshake import EphemeralKey
 from tests.support import builders as a
 
@@ -15,12 +21,12 @@ def ends():
     """Return the operator's end of a call and the device's."""
     one, two = EphemeralKey(a.seed("one")), EphemeralKey(a.seed("two"))
     return (
-        CallChannel(key=one.shared_key(two.public), is_device=False),
-        CallChannel(key=two.shared_key(one.public), is_device=True),
+        RemoteCallChannel(key=one.shared_key(two.public), is_device=False),
+        RemoteCallChannel(key=two.shared_key(one.public), is_device=True),
     )
 
 
-@given(st.binary(max_size=5 * channel.CHUNK_MAX))
+@given(st.binary(max_size=5 * channel.CHUNK_BYTES_MAX))
 def test_a_stream_arrives_complete(content):
     operator, device = ends()
     parts = [operator.encode_chunk(each) for each in channel.split_chunks(content)]
@@ -30,10 +36,10 @@ def test_a_stream_arrives_complete(content):
 
 def test_control_messages_round_trip():
     operator, device = ends()
-    outcome = CallEnd(reason="failed", problem="cannot")
+    outcome = RemoteCallResult(reason="failed", problem="cannot")
     assert operator.receive(device.encode_end_of_stream()) == EndOfStream()
-    assert operator.receive(device.encode_credit()) == CreditGranted()
-    assert operator.receive(device.encode_end(outcome)) == outcome
+    assert operator.receive(device.encode_flow_credit()) == FlowCreditGranted()
+    assert operator.receive(device.encode_call_result(outcome)) == outcome
 
 
 def test_ignores_a_duplicate_record():
@@ -66,11 +72,11 @@ def test_rejects_an_unauthentic_record(part):
 
 def test_sending_resumes_after_the_receiver_consumes():
     operator, device = ends()
-    piece, sent = bytes(channel.CHUNK_MAX), []
+    piece, sent = bytes(channel.CHUNK_BYTES_MAX), []
     while operator.can_send(piece):
         sent.append(operator.encode_chunk(piece))
     assert sum(map(len, sent)) <= channel.FLOW_WINDOW_BYTES
-    credits_due = [device.consume(device.receive(each).content) for each in sent]
+    credits_due = [device.mark_chunk_read(device.receive(each).content) for each in sent]
     for each in filter(None, credits_due):
         operator.receive(each)
     assert operator.can_send(piece)
@@ -78,7 +84,7 @@ def test_sending_resumes_after_the_receiver_consumes():
 
 def test_exceeding_the_credit_ends_the_call():
     operator, device = ends()
-    piece = bytes(channel.CHUNK_MAX)
+    piece = bytes(channel.CHUNK_BYTES_MAX)
     while operator.can_send(piece):
         device.receive(operator.encode_chunk(piece))
     with pytest.raises(WireError, match="flow control"):

@@ -4,9 +4,9 @@ import pytest
 
 from edge.errors import WireError
 from edge.remote import frames
-from edge.remote.frames import CallFrame
+from edge.remote.frames import RemoteCallFrame
 
-FRAME = CallFrame(call=bytes(range(16)), kind=frames.ENCRYPTED_FRAME, content=b"?")
+FRAME = RemoteCallFrame(call=bytes(range(16)), kind=frames.ENCRYPTED_FRAME, content=b"?")
 
 
 def test_a_frame_round_trips():
@@ -20,7 +20,7 @@ def test_a_frame_round_trips():
         bytes(16),
         bytes(17),  # of kind 0
         bytes(16) + b"\x09",
-        frames.encode(FRAME) + bytes(frames.FRAME_MAX),
+        frames.encode(FRAME) + bytes(frames.FRAME_BYTES_MAX),
     ],
 )
 def test_rejects_a_frame_of_invalid_length_or_kind(data):

@@ -14,12 +14,12 @@ OPERATOR, DEVICE = EphemeralKey(a.seed("one")), EphemeralKey(a.seed("two"))
 
 def introduction(device=N1, call=CALL):
     """Return a device's reply to a greeting."""
-    theirs = handshake.decode_greeting(handshake.encode_greeting(OPERATOR))
-    return handshake.encode_introduction(call, theirs, DEVICE, device.sign)
+    theirs = handshake.decode_operator_hello(handshake.encode_operator_hello(OPERATOR))
+    return handshake.encode_device_hello(call, theirs, DEVICE, device.sign)
 
 
 def test_both_ends_derive_the_same_key():
-    fresh = handshake.verify_introduction(CALL, OPERATOR, introduction(), N1.keys.sign)
+    fresh = handshake.verify_device_hello(CALL, OPERATOR, introduction(), N1.keys.sign)
     nonce = bytes(24)
     box = OPERATOR.shared_key(fresh).seal(nonce, b"ls")
     assert DEVICE.shared_key(OPERATOR.public).open(nonce, box) == b"ls"
@@ -37,14 +37,14 @@ def test_both_ends_derive_the_same_key():
 )
 def test_rejects_an_introduction_not_signed_by_the_device_for_this_call(content):
     with pytest.raises(TrustError, match="not signed by it"):
-        handshake.verify_introduction(CALL, OPERATOR, content, N1.keys.sign)
+        handshake.verify_device_hello(CALL, OPERATOR, content, N1.keys.sign)
 
 
 @pytest.mark.parametrize("content", [b"", bytes(32), bytes(33)])
 def test_rejects_a_greeting_with_an_invalid_or_weak_key(content):
     """A point of low order would give the same key to everybody."""
     with pytest.raises(TrustError):
-        handshake.decode_greeting(content)
+        handshake.decode_operator_hello(content)
 
 
 def test_repr_shows_only_the_public_key():

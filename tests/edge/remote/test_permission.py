@@ -7,14 +7,14 @@ from edge.documents import Command, Scope
 from edge.errors import TrustError
 from edge.model import Security
 from edge.remote import permission
-from edge.remote.permission import CallTarget
+from edge.remote.permission import RemoteCallTarget
 from tests.support import builders as a
 
 N1, N2 = a.Device("n1"), a.Device("n2")
 NONCE, KEY = a.opening_key("nonce").public, a.opening_key("key").public
 ALL, SHOP = Scope(), Scope(name="shop", sites=("home",))
-PLAIN = CallTarget(deployment="web", workload=a.workload())
-OPEN = CallTarget(deployment="web", workload=a.workload(network="host"))
+PLAIN = RemoteCallTarget(deployment="web", workload=a.workload())
+OPEN = RemoteCallTarget(deployment="web", workload=a.workload(network="host"))
 
 
 def ledger(scope=ALL, owner="shop", also=(), **trust):
@@ -43,7 +43,7 @@ def command(**changes):
 def verify(ledger, signer=a.OPERATOR, now=a.NOW, **changes):
     """Verify a command as n1."""
     signed = documents.sign(command(**changes), signer)
-    return permission.verify_command(signed, ledger, now, nonce=NONCE, key=KEY)
+    return permission.verify_signed_command(signed, ledger, now, nonce=NONCE, key=KEY)
 
 
 def test_a_verified_command_names_its_operator():
@@ -71,12 +71,14 @@ def test_rejects_a_wrong_recipient_call_signer_or_time(changes):
 
 def test_rejects_a_signed_document_that_is_not_a_command():
     with pytest.raises(TrustError, match="not a command"):
-        permission.verify_command(a.signed(a.deployment()), ledger(), a.NOW, nonce=NONCE, key=KEY)
+        permission.verify_signed_command(
+            a.signed(a.deployment()), ledger(), a.NOW, nonce=NONCE, key=KEY
+        )
 
 
 def test_rejects_bytes_that_are_not_an_envelope():
     with pytest.raises(TrustError):
-        permission.verify_command(b"ls", ledger(), a.NOW, nonce=NONCE, key=KEY)
+        permission.verify_signed_command(b"ls", ledger(), a.NOW, nonce=NONCE, key=KEY)
 
 
 def test_an_unscoped_operator_may_access_everything():
@@ -112,7 +114,7 @@ def test_host_access_covers_privileged_containers():
     scope = Scope(name="shop", sites=("home",), host=True)
     permission.require_authorised(verify(ledger(scope)), OPEN)
     privileged = a.workload(security=Security(privileges=True))
-    subject = CallTarget(deployment="web", workload=privileged)
+    subject = RemoteCallTarget(deployment="web", workload=privileged)
     permission.require_authorised(verify(ledger(scope)), subject)
 
 
@@ -125,6 +127,6 @@ def test_a_call_needs_the_operator_threshold():
 
 @pytest.mark.parametrize("owner", ["shop", "bakery", "", None])
 def test_an_unmounted_volume_belongs_to_its_deployments_scope(owner):
-    left = CallTarget(deployment="web", workload=None)
+    left = RemoteCallTarget(deployment="web", workload=None)
     assert permission.is_authorised(verify(ledger(SHOP, owner)), left) == (owner == "shop")
     assert permission.is_authorised(verify(ledger(ALL, owner)), left)

@@ -10,10 +10,10 @@ from tests.support.replicas import a_workload, image
 
 def test_replica_count_keeps_the_container_but_env_and_image_do_not():
     web = a_workload()
-    assert replacement.keeps_container(web, a_workload(replicas=4, takers=0))
-    assert not replacement.keeps_container(web, a_workload(env={"A": "2"}))
-    assert not replacement.keeps_container(web, a_workload(image=image(2)))
-    assert not replacement.keeps_container(web, a_workload(failover="strict"))
+    assert replacement.can_keep_container(web, a_workload(replicas=4, takers=0))
+    assert not replacement.can_keep_container(web, a_workload(env={"A": "2"}))
+    assert not replacement.can_keep_container(web, a_workload(image=image(2)))
+    assert not replacement.can_keep_container(web, a_workload(failover="strict"))
 
 
 def test_storage_quota_keeps_the_container():
@@ -26,29 +26,29 @@ def test_storage_quota_keeps_the_container():
         for each in (web, a_workload(resources=more))
     ]
     assert written[0] == written[1]
-    assert not replacement.keeps_container(web, a_workload(resources=other))
+    assert not replacement.can_keep_container(web, a_workload(resources=other))
 
 
 def test_service_fields_keep_the_container():
     web, serves = a_workload(), (Serve(port=80),)
     for text in ({"serves": serves}, {"calls": ("a/b",)}, {"accepts": ("a/b",)}):
-        assert replacement.keeps_container(web, a_workload(**text))
+        assert replacement.can_keep_container(web, a_workload(**text))
         shape = msgspec.json.encode(replacement.container_spec(a_workload(**text)))
         assert shape == msgspec.json.encode(replacement.container_spec(web))
 
 
 def test_image_with_an_unresolved_id_is_the_same_image():
     (read,) = a_workload().image.platforms
-    later = platforms.unresolved_platform(read.architecture, read.manifest)
+    later = platforms.platform_without_image_id(read.architecture, read.manifest)
     one = msgspec.structs.replace(a_workload().image, platforms=(later,))
-    assert replacement.keeps_container(a_workload(image=one), a_workload())
-    assert replacement.keeps_container(a_workload(), a_workload(image=one))
-    assert not replacement.keeps_container(a_workload(image=one), a_workload(image=image(2)))
+    assert replacement.can_keep_container(a_workload(image=one), a_workload())
+    assert replacement.can_keep_container(a_workload(), a_workload(image=one))
+    assert not replacement.can_keep_container(a_workload(image=one), a_workload(image=image(2)))
 
 
 def test_additional_architecture_keeps_the_container():
     one, *_ = a_workload().image.platforms
     more = msgspec.structs.replace(one, architecture="riscv64")
     wider = msgspec.structs.replace(a_workload().image, platforms=(one, more))
-    assert replacement.keeps_container(a_workload(), a_workload(image=wider))
-    assert not replacement.keeps_container(a_workload(image=wider), a_workload())
+    assert replacement.can_keep_container(a_workload(), a_workload(image=wider))
+    assert not replacement.can_keep_container(a_workload(image=wider), a_workload())

@@ -18,10 +18,10 @@ def test_parses_a_workload_and_an_outcome():
 
 def test_a_step_is_a_job_that_depends_on_another_job():
     job = builders.workload(run=Run(), needs=("db", "collect"))
-    assert dependencies.is_step(job, ["collect"])
+    assert dependencies.is_workflow_step(job, ["collect"])
     assert dependencies.job_dependencies(job, ["collect"]) == (Dependency("collect"),)
-    assert not dependencies.is_step(job, ["other"])
-    assert not dependencies.is_step(replace(job, run=None), ["collect"])
+    assert not dependencies.is_workflow_step(job, ["other"])
+    assert not dependencies.is_workflow_step(replace(job, run=None), ["collect"])
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,9 @@ def test_counts_direct_and_indirect_dependencies():
 
 def first_problem(*workloads, **changes):
     """Return what is wrong between workloads."""
-    result = dependencies.find_problem({each.name: each for each in workloads}, **changes)
+    result = dependencies.find_invalid_dependency(
+        {each.name: each for each in workloads}, **changes
+    )
     return result.problem if result else ""
 
 
@@ -105,7 +107,7 @@ def test_together_satisfies_the_colocation_requirement():
 def test_a_step_inherits_the_placement_of_its_first_job():
     first = a_job("a", every="role=till", failover="none")
     steps = {"a": first, "b": a_job("b", "a", every=""), "c": a_job("c", "b", every="")}
-    result = dependencies.inherit_placement(steps, ["b", "c"])
+    result = dependencies.inherit_job_placement(steps, ["b", "c"])
     assert {each.every for each in result.values()} == {"role=till"}
-    assert dependencies.inherit_placement(steps, ["c"])["b"].every == ""
-    assert dependencies.inherit_placement({"a": a_job("a", "a")}, ["a"])
+    assert dependencies.inherit_job_placement(steps, ["c"])["b"].every == ""
+    assert dependencies.inherit_job_placement({"a": a_job("a", "a")}, ["a"])

@@ -20,7 +20,7 @@ def event(number: int, run: str, outcome: str, **changes) -> Event:
 
 
 def test_a_run_shows_its_latest_event():
-    rows = history.runs_from_events(
+    rows = history.job_runs_from_events(
         [
             event(1, "night/backup@1", "again", code=3),
             event(2, "night/backup@2", "failed", code=4),
@@ -39,5 +39,5 @@ def test_a_run_shows_its_latest_event():
 
 def test_each_missed_run_gets_its_own_row():
     other = Event(id=3, at=3.0, kind="action", subject="n1", text="x")
-    rows = history.runs_from_events([event(1, "", "missed"), event(2, "", "missed"), other])
+    rows = history.job_runs_from_events([event(1, "", "missed"), event(2, "", "missed"), other])
     assert [each.run for each in rows] == ["night/backup.1", "night/backup.1"]

@@ -3,21 +3,21 @@
 import pytest
 
 from edge.runs import mqtt_trigger
-from edge.runs.mqtt_trigger import MessageSource
+from edge.runs.mqtt_trigger import MqttTriggerSource
 
 
 @pytest.mark.parametrize(
     ("text", "source"),
     [
-        ("mqtt://broker/press/+/done", MessageSource("broker", 1883, "press/+/done")),
-        ("mqtt://10.0.0.1:8883/a", MessageSource("10.0.0.1", 8883, "a")),
-        ("mqtt://broker/a%20b/#", MessageSource("broker", 1883, "a b/#")),
-        ("mqtt://broker/#", MessageSource("broker", 1883, "#")),
-        ("mqtt://broker//a", MessageSource("broker", 1883, "/a")),
+        ("mqtt://broker/press/+/done", MqttTriggerSource("broker", 1883, "press/+/done")),
+        ("mqtt://10.0.0.1:8883/a", MqttTriggerSource("10.0.0.1", 8883, "a")),
+        ("mqtt://broker/a%20b/#", MqttTriggerSource("broker", 1883, "a b/#")),
+        ("mqtt://broker/#", MqttTriggerSource("broker", 1883, "#")),
+        ("mqtt://broker//a", MqttTriggerSource("broker", 1883, "/a")),
     ],
 )
 def test_parses_broker_and_topic_filter(text, source):
-    assert mqtt_trigger.parse_source(text) == source
+    assert mqtt_trigger.parse_trigger_url(text) == source
 
 
 @pytest.mark.parametrize(
@@ -37,5 +37,5 @@ def test_parses_broker_and_topic_filter(text, source):
 )
 def test_rejects_an_invalid_url_with_an_example(text, expected):
     with pytest.raises(ValueError, match="mqtt://broker/press") as caught:
-        mqtt_trigger.parse_source(text)
+        mqtt_trigger.parse_trigger_url(text)
     assert expected in str(caught.value)

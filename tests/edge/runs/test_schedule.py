@@ -23,7 +23,7 @@ def at(text: str, zone: ZoneInfo = BERLIN) -> float:
 def runs_between(run: Run, first: float, last: float) -> list[float]:
     """Return all scheduled times in a period."""
     result, now = [], first
-    while (moment := schedule.next_time(run, now)) is not None and moment <= last:
+    while (moment := schedule.next_scheduled_time(run, now)) is not None and moment <= last:
         result.append(moment)
         now = moment
     return result
@@ -52,16 +52,16 @@ def test_an_hourly_job_follows_elapsed_hours_across_dst(day, hours):
 def test_the_newest_missed_run_is_due_and_older_ones_are_counted():
     run = Run(at="0 * * * *", late=1800.0)
     noon = at("2026-12-18T12:00", UTC)
-    result = schedule.check_schedule(run, noon - 5 * 3600, noon + 60, "n1")
+    result = schedule.compute_schedule_status(run, noon - 5 * 3600, noon + 60, "n1")
     assert (result.due_at, result.missed, result.handled) == (noon, 4, noon)
-    too_late = schedule.check_schedule(run, noon - 5 * 3600, noon + 1801, "n1")
+    too_late = schedule.compute_schedule_status(run, noon - 5 * 3600, noon + 1801, "n1")
     assert (too_late.due_at, too_late.missed, too_late.handled) == (None, 5, noon)
     assert too_late.next_at == noon + 3600
 
 
 def test_counting_missed_runs_stops_at_the_limit():
     run = Run(at="* * * * *")
-    result = schedule.check_schedule(run, 0.0, at("2026-12-18T12:00"), "n1")
+    result = schedule.compute_schedule_status(run, 0.0, at("2026-12-18T12:00"), "n1")
     assert result.missed == schedule.MISSED_RUNS_MAX - 1
     assert result.due_at == at("2026-12-18T12:00")
 
@@ -72,7 +72,7 @@ def test_each_device_starts_within_the_spread(node, later):
     two = at("2026-12-18T02:00", UTC)
     delay = schedule.jitter(run, node)
     assert 0 <= delay < 3600
-    result = schedule.check_schedule(run, two - 1, two + later, node)
+    result = schedule.compute_schedule_status(run, two - 1, two + later, node)
     assert (result.due_at == two) == (0 <= two + later - delay - two <= 3600)
 
 
@@ -88,7 +88,7 @@ def test_each_device_starts_within_the_spread(node, later):
     ],
 )
 def test_reports_invalid_schedules(run, expected):
-    problem = schedule.schedule_problem(run)
+    problem = schedule.schedule_validation_error(run)
     assert expected in problem if expected else not problem
 
 
@@ -101,5 +101,7 @@ def test_formats_run_times_in_utc_or_a_local_zone():
 
 def test_an_unknown_time_zone_is_rejected_and_never_due():
     run = Run(at="0 2 * * *", zone="US/Pacific-New")
-    assert "unknown time zone 'US/Pacific-New'" in schedule.schedule_problem(run)
-    assert schedule.check_schedule(run, 1.0, 1e9, "n1") == schedule.ScheduleStatus(handled=1.0)
+    assert "unknown time zone 'US/Pacific-New'" in schedule.schedule_validation_error(run)
+    assert schedule.compute_schedule_status(run, 1.0, 1e9, "n1") == schedule.ScheduleStatus(
+        handled=1.0
+    )

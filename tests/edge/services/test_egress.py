@@ -29,19 +29,19 @@ DB = addresses.service_address("shop", "db")
 def test_scope_and_network_policy_decide(policy, address, is_allowed):
     """Host access opens the device, and no closed service."""
     if is_allowed:
-        assert policy.route(address, 80) == (address, 80)
+        assert policy.permitted_endpoint(address, 80) == (address, 80)
     else:
         with pytest.raises(TrustError):
-            policy.route(address, 80)
+            policy.permitted_endpoint(address, 80)
 
 
 def test_a_published_port_at_localhost_goes_straight_to_its_container():
     """Whatever else listens on that port of the device is never reached."""
     mapped = (a.port(8080, 80), a.port(53, 53, protocol="udp"))
     policy = EgressPolicy(published=egress.published_ports(mapped, "240.0.0.7"))
-    assert policy.route("::1", 8080) == ("240.0.0.7", 80)
+    assert policy.permitted_endpoint("::1", 8080) == ("240.0.0.7", 80)
     with pytest.raises(TrustError):
-        policy.route("127.0.0.1", 53)
+        policy.permitted_endpoint("127.0.0.1", 53)
 
 
 @pytest.mark.parametrize(

@@ -24,15 +24,15 @@ def test_names_the_missing_manifest_line_and_its_section(daily, db, lines):
     """The reader may own only one of the two manifests."""
     both = fleet(shop={"db": db}, reports={"daily": daily})
     expected = f"reports/daily may not call shop/db: {lines}" if lines else ""
-    assert explanations.explain_denied(both, "reports/daily", "shop/db") == expected
+    assert explanations.explain_denied_connection(both, "reports/daily", "shop/db") == expected
 
 
 def test_suggests_the_closest_name_for_a_typo():
     shop = fleet(shop={"queue": {"serves": SQL}})
-    assert explanations.explain_denied(shop, "shop/queue", "shoop/queue").endswith(
+    assert explanations.explain_denied_connection(shop, "shop/queue", "shoop/queue").endswith(
         "there is no deployment shoop; did you mean shop?"
     )
-    assert explanations.explain_denied(shop, "shop/queue", "shop/queu").endswith(
+    assert explanations.explain_denied_connection(shop, "shop/queue", "shop/queu").endswith(
         "shop has no workload queu; did you mean queue?"
     )
 
@@ -44,5 +44,7 @@ def test_there_is_an_explanation_exactly_if_the_call_is_denied(written):
     for caller in everybody:
         for service in everybody:
             is_open = caller in policy.allowed_callers(deployments, *service)
-            why = explanations.explain_denied(deployments, "/".join(caller), "/".join(service))
+            why = explanations.explain_denied_connection(
+                deployments, "/".join(caller), "/".join(service)
+            )
             assert is_open == (not why)

@@ -70,7 +70,7 @@ ALL = {"Docker": DOCKER, "ufw": UFW, "firewalld": FIREWALLD, "inet filter forwar
 def test_detects_a_firewall_that_blocks_containers(name, ruleset):
     """The fix commands were tried with each real firewall."""
     assert firewalls.blocking_firewall(f"table inet tutti {{\n}}\n{ruleset}") == name
-    assert firewalls.fix_command(name).count("240.0.0.0/7") == 2
+    assert firewalls.allow_containers_command(name).count("240.0.0.0/7") == 2
 
 
 @pytest.mark.parametrize("ruleset", ALL.values())
@@ -99,5 +99,5 @@ def test_reports_nothing_if_containers_may_pass(ruleset):
 @pytest.mark.parametrize("name", ["newwall", "inet a $(reboot)", "ip a b; reboot"])
 def test_an_untrusted_name_is_never_part_of_a_command(name):
     """The name comes from a device, and users paste the command."""
-    assert firewalls.fix_command(name) == "nft list ruleset"
-    assert firewalls.describe_problem(name).startswith(f"{name} cuts")
+    assert firewalls.allow_containers_command(name) == "nft list ruleset"
+    assert firewalls.describe_blocking_firewall(name).startswith(f"{name} cuts")

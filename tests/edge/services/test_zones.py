@@ -19,14 +19,14 @@ from node.containers.network import veth
 )
 def test_every_spelling_of_an_address_has_the_same_zone(zone, addresses):
     """An IPv4-mapped or unspecified address reaches the same sockets."""
-    assert {zones.zone_of(each) for each in addresses} == {zone}
+    assert {zones.classify_ip_address(each) for each in addresses} == {zone}
 
 
 def test_a_registry_redirects_only_to_itself_or_to_external_addresses():
     """Blobs often live on a CDN, and the registry itself may be on the device."""
-    guard = zones.RedirectGuard()
+    guard = zones.RegistryRedirectGuard()
     for peer in (("127.0.0.1", 5000), ("192.0.2.5", 443), ("127.0.0.1", 5000)):
-        guard.check(*peer)
+        guard.check_redirect_target(*peer)
     for peer in (("127.0.0.1", 7070), ("241.1.2.3", 5000)):
         with pytest.raises(RequestError):
-            guard.check(*peer)
+            guard.check_redirect_target(*peer)

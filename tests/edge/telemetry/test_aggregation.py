@@ -14,7 +14,7 @@ def merged(key, values):
     window = aggregation.window_from_sample({key: values[0]}, 1.0, 1.0)
     for number, value in enumerate(values[1:], start=2):
         later = aggregation.window_from_sample({key: value}, float(number), 1.0)
-        window = aggregation.merge(window, later)
+        window = aggregation.merge_windows(window, later)
     return window
 
 
@@ -32,7 +32,7 @@ def test_merging_keeps_the_mean_of_all_samples(values):
 def test_the_mean_is_weighted_by_duration():
     rest = aggregation.window_from_sample({"cpu_percent": 0.0}, 3600.0, 3600.0)
     work = aggregation.window_from_sample({"cpu_percent": 61.0}, 3660.0, 60.0)
-    assert aggregation.merge(rest, work).series["cpu_percent"].last == 1.0
+    assert aggregation.merge_windows(rest, work).series["cpu_percent"].last == 1.0
 
 
 def test_a_merged_window_covers_both_windows():
@@ -44,7 +44,7 @@ def test_a_merged_window_covers_both_windows():
 def test_keeps_a_series_that_is_in_only_one_window():
     first = aggregation.window_from_sample({"temp_c": 40.0}, 1.0, 1.0)
     then = aggregation.window_from_sample({"restarts": 1.0}, 2.0, 1.0)
-    window = aggregation.merge(first, then)
+    window = aggregation.merge_windows(first, then)
     assert window.series == {
         "temp_c": SeriesSummary(40, 40, 40),
         "restarts": SeriesSummary(1, 1, 1),
@@ -53,4 +53,4 @@ def test_keeps_a_series_that_is_in_only_one_window():
 
 def test_without_droppable_removes_drop_series():
     window = aggregation.window_from_sample({"mem_total_bytes": 1.0, "temp_c": 40.0}, 1.0, 1.0)
-    assert set(aggregation.without_droppable(window).series) == {"temp_c"}
+    assert set(aggregation.without_unbuffered_metrics(window).series) == {"temp_c"}

@@ -45,7 +45,9 @@ def test_topics_round_trip(leaf):
 
 @pytest.mark.parametrize("workload", ["", "web/proxy"])
 def test_buffered_metrics_carry_their_window_and_workload(workload):
-    decoded = messages.decode(BUFFERED_TOPIC_SUFFIX, messages.encode_past(workload, WARM), now=1e6)
+    decoded = messages.decode(
+        BUFFERED_TOPIC_SUFFIX, messages.encode_buffered_metrics(workload, WARM), now=1e6
+    )
     assert (decoded.workload, decoded.is_past, decoded.window) == (workload, True, WARM)
 
 
@@ -100,7 +102,7 @@ def test_limits_the_number_of_series():
     """The hub keeps a day of each series in memory."""
     many = {f"app_a{number}": 1 for number in range(500)}
     decoded = messages.decode(SYSTEM_TOPIC_SUFFIX, msgspec.json.encode(many), now=1.0)
-    assert len(decoded.window.series) == messages.SERIES_MAX
+    assert len(decoded.window.series) == messages.SERIES_PER_MESSAGE_MAX
 
 
 @given(st.binary(max_size=200), st.sampled_from([SYSTEM_TOPIC_SUFFIX, BUFFERED_TOPIC_SUFFIX]))

@@ -6,7 +6,12 @@ from hypothesis import strategies as st
 
 from edge.documents import KeySet, Scope
 from edge.trust import Head, authority
-from edge.trust.authority import authorise, covers_name, covers_workload, meets_threshold
+from edge.trust.authority import (
+    authorise_document,
+    may_sign_for_scope,
+    meets_signature_threshold,
+    scope_covers_workload,
+)
 from edge.trust.rule_input import VerificationInput
 from edge.trust.verdict import Refused
 from tests.support import builders as a
@@ -50,54 +55,56 @@ def reason_of(refused: Refused | None) -> str:
 def test_a_threshold_counts_distinct_keys_of_the_set(signed, threshold):
     keys = KeySet(keys=("k0", "k1", "k1", "k2"), threshold=threshold)
     signers = frozenset(f"k{each}" for each in signed)
-    assert meets_threshold(keys, signers) == (len(signed & {0, 1, 2}) >= threshold)
+    assert meets_signature_threshold(keys, signers) == (len(signed & {0, 1, 2}) >= threshold)
 
 
 def test_one_operator_is_enough_at_threshold_one():
-    assert reason_of(authorise(signed_by("wide"), lambda _: True, "")) == ""
+    assert reason_of(authorise_document(signed_by("wide"), lambda _: True, "")) == ""
 
 
 def test_rejects_no_signers_or_a_missing_trust_document():
-    assert reason_of(authorise(signed_by(), lambda _: True, "")) == "not-authorised"
-    nothing = authority.valid_operators(a.empty_ledger(), frozenset({"k"}), a.NOW)
+    assert reason_of(authorise_document(signed_by(), lambda _: True, "")) == "not-authorised"
+    nothing = authority.verified_signing_operators(a.empty_ledger(), frozenset({"k"}), a.NOW)
     assert isinstance(nothing, Refused)
     assert "no trust" in nothing.problem
 
 
 def test_threshold_two_needs_two_operators():
-    assert reason_of(authorise(signed_by("wide", threshold=2), lambda _: True, "")) == (
+    assert reason_of(authorise_document(signed_by("wide", threshold=2), lambda _: True, "")) == (
         "not-authorised"
     )
     both = signed_by("wide", "other", threshold=2)
-    assert reason_of(authorise(both, lambda _: True, "")) == ""
+    assert reason_of(authorise_document(both, lambda _: True, "")) == ""
 
 
 def test_an_expired_key_is_named_and_does_not_count():
-    refused = authorise(signed_by("old"), lambda _: True, "")
+    refused = authorise_document(signed_by("old"), lambda _: True, "")
     assert refused is not None
     assert refused.reason == "expired"
     assert "unless this clock is wrong" in refused.problem
     assert "'old'" in refused.problem
     both = signed_by("wide", "old", threshold=2)
-    assert reason_of(authorise(both, lambda _: True, "")) == "expired"
+    assert reason_of(authorise_document(both, lambda _: True, "")) == "expired"
 
 
 def test_the_time_floor_expires_keys_when_the_clock_shows_1970():
-    assert reason_of(authorise(signed_by("old", now=0.0), lambda _: True, "")) == "expired"
+    assert reason_of(authorise_document(signed_by("old", now=0.0), lambda _: True, "")) == "expired"
 
 
 def test_an_out_of_scope_signature_does_not_count():
     both = signed_by("wide", "seven", threshold=2)
-    assert reason_of(authorise(both, authority.is_fleet_wide, "no")) == "out-of-scope"
+    assert (
+        reason_of(authorise_document(both, authority.is_fleet_wide_scope, "no")) == "out-of-scope"
+    )
     both = signed_by("wide", "other", threshold=2)
-    assert reason_of(authorise(both, authority.is_fleet_wide, "no")) == ""
+    assert reason_of(authorise_document(both, authority.is_fleet_wide_scope, "no")) == ""
 
 
 def test_nothing_is_authorised_while_the_newest_trust_document_is_missing():
     """An operator or hub that it removed would count again."""
     late = signed_by("wide")
     late.ledger.heads["trust"] = Head(counter=(2,), digest=a.INDEX)
-    assert reason_of(authorise(late, lambda _: True, "")) == "not-authorised"
+    assert reason_of(authorise_document(late, lambda _: True, "")) == "not-authorised"
     hub = VerificationInput(
         document=a.beacon(),
         digest="",
@@ -111,23 +118,27 @@ def test_nothing_is_authorised_while_the_newest_trust_document_is_missing():
 
 
 def test_out_of_scope_uses_the_callers_message():
-    refused = authorise(signed_by("seven"), authority.is_fleet_wide, "not yours")
+    refused = authorise_document(signed_by("seven"), authority.is_fleet_wide_scope, "not yours")
     assert refused is not None
     assert refused.problem == "not yours"
 
 
 def test_a_replayed_document_only_has_to_be_authentic():
-    assert reason_of(authorise(signed_by("old", now=None), lambda _: False, "")) == ""
-    assert reason_of(authorise(signed_by(now=None), lambda _: True, "")) == "not-authorised"
+    assert reason_of(authorise_document(signed_by("old", now=None), lambda _: False, "")) == ""
+    assert (
+        reason_of(authorise_document(signed_by(now=None), lambda _: True, "")) == "not-authorised"
+    )
 
 
 @given(st.sets(st.sampled_from(sorted(OPS))), st.sampled_from(sorted(OPS)))
 def test_an_extra_signature_never_causes_a_rejection(operators, more):
     for threshold in (1, 2):
-        few = authorise(signed_by(*operators, threshold=threshold), authority.is_fleet_wide, "")
+        few = authorise_document(
+            signed_by(*operators, threshold=threshold), authority.is_fleet_wide_scope, ""
+        )
         many = signed_by(*operators, more, threshold=threshold)
         if few is None:
-            assert authorise(many, authority.is_fleet_wide, "") is None
+            assert authorise_document(many, authority.is_fleet_wide_scope, "") is None
 
 
 @pytest.mark.parametrize(
@@ -148,7 +159,7 @@ def test_an_extra_signature_never_causes_a_rejection(operators, more):
 )
 def test_a_name_belongs_to_the_scope_that_created_it(scope, owner, name, expected):
     """The empty scope may sign as any scope; others only as themselves."""
-    assert covers_name(scope, owner, name) is expected
+    assert may_sign_for_scope(scope, owner, name) is expected
 
 
 @given(sites, labels, sites, labels)
@@ -157,24 +168,24 @@ def test_a_covered_workload_can_run_only_on_covered_devices(
 ):
     scope = Scope(name="s", sites=scope_sites, labels=scope_labels)
     workload = a.workload(sites=may_sites, require=require)
-    if not covers_workload(scope, workload):
+    if not scope_covers_workload(scope, workload):
         return
     for site in may_sites or ("x", "y", "z"):
-        assert authority.covers_device(scope, site, dict(require))
+        assert authority.scope_covers_device(scope, site, dict(require))
 
 
 def test_every_with_a_label_counts_like_require():
-    assert covers_workload(TEAM_A, a.workload(every="team=a"))
-    assert not covers_workload(TEAM_A, a.workload(every="team=b"))
-    assert not covers_workload(TEAM_A, a.workload(every="*"))
+    assert scope_covers_workload(TEAM_A, a.workload(every="team=a"))
+    assert not scope_covers_workload(TEAM_A, a.workload(every="team=b"))
+    assert not scope_covers_workload(TEAM_A, a.workload(every="*"))
     both = a.workload(every="role=x", require={"team": "a"})
-    assert covers_workload(TEAM_A, both)
+    assert scope_covers_workload(TEAM_A, both)
 
 
 @given(names)
 def test_only_the_unnamed_scope_is_fleet_wide(name):
-    """`root_rules.verify_trust` rejects an unnamed scope with limits."""
-    assert authority.is_fleet_wide(Scope(name=name)) == (name == "")
+    """`root_rules.verify_trust_document` rejects an unnamed scope with limits."""
+    assert authority.is_fleet_wide_scope(Scope(name=name)) == (name == "")
 
 
 def is_hub_signed(*keys, now: float | None = a.NOW, **changes) -> bool:
@@ -217,4 +228,4 @@ def test_the_hub_threshold_applies_except_on_replay():
 )
 def test_a_scope_covers_devices_by_site_and_labels(site, carried, expected):
     scope = Scope(name="s", sites=("store-7",), labels={"team": "a"})
-    assert authority.covers_device(scope, site, carried) is expected
+    assert authority.scope_covers_device(scope, site, carried) is expected

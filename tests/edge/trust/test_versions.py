@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.trust.ledger import Head
-from edge.trust.versions import SEQUENCE_JUMP_MAX, VERSION_JUMP_MAX, check_version
+from edge.trust.versions import SEQUENCE_JUMP_MAX, VERSION_JUMP_MAX, check_document_version
 from tests.support import builders as a
 
 N1 = a.Device("n1")
@@ -16,7 +16,7 @@ counters = st.tuples(small, small, small)
 def reason(document, held: tuple[int, ...] | None, digest="sha256:x") -> str:
     """Return the reason code, "" if the counter is accepted."""
     head = None if held is None else Head(counter=held, digest=digest)
-    refused = check_version(document, a.digest(document), head)
+    refused = check_document_version(document, a.digest(document), head)
     return refused.reason if refused else ""
 
 

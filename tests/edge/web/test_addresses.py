@@ -17,7 +17,7 @@ def test_a_hanging_address_does_not_delay_others_and_is_closed_later() -> None:
             raise ConnectionRefusedError
         return late if address == "frozen" and thawed.wait(60) else good
 
-    with addresses.connect_first(["frozen", "ended", "well"], connect) as connection:
+    with addresses.connect_to_first_reachable(["frozen", "ended", "well"], connect) as connection:
         assert connection is good
     thawed.set()
     wait(lambda: late.fileno() < 0, "the late connection is closed")
@@ -30,4 +30,4 @@ def test_a_certificate_error_outranks_a_refused_connection() -> None:
         raise ssl.SSLCertVerificationError if address == "b" else ConnectionRefusedError
 
     with pytest.raises(ssl.SSLCertVerificationError):
-        addresses.connect_first(["a", "b", "c"], connect)
+        addresses.connect_to_first_reachable(["a", "b", "c"], connect)

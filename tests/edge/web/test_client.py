@@ -29,7 +29,7 @@ class Slow(io.BytesIO):
 
 def timed(source, within):
     """Return a timed reader on the source's fake clock."""
-    return client.TimedReader(source, source.waits.append, within, lambda: source.now)
+    return client.DeadlineReader(source, source.waits.append, within, lambda: source.now)
 
 
 def test_a_trickle_of_bytes_times_out():
@@ -78,7 +78,7 @@ def drip():
 
 def test_the_socket_timeout_covers_the_whole_response(drip):
     drip.settimeout(0.5)
-    response = client.TimedResponse(drip, method="GET")
+    response = client.DeadlineHttpResponse(drip, method="GET")
     with pytest.raises(TimeoutError):
         response.begin()
     response.close()
@@ -89,7 +89,7 @@ def test_reads_a_timely_response():
     with ours, theirs:
         ours.settimeout(30.0)
         theirs.sendall(HEAD + b"\r\nokHTTP")
-        response = client.TimedResponse(ours, method="GET")
+        response = client.DeadlineHttpResponse(ours, method="GET")
         response.begin()
         assert (response.status, response.read()) == (200, b"ok")
         assert response.isclosed()

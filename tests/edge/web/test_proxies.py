@@ -11,7 +11,7 @@ def host(url, exceptions="", **more):
     scheme, _, rest = url.partition("://")
     name, _, port = rest.rpartition(":")
     environment = {"HTTPS_PROXY": "http://gate:8080", "no_proxy": exceptions, **more}
-    proxy = proxies.choose(scheme, name, int(port), environment)
+    proxy = proxies.choose_proxy(scheme, name, int(port), environment)
     return f"{proxy.host}:{proxy.port}" if proxy else ""
 
 
@@ -55,7 +55,7 @@ def test_no_proxy_matches_domains_addresses_networks_and_ports(name, exceptions,
 
 def test_proxy_credentials_become_a_header():
     environment = {"HTTPS_PROXY": "http://me:p%40ss@gate:8080"}
-    proxy = proxies.choose("https", "quay.io", 443, environment)
+    proxy = proxies.choose_proxy("https", "quay.io", 443, environment)
     assert proxy is not None
     assert proxy.headers == {"Proxy-Authorization": "Basic bWU6cEBzcw=="}
 

@@ -6,8 +6,8 @@ from typing import Any
 from edge.model import MIB, Neighbour
 from hub.alerts import device_rules
 from hub.alerts.inputs import AlertInput
-from hub.alerts.models import AlertFinding
-from hub.fleet.devices import Presence
+from hub.alerts.models import DetectedProblem
+from hub.fleet.devices import DeviceOnlineState
 from hub.intake import decision
 from hub.store.state import HubState
 from tests.support import builders
@@ -15,7 +15,7 @@ from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, sig
 from tests.support.fleets import received_report
 
 N1, N2 = Device("n1"), Device("n2")
-Rule = Callable[[AlertInput], Iterator[AlertFinding]]
+Rule = Callable[[AlertInput], Iterator[DetectedProblem]]
 
 
 def hub(*documents: bytes, **changes: Any) -> HubState:
@@ -26,20 +26,20 @@ def hub(*documents: bytes, **changes: Any) -> HubState:
         assert isinstance(verdict, builders.trust.Accepted)
         state.add_document(verdict)
     state.reports = {N1.id: received_report(N1, **changes), N2.id: received_report(N2)}
-    decided = decision.decide(state, NOW)
-    documents_signed = [decision.sign_document(each, HUB) for each in decided.documents]
-    decision.apply(state, decided, documents_signed)
+    decided = decision.compute_scheduling_decision(state, NOW)
+    documents_signed = [decision.sign_document(each, HUB) for each in decided.documents_to_sign]
+    decision.apply_scheduling_decision(state, decided, documents_signed)
     return state
 
 
-def findings(rule: Rule, state: HubState, **changes: Any) -> list[AlertFinding]:
+def findings(rule: Rule, state: HubState, **changes: Any) -> list[DetectedProblem]:
     """Return the findings of one rule."""
     return list(rule(AlertInput(view=state.view(NOW), now=NOW, **changes)))
 
 
 def disconnect(state: HubState, device: Device) -> None:
     """Mark a device offline, as its MQTT last will does."""
-    state.presence[device.id] = Presence(is_online=False, at=NOW)
+    state.presence[device.id] = DeviceOnlineState(is_online=False, at=NOW)
 
 
 def test_finds_an_unreachable_device_whose_replicas_run_nowhere() -> None:
@@ -61,7 +61,7 @@ def test_ignores_an_unreachable_device_whose_replicas_moved() -> None:
     disconnect(state, N2)
     assert not findings(device_rules.check_devices_down, state)
     disconnect(state, N1)
-    state.presence[N2.id] = Presence(is_online=True, at=NOW)
+    state.presence[N2.id] = DeviceOnlineState(is_online=True, at=NOW)
     state.reports[N2.id] = received_report(N2, replicas=(builders.status("web/web.1"),))
     assert not findings(device_rules.check_devices_down, state)
 

@@ -4,7 +4,7 @@ from typing import Any
 
 from edge.units import DAY
 from hub.alerts import fleet_rules
-from hub.fleet.devices import Presence
+from hub.fleet.devices import DeviceOnlineState
 from hub.keys.enrolment import IssuedCertificate
 from hub.store.state import HubState
 from tests.hub.alerts.test_device_rules import N1, findings, hub
@@ -30,22 +30,24 @@ def certified(subject: str, *left: float) -> HubState:
 
 def test_finds_a_device_certificate_overdue_for_renewal() -> None:
     """Devices renew with 30 days left; the newest certificate counts."""
-    assert not findings(fleet_rules.check_certificates, certified("n1", 29, 3, 60))
-    (finding,) = findings(fleet_rules.check_certificates, certified("n1", 20))
+    assert not findings(fleet_rules.check_certificate_expiry, certified("n1", 29, 3, 60))
+    (finding,) = findings(fleet_rules.check_certificate_expiry, certified("n1", 20))
     assert finding.text == "the certificate of n1 expires in 20 days: not renewed"
 
 
 def test_offline_device_starts_no_certificate_alert() -> None:
     """It renews when it is back."""
     fleet = certified("n1", 3)
-    fleet.presence[N1.id] = Presence(is_online=False, at=NOW)
-    assert [e.only_sustains for e in findings(fleet_rules.check_certificates, fleet)] == [True]
+    fleet.presence[N1.id] = DeviceOnlineState(is_online=False, at=NOW)
+    assert [e.only_sustains for e in findings(fleet_rules.check_certificate_expiry, fleet)] == [
+        True
+    ]
 
 
 def test_finds_an_expiring_but_not_an_expired_viewer_certificate() -> None:
-    assert not findings(fleet_rules.check_certificates, certified("view.wall", 15))
-    assert not findings(fleet_rules.check_certificates, certified("view.wall", -1))
-    (finding,) = findings(fleet_rules.check_certificates, certified("view.wall", 13))
+    assert not findings(fleet_rules.check_certificate_expiry, certified("view.wall", 15))
+    assert not findings(fleet_rules.check_certificate_expiry, certified("view.wall", -1))
+    (finding,) = findings(fleet_rules.check_certificate_expiry, certified("view.wall", 13))
     assert finding.advice == "edgectl mqtt certificate wall"
 
 
@@ -60,7 +62,9 @@ def test_finds_an_expiring_operator_key() -> None:
 def stuck(fleet: rollout_hub.Hub, **changes: Any) -> list[str]:
     """Return the texts of the rollout findings."""
     rollouts = fleet.decide().rollout_states
-    return [e.text for e in findings(fleet_rules.check_rollouts, fleet.state, rollouts=rollouts)]
+    return [
+        e.text for e in findings(fleet_rules.check_stuck_rollouts, fleet.state, rollouts=rollouts)
+    ]
 
 
 def test_finds_a_failed_rollout_with_its_reason() -> None:
@@ -83,10 +87,10 @@ def test_rollout_paused_by_an_operator_is_not_stuck() -> None:
 def test_finds_a_secret_that_is_unset_or_sealed_for_no_device() -> None:
     needy = builders.workload(secrets={"token": "/run/secrets/token"})
     deployment = signed(builders.deployment(workloads=(needy,)))
-    (finding,) = findings(fleet_rules.check_secrets, hub(deployment))
+    (finding,) = findings(fleet_rules.check_undecryptable_secrets, hub(deployment))
     assert finding.advice == "edgectl secret set web/token --from-file FILE"
     sealed = signed(builders.secret("web/token", N1))
-    assert not findings(fleet_rules.check_secrets, hub(deployment, sealed))
+    assert not findings(fleet_rules.check_undecryptable_secrets, hub(deployment, sealed))
     fleet = hub(deployment, sealed, signed(builders.revocation(devices=(N1.id,))))
-    (finding,) = findings(fleet_rules.check_secrets, fleet)
+    (finding,) = findings(fleet_rules.check_undecryptable_secrets, fleet)
     assert finding.advice == "edgectl secret sync"

@@ -8,18 +8,18 @@ from hypothesis import strategies as st
 from msgspec import structs
 
 from hub.alerts import lifecycle
-from hub.alerts.lifecycle import GROUP_WINDOW, NOTIFY_DELAY, RESOLVE_DELAY, AlertState
-from hub.alerts.models import Alert, AlertFinding, AlertKind
+from hub.alerts.lifecycle import ALERT_GROUPING_WINDOW, NOTIFY_DELAY, RESOLVE_DELAY, AlertState
+from hub.alerts.models import Alert, AlertKind, DetectedProblem
 
 
-def gone(name: str, **changes: object) -> AlertFinding:
+def gone(name: str, **changes: object) -> DetectedProblem:
     """Return a finding for an unreachable device."""
     text, advice = f"{name} is gone", f"look at {name}"
-    finding = AlertFinding(kind="device-gone", subject=name, text=text, advice=advice, site="a")
+    finding = DetectedProblem(kind="device-gone", subject=name, text=text, advice=advice, site="a")
     return structs.replace(finding, **changes)
 
 
-def run(steps: Iterable[tuple[float, list[AlertFinding]]], state: AlertState | None = None):
+def run(steps: Iterable[tuple[float, list[DetectedProblem]]], state: AlertState | None = None):
     """Return the alert state after evaluating these findings at these times."""
     state = state or AlertState()
     for now, findings in steps:
@@ -50,7 +50,7 @@ def test_alert_ends_only_after_the_resolve_delay() -> None:
 
 
 def test_simultaneous_findings_form_one_alert() -> None:
-    lost: list[AlertFinding] = []
+    lost: list[DetectedProblem] = []
     state = AlertState()
     for at in range(1000):
         lost.append(gone(f"n{at}"))
@@ -61,7 +61,7 @@ def test_simultaneous_findings_form_one_alert() -> None:
 
 
 def test_finding_after_the_group_window_starts_a_new_alert() -> None:
-    state = run([(0, [gone("n1")]), (GROUP_WINDOW + 1, [gone("n1"), gone("n2")])])
+    state = run([(0, [gone("n1")]), (ALERT_GROUPING_WINDOW + 1, [gone("n1"), gone("n2")])])
     assert [each.subjects for each in open_alerts(state)] == [("n1",), ("n2",)]
 
 
@@ -105,7 +105,7 @@ def test_no_subject_is_in_two_open_alerts(evaluations: list[set[str]]) -> None:
 
 
 def test_single_finding_is_its_own_summary() -> None:
-    one = AlertFinding(kind="flapping", subject="n1", text="n1 flaps", advice="look")
+    one = DetectedProblem(kind="flapping", subject="n1", text="n1 flaps", advice="look")
     assert lifecycle.summarise_alert("flapping", ["n1"], [one]) == ("n1 flaps", "look")
 
 

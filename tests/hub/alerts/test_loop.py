@@ -6,13 +6,13 @@ from pathlib import Path
 from edge.telemetry.keys import METRICS_BY_NAME
 from hub.alerts import loop
 from hub.alerts.loop import (
-    ALERTS_META_KEY,
     CLOCK_OFFSET_METRIC,
     EVALUATION_INTERVAL,
     STARTUP_GRACE,
+    STORED_ALERTS_DB_KEY,
     AlertEvaluator,
 )
-from hub.fleet.devices import Presence
+from hub.fleet.devices import DeviceOnlineState
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 from tests.support import builders, metric_samples, offline_hub
@@ -27,7 +27,7 @@ async def prepare(writer: StateWriter) -> None:
     await offline_hub.adopt_and_enrol(writer, N1)
     offline_hub.report(writer, N1)
     await offline_hub.post(writer, signed(builders.deployment()))
-    writer.state.presence[N1.id] = Presence(is_online=False, at=writer.clock())
+    writer.state.presence[N1.id] = DeviceOnlineState(is_online=False, at=writer.clock())
 
 
 async def evaluate_for(evaluator: AlertEvaluator, clock: Clock, seconds: float) -> None:
@@ -43,7 +43,7 @@ async def test_alert_survives_a_restart_and_is_emitted_once(tmp_path: Path) -> N
     async with offline_hub.open_writer(tmp_path, clock) as writer:
         await prepare(writer)
         evaluator = AlertEvaluator(writer=writer)
-        evaluator.load()
+        evaluator.load_stored_alerts()
         await evaluate_for(evaluator, clock, 600)
         (row,) = writer.alerts.alerts
         assert (row.kind, row.subjects, row.sites) == ("device-gone", ("n1",), ("home",))
@@ -52,9 +52,9 @@ async def test_alert_survives_a_restart_and_is_emitted_once(tmp_path: Path) -> N
         assert (event.node, event.site) == ("n1", "home")
         await writer.flush()
     async with offline_hub.open_writer(tmp_path, clock) as writer:
-        writer.state.presence[N1.id] = Presence(is_online=False, at=writer.clock())
+        writer.state.presence[N1.id] = DeviceOnlineState(is_online=False, at=writer.clock())
         evaluator = AlertEvaluator(writer=writer)
-        evaluator.load()
+        evaluator.load_stored_alerts()
         assert writer.alerts.alerts == (row,)
         await evaluate_for(evaluator, clock, 600)
         assert writer.alerts.alerts == (row,)
@@ -75,9 +75,9 @@ async def test_waits_for_the_startup_grace_period(tmp_path: Path) -> None:
 async def test_corrupt_stored_alerts_are_reset_and_reported(tmp_path: Path) -> None:
     offline_hub.init_hub(tmp_path)
     async with offline_hub.open_writer(tmp_path) as writer:
-        await writer.database.commit(WriteBatch(meta={ALERTS_META_KEY: '{"open": 7}'}))
+        await writer.database.commit(WriteBatch(meta={STORED_ALERTS_DB_KEY: '{"open": 7}'}))
     async with offline_hub.open_writer(tmp_path) as writer:
-        AlertEvaluator(writer=writer).load()
+        AlertEvaluator(writer=writer).load_stored_alerts()
         assert writer.alerts.alerts == ()
         assert [each.kind for each in writer.backlog.events] == ["damaged"]
 
@@ -89,7 +89,7 @@ async def test_maintenance_defers_new_alerts(tmp_path: Path) -> None:
         await prepare(writer)
         await offline_hub.post(writer, signed(builders.maintenance(until=clock.now + 1800)))
         evaluator = AlertEvaluator(writer=writer)
-        evaluator.load()
+        evaluator.load_stored_alerts()
         await evaluate_for(evaluator, clock, 1800)
         assert writer.alerts.alerts == ()
         await evaluate_for(evaluator, clock, 600)
@@ -108,7 +108,7 @@ async def test_clock_skew_comes_from_the_device_metrics(tmp_path: Path) -> None:
             clock.now,
         )
         evaluator = AlertEvaluator(writer=writer)
-        evaluator.load()
+        evaluator.load_stored_alerts()
         await evaluate_for(evaluator, clock, 900)
         (row,) = writer.alerts.alerts
         assert row.text == "the clock of n1 is 3600 s behind"

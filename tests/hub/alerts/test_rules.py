@@ -8,10 +8,10 @@ from tests.support.builders import NOW, signed
 def test_findings_under_maintenance_only_sustain_alerts() -> None:
     """Open alerts stay open, or they would start again after the maintenance."""
     state = hub(signed(builders.deployment()))
-    assert rules.evaluate(AlertInput(view=state.view(NOW), now=NOW)) == ()
+    assert rules.evaluate_alert_rules(AlertInput(view=state.view(NOW), now=NOW)) == ()
     disconnect(state, N1)
     for sites, only_sustains in ((frozenset(), False), (frozenset({"home"}), True)):
-        (finding,) = rules.evaluate(
+        (finding,) = rules.evaluate_alert_rules(
             AlertInput(view=state.view(NOW), now=NOW, maintenance_sites=sites)
         )
         assert finding.only_sustains is only_sustains

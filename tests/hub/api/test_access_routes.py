@@ -42,9 +42,9 @@ async def test_creates_lists_and_revokes_a_link(client: Operator) -> None:
     created = (await client.ask("POST", "/v1/links", LINK_REQUEST)).json
     head, _, secret = created["url"].rpartition("/")
     assert head == f"{DASHBOARD_URL}/enter"
-    stored = client.desk.get_meta(links.SHARE_LINKS_META_KEY)
+    stored = client.desk.get_db_metadata(links.SHARE_LINKS_DB_KEY)
     assert secret not in stored
-    assert links.find(links.parse(stored), secret)
+    assert links.find_share_link_by_secret(links.decode_share_links(stored), secret)
     (row,) = (await client.ask("GET", "/v1/links")).json["links"]
     assert (row["name"], row["shows"]) == ("kitchen", "wall")
     assert secret not in str(row)
@@ -55,9 +55,10 @@ async def test_creates_lists_and_revokes_a_link(client: Operator) -> None:
 async def test_links_survive_a_restart(client: Operator, tmp_path: Path) -> None:
     await client.ask("POST", "/v1/links", LINK_REQUEST)
     async with offline_hub.open_writer(tmp_path) as again:
-        assert [each.name for each in links.parse(again.get_meta(links.SHARE_LINKS_META_KEY))] == [
-            "kitchen"
-        ]
+        assert [
+            each.name
+            for each in links.decode_share_links(again.get_db_metadata(links.SHARE_LINKS_DB_KEY))
+        ] == ["kitchen"]
 
 
 async def test_rejects_a_duplicate_link_name(client: Operator) -> None:
@@ -86,7 +87,7 @@ async def test_cannot_create_a_link_while_the_dashboard_is_disabled(client: Oper
 
 
 def test_no_link_is_valid_before_the_hub_is_adopted() -> None:
-    assert links.valid_links((), Ledger(fleet="", anchor=""), 0.0) == ()
+    assert links.valid_share_links((), Ledger(fleet="", anchor=""), 0.0) == ()
 
 
 async def set_scope(writer: StateWriter, version: int, scope: Scope) -> Operator:

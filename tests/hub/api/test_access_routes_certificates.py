@@ -79,7 +79,7 @@ async def test_certificates_of_an_earlier_release(writer, tmp_path):
     """The newest has a stored request; a replaced one may be any operator's."""
     await request(writer, "anna", 1)
     await request(writer, "bob", 2)
-    await writer.update_meta(viewers.SIGNERS_META_KEY, lambda _: "")
+    await writer.update_db_metadata(viewers.SIGNERS_META_KEY, lambda _: "")
     async with offline_hub.open_writer(tmp_path) as upgraded:
         assert await listed(upgraded) == [([], False), (["bob"], False)]
         await request(upgraded, "operator", 3)

@@ -10,7 +10,7 @@ from edge import documents
 from edge.documents import Session, schemas
 from edge.mqtt.events import MqttMessage
 from edge.remote import frames
-from edge.remote.frames import CallFrame
+from edge.remote.frames import RemoteCallFrame
 from hub.api.routes import Api, ApiInfo
 from tests.support import asgi, offline_hub
 from tests.support.builders import FLEET, OPERATOR, Device
@@ -51,7 +51,7 @@ async def ask(writer):
 
 def frame(kind=frames.CLIENT_HELLO_FRAME, call=CALL):
     """Return an encoded call frame."""
-    return frames.encode(CallFrame(call=call, kind=kind, content=b"?"))
+    return frames.encode(RemoteCallFrame(call=call, kind=kind, content=b"?"))
 
 
 def reason(answer):

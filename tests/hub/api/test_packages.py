@@ -17,7 +17,7 @@ def folders(tmp_path):
 
 
 def test_the_administrators_package_takes_precedence(folders):
-    path = packages.find(NAME, folders)
+    path = packages.find_package_file(NAME, folders)
     assert path is not None
     assert path.read_text() == "own"
     assert packages.list_packages(folders) == (NAME,)
@@ -28,10 +28,10 @@ def test_the_administrators_package_takes_precedence(folders):
 )
 def test_serves_no_other_file(folders, name):
     """The hub's keys are next to the package folder."""
-    assert packages.find(name, folders) is None
+    assert packages.find_package_file(name, folders) is None
 
 
 def test_a_missing_folder_has_no_packages(tmp_path):
     """A hub that was installed from a wheel has no package folder."""
     assert packages.list_packages([tmp_path / "nowhere"]) == ()
-    assert packages.find(NAME, [tmp_path / "nowhere"]) is None
+    assert packages.find_package_file(NAME, [tmp_path / "nowhere"]) is None

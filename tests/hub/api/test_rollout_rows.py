@@ -10,7 +10,9 @@ from tests.support.rollout_hub import LIMITS, N1, N2, N3, Hub, version
 
 def row(hub: Hub, name: str = "web") -> RolloutRow:
     """Return the API row of a rollout."""
-    result = rollout_rows.rollout_row(rollout_rows.take_snapshot(hub.state, hub.now), name)
+    result = rollout_rows.build_rollout_status(
+        rollout_rows.take_rollout_snapshot(hub.state, hub.now), name
+    )
     assert result is not None
     return result
 
@@ -114,17 +116,17 @@ def test_phase_is_rolling_before_the_first_decision() -> None:
 
 def test_unknown_deployment_has_no_rollout() -> None:
     hub = Hub()
-    snapshot = rollout_rows.take_snapshot(hub.state, hub.now)
-    assert rollout_rows.rollout_row(snapshot, "other") is None
+    snapshot = rollout_rows.take_rollout_snapshot(hub.state, hub.now)
+    assert rollout_rows.build_rollout_status(snapshot, "other") is None
 
 
 def test_revisions_are_listed_oldest_first() -> None:
     hub = rollout_hub.rolling()
     hub.take(builders.tombstone(version=3))
     history = hub.state.cache.history
-    actual = rollout_rows.revision_rows(history, "web")
+    actual = rollout_rows.list_deployment_revisions(history, "web")
     assert [each.version for each in actual] == [1, 2, 3]
     assert [each.deleted for each in actual] == [False, False, True]
     assert [each.is_newest for each in actual] == [False, False, True]
     assert [each.workloads for each in actual] == [1, 1, 0]
-    assert rollout_rows.revision_rows(history, "other") == ()
+    assert rollout_rows.list_deployment_revisions(history, "other") == ()

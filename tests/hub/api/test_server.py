@@ -66,11 +66,11 @@ class Hub:
 @asynccontextmanager
 async def serving(folder: Path, **options: Any) -> AsyncIterator[Hub]:
     """Run the HTTPS server with the test application."""
-    context = identity.server_context(offline_hub.init_hub(folder))
+    context = identity.server_tls_context(offline_hub.init_hub(folder))
     hub, listening = Hub(), server.bind("127.0.0.1", 0)
     hub.port = listening.getsockname()[1]
     limits = ConnectionLimits(**options)
-    async with server.serving(
+    async with server.serve_https(
         hub.application, listening, context, hub.counters, limits, is_hub=FOLLOWER.__eq__
     ):
         yield hub

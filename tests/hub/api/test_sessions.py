@@ -4,7 +4,7 @@ from edge import documents
 from edge.documents import Session
 from edge.sealing import SigningKey
 from edge.trust import Ledger
-from hub.api.sessions import NONCE_TTL, TOKEN_TTL, TOKENS_MAX, Sessions
+from hub.api.sessions import NONCE_TTL, SESSION_TOKENS_MAX, TOKEN_TTL, Sessions
 from tests.support import builders
 from tests.support.builders import HUB, NOW, OPERATOR, STRANGER, ledger_of, signed
 
@@ -102,8 +102,8 @@ def test_session_ends_when_its_operator_is_removed(sessions: Sessions, ledger: L
 
 
 def test_oldest_session_is_dropped_at_the_limit(sessions: Sessions, ledger: Ledger) -> None:
-    for number in range(TOKENS_MAX + 1):
+    for number in range(SESSION_TOKENS_MAX + 1):
         nonce = sessions.challenge(number.to_bytes(16), NOW)
         assert sessions.open(answer(nonce), f"t{number}", ledger, NOW) is None
-    assert len(sessions.sessions) == TOKENS_MAX
+    assert len(sessions.sessions) == SESSION_TOKENS_MAX
     assert sessions.find_session("t0", ledger, NOW) is None

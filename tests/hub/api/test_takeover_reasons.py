@@ -31,11 +31,11 @@ def reasons(document: Deployment, *envelopes: bytes, **runs: str) -> dict[str, s
         )
         for each in (N1, N2)
     }
-    statuses = devices.device_statuses(ledger, devices.DeviceSignals(reports=reports), NOW)
-    inputs = takeover_reasons.TakeoverInput(
+    statuses = devices.device_statuses(ledger, devices.DeviceLivenessData(reports=reports), NOW)
+    inputs = takeover_reasons.FailoverEligibilityInput(
         deployments=ledger.deployments, assignments={}, sealed={}
     )
-    return dict(takeover_reasons.TakeoverCandidates(statuses.values(), inputs).reasons(SLOT))
+    return dict(takeover_reasons.FailoverCandidates(statuses.values(), inputs).reasons(SLOT))
 
 
 def test_each_neighbour_has_its_own_reason() -> None:

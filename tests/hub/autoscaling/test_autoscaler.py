@@ -48,8 +48,8 @@ def load(world: Simulation, cores: float, minutes: int) -> None:
 
 def cut_off(world: Simulation):
     """Cut all links to the broker and return them."""
-    links = network.links_of(network.BROKER, [*world.nodes, network.HUB])
-    world.network.cut(links)
+    links = network.links_of_host(network.BROKER, [*world.nodes, network.HUB])
+    world.network.cut_links(links)
     return links
 
 
@@ -72,13 +72,13 @@ def test_extra_replica_fails_over_until_it_is_scaled_down() -> None:
     for numbers in (["1", "2"], ["1"]):
         *_, holder = (e.node for e in world.container_runs if e.slot == "shop/web.2")
         links = cut_off(world)
-        world.nodes[holder].kill()
+        world.nodes[holder].cut_power()
         world.run(world.kernel.now + 30)
         assert running(world) == numbers
-        world.network.heal(links)
+        world.network.restore_links(links)
         world.nodes[holder].boot()
         world.run(world.kernel.now + 60)
-        world.hub.decide()
+        world.hub.schedule_and_publish()
         load(world, 0.1, 33 if "2" in numbers else 1)
         assert running(world) == ["1"]
 

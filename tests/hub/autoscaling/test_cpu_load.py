@@ -10,8 +10,8 @@ def recommendation_after(shares: list[float], count: int = 2) -> int:
     tracker = LoadTracker(replicas={f"n{n}": 1 for n in range(count)}, cpus=0.5, target=0.7)
     for minute, share in enumerate(shares):
         for node in tracker.replicas:
-            tracker.record(node, share * 0.5, minute * 60.0)
-    return tracker.recommendation(len(shares) * 60.0)
+            tracker.record_cpu_usage(node, share * 0.5, minute * 60.0)
+    return tracker.recommended_replica_change(len(shares) * 60.0)
 
 
 @pytest.mark.parametrize(
@@ -40,13 +40,13 @@ def test_steady_load_causes_no_flapping(load: float, count: int) -> None:
 @pytest.mark.parametrize("later", [SAMPLE_MAX_AGE + 1000, -1e6])
 def test_time_without_metrics_does_not_count(later: float) -> None:
     tracker = LoadTracker(replicas={"n1": 2}, cpus=1.0, target=0.7)
-    tracker.record("n1", 0.0, 1e6)
-    assert tracker.utilisation(1e6 + later) is None
-    assert not tracker.record("n1", 0.0, 1e6 + later)
+    tracker.record_cpu_usage("n1", 0.0, 1e6)
+    assert tracker.cpu_utilisation(1e6 + later) is None
+    assert not tracker.record_cpu_usage("n1", 0.0, 1e6 + later)
 
 
 def test_usage_is_capped_at_the_limits_of_the_replicas_on_a_device() -> None:
     tracker = LoadTracker(replicas={"n1": 1, "n2": 3}, cpus=1.0, target=0.7)
     for node, cores in (("n1", 1e9), ("n2", -5.0), ("n3", 1.0)):
-        tracker.record(node, cores, 0.0)
-    assert tracker.utilisation(0.0) == 0.25
+        tracker.record_cpu_usage(node, cores, 0.0)
+    assert tracker.cpu_utilisation(0.0) == 0.25

@@ -74,7 +74,7 @@ def test_account_must_exist_and_have_access_to_the_folder(account, mode, expecte
     try:
         above.chmod(mode)
         can = os.geteuid() == 0  # only root can switch accounts
-        assert child_process.can_use_account(account, above / "broker") is (expected and can)
+        assert child_process.can_run_as_account(account, above / "broker") is (expected and can)
     finally:
         above.rmdir()
 
@@ -83,7 +83,7 @@ def test_grant_access_does_not_follow_symlinks(tmp_path):
     """Otherwise write access to the folder would be enough to take over any file."""
     link = tmp_path / "link"
     link.symlink_to(tmp_path / "nothing")  # following it would fail
-    child_process.grant_access(link, pwd.getpwuid(os.getuid()).pw_name, as_owner=True)
+    child_process.grant_path_to_account(link, pwd.getpwuid(os.getuid()).pw_name, as_owner=True)
     assert link.lstat().st_uid == os.getuid()
 
 

@@ -3,7 +3,7 @@ from msgspec.structs import replace
 
 from edge import envelope
 from edge.documents import schemas
-from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
+from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
 from edge.model import Held, Workload
 from edge.names import FleetName
 from hub.broker import messages
@@ -148,7 +148,7 @@ def test_fleet_messages_carry_the_schema_and_latest_trust_documents() -> None:
     chain = [signed(builders.trusted(n)) for n in range(1, 12)]
     cache = cache_of(*chain, signed(builders.revocation()))
     reads, trust, revocation, beacon = messages.fleet_wide_messages(FLEET, cache, 2)
-    assert schemas.decode_notice(reads.text).schema == 2
+    assert schemas.decode_schema_announcement(reads.text).schema == 2
     assert [each.counter for each in trust.documents] == [(n,) for n in range(4, 12)]
     assert [each.stream for each in revocation.documents] == ["revocation"]
     assert beacon.documents == ()
@@ -179,7 +179,7 @@ def test_rollout_evidence_directly_precedes_the_assignment() -> None:
 def test_device_gets_no_deployment_with_an_unsupported_schema(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "stop_after"), 2)
+    monkeypatch.setitem(SCHEMA_VERSION_BY_FEATURE, SchemaFeature(Workload, "stop_after"), 2)
     newer = builders.deployment("web", workloads=(builders.workload(stop_after=3.0),))
     cache = cache_of(signed(newer), signed(ASSIGNED))
     assert sent_streams(n1(), cache)[0] == ["assignment"]

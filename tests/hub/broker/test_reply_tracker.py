@@ -1,28 +1,32 @@
 import pytest
 
-from hub.broker.reply_tracker import ReplyTracker
+from hub.broker.reply_tracker import DeviceReplyTracker
 from hub.fleet import devices
-from hub.fleet.devices import DeviceSignals, Presence
+from hub.fleet.devices import DeviceLivenessData, DeviceOnlineState
 from tests.support import builders
 
 
-def retry_times(reported_at: float, presence: Presence | None) -> list[int]:
+def retry_times(reported_at: float, presence: DeviceOnlineState | None) -> list[int]:
     """Return when the hub republishes for a device that was asked at time 100."""
     report = builders.report(builders.Device("n1"), 1)
-    signals = DeviceSignals(
-        reports={"id": devices.record_report(report, reported_at, None)},
+    signals = DeviceLivenessData(
+        reports={"id": devices.to_received_report(report, reported_at, None)},
         presence={"id": presence} if presence else {},
     )
-    tracker = ReplyTracker()
+    tracker = DeviceReplyTracker()
     tracker.expect_reply(["n1", "stranger"], 100)
-    times = [t for t in range(100, 2000, 5) if tracker.overdue({"n1": "id"}, signals, t)]
-    assert tracker == ReplyTracker()
+    times = [
+        t
+        for t in range(100, 2000, 5)
+        if tracker.devices_with_overdue_reply({"n1": "id"}, signals, t)
+    ]
+    assert tracker == DeviceReplyTracker()
     return times
 
 
 @pytest.mark.parametrize(
     ("reported_at", "presence"),
-    [(50, None), (101, None), (50, Presence(is_online=True, at=101))],
+    [(50, None), (101, None), (50, DeviceOnlineState(is_online=True, at=101))],
     ids=["silent", "a report that the broker kept", "here without a report"],
 )
 def test_retries_three_times_without_a_reply(reported_at, presence):
@@ -30,5 +34,5 @@ def test_retries_three_times_without_a_reply(reported_at, presence):
 
 
 def test_does_not_retry_for_a_device_that_replied_or_is_offline():
-    assert retry_times(101, Presence(is_online=True, at=101)) == []
-    assert retry_times(50, Presence(is_online=False, at=60)) == []
+    assert retry_times(101, DeviceOnlineState(is_online=True, at=101)) == []
+    assert retry_times(50, DeviceOnlineState(is_online=False, at=60)) == []

@@ -128,7 +128,7 @@ def test_dependencies_are_not_retained_on_a_large_site(monkeypatch: pytest.Monke
     much = message_for(N1)
     assert little.unretained == ()
     assert kinds(much) == ["plan"]
-    assert much.digests == little.digests
+    assert much.document_digests == little.document_digests
 
 
 def test_device_with_the_newest_plan_is_not_sent_member_documents() -> None:

@@ -4,7 +4,12 @@ import pytest
 
 from edge.errors import RequestError
 from hub.calls import mailboxes
-from hub.calls.mailboxes import CONCURRENT_CALLS_MAX, IDLE_TIMEOUT, MAILBOX_MAX_BYTES, Mailboxes
+from hub.calls.mailboxes import (
+    CONCURRENT_REMOTE_CALLS_MAX,
+    REMOTE_CALL_IDLE_TIMEOUT,
+    REPLY_BUFFER_MAX_BYTES,
+    RemoteCallReplyBuffers,
+)
 
 CALL = bytes(16)
 FRAME = CALL + b"\x03..."
@@ -13,7 +18,7 @@ FRAME = CALL + b"\x03..."
 @pytest.fixture
 def boxes():
     """Mailboxes with one open call to n1."""
-    result = Mailboxes()
+    result = RemoteCallReplyBuffers()
     result.open(CALL, "n1", 0.0)
     return result
 
@@ -35,19 +40,19 @@ def test_accepts_frames_only_from_the_called_device(boxes):
 
 
 def test_full_mailbox_closes_its_call(boxes):
-    while boxes.put("n1", CALL + bytes(MAILBOX_MAX_BYTES // 4)):
+    while boxes.put("n1", CALL + bytes(REPLY_BUFFER_MAX_BYTES // 4)):
         pass
     with pytest.raises(RequestError, match="has ended"):
         boxes.find(CALL, "n1")
 
 
 def test_abandoned_calls_are_closed_at_the_limit(boxes):
-    for number in range(1, CONCURRENT_CALLS_MAX):
+    for number in range(1, CONCURRENT_REMOTE_CALLS_MAX):
         boxes.open(number.to_bytes(16, "big"), "n1", 1.0)
     with pytest.raises(RequestError) as busy:
         boxes.open(b"?" * 16, "n1", 1.0)
     assert busy.value.status == mailboxes.HTTP_UNAVAILABLE
-    boxes.open(b"?" * 16, "n1", IDLE_TIMEOUT + 1.0)
+    boxes.open(b"?" * 16, "n1", REMOTE_CALL_IDLE_TIMEOUT + 1.0)
     assert len(boxes.boxes) == 1
 
 

@@ -35,7 +35,7 @@ def self_signed(folder: Path, name: str) -> tuple[Path, Path]:
 def test_installs_a_valid_certificate_with_a_private_key_file(tmp_path: Path) -> None:
     chain, key = self_signed(tmp_path, "fleet")
     now = tls.validity(chain.read_bytes()).not_after - 30 * DAY
-    ends_at = certificate.install(tmp_path, chain, key, now)
+    ends_at = certificate.install_certificate(tmp_path, chain, key, now)
     assert ends_at == tls.validity(chain.read_bytes()).not_after
     assert (tmp_path / CERTIFICATE_FILE).read_bytes() == chain.read_bytes()
     assert (tmp_path / PRIVATE_KEY_FILE).stat().st_mode & 0o077 == 0
@@ -49,15 +49,15 @@ def test_rejects_an_unusable_or_expired_certificate(tmp_path: Path) -> None:
     torn.write_bytes(chain.read_bytes()[:200])
     for pair in ((chain, another), (torn, key), (chain, missing), (missing, key)):
         with pytest.raises(ConfigError, match="cannot"):
-            certificate.install(tmp_path, *pair, 0.0)
+            certificate.install_certificate(tmp_path, *pair, 0.0)
     with pytest.raises(ConfigError, match="has expired"):
-        certificate.install(tmp_path, chain, key, YEAR_2096)
+        certificate.install_certificate(tmp_path, chain, key, YEAR_2096)
     assert not (tmp_path / CERTIFICATE_FILE).exists()
 
 
 async def test_serves_the_certificate_on_the_dashboard_port(tmp_path: Path) -> None:
     chain, key = self_signed(tmp_path, "localhost")
-    certificate.install(tmp_path, chain, key, 0.0)
+    certificate.install_certificate(tmp_path, chain, key, 0.0)
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     settings = Settings(state=tmp_path, listen="127.0.0.1", dashboard=f"https://localhost:{port}")
@@ -68,7 +68,7 @@ async def test_serves_the_certificate_on_the_dashboard_port(tmp_path: Path) -> N
 
     async with asyncio.TaskGroup() as tasks:
         serving = tasks.create_task(
-            certificate.serve(unused_app, settings, Counter(), logged.put_nowait)
+            certificate.serve_dashboard_over_tls(unused_app, settings, Counter(), logged.put_nowait)
         )
         assert f"localhost:{port}" in await logged.get()
         trusting = ssl.create_default_context(cafile=str(chain))
@@ -84,7 +84,7 @@ async def test_logs_a_missing_certificate_once_and_keeps_waiting(tmp_path: Path)
     async def unused_app(_scope: object, _receive: object, _send: object) -> None:
         raise AssertionError
 
-    serving = certificate.serve(unused_app, settings, Counter(), logged.append)
+    serving = certificate.serve_dashboard_over_tls(unused_app, settings, Counter(), logged.append)
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.2):
             await serving

@@ -8,12 +8,12 @@ import pytest
 
 from edge.rate_limit import RateLimit
 from hub.api.polling import LongPoller
-from hub.dashboard.guest_access import GUEST_COOKIE_NAME, GuestApp
+from hub.dashboard.guest_access import GUEST_COOKIE_NAME, SharedDashboardApp
 from hub.dashboard.routes import Dashboard
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
 from hub.keys import links
-from hub.keys.links import GuestLink
+from hub.keys.links import DashboardShareLink
 from tests.support import asgi, builders, offline_hub
 from tests.support.asgi import AsgiResponse
 from tests.support.builders import NOW
@@ -39,7 +39,7 @@ class Browser:
             writer.clock,
         )
         limiter = RateLimiter(rate=RateLimit(burst=TRIES, per_second=0))
-        self.app = GuestApp(writer, dashboard, limiter, lambda: 0.0).app
+        self.app = SharedDashboardApp(writer, dashboard, limiter, lambda: 0.0).app
         self.cookie = ""
 
     async def get(self, path: str, **headers: Any) -> AsgiResponse:
@@ -51,11 +51,15 @@ class Browser:
         return answer
 
 
-def link(name: str, **changes: object) -> GuestLink:
+def link(name: str, **changes: object) -> DashboardShareLink:
     """A link whose secret is its name."""
     fields = {"shows": "wall", "ends_at": NOW + 60, **changes}
-    return GuestLink(
-        name=name, digest=links.digest(name), key=builders.OPERATOR.public, made_at=NOW, **fields
+    return DashboardShareLink(
+        name=name,
+        digest=links.hash_share_link_secret(name),
+        key=builders.OPERATOR.public,
+        made_at=NOW,
+        **fields,
     )
 
 
@@ -66,7 +70,9 @@ async def browser(tmp_path: Path) -> AsyncIterator[Browser]:
     async with offline_hub.open_writer(tmp_path) as writer:
         await offline_hub.adopt_and_enrol(writer)
         stored = (link("wall"), link("phone", shows="all"), link("old", ends_at=NOW))
-        await writer.update_meta(links.SHARE_LINKS_META_KEY, lambda _: links.encode(stored))
+        await writer.update_db_metadata(
+            links.SHARE_LINKS_DB_KEY, lambda _: links.encode_share_links(stored)
+        )
         yield Browser(writer)
 
 
@@ -91,7 +97,7 @@ async def test_full_link_shows_all_pages_but_not_the_api(browser: Browser) -> No
 
 async def test_revoked_link_denies_access(browser: Browser) -> None:
     await browser.get("/enter/phone")
-    await browser.writer.update_meta(links.SHARE_LINKS_META_KEY, lambda _: "[]")
+    await browser.writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: "[]")
     answer = await browser.get("/")
     assert (answer.status, answer.headers["content-type"]) == (401, "text/html; charset=utf-8")
     assert b"edgectl dashboard --wall" in answer.body
@@ -103,7 +109,7 @@ async def test_revoking_a_link_ends_its_live_stream(browser) -> None:
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
         stream = group.create_task(browser.get("/live/wall", heard=first_event))
         await first_event.wait()
-        await browser.writer.update_meta(links.SHARE_LINKS_META_KEY, lambda _: "[]")
+        await browser.writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: "[]")
         browser.writer.changes.notify()
     assert stream.result().body == b"event: part\ndata: <p id=p>\n\n"
 

@@ -98,16 +98,18 @@ async def test_deleted_page_sends_a_final_gone_event() -> None:
     await next_update(stream)
     fleet.parts.clear()
     fleet.poll.changes.notify()
-    assert [each async for each in stream if each != live.KEEPALIVE_EVENT] == [live.PAGE_GONE_EVENT]
+    assert [each async for each in stream if each != live.KEEPALIVE_EVENT] == [
+        live.PAGE_DELETED_SSE_EVENT
+    ]
 
 
 def test_sends_only_changed_parts() -> None:
     view = LivePage()
     view.update({"a": "<i>1</i>", "b": "<i>2</i>"})
     view.update({"a": "<i>1</i>", "b": "<i>3</i>"})
-    assert view.events_since(0) == live.format_sse("<i>1</i>") + live.format_sse("<i>3</i>")
-    assert view.events_since(1) == live.format_sse("<i>3</i>")
-    assert view.events_since(2) == live.KEEPALIVE_EVENT
+    assert view.sse_events_since(0) == live.format_sse("<i>1</i>") + live.format_sse("<i>3</i>")
+    assert view.sse_events_since(1) == live.format_sse("<i>3</i>")
+    assert view.sse_events_since(2) == live.KEEPALIVE_EVENT
 
 
 def test_multiline_element_is_one_event() -> None:

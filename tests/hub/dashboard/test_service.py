@@ -26,4 +26,6 @@ async def test_serves_pages_static_files_and_live_updates(tmp_path: Path) -> Non
             assert (await operator.get(f"/static/{name}")).status == 200
         operator.api.poll.close()
         assert b"event: part" in (await operator.get("/live/")).body
-        await service.serve_shared(Settings(), print)  # returns at once: no URL is configured
+        await service.serve_shared_dashboard(
+            Settings(), print
+        )  # returns at once: no URL is configured

@@ -4,7 +4,12 @@ from msgspec.structs import replace
 from edge.documents import schemas
 from edge.model import Facts, Neighbour
 from hub.fleet import devices
-from hub.fleet.devices import OFFLINE_TIMEOUT, RECONNECT_TIMEOUT, DeviceSignals, Presence
+from hub.fleet.devices import (
+    OFFLINE_TIMEOUT,
+    RECONNECT_TIMEOUT,
+    DeviceLivenessData,
+    DeviceOnlineState,
+)
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
 from tests.support.fleets import received_report, signals, statuses_of
@@ -15,7 +20,7 @@ N1 = Device("n1")
 def state(*envelopes: bytes, **changes: object) -> str:
     """Return the state of n1, which has just reported."""
     ledger = ledger_of((*enrolled(N1), *envelopes))
-    given = DeviceSignals(**{"reports": {N1.id: received_report(N1)}, **changes})
+    given = DeviceLivenessData(**{"reports": {N1.id: received_report(N1)}, **changes})
     return devices.device_statuses(ledger, given, NOW)["n1"].state
 
 
@@ -53,23 +58,25 @@ def test_device_that_never_reported_is_offline() -> None:
 def test_presence_is_known_once_all_devices_are_seen_or_time_out() -> None:
     ledger = ledger_of(enrolled(N1))
     given = {"reports": {N1.id: received_report(N1)}}
-    online, gone = (Presence(is_online=each, at=NOW) for each in (True, False))
-    assert devices.online_status_known_at(ledger, DeviceSignals(**given)) == 0.0
-    listening = DeviceSignals(**given, subscribed_since=NOW)
-    assert devices.online_status_known_at(ledger, listening) == NOW + RECONNECT_TIMEOUT
+    online, gone = (DeviceOnlineState(is_online=each, at=NOW) for each in (True, False))
+    assert devices.time_when_liveness_is_known(ledger, DeviceLivenessData(**given)) == 0.0
+    listening = DeviceLivenessData(**given, subscribed_since=NOW)
+    assert devices.time_when_liveness_is_known(ledger, listening) == NOW + RECONNECT_TIMEOUT
     for presence in (online, gone):
         assert (
-            devices.online_status_known_at(ledger, replace(listening, presence={N1.id: presence}))
+            devices.time_when_liveness_is_known(
+                ledger, replace(listening, presence={N1.id: presence})
+            )
             == 0
         )
     before = replace(listening, presence={N1.id: replace(online, at=NOW - 1)})
-    assert devices.online_status_known_at(ledger, before) == NOW + RECONNECT_TIMEOUT
+    assert devices.time_when_liveness_is_known(ledger, before) == NOW + RECONNECT_TIMEOUT
     ended = ledger_of((*enrolled(N1), signed(builders.revocation(devices=(N1.id,)))))
-    assert devices.online_status_known_at(ended, listening) == 0.0
+    assert devices.time_when_liveness_is_known(ended, listening) == 0.0
 
 
 def test_last_will_makes_a_device_offline_at_once() -> None:
-    assert state(presence={N1.id: Presence(is_online=False, at=NOW)}) == "offline"
+    assert state(presence={N1.id: DeviceOnlineState(is_online=False, at=NOW)}) == "offline"
 
 
 def test_device_is_offline_after_the_offline_timeout() -> None:
@@ -84,7 +91,7 @@ def test_device_that_does_not_reconnect_to_a_restarted_broker_is_offline() -> No
     silent = {N1.id: received_report(N1, since - 5)}
     assert state(reports=silent, broker_since=since) == "offline"
     assert state(reports=silent, broker_since=NOW - 1) == "ready"
-    returned = {N1.id: Presence(is_online=True, at=since + 2)}
+    returned = {N1.id: DeviceOnlineState(is_online=True, at=since + 2)}
     assert state(reports=silent, presence=returned, broker_since=since) == "ready"
 
 
@@ -127,7 +134,7 @@ def test_replaced_device_is_not_listed() -> None:
         builders.successor(spare, "n1", "v2"),
     )
     ledger = ledger_of((*enrolled(N1), *given))
-    result = devices.device_statuses(ledger, devices.DeviceSignals(), NOW)
+    result = devices.device_statuses(ledger, devices.DeviceLivenessData(), NOW)
     assert {name: each.device for name, each in result.items()} == {"n1": spare.id}
 
 
@@ -151,7 +158,7 @@ def test_equal_neighbours_and_labels_are_shared_between_reports() -> None:
         facts: Facts, before: devices.ReceivedReport | None = None
     ) -> devices.ReceivedReport:
         seen = (Neighbour(device="d-2", name="n2", state="alive"),)
-        return devices.record_report(builders.report(N1, neighbours=seen), NOW, facts, before)
+        return devices.to_received_report(builders.report(N1, neighbours=seen), NOW, facts, before)
 
     first = record(builders.facts())
     second = record(builders.facts(), first)

@@ -24,8 +24,8 @@ def test_newest_document_replaces_the_previous_one_in_its_stream() -> None:
 def test_keeps_all_trust_documents() -> None:
     """A device that was offline follows the chain."""
     cache = cache_of(*(signed(builders.trusted(n)) for n in (1, 2, 3)))
-    assert [each.counter for each in cache.trust_since(1)] == [(2,), (3,)]
-    assert [each.counter for each in cache.newest_trust(2)] == [(2,), (3,)]
+    assert [each.counter for each in cache.trust_documents_after(1)] == [(2,), (3,)]
+    assert [each.counter for each in cache.newest_trust_documents(2)] == [(2,), (3,)]
 
 
 def test_indexes_secrets_by_recipient() -> None:

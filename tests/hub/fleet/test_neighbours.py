@@ -8,10 +8,10 @@ from edge.documents import Report
 from edge.model import Neighbour
 from edge.names import NodeName
 from hub.fleet import devices, neighbours
-from hub.fleet.devices import DeviceSignals, Presence
+from hub.fleet.devices import DeviceLivenessData, DeviceOnlineState
 from hub.fleet.neighbours import HEARTBEAT_MAX_AGE, Connectivity, ForwardedHeartbeat
 from netmesh import wire
-from netmesh.cipher import PairCipher
+from netmesh.cipher import PairwiseKeyCipher
 from netmesh.gossip import HEARTBEAT_KEY, GossipStore
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
@@ -33,7 +33,7 @@ def connectivity(
     """Classify the devices; ``observations`` maps observer → neighbour → state (default alive)."""
     reported = reported_at or {}
     ledger = ledger_of((*enrolled(*DEVICES), *envelopes))
-    signals = DeviceSignals(
+    signals = DeviceLivenessData(
         reports={
             each.id: received_report(
                 each,
@@ -42,10 +42,10 @@ def connectivity(
             )
             for each in DEVICES
         },
-        presence={BY_NAME[name].id: Presence(is_online=False, at=NOW) for name in silent},
+        presence={BY_NAME[name].id: DeviceOnlineState(is_online=False, at=NOW) for name in silent},
     )
     standings = devices.device_statuses(ledger, signals, NOW)
-    return neighbours.connectivity(standings, beats or {}, NOW)
+    return neighbours.connectivity_by_device(standings, beats or {}, NOW)
 
 
 def _neighbours(by: Device, observations: Mapping[str, str]) -> tuple[Neighbour, ...]:
@@ -191,10 +191,12 @@ def heartbeats_of(device: Device, count: int, *, by: Device | None = None) -> li
     """Return a device's first heartbeats, encoded as neighbours forward them."""
     signer = by or device
     own = GossipStore(
-        me=device.id, cipher=PairCipher(signer.mesh, signer.sign), sequence=Random(1).randrange(100)
+        me=device.id,
+        cipher=PairwiseKeyCipher(signer.mesh, signer.sign),
+        sequence=Random(1).randrange(100),
     )
     gossip = (own.announce(HEARTBEAT_KEY, b"1") for _ in range(count))
-    return [sealing.to_text(wire.encode_entry(each)) for each in gossip]
+    return [sealing.to_text(wire.encode_gossip_entry(each)) for each in gossip]
 
 
 def forwarding_report(beat: str, of: Device = N2) -> Report:
@@ -209,7 +211,7 @@ def beats_after(
     """Return the heartbeats that the hub knows after these (heartbeat, time) reports."""
     known: dict[str, ForwardedHeartbeat] = {}
     for beat, at in steps:
-        known |= neighbours.new_heartbeats(known, ledger, forwarding_report(beat), at)
+        known |= neighbours.new_forwarded_heartbeats(known, ledger, forwarding_report(beat), at)
     return known
 
 
@@ -231,7 +233,10 @@ def test_ignores_a_replayed_heartbeat() -> None:
     first, second = heartbeats_of(N2, 2)
     before = beats_after((first, NOW), (second, NOW + 15))
     for again in (first, second):
-        assert neighbours.new_heartbeats(before, LEDGER, forwarding_report(again), NOW + 90) == {}
+        assert (
+            neighbours.new_forwarded_heartbeats(before, LEDGER, forwarding_report(again), NOW + 90)
+            == {}
+        )
 
 
 def test_heartbeat_in_a_retained_report_is_not_fresh() -> None:
@@ -245,7 +250,7 @@ def test_ignores_forged_and_malformed_heartbeats() -> None:
     assert beats_after((forged, NOW), (others, NOW), ("x", NOW), ("é", NOW)) == {}
     (strange,) = heartbeats_of(Device("n9"), 1)
     report = forwarding_report(strange, Device("n9"))
-    assert neighbours.new_heartbeats({}, LEDGER, report, NOW) == {}
+    assert neighbours.new_forwarded_heartbeats({}, LEDGER, report, NOW) == {}
 
 
 def test_ignores_heartbeats_of_a_revoked_device() -> None:

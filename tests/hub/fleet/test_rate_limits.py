@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from edge.rate_limit import RateLimit
 from hub.fleet import rate_limits
-from hub.fleet.rate_limits import MAX_TRACKED_CLIENTS, Quota, RateLimiter
+from hub.fleet.rate_limits import MAX_TRACKED_CLIENTS, RateLimiter, ResourceQuota
 
 
 def test_allows_a_burst_and_then_the_steady_rate() -> None:
@@ -26,7 +26,7 @@ def test_refunded_requests_use_no_tokens() -> None:
     limiter = RateLimiter(rate=RateLimit(burst=1, per_second=0))
     for _ in range(5):
         assert limiter.take("a", 0.0)
-        limiter.refund("a")
+        limiter.refund_token("a")
 
 
 def test_full_table_drops_the_least_recently_seen_sender() -> None:
@@ -61,27 +61,27 @@ def test_sender_key_is_an_ipv4_address_or_an_ipv6_network(address: str, sender: 
 
 
 def test_quota_limits_each_sender_and_is_released_afterwards() -> None:
-    quota = Quota(total_max=5, sender_max=3)
+    quota = ResourceQuota(total_max=5, sender_max=3)
     with quota.reserve("a") as first, quota.reserve("a") as second:
-        assert first.grow(2)
-        assert not second.grow(2)
-        assert second.grow(1)
+        assert first.try_reserve_more(2)
+        assert not second.try_reserve_more(2)
+        assert second.try_reserve_more(1)
         with quota.reserve("b") as other:
-            assert other.grow(2)
-            assert not other.grow(1)
+            assert other.try_reserve_more(2)
+            assert not other.try_reserve_more(1)
         with quota.reserve("b") as other:
-            assert other.grow(2)
+            assert other.try_reserve_more(2)
     assert (quota.held, quota.total) == ({}, 0)
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.lists(st.integers(1, 9))), max_size=9))
 def test_quota_is_never_exceeded(requests: list[tuple[str, list[int]]]) -> None:
-    quota = Quota(total_max=20, sender_max=10)
+    quota = ResourceQuota(total_max=20, sender_max=10)
     with ExitStack() as stack:
         for sender, amounts in requests:
             reservation = stack.enter_context(quota.reserve(sender))
             for amount in amounts:
-                reservation.grow(amount)
+                reservation.try_reserve_more(amount)
             assert max(quota.held.values(), default=0) <= 10
             assert sum(quota.held.values()) == quota.total <= 20
     assert (quota.held, quota.total) == ({}, 0)

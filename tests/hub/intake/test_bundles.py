@@ -4,7 +4,7 @@ from edge.documents import CertificateRequest, Scope
 from edge.model import Held
 from edge.trust import Accepted, Known, Refused
 from hub.intake import bundles
-from hub.intake.bundles import BundleResult
+from hub.intake.bundles import DocumentBatchResult
 from hub.keys.enrolment import CERTIFICATES_PER_CLIENT_MAX, IssuedCertificate
 from hub.store.state import HubState
 from tests.support import builders
@@ -18,18 +18,20 @@ N1, N2 = Device("n1"), Device("n2")
 def state() -> HubState:
     """A hub that knows n1 and n2."""
     hub_state = HubState(hub=HUB.public, ledger=empty_ledger())
-    assert bundles.accept_bundle(hub_state, enrolled(N1, N2), NOW).refused is None
+    assert (
+        bundles.verify_and_apply_documents(hub_state, enrolled(N1, N2), NOW).first_refusal is None
+    )
     return hub_state
 
 
-def kinds(bundle: BundleResult) -> list[type]:
+def kinds(bundle: DocumentBatchResult) -> list[type]:
     """Return the verdict type of each document."""
     return [type(each) for each in bundle.verdicts]
 
 
 def test_accepts_documents_in_order(state: HubState) -> None:
     documents = (signed(builders.node(N1)), signed(builders.deployment()))
-    bundle = bundles.accept_bundle(state, documents, NOW)
+    bundle = bundles.verify_and_apply_documents(state, documents, NOW)
     assert kinds(bundle) == [Accepted, Accepted]
     assert state.ledger.deployments["web"].version == 1
     assert state.cache.get(f"node/{N1.id}") is not None
@@ -38,21 +40,23 @@ def test_accepts_documents_in_order(state: HubState) -> None:
 def test_stops_at_the_first_refusal(state: HubState) -> None:
     forged = signed(builders.deployment("x"), STRANGER)
     documents = (signed(builders.deployment()), forged, signed(builders.node(N1)))
-    bundle = bundles.accept_bundle(state, documents, NOW)
+    bundle = bundles.verify_and_apply_documents(state, documents, NOW)
     assert kinds(bundle) == [Accepted, Refused]
-    assert bundle.refused is not None
+    assert bundle.first_refusal is not None
     assert state.ledger.nodes == {}
 
 
 def test_resubmitted_documents_are_known(state: HubState) -> None:
     """A client retries when it loses the response."""
-    bundle = bundles.accept_bundle(state, enrolled(N1), NOW)
+    bundle = bundles.verify_and_apply_documents(state, enrolled(N1), NOW)
     assert kinds(bundle) == [Known, Known, Known]
-    assert bundle.accepted == ()
+    assert bundle.accepted_documents == ()
 
 
 def test_rejects_a_report_in_a_bundle(state: HubState) -> None:
-    refused = bundles.accept_bundle(state, [signed(builders.report(N1))], NOW).refused
+    refused = bundles.verify_and_apply_documents(
+        state, [signed(builders.report(N1))], NOW
+    ).first_refusal
     assert refused is not None
     assert refused.reason == "wrong-kind"
 
@@ -71,7 +75,7 @@ def test_limits_the_certificates_per_device(state: HubState) -> None:
     """A stolen device key must not yield unlimited certificates."""
     state.issued["n1"] = held(CERTIFICATES_PER_CLIENT_MAX)
     request = signed(builders.certificate_request(N1))
-    refused = bundles.accept_bundle(state, [request], NOW).refused
+    refused = bundles.verify_and_apply_documents(state, [request], NOW).first_refusal
     assert refused is not None
     assert (refused.reason, bundles.http_status(refused)) == ("out-of-limits", 429)
     assert state.ledger.head("certificate/n1") is None
@@ -86,7 +90,7 @@ def test_reusable_certificate_is_allowed_at_the_limit(state: HubState) -> None:
     )
     state.issued["n1"] = fresh
     request = signed(builders.certificate_request(N1))
-    assert bundles.accept_bundle(state, [request], NOW).refused is None
+    assert bundles.verify_and_apply_documents(state, [request], NOW).first_refusal is None
 
 
 def test_only_members_and_certificate_requests_have_a_subject() -> None:
@@ -110,7 +114,7 @@ def test_only_members_and_certificate_requests_have_a_subject() -> None:
 def test_bundle_flags_depend_on_the_document_kind(
     state: HubState, document: object, traits: set[str]
 ) -> None:
-    bundle = bundles.accept_bundle(state, [signed(document)], NOW)
+    bundle = bundles.verify_and_apply_documents(state, [signed(document)], NOW)
     every = ("affects_placement", "has_revocation", "has_trust", "has_member", "has_viewer")
     assert {name for name in every if getattr(bundle, name)} == traits
 
@@ -119,22 +123,28 @@ def test_detects_a_dashboard_certificate_request(state: HubState) -> None:
     request = CertificateRequest(
         fleet=builders.FLEET, subject="view.wall", key=N1.tls.public, serial=1
     )
-    assert bundles.accept_bundle(state, [signed(request, builders.OPERATOR)], NOW).has_viewer
+    assert bundles.verify_and_apply_documents(
+        state, [signed(request, builders.OPERATOR)], NOW
+    ).has_dashboard_client_grant
 
 
 def test_affected_nodes_include_holders_of_an_older_revision(state: HubState) -> None:
     older = Held(stream="deployment/web", version=0, digest=builders.INDEX)
     state.reports[N2.id] = received_report(N2, held=(older,))
     documents = (signed(builders.node(N1)), signed(builders.deployment()))
-    bundle = bundles.accept_bundle(state, documents, NOW)
+    bundle = bundles.verify_and_apply_documents(state, documents, NOW)
     assert bundles.affected_nodes(bundle, state) == {"n1", "n2"}
 
 
 def test_affected_nodes_include_secret_recipients_and_revoked_devices(state: HubState) -> None:
-    bundle = bundles.accept_bundle(state, [signed(builders.secret("web/token", N2))], NOW)
+    bundle = bundles.verify_and_apply_documents(
+        state, [signed(builders.secret("web/token", N2))], NOW
+    )
     assert bundles.affected_nodes(bundle, state) == {"n2"}
     gone = signed(builders.revocation(devices=(N1.id,)))
-    assert bundles.affected_nodes(bundles.accept_bundle(state, [gone], NOW), state) == {"n1"}
+    assert bundles.affected_nodes(
+        bundles.verify_and_apply_documents(state, [gone], NOW), state
+    ) == {"n1"}
 
 
 def test_recovered_documents_are_verified_separately(state: HubState) -> None:
@@ -145,7 +155,10 @@ def test_recovered_documents_are_verified_separately(state: HubState) -> None:
         signed(builders.deployment()),
     )
     bundle = bundles.accept_recovered_documents(state, given, "n1", NOW)
-    assert [each.document.stream for each in bundle.accepted] == ["beacon", "deployment/web"]
+    assert [each.document.stream for each in bundle.accepted_documents] == [
+        "beacon",
+        "deployment/web",
+    ]
     assert bundles.unverified_document_versions(given) == {
         "deployment/web": 1,
         f"report/{N1.id}": 1,
@@ -158,14 +171,16 @@ def test_recovers_a_deployment_that_would_be_refused_today(state: HubState) -> N
     """It already runs on the device, and was allowed when it was deployed."""
     scope = Scope(name="bobs", sites=("home",))
     operators = (builders.operator(), builders.operator("bob", scope=scope))
-    bundles.accept_bundle(state, [signed(builders.trusted(2, operators=operators))], NOW)
+    bundles.verify_and_apply_documents(
+        state, [signed(builders.trusted(2, operators=operators))], NOW
+    )
     workload = builders.workload("peek", sites=("home",), network="host")
     peek = builders.deployment("peek", workloads=(workload,), scope="bobs")
     given = [signed(peek, builders.signing_key("bob"))]
-    refused = bundles.accept_bundle(state, given, NOW).refused
+    refused = bundles.verify_and_apply_documents(state, given, NOW).first_refusal
     assert refused is not None
     assert refused.reason == "out-of-scope"
-    assert len(bundles.accept_recovered_documents(state, given, "n1", NOW).accepted) == 1
+    assert len(bundles.accept_recovered_documents(state, given, "n1", NOW).accepted_documents) == 1
 
 
 def test_recovers_a_member_whose_voucher_has_closed() -> None:
@@ -175,7 +190,7 @@ def test_recovers_a_member_whose_voucher_has_closed() -> None:
     given, later = (trust, voucher, *members), NOW + 30 * DAY
     bundle = bundles.accept_recovered_documents(restored, given, "n1", later)
     assert restored.ledger.names == {"n1": N1.id}
-    assert [each.reason for each in bundle.all_refused] == ["voucher-closed"]
+    assert [each.reason for each in bundle.all_refusals] == ["voucher-closed"]
     bundles.accept_recovered_documents(restored, members, "n2", later)
     assert restored.ledger.names == {"n1": N1.id, "n2": N2.id}
 
@@ -187,12 +202,14 @@ def test_recovers_a_member_whose_operator_was_removed() -> None:
         signed(builders.trusted(operators=(builders.operator(), gone))),
         signed(builders.trusted(2)),
     ]
-    bundles.accept_bundle(restored, chain, NOW)
+    bundles.verify_and_apply_documents(restored, chain, NOW)
     voucher = signed(builders.voucher(), builders.signing_key("gone"))
     member = signed(builders.member(N1))
     bundles.accept_recovered_documents(restored, (voucher, member), "n1", NOW)
     assert restored.ledger.names == {"n1": N1.id}
-    refused = bundles.accept_bundle(restored, [signed(builders.member(N2))], NOW).refused
+    refused = bundles.verify_and_apply_documents(
+        restored, [signed(builders.member(N2))], NOW
+    ).first_refusal
     assert refused is not None
     assert refused.reason == "voucher-closed"
 
@@ -207,7 +224,9 @@ def test_maps_refusals_to_http_statuses(reason: str, status: int) -> None:
 
 
 def test_converts_verdicts_to_api_results(state: HubState) -> None:
-    (verdict,) = bundles.accept_bundle(state, [signed(builders.deployment())], NOW).verdicts
+    (verdict,) = bundles.verify_and_apply_documents(
+        state, [signed(builders.deployment())], NOW
+    ).verdicts
     result = bundles.to_api_result(verdict, b"pem")
     assert (result.kind, result.stream) == ("deployment", "deployment/web")
     assert (result.result, result.certificate) == ("accepted", "pem")
@@ -219,22 +238,24 @@ def test_rejects_controls_for_an_aborted_revision(state: HubState) -> None:
     """Devices roll back on the abort, which a newer control would replace."""
     deployed = (builders.deployment(), builders.deployment(version=2, fallback=1))
     abort = builders.control(target=2, action="abort")
-    bundles.accept_bundle(state, [signed(each) for each in (*deployed, abort)], NOW)
+    bundles.verify_and_apply_documents(state, [signed(each) for each in (*deployed, abort)], NOW)
     resume = builders.control(version=2, target=2, action="resume")
-    refused = bundles.accept_bundle(state, [signed(resume)], NOW).refused
+    refused = bundles.verify_and_apply_documents(state, [signed(resume)], NOW).first_refusal
     assert refused is not None
     assert (refused.reason, bundles.http_status(refused)) == ("conflict", 409)
     again = builders.control(version=2, target=2, action="abort")
-    assert bundles.accept_bundle(state, [signed(again)], NOW).refused is None
+    assert bundles.verify_and_apply_documents(state, [signed(again)], NOW).first_refusal is None
     newer = builders.control(version=3, target=3)
-    assert bundles.accept_bundle(state, [signed(newer)], NOW).refused is None
+    assert bundles.verify_and_apply_documents(state, [signed(newer)], NOW).first_refusal is None
 
 
 def test_new_control_document_affects_placement(state: HubState) -> None:
     control = signed(builders.control())
-    bundle = bundles.accept_bundle(state, [signed(builders.deployment()), control], NOW)
+    bundle = bundles.verify_and_apply_documents(
+        state, [signed(builders.deployment()), control], NOW
+    )
     assert bundle.affects_placement
-    assert bundles.accept_bundle(state, [control], NOW).affects_placement is False
+    assert bundles.verify_and_apply_documents(state, [control], NOW).affects_placement is False
 
 
 def test_certificate_holder_can_enrol_after_its_voucher_closed() -> None:
@@ -242,17 +263,19 @@ def test_certificate_holder_can_enrol_after_its_voucher_closed() -> None:
     restored = HubState(hub=HUB.public, ledger=empty_ledger())
     trust, *rest = enrolled(N1)
     later = NOW + 30 * DAY
-    bundles.accept_bundle(restored, [trust], later)
+    bundles.verify_and_apply_documents(restored, [trust], later)
     for key in (N2.keys.tls, N1.keys.tls):
         bearer = bundles.CertificateSubject(subject="n1", key=key)
-        bundle = bundles.accept_bundle(restored, rest, later, bearer)
-        assert (bundle.refused is None) == (key == N1.keys.tls)
+        bundle = bundles.verify_and_apply_documents(restored, rest, later, bearer)
+        assert (bundle.first_refusal is None) == (key == N1.keys.tls)
     assert restored.ledger.names == {"n1": N1.id}
 
 
 def test_certificate_does_not_authorise_other_documents() -> None:
     state = HubState(hub=HUB.public, ledger=empty_ledger())
-    bundles.accept_bundle(state, enrolled(N1), NOW)
+    bundles.verify_and_apply_documents(state, enrolled(N1), NOW)
     bearer = bundles.CertificateSubject(subject="n1", key=N1.keys.tls)
     document = signed(builders.deployment(), STRANGER)
-    assert bundles.accept_bundle(state, [document], NOW, bearer).refused is not None
+    assert (
+        bundles.verify_and_apply_documents(state, [document], NOW, bearer).first_refusal is not None
+    )

@@ -4,7 +4,7 @@ import pytest
 
 from edge.trust import Refused
 from hub.intake import bundles
-from hub.intake.bundles import BundleResult
+from hub.intake.bundles import DocumentBatchResult
 from hub.intake.certificates import CertificateIssuer
 from hub.store.state import HubState
 from tests.support import builders, offline_hub
@@ -26,30 +26,38 @@ def state() -> HubState:
 
 
 def test_new_member_gets_a_certificate(issuer: CertificateIssuer, state: HubState) -> None:
-    bundle = bundles.accept_bundle(state, enrolled(N1), NOW)
-    results, issued = issuer.certify(state, bundle, NOW)
+    bundle = bundles.verify_and_apply_documents(state, enrolled(N1), NOW)
+    results, issued = issuer.issue_requested_certificates(state, bundle, NOW)
     assert [bool(each.certificate) for each in results] == [False, False, True]
     assert results[2].certificate.encode() == issued[0].pem
     assert state.issued["n1"] == [*issued]
 
 
 def test_retry_returns_the_same_certificate(issuer: CertificateIssuer, state: HubState) -> None:
-    first = issuer.certify(state, bundles.accept_bundle(state, enrolled(N1), NOW), NOW)
-    again = issuer.certify(state, bundles.accept_bundle(state, enrolled(N1), NOW), NOW + DAY)
+    first = issuer.issue_requested_certificates(
+        state, bundles.verify_and_apply_documents(state, enrolled(N1), NOW), NOW
+    )
+    again = issuer.issue_requested_certificates(
+        state, bundles.verify_and_apply_documents(state, enrolled(N1), NOW), NOW + DAY
+    )
     assert again[0][2].certificate == first[0][2].certificate
     assert again[1] == ()
 
 
 def test_expired_certificate_is_replaced(issuer: CertificateIssuer, state: HubState) -> None:
-    issuer.certify(state, bundles.accept_bundle(state, enrolled(N1), NOW), NOW)
+    issuer.issue_requested_certificates(
+        state, bundles.verify_and_apply_documents(state, enrolled(N1), NOW), NOW
+    )
     request = signed(builders.certificate_request(N1))
-    bundle = bundles.accept_bundle(state, [request], NOW + 900 * DAY)
-    results, issued = issuer.certify(state, bundle, NOW + 900 * DAY)
+    bundle = bundles.verify_and_apply_documents(state, [request], NOW + 900 * DAY)
+    results, issued = issuer.issue_requested_certificates(state, bundle, NOW + 900 * DAY)
     assert len(issued) == 1
     assert results[0].certificate.encode() == issued[0].pem
 
 
 def test_refused_document_gets_no_certificate(issuer: CertificateIssuer, state: HubState) -> None:
     refused = Refused(reason="revoked", problem="gone", kind="member")
-    (result,), issued = issuer.certify(state, BundleResult(verdicts=(refused,)), NOW)
+    (result,), issued = issuer.issue_requested_certificates(
+        state, DocumentBatchResult(verdicts=(refused,)), NOW
+    )
     assert (result.reason, result.certificate, issued) == ("revoked", "", ())

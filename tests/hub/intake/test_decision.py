@@ -4,10 +4,10 @@ from edge import documents
 from edge.documents import Assignment
 from edge.model import Neighbour
 from edge.trust import Accepted, judge
-from hub.fleet.devices import Presence
+from hub.fleet.devices import DeviceOnlineState
 from hub.fleet.neighbours import ForwardedHeartbeat
 from hub.intake import decision
-from hub.placement.assignments import AssignmentPlan
+from hub.placement.assignments import ReplicaAssignmentChanges
 from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
@@ -28,27 +28,27 @@ def state(*envelopes: bytes, hub: str = HUB.public) -> HubState:
 
 
 def decide_and_apply(hub_state: HubState) -> decision.SchedulingDecision:
-    decided = decision.decide(hub_state, NOW)
+    decided = decision.compute_scheduling_decision(hub_state, NOW)
     signed_documents = [decision.sign_document(each, HUB) for each in decided.plan.assignments]
-    decision.apply(hub_state, decided, signed_documents)
+    decision.apply_scheduling_decision(hub_state, decided, signed_documents)
     return decided
 
 
 def test_deployment_is_placed_and_assigned() -> None:
     hub_state = state(signed(builders.deployment()))
-    decided = decision.decide(hub_state, NOW)
+    decided = decision.compute_scheduling_decision(hub_state, NOW)
     assert places_of(decided.plan.assignments) == {"n1": (builders.place("web/web.1"),)}
 
 
 def test_second_decision_changes_nothing() -> None:
     hub_state = state(signed(builders.deployment()))
-    assert decide_and_apply(hub_state).plan != AssignmentPlan()
-    assert decision.decide(hub_state, NOW).plan == AssignmentPlan()
+    assert decide_and_apply(hub_state).plan != ReplicaAssignmentChanges()
+    assert decision.compute_scheduling_decision(hub_state, NOW).plan == ReplicaAssignmentChanges()
 
 
 def test_devices_accept_the_assignments_that_the_hub_signs() -> None:
     hub_state = state(signed(builders.deployment()))
-    (assignment,) = decision.decide(hub_state, NOW).plan.assignments
+    (assignment,) = decision.compute_scheduling_decision(hub_state, NOW).plan.assignments
     signed_document = decision.sign_document(assignment, HUB)
     ledger = builders.ledger_of(enrolled(N1), me=N1.id)
     verdict = judge(signed_document.envelope, ledger, NOW)
@@ -89,7 +89,7 @@ def test_replica_stays_placed_when_its_host_device_is_unplugged() -> None:
     decide_and_apply(hub_state)
     hub_state.reports[N1.id] = received_report(N1)
     decided = decide_and_apply(hub_state)
-    assert decided.plan == AssignmentPlan()
+    assert decided.plan == ReplicaAssignmentChanges()
     assert decided.placement.unplaced == ()
 
 
@@ -115,17 +115,17 @@ def test_replica_of_a_revoked_device_that_fits_nowhere_is_unplaced() -> None:
 @pytest.mark.parametrize("hub", [builders.STRANGER.public, "x"])
 def test_hub_missing_from_the_trust_document_decides_nothing(hub: str) -> None:
     hub_state = state(signed(builders.deployment()), hub=hub)
-    assert decision.decide(hub_state, NOW).plan == AssignmentPlan()
+    assert decision.compute_scheduling_decision(hub_state, NOW).plan == ReplicaAssignmentChanges()
 
 
 def test_beacon_sequence_numbers_increase() -> None:
     hub_state = state()
-    first = decision.next_freshness_beacon(hub_state.ledger, NOW)
+    first = decision.next_freshness_timestamp(hub_state.ledger, NOW)
     signed_document = decision.sign_document(first, HUB)
-    hub_state.add_own_document(
+    hub_state.add_hub_signed_document(
         signed_document.document, signed_document.digest, signed_document.envelope
     )
-    second = decision.next_freshness_beacon(hub_state.ledger, NOW + 1)
+    second = decision.next_freshness_timestamp(hub_state.ledger, NOW + 1)
     assert (first.counter, second.counter) == ((1, 1, 1), (1, 1, 2))
 
 
@@ -147,7 +147,7 @@ def test_relayed_node_keeps_its_replicas_but_gets_no_new_ones() -> None:
     """It is healthy, but may not receive what the hub publishes."""
     hub_state = state(signed(builders.deployment()))
     decide_and_apply(hub_state)
-    hub_state.presence = {N1.id: Presence(is_online=False, at=NOW)}
+    hub_state.presence = {N1.id: DeviceOnlineState(is_online=False, at=NOW)}
     hub_state.heartbeats = {N1.id: ForwardedHeartbeat(sequence=2, text="", at=NOW)}
     neighbour = Neighbour(device=N1.id, name="n1", state="alive")
     hub_state.reports[N2.id] = received_report(N2, neighbours=(neighbour,))

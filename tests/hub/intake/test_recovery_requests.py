@@ -35,7 +35,7 @@ async def return_documents(writer: StateWriter, device: Device, *envelopes: byte
     """Send a device's documents to the hub as one bundle."""
     topic = f"edge/v1/{FLEET}/nodes/{device.name}/documents"
     payload = envelope.bundle(envelopes)
-    await writer.recover_documents(MqttMessage(topic=topic, payload=payload, retain=False))
+    await writer.accept_returned_documents(MqttMessage(topic=topic, payload=payload, retain=False))
 
 
 def recovery_events(writer: StateWriter) -> list[str]:
@@ -52,7 +52,7 @@ async def folder(tmp_path: Path) -> Path:
         await offline_hub.adopt_and_enrol(writer, N1, N2)
         offline_hub.report(writer, N1)
         offline_hub.report(writer, N2)
-        await writer.decide()
+        await writer.run_scheduler()
         await writer.flush()
     return tmp_path
 
@@ -78,8 +78,8 @@ async def test_hub_with_lost_documents_signs_nothing(folder: Path, lost: tuple[b
     async with offline_hub.open_writer(folder) as writer:
         offline_hub.report(writer, N1, 2, held=listed(lost))
         await offline_hub.post(writer, signed(builders.deployment("other")))
-        await writer.decide()
-        await writer.sign_beacon()
+        await writer.run_scheduler()
+        await writer.sign_freshness_timestamp()
         assert writer.state.assignments == {}
         assert writer.state.cache.get("beacon") is None
         assert recovery_events(writer) == ["paused"]
@@ -92,11 +92,11 @@ async def test_requests_lost_documents_and_clears_the_request_afterwards(
         broker = FakePublisher()
         publisher = Publisher(writer, broker)
         offline_hub.report(writer, N1, 2, held=listed(lost))
-        await publisher.publish_due()
+        await publisher.publish_queued_topics()
         request = f'{{"streams":["deployment/web","assignment/{N1.id}"]}}'
         assert broker.retained[WANTED] == request.encode()
         await return_documents(writer, N1, *lost)
-        await publisher.publish_due()
+        await publisher.publish_queued_topics()
         assert broker.retained[WANTED] == b""
 
 
@@ -107,15 +107,15 @@ async def test_resumes_with_the_recovered_assignments_and_terms(
     async with offline_hub.open_writer(folder, clock) as writer:
         offline_hub.report(writer, N1, 2, held=listed(lost))
         await return_documents(writer, N1, *lost)
-        await writer.decide()
+        await writer.run_scheduler()
         assert recovery_events(writer) == ["paused"]  # n2 may hold more
         clock.now = NOW + RECOVERY_SETTLE_SECONDS
-        await writer.decide()
+        await writer.run_scheduler()
         assert recovery_events(writer) == ["paused", "resumed"]
         assert writer.state.assignments[N1.id].seq == 9
         assert writer.state.slot_owners["web/web.1"].term == 3
     async with offline_hub.open_writer(folder) as again:
-        await again.decide()
+        await again.run_scheduler()
         assert again.state.slot_owners["web/web.1"].node == "n1"
         assert again.state.ledger.deployments["web"] == WEB
         assert N2.id not in again.state.assignments
@@ -131,7 +131,7 @@ async def test_invalid_document_does_not_block_the_others(
         offline_hub.report(writer, N1, 2, held=listed(both))
         await return_documents(writer, N1, forged, b"{}", *lost)
         clock.now = NOW + RECOVERY_SETTLE_SECONDS
-        await writer.decide()
+        await writer.run_scheduler()
         assert recovery_events(writer) == ["paused", "resumed"]
         assert writer.backlog.counters["deployment: not-authorised"] == 1
         offline_hub.report(writer, N1, 3, held=listed(both))
@@ -157,7 +157,7 @@ async def test_ignores_a_report_among_recovered_documents(
         offline_hub.report(writer, N1, 2, held=listed(lost))
         await return_documents(writer, N1, signed(builders.report(N2, 9, address="10.9.9.9")))
         assert writer.state.reports[N2.id].report.address == ""
-        assert writer.state.recovery.is_active
+        assert writer.state.recovery.is_recovering
 
 
 async def test_pause_ends_after_the_request_timeout(folder: Path, lost: tuple[bytes, ...]) -> None:
@@ -166,7 +166,7 @@ async def test_pause_ends_after_the_request_timeout(folder: Path, lost: tuple[by
         offline_hub.report(writer, N1, 2, held=listed(lost))
         clock.now = NOW + REQUEST_TIMEOUT
         await offline_hub.post(writer, signed(builders.deployment("other")))
-        await writer.decide()
+        await writer.run_scheduler()
         assert recovery_events(writer) == ["paused", "lost", "doubted", "resumed"]
         assert any(each.replicas for each in writer.state.assignments.values())
 
@@ -178,7 +178,7 @@ async def test_requests_survive_a_reload_of_the_state(
         offline_hub.report(writer, N1, 2, held=listed(lost))
         writer._is_stale = True  # noqa: SLF001 - as after a commit that failed
         async with writer.committed_state() as state:
-            assert state.recovery.requested_streams(N1.id)
+            assert state.recovery.requested_document_names(N1.id)
 
 
 N3 = Device("n3")
@@ -192,7 +192,7 @@ async def test_unknown_device_is_asked_for_its_identity(folder: Path) -> None:
         known = (held(builders.voucher()), held(member))
         offline_hub.report(writer, N3, held=known)
         assert recovery_events(writer) == ["paused"]
-        await Publisher(writer, broker).publish_due()
+        await Publisher(writer, broker).publish_queued_topics()
         request = f'{{"streams":["voucher/v1","member/{N3.id}"]}}'
         assert broker.retained[WANTED.replace("n1", "n3")] == request.encode()
         await return_documents(writer, N3, signed(builders.voucher()), signed(member))
@@ -206,12 +206,12 @@ async def test_unverified_device_pauses_the_hub_only_briefly(folder: Path) -> No
         offline_hub.report(writer, N3, held=(held(builders.member(N3)),))
         await return_documents(writer, N3, signed(builders.deployment("x"), builders.STRANGER))
         clock.now = NOW + RECOVERY_SETTLE_SECONDS
-        await writer.decide()
+        await writer.run_scheduler()
         assert recovery_events(writer) == ["paused", "doubted", "resumed"]
         offline_hub.report(writer, N3, 2, held=(held(builders.member(N3)),))
-        assert not writer.state.recovery.is_active
+        assert not writer.state.recovery.is_recovering
         n4 = Device("n4")
         offline_hub.report(writer, n4, held=(held(builders.member(n4)),))
         clock.now += REQUEST_TIMEOUT
-        await writer.decide()
+        await writer.run_scheduler()
         assert recovery_events(writer)[3:] == ["paused", "doubted", "resumed"]

@@ -44,9 +44,9 @@ async def test_adoption_takes_effect_at_once_and_survives_a_restart(folder: Path
     async with offline_hub.open_writer(folder) as writer:
         await offline_hub.adopt_and_enrol(writer)
         assert writer.adopted.is_set()
-        assert writer.adoption_code == ""
+        assert writer.one_time_setup_code == ""
     async with offline_hub.open_writer(folder) as again:
-        assert again.state.is_adopted
+        assert again.state.is_trusted_by_fleet
         assert again.adopted.is_set()
 
 
@@ -80,7 +80,7 @@ async def test_new_hub_takes_over_the_keys_of_a_lost_hub(
     store.close()
     async with offline_hub.open_writer(folder) as again:
         assert again.identity.key.public == lost.key.public
-        assert again.state.is_adopted
+        assert again.state.is_trusted_by_fleet
 
 
 async def test_rejects_malformed_replacement_keys(folder: Path) -> None:
@@ -92,15 +92,15 @@ async def test_rejects_malformed_replacement_keys(folder: Path) -> None:
 
 async def test_offers_its_sealed_keys_until_root_has_signed_them(folder: Path) -> None:
     async with offline_hub.open_writer(folder) as writer:
-        assert writer.sealed_keys == ""
+        assert writer.encrypted_private_keys == ""
         await offline_hub.adopt_and_enrol(writer)
-        assert hubkeys.unseal(writer.sealed_keys, builders.ROOT) == identity.export_keys(
-            writer.identity
-        )
-        ca = writer.identity.ca_pem.decode() + writer.sealed_keys
+        assert hubkeys.decrypt_hub_key_backup(
+            writer.encrypted_private_keys, builders.ROOT
+        ) == identity.export_keys(writer.identity)
+        ca = writer.identity.ca_pem.decode() + writer.encrypted_private_keys
         await offline_hub.post(writer, signed(offline_hub.trust_for(writer.identity, 2, ca=ca)))
-        assert writer.state.is_adopted
-        assert writer.sealed_keys == ""
+        assert writer.state.is_trusted_by_fleet
+        assert writer.encrypted_private_keys == ""
 
 
 async def test_deploy_is_scheduled_and_stored_before_the_response(folder: Path) -> None:
@@ -110,7 +110,7 @@ async def test_deploy_is_scheduled_and_stored_before_the_response(folder: Path) 
         response = await offline_hub.post(writer, signed(builders.deployment()))
         assert response.results[0].result == "accepted"
         assert writer.state.assignments[N1.id].replicas == (builders.place("web/web.1"),)
-        assert "n1" in writer.queue.take_batch().nodes
+        assert "n1" in writer.queue.take_publish_batch().nodes
     async with offline_hub.open_writer(folder) as again:
         assert again.state.assignments[N1.id].seq == 1
         assert again.state.slot_owners["web/web.1"].node == "n1"
@@ -122,9 +122,9 @@ async def test_deciding_again_after_a_restart_signs_nothing(folder: Path) -> Non
         offline_hub.report(writer, N1)
         await offline_hub.post(writer, signed(builders.deployment()))
         await writer.flush()
-        await writer.decide()
+        await writer.run_scheduler()
     async with offline_hub.open_writer(folder) as again:
-        await again.decide()
+        await again.run_scheduler()
         assert again.state.assignments[N1.id].seq == 1
 
 
@@ -137,7 +137,7 @@ async def test_new_device_is_scheduled_after_it_gets_its_certificate(folder: Pat
         response = await offline_hub.post(writer, signed(builders.member(N1)))
         assert response.results[0].certificate.startswith("-----BEGIN CERTIFICATE")
         assert writer.queue.decision_due.is_set()
-        await writer.decide()
+        await writer.run_scheduler()
         assert writer.state.assignments[N1.id].replicas[0].slot == "web/web@n1"
 
 
@@ -185,7 +185,7 @@ async def test_repeated_commit_failures_limit_database_reloads(folder: Path) -> 
         ends_at = writer.clock.now + 200
         while writer.clock.now < ends_at:
             with pytest.raises(StoreError, match="the disk is full"):
-                await writer.sign_beacon()
+                await writer.sign_freshness_timestamp()
             writer.clock.now += 1
         assert len(reads) == 5
         store.commit = commit
@@ -212,7 +212,7 @@ async def test_reload_after_a_failed_commit_triggers_a_decision(folder: Path) ->
         async with writer.committed_state() as state:
             assert state.rollout_states == {}
         assert writer.queue.decision_due.is_set()
-        await writer.decide()
+        await writer.run_scheduler()
         assert writer.state.rollout_states.keys() == {"web"}
 
 
@@ -267,17 +267,17 @@ async def test_revocation_triggers_access_control_and_a_fleet_publish(folder: Pa
         await offline_hub.adopt_and_enrol(writer, N1)
         await offline_hub.post(writer, signed(builders.revocation(devices=(N1.id,))))
         assert writer.queue.access_due.is_set()
-        assert writer.queue.take_batch().is_fleet_due
+        assert writer.queue.take_publish_batch().is_fleet_due
 
 
 async def test_beacon_sequence_continues_after_a_restart(folder: Path) -> None:
     """A device rejects a beacon with a lower number."""
     async with offline_hub.open_writer(folder) as writer:
-        await writer.sign_beacon()  # not adopted yet, so nothing is signed
+        await writer.sign_freshness_timestamp()  # not adopted yet, so nothing is signed
         await offline_hub.adopt_and_enrol(writer)
-        await writer.sign_beacon()
+        await writer.sign_freshness_timestamp()
     async with offline_hub.open_writer(folder, Clock(NOW + 60)) as again:
-        await again.sign_beacon()
+        await again.sign_freshness_timestamp()
         beacon = again.state.cache.get("beacon")
         assert beacon is not None
         assert beacon.counter == (1, 1, 2)
@@ -307,7 +307,7 @@ async def test_damaged_document_emits_an_event_at_startup(folder: Path) -> None:
         await writer.database.commit(WriteBatch(documents=(row,)))
     async with offline_hub.open_writer(folder) as again:
         assert event_subjects(again, "damaged") == ["deployment/web"]
-        assert again.state.is_adopted
+        assert again.state.is_trusted_by_fleet
 
 
 async def test_concurrent_submissions_all_succeed(folder: Path) -> None:
@@ -332,7 +332,7 @@ async def test_takeover_emits_an_event_and_survives_a_restart(folder: Path) -> N
         claim = builders.status(slot, term=2)
         offline_hub.report(writer, N2, 2, replicas=(claim,))
         await offline_hub.soon(writer.queue.decision_due)
-        await writer.decide()
+        await writer.run_scheduler()
         assert event_subjects(writer, "takeover") == [slot]
         await writer.flush()
     async with offline_hub.open_writer(folder) as again:
@@ -368,7 +368,7 @@ async def test_rollout_continues_after_a_restart(folder: Path) -> None:
     async with offline_hub.open_writer(folder) as again:
         assert again.state.rollout_records["web"].version == 2
         assert again.state.assignments[N1.id].replicas[0].version == 2
-        await again.decide()
+        await again.run_scheduler()
         assert event_subjects(again, "rollout") == []
 
 
@@ -379,11 +379,11 @@ async def test_health_proof_starts_the_next_wave(folder: Path) -> None:
         status = builders.status(SLOTS[0], 2, proved=True)
         offline_hub.report(writer, N1, 3, replicas=(status,))
         assert writer.queue.decision_due.is_set()
-        writer.queue.take_batch()
-        await writer.decide()
+        writer.queue.take_publish_batch()
+        await writer.run_scheduler()
         assert writer.state.assignments[N2.id].replicas[0].version == 2
         assert writer.state.evidence["web"].waves.keys() == {1}
-        assert "n2" in writer.queue.take_batch().nodes
+        assert "n2" in writer.queue.take_publish_batch().nodes
 
 
 async def test_rollout_evidence_survives_a_restart(folder: Path) -> None:
@@ -392,14 +392,14 @@ async def test_rollout_evidence_survives_a_restart(folder: Path) -> None:
         await start_rollout(writer)
         status = builders.status(SLOTS[0], 2, proved=True)
         offline_hub.report(writer, N1, 3, replicas=(status,))
-        await writer.decide()
+        await writer.run_scheduler()
         chosen = writer.state.evidence
         assert chosen["web"].waves[1]
         offline_hub.report(writer, N1, 4)
         await writer.flush()
     async with offline_hub.open_writer(folder) as again:
         assert again.state.evidence == chosen
-        await again.decide()
+        await again.run_scheduler()
         assert again.state.evidence["web"].waves == chosen["web"].waves
 
 
@@ -408,8 +408,8 @@ async def test_new_evidence_is_published_to_devices_that_still_need_it(folder: P
         await start_rollout(writer)
         status = builders.status(SLOTS[0], 2, proved=True)
         offline_hub.report(writer, N1, 3, replicas=(status,))
-        await writer.decide()
+        await writer.run_scheduler()
         writer.state.evidence.clear()
-        writer.queue.take_batch()
-        await writer.decide()
-        assert writer.queue.take_batch().nodes == ("n2",)
+        writer.queue.take_publish_batch()
+        await writer.run_scheduler()
+        assert writer.queue.take_publish_batch().nodes == ("n2",)

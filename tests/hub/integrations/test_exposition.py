@@ -1,19 +1,19 @@
-from hub.integrations.exposition import Exposition, Metric
+from hub.integrations.exposition import Metric, PrometheusExposition
 
 UP = Metric(name="tutti_node_up", text="whether it reports")
 
 
-def text(exposition: Exposition) -> str:
+def text(exposition: PrometheusExposition) -> str:
     return "".join(exposition.render())
 
 
 def test_groups_samples_by_metric() -> None:
     """Prometheus rejects them otherwise."""
-    exposition = Exposition()
+    exposition = PrometheusExposition()
     other = Metric(name="tutti_a_total", text="a", kind="counter")
-    exposition.add(UP, 1, {"node": "n1"})
-    exposition.add(other, 2**53, {})
-    exposition.add(UP, 0.25, {"node": "n2"})
+    exposition.add_sample(UP, 1, {"node": "n1"})
+    exposition.add_sample(other, 2**53, {})
+    exposition.add_sample(UP, 0.25, {"node": "n2"})
     assert text(exposition) == (
         "# HELP tutti_a_total a\n"
         "# TYPE tutti_a_total counter\n"
@@ -26,10 +26,10 @@ def test_groups_samples_by_metric() -> None:
 
 
 def test_escapes_and_truncates_label_values() -> None:
-    exposition = Exposition()
-    exposition.add(UP, 1, {"version": '1"} 1\nforged{a="\\'})
+    exposition = PrometheusExposition()
+    exposition.add_sample(UP, 1, {"version": '1"} 1\nforged{a="\\'})
     assert text(exposition).splitlines()[-1] == (
         r'tutti_node_up{version="1\"} 1\nforged{a=\"\\"} 1'
     )
-    exposition.add(UP, 1, {"version": "x" * 100_000})
+    exposition.add_sample(UP, 1, {"version": "x" * 100_000})
     assert len(text(exposition).splitlines()[-1]) < 200

@@ -5,13 +5,13 @@ from edge.api.nodes import NodeRow
 from edge.model.jobs import JobStatus
 from edge.telemetry import keys
 from hub.integrations import metrics
-from hub.integrations.exposition import Exposition
+from hub.integrations.exposition import PrometheusExposition
 from tests.support import builders
 
 N1 = NodeRow(name="n1", id="d-1", site="kiel", labels={}, state="ready", last_seen=7.0, version="1")
 
 
-def samples(output: Exposition) -> dict[str, float]:
+def samples(output: PrometheusExposition) -> dict[str, float]:
     """Return each sample's value, by name and labels."""
     lines = "".join(output.render()).splitlines()
     pairs = (line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
@@ -20,8 +20,8 @@ def samples(output: Exposition) -> dict[str, float]:
 
 def node_samples(latest: dict[str, float], row: NodeRow = N1) -> dict[str, float]:
     """Return the samples of one device."""
-    output = Exposition()
-    metrics.add_node(output, row, latest, 9.0)
+    output = PrometheusExposition()
+    metrics.add_device_metrics(output, row, latest, 9.0)
     return samples(output)
 
 
@@ -66,10 +66,10 @@ def test_exports_every_known_metric_and_no_unknown_one() -> None:
 
 
 def test_exports_deployment_and_hub_metrics() -> None:
-    output = Exposition()
+    output = PrometheusExposition()
     row = DeploymentRow(name="shop", version=3, expected=2, healthy=1, unplaced=1)
-    metrics.add_deployments(output, (row,))
-    metrics.add_hub(output, "1.0", {"report: conflict": 2})
+    metrics.add_deployment_metrics(output, (row,))
+    metrics.add_hub_metrics(output, "1.0", {"report: conflict": 2})
     assert samples(output) == {
         'tutti_deployment_replicas_expected{deployment="shop"}': 2,
         'tutti_deployment_replicas_healthy{deployment="shop"}': 1,
@@ -91,6 +91,6 @@ def test_past_job_results_stay_while_the_device_is_offline() -> None:
     }
     now = {"tutti_job_running": 1, "tutti_job_next_run_timestamp_seconds": 90}
     for is_online, wanted in ((True, past | now), (False, past)):
-        output = Exposition()
-        metrics.add_jobs(output, structs.replace(N1, reporting=is_online), replicas)
+        output = PrometheusExposition()
+        metrics.add_job_metrics(output, structs.replace(N1, reporting=is_online), replicas)
         assert {k.partition("{")[0]: v for k, v in samples(output).items()} == wanted

@@ -19,11 +19,11 @@ NOW = 1_790_000_000.0
 DAY = 24 * 3600.0
 WINDOW = Validity(not_before=authority.CA_VALID_FROM, not_after=NOW + 90 * DAY)
 CA_KEY = authority.generate_key()
-CA_PEM = authority.create(CA_KEY, "shop", NOW)
-CA = authority.load(CA_PEM, CA_KEY)
+CA_PEM = authority.create_ca_certificate(CA_KEY, "shop", NOW)
+CA = authority.load_ca(CA_PEM, CA_KEY)
 SERVER_KEY = authority.generate_key()
 PUBLIC = bytes(nacl.signing.SigningKey(bytes(32)).verify_key)
-DEVICE = authority.issue_client(CA, "n1", PUBLIC, WINDOW)
+DEVICE = authority.issue_device_certificate(CA, "n1", PUBLIC, WINDOW)
 
 
 def extension(pem: bytes, kind):
@@ -44,7 +44,7 @@ def test_ca_is_valid_for_decades():
 
 def test_ca_created_with_the_clock_at_1970_is_valid():
     """`edge-hub init` may run on a board without a real-time clock."""
-    result = tls.validity(authority.create(CA_KEY, "shop", 0.0))
+    result = tls.validity(authority.create_ca_certificate(CA_KEY, "shop", 0.0))
     assert result.not_after >= authority.CA_VALID_FROM + 20 * authority.YEAR
 
 
@@ -60,13 +60,13 @@ def test_ca_issues_only_leaf_certificates():
 def test_rejects_the_key_of_another_ca():
     """A restore may have mixed two backups."""
     with pytest.raises(ConfigError, match="belongs to another key"):
-        authority.load(CA_PEM, authority.generate_key())
+        authority.load_ca(CA_PEM, authority.generate_key())
 
 
 @pytest.mark.parametrize("key", [b"", b"junk", tls.ed25519_private_pem(bytes(32))])
 def test_rejects_a_key_that_is_not_p256(key):
     with pytest.raises(ConfigError, match="private key"):
-        authority.load(CA_PEM, key)
+        authority.load_ca(CA_PEM, key)
 
 
 def test_device_certificate_has_its_name_and_key():
@@ -85,34 +85,36 @@ NOT_DEVICES = ["", "Hub", "view.grafana", "n1\n", "n 1", "a+b", "a/b", "#", "x" 
 def test_rejects_invalid_device_names(name):
     """No device may pass as the hub, a dashboard or an ACL wildcard."""
     with pytest.raises(ConfigError, match="cannot issue for device"):
-        authority.issue_client(CA, name, PUBLIC, WINDOW)
+        authority.issue_device_certificate(CA, name, PUBLIC, WINDOW)
 
 
 @given(st.text(max_size=70))
 def test_every_issued_name_is_a_single_mqtt_topic_level(name):
     try:
-        pem = authority.issue_client(CA, name, PUBLIC, WINDOW)
+        pem = authority.issue_device_certificate(CA, name, PUBLIC, WINDOW)
     except ConfigError:
         return
     assert set(common_name(pem)) <= set("abcdefghijklmnopqrstuvwxyz0123456789-")
 
 
 def test_hub_and_viewers_have_reserved_names():
-    hub = authority.issue_hub(CA, PUBLIC, WINDOW)
+    hub = authority.issue_hub_client_certificate(CA, PUBLIC, WINDOW)
     viewer = authority.issue_read_only_certificate(CA, "grafana", PUBLIC, WINDOW)
     names = common_name(hub), common_name(viewer)
     assert names == ("Hub", "view.grafana")
 
 
 def test_each_certificate_has_one_critical_key_usage():
-    server = authority.issue_server(CA, ["hub"], SERVER_KEY, WINDOW)
+    server = authority.issue_server_certificate(CA, ["hub"], SERVER_KEY, WINDOW)
     for pem, purpose in ((DEVICE, authority.CLIENT_AUTH_OID), (server, authority.SERVER_AUTH_OID)):
         usage = extension(pem, x509.ExtendedKeyUsage)
         assert (usage.critical, list(usage.value)) == (True, [purpose])
 
 
 def test_server_certificate_lists_names_and_addresses():
-    pem = authority.issue_server(CA, ["hub.local", "10.0.0.1", "::1"], SERVER_KEY, WINDOW)
+    pem = authority.issue_server_certificate(
+        CA, ["hub.local", "10.0.0.1", "::1"], SERVER_KEY, WINDOW
+    )
     result = extension(pem, x509.SubjectAlternativeName).value
     assert result.get_values_for_type(x509.DNSName) == ["hub.local"]
     addresses = result.get_values_for_type(x509.IPAddress)
@@ -122,24 +124,24 @@ def test_server_certificate_lists_names_and_addresses():
 @pytest.mark.parametrize("hosts", [[], ["hüb"]])
 def test_rejects_missing_or_non_ascii_hosts(hosts):
     with pytest.raises(ConfigError, match="cannot"):
-        authority.issue_server(CA, hosts, SERVER_KEY, WINDOW)
+        authority.issue_server_certificate(CA, hosts, SERVER_KEY, WINDOW)
 
 
 def test_rejects_a_validity_that_ends_before_it_starts():
     backwards = Validity(not_before=NOW, not_after=NOW - 1)
     with pytest.raises(ConfigError, match="expires before it starts"):
-        authority.issue_client(CA, "n1", PUBLIC, backwards)
+        authority.issue_device_certificate(CA, "n1", PUBLIC, backwards)
 
 
 @pytest.mark.parametrize("raw", [b"", bytes(31), bytes(33)])
 def test_rejects_a_public_key_of_the_wrong_size(raw):
     with pytest.raises(ConfigError, match=f"key of {len(raw)} bytes"):
-        authority.issue_client(CA, "n1", raw, WINDOW)
+        authority.issue_device_certificate(CA, "n1", raw, WINDOW)
 
 
 def test_crl_has_its_serials_number_and_signature():
-    serial = authority.serial(DEVICE)
-    pem = authority.crl(CA, [serial, 7, serial], NOW, number=3)
+    serial = authority.certificate_serial(DEVICE)
+    pem = authority.build_crl(CA, [serial, 7, serial], NOW, number=3)
     assert listed(pem) == {serial, 7}
     result = x509.load_pem_x509_crl(pem)
     assert result.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number == 3
@@ -149,7 +151,7 @@ def test_crl_has_its_serials_number_and_signature():
 @pytest.mark.parametrize("now", [0.0, NOW])
 def test_crl_is_valid_from_the_epoch_for_years(now):
     """A list that is expired or not yet valid would lock out every device."""
-    result = x509.load_pem_x509_crl(authority.crl(CA, [], now, number=1))
+    result = x509.load_pem_x509_crl(authority.build_crl(CA, [], now, number=1))
     assert result.last_update_utc.timestamp() == authority.CA_VALID_FROM
     assert result.next_update_utc is not None
     left = result.next_update_utc.timestamp() - max(now, authority.CA_VALID_FROM)
@@ -160,7 +162,9 @@ def test_eviction_certificate_has_the_same_name_and_a_short_life():
     """It needs a new serial number, because the old one is on the revocation list."""
     evicting = authority.issue_disconnect_certificate(CA, "n1", NOW)
     assert common_name(evicting.certificate) == "n1"
-    assert authority.serial(evicting.certificate) != authority.serial(DEVICE)
+    assert authority.certificate_serial(evicting.certificate) != authority.certificate_serial(
+        DEVICE
+    )
     assert tls.validity(evicting.certificate).not_after == NOW + 300
 
 
@@ -178,13 +182,13 @@ def test_cannot_issue_an_eviction_certificate_for_the_hub():
 
 def test_certificate_verifies_only_against_its_own_ca():
     key = authority.generate_key()
-    foreign = authority.load(authority.create(key, "shop", NOW), key)
+    foreign = authority.load_ca(authority.create_ca_certificate(key, "shop", NOW), key)
     assert is_issued_by(CA, DEVICE)
     assert not is_issued_by(foreign, DEVICE)
 
 
 def test_key_fingerprint_survives_a_renewal():
-    again = authority.issue_client(CA, "n1", PUBLIC, WINDOW)
+    again = authority.issue_device_certificate(CA, "n1", PUBLIC, WINDOW)
     assert again != DEVICE
     assert key_fingerprint(again) == key_fingerprint(DEVICE)
     assert key_fingerprint(CA_PEM) != key_fingerprint(DEVICE)
@@ -192,23 +196,23 @@ def test_key_fingerprint_survives_a_renewal():
 
 def test_rejects_a_certificate_that_is_not_pem():
     with pytest.raises(ConfigError, match="cannot read a certificate"):
-        authority.serial(b"garbage")
+        authority.certificate_serial(b"garbage")
 
 
 def test_ca_key_round_trips_through_its_scalar():
     """The scalar is small enough for a trust document."""
-    secret = authority.private_scalar(CA)
+    secret = authority.export_private_key_scalar(CA)
     assert len(secret) == authority.P256_PRIVATE_KEY_BYTES
-    again = authority.load(CA_PEM, authority.key_from_scalar(secret))
-    assert authority.private_scalar(again) == secret
+    again = authority.load_ca(CA_PEM, authority.private_key_from_scalar(secret))
+    assert authority.export_private_key_scalar(again) == secret
     with pytest.raises(ConfigError, match="invalid P-256 scalar"):
-        authority.key_from_scalar(bytes(32))
+        authority.private_key_from_scalar(bytes(32))
 
 
 def test_identifies_the_holder_of_a_certificate_from_a_known_ca():
-    other = authority.create(authority.generate_key(), "other", NOW)
+    other = authority.create_ca_certificate(authority.generate_key(), "other", NOW)
     der = tls.der(DEVICE)
-    assert authority.identify_holder(der, [other, CA_PEM]) == ("n1", PUBLIC)
-    assert authority.identify_holder(der, [other]) is None
-    assert authority.identify_holder(tls.der(CA_PEM), [CA_PEM]) is None
-    assert authority.identify_holder(b"x", [CA_PEM]) is None
+    assert authority.identify_certificate_holder(der, [other, CA_PEM]) == ("n1", PUBLIC)
+    assert authority.identify_certificate_holder(der, [other]) is None
+    assert authority.identify_certificate_holder(tls.der(CA_PEM), [CA_PEM]) is None
+    assert authority.identify_certificate_holder(b"x", [CA_PEM]) is None

@@ -1,5 +1,9 @@
 from hub.keys import enrolment
-from hub.keys.enrolment import CERTIFICATES_PER_CLIENT_MAX, DAEMON_INSTANCES_MAX, IssuedCertificate
+from hub.keys.enrolment import (
+    CERTIFICATES_PER_CLIENT_MAX,
+    REMEMBERED_DAEMON_STARTS_MAX,
+    IssuedCertificate,
+)
 from tests.support import builders
 from tests.support.builders import DAY, NOW, Device, enrolled, ledger_of, signed
 
@@ -21,16 +25,16 @@ def issued(serial: int = 1, subject: str = "n1", **changes: object) -> IssuedCer
 
 def test_reuses_a_fresh_certificate() -> None:
     one = issued()
-    assert enrolment.find_reusable([one], N1.tls.public, NOW + 44 * DAY) == one
+    assert enrolment.find_reusable_certificate([one], N1.tls.public, NOW + 44 * DAY) == one
 
 
 def test_reissues_in_the_second_half_of_the_lifetime() -> None:
     """Devices renew at two thirds, and their clock may be wrong."""
-    assert enrolment.find_reusable([issued()], N1.tls.public, NOW + 46 * DAY) is None
+    assert enrolment.find_reusable_certificate([issued()], N1.tls.public, NOW + 46 * DAY) is None
 
 
 def test_does_not_reuse_a_certificate_for_another_key() -> None:
-    assert enrolment.find_reusable([issued()], N2.tls.public, NOW) is None
+    assert enrolment.find_reusable_certificate([issued()], N2.tls.public, NOW) is None
 
 
 def test_limits_unexpired_certificates_per_subject() -> None:
@@ -75,10 +79,10 @@ def test_unknown_daemon_instance_means_a_restored_disk() -> None:
 
 def test_remembers_a_bounded_number_of_instances() -> None:
     seen: tuple[str, ...] = ()
-    for number in range(DAEMON_INSTANCES_MAX + 2):
-        seen = enrolment.add_daemon_instance(seen, f"i-{number}")
-    assert (len(seen), seen[0]) == (DAEMON_INSTANCES_MAX, "i-2")
-    assert enrolment.add_daemon_instance(seen, "i-5") == seen
+    for number in range(REMEMBERED_DAEMON_STARTS_MAX + 2):
+        seen = enrolment.record_daemon_start(seen, f"i-{number}")
+    assert (len(seen), seen[0]) == (REMEMBERED_DAEMON_STARTS_MAX, "i-2")
+    assert enrolment.record_daemon_start(seen, "i-5") == seen
 
 
 def test_voucher_rows_count_their_uses() -> None:

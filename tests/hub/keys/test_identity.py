@@ -24,7 +24,7 @@ def hub(tmp_path: Path) -> HubIdentity:
 def test_identity_survives_a_restart(hub: HubIdentity) -> None:
     again = identity.load(hub.folder)
     assert again.key.public == hub.key.public
-    assert identity.fingerprint(again) == identity.fingerprint(hub)
+    assert identity.server_cert_fingerprint(again) == identity.server_cert_fingerprint(hub)
 
 
 def test_does_not_overwrite_an_existing_hub(hub: HubIdentity) -> None:
@@ -34,10 +34,10 @@ def test_does_not_overwrite_an_existing_hub(hub: HubIdentity) -> None:
 
 def test_interrupted_init_can_be_repeated(tmp_path: Path) -> None:
     identity.create_certificates(tmp_path, offline_hub.HOSTS, NOW)
-    assert not identity.exists(tmp_path)
+    assert not identity.hub_identity_exists(tmp_path)
     identity.create_certificates(tmp_path, offline_hub.HOSTS, NOW)
     identity.write_signing_key(tmp_path)
-    assert identity.exists(tmp_path)
+    assert identity.hub_identity_exists(tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -87,29 +87,29 @@ def test_server_certificate_is_valid_from_the_epoch(hub: HubIdentity) -> None:
 
 
 def test_issues_a_device_certificate(hub: HubIdentity) -> None:
-    issued = identity.issue(hub, "n1", N1.tls.public, NOW, 90 * DAY)
+    issued = identity.issue_client_certificate(hub, "n1", N1.tls.public, NOW, 90 * DAY)
     assert common_name(issued.pem) == "n1"
     assert is_issued_by(hub.ca, issued.pem)
-    assert issued.serial == authority.serial(issued.pem)
+    assert issued.serial == authority.certificate_serial(issued.pem)
     assert tls.validity(issued.pem).not_after == issued.not_after == NOW + 90 * DAY
 
 
 def test_viewer_certificate_keeps_its_prefix(hub: HubIdentity) -> None:
-    issued = identity.issue(hub, "view.wall", N1.tls.public, NOW, DAY)
+    issued = identity.issue_client_certificate(hub, "view.wall", N1.tls.public, NOW, DAY)
     assert common_name(issued.pem) == "view.wall"
 
 
 def test_api_requires_tls_13_and_the_broker_key_stays_in_memory(hub: HubIdentity) -> None:
-    assert identity.server_context(hub).minimum_version == ssl.TLSVersion.TLSv1_3
+    assert identity.server_tls_context(hub).minimum_version == ssl.TLSVersion.TLSv1_3
     before = set(hub.folder.iterdir())
-    assert identity.broker_context(hub, NOW).verify_mode == ssl.CERT_REQUIRED
+    assert identity.broker_client_tls_context(hub, NOW).verify_mode == ssl.CERT_REQUIRED
     assert set(hub.folder.iterdir()) == before
 
 
 def test_unusable_server_key_is_reported(hub: HubIdentity) -> None:
     (hub.folder / identity.SERVER_KEY_FILE).write_text("x")
     with pytest.raises(ConfigError, match=r"server\.pem: it is damaged"):
-        identity.server_context(hub)
+        identity.server_tls_context(hub)
 
 
 def test_imported_keys_take_over_a_lost_hub(tmp_path: Path) -> None:
@@ -127,7 +127,7 @@ def test_imported_keys_take_over_a_lost_hub(tmp_path: Path) -> None:
 
 
 def test_rejects_imported_keys_of_another_ca(hub: HubIdentity, tmp_path: Path) -> None:
-    other = authority.create(authority.generate_key(), "other", NOW)
+    other = authority.create_ca_certificate(authority.generate_key(), "other", NOW)
     before = (hub.folder / identity.HUB_KEY_FILE).read_bytes()
     with pytest.raises(ConfigError, match="belongs to another key"):
         identity.import_keys(hub.folder, identity.export_keys(hub), other.decode())

@@ -7,7 +7,7 @@ from edge.model import Run
 from edge.names import NodeName, Slot
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments
-from hub.placement.assignments import AssignmentPlan, DesiredPlacement, ReplicaOwner
+from hub.placement.assignments import DesiredPlacement, ReplicaAssignmentChanges, ReplicaOwner
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of
 from tests.support.fleets import current_placement, desired, places_of, received_report, statuses_of
@@ -21,7 +21,9 @@ ON_N1 = builders.assignment(N1, seq=4, replicas=(builders.place("web/web.1"),))
 
 
 def test_first_assignment_starts_at_sequence_and_term_one() -> None:
-    plan = assignments.plan_assignments(desired(WEB, web_1="n1"), current_placement(FLEET))
+    plan = assignments.compute_assignment_changes(
+        desired(WEB, web_1="n1"), current_placement(FLEET)
+    )
     (signed,) = plan.assignments
     assert (signed.node, signed.seq) == ("n1", 1)
     assert signed.replicas == (builders.place("web/web.1", term=1),)
@@ -31,12 +33,17 @@ def test_first_assignment_starts_at_sequence_and_term_one() -> None:
 def test_unchanged_assignment_is_not_signed_again() -> None:
     owners = {Slot("web/web.1"): ReplicaOwner(node=NodeName("n1"), term=1)}
     before = current_placement(FLEET, ON_N1, slot_owners=owners)
-    assert assignments.plan_assignments(desired(WEB, web_1="n1"), before) == AssignmentPlan()
+    assert (
+        assignments.compute_assignment_changes(desired(WEB, web_1="n1"), before)
+        == ReplicaAssignmentChanges()
+    )
 
 
 def test_newer_revision_keeps_slot_and_term() -> None:
     newer = builders.deployment(version=2, workloads=WEB.workloads)
-    plan = assignments.plan_assignments(desired(newer, web_1="n1"), current_placement(FLEET, ON_N1))
+    plan = assignments.compute_assignment_changes(
+        desired(newer, web_1="n1"), current_placement(FLEET, ON_N1)
+    )
     (signed,) = plan.assignments
     assert signed.seq == 5
     assert signed.replicas == (builders.place("web/web.1", 2, term=1),)
@@ -45,7 +52,7 @@ def test_newer_revision_keeps_slot_and_term() -> None:
 def test_moving_a_slot_raises_its_term_by_one() -> None:
     owners = {Slot("web/web.1"): ReplicaOwner(node=NodeName("n1"), term=6)}
     fleet = {**FLEET, "n1": replace(FLEET["n1"], scheduling="drained")}
-    plan = assignments.plan_assignments(
+    plan = assignments.compute_assignment_changes(
         desired(WEB, web_1="n2"), current_placement(fleet, ON_N1, slot_owners=owners)
     )
     given_to = places_of(plan.assignments)
@@ -58,11 +65,11 @@ def test_moved_job_carries_its_finished_runs() -> None:
     migrate = builders.deployment(workloads=(job,))
     done = builders.status("web/web.1", state="done", ended=1)
     fleet = {**FLEET, "n1": n1_status(replicas=(done,))}
-    assert not assignments.plan_assignments(
+    assert not assignments.compute_assignment_changes(
         desired(migrate, web_1="n1"), current_placement(fleet, ON_N1)
     ).assignments
     fleet["n1"] = replace(fleet["n1"], scheduling="drained")
-    plan = assignments.plan_assignments(
+    plan = assignments.compute_assignment_changes(
         desired(migrate, web_1="n2"), current_placement(fleet, ON_N1)
     )
     (place,) = places_of(plan.assignments)["n2"]
@@ -76,7 +83,7 @@ def n1_status(**changes: object) -> DeviceStatus:
 
 def test_unassigned_slot_keeps_its_term() -> None:
     owners = {Slot("web/web.1"): ReplicaOwner(node=NodeName("n1"), term=6)}
-    plan = assignments.plan_assignments(
+    plan = assignments.compute_assignment_changes(
         desired(WEB, web_1="n2"), current_placement(FLEET, slot_owners=owners)
     )
     assert places_of(plan.assignments)["n2"][0].term == 7
@@ -84,25 +91,29 @@ def test_unassigned_slot_keeps_its_term() -> None:
 
 def test_replica_does_not_move_without_a_cause() -> None:
     """The device would refuse to stop it, so there would be two copies."""
-    plan = assignments.plan_assignments(desired(WEB, web_1="n2"), current_placement(FLEET, ON_N1))
+    plan = assignments.compute_assignment_changes(
+        desired(WEB, web_1="n2"), current_placement(FLEET, ON_N1)
+    )
     assert plan.assignments == ()
 
 
 def test_unplaced_replica_stays_assigned() -> None:
     assert (
-        assignments.plan_assignments(desired(WEB), current_placement(FLEET, ON_N1)).assignments
+        assignments.compute_assignment_changes(
+            desired(WEB), current_placement(FLEET, ON_N1)
+        ).assignments
         == ()
     )
 
 
 def test_deleted_deployment_empties_the_assignment() -> None:
-    plan = assignments.plan_assignments(desired(), current_placement(FLEET, ON_N1))
+    plan = assignments.compute_assignment_changes(desired(), current_placement(FLEET, ON_N1))
     assert places_of(plan.assignments) == {"n1": ()}
 
 
 def test_drained_node_keeps_an_available_replica_until_its_successor_is_healthy() -> None:
     fleet = {**FLEET, "n1": replace(FLEET["n1"], scheduling="drained")}
-    first = assignments.plan_assignments(
+    first = assignments.compute_assignment_changes(
         desired(AVAILABLE, web_1="n2"), current_placement(fleet, ON_N1)
     )
     assert first.is_handing_over
@@ -110,7 +121,7 @@ def test_drained_node_keeps_an_available_replica_until_its_successor_is_healthy(
     healthy = received_report(N2, replicas=(builders.status("web/web.1"),))
     fleet["n2"] = replace(fleet["n2"], latest=healthy)
     after = current_placement(fleet, ON_N1, *first.assignments, slot_owners=first.slot_owners)
-    then = assignments.plan_assignments(desired(AVAILABLE, web_1="n2"), after)
+    then = assignments.compute_assignment_changes(desired(AVAILABLE, web_1="n2"), after)
     assert places_of(then.assignments) == {"n1": ()}
     assert not then.is_handing_over
 
@@ -119,12 +130,12 @@ def test_hub_follows_a_handover_between_devices() -> None:
     fleet = {**FLEET, "n1": replace(FLEET["n1"], scheduling="drained")}
     wanted = desired(AVAILABLE, web_1="n3")
     slot = Slot("web/web.1")
-    first = assignments.plan_assignments(
+    first = assignments.compute_assignment_changes(
         wanted, current_placement(fleet, ON_N1, handed_over=frozenset({slot}))
     )
     assert (first.assignments, first.is_handing_over) == ((), True)
     taken = {slot: (NodeName("n2"), builders.place(slot, term=2))}
-    then = assignments.plan_assignments(
+    then = assignments.compute_assignment_changes(
         desired(AVAILABLE, web_1="n2"),
         current_placement(fleet, ON_N1, slot_owners=first.slot_owners, taken_over=taken),
     )
@@ -133,18 +144,20 @@ def test_hub_follows_a_handover_between_devices() -> None:
     healthy = received_report(N2, replicas=(builders.status(slot, term=2),))
     fleet["n2"] = replace(fleet["n2"], latest=healthy)
     after = current_placement(fleet, ON_N1, *then.assignments, slot_owners=then.slot_owners)
-    last = assignments.plan_assignments(desired(AVAILABLE, web_1="n2"), after)
+    last = assignments.compute_assignment_changes(desired(AVAILABLE, web_1="n2"), after)
     assert places_of(last.assignments) == {"n1": ()}
 
 
 def test_revoked_device_gets_no_assignment() -> None:
     fleet = {**FLEET, "n1": replace(FLEET["n1"], is_revoked=True)}
-    plan = assignments.plan_assignments(desired(WEB, web_1="n2"), current_placement(fleet, ON_N1))
+    plan = assignments.compute_assignment_changes(
+        desired(WEB, web_1="n2"), current_placement(fleet, ON_N1)
+    )
     assert list(places_of(plan.assignments)) == ["n2"]
 
 
 def test_new_generation_causes_new_assignments() -> None:
-    plan = assignments.plan_assignments(
+    plan = assignments.compute_assignment_changes(
         desired(WEB, generation=2, web_1="n1"), current_placement(FLEET, ON_N1)
     )
     assert plan.assignments[0].counter == (2, 1, 5)
@@ -152,7 +165,7 @@ def test_new_generation_causes_new_assignments() -> None:
 
 def test_sequence_number_of_a_lost_assignment_is_not_reused() -> None:
     before = current_placement(FLEET, seq_floors={N1.id: 41})
-    plan = assignments.plan_assignments(desired(WEB, web_1="n1"), before)
+    plan = assignments.compute_assignment_changes(desired(WEB, web_1="n1"), before)
     assert plan.assignments[0].seq == 42
 
 
@@ -161,7 +174,7 @@ def test_replica_limit_prefers_replicas_already_assigned() -> None:
     places = {Slot(f"web/web.{n}"): NodeName("n1") for n in range(1, 1500)}
     last = builders.assignment(N1, replicas=(builders.place("web/web.1400"),))
     wanted = DesiredPlacement(deployments={"web": many}, places=places, generation=1)
-    plan = assignments.plan_assignments(wanted, current_placement(FLEET, last))
+    plan = assignments.compute_assignment_changes(wanted, current_placement(FLEET, last))
     replicas = places_of(plan.assignments)["n1"]
     assert len(replicas) == assignments.MAX_REPLICAS_PER_DEVICE
     assert "web/web.1400" in {each.slot for each in replicas}
@@ -192,7 +205,7 @@ def test_planning_converges_and_terms_never_decrease(
         wanted = DesiredPlacement(deployments={"web": deployment}, places=places, generation=1)
         for _ in range(2):
             before = current_placement(FLEET, *last.values(), slot_owners=owners)
-            plan = assignments.plan_assignments(wanted, before)
+            plan = assignments.compute_assignment_changes(wanted, before)
             for slot, held in plan.slot_owners.items():
                 assert slot not in owners or held.term == owners[slot].term + 1
             for each in plan.assignments:
@@ -200,10 +213,10 @@ def test_planning_converges_and_terms_never_decrease(
             owners |= plan.slot_owners
             last |= {each.device: each for each in plan.assignments}
         assert (
-            assignments.plan_assignments(
+            assignments.compute_assignment_changes(
                 wanted, current_placement(FLEET, *last.values(), slot_owners=owners)
             )
-            == AssignmentPlan()
+            == ReplicaAssignmentChanges()
         )
         assert assignments.owners_by_replica(last.values(), owners) == places
 
@@ -229,7 +242,7 @@ def test_rollout_sets_the_revision_of_each_slot() -> None:
     places = {Slot(f"web/web.{n}"): NodeName(f"n{n}") for n in (1, 2)}
     many = builders.deployment(version=2, workloads=(builders.workload(replicas=2),))
     wanted = replace(in_rollout(places, web_1=1, web_2=0), deployments={"web": many})
-    plan = assignments.plan_assignments(wanted, current_placement(FLEET))
+    plan = assignments.compute_assignment_changes(wanted, current_placement(FLEET))
     assert places_of(plan.assignments) == {"n1": (builders.place("web/web.1", 1),)}
     assert dict(plan.deferred) == {"web/web.2": "n2"}
     assert not plan.is_handing_over
@@ -241,8 +254,10 @@ def test_slot_moves_only_when_the_rollout_reaches_it() -> None:
     there = {Slot("web/web.1"): NodeName("n2")}
     far = builders.deployment(version=2, workloads=(builders.workload(sites=("x",)),))
     wanted = replace(in_rollout(there, web_1=1), deployments={"web": far})
-    assert assignments.plan_assignments(wanted, current).assignments == ()
-    moved = assignments.plan_assignments(replace(wanted, versions={Slot("web/web.1"): 2}), current)
+    assert assignments.compute_assignment_changes(wanted, current).assignments == ()
+    moved = assignments.compute_assignment_changes(
+        replace(wanted, versions={Slot("web/web.1"): 2}), current
+    )
     assert places_of(moved.assignments) == {
         "n1": (),
         "n2": (builders.place("web/web.1", 2, term=2),),

@@ -28,12 +28,12 @@ def test_slots_that_are_not_colocated_move_separately():
 
 def test_takeover_extends_to_the_whole_group():
     taken = {DB: (N2, a.place(DB, version=3, term=2))}
-    result = colocation.extend_takeovers_to_groups(ALL, taken, {DB: 1, WEB: 4})
+    result = colocation.include_colocated_in_failover(ALL, taken, {DB: 1, WEB: 4})
     assert result[WEB] == (N2, a.place(WEB, version=3, term=5))
     assert result[DB] == taken[DB]
 
 
 def test_higher_term_gets_the_whole_group():
     taken = {DB: (N1, a.place(DB, term=2)), WEB: (N2, a.place(WEB, term=3))}
-    result = colocation.extend_takeovers_to_groups(ALL, taken, {})
+    result = colocation.include_colocated_in_failover(ALL, taken, {})
     assert {node for node, _ in result.values()} == {N2}

@@ -4,7 +4,7 @@ from edge.model import Held
 from edge.names import NodeName, Slot
 from hub.fleet import devices
 from hub.placement import drains
-from hub.placement.drains import HANDOVER_TIMEOUT, DrainInput
+from hub.placement.drains import REPLICA_HANDOVER_TIMEOUT, DrainPlanningInput
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
 from tests.support.fleets import received_report
@@ -13,7 +13,7 @@ N1, N2, N3 = DEVICES = Device("n1"), Device("n2"), Device("n3")
 SLOT = Slot("web/web.1")
 
 
-def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> DrainInput:
+def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> DrainPlanningInput:
     """n1 is drained and holds the slot; n2 and n3 are its neighbours."""
     web = builders.workload(failover="available")
     base = (
@@ -25,13 +25,13 @@ def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> Dr
     ledger = ledger_of(base)
     plan = builders.plan(*DEVICES, slots=(builders.plan_slot(SLOT, N1),))
     here = Held(stream=plan.stream, version=1, digest=builders.digest(plan))
-    signals = devices.DeviceSignals(
+    signals = devices.DeviceLivenessData(
         reports={
             each.id: received_report(each, held=(here,) if each in planned else ())
             for each in DEVICES
         }
     )
-    return DrainInput(
+    return DrainPlanningInput(
         statuses=devices.device_statuses(ledger, signals, NOW),
         deployments=ledger.deployments,
         holders={SLOT: NodeName("n1")},
@@ -42,30 +42,28 @@ def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> Dr
 
 
 def test_slot_is_left_to_an_eligible_neighbour() -> None:
-    assert drains.replicas_moved_by_neighbours(drain_input(), NOW) == {SLOT}
+    assert drains.replicas_drained_by_peers(drain_input(), NOW) == {SLOT}
 
 
 def test_cordoned_device_does_not_hand_over() -> None:
     back = signed(builders.node(N1, 2, scheduling="cordoned"))
-    assert drains.replicas_moved_by_neighbours(drain_input(back), NOW) == set()
+    assert drains.replicas_drained_by_peers(drain_input(back), NOW) == set()
 
 
 def test_slot_without_failover_or_deployment_is_not_left_to_neighbours() -> None:
     fixed = builders.workload(failover="none")
     newer = signed(builders.deployment(version=2, workloads=(fixed,)))
-    assert drains.replicas_moved_by_neighbours(drain_input(newer), NOW) == set()
-    assert (
-        drains.replicas_moved_by_neighbours(drain_input(signed(builders.tombstone())), NOW) == set()
-    )
+    assert drains.replicas_drained_by_peers(drain_input(newer), NOW) == set()
+    assert drains.replicas_drained_by_peers(drain_input(signed(builders.tombstone())), NOW) == set()
 
 
 def test_hub_moves_the_slot_if_no_neighbour_has_it_in_a_plan() -> None:
-    assert drains.replicas_moved_by_neighbours(drain_input(planned=()), NOW) == set()
-    assert drains.replicas_moved_by_neighbours(drain_input(planned=(N1,)), NOW) == set()
-    assert drains.replicas_moved_by_neighbours(drain_input(planned=(N3,)), NOW) == {SLOT}
-    assert drains.replicas_moved_by_neighbours(replace(drain_input(), plans={}), NOW) == set()
+    assert drains.replicas_drained_by_peers(drain_input(planned=()), NOW) == set()
+    assert drains.replicas_drained_by_peers(drain_input(planned=(N1,)), NOW) == set()
+    assert drains.replicas_drained_by_peers(drain_input(planned=(N3,)), NOW) == {SLOT}
+    assert drains.replicas_drained_by_peers(replace(drain_input(), plans={}), NOW) == set()
     empty = {"home": builders.plan(*DEVICES)}
-    assert drains.replicas_moved_by_neighbours(replace(drain_input(), plans=empty), NOW) == set()
+    assert drains.replicas_drained_by_peers(replace(drain_input(), plans=empty), NOW) == set()
 
 
 def test_hub_moves_the_slot_if_the_devices_are_offline() -> None:
@@ -76,7 +74,7 @@ def test_hub_moves_the_slot_if_the_devices_are_offline() -> None:
             name: replace(each, is_reporting=each.is_reporting and name not in names)
             for name, each in inputs.statuses.items()
         }
-        assert drains.replicas_moved_by_neighbours(replace(inputs, statuses=statuses), NOW) == set()
+        assert drains.replicas_drained_by_peers(replace(inputs, statuses=statuses), NOW) == set()
 
 
 def test_cordoned_revoked_or_remote_neighbours_do_not_count() -> None:
@@ -84,9 +82,9 @@ def test_cordoned_revoked_or_remote_neighbours_do_not_count() -> None:
         signed(builders.node(N2, scheduling="cordoned")),
         signed(builders.revocation(devices=(N3.id,))),
     )
-    assert drains.replicas_moved_by_neighbours(drain_input(*two_more), NOW) == set()
+    assert drains.replicas_drained_by_peers(drain_input(*two_more), NOW) == set()
     away = (signed(builders.node(each, site="away")) for each in (N2, N3))
-    assert drains.replicas_moved_by_neighbours(drain_input(*away), NOW) == set()
+    assert drains.replicas_drained_by_peers(drain_input(*away), NOW) == set()
 
 
 def test_neighbour_without_capacity_does_not_count() -> None:
@@ -96,11 +94,13 @@ def test_neighbour_without_capacity_does_not_count() -> None:
     db = signed(builders.deployment("db", workloads=(other,)))
     inputs = drain_input(newer, db)
     full = {Slot("db/db.1"): NodeName("n2"), Slot("db/db.2"): NodeName("n3")}
-    assert drains.replicas_moved_by_neighbours(inputs, NOW) == {SLOT}
+    assert drains.replicas_drained_by_peers(inputs, NOW) == {SLOT}
     held = {**inputs.holders, **full}
-    assert drains.replicas_moved_by_neighbours(replace(inputs, holders=held), NOW) == set()
+    assert drains.replicas_drained_by_peers(replace(inputs, holders=held), NOW) == set()
 
 
 def test_hub_moves_the_slot_after_the_handover_timeout() -> None:
-    assert drains.replicas_moved_by_neighbours(drain_input(), NOW + HANDOVER_TIMEOUT - 1) == {SLOT}
-    assert drains.replicas_moved_by_neighbours(drain_input(), NOW + HANDOVER_TIMEOUT) == set()
+    assert drains.replicas_drained_by_peers(drain_input(), NOW + REPLICA_HANDOVER_TIMEOUT - 1) == {
+        SLOT
+    }
+    assert drains.replicas_drained_by_peers(drain_input(), NOW + REPLICA_HANDOVER_TIMEOUT) == set()

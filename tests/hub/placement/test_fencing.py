@@ -121,7 +121,7 @@ def test_slot_is_unassigned_until_the_move_is_confirmed() -> None:
     fleet = FLEET | {BEFORE: replace(FLEET[BEFORE], scheduling="drained")}
     held = {SLOT: ReplicaOwner(node=BEFORE, term=3)}
     on_n1 = a.assignment(N1, replicas=(a.place(SLOT, term=3),))
-    first = assignments.plan_assignments(
+    first = assignments.compute_assignment_changes(
         desired(WEB, web_1="n4"), current_placement(fleet, on_n1, slot_owners=held)
     )
     assert [(each.node, each.replicas) for each in first.assignments] == [("n1", ())]
@@ -130,7 +130,7 @@ def test_slot_is_unassigned_until_the_move_is_confirmed() -> None:
     taken = first.assignments[0]
     number = Held(stream=taken.stream, version=taken.seq, digest=a.INDEX)
     fleet = fleet | {BEFORE: replace(fleet[BEFORE], latest=received_report(N1, held=(number,)))}
-    then = assignments.plan_assignments(
+    then = assignments.compute_assignment_changes(
         desired(WEB, web_1="n4"), current_placement(fleet, taken, slot_owners=held)
     )
     assert [(each.node, each.replicas) for each in then.assignments] == [
@@ -143,7 +143,7 @@ def test_slot_is_unassigned_until_the_move_is_confirmed() -> None:
 def test_slot_that_is_not_strict_moves_at_once() -> None:
     plain = a.deployment(workloads=(a.workload(failover="none"),))
     fleet = FLEET | {BEFORE: replace(FLEET[BEFORE], scheduling="drained")}
-    plan = assignments.plan_assignments(
+    plan = assignments.compute_assignment_changes(
         desired(plain, web_1="n4"),
         current_placement(fleet, HAS, slot_owners={SLOT: ReplicaOwner(node=BEFORE, term=1)}),
     )

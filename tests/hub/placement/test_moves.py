@@ -27,7 +27,7 @@ def drained(status: DeviceStatus = HOLDER) -> DeviceStatus:
 
 def test_replica_does_not_move_without_a_cause() -> None:
     """The device would keep running it, so there would be two copies."""
-    assert not moves.may_leave_device(spec_of(), PLACE, HOLDER)
+    assert not moves.may_replica_leave_device(spec_of(), PLACE, HOLDER)
 
 
 @pytest.mark.parametrize(
@@ -46,23 +46,25 @@ def test_replica_does_not_move_without_a_cause() -> None:
 def test_signed_changes_are_a_cause_to_leave(
     spec: moves.WorkloadSpec | None, node: DeviceStatus | None
 ) -> None:
-    assert moves.may_leave_device(spec, PLACE, node)
+    assert moves.may_replica_leave_device(spec, PLACE, node)
 
 
 def test_unknown_facts_are_no_cause_to_leave() -> None:
     """A hub that lost its reports must not empty the fleet."""
     silent = statuses_of(ledger_of(enrolled(N1)))["n1"]
     spec = spec_of(require={"fact.arch": "amd64"})
-    assert not moves.may_leave_device(spec, PLACE, silent)
-    assert moves.may_leave_device(spec_of(require={"fact.arch": "riscv64"}), PLACE, HOLDER)
+    assert not moves.may_replica_leave_device(spec, PLACE, silent)
+    assert moves.may_replica_leave_device(spec_of(require={"fact.arch": "riscv64"}), PLACE, HOLDER)
 
 
 def test_drained_node_keeps_a_replica_until_its_successor_is_healthy() -> None:
     spec = spec_of(failover="available")
     healthy = received_report(N2, replicas=(builders.status("web/web.1"),))
-    assert moves.stays_during_drain(spec, PLACE, drained(), SUCCESSOR)
-    assert moves.stays_during_drain(spec, PLACE, drained(), None)
-    assert not moves.stays_during_drain(spec, PLACE, drained(), replace(SUCCESSOR, latest=healthy))
+    assert moves.stays_until_replacement_ready(spec, PLACE, drained(), SUCCESSOR)
+    assert moves.stays_until_replacement_ready(spec, PLACE, drained(), None)
+    assert not moves.stays_until_replacement_ready(
+        spec, PLACE, drained(), replace(SUCCESSOR, latest=healthy)
+    )
 
 
 @pytest.mark.parametrize(("here", "there"), [(2, 1), (1, 2)])
@@ -72,7 +74,9 @@ def test_successor_may_run_another_revision_during_a_rollout(here: int, there: i
 
     def is_kept(*replicas: ReplicaStatus) -> bool:
         successor = replace(SUCCESSOR, latest=received_report(N2, replicas=replicas))
-        return moves.stays_during_drain(spec, place, drained(), successor, is_staged=True)
+        return moves.stays_until_replacement_ready(
+            spec, place, drained(), successor, is_staged=True
+        )
 
     assert is_kept()
     assert is_kept(builders.status("web/web.1", there, healthy=False))
@@ -82,22 +86,24 @@ def test_successor_may_run_another_revision_during_a_rollout(here: int, there: i
 @pytest.mark.parametrize("failover", ["none", "strict"])
 def test_only_available_replicas_stay_during_a_drain(failover: str) -> None:
     """Two copies may be worse than none."""
-    assert not moves.stays_during_drain(spec_of(failover=failover), PLACE, drained(), SUCCESSOR)
+    assert not moves.stays_until_replacement_ready(
+        spec_of(failover=failover), PLACE, drained(), SUCCESSOR
+    )
 
 
 def test_only_a_drained_node_hands_over() -> None:
     spec = spec_of(failover="available")
-    assert not moves.stays_during_drain(spec, PLACE, HOLDER, SUCCESSOR)
+    assert not moves.stays_until_replacement_ready(spec, PLACE, HOLDER, SUCCESSOR)
     revoked = replace(drained(), is_revoked=True)
-    assert not moves.stays_during_drain(spec, PLACE, revoked, SUCCESSOR)
+    assert not moves.stays_until_replacement_ready(spec, PLACE, revoked, SUCCESSOR)
     newer = spec_of(version=2, failover="available")
-    assert not moves.stays_during_drain(newer, PLACE, drained(), SUCCESSOR)
+    assert not moves.stays_until_replacement_ready(newer, PLACE, drained(), SUCCESSOR)
 
 
 def test_per_device_replica_is_not_handed_over() -> None:
     spec = spec_of(every="*", failover="available")
     place = builders.place("web/web@n1")
-    assert not moves.stays_during_drain(spec, place, drained(), None)
+    assert not moves.stays_until_replacement_ready(spec, place, drained(), None)
 
 
 @pytest.mark.parametrize(
@@ -118,24 +124,24 @@ def test_numbered_and_per_device_slots_are_distinct() -> None:
 
 
 def test_newer_revision_alone_is_no_cause_during_a_rollout() -> None:
-    assert not moves.may_leave_device(spec_of(version=2), PLACE, HOLDER, is_staged=True)
+    assert not moves.may_replica_leave_device(spec_of(version=2), PLACE, HOLDER, is_staged=True)
     bound = spec_of(version=2, sites=("elsewhere",))
-    assert moves.may_leave_device(bound, PLACE, HOLDER, is_staged=True)
+    assert moves.may_replica_leave_device(bound, PLACE, HOLDER, is_staged=True)
 
 
 def test_targets_fall_back_to_the_previous_revision() -> None:
     before = builders.deployment()
     newest = builders.deployment(version=2, workloads=(builders.workload("other"),))
-    targets = moves.PlacementTargets(deployments={"web": newest}, previous={"web": before})
+    targets = moves.DeploymentsToSchedule(deployments={"web": newest}, previous={"web": before})
     old, new = Slot("web/web.1"), Slot("web/other.1")
-    assert targets.spec_for(old) == (before, before.workloads[0])
-    assert targets.spec_for(new) == (newest, newest.workloads[0])
-    assert targets.spec_for(Slot("web/none.1")) is None
+    assert targets.spec_for_replica(old) == (before, before.workloads[0])
+    assert targets.spec_for_replica(new) == (newest, newest.workloads[0])
+    assert targets.spec_for_replica(Slot("web/none.1")) is None
 
 
 def test_per_site_replica_leaves_a_device_that_changes_site() -> None:
     place = builders.place("web/web~home")
     spec = spec_of(every="site", failover="available")
-    assert not moves.may_leave_device(spec, place, HOLDER)
-    assert moves.may_leave_device(spec, place, replace(HOLDER, site="shop"))
+    assert not moves.may_replica_leave_device(spec, place, HOLDER)
+    assert moves.may_replica_leave_device(spec, place, replace(HOLDER, site="shop"))
     assert moves.can_fail_over(spec[1], place.slot)

@@ -12,8 +12,8 @@ from edge.model import MIB
 from edge.names import NodeName
 from hub.fleet.devices import DeviceStatus
 from hub.placement import site_plans
-from hub.placement.moves import PlacementTargets
-from hub.placement.site_plans import SitePlanInput, SitePlanUpdate
+from hub.placement.moves import DeploymentsToSchedule
+from hub.placement.site_plans import FailoverPlanInput, FailoverPlanUpdate
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of, place
 from tests.support.fleets import received_report, statuses_of
@@ -25,7 +25,7 @@ WEB = builders.deployment(workloads=(builders.workload(replicas=9, failover="ava
 ON_N1 = builders.assignment(N1, replicas=(place("web/web.1"),))
 
 
-def plan_input(*assigned: Assignment, **changes: Any) -> SitePlanInput:
+def plan_input(*assigned: Assignment, **changes: Any) -> FailoverPlanInput:
     """Return the input for three devices at site home with these assignments."""
     fields: dict[str, Any] = {
         "fleet": builders.FLEET,
@@ -35,11 +35,11 @@ def plan_input(*assigned: Assignment, **changes: Any) -> SitePlanInput:
         "assignments": {each.device: each for each in assigned},
     }
     fields |= changes
-    targets = PlacementTargets(deployments=fields.pop("deployments"))
-    return SitePlanInput(**{"targets": targets, **fields})
+    targets = DeploymentsToSchedule(deployments=fields.pop("deployments"))
+    return FailoverPlanInput(**{"targets": targets, **fields})
 
 
-def only(update: SitePlanUpdate) -> Plan:
+def only(update: FailoverPlanUpdate) -> Plan:
     (plan,) = update.plans
     return plan
 
@@ -70,7 +70,8 @@ def test_plan_lists_members_and_slot_owners() -> None:
 def test_unchanged_plan_is_not_signed_again() -> None:
     plan = only(site_plans.build_failover_plans(plan_input(ON_N1)))
     assert (
-        site_plans.build_failover_plans(plan_input(ON_N1, last={"home": plan})) == SitePlanUpdate()
+        site_plans.build_failover_plans(plan_input(ON_N1, last={"home": plan}))
+        == FailoverPlanUpdate()
     )
 
 
@@ -118,7 +119,7 @@ def test_volatile_facts_cause_no_new_plan() -> None:
     facts = builders.facts(disk=1, ports=(builders.port(41234),), devices=("/dev/video0",))
     later = with_n1(latest=received_report(N1, facts=facts, seq=2))
     after = plan_input(ON_N1, statuses=later, last={"home": before})
-    assert site_plans.build_failover_plans(after) == SitePlanUpdate()
+    assert site_plans.build_failover_plans(after) == FailoverPlanUpdate()
 
 
 def test_plan_lists_the_devices_ports_and_secrets_that_slots_need() -> None:
@@ -221,8 +222,8 @@ def test_first_release_device_limits_the_plan_to_100_members() -> None:
 def test_plans_of_a_large_site_are_rate_limited() -> None:
     last = {"home": only(site_plans.build_failover_plans(plan_input(statuses=large_site(249))))}
     more = plan_input(statuses=large_site(250), last=last, signed_at={"home": 100.0})
-    wake_at = 100.0 + site_plans.min_plan_update_interval(250)
-    assert site_plans.build_failover_plans(more, 101.0) == SitePlanUpdate(wake_at=wake_at)
+    wake_at = 100.0 + site_plans.min_failover_plan_interval(250)
+    assert site_plans.build_failover_plans(more, 101.0) == FailoverPlanUpdate(wake_at=wake_at)
     assert site_plans.build_failover_plans(more, 50.0).plans  # the clock was set back
 
 
@@ -230,10 +231,13 @@ def test_plan_is_postponed_while_a_device_lacks_the_last_one() -> None:
     statuses = large_site(250)
     last = {"home": only(site_plans.build_failover_plans(plan_input(statuses=large_site(249))))}
     parts: dict[str, Any] = {"last": last, "signed_at": {"home": 100.0}}
-    rested = 100.0 + site_plans.min_plan_update_interval(250)
+    rested = 100.0 + site_plans.min_failover_plan_interval(250)
     busy = plan_input(statuses=statuses, **parts)
-    assert site_plans.build_failover_plans(busy, rested) == SitePlanUpdate(wake_at=rested + 1.0)
-    latest = 100.0 + site_plans.MAX_PLAN_DELAY_FACTOR * site_plans.min_plan_update_interval(250)
+    assert site_plans.build_failover_plans(busy, rested) == FailoverPlanUpdate(wake_at=rested + 1.0)
+    latest = (
+        100.0
+        + site_plans.MAX_PLAN_UPDATE_BACKOFF_FACTOR * site_plans.min_failover_plan_interval(250)
+    )
     assert site_plans.build_failover_plans(busy, latest).signed_at == {"home": latest}
     held = (model.Held(stream="plan/home", version=1, digest="sha256:" + "0" * 64),)
     reader = received_report(N1, held=held, schemas=schemas.encode_capabilities(2))
@@ -242,8 +246,8 @@ def test_plan_is_postponed_while_a_device_lacks_the_last_one() -> None:
 
 
 def test_plan_interval_is_short_enough_for_real_sites() -> None:
-    assert site_plans.min_plan_update_interval(60) < 0.5
-    assert site_plans.min_plan_update_interval(250) < 7
+    assert site_plans.min_failover_plan_interval(60) < 0.5
+    assert site_plans.min_failover_plan_interval(250) < 7
 
 
 def test_removed_device_or_moved_slot_is_published_at_once() -> None:
@@ -345,7 +349,7 @@ def test_every_movable_slot_is_in_exactly_one_plan(
     assert sum(len(plan.slots) for plan in update.plans) == len(result)
     last = {plan.site: plan for plan in update.plans}
     settled = plan_input(*assigned, statuses=statuses, deployments=web, last=last)
-    assert site_plans.build_failover_plans(settled) == SitePlanUpdate()
+    assert site_plans.build_failover_plans(settled) == FailoverPlanUpdate()
 
 
 def test_slot_not_yet_updated_is_planned_at_its_own_revision() -> None:
@@ -353,7 +357,7 @@ def test_slot_not_yet_updated_is_planned_at_its_own_revision() -> None:
     new = builders.workload(replicas=2, failover="none")
     before = builders.deployment(workloads=(old,))
     newest = builders.deployment(version=2, workloads=(new,), fallback=1)
-    targets = PlacementTargets(deployments={"web": newest}, previous={"web": before})
+    targets = DeploymentsToSchedule(deployments={"web": newest}, previous={"web": before})
     assigned = builders.assignment(N1, replicas=(place("web/web.1"), place("web/web.2", 2)))
     plan = only(site_plans.build_failover_plans(replace(plan_input(assigned), targets=targets)))
     assert [(each.slot, each.version) for each in plan.slots] == [("web/web.1", 1)]
@@ -365,7 +369,7 @@ def test_per_site_slots_are_planned_once_all_devices_support_them() -> None:
     deployments = {"web": builders.deployment(workloads=(web,))}
     on_n1 = builders.assignment(N1, replicas=(place("web/web~home"),))
 
-    def planned(*reads: str) -> SitePlanUpdate:
+    def planned(*reads: str) -> FailoverPlanUpdate:
         fleet = {
             NodeName(each.name): replace(
                 FLEET[NodeName(each.name)], latest=received_report(each, schemas=(number,))

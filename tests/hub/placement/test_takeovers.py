@@ -10,9 +10,9 @@ from edge.trust import Accepted, Ledger, judge
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.intake import decision
 from hub.placement import takeovers
-from hub.placement.assignments import AssignmentPlan, ReplicaOwner
+from hub.placement.assignments import ReplicaAssignmentChanges, ReplicaOwner
 from hub.placement.colocation import TakenOverReplicas
-from hub.placement.moves import PlacementTargets
+from hub.placement.moves import DeploymentsToSchedule
 from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
@@ -41,8 +41,8 @@ def owners_of(node: str = "n1", term: int = 1) -> dict[Slot, ReplicaOwner]:
 def find(
     ledger: Ledger, owners: dict[Slot, ReplicaOwner], reports: Iterable[Report]
 ) -> TakenOverReplicas:
-    targets = PlacementTargets(deployments=ledger.deployments)
-    return takeovers.find_takeovers(ledger, owners, reports, targets)
+    targets = DeploymentsToSchedule(deployments=ledger.deployments)
+    return takeovers.find_unrecorded_failovers(ledger, owners, reports, targets)
 
 
 def taken(ledger: Ledger, *reports: Report, term: int = 1) -> dict[Slot, str]:
@@ -136,7 +136,7 @@ def test_slot_without_a_known_owner_goes_to_the_reporting_device() -> None:
 
 
 def test_highest_terms_include_all_reports() -> None:
-    assert takeovers.highest_takeover_counters(
+    assert takeovers.highest_ownership_epochs(
         [report_of(N1, 1), report_of(N2, 9), report_of(N3, 4)]
     ) == {SLOT: 9}
 
@@ -157,15 +157,15 @@ class Hub:
         assert isinstance(verdict, Accepted), verdict
         self.state.add_document(verdict)
 
-    def add_report(self, device: Device, *terms: int, **changes: object) -> None:
+    def add_device_report(self, device: Device, *terms: int, **changes: object) -> None:
         self.seq += 1
         status = tuple(builders.status(SLOT, term=each, **changes) for each in terms)
         self.state.reports[device.id] = received_report(device, seq=self.seq, replicas=status)
 
     def decide(self) -> decision.SchedulingDecision:
-        decided = decision.decide(self.state, NOW)
-        signed_documents = [decision.sign_document(each, HUB) for each in decided.documents]
-        decision.apply(self.state, decided, signed_documents)
+        decided = decision.compute_scheduling_decision(self.state, NOW)
+        signed_documents = [decision.sign_document(each, HUB) for each in decided.documents_to_sign]
+        decision.apply_scheduling_decision(self.state, decided, signed_documents)
         return decided
 
     @property
@@ -183,24 +183,24 @@ def test_takeover_updates_the_assignments_and_the_site_plan() -> None:
     hub = Hub()
     hub.decide()
     assert hub.holders == {"n1": 1}
-    hub.add_report(N2, 2)
+    hub.add_device_report(N2, 2)
     decided = hub.decide()
     assert places_of(decided.plan.assignments) == {"n1": (), "n2": (builders.place(SLOT, term=2),)}
     (plan,) = decided.site_plans.plans
     assert [(each.node, each.term) for each in plan.slots] == [("n2", 2)]
     assert decided.plan.taken_over == owners_of("n2", 2)
-    assert hub.decide().documents == ()
+    assert hub.decide().documents_to_sign == ()
 
 
 def test_returning_owner_does_not_get_the_slot_back_in_its_old_term() -> None:
     hub = Hub()
     hub.decide()
-    hub.add_report(N2, 2)
+    hub.add_device_report(N2, 2)
     hub.decide()
-    hub.add_report(N1, 1)
-    assert hub.decide().documents == ()
+    hub.add_device_report(N1, 1)
+    assert hub.decide().documents_to_sign == ()
     assert hub.holders == {"n2": 2}
-    hub.add_report(N1, 3)  # its copy is the one that stays: it raised the term
+    hub.add_device_report(N1, 3)  # its copy is the one that stays: it raised the term
     hub.decide()
     assert hub.holders == {"n1": 3}
 
@@ -208,9 +208,9 @@ def test_returning_owner_does_not_get_the_slot_back_in_its_old_term() -> None:
 def test_moved_slot_gets_a_term_above_all_reported_ones() -> None:
     hub = Hub()
     hub.decide()
-    hub.add_report(N2, 5)
+    hub.add_device_report(N2, 5)
     hub.decide()
-    hub.add_report(N3, 7, state="stopping")
+    hub.add_device_report(N3, 7, state="stopping")
     hub.add_document(signed(builders.revocation(devices=(N2.id,))))
     hub.decide()
     assert list(hub.holders.values()) == [8]
@@ -234,26 +234,26 @@ def test_terms_never_decrease_and_decisions_converge(
     hub.decide()
     for device, term in steps:
         before = hub.state.slot_owners[SLOT]
-        hub.add_report(device, *([term] if term else []))
+        hub.add_device_report(device, *([term] if term else []))
         hub.decide()
         after = hub.state.slot_owners[SLOT]
         assert after.term == max(before.term, term or 0)
         if term is not None and term > before.term:
             assert after.node == device.name
         assert hub.holders == {after.node: after.term}
-        assert hub.decide().plan == AssignmentPlan()
+        assert hub.decide().plan == ReplicaAssignmentChanges()
 
 
 def test_slot_of_the_previous_revision_can_be_taken_over_during_a_rollout() -> None:
     ledger = ledger_with()
     other = builders.deployment(version=2, workloads=(builders.workload("other"),))
     newest, before = {"web": other}, {"web": WEB}
-    targets = PlacementTargets(deployments=newest, previous=before)
-    result = takeovers.find_takeovers(ledger, owners_of(), [report_of(N2, 2)], targets)
+    targets = DeploymentsToSchedule(deployments=newest, previous=before)
+    result = takeovers.find_unrecorded_failovers(ledger, owners_of(), [report_of(N2, 2)], targets)
     assert list(result) == [SLOT]
     assert (
-        takeovers.find_takeovers(
-            ledger, owners_of(), [report_of(N2, 2)], PlacementTargets(deployments=newest)
+        takeovers.find_unrecorded_failovers(
+            ledger, owners_of(), [report_of(N2, 2)], DeploymentsToSchedule(deployments=newest)
         )
         == {}
     )

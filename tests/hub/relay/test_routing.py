@@ -17,8 +17,10 @@ def handshake(key, kind=routing.INITIATION, number=b"", to=b""):
     """Return a handshake message for the owner of a key."""
     size = routing.HANDSHAKE_SIZES[kind]
     own = number or next(NUMBERS).to_bytes(4, "little")
-    packet = (bytes([kind, 0, 0, 0]) + own + to).ljust(size - 2 * routing.MAC_BYTES, b"\0")
-    return packet + routing.compute_mac1(packet, key) + bytes(routing.MAC_BYTES)
+    packet = (bytes([kind, 0, 0, 0]) + own + to).ljust(
+        size - 2 * routing.WIREGUARD_MAC_BYTES, b"\0"
+    )
+    return packet + routing.compute_wireguard_mac1(packet, key) + bytes(routing.WIREGUARD_MAC_BYTES)
 
 
 def transport_packet(to):
@@ -74,12 +76,12 @@ def test_finds_gateways_with_old_sessions_after_a_restart():
 
 
 def test_port_is_active_only_while_both_ends_send(router):
-    assert router.check_activity()
+    assert router.update_is_active()
     assert router.is_active
     router.route(transport_packet(b"two1"), ONE)
-    assert not any(router.check_activity() for _ in range(routing.MAX_IDLE_CHECKS - 1))
-    assert router.check_activity()
+    assert not any(router.update_is_active() for _ in range(routing.IDLE_CHECKS_UNTIL_INACTIVE - 1))
+    assert router.update_is_active()
     assert not router.is_active
     router.route(transport_packet(b"one1"), OTHER)
-    assert router.check_activity()
+    assert router.update_is_active()
     assert router.is_active

@@ -6,8 +6,13 @@ from msgspec.structs import replace
 
 from edge.rollout.shapes import Limit, Rollout, Wave, Window
 from hub.rollouts import budget
-from hub.rollouts.budget import BudgetDecision
-from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope, StoredRolloutProgress
+from hub.rollouts.budget import DisruptionBudgetDecision
+from hub.rollouts.models import (
+    RolloutInput,
+    RolloutReplica,
+    RolloutReplicasAndControls,
+    StoredRolloutProgress,
+)
 
 LIMITS = Rollout(strategy="rolling", waves=(Wave(share=10_000),), max_unavailable=Limit(count=2))
 OLD, NEW = 1, 2
@@ -30,23 +35,25 @@ def rollout_input(
     *units: RolloutReplica, limits: Rollout = LIMITS, **memory_fields: Any
 ) -> RolloutInput:
     """A rollout of these units at 100 s."""
-    scope = RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
+    scope = RolloutReplicasAndControls(deployment="web", version=NEW, fallback=OLD, units=units)
     memory = StoredRolloutProgress(since=0.0, progress_at=0.0, **memory_fields)
     return RolloutInput(rollout=limits, scope=scope, memory=memory, now=100.0)
 
 
-def forward(*units: RolloutReplica, **changes: Any) -> BudgetDecision:
+def forward(*units: RolloutReplica, **changes: Any) -> DisruptionBudgetDecision:
     """Select updates among the online units that lack the new revision."""
     inputs = rollout_input(*units, **changes)
-    return budget.select_updates(
+    return budget.select_replicas_to_update(
         inputs, [u for u in units if u.online and not inputs.scope.has_new_revision(u)]
     )
 
 
-def back(*units: RolloutReplica, **changes: Any) -> BudgetDecision:
+def back(*units: RolloutReplica, **changes: Any) -> DisruptionBudgetDecision:
     """Select rollbacks among the online units."""
     inputs = rollout_input(*units, verdict="failed", **changes)
-    return budget.select_rollbacks(inputs, [u for u in units if u.online and u.assigned != OLD])
+    return budget.select_replicas_to_roll_back(
+        inputs, [u for u in units if u.online and u.assigned != OLD]
+    )
 
 
 def test_updates_as_many_units_as_max_unavailable_allows() -> None:
@@ -85,9 +92,9 @@ def test_unhealthy_unit_never_seen_healthy_uses_budget() -> None:
     unhealthy = unit("n9", healthy=False)
     waiting = (unit("n1"), unit("n2"), unit("n3"))
     inputs = rollout_input(unhealthy, *waiting, unseen=("n9",))
-    assert len(budget.select_updates(inputs, waiting).starting) == 1
+    assert len(budget.select_replicas_to_update(inputs, waiting).starting) == 1
     away = rollout_input(replace(unhealthy, online=False), *waiting, unseen=("n9",))
-    assert len(budget.select_updates(away, waiting).starting) == 2
+    assert len(budget.select_replicas_to_update(away, waiting).starting) == 2
 
 
 def test_unhealthy_units_beyond_the_budget_are_all_updated() -> None:
@@ -102,7 +109,7 @@ def test_failing_harmless_and_new_units_use_no_budget(why: str) -> None:
     unhealthy = unit("n9", healthy=False)
     waiting = (unit("n1"), unit("n2"), unit("n3"))
     inputs = rollout_input(unhealthy, *waiting, **{why: ("n9",)})
-    assert len(budget.select_updates(inputs, waiting).starting) == 2
+    assert len(budget.select_replicas_to_update(inputs, waiting).starting) == 2
 
 
 def test_new_slots_start_at_once() -> None:
@@ -175,21 +182,27 @@ def test_unit_rolling_back_uses_budget_until_healthy_or_late() -> None:
 def test_window_opens_per_device_within_the_spread() -> None:
     window = Window(opens="0 3 * * *", lasts=7_200.0, spread=3_600.0)
     limits = msgspec.structs.replace(LIMITS, window=window)
-    opens_at = budget.rollout_window_state(limits, 0.0).opens_for(unit("n1"))
+    opens_at = budget.maintenance_window_state(limits, 0.0).earliest_update_time(unit("n1"))
     assert opens_at is not None
     assert 3 * 3_600.0 < opens_at < 4 * 3_600.0
-    assert budget.rollout_window_state(limits, 3 * 3_600.0).opens_for(unit("n1")) == opens_at
-    assert budget.rollout_window_state(limits, opens_at + 1).opens_for(unit("n1")) == opens_at + 1
+    assert (
+        budget.maintenance_window_state(limits, 3 * 3_600.0).earliest_update_time(unit("n1"))
+        == opens_at
+    )
+    assert (
+        budget.maintenance_window_state(limits, opens_at + 1).earliest_update_time(unit("n1"))
+        == opens_at + 1
+    )
     new = unit("n1", running=0, assigned=0)
-    assert budget.rollout_window_state(limits, 0.0).opens_for(new) == 0.0
+    assert budget.maintenance_window_state(limits, 0.0).earliest_update_time(new) == 0.0
 
 
 def test_malformed_window_never_opens() -> None:
     window = Window(opens="0 3 * * *", lasts=7_200.0, zone="Moon/Base")
     limits = msgspec.structs.replace(LIMITS, window=window)
-    assert budget.rollout_window_state(limits, 0.0).opens_for(unit("n1")) is None
+    assert budget.maintenance_window_state(limits, 0.0).earliest_update_time(unit("n1")) is None
     odd = msgspec.structs.replace(LIMITS, window=Window(opens="at night", lasts=60.0))
-    assert budget.rollout_window_state(odd, 0.0).opens_for(unit("n1")) is None
+    assert budget.maintenance_window_state(odd, 0.0).earliest_update_time(unit("n1")) is None
 
 
 def test_colocated_units_update_together_even_beyond_the_budget() -> None:
@@ -204,7 +217,10 @@ def test_colocated_units_update_together_even_beyond_the_budget() -> None:
         inputs = rollout_input(*units, limits=limits)
         inputs = replace(inputs, scope=replace(inputs.scope, together=True))
         waiting = [each for each in units if not inputs.scope.has_new_revision(each)]
-        return {each.partition("@")[2] for each in budget.select_updates(inputs, waiting).starting}
+        return {
+            each.partition("@")[2]
+            for each in budget.select_replicas_to_update(inputs, waiting).starting
+        }
 
     (first,) = begins(*units)
     changing = [

@@ -72,7 +72,7 @@ def blocked_texts(hub: Hub, *documents: Document) -> list[str]:
         hub.take(each)
     before = dict(hub.state.evidence)
     decided = hub.decide()
-    blocked = events.blocked_events(before, decided.evidence, decided.rollout_states)
+    blocked = events.blocked_rollout_events(before, decided.evidence, decided.rollout_states)
     return [text for _, text in blocked]
 
 

@@ -4,8 +4,13 @@ import pytest
 from msgspec.structs import replace
 
 from hub.rollouts import failures
-from hub.rollouts.failures import OLD_REVISION_FAILURE_GRACE, FailureAnalysis
-from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope, StoredRolloutProgress
+from hub.rollouts.failures import PREEXISTING_FAILURE_MIN_SECONDS, FailureAnalysis
+from hub.rollouts.models import (
+    RolloutInput,
+    RolloutReplica,
+    RolloutReplicasAndControls,
+    StoredRolloutProgress,
+)
 from tests.support import builders
 
 OLD, NEW = 1, 2
@@ -29,8 +34,8 @@ def proved(name: str) -> RolloutReplica:
     return unit(name, running=NEW, assigned=NEW, proved=True)
 
 
-def scope(*units: RolloutReplica) -> RolloutScope:
-    return RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
+def scope(*units: RolloutReplica) -> RolloutReplicasAndControls:
+    return RolloutReplicasAndControls(deployment="web", version=NEW, fallback=OLD, units=units)
 
 
 def analyse(
@@ -85,7 +90,7 @@ def test_failure_of_an_unseen_unit_counts_once_it_is_healthy_after_rollback() ->
 
 
 @pytest.mark.parametrize(
-    ("changes", "after"), [({"is_failing": True}, OLD_REVISION_FAILURE_GRACE), ({}, DEADLINE)]
+    ("changes", "after"), [({"is_failing": True}, PREEXISTING_FAILURE_MIN_SECONDS), ({}, DEADLINE)]
 )
 def test_unseen_unit_that_also_fails_the_old_revision_is_excused(
     changes: dict[str, Any], after: float

@@ -2,7 +2,7 @@ import msgspec
 import pytest
 
 from edge.documents import Report
-from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
+from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
 from edge.model import Failure, ReplicaStatus
 from edge.rollout.shapes import Wave
 from edge.trust import evidence
@@ -16,10 +16,10 @@ from tests.support.rollout_hub import N1, N2, N3, Hub, version
 
 def evidence_for(hub: Hub, device: Device) -> HealthReportsForDevice:
     state = hub.state
-    status = devices.device_status(state.ledger, state.signals, device.name, hub.now)
+    status = devices.device_status(state.ledger, state.device_liveness_data, device.name, hub.now)
     assert status is not None
     return health_reports.health_reports_for_device(
-        state.evidence_sources, status, state.assignments.get(device.id)
+        state.rollout_health_sources, status, state.assignments.get(device.id)
     )
 
 
@@ -232,8 +232,8 @@ def test_no_evidence_without_a_rollout_or_an_assignment() -> None:
 @pytest.fixture
 def needs_schema_2(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make restarts and failure reasons require schema 2."""
-    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(ReplicaStatus, "restarts"), 2)
-    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Failure, "reason"), 2)
+    monkeypatch.setitem(SCHEMA_VERSION_BY_FEATURE, SchemaFeature(ReplicaStatus, "restarts"), 2)
+    monkeypatch.setitem(SCHEMA_VERSION_BY_FEATURE, SchemaFeature(Failure, "reason"), 2)
 
 
 @pytest.mark.usefixtures("needs_schema_2")

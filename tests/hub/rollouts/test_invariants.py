@@ -11,7 +11,12 @@ from msgspec.structs import replace
 from edge.documents import Control
 from edge.rollout.shapes import Rollout
 from hub.rollouts import state_machine
-from hub.rollouts.models import RolloutReplica, RolloutScope, StoredRolloutProgress, StrayReplica
+from hub.rollouts.models import (
+    RolloutReplica,
+    RolloutReplicasAndControls,
+    StoredRolloutProgress,
+    UnexpectedUpdatedReplica,
+)
 from tests.support import virtual_fleet
 from tests.support.strategies import values
 from tests.support.virtual_fleet import NEW, OLD, VirtualFleet
@@ -45,23 +50,27 @@ def units(names: list[str]) -> st.SearchStrategy[tuple[RolloutReplica, ...]]:
     )
 
 
-def scopes() -> st.SearchStrategy[RolloutScope]:
+def scopes() -> st.SearchStrategy[RolloutReplicasAndControls]:
     return st.builds(
-        RolloutScope,
+        RolloutReplicasAndControls,
         deployment=st.just("web"),
         version=st.just(NEW),
         fallback=st.just(OLD),
         units=SLOTS.flatmap(units),
         control=st.none() | values(Control),
         is_aborted=st.booleans(),
-        strays=st.just(()) | st.tuples(st.builds(StrayReplica, online=st.booleans(), node=NODES)),
+        strays=st.just(())
+        | st.tuples(st.builds(UnexpectedUpdatedReplica, online=st.booleans(), node=NODES)),
         presence_known_at=st.sampled_from((0.0, 50.0, math.inf)),
     )
 
 
 @given(values(Rollout), st.none() | values(StoredRolloutProgress), scopes(), st.floats(0, 1e10))
 def test_step_never_raises(
-    limits: Rollout, memory: StoredRolloutProgress | None, fleet: RolloutScope, now: float
+    limits: Rollout,
+    memory: StoredRolloutProgress | None,
+    fleet: RolloutReplicasAndControls,
+    now: float,
 ) -> None:
     result = state_machine.step(limits, memory, fleet, now)
     assert set(result.versions) == {unit.slot for unit in fleet.units}
@@ -150,7 +159,7 @@ def test_newer_revision_starts_from_the_running_revisions(seed: int) -> None:
     world.play(20)
     fleet = world.fleet()
     units_now = tuple(replace(u, proved=False, bad=False) for u in fleet.units)
-    newer = RolloutScope(deployment="web", version=3, fallback=OLD, units=units_now)
+    newer = RolloutReplicasAndControls(deployment="web", version=3, fallback=OLD, units=units_now)
     result = state_machine.step(world.rollout, None, newer, world.now)
     runs = {unit.slot: {unit.running, unit.assigned, OLD} for unit in units_now}
     for unit in units_now:

@@ -30,7 +30,7 @@ def test_rollout_proceeds_wave_by_wave() -> None:
     hub.prove(2, N2, N3)
     hub.decide()
     assert hub.phase == "done"
-    assert hub.decide().documents == ()
+    assert hub.decide().documents_to_sign == ()
 
 
 def test_placement_follows_the_previous_revision_after_a_failure() -> None:
@@ -124,13 +124,15 @@ def test_only_relevant_report_changes_affect_a_rollout() -> None:
     up = builders.report(N1, 3, replicas=(builders.status("web/web@n1", 2),))
     other = builders.status("other/other@n1")
     rollouts = hub.state.rollout_states
-    assert manager.affects_rollout(rollouts, None, one)
-    assert not manager.affects_rollout(rollouts, one, again)
-    assert manager.affects_rollout(rollouts, one, up)
+    assert manager.report_affects_rollout(rollouts, None, one)
+    assert not manager.report_affects_rollout(rollouts, one, again)
+    assert manager.report_affects_rollout(rollouts, one, up)
     gone_wrong = Failure(slot="web/web@n1", deployment="web", version=2)
     bad = builders.report(N1, 4, replicas=(status,), failures=(gone_wrong,))
-    assert manager.affects_rollout(rollouts, one, bad)
-    assert not manager.affects_rollout(rollouts, None, builders.report(N1, replicas=(other,)))
+    assert manager.report_affects_rollout(rollouts, one, bad)
+    assert not manager.report_affects_rollout(
+        rollouts, None, builders.report(N1, replicas=(other,))
+    )
 
 
 def test_reports_do_not_affect_a_finished_rollout() -> None:
@@ -138,7 +140,7 @@ def test_reports_do_not_affect_a_finished_rollout() -> None:
     hub.prove(2, N2, N3)
     hub.decide()
     unhealthy = builders.status("web/web@n1", 2, healthy=False)
-    assert not manager.affects_rollout(
+    assert not manager.report_affects_rollout(
         hub.state.rollout_states, None, builders.report(N1, replicas=(unhealthy,))
     )
 
@@ -192,9 +194,9 @@ def test_device_that_was_offline_is_updated_when_it_returns() -> None:
     hub.decide()
     rollouts, last = hub.state.rollout_states, hub.state.assignments
     assert (hub.phase, hub.versions()) == ("done", [2, 2, 1])
-    assert manager.is_device_lagging(rollouts, last[N3.id])
-    assert not manager.is_device_lagging(rollouts, last[N2.id])
-    assert not manager.is_device_lagging(rollouts, None)
+    assert manager.is_device_on_wrong_revision(rollouts, last[N3.id])
+    assert not manager.is_device_on_wrong_revision(rollouts, last[N2.id])
+    assert not manager.is_device_on_wrong_revision(rollouts, None)
     hub.here(N3)
     hub.decide()
     assert hub.versions() == [2, 2, 2]
@@ -223,7 +225,7 @@ def test_lagging_nodes_are_those_not_yet_on_their_revision() -> None:
     hub = rollout_hub.past_canary()
     hub.run(2, N2)
     hub.decide()
-    assert manager.lagging_nodes(hub.state.rollout_states.values()) == ["n3"]
+    assert manager.nodes_on_wrong_revision(hub.state.rollout_states.values()) == ["n3"]
 
 
 def test_next_wake_time_is_the_earliest_of_all_rollouts() -> None:

@@ -5,7 +5,12 @@ from msgspec.structs import replace
 
 from edge.rollout.shapes import Rollout, Wave
 from hub.rollouts import progress
-from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope, StoredRolloutProgress
+from hub.rollouts.models import (
+    RolloutInput,
+    RolloutReplica,
+    RolloutReplicasAndControls,
+    StoredRolloutProgress,
+)
 from tests.support import builders
 
 OLD, NEW = 1, 2
@@ -32,7 +37,9 @@ def rollout_input(
     *units: RolloutReplica, control: Any = None, **memory_fields: Any
 ) -> RolloutInput:
     """A rollout of these units at 100 s."""
-    scope = RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units, control=control)
+    scope = RolloutReplicasAndControls(
+        deployment="web", version=NEW, fallback=OLD, units=units, control=control
+    )
     memory = StoredRolloutProgress(**{"since": 0.0, "progress_at": 0.0, **memory_fields})
     return RolloutInput(rollout=LIMITS, scope=scope, memory=memory, now=100.0)
 
@@ -89,7 +96,7 @@ def timed(*units: RolloutReplica, **changes: Any) -> tuple[StoredRolloutProgress
     """Return the memory and the progress deadline, with all windows open."""
     inputs = rollout_input(*units, **changes)
     opens = {u.slot: 100.0 for u in units if not inputs.scope.has_new_revision(u) and u.wave == 0}
-    return progress.update_deadline(inputs, opens, is_halted=False)
+    return progress.update_progress_deadline(inputs, opens, is_halted=False)
 
 
 def test_deadline_restarts_with_each_progress() -> None:
@@ -112,8 +119,8 @@ def test_no_deadline_for_offline_units_or_closed_windows() -> None:
         None,
     )
     inputs = rollout_input(unit(1), is_timed=True)
-    assert progress.update_deadline(inputs, {"n1": 900.0}, is_halted=False)[1] is None
-    assert progress.update_deadline(inputs, {"n1": 100.0}, is_halted=True)[1] is None
+    assert progress.update_progress_deadline(inputs, {"n1": 900.0}, is_halted=False)[1] is None
+    assert progress.update_progress_deadline(inputs, {"n1": 100.0}, is_halted=True)[1] is None
     assert timed(unit(1), verdict="done")[1] is None
     assert timed()[1] is None
 

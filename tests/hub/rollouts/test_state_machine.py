@@ -7,7 +7,12 @@ from msgspec.structs import replace
 from edge.documents import Control
 from edge.rollout.shapes import Limit, Rollout, Wave, Window
 from hub.rollouts import state_machine
-from hub.rollouts.models import RolloutReplica, RolloutScope, RolloutStep, StoredRolloutProgress
+from hub.rollouts.models import (
+    RolloutReplica,
+    RolloutReplicasAndControls,
+    RolloutStepResult,
+    StoredRolloutProgress,
+)
 from tests.support import builders
 
 CANARY = Rollout(
@@ -50,9 +55,9 @@ def failed(name: str, **changes: Any) -> RolloutReplica:
     return unit(name, **fields)
 
 
-def fleet(*units: RolloutReplica, **changes: Any) -> RolloutScope:
+def fleet(*units: RolloutReplica, **changes: Any) -> RolloutReplicasAndControls:
     """Return the scope of a rollout from revision 1 to 2."""
-    base = RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
+    base = RolloutReplicasAndControls(deployment="web", version=NEW, fallback=OLD, units=units)
     return replace(base, **changes)
 
 
@@ -60,7 +65,7 @@ def control_of(action: str, version: int = 1, **changes: Any) -> Control:
     return builders.control("web", version, target=NEW, action=action, **changes)
 
 
-def newest(result: RolloutStep) -> set[str]:
+def newest(result: RolloutStepResult) -> set[str]:
     """Return the devices that get the new revision."""
     return {slot[8:] for slot, version in result.versions.items() if version == NEW}
 

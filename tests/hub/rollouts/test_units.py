@@ -67,7 +67,7 @@ def test_unit_combines_placement_assignment_and_report() -> None:
 
 def test_unit_without_a_report_runs_nothing() -> None:
     unit = only(build(last=()))
-    assert (unit.running, unit.assigned, unit.is_new) == (0, 0, True)
+    assert (unit.running, unit.assigned, unit.is_first_start_on_device) == (0, 0, True)
     assert build(places={SLOT: NodeName("n9")}).scope.units == ()
     gone = {NodeName("n1"): replace(after_report(builders.status(SLOT))["n1"], is_revoked=True)}
     assert only(build(fleet=gone)).running == 0
@@ -120,8 +120,8 @@ def test_moving_slot_takes_its_state_from_the_previous_device() -> None:
     unit = only(build(fleet=fleet, **changes))
     assert (unit.node, unit.running, unit.assigned) == ("n2", 1, 1)
     drained = {**fleet, n1: replace(fleet[n1], scheduling="drained")}
-    assert only(build(fleet=drained, **changes)).is_new
-    assert only(build(fleet={n2: fleet[n2]}, **changes)).is_new
+    assert only(build(fleet=drained, **changes)).is_first_start_on_device
+    assert only(build(fleet={n2: fleet[n2]}, **changes)).is_first_start_on_device
 
 
 def test_slot_that_the_newest_revision_cannot_place_is_pinned() -> None:
@@ -173,7 +173,7 @@ def test_rollout_facts_ignore_timestamps_and_reasons() -> None:
     same = builders.status(SLOT, since=2.0)
     unhealthy = builders.status(SLOT, healthy=False)
     assert (
-        units.rollout_relevant_status([one])
-        == units.rollout_relevant_status([same])
-        != units.rollout_relevant_status([unhealthy])
+        units.status_fields_used_by_rollouts([one])
+        == units.status_fields_used_by_rollouts([same])
+        != units.status_fields_used_by_rollouts([unhealthy])
     )

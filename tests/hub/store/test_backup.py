@@ -43,7 +43,7 @@ def stored_marker(database: Path) -> str:
 def test_restore_recreates_keys_certificate_and_database(database, target, tmp_path):
     backup.write_backup(database, target)
     restored = tmp_path / "again" / "hub.db"
-    backup.restore_backup(target, restored, backup.read_files(target))
+    backup.restore_backup(target, restored, backup.read_files_from_backup(target))
     before, after = (identity.load(each.parent) for each in (database, restored))
     assert (after.key.public, after.server) == (before.key.public, before.server)
     assert stored_marker(restored) == "first"
@@ -72,7 +72,7 @@ def test_restored_database_contains_no_keys(database, target, tmp_path):
     """Not even in free pages."""
     backup.write_backup(database, target)
     restored = tmp_path / "again" / "hub.db"
-    backup.restore_backup(target, restored, backup.read_files(target))
+    backup.restore_backup(target, restored, backup.read_files_from_backup(target))
     key = (database.parent / identity.HUB_KEY_FILE).read_bytes()
     assert key in target.read_bytes()
     assert key not in restored.read_bytes()
@@ -113,24 +113,24 @@ def test_backup_does_not_overwrite_the_backup_of_another_hub(database, target, t
 def test_restore_refuses_to_overwrite_a_hub(database, target):
     backup.write_backup(database, target)
     with pytest.raises(ConfigError, match="there is one already"):
-        backup.restore_backup(target, database, backup.read_files(target))
+        backup.restore_backup(target, database, backup.read_files_from_backup(target))
 
 
 @pytest.mark.parametrize("content", [b"", b"text", b"SQLite format 3\x00" + bytes(99)])
 def test_rejects_a_file_that_is_not_a_backup(target, content):
     target.write_bytes(content)
     with pytest.raises(StoreError, match="not a hub backup, or is damaged"):
-        backup.read_files(target)
+        backup.read_files_from_backup(target)
 
 
 def test_rejects_a_plain_hub_database(database):
     with pytest.raises(StoreError, match="not a hub backup"):
-        backup.read_files(database)
+        backup.read_files_from_backup(database)
 
 
 def test_reports_a_missing_backup_file(target):
     with pytest.raises(StoreError, match="there is no such file"):
-        backup.read_files(target)
+        backup.read_files_from_backup(target)
 
 
 def test_failed_backup_keeps_the_previous_one(database, target):
@@ -151,7 +151,7 @@ def test_reports_a_missing_target_folder(database, tmp_path):
 def test_interrupted_restore_can_be_repeated(database, target, tmp_path):
     """The key is written last."""
     backup.write_backup(database, target)
-    contents = backup.read_files(target)
+    contents = backup.read_files_from_backup(target)
     restored = tmp_path / "again" / "hub.db"
     backup.restore_backup(target, restored, contents)
     (restored.parent / identity.HUB_KEY_FILE).unlink()
@@ -169,7 +169,7 @@ def test_restored_files_belong_to_the_owner_of_the_folder(database, target, tmp_
     link = tmp_path / "tutti-hub"
     link.symlink_to(folder)
     backup.write_backup(database, target)
-    backup.restore_backup(target, link / "hub.db", backup.read_files(target))
+    backup.restore_backup(target, link / "hub.db", backup.read_files_from_backup(target))
     assert {each.stat().st_uid for each in folder.iterdir()} == {owner}
 
 
@@ -178,6 +178,6 @@ def test_restore_recreates_the_target_of_a_dangling_symlink(database, target, tm
     link = tmp_path / "tutti-hub"
     link.symlink_to(tmp_path / "private")
     backup.write_backup(database, target)
-    backup.restore_backup(target, link / "hub.db", backup.read_files(target))
+    backup.restore_backup(target, link / "hub.db", backup.read_files_from_backup(target))
     assert link.is_symlink()
     assert stored_marker(tmp_path / "private" / "hub.db") == "first"

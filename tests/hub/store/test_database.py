@@ -23,7 +23,7 @@ from hub.rollouts.models import StoredRolloutProgress
 from hub.settings import Settings
 from hub.store import connect, database, tables
 from hub.store.database import SCHEMA_REVISION, STORED_EVENTS_MAX, Database
-from hub.store.records import DocumentRow, ReportRow, WriteBatch
+from hub.store.records import DeviceReportRow, DocumentRow, WriteBatch
 from tests.support import builders as a
 
 OpenDatabase = Callable[[], Database]
@@ -85,7 +85,9 @@ def test_batch_is_read_back_after_reopening(store: OpenDatabase) -> None:
                 serial=2**150 + 1, subject="n1", key="k", issued_at=1.0, not_after=2.0, pem=b"pem"
             ),
         ),
-        reports=(ReportRow(device="d-1", envelope=b"e", facts=b"f", instances=("a", "b"), at=4.0),),
+        reports=(
+            DeviceReportRow(device="d-1", envelope=b"e", facts=b"f", instances=("a", "b"), at=4.0),
+        ),
         meta={"fleet": "shop"},
     )
     first = store()
@@ -95,7 +97,7 @@ def test_batch_is_read_back_after_reopening(store: OpenDatabase) -> None:
     assert again.documents() == batch.documents
     assert again.slot_owners() == batch.slot_owners
     assert again.certificates() == batch.certificates
-    assert again.reports() == batch.reports
+    assert again.read_device_reports() == batch.reports
     assert again.meta() == batch.meta
 
 
@@ -160,7 +162,7 @@ def test_gaps_in_event_ids_do_not_delete_events(store: OpenDatabase) -> None:
     with opened.engine.transaction("write") as raw:
         second = tables.EVENTS.c.id == 2
         raw.execute(sa.update(tables.EVENTS).where(second).values(id=2 * STORED_EVENTS_MAX))
-        opened.engine.reset_sequence(raw, tables.EVENTS)
+        opened.engine.reset_id_sequence(raw, tables.EVENTS)
     opened.commit(WriteBatch(events=(event,)))
     assert len(opened.events(0, 9)) == 3
 
@@ -307,7 +309,7 @@ def test_schema_revision_is_the_latest_migration() -> None:
 
 def test_migrated_columns_match_the_table_definitions(store: OpenDatabase) -> None:
     with store().engine.transaction("read") as raw:
-        for table in tables.METADATA.sorted_tables:
+        for table in tables.SQLALCHEMY_METADATA.sorted_tables:
             rows = sa.inspect(raw).get_columns(table.name)
             assert {row["name"] for row in rows} == set(table.columns.keys())
 
@@ -355,17 +357,17 @@ def test_stores_rollout_evidence_and_skips_damaged_entries(store: OpenDatabase) 
     opened = store()
     whole = evidence_of(a.signed(a.report(a.Device("n1"))))
     opened.commit(WriteBatch(evidence={"web": whole, "other": evidence_of(b"{}")}))
-    assert opened.evidence() == {"web": whole}
+    assert opened.read_rollout_health_reports() == {"web": whole}
     with opened.engine.transaction("write") as raw:
         raw.execute(sa.update(tables.ROLLOUT_HEALTH_REPORTS).values(proofs=b"?"))
-    assert store().evidence() == {}
+    assert store().read_rollout_health_reports() == {}
 
 
 def test_nul_in_one_report_does_not_block_the_batch(store: OpenDatabase) -> None:
     """A device chooses its instance names, and PostgreSQL rejects NUL in text."""
     rows = tuple(
-        ReportRow(device=device, envelope=b"{}", facts=b"", instances=(instance,), at=1.0)
+        DeviceReportRow(device=device, envelope=b"{}", facts=b"", instances=(instance,), at=1.0)
         for device, instance in (("d-a", "a\0b"), ("d-b", "plain"))
     )
     store().commit(WriteBatch(reports=rows))
-    assert [each.device for each in store().reports()] == ["d-a", "d-b"]
+    assert [each.device for each in store().read_device_reports()] == ["d-a", "d-b"]

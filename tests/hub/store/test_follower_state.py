@@ -5,7 +5,7 @@ import pytest
 
 from hub.settings import Settings
 from hub.store import connect, database_thread, move_database, state
-from hub.store.follower_state import FollowerState
+from hub.store.follower_state import FollowerStateLoader
 from tests.support import builders, offline_hub
 from tests.support.builders import Device, signed
 
@@ -17,9 +17,9 @@ async def test_follower_state_equals_a_freshly_loaded_one(
     """Even if it synced before the adoption, or the leader's clock goes backwards."""
     key, clock, n1 = offline_hub.init_hub(tmp_path).key.public, offline_hub.Clock(), Device("n1")
     url = postgresql.fresh()
-    move_database.move_data(Settings(state=tmp_path), url, key)
+    move_database.move_to_new_database(Settings(state=tmp_path), url, key)
     with closing(connect.open_database(Settings(state=tmp_path, database=url))) as store:
-        follower = FollowerState(store, key)
+        follower = FollowerStateLoader(store, key)
         follower.sync()
         async with offline_hub.open_writer(tmp_path, clock) as writer:
             await offline_hub.adopt_and_enrol(writer, n1)

@@ -9,7 +9,7 @@ import pytest
 from edge.api.hub import Event
 from hub import cli, settings
 from hub.store import connect
-from hub.store.credentials import REVOKED_TOKENS_META_KEY
+from hub.store.credentials import REVOKED_TOKENS_DB_KEY
 from hub.store.records import WriteBatch
 from tests.support import builders, offline_hub, postgres
 
@@ -141,7 +141,7 @@ async def test_only_a_restore_that_fills_the_database_revokes_tokens(
     for name, target in (("second", ()), ("new", ("--database", postgresql.fresh()))):
         output = edge_hub(hub / name, "restore", file, *target)
         with opened(hub / name) as store:
-            is_revoked = token in store.meta().get(REVOKED_TOKENS_META_KEY, "")
+            is_revoked = token in store.meta().get(REVOKED_TOKENS_DB_KEY, "")
         assert is_revoked == ("prometheus" in output) == bool(target)
 
 

@@ -30,14 +30,14 @@ def restored(*envelopes: bytes, **changes: object) -> HubState:
 
 def test_empty_database_gives_an_unadopted_hub() -> None:
     fresh = state.load_state(HUB.public, DatabaseSnapshot(meta={}))
-    assert not fresh.is_adopted
+    assert not fresh.is_trusted_by_fleet
     assert fresh.ledger.fleet == ""
 
 
 def test_state_is_rebuilt_from_the_stored_documents() -> None:
     assignment = builders.assignment(N1, 7)
     loaded = restored(*enrolled(N1), signed(builders.deployment()), signed(assignment))
-    assert loaded.is_adopted
+    assert loaded.is_trusted_by_fleet
     assert loaded.assignments[N1.id] == assignment
     assert loaded.cache.get("deployment/web") is not None
     assert loaded.placed == loaded.ledger.deployments
@@ -46,7 +46,7 @@ def test_state_is_rebuilt_from_the_stored_documents() -> None:
 
 def test_hub_removed_from_the_trust_document_is_not_adopted() -> None:
     gone = signed(builders.trusted(2, hubs=()))
-    assert not restored(*enrolled(N1), gone).is_adopted
+    assert not restored(*enrolled(N1), gone).is_trusted_by_fleet
 
 
 def test_corrupted_document_is_skipped_and_listed_as_damaged() -> None:
@@ -72,11 +72,11 @@ def test_reports_are_loaded_with_their_earlier_facts() -> None:
     """A device sends its facts only occasionally."""
     before = restored(*enrolled(N1))
     first = builders.report(N1, 1, facts=builders.facts(cpus=8))
-    before.add_report(first, NOW, None)
+    before.add_device_report(first, NOW, None)
     second = builders.report(N1, 2, facts=None, instance="i-2")
     before.cache.put(second, builders.digest(second), signed(second))
-    before.add_report(second, NOW + 60, None)
-    row = before.report_row(N1.id)
+    before.add_device_report(second, NOW + 60, None)
+    row = before.device_report_row(N1.id)
     assert row is not None
     loaded = restored(*enrolled(N1), reports=(row,))
     latest = loaded.reports[N1.id]
@@ -89,10 +89,10 @@ def test_unreadable_facts_are_unknown() -> None:
     before = restored(*enrolled(N1))
     report = builders.report(N1, facts=None)
     before.cache.put(report, builders.digest(report), signed(report))
-    before.add_report(report, NOW, builders.facts())
-    row = before.report_row(N1.id)
+    before.add_device_report(report, NOW, builders.facts())
+    row = before.device_report_row(N1.id)
     assert row is not None
-    corrupted = records.ReportRow(
+    corrupted = records.DeviceReportRow(
         device=row.device, envelope=row.envelope, facts=b"{", instances=(), at=NOW
     )
     assert restored(*enrolled(N1), reports=(corrupted,)).reports[N1.id].facts is None
@@ -102,11 +102,11 @@ def test_report_of_a_revoked_device_is_not_loaded() -> None:
     before = restored(*enrolled(N1))
     report = builders.report(N1)
     before.cache.put(report, builders.digest(report), signed(report))
-    before.add_report(report, NOW, None)
-    row = before.report_row(N1.id)
+    before.add_device_report(report, NOW, None)
+    row = before.device_report_row(N1.id)
     gone = signed(builders.revocation(devices=(N1.id,)))
     assert restored(*enrolled(N1), gone, reports=(row,)).reports == {}
-    assert before.report_row("d-other") is None
+    assert before.device_report_row("d-other") is None
 
 
 def test_loads_device_statuses_and_slot_owners() -> None:
@@ -143,8 +143,8 @@ def test_rollout_timers_are_reset_on_load() -> None:
 
 def test_busy_site_does_not_evict_the_plan_dependencies_of_a_quiet_site() -> None:
     hub_state = restored(*enrolled(N1))
-    hub_state.add_own_document(builders.plan(N1, site="quiet"), "quiet", b"")
+    hub_state.add_hub_signed_document(builders.plan(N1, site="quiet"), "quiet", b"")
     for seq in range(1, state.FAILOVER_PLAN_HISTORY_MAX + 10):
-        hub_state.add_own_document(builders.plan(seq=seq), str(seq), b"")
+        hub_state.add_hub_signed_document(builders.plan(seq=seq), str(seq), b"")
     assert "quiet" in hub_state.plan_dependencies
     assert len(hub_state.plan_dependencies) <= state.FAILOVER_PLAN_HISTORY_MAX

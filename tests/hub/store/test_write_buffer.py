@@ -1,11 +1,11 @@
 from edge.trust import Refused
-from hub.store.records import ReportRow
+from hub.store.records import DeviceReportRow
 from hub.store.write_buffer import BUFFERED_EVENTS_MAX, REJECTION_EVENT_RATE_LIMIT, WriteBuffer
 
 
-def row(device: str, at: float) -> ReportRow:
+def row(device: str, at: float) -> DeviceReportRow:
     """A report of which only the time matters."""
-    return ReportRow(device=device, envelope=b"", facts=b"", instances=(), at=at)
+    return DeviceReportRow(device=device, envelope=b"", facts=b"", instances=(), at=at)
 
 
 def test_events_are_taken_once() -> None:
@@ -29,7 +29,7 @@ def test_requeued_events_keep_their_order() -> None:
     buffer.add_event("k", "s", "one", 1.0)
     batch = buffer.take_batch()
     buffer.add_event("k", "s", "two", 2.0)
-    buffer.requeue(batch.events)
+    buffer.requeue_events(batch.events)
     assert [each.text for each in buffer.take_batch().events] == ["one", "two"]
 
 
@@ -45,8 +45,8 @@ def test_all_refusals_are_counted_but_their_events_are_rate_limited() -> None:
     buffer = WriteBuffer()
     many = int(REJECTION_EVENT_RATE_LIMIT.burst) + 10
     for _ in range(many):
-        buffer.record_refusal(Refused(reason="unsigned", problem="p", kind="node"), 1.0)
-    buffer.record_refusal(Refused(reason="expired", problem="late"), 1.0)
+        buffer.record_rejected_message(Refused(reason="unsigned", problem="p", kind="node"), 1.0)
+    buffer.record_rejected_message(Refused(reason="expired", problem="late"), 1.0)
     assert buffer.counters == {"node: unsigned": many, "message: expired": 1}
     events = buffer.take_batch().events
     assert len(events) == int(REJECTION_EVENT_RATE_LIMIT.burst) + 1

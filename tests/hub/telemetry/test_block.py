@@ -16,7 +16,7 @@ def flat(value: float) -> SeriesSummary:
 
 
 def points_of(rows: UncompressedBlock, key: str = "cpu_percent") -> list[Point]:
-    return list(block.points(rows[key]))
+    return list(block.iter_data_points(rows[key]))
 
 
 def test_point_keeps_the_extremes_of_five_minutes() -> None:
@@ -49,7 +49,7 @@ def test_pack_and_unpack_round_trip() -> None:
     block.add_point(rows, "net_sent_bytes", HOUR, flat(2.0**50 + 1))
     block.add_point(rows, "net_sent_bytes", HOUR + 300, flat(2.0**50 + 2))
     block.add_point(rows, "temp_c", HOUR, flat(-12.5))
-    assert block.unpack(block.pack(rows)) == rows
+    assert block.decompress_block(block.compress_block(rows)) == rows
 
 
 @pytest.mark.parametrize("cut", [0, 1, 20, -1])
@@ -57,7 +57,7 @@ def test_rejects_a_truncated_block(cut: int) -> None:
     rows: UncompressedBlock = {}
     block.add_point(rows, "temp_c", HOUR, flat(1.0))
     with pytest.raises(ValueError, match="block of telemetry"):
-        block.unpack(block.pack(rows)[:cut])
+        block.decompress_block(block.compress_block(rows)[:cut])
 
 
 def test_packed_hour_is_small() -> None:
@@ -68,4 +68,4 @@ def test_packed_hour_is_small() -> None:
             moves = number < 8
             value = round(rng.uniform(0, 100), 1) if moves else 4_000_000_000.0
             block.add_point(rows, f"figure_{number}_bytes", HOUR + 60 * minute, flat(value))
-    assert len(block.pack(rows)) < 2_000
+    assert len(block.compress_block(rows)) < 2_000

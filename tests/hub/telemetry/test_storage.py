@@ -15,9 +15,9 @@ HOUR, DAY = 3600.0, 24 * 3600.0
 async def save_and_load(history: MetricsHistory, state: Path, now: float = NOW) -> MetricsHistory:
     """Return the history as a restarted hub would load it."""
     logged: list[str] = []
-    await storage.save(history, state, now, logged.append)
+    await storage.save_metrics_history(history, state, now, logged.append)
     loaded = MetricsHistory()
-    storage.load(loaded, state, now, logged.append)
+    storage.load_metrics_history(loaded, state, now, logged.append)
     assert logged == []
     return loaded
 
@@ -40,12 +40,16 @@ async def test_history_survives_a_restart(tmp_path: Path) -> None:
     loaded = await save_and_load(history, tmp_path)
     for node in ("n1", "n2"):
         assert (
-            loaded.last_day(node, ["temp_c"])["temp_c"]
-            == history.last_day(node, ["temp_c"])["temp_c"]
+            loaded.points_of_last_day(node, ["temp_c"])["temp_c"]
+            == history.points_of_last_day(node, ["temp_c"])["temp_c"]
         )
         assert loaded.latest(node) == {"temp_c": 40.0}
     loaded.record("n1", metrics_message({"temp_c": 50.0}, NOW + 60), NOW + 60)
-    assert [each.high for each in loaded.last_day("n1", ["temp_c"])["temp_c"]] == [42.0, 41.0, 50.0]
+    assert [each.high for each in loaded.points_of_last_day("n1", ["temp_c"])["temp_c"]] == [
+        42.0,
+        41.0,
+        50.0,
+    ]
 
 
 async def test_rewrites_only_changed_hours(tmp_path: Path) -> None:
@@ -66,7 +70,7 @@ async def test_deletes_files_older_than_a_day(tmp_path: Path) -> None:
     history.record("n1", metrics_message({"temp_c": 1.0}, NOW + 2 * DAY), NOW + 2 * DAY)
     loaded = await save_and_load(history, tmp_path, NOW + 2 * DAY)
     assert len(list((tmp_path / "telemetry").iterdir())) == 1
-    assert loaded.nodes == ("n1",)
+    assert loaded.device_names == ("n1",)
 
 
 async def test_corrupt_file_is_logged_and_skipped(tmp_path: Path) -> None:
@@ -75,19 +79,19 @@ async def test_corrupt_file_is_logged_and_skipped(tmp_path: Path) -> None:
     newest.write_bytes(b"\x00" * 100)
     logged: list[str] = []
     loaded = MetricsHistory()
-    storage.load(loaded, tmp_path, NOW, logged.append)
-    assert len(loaded.last_day("n1", ["temp_c"])["temp_c"]) == 2
+    storage.load_metrics_history(loaded, tmp_path, NOW, logged.append)
+    assert len(loaded.points_of_last_day("n1", ["temp_c"])["temp_c"]) == 2
     assert str(newest) in logged[0]
 
 
 async def test_failed_write_is_logged_and_retried(tmp_path: Path) -> None:
     history, logged = three_hours(), []
     (tmp_path / "telemetry").write_text("in the way")
-    await storage.save(history, tmp_path, NOW, logged.append)
+    await storage.save_metrics_history(history, tmp_path, NOW, logged.append)
     assert logged
     (tmp_path / "telemetry").unlink()
     loaded = await save_and_load(history, tmp_path)
-    assert len(loaded.last_day("n1", ["temp_c"])["temp_c"]) == 3
+    assert len(loaded.points_of_last_day("n1", ["temp_c"])["temp_c"]) == 3
 
 
 async def test_saves_on_shutdown(tmp_path: Path) -> None:
@@ -110,11 +114,11 @@ async def test_finished_hours_are_evicted_from_memory(tmp_path: Path) -> None:
         values = {f"app_{n}": rng.random() for n in range(50)}
         history.record("n1", metrics_message(values, at), NOW)
     before = tracemalloc.get_traced_memory()[0]
-    await storage.save(history, tmp_path, NOW, print)
+    await storage.save_metrics_history(history, tmp_path, NOW, print)
     after = tracemalloc.get_traced_memory()[0]
     tracemalloc.stop()
     assert after < before / 2
     history.record("n1", metrics_message({"app_0": 7.0}, NOW - 9 * HOUR), NOW)
-    points = (await save_and_load(history, tmp_path)).last_day("n1", ["app_0"])["app_0"]
-    assert points == history.last_day("n1", ["app_0"])["app_0"]
+    points = (await save_and_load(history, tmp_path)).points_of_last_day("n1", ["app_0"])["app_0"]
+    assert points == history.points_of_last_day("n1", ["app_0"])["app_0"]
     assert (len(points), max(each.high for each in points)) == (19 * 12, 7.0)

@@ -43,7 +43,7 @@ def test_ignores_a_response_without_a_port(port):
 def test_returns_a_limited_number_of_usable_addresses(advertised):
     candidates = browser.candidate_addresses(OURS, OURS, advertised, 8445)
     assert len(candidates) <= browser.ADDRESSES_MAX
-    assert all(addresses.is_usable(address) for address, _ in candidates)
+    assert all(addresses.is_usable_by_peers(address) for address, _ in candidates)
 
 
 def test_own_addresses_exclude_loopback():

@@ -9,15 +9,15 @@ from hypothesis import strategies as st
 
 from netmesh import addresses
 from netmesh.mdns import peers
-from netmesh.mdns.peers import SearchSchedule
+from netmesh.mdns.peers import MdnsSearchSchedule
 from netmesh.view import MeshView, Peer, PeerState
 
 A, B = frozenset({"d-a"}), frozenset({"d-a", "d-b"})
 NOBODY: frozenset[str] = frozenset()
 
 
-def schedule() -> SearchSchedule:
-    return SearchSchedule(rng=Random(7))
+def schedule() -> MdnsSearchSchedule:
+    return MdnsSearchSchedule(rng=Random(7))
 
 
 def test_no_search_without_missing_devices():
@@ -49,7 +49,7 @@ def test_a_newly_missing_device_starts_a_long_search():
 @given(st.integers(0, 10_000), st.integers(0, 2000))
 def test_a_first_search_overlaps_with_every_other_devices_search(seed, begins):
     """No pause is longer than a first search, less the time to start a process."""
-    search = SearchSchedule(rng=Random(seed))
+    search = MdnsSearchSchedule(rng=Random(seed))
     for now in range(begins):
         search.is_due(A, float(now))
     meets = [search.is_due(A, float(begins + now)) for now in range(325)]
@@ -70,20 +70,25 @@ def test_a_first_search_overlaps_with_every_other_devices_search(seed, begins):
 def test_unknown_and_dead_peers_count_as_missing_after_a_delay(state, since, is_missing):
     """Known addresses are tried first."""
     peer = Peer(device="d-a", name="n1", state=state, since=since)
-    result = peers.missing_devices(MeshView(at=10.0, peers={"d-a": peer}))
+    result = peers.undiscovered_devices(MeshView(at=10.0, peers={"d-a": peer}))
     assert result == (A if is_missing else NOBODY)
 
 
 def test_only_unknown_and_dead_peers_wake_the_search():
     for state in get_args(PeerState):
         peer = Peer(device="d-a", name="n1", state=state, since=10.0)
-        is_away = bool(peers.missing_devices(MeshView(at=10.0, peers={"d-a": peer}), after=0.0))
+        is_away = bool(
+            peers.undiscovered_devices(MeshView(at=10.0, peers={"d-a": peer}), after=0.0)
+        )
         assert is_away is (state in {"unknown", "dead"})
 
 
 @pytest.mark.parametrize("address", ["10.0.0.1", "fd00::1"])
 def test_parses_device_address_and_port(address):
-    assert peers.parse_line(f"d-a {address} 8445\n".encode()) == ("d-a", (address, 8445))
+    assert peers.parse_discovered_peer_line(f"d-a {address} 8445\n".encode()) == (
+        "d-a",
+        (address, 8445),
+    )
 
 
 @pytest.mark.parametrize(
@@ -106,7 +111,7 @@ def test_parses_device_address_and_port(address):
 )
 def test_rejects_invalid_lines(line):
     """The browser reads untrusted packets, so its output is untrusted too."""
-    assert peers.parse_line(line) is None
+    assert peers.parse_discovered_peer_line(line) is None
 
 
 WORDS = (
@@ -120,8 +125,8 @@ WORDS = (
     st.binary(max_size=peers.BROWSER_LINE_BYTES_MAX) | st.lists(WORDS, max_size=4).map(b" ".join)
 )
 def test_any_line_gives_none_or_a_usable_address(line):
-    result = peers.parse_line(line)
+    result = peers.parse_discovered_peer_line(line)
     if result is not None:
         _, (address, port) = result
-        assert addresses.is_usable(address)
+        assert addresses.is_usable_by_peers(address)
         assert 0 < port <= peers.PORT_MAX

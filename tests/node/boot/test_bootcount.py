@@ -41,7 +41,7 @@ def device(tmp_path):
 
 def test_waits_for_the_stable_period(device):
     pauses: list[float] = []
-    bootcount.wait_until_stable(device, pauses.append)
+    bootcount.wait_for_stable_services(device, pauses.append)
     assert sum(pauses) == bootcount.REQUIRED_STABLE_SECONDS
 
 
@@ -54,14 +54,14 @@ def test_daemon_restart_resets_the_stable_period(device):
             status = {"pid": os.getppid()}
             (device.run / "status.json").write_text(json.dumps(status))
 
-    bootcount.wait_until_stable(device, pause)
+    bootcount.wait_for_stable_services(device, pause)
     assert sum(pauses) == bootcount.REQUIRED_STABLE_SECONDS + 3 * bootcount.POLL_INTERVAL
 
 
 def test_fails_without_podman(device):
     (device.run / "podman.sock").unlink()
     with pytest.raises(RuntimeFailure, match="not stable"):
-        bootcount.wait_until_stable(device, lambda _: None)
+        bootcount.wait_for_stable_services(device, lambda _: None)
 
 
 @pytest.mark.parametrize("status", ["", "[]", '{"pid": "x"}', '{"pid": 4194305}'])
@@ -78,10 +78,10 @@ def test_daemon_that_is_still_enrolling_counts_as_running(tmp_path):
 
 
 def test_detects_boot_counting_from_the_efi_variable(tmp_path):
-    assert not bootcount.is_boot_counted(tmp_path)
+    assert not bootcount.is_boot_counting_active(tmp_path)
     (tmp_path / bootcount.BOOT_COUNT_EFIVAR).parent.mkdir(parents=True)
     (tmp_path / bootcount.BOOT_COUNT_EFIVAR).touch()
-    assert bootcount.is_boot_counted(tmp_path)
+    assert bootcount.is_boot_counting_active(tmp_path)
 
 
 def test_bless_error_quotes_its_output(monkeypatch):

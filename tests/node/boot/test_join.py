@@ -162,12 +162,12 @@ def test_every_attempt_uses_the_same_keys(harness, monkeypatch):
 
 def test_quarantines_damaged_keys(harness):
     harness.join = JOIN
-    device.open_device(harness.settings, JOIN, lambda n: b"k" * n, lambda: a.NOW)
+    device.open_device_state(harness.settings, JOIN, lambda n: b"k" * n, lambda: a.NOW)
     keys = harness.settings.state / device.KEYS_FILE
     for path in harness.settings.state.glob("keys*"):
         path.write_bytes(b"\0" * 100)
     with pytest.raises(Damaged):
-        device.open_device(harness.settings, None, lambda n: b"k" * n, lambda: a.NOW)
+        device.open_device_state(harness.settings, None, lambda n: b"k" * n, lambda: a.NOW)
     harness.join = None
     with pytest.raises(StopRetrying):
         harness.run()
@@ -178,19 +178,19 @@ def test_quarantines_damaged_keys(harness):
 
 
 def test_name_is_numbered_after_each_quarantine(harness):
-    assert join.enrolment_name(harness.settings) == "n1"
-    join.quarantine_state(harness.settings.state)
-    assert join.enrolment_name(harness.settings) == "n1-2"
-    join.quarantine_state(harness.settings.state)
-    assert join.enrolment_name(harness.settings) == "n1-3"
+    assert join.device_name_for_enrolment(harness.settings) == "n1"
+    join.quarantine_damaged_state(harness.settings.state)
+    assert join.device_name_for_enrolment(harness.settings) == "n1-2"
+    join.quarantine_damaged_state(harness.settings.state)
+    assert join.device_name_for_enrolment(harness.settings) == "n1-3"
 
 
 def test_quarantine_keeps_all_files_and_earlier_quarantines(tmp_path):
     (tmp_path / "documents").mkdir()
     (tmp_path / "documents" / "a.json").write_text("a")
-    first = join.quarantine_state(tmp_path)
+    first = join.quarantine_damaged_state(tmp_path)
     (tmp_path / "anchor").write_text("b")
-    second = join.quarantine_state(tmp_path)
+    second = join.quarantine_damaged_state(tmp_path)
     assert (first / "documents" / "a.json").read_text() == "a"
     assert (second / "anchor").read_text() == "b"
     assert [each.name for each in tmp_path.iterdir()] == [join.QUARANTINE_DIR]
@@ -214,7 +214,7 @@ def test_resumes_an_interrupted_quarantine(harness):
 
 def test_quarantines_an_empty_trust_anchor(harness):
     """It would otherwise reject every join file."""
-    device.open_device(harness.settings, JOIN, os.urandom, lambda: a.NOW)
+    device.open_device_state(harness.settings, JOIN, os.urandom, lambda: a.NOW)
     (harness.settings.state / device.CERTIFICATE_FILE).write_text("pem")
     (harness.settings.state / device.TRUST_ANCHOR_FILE).write_bytes(b"")
     with pytest.raises(StopRetrying):
@@ -224,7 +224,7 @@ def test_quarantines_an_empty_trust_anchor(harness):
 
 def test_does_not_quarantine_keys_after_a_read_error(harness):
     """A transient I/O error must not change the device's identity."""
-    device.open_device(harness.settings, JOIN, os.urandom, lambda: a.NOW)
+    device.open_device_state(harness.settings, JOIN, os.urandom, lambda: a.NOW)
     keys = harness.settings.state / device.KEYS_FILE
     keys.unlink()
     keys.mkdir()  # reading it raises OSError, as EIO would
@@ -235,7 +235,7 @@ def test_does_not_quarantine_keys_after_a_read_error(harness):
 
 
 def test_retries_if_the_quarantine_cannot_be_written(harness):
-    device.open_device(harness.settings, JOIN, os.urandom, lambda: a.NOW)
+    device.open_device_state(harness.settings, JOIN, os.urandom, lambda: a.NOW)
     (harness.settings.state / device.KEYS_FILE).write_bytes(bytes(100))
     (harness.settings.state / join.QUARANTINE_DIR).write_text("no folder")
     with pytest.raises(StopRetrying):
@@ -245,8 +245,8 @@ def test_retries_if_the_quarantine_cannot_be_written(harness):
 
 def test_shortens_a_long_name_to_fit_the_number(harness):
     longest = replace(harness.settings, name="a" * 60 + "-bc")
-    assert join.enrolment_name(longest, conflicts=1) == "a" * 60 + "-2"
-    assert is_name(join.enrolment_name(longest, conflicts=9))
+    assert join.device_name_for_enrolment(longest, conflicts=1) == "a" * 60 + "-2"
+    assert is_name(join.device_name_for_enrolment(longest, conflicts=9))
 
 
 def test_does_not_quarantine_the_state_of_a_newer_release(harness):

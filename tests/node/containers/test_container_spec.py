@@ -18,7 +18,7 @@ from tests.support.replicas import HOST, a_replica, a_workload, image, image_id
 
 def rendered(slot: str = "web/web.1", **changes):
     """Return the create call's body for a workload with these changes."""
-    return container_spec.render(a_replica(slot, workload=a_workload(**changes)), HOST)
+    return container_spec.build_podman_spec(a_replica(slot, workload=a_workload(**changes)), HOST)
 
 
 def test_container_is_hardened_by_default():
@@ -50,10 +50,10 @@ def test_cpu_and_memory_limits_use_the_fields_that_podman_enforces():
 def test_default_pids_limit_is_dropped_without_the_cgroup_controller():
     """An explicit limit stays. 0 is needed because Podman would apply its own default."""
     board = replace(HOST, unlimited=("pids",))
-    usual = container_spec.render(a_replica(), board)
+    usual = container_spec.build_podman_spec(a_replica(), board)
     assert usual["resource_limits"]["pids"]["limit"] == 0
     few = a_replica(workload=a_workload(resources=Resources(pids=9)))
-    assert container_spec.render(few, board)["resource_limits"]["pids"]["limit"] == 9
+    assert container_spec.build_podman_spec(few, board)["resource_limits"]["pids"]["limit"] == 9
 
 
 def test_selinux_relabels_secrets_but_not_host_folders():
@@ -84,7 +84,7 @@ def test_ports_are_published_only_on_the_bridge_network():
 
 
 def test_low_ports_are_unprivileged_only_in_a_private_network():
-    assert rendered()["sysctl"] == {network_spec.UNPRIVILEGED_PORTS: "0"}
+    assert rendered()["sysctl"] == {network_spec.UNPRIVILEGED_PORT_SYSCTL: "0"}
     assert "sysctl" not in rendered(network="host")
 
 
@@ -130,11 +130,11 @@ def test_secrets_folder_is_mounted_read_only_from_the_vault():
 
 def test_mask_is_an_empty_tmpfs_and_does_not_change_the_labels():
     replica = a_replica()
-    (mask,) = container_spec.render(replica, HOST, ["/host/run/podman"])["mounts"]
+    (mask,) = container_spec.build_podman_spec(replica, HOST, ["/host/run/podman"])["mounts"]
     assert (mask["Type"], mask["Destination"]) == ("tmpfs", "/host/run/podman")
     assert {"ro", "notmpcopyup"} <= set(mask["Options"])
-    labels = container_spec.render(replica, HOST)["labels"]
-    assert container_spec.render(replica, HOST, ["/x"])["labels"] == labels
+    labels = container_spec.build_podman_spec(replica, HOST)["labels"]
+    assert container_spec.build_podman_spec(replica, HOST, ["/x"])["labels"] == labels
 
 
 def test_tmpfs_mount_options():
@@ -150,7 +150,7 @@ def test_tmpfs_mount_options():
 def test_tmpfs_archive_sets_the_mode_of_the_mount_point():
     """Otherwise only root could write to the tmpfs."""
     for mode, result in ((0, 0o1777), (0o750, 0o750)):
-        content = container_spec.tmpfs_mode_archive(Tmpfs(target="/run", mode=mode))
+        content = container_spec.tar_setting_tmpfs_mode(Tmpfs(target="/run", mode=mode))
         with tarfile.open(fileobj=io.BytesIO(content)) as archive:
             (entry,) = archive.getmembers()
         assert (entry.name, entry.isdir(), entry.mode) == (".", True, result)
@@ -158,7 +158,7 @@ def test_tmpfs_archive_sets_the_mode_of_the_mount_point():
 
 def test_tmpfs_archive_has_no_padding():
     """Podman stops reading at the end marker, so padding causes a broken pipe."""
-    content = container_spec.tmpfs_mode_archive(Tmpfs(target="/run"))
+    content = container_spec.tar_setting_tmpfs_mode(Tmpfs(target="/run"))
     header, end = tarfile.BLOCKSIZE, 2 * tarfile.BLOCKSIZE
     assert len(content) == header + end
     assert not any(content[header:])
@@ -173,12 +173,12 @@ def test_unnamed_ulimits_are_capped_by_the_host():
     """Podman's defaults may be higher, and the container would not start."""
     host = replace(HOST, ulimits=(("nofile", 9), ("nproc", 7)))
     workload = a_workload(ulimits={"nofile": Ulimit(soft=1, hard=2)})
-    result = container_spec.render(a_replica(workload=workload), host)["r_limits"]
+    result = container_spec.build_podman_spec(a_replica(workload=workload), host)["r_limits"]
     assert [(e["type"], e["soft"], e["hard"]) for e in result] == [
         ("nofile", 1, 2),
         ("nproc", 7, 7),
     ]
-    assert "r_limits" not in container_spec.render(a_replica(), host)
+    assert "r_limits" not in container_spec.build_podman_spec(a_replica(), host)
 
 
 def test_manifest_sets_the_hostname():
@@ -213,7 +213,7 @@ def test_unset_process_fields_default_to_the_image():
 
 def test_labels_round_trip():
     wanted = a_replica("db/agent@n1", 7, term=3)
-    labels = container_spec.render(wanted, HOST)["labels"]
+    labels = container_spec.build_podman_spec(wanted, HOST)["labels"]
     result = container_spec.read_labels(labels, HOST.fleet)
     assert result is not None
     assert (result.slot, result.version, result.term) == (wanted.slot, 7, 3)
@@ -226,11 +226,11 @@ def test_labels_round_trip():
         {container_spec.FLEET_LABEL: "other"},
         {container_spec.REPLICA_ID_LABEL: ""},
         {container_spec.REVISION_LABEL: "x"},
-        {container_spec.TAKEOVER_COUNT_LABEL: ""},
+        {container_spec.FAILOVER_COUNT_LABEL: ""},
     ],
 )
 def test_container_with_missing_or_foreign_labels_is_ignored(change):
-    labels = container_spec.render(a_replica(), HOST)["labels"] | change
+    labels = container_spec.build_podman_spec(a_replica(), HOST)["labels"] | change
     assert container_spec.read_labels(labels, HOST.fleet) is None
     assert container_spec.read_labels(None, HOST.fleet) is None
 
@@ -305,8 +305,8 @@ def test_metrics_socket_is_mounted_only_with_telemetry():
     workload = a_workload(telemetry=True)
     slots = {
         each["Destination"]: each["Source"]
-        for each in container_spec.render(a_replica(workload=workload), host)["mounts"]
+        for each in container_spec.build_podman_spec(a_replica(workload=workload), host)["mounts"]
     }
     assert slots["/run/tutti"] == "/var/lib/tutti-node/published/web/web"
-    plain = container_spec.render(a_replica(), host)
+    plain = container_spec.build_podman_spec(a_replica(), host)
     assert "/run/tutti" not in {each["Destination"] for each in plain["mounts"]}

@@ -33,7 +33,7 @@ def test_distinguishes_the_loader_from_libraries(trace):
 def test_interrupted_copy_is_redone_and_runs_in_an_empty_root(tmp_path):
     (tmp_path / "shell").mkdir()
     (tmp_path / "shell/libc.so.6").write_bytes(b"half")
-    device_shell.install(tmp_path / "shell")
+    device_shell.copy_host_shell(tmp_path / "shell")
     shell = ["/shell/ld.so", "--library-path", "/shell", "/shell/sh"]
     command = ["chroot", str(tmp_path), *shell, "-c", "echo works"]
     assert subprocess.run(command, capture_output=True, check=True).stdout == b"works\n"

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.trust.host_access import is_within
+from edge.trust.host_access import is_path_within_folder
 from node.containers import masked_paths
 from node.containers.masked_paths import ContainerMount
 
@@ -56,8 +56,8 @@ folders = st.lists(st.sampled_from("ab"), max_size=3).map(lambda f: "/" + "/".jo
 def test_every_private_folder_is_masked_and_masks_do_not_nest(source, private):
     masks = masked_paths.paths_to_mask([ContainerMount(source, "/x")], private)
     for folder in private:
-        if folder != source and is_within(folder, source):
+        if folder != source and is_path_within_folder(folder, source):
             inside = "/x/" + folder.removeprefix(source).strip("/")
-            assert any(is_within(inside, each) for each in masks)
+            assert any(is_path_within_folder(inside, each) for each in masks)
     for one in masks:
-        assert not any(o != one and is_within(one, o) for o in masks)
+        assert not any(o != one and is_path_within_folder(one, o) for o in masks)

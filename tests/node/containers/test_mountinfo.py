@@ -48,8 +48,8 @@ TWICE = """22 1 8:1 / / rw - ext4 /dev/sda1 rw
 def test_folder_has_an_alias_for_each_mount_of_its_disk():
     """Small devices keep /var/lib on a partition for data."""
     images = "/var/lib/containers/storage"
-    assert mountinfo.path_aliases(TWICE, images) == (images, "/data/containers/storage")
-    assert mountinfo.path_aliases(TWICE, "/srv/b/x") == ("/srv/b/x", "/srv/a/x")
-    assert mountinfo.path_aliases(TWICE, "/srv/a") == ("/srv/a", "/srv/b")
-    assert mountinfo.path_aliases(TWICE, "/srv") == ("/srv",)
-    assert mountinfo.path_aliases("", "/srv") == ("/srv",)
+    assert mountinfo.paths_to_same_folder(TWICE, images) == (images, "/data/containers/storage")
+    assert mountinfo.paths_to_same_folder(TWICE, "/srv/b/x") == ("/srv/b/x", "/srv/a/x")
+    assert mountinfo.paths_to_same_folder(TWICE, "/srv/a") == ("/srv/a", "/srv/b")
+    assert mountinfo.paths_to_same_folder(TWICE, "/srv") == ("/srv",)
+    assert mountinfo.paths_to_same_folder("", "/srv") == ("/srv",)

@@ -44,19 +44,19 @@ async def test_watcher_reports_an_exit():
     ended = asyncio.Event()
     watch = ExitWatcher(ended.set)
     child = subprocess.Popen(SLEEP)
-    watch.watch_only([child.pid])
+    watch.set_watched_pids([child.pid])
     assert not ended.is_set()
     child.kill()
     await asyncio.wait_for(ended.wait(), 5)
     child.wait()
-    watch.watch_only([])
+    watch.set_watched_pids([])
 
 
 async def test_watcher_reports_a_process_that_already_exited():
     child = subprocess.Popen(("true",))
     child.wait()
     ended = asyncio.Event()
-    ExitWatcher(ended.set).watch_only([child.pid])
+    ExitWatcher(ended.set).set_watched_pids([child.pid])
     assert ended.is_set()
 
 
@@ -65,8 +65,8 @@ async def test_unwatched_process_is_not_reported_and_its_pidfd_is_closed():
     watch = ExitWatcher(ended.set)
     child = subprocess.Popen(SLEEP)
     before = len(os.listdir("/proc/self/fd"))  # noqa: PTH208
-    watch.watch_only([child.pid])
-    watch.watch_only([])
+    watch.set_watched_pids([child.pid])
+    watch.set_watched_pids([])
     assert len(os.listdir("/proc/self/fd")) == before  # noqa: PTH208
     child.kill()
     child.wait()
@@ -111,8 +111,8 @@ def test_unreadable_network_namespace_counts_as_ours(tmp_path):
 
 def test_conmon_of_a_listed_container_is_not_an_orphan():
     monitor = Conmon(pid=10, container="aaa", name="tutti-x")
-    assert processes.find_orphans([monitor], ["aaa"]) == ()
-    assert processes.find_orphans([monitor], ["bbb"]) == (monitor,)
+    assert processes.find_orphaned_conmons([monitor], ["aaa"]) == ()
+    assert processes.find_orphaned_conmons([monitor], ["bbb"]) == (monitor,)
 
 
 def test_reads_the_real_proc():

@@ -15,9 +15,9 @@ def test_running_needs_both_podman_and_the_kernel():
 
 def test_container_is_lost_if_podman_reports_a_dead_process():
     dead = replace(ALIVE, is_alive=False)
-    assert dead.is_lost
-    assert replace(dead, state="stopping").is_lost
-    assert not exited(ALIVE).is_lost
+    assert dead.is_running_without_process
+    assert replace(dead, state="stopping").is_running_without_process
+    assert not exited(ALIVE).is_running_without_process
 
 
 def test_process_key_changes_with_every_start():
@@ -26,5 +26,5 @@ def test_process_key_changes_with_every_start():
 
 
 def test_only_strict_failover_makes_a_replica_strict():
-    assert a_replica(workload=a_workload(failover="strict")).is_strict
-    assert not a_replica(workload=a_workload(failover="available")).is_strict
+    assert a_replica(workload=a_workload(failover="strict")).is_at_most_once
+    assert not a_replica(workload=a_workload(failover="available")).is_at_most_once

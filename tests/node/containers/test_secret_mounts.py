@@ -63,13 +63,15 @@ def test_secret_variable_is_exported_from_a_file_by_a_shell():
     assert secret_mounts.secret_folders(targets) == ("/run/secrets", "/run/tutti-secrets")
     paths = secret_mounts.host_file_paths("/v", "c", ["$A"])
     assert paths == {"$A": "/v/c/run_tutti-secrets/A"}
-    shell, _, script, _, *program = secret_mounts.wrap_command(targets, ["run", "a b"])
+    shell, _, script, _, *program = secret_mounts.wrap_command_with_secret_env(
+        targets, ["run", "a b"]
+    )
     assert (shell, program) == ("/bin/sh", ["run", "a b"])
     assert script.endswith('&& export B && exec "$@"')
 
 
 def test_command_without_variables_is_not_wrapped():
-    assert secret_mounts.wrap_command(["/run/secrets/a"], ("run",)) == ["run"]
+    assert secret_mounts.wrap_command_with_secret_env(["/run/secrets/a"], ("run",)) == ["run"]
 
 
 def test_secret_in_the_root_folder_has_its_own_host_folder():
@@ -93,7 +95,7 @@ def test_folder_is_mounted_only_where_it_hides_nothing(secrets, expected):
     """The image has /app, /tls has a plain file, and /data is a volume."""
     volumes = (Volume(source="data", target="/data"),)
     workload = builders.workload("web", secrets=secrets, volumes=volumes)
-    assert secret_mounts.unmountable_folders(workload, {"/app"}, ["/tls/cert"]) == expected
+    assert secret_mounts.folders_needing_file_mounts(workload, {"/app"}, ["/tls/cert"]) == expected
 
 
 @pytest.mark.parametrize(
@@ -108,4 +110,4 @@ def test_folder_is_mounted_only_where_it_hides_nothing(secrets, expected):
 def test_device_shell_is_used_only_if_the_images_shell_is_insufficient(
     environment, has_shell, expected
 ):
-    assert secret_mounts.needs_device_shell(environment, has_shell=has_shell) is expected
+    assert secret_mounts.needs_host_shell_for_env(environment, has_shell=has_shell) is expected

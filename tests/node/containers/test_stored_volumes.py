@@ -9,7 +9,7 @@ from node.containers import stored_volumes
 from node.containers.stored_volumes import (
     ImageVolume,
     PodmanVolume,
-    SiblingContainer,
+    SameReplicaContainer,
     StoredVolume,
     VolumeListing,
 )
@@ -31,9 +31,9 @@ def volume(revision: int, generation: int = 0) -> ImageVolume:
     )
 
 
-def sibling(version: int, mounted: ImageVolume, *, is_replaced: bool) -> SiblingContainer:
+def sibling(version: int, mounted: ImageVolume, *, is_replaced: bool) -> SameReplicaContainer:
     volumes = frozenset({mounted.data})
-    return SiblingContainer(
+    return SameReplicaContainer(
         version=version, volumes=volumes, is_running=True, is_replaced=is_replaced
     )
 
@@ -52,7 +52,7 @@ def test_lists_only_named_image_and_adopted_volumes():
         PodmanVolume("tutti-web_files"),
         PodmanVolume(own.data, own.labels),
         PodmanVolume(ANONYMOUS),
-        PodmanVolume(adopted.record, adopted.labels),
+        PodmanVolume(adopted.metadata_volume_name, adopted.labels),
         PodmanVolume("e" * 64),
         PodmanVolume("theirs", {stored_volumes.DATA_VOLUME_LABEL: "theirs"}),
     ]
@@ -66,7 +66,12 @@ def test_lists_only_named_image_and_adopted_volumes():
 def test_record_without_its_data_is_not_a_volume():
     """`podman volume rm` must not leave an entry that claims to hold data."""
     adopted = replace(volume(1), data=ANONYMOUS)
-    assert VolumeListing([PodmanVolume(adopted.record, adopted.labels)]).deployment_volumes() == ()
+    assert (
+        VolumeListing(
+            [PodmanVolume(adopted.metadata_volume_name, adopted.labels)]
+        ).deployment_volumes()
+        == ()
+    )
 
 
 def test_new_volume_avoids_existing_names():

@@ -30,26 +30,26 @@ GROUP = "root:x:0:\nmedia:x:44:web\nbroken\n"
     ],
 )
 def test_resolves_users_as_podman_does(user, expected):
-    assert user_ids.resolve(user, PASSWD, GROUP) == expected
+    assert user_ids.resolve_user_ids(user, PASSWD, GROUP) == expected
 
 
 @pytest.mark.parametrize("user", ["nobody", "web:nogroup", "4294967295", "1:4294967295"])
 def test_rejects_an_unknown_user(user):
     """A secret must not be given to the wrong user."""
     with pytest.raises(ConfigError, match="cannot give secrets"):
-        user_ids.resolve(user, PASSWD, GROUP)
+        user_ids.resolve_user_ids(user, PASSWD, GROUP)
 
 
 @pytest.mark.parametrize("user", ["", "0", "1:2"])
 def test_numeric_user_needs_no_account_files(user):
-    assert user_ids.is_numeric(user)
-    assert user_ids.resolve(user, "", "") == user_ids.resolve(user, PASSWD, GROUP)
+    assert user_ids.is_numeric_user(user)
+    assert user_ids.resolve_user_ids(user, "", "") == user_ids.resolve_user_ids(user, PASSWD, GROUP)
 
 
 @given(st.text(max_size=20), st.text(max_size=200), st.text(max_size=200))
 def test_arbitrary_account_files_give_valid_ids_or_an_error(user, passwd, group):
     try:
-        result = user_ids.resolve(user, passwd, group)
+        result = user_ids.resolve_user_ids(user, passwd, group)
     except ConfigError:
         return
     assert 0 <= result.uid <= user_ids.ID_MAX

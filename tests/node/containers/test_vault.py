@@ -31,7 +31,7 @@ def on_disk() -> Iterator[Path]:
 def vault() -> Iterator[Vault]:
     with TemporaryDirectory(prefix="tutti-vault-", dir=MEMORY) as folder:
         vault = Vault(Path(folder) / "secrets")
-        vault.open()
+        vault.ensure_tmpfs()
         yield vault
 
 
@@ -44,7 +44,7 @@ def test_refuses_a_folder_on_disk(on_disk):
     """Mounting a tmpfs needs a privilege that this test may lack."""
     vault = Vault(on_disk / "secrets")
     if os.getuid() == 0:
-        vault.open()
+        vault.ensure_tmpfs()
         assert os.path.ismount(vault.root)
         os.system(f"umount {vault.root}")  # noqa: S605 - a path of ours
     with pytest.raises(ConfigError, match="not in memory"):
@@ -63,7 +63,7 @@ def test_folders_stay_traversable_under_a_strict_umask(vault):
     """The systemd unit sets 0077."""
     before = os.umask(0o077)
     try:
-        vault.prepare("c", ["/run/secrets/db/x", "/run/secrets/y"])
+        vault.create_secret_folders("c", ["/run/secrets/db/x", "/run/secrets/y"])
         vault.write_secrets("c", {"/run/secrets/db/x": b"", "/run/secrets/y": b""}, OWNER, "p")
     finally:
         os.umask(before)
@@ -73,7 +73,7 @@ def test_folders_stay_traversable_under_a_strict_umask(vault):
 
 def test_prepared_folders_are_empty(vault):
     """The container is created before its user is known."""
-    vault.prepare("c", [TOKEN])
+    vault.create_secret_folders("c", [TOKEN])
     assert vault.digests() == {"c": ""}
     assert files_of(vault) == {}
 

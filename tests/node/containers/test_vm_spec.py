@@ -18,7 +18,7 @@ BOTH = {image_id(1), image_id(7)}
 
 def test_qemu_gets_memory_overhead_and_no_capabilities():
     """A guest as large as the memory limit would be killed."""
-    spec = container_spec.render(REPLICA, HOST)
+    spec = container_spec.build_podman_spec(REPLICA, HOST)
     assert spec["env"]["GUEST_MEMORY"] == "128"
     assert spec["resource_limits"]["memory"]["limit"] == 224 * MIB
     assert (spec["cap_add"], spec["devices"]) == ([], [])
@@ -26,14 +26,14 @@ def test_qemu_gets_memory_overhead_and_no_capabilities():
 
 def test_kvm_is_passed_through_with_its_group():
     kvm = ResolvedDevice(path="/dev/kvm", nodes=(DeviceNode(major=10, minor=232, group=36),))
-    spec = container_spec.render(REPLICA, HOST, devices={"/dev/kvm": kvm})
+    spec = container_spec.build_podman_spec(REPLICA, HOST, devices={"/dev/kvm": kvm})
     assert spec["devices"] == [{"path": "/dev/kvm:/dev/kvm:rwm"}]
     assert "36" in spec["groups"]
 
 
 def test_guest_files_are_mounted_below_guest():
     asked = replace(TILL, files={"/bin/busybox": ""}, secrets={"a": "/tutti/a"})
-    mounts = container_spec.render(a_replica(workload=asked), HOST)["mounts"]
+    mounts = container_spec.build_podman_spec(a_replica(workload=asked), HOST)["mounts"]
     targets = {each["Destination"] for each in mounts}
     assert targets == {"/guest/files/bin/busybox", "/guest/secrets/tutti", "/machine"}
 
@@ -50,7 +50,7 @@ def test_disk_and_port_changes_recreate_the_vm(changes):
     """QEMU reads them only at startup; the plan and the device must agree on that."""
     other = a_replica(workload=replace(TILL, **changes))
     assert container_spec.spec_digest(other, HOST) != container_spec.spec_digest(REPLICA, HOST)
-    assert not replacement.keeps_container(TILL, other.workload)
+    assert not replacement.can_keep_container(TILL, other.workload)
 
 
 def test_changed_secret_reboots_the_guest():

@@ -19,7 +19,7 @@ def at(text: str) -> float:
 
 def pause_reason(now: float, *, has_clock: bool = True, is_running: bool = False) -> str:
     running = {OPEN.slot} if is_running else set()
-    (result,) = active_hours.mark_paused([OPEN], now, running, has_clock=has_clock)
+    (result,) = active_hours.pause_outside_active_hours([OPEN], now, running, has_clock=has_clock)
     return result.pause_reason
 
 
@@ -44,10 +44,16 @@ def test_without_a_clock_replicas_keep_their_state():
 
 def test_replica_without_hours_is_never_paused():
     always = a_replica()
-    assert active_hours.mark_paused([always], 0.0, frozenset(), has_clock=True) == (always,)
-    assert active_hours.next_change_at([always], 0.0) is None
+    assert active_hours.pause_outside_active_hours([always], 0.0, frozenset(), has_clock=True) == (
+        always,
+    )
+    assert active_hours.next_start_or_stop_time([always], 0.0) is None
 
 
 def test_next_change_is_the_start_or_end_of_the_hours():
-    assert active_hours.next_change_at([OPEN], at("2026-12-18T06:00")) == at("2026-12-18T07:00")
-    assert active_hours.next_change_at([OPEN], at("2026-12-18T09:00")) == at("2026-12-18T19:00")
+    assert active_hours.next_start_or_stop_time([OPEN], at("2026-12-18T06:00")) == at(
+        "2026-12-18T07:00"
+    )
+    assert active_hours.next_start_or_stop_time([OPEN], at("2026-12-18T09:00")) == at(
+        "2026-12-18T19:00"
+    )

@@ -43,7 +43,7 @@ def folder(tmp_path):
 
 def reopen_device(folder) -> Device:
     settings = Settings(state=folder)
-    return devices.open_device(settings, None, os.urandom, lambda: a.NOW)
+    return devices.open_device_state(settings, None, os.urandom, lambda: a.NOW)
 
 
 class AllPermits(frozenset):
@@ -82,7 +82,7 @@ def report_of(agent):
 
 
 def open_secrets(agent, replica):
-    return agent.device.open_secrets(replica.deployment, replica.workload.secrets)
+    return agent.device.decrypt_secrets(replica.deployment, replica.workload.secrets)
 
 
 def test_deployment_and_assignment_produce_a_stored_replica(folder):
@@ -176,20 +176,22 @@ def test_secrets_are_deleted_with_their_deployment_and_requested_again(folder):
 
 def test_registry_logins_are_delivered_as_secrets(folder):
     node = agent(folder)
-    name = access.secret_name("quay.io")
-    assert node.device.registry_access("quay.io/shop/till") is None
+    name = access.login_secret_name("quay.io")
+    assert node.device.registry_credentials("quay.io/shop/till") is None
     login = RegistryAccess(registry="quay.io", username="till", password="secret")
-    node.receive(envelope.bundle([sealed_for(node, name, access.encode(login))]))
-    assert agent(folder).device.registry_access("quay.io/shop/till") == login
-    assert node.device.registry_access("ghcr.io/shop/till") is None
+    node.receive(envelope.bundle([sealed_for(node, name, access.encode_registry_access(login))]))
+    assert agent(folder).device.registry_credentials("quay.io/shop/till") == login
+    assert node.device.registry_credentials("ghcr.io/shop/till") is None
     other = RegistryAccess(registry="quay.io/team", username="team", password="secret")
-    sealed = sealed_for(node, access.secret_name("quay.io/team"), access.encode(other))
+    sealed = sealed_for(
+        node, access.login_secret_name("quay.io/team"), access.encode_registry_access(other)
+    )
     node.receive(envelope.bundle([sealed]))
-    assert node.device.registry_access("quay.io/team/till") == other
-    assert node.device.registry_access("quay.io/shop/till") == login
-    over = access.encode(RegistryAccess(registry="quay.io"))
+    assert node.device.registry_credentials("quay.io/team/till") == other
+    assert node.device.registry_credentials("quay.io/shop/till") == login
+    over = access.encode_registry_access(RegistryAccess(registry="quay.io"))
     node.receive(envelope.bundle([sealed_for(node, name, over, version=2)]))
-    assert node.device.registry_access("quay.io/shop/till") is None
+    assert node.device.registry_credentials("quay.io/shop/till") is None
 
 
 def test_secret_for_another_device_is_refused(folder):
@@ -336,7 +338,7 @@ def test_documents_are_requested_again_after_a_clock_jump(folder):
     node.receive(envelope.bundle([]))
     assert node.receiver.needs_resend
     assert node.retry_after_store_error()
-    node.check_clock()
+    node.handle_clock_jump()
     assert node.retry_after_store_error()
 
 
@@ -346,7 +348,7 @@ def test_damaged_deployment_freezes_its_slots_until_it_is_resent(folder):
     node.receive(envelope.bundle(bundle))
     (folder / "documents" / "deployment+web.1.json").write_bytes(b"rotten")
     again = agent(folder)
-    assert again.frozen_slots() == {"web/web.1"}
-    assert agent(folder).frozen_slots() == {"web/web.1"}
+    assert again.replicas_missing_revision() == {"web/web.1"}
+    assert agent(folder).replicas_missing_revision() == {"web/web.1"}
     again.receive(envelope.bundle(bundle))
     assert [each.slot for each in again.replicas()] == ["web/web.1"]

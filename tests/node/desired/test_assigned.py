@@ -34,7 +34,7 @@ def reasons(result: assigned.ValidatedAssignment) -> list[str]:
 
 
 def test_signed_and_assigned_replica_runs():
-    result = assigned.apply_assignment(
+    result = assigned.apply_replica_assignment(
         {}, assignment(a.place("web/web.1")), signed_limits(WEB, HERE)
     )
     assert result.places == {"web/web.1": a.place("web/web.1")}
@@ -42,14 +42,14 @@ def test_signed_and_assigned_replica_runs():
 
 
 def test_refuses_a_slot_without_a_signed_deployment():
-    result = assigned.apply_assignment(
+    result = assigned.apply_replica_assignment(
         {}, assignment(a.place("web/web.1")), signed_limits({}, HERE)
     )
     assert (dict(result.places), reasons(result)) == ({}, ["out-of-limits"])
 
 
 def test_refuses_more_replicas_than_signed():
-    result = assigned.apply_assignment(
+    result = assigned.apply_replica_assignment(
         {}, assignment(a.place("web/web.4")), signed_limits(WEB, HERE)
     )
     assert (dict(result.places), reasons(result)) == ({}, ["out-of-limits"])
@@ -57,13 +57,13 @@ def test_refuses_more_replicas_than_signed():
 
 def test_refuses_a_slot_of_another_workload():
     wrong = a.place("web/web.1", workload="other")
-    result = assigned.apply_assignment({}, assignment(wrong), signed_limits(WEB, HERE))
+    result = assigned.apply_replica_assignment({}, assignment(wrong), signed_limits(WEB, HERE))
     assert reasons(result) == ["out-of-limits"]
 
 
 def test_refuses_a_slot_if_a_required_label_is_missing():
     limited = {"web": a.deployment(workloads=(a.workload(require={"gpu": "yes"}),))}
-    result = assigned.apply_assignment(
+    result = assigned.apply_replica_assignment(
         {}, assignment(a.place("web/web.1")), signed_limits(limited, HERE)
     )
     assert reasons(result) == ["out-of-limits"]
@@ -71,7 +71,7 @@ def test_refuses_a_slot_if_a_required_label_is_missing():
 
 def test_refuses_a_slot_outside_the_signed_sites():
     limited = {"web": a.deployment(workloads=(a.workload(sites=("lab",)),))}
-    result = assigned.apply_assignment(
+    result = assigned.apply_replica_assignment(
         {}, assignment(a.place("web/web.1")), signed_limits(limited, HERE)
     )
     assert reasons(result) == ["out-of-limits"]
@@ -80,14 +80,14 @@ def test_refuses_a_slot_outside_the_signed_sites():
 def test_per_device_slot_runs_only_on_its_node():
     every = {"web": a.deployment(workloads=(a.workload(every="role=sensor"),))}
     places = (a.place("web/web@n1"), a.place("web/web@n2"))
-    result = assigned.apply_assignment({}, assignment(*places), signed_limits(every, HERE))
+    result = assigned.apply_replica_assignment({}, assignment(*places), signed_limits(every, HERE))
     assert list(result.places) == ["web/web@n1"]
     assert reasons(result) == ["out-of-limits"]
 
 
 def test_refuses_a_numbered_slot_of_a_per_device_workload():
     everywhere = {"web": a.deployment(workloads=(a.workload(every="*"),))}
-    result = assigned.apply_assignment(
+    result = assigned.apply_replica_assignment(
         {}, assignment(a.place("web/web.1")), signed_limits(everywhere, HERE)
     )
     assert (result.places, reasons(result)) == ({}, ["out-of-limits"])
@@ -100,47 +100,50 @@ def test_label_change_also_removes_an_older_revision():
     current = {"web/web@n1": a.place("web/web@n1")}
     revisions = {("web", 1): old, ("web", 2): new}
     bare = DeviceStatus(name="n1", site="home", labels={})
-    assert not assigned.apply_assignment(
+    assert not assigned.apply_replica_assignment(
         current, None, signed_limits({"web": new}, bare, revisions)
     ).places
     assert (
-        assigned.apply_assignment(
+        assigned.apply_replica_assignment(
             current, None, signed_limits({"web": new}, HERE, revisions)
         ).places
         == current
     )
     assert (
-        assigned.apply_assignment(current, None, signed_limits({"web": new}, bare)).places
+        assigned.apply_replica_assignment(current, None, signed_limits({"web": new}, bare)).places
         == current
     )
 
 
 def test_emptied_assignment_removes_nothing():
     current = {"web/web.1": a.place("web/web.1")}
-    result = assigned.apply_assignment(current, assignment(), signed_limits(WEB, HERE))
+    result = assigned.apply_replica_assignment(current, assignment(), signed_limits(WEB, HERE))
     assert (result.places, reasons(result)) == (current, ["takes-away"])
 
 
 def test_tombstone_removes_a_replica_without_an_assignment():
     current = {"web/web.1": a.place("web/web.1")}
-    assert not assigned.apply_assignment(current, None, signed_limits({}, HERE)).places
+    assert not assigned.apply_replica_assignment(current, None, signed_limits({}, HERE)).places
 
 
 def test_newer_revision_lets_the_hub_move_a_replica():
     current = {"web/web.1": a.place("web/web.1")}
-    result = assigned.apply_assignment(current, assignment(), signed_limits(WEB2, HERE))
+    result = assigned.apply_replica_assignment(current, assignment(), signed_limits(WEB2, HERE))
     assert not result.places
     assert not result.refused
 
 
 def test_newer_revision_changes_nothing_until_it_is_assigned():
     current = {"web/web.1": a.place("web/web.1")}
-    assert assigned.apply_assignment(current, None, signed_limits(WEB2, HERE)).places == current
+    assert (
+        assigned.apply_replica_assignment(current, None, signed_limits(WEB2, HERE)).places
+        == current
+    )
 
 
 def test_refuses_an_older_revision():
     current = {"web/web.1": a.place("web/web.1", 2)}
-    result = assigned.apply_assignment(
+    result = assigned.apply_replica_assignment(
         current, assignment(a.place("web/web.1", 1)), signed_limits(WEB2, HERE)
     )
     assert (result.places, reasons(result)) == (current, ["out-of-limits"])
@@ -149,27 +152,31 @@ def test_refuses_an_older_revision():
 def test_drained_node_releases_its_replicas():
     current = {"web/web.1": a.place("web/web.1")}
     drained = DeviceStatus(name="n1", site="home", labels={}, scheduling="drained")
-    assert not assigned.apply_assignment(current, assignment(), signed_limits(WEB, drained)).places
+    assert not assigned.apply_replica_assignment(
+        current, assignment(), signed_limits(WEB, drained)
+    ).places
 
 
 def test_revoked_device_runs_nothing():
     current = {"web/web.1": a.place("web/web.1")}
     revoked = DeviceStatus(name="n1", site="home", labels={}, is_revoked=True)
-    assert not assigned.apply_assignment(
+    assert not assigned.apply_replica_assignment(
         current, assignment(a.place("web/web.1")), signed_limits(WEB, revoked)
     ).places
 
 
 def test_device_awaiting_approval_runs_nothing():
     waiting = DeviceStatus(name="n1", site="home", labels={}, is_ready=False)
-    assert not assigned.apply_assignment(
+    assert not assigned.apply_replica_assignment(
         {}, assignment(a.place("web/web.1")), signed_limits(WEB, waiting)
     ).places
 
 
 def test_slots_stay_without_an_assignment():
     current = {"web/web.1": a.place("web/web.1")}
-    assert assigned.apply_assignment(current, None, signed_limits(WEB, HERE)).places == current
+    assert (
+        assigned.apply_replica_assignment(current, None, signed_limits(WEB, HERE)).places == current
+    )
 
 
 STAGED = a.deployment(
@@ -187,21 +194,25 @@ def with_gates(here: DeviceStatus, **failed: object) -> DeviceStatus:
 
 def test_first_wave_gets_the_newest_revision():
     offered = assignment(a.place("web/web.1", 2))
-    result = assigned.apply_assignment(CURRENT, offered, signed_limits(STAGED2, HERE, BOTH))
+    result = assigned.apply_replica_assignment(CURRENT, offered, signed_limits(STAGED2, HERE, BOTH))
     assert result.places == {"web/web.1": a.place("web/web.1", 2)}
 
 
 def test_later_wave_keeps_its_revision_without_health_proofs():
     offered = assignment(a.place("web/web.1", 2), a.place("web/web.2", 2))
-    result = assigned.apply_assignment(CURRENT, offered, signed_limits(STAGED2, LATER_WAVE, BOTH))
+    result = assigned.apply_replica_assignment(
+        CURRENT, offered, signed_limits(STAGED2, LATER_WAVE, BOTH)
+    )
     assert (result.places, reasons(result)) == (CURRENT, ["out-of-limits"] * 2)
 
 
 def test_rollback_revision_is_accepted_only_if_it_is_stored():
     offered = assignment(a.place("web/web.1", 1))
-    result = assigned.apply_assignment({}, offered, signed_limits(STAGED2, LATER_WAVE, BOTH))
+    result = assigned.apply_replica_assignment(
+        {}, offered, signed_limits(STAGED2, LATER_WAVE, BOTH)
+    )
     assert result.places == CURRENT
-    result = assigned.apply_assignment(
+    result = assigned.apply_replica_assignment(
         {}, offered, signed_limits(STAGED2, LATER_WAVE, {("web", 2): STAGED})
     )
     assert (dict(result.places), reasons(result)) == ({}, ["out-of-limits"])
@@ -209,21 +220,25 @@ def test_rollback_revision_is_accepted_only_if_it_is_stored():
 
 def test_current_revision_is_accepted_with_a_new_term():
     offered = assignment(a.place("web/web.1", 1, term=4))
-    result = assigned.apply_assignment(CURRENT, offered, signed_limits(STAGED2, LATER_WAVE, BOTH))
+    result = assigned.apply_replica_assignment(
+        CURRENT, offered, signed_limits(STAGED2, LATER_WAVE, BOTH)
+    )
     assert result.places["web/web.1"].term == 4
     assert not result.refused
-    lost = assigned.apply_assignment(CURRENT, offered, signed_limits(STAGED2, LATER_WAVE))
+    lost = assigned.apply_replica_assignment(CURRENT, offered, signed_limits(STAGED2, LATER_WAVE))
     assert lost.places["web/web.1"].version == 1
 
 
 def test_rollback_needs_a_failed_revision():
     current = {"web/web.1": a.place("web/web.1", 2)}
     offered = assignment(a.place("web/web.1", 1))
-    result = assigned.apply_assignment(current, offered, signed_limits(STAGED2, HERE, BOTH))
+    result = assigned.apply_replica_assignment(current, offered, signed_limits(STAGED2, HERE, BOTH))
     assert (result.places, reasons(result)) == (current, ["out-of-limits"])
     failed = with_gates(HERE, failed_revisions=frozenset({("web", 2)}))
     assert (
-        assigned.apply_assignment(current, offered, signed_limits(STAGED2, failed, BOTH)).places
+        assigned.apply_replica_assignment(
+            current, offered, signed_limits(STAGED2, failed, BOTH)
+        ).places
         == CURRENT
     )
 
@@ -232,11 +247,13 @@ def test_rollback_may_remove_a_slot_that_the_older_revision_lacks():
     one = {("web", 1): a.deployment(), ("web", 2): STAGED}
     current = {slot: a.place(slot, 2) for slot in ("web/web.1", "web/web.2")}
     offered = assignment(a.place("web/web.1", 1))
-    result = assigned.apply_assignment(current, offered, signed_limits(STAGED2, HERE, one))
+    result = assigned.apply_replica_assignment(current, offered, signed_limits(STAGED2, HERE, one))
     assert set(result.places) == set(current)
     failed = with_gates(HERE, failed_revisions=frozenset({("web", 2)}))
     assert (
-        assigned.apply_assignment(current, offered, signed_limits(STAGED2, failed, one)).places
+        assigned.apply_replica_assignment(
+            current, offered, signed_limits(STAGED2, failed, one)
+        ).places
         == CURRENT
     )
 
@@ -245,11 +262,13 @@ def test_rollback_may_remove_a_slot_that_the_older_revision_places_elsewhere():
     gpu = a.workload("web", replicas=3, require={"gpu": "yes"})
     narrow = {("web", 1): a.deployment(workloads=(gpu,)), ("web", 2): STAGED}
     current = {"web/web.1": a.place("web/web.1", 2)}
-    result = assigned.apply_assignment(current, assignment(), signed_limits(STAGED2, HERE, narrow))
+    result = assigned.apply_replica_assignment(
+        current, assignment(), signed_limits(STAGED2, HERE, narrow)
+    )
     assert (result.places, reasons(result)) == (current, ["takes-away"])
     failed = with_gates(HERE, failed_revisions=frozenset({("web", 2)}))
     assert (
-        assigned.apply_assignment(
+        assigned.apply_replica_assignment(
             current, assignment(), signed_limits(STAGED2, failed, narrow)
         ).places
         == {}
@@ -260,7 +279,7 @@ def test_update_outside_its_window_is_deferred():
     rollout = a.rollout(window=Window(opens="0 3 * * *", lasts=3_600.0))
     newest = structs.replace(STAGED, rollout=rollout)
     wanted = a.place("web/web.1", 2)
-    result = assigned.apply_assignment(
+    result = assigned.apply_replica_assignment(
         CURRENT, assignment(wanted), signed_limits({"web": newest}, HERE, BOTH)
     )
     assert (result.places, result.refused) == (CURRENT, ())
@@ -277,11 +296,13 @@ def test_takeover_runs_the_revision_of_the_previous_owner():
         assigned.ValidatedAssignment(places={}), {}, signed_limits(STAGED2, standby, BOTH)
     )
     assert result.places == {slot: a.place(slot, 1, term=3)}
-    (candidate,) = assigned.takeover_candidates({slot: 2}, signed_limits(STAGED2, standby, BOTH))
+    (candidate,) = assigned.failover_candidate_replicas(
+        {slot: 2}, signed_limits(STAGED2, standby, BOTH)
+    )
     assert candidate.version == 1
-    (newest,) = assigned.takeover_candidates({slot: 2}, signed_limits(STAGED2, HERE, BOTH))
+    (newest,) = assigned.failover_candidate_replicas({slot: 2}, signed_limits(STAGED2, HERE, BOTH))
     assert newest.version == 2
-    (nothing,) = assigned.takeover_candidates({slot: 2}, signed_limits({}, HERE))
+    (nothing,) = assigned.failover_candidate_replicas({slot: 2}, signed_limits({}, HERE))
     assert nothing.version == 0
 
 
@@ -292,7 +313,9 @@ places = st.builds(a.place, slots, st.integers(1, 3))
 @given(st.lists(places, max_size=4), st.lists(places, max_size=4))
 def test_hub_cannot_start_or_stop_replicas_beyond_the_signed_limits(before, offered):
     current = {each.slot: each for each in before if each.version == 2}
-    result = assigned.apply_assignment(current, assignment(*offered), signed_limits(WEB2, HERE))
+    result = assigned.apply_replica_assignment(
+        current, assignment(*offered), signed_limits(WEB2, HERE)
+    )
     allowed = {"web/web.1", "web/web.2", "web/web.3"}
     assert all(each.version == 2 for each in result.places.values())
     assert set(result.places) <= allowed
@@ -302,8 +325,10 @@ def test_hub_cannot_start_or_stop_replicas_beyond_the_signed_limits(before, offe
 @given(st.lists(places, max_size=4), st.lists(places, max_size=4))
 def test_applying_an_assignment_is_idempotent(before, offered):
     current = {each.slot: each for each in before}
-    once = assigned.apply_assignment(current, assignment(*offered), signed_limits(WEB2, HERE))
-    assert assigned.apply_assignment(
+    once = assigned.apply_replica_assignment(
+        current, assignment(*offered), signed_limits(WEB2, HERE)
+    )
+    assert assigned.apply_replica_assignment(
         once.places, assignment(*offered), signed_limits(WEB2, HERE)
     ).places == (once.places)
 
@@ -313,10 +338,10 @@ def test_applying_an_assignment_during_a_rollout_is_idempotent(before, offered, 
     """And the hub alone cannot give a later wave the newest revision."""
     here = HERE if first else LATER_WAVE
     current = {each.slot: each for each in before}
-    once = assigned.apply_assignment(
+    once = assigned.apply_replica_assignment(
         current, assignment(*offered), signed_limits(STAGED2, here, BOTH)
     )
-    again = assigned.apply_assignment(
+    again = assigned.apply_replica_assignment(
         once.places, assignment(*offered), signed_limits(STAGED2, here, BOTH)
     )
     assert again.places == once.places
@@ -329,7 +354,7 @@ def test_hub_scales_only_within_the_signed_range():
     web = a.workload("web", replicas=1, scale=Scale(max=2, cpu=70))
     signed = signed_limits({"web": a.deployment("web", workloads=(web,))}, HERE)
     current = {slot: a.place(slot) for slot in ("web/web.1", "web/web.2")}
-    result = assigned.apply_assignment(current, assignment(a.place("web/web.3")), signed)
+    result = assigned.apply_replica_assignment(current, assignment(a.place("web/web.3")), signed)
     assert [*result.places] == ["web/web.1"]
     assert reasons(result) == ["out-of-limits", "takes-away"]
 
@@ -337,9 +362,9 @@ def test_hub_scales_only_within_the_signed_range():
 def test_a_job_may_be_taken_away_only_to_follow_its_service():
     notes = signed_limits({"notes": a.deployment("notes", workloads=(backup(), database()))}, HERE)
     job, service = a.place("notes/backup.1"), a.place("notes/db.1")
-    together = assigned.apply_assignment(
+    together = assigned.apply_replica_assignment(
         {job.slot: job, service.slot: service}, assignment(), notes
     )
     assert set(together.places) == {job.slot, service.slot}
-    alone = assigned.apply_assignment({job.slot: job}, assignment(), notes)
+    alone = assigned.apply_replica_assignment({job.slot: job}, assignment(), notes)
     assert (alone.places, alone.refused) == ({}, ())

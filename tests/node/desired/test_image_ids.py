@@ -9,7 +9,7 @@ from tests.support.replicas import a_replica, a_workload, image, image_id
 
 MANIFEST = image().platforms[0].manifest
 LATER = msgspec.structs.replace(
-    image(), platforms=(platforms.unresolved_platform("amd64", MANIFEST),)
+    image(), platforms=(platforms.platform_without_image_id("amd64", MANIFEST),)
 )
 
 
@@ -17,7 +17,7 @@ def test_cache_survives_a_restart(tmp_path):
     ImageIdCache(tmp_path).add(MANIFEST, image_id())
     cache = ImageIdCache(tmp_path)
     replica = a_replica(workload=a_workload(image=LATER))
-    assert cache.apply_to([replica]) == (a_replica(),)
+    assert cache.fill_in_image_ids([replica]) == (a_replica(),)
     assert (cache.resolve(MANIFEST), cache.resolve(image_id())) == (image_id(), image_id())
 
 

@@ -25,33 +25,36 @@ def test_cached_result_is_the_same_object() -> None:
     """Callers detect changes by identity."""
     config = new_config()
     slots = ("web/web.1", "web/web.3")
-    once = config.movable(slots)
+    once = config.filter_movable_replicas(slots)
     assert list(once) == ["web/web.1"]
-    assert config.movable(slots) is once
+    assert config.filter_movable_replicas(slots) is once
 
 
 def test_different_slots_give_a_different_result() -> None:
     config = new_config()
-    config.movable(("web/web.1",))
-    assert list(config.movable(("web/web.2", "web/web.1"))) == ["web/web.1", "web/web.2"]
-    assert config.movable(()) == {}
+    config.filter_movable_replicas(("web/web.1",))
+    assert list(config.filter_movable_replicas(("web/web.2", "web/web.1"))) == [
+        "web/web.1",
+        "web/web.2",
+    ]
+    assert config.filter_movable_replicas(()) == {}
 
 
 def test_newer_document_invalidates_the_cache() -> None:
     config = new_config()
-    assert config.movable_slot("web/web.2") is not None
+    assert config.find_movable_replica("web/web.2") is not None
     one = a.workload(failover="available", replicas=1)
     accept(config.ledger, a.deployment(version=2, workloads=(one,)))
-    movable = config.movable_slot("web/web.1")
+    movable = config.find_movable_replica("web/web.1")
     assert movable is not None
     assert movable.version == 2
-    assert config.movable_slot("web/web.2") is None
+    assert config.find_movable_replica("web/web.2") is None
 
 
 def test_unknown_slot_is_not_movable() -> None:
     config = new_config()
-    assert config.movable_slot("db/db.1") is None
-    assert config.movable_slot("db/db.1") is None
+    assert config.find_movable_replica("db/db.1") is None
+    assert config.find_movable_replica("db/db.1") is None
 
 
 def test_site_plan_fills_the_roster() -> None:
@@ -69,4 +72,4 @@ def test_per_site_slot_is_movable_and_per_device_slot_is_not() -> None:
     agent = a.workload("agent", every="*")
     accept(config.ledger, a.deployment("iot", workloads=(agent, broker)))
     slots = ("iot/broker~home", "iot/broker.1", "iot/agent@n1")
-    assert list(config.movable(slots)) == ["iot/broker~home"]
+    assert list(config.filter_movable_replicas(slots)) == ["iot/broker~home"]

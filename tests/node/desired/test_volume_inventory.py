@@ -75,7 +75,7 @@ def test_a_removed_volume_is_noticed(tmp_path):
 
 
 def test_a_damaged_file_only_loses_the_last_user(tmp_path):
-    (tmp_path / volume_inventory.VOLUME_USERS_FILE).write_text("{")
+    (tmp_path / volume_inventory.VOLUME_USAGE_FILE).write_text("{")
     (status,) = read(Podman(DATA).inventory(tmp_path))
     assert (status.volume, status.slot) == ("data", "")
 
@@ -91,7 +91,7 @@ def test_a_volume_that_a_fresh_one_replaced_is_reported_and_detached():
     old = StoredVolume("notes", "db-1-old", "notes/db.1", adopted="0" * 64)
     new = StoredVolume("notes", "db-1-new", "notes/db.1")
     for mounted, unmounted in ((old, new), (new, old)):
-        running = a_container(a_replica("notes/db.1"), volumes=(mounted.data,))
+        running = a_container(a_replica("notes/db.1"), volumes=(mounted.podman_volume_name,))
         reported = volume_inventory.volume_statuses([old, new], (), NOTES, [], [running])
         node = NodeView(name="n1", site="home", volumes=reported)
-        assert left_behind.detached_volumes(NOTES, [node]) == (f"notes/{unmounted.volume}@n1",)
+        assert left_behind.unused_image_volumes(NOTES, [node]) == (f"notes/{unmounted.volume}@n1",)

@@ -11,11 +11,11 @@ from node.device import checksum
 @pytest.mark.parametrize("content", [b"", b"{}", bytes(1000)])
 def test_content_round_trips(tmp_path, content):
     checksum.write(tmp_path / "file", content)
-    assert checksum.read(tmp_path / "file", at_most=1000) == content
+    assert checksum.read_and_verify(tmp_path / "file", at_most=1000) == content
 
 
 def test_missing_file_reads_as_none(tmp_path):
-    assert checksum.read(tmp_path / "file", at_most=10) is None
+    assert checksum.read_and_verify(tmp_path / "file", at_most=10) is None
 
 
 @given(st.integers(min_value=0), st.integers(0, 7))
@@ -26,7 +26,7 @@ def test_detects_any_flipped_bit(tmp_path_factory, offset, bit):
     data[offset % len(data)] ^= 1 << bit
     path.write_bytes(data)
     with pytest.raises(StoreError, match="damaged"):
-        checksum.read(path, at_most=100)
+        checksum.read_and_verify(path, at_most=100)
 
 
 @pytest.mark.parametrize("length", [0, 1, 72, 80])
@@ -35,4 +35,4 @@ def test_detects_a_truncated_file(tmp_path, length):
     data = (tmp_path / "file").read_bytes()
     (tmp_path / "file").write_bytes(data[:length])
     with pytest.raises(StoreError):
-        checksum.read(tmp_path / "file", at_most=10)
+        checksum.read_and_verify(tmp_path / "file", at_most=10)

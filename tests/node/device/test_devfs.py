@@ -70,14 +70,14 @@ def test_rejects_a_block_device(dev):
 
 
 def test_hotplug_is_reported_once(dev):
-    watch = devfs.DeviceWatch(dev)
+    watch = devfs.HotplugWatcher(dev)
     assert not watch.has_changed()
     add(dev, "bus/usb/001/004", os.makedev(189, 3))
     assert (watch.has_changed(), watch.has_changed()) == (True, False)
 
 
 def test_renumbered_device_is_a_change(dev):
-    watch = devfs.DeviceWatch(dev)
+    watch = devfs.HotplugWatcher(dev)
     add(dev, "ttyUSB1", os.makedev(188, 1))
     assert watch.has_changed()
     link = dev / "serial/by-id/usb-stick"
@@ -88,4 +88,4 @@ def test_renumbered_device_is_a_change(dev):
 
 def test_missing_dev_folder_has_no_devices(tmp_path):
     assert devfs.list_devices(tmp_path / "none") == {}
-    assert not devfs.DeviceWatch(tmp_path / "none").has_changed()
+    assert not devfs.HotplugWatcher(tmp_path / "none").has_changed()

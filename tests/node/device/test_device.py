@@ -20,7 +20,7 @@ def join(fleet: str = a.FLEET) -> joinfile.JoinFile:
 
 
 def open_in(folder, file):
-    return devices.open_device(Settings(state=folder), file, os.urandom, lambda: a.NOW)
+    return devices.open_device_state(Settings(state=folder), file, os.urandom, lambda: a.NOW)
 
 
 def test_new_device_needs_a_join_file(tmp_path):

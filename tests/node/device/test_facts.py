@@ -38,12 +38,12 @@ def test_32_bit_userland_runs_32_bit_images(machine, runs):
 
 
 def test_only_listening_tcp_sockets_count_as_used_ports():
-    result = facts.parse_sockets(TCP, facts.TCP_LISTEN_STATE)
+    result = facts.parse_proc_net_sockets(TCP, facts.TCP_LISTEN_STATE)
     assert result == {(8080, ""), (80, "127.0.0.1")}
 
 
 def test_udp_client_sockets_are_not_used_ports():
-    assert facts.parse_sockets(UDP, facts.UDP_BOUND_STATE) == {(5353, "")}
+    assert facts.parse_proc_net_sockets(UDP, facts.UDP_BOUND_STATE) == {(5353, "")}
 
 
 def test_meminfo_is_converted_to_bytes():
@@ -64,7 +64,7 @@ def test_own_ports_are_not_reported_as_used(tmp_path):
 
 
 def test_devices_come_from_sysfs(tmp_path):
-    assert facts.collect_facts(tmp_path).devices == hardware.devices(Path("/"))
+    assert facts.collect_facts(tmp_path).devices == hardware.peripheral_device_paths(Path("/"))
 
 
 def test_missing_image_folder_is_a_temporary_failure():
@@ -86,20 +86,20 @@ def test_used_ports_include_their_protocol(tmp_path):
 def test_loopback_listener_conflicts_with_a_wildcard_port(tmp_path):
     (tmp_path / "tcp").write_text(TCP)
     (busy, _) = facts.ports_in_use(tmp_path, ())
-    assert ports.conflicts(Port(host=80, container=8000), busy)
-    assert not ports.conflicts(Port(host=80, container=80, address="10.0.0.1"), busy)
+    assert ports.ports_conflict(Port(host=80, container=8000), busy)
+    assert not ports.ports_conflict(Port(host=80, container=80, address="10.0.0.1"), busy)
 
 
 @pytest.mark.parametrize(("disk", "reported"), [(95, 100), (105, 100), (80, 80)])
 def test_free_disk_is_reported_after_a_ten_percent_change(disk, reported):
     before, now = (replace(a.facts(), disk=size) for size in (100, disk))
-    assert facts.ignore_small_disk_change(before, now).disk == reported
+    assert facts.ignore_small_free_disk_change(before, now).disk == reported
 
 
 def test_debounce_keeps_port_changes():
     taken = (Port(host=80, container=80, protocol="tcp"),)
     now = replace(a.facts(), ports=taken)
-    assert facts.ignore_small_disk_change(a.facts(), now).ports == taken
+    assert facts.ignore_small_free_disk_change(a.facts(), now).ports == taken
 
 
 def info(arch="amd64", version="4.3.1", backend="netavark"):

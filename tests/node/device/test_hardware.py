@@ -64,7 +64,7 @@ def test_lists_commonly_passed_through_devices(tmp_path):
     add_device(tmp_path, "226:128", "renderD128", "dri/renderD128")
     add_device(tmp_path, "116:2", "pcmC0D0p", "snd/pcmC0D0p")
     add_device(tmp_path, "1:3", "null", "null")
-    assert hardware.devices(tmp_path) == (
+    assert hardware.peripheral_device_paths(tmp_path) == (
         "/dev/dri/renderD128",
         "/dev/gpiochip0",
         "/dev/snd/pcmC0D0p",
@@ -75,14 +75,14 @@ def test_lists_commonly_passed_through_devices(tmp_path):
 @pytest.mark.parametrize("node", ["", "../../etc/shadow", "/abs", "kvm/../../x", "sda"])
 def test_ignores_an_unexpected_device_name(tmp_path, node):
     add_device(tmp_path, "10:232", "kvm", node)
-    assert hardware.devices(tmp_path) == ()
+    assert hardware.peripheral_device_paths(tmp_path) == ()
 
 
 def test_ignores_a_device_unplugged_during_the_scan(tmp_path):
     link = tmp_path / "sys/dev/char/188:0"
     link.parent.mkdir(parents=True)
     link.symlink_to("../../devices/gone/ttyUSB0")
-    assert hardware.devices(tmp_path) == ()
+    assert hardware.peripheral_device_paths(tmp_path) == ()
 
 
 def test_reports_a_disabled_cgroup_v2_controller(tmp_path):
@@ -105,7 +105,7 @@ def test_cgroup_v1_has_one_folder_per_controller(tmp_path):
 def test_empty_sysfs_gives_no_information(tmp_path):
     assert hardware.model(tmp_path) == hardware.serial(tmp_path) == ""
     assert hardware.count_cameras(tmp_path) == 0
-    assert hardware.devices(tmp_path) == ()
+    assert hardware.peripheral_device_paths(tmp_path) == ()
 
 
 def test_long_values_are_truncated(tmp_path):

@@ -43,9 +43,9 @@ def test_sent_cursor_survives_a_restart(tmp_path):
     first = log.add("k", "s", "one", 1.0)
     log.add("k", "s", "two", 2.0)
     log.mark_sent(first.seq)
-    log.save_sent()
+    log.save_last_sent_sequence()
     again = journal.load(tmp_path / "events.jsonl")
-    assert [each.text for each in again.unsent()] == ["two"]
+    assert [each.text for each in again.unsent_events()] == ["two"]
 
 
 def test_torn_line_is_skipped(tmp_path):
@@ -61,10 +61,10 @@ def test_torn_line_is_skipped(tmp_path):
 
 def test_cursor_is_saved_periodically(tmp_path):
     log = journal.load(tmp_path / "events.jsonl")
-    for number in range(journal.EVENTS_PER_CHECKPOINT + 1):
+    for number in range(journal.EVENTS_PER_CURSOR_SAVE + 1):
         log.add("action", "web", str(number), number * journal.DEDUP_WINDOW)
         log.mark_sent(log.last_seq)
-    assert len(journal.load(tmp_path / "events.jsonl").unsent()) == 1
+    assert len(journal.load(tmp_path / "events.jsonl").unsent_events()) == 1
 
 
 def test_sequence_continues_after_the_log_is_lost(tmp_path):
@@ -72,11 +72,11 @@ def test_sequence_continues_after_the_log_is_lost(tmp_path):
     log = journal.load(tmp_path / "events.jsonl")
     log.add("action", "web", "start", 1.0)
     log.mark_sent(log.last_seq)
-    log.save_sent()
+    log.save_last_sent_sequence()
     (tmp_path / "events.jsonl").unlink()
     again = journal.load(tmp_path / "events.jsonl")
     again.add("action", "web", "stop", 2.0)
-    assert [each.text for each in again.unsent()] == ["stop"]
+    assert [each.text for each in again.unsent_events()] == ["stop"]
 
 
 def sent(event, now, *, with_parts):

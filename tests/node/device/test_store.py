@@ -126,14 +126,14 @@ def test_secret_that_arrives_before_a_redeploy_is_kept(tmp_path):
     store, ledger = StateStore(tmp_path), empty_ledger()
     store.load(ledger)
     store.prune(ledger, ())
-    assert store.lacks_secrets_for(a.deployment(version=3))
+    assert store.lacks_deployment_secrets(a.deployment(version=3))
     store.save_documents(
         DocumentVerifier(ledger=ledger).receive(envelope.bundle([TOKEN]), a.NOW).known, ledger
     )
     store.prune(ledger, ())
     assert stored_secrets(tmp_path) == ["web/token"]
     assert ledger.secrets["web/token"] == {N1.id: 1}
-    assert not store.lacks_secrets_for(a.deployment(version=3))
+    assert not store.lacks_deployment_secrets(a.deployment(version=3))
 
 
 def test_damaged_document_is_moved_aside_and_its_counter_kept(tmp_path):
@@ -235,28 +235,28 @@ def test_resent_document_replaces_a_damaged_one(tmp_path):
 
 def test_assigned_slots_survive_a_restart(tmp_path):
     store = StateStore(tmp_path)
-    store.write_assigned([a.place("web/web.1")])
-    assert StateStore(tmp_path).read_assigned() == (a.place("web/web.1"),)
+    store.write_assigned_replicas([a.place("web/web.1")])
+    assert StateStore(tmp_path).read_assigned_replicas() == (a.place("web/web.1"),)
 
 
 def test_damaged_assigned_slots_are_moved_aside(tmp_path):
     store = StateStore(tmp_path)
     (tmp_path / "share.json").write_bytes(b"{")
-    assert store.read_assigned() == ()
+    assert store.read_assigned_replicas() == ()
     assert store.damaged == ["share.json"]
 
 
 def test_bake_state_survives_a_restart(tmp_path):
     store = StateStore(tmp_path)
-    assert store.read_bake_state() == b""
-    store.write_bake_state(b"{}")
-    assert StateStore(tmp_path).read_bake_state() == b"{}"
+    assert store.read_rollout_health_state() == b""
+    store.write_rollout_health_state(b"{}")
+    assert StateStore(tmp_path).read_rollout_health_state() == b"{}"
 
 
 def test_damaged_bake_state_is_moved_aside(tmp_path):
     store = StateStore(tmp_path)
     (tmp_path / "trials.json").write_bytes(b"{}")
-    assert store.read_bake_state() == b""
+    assert store.read_rollout_health_state() == b""
     assert store.damaged == ["trials.json"]
 
 

@@ -13,7 +13,7 @@ def listening(tmp_path):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as receiver:
         receiver.bind(str(tmp_path / "notify"))
         receiver.settimeout(5)
-        yield receiver, {systemd.SOCKET_VARIABLE: str(tmp_path / "notify")}
+        yield receiver, {systemd.NOTIFY_SOCKET_ENV_VAR: str(tmp_path / "notify")}
 
 
 def test_lines_are_sent_in_one_datagram(listening):
@@ -42,7 +42,7 @@ def test_supports_an_abstract_socket():
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as receiver:
         receiver.bind("\0tutti-test-notify")
         receiver.settimeout(5)
-        variables = {systemd.SOCKET_VARIABLE: "@tutti-test-notify"}
+        variables = {systemd.NOTIFY_SOCKET_ENV_VAR: "@tutti-test-notify"}
         systemd.notify("WATCHDOG=1", environment=variables)
         assert receiver.recv(100) == b"WATCHDOG=1"
 
@@ -50,11 +50,11 @@ def test_supports_an_abstract_socket():
 def test_missing_socket_is_ignored(tmp_path):
     systemd.notify("READY=1", environment={})
     gone = tmp_path / "no"
-    systemd.notify("READY=1", environment={systemd.SOCKET_VARIABLE: str(gone)})
+    systemd.notify("READY=1", environment={systemd.NOTIFY_SOCKET_ENV_VAR: str(gone)})
     assert not gone.exists()
 
 
 @pytest.mark.parametrize(("value", "seconds"), [("90000000", 30.0), ("", 0.0), ("soon", 0.0)])
 def test_watchdog_is_pinged_three_times_per_timeout(value, seconds):
-    assert systemd.watchdog_interval({systemd.WATCHDOG_VARIABLE: value}) == pytest.approx(seconds)
+    assert systemd.watchdog_interval({systemd.WATCHDOG_ENV_VAR: value}) == pytest.approx(seconds)
     assert systemd.watchdog_interval({}) == 0.0

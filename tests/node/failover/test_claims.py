@@ -9,7 +9,11 @@ from msgspec.structs import replace
 from edge.names import Slot
 from netmesh.view import MeshView, Peer
 from node.failover import claims
-from node.failover.claims import WITHDRAWN_CLAIM, ClaimAnnouncer, OwnershipClaim
+from node.failover.claims import (
+    OWNERSHIP_CLAIM_TOMBSTONE,
+    OwnershipClaim,
+    ReplicaOwnershipAnnouncer,
+)
 
 CLAIM = OwnershipClaim(slot=Slot("web/web.1"), device="d-a", term=3, version=2, state="running")
 
@@ -17,7 +21,7 @@ CLAIM = OwnershipClaim(slot=Slot("web/web.1"), device="d-a", term=3, version=2, 
 def test_claim_round_trips() -> None:
     body = claims.encode(CLAIM)
     assert claims.decode("d-a", "web/web.1", body) == CLAIM
-    assert len(body) <= claims.MAX_CLAIM_BYTES
+    assert len(body) <= claims.MAX_OWNERSHIP_CLAIM_BYTES
 
 
 def test_service_claim_has_the_format_of_the_first_release() -> None:
@@ -34,7 +38,7 @@ def test_job_claim_carries_its_finished_runs() -> None:
     ended = replace(CLAIM, ended=1_797_941_580)
     body = claims.encode(ended)
     assert claims.decode("d-a", "web/web.1", body) == ended
-    assert len(body) <= claims.MAX_CLAIM_BYTES
+    assert len(body) <= claims.MAX_OWNERSHIP_CLAIM_BYTES
     earlier = msgspec.msgpack.encode(msgspec.msgpack.decode(body)[:-1])
     assert claims.decode("d-a", "web/web.1", earlier) == CLAIM
 
@@ -52,8 +56,8 @@ def test_decoding_random_bytes_never_raises(body: bytes) -> None:
 
 def test_prepared_claim_is_not_holding() -> None:
     waiting = OwnershipClaim(slot=CLAIM.slot, device="d-a", term=1, version=1, state="prepared")
-    assert not waiting.is_holding
-    assert CLAIM.is_holding
+    assert not waiting.is_running_or_starting
+    assert CLAIM.is_running_or_starting
 
 
 SLOT = Slot("web/web.1")
@@ -73,26 +77,26 @@ def with_peer(state: str) -> MeshView:
 
 
 def test_unchanged_claim_is_announced_once() -> None:
-    announcer, held = ClaimAnnouncer(), claim(running_for=1.5)
-    assert announcer.updates(ALONE, held) == {SLOT: claims.encode(held[SLOT])}
-    assert announcer.updates(ALONE, claim(running_for=9.0)) == {}
+    announcer, held = ReplicaOwnershipAnnouncer(), claim(running_for=1.5)
+    assert announcer.claims_to_gossip(ALONE, held) == {SLOT: claims.encode(held[SLOT])}
+    assert announcer.claims_to_gossip(ALONE, claim(running_for=9.0)) == {}
 
 
 def test_changed_claim_is_announced_with_its_current_running_time() -> None:
-    announcer, healthy = ClaimAnnouncer(), claim(is_healthy=True, running_for=9.0)
-    announcer.updates(ALONE, claim())
-    assert announcer.updates(ALONE, healthy) == {SLOT: claims.encode(healthy[SLOT])}
+    announcer, healthy = ReplicaOwnershipAnnouncer(), claim(is_healthy=True, running_for=9.0)
+    announcer.claims_to_gossip(ALONE, claim())
+    assert announcer.claims_to_gossip(ALONE, healthy) == {SLOT: claims.encode(healthy[SLOT])}
 
 
 def test_claims_are_announced_again_when_a_peer_returns() -> None:
-    announcer = ClaimAnnouncer()
-    announcer.updates(with_peer("dead"), claim())
-    assert announcer.updates(with_peer("alive"), claim()).keys() == {SLOT}
-    assert announcer.updates(with_peer("dead"), claim()) == {}
+    announcer = ReplicaOwnershipAnnouncer()
+    announcer.claims_to_gossip(with_peer("dead"), claim())
+    assert announcer.claims_to_gossip(with_peer("alive"), claim()).keys() == {SLOT}
+    assert announcer.claims_to_gossip(with_peer("dead"), claim()) == {}
 
 
 def test_dropped_claim_is_withdrawn_once() -> None:
-    announcer = ClaimAnnouncer()
-    announcer.updates(ALONE, claim())
-    assert announcer.updates(ALONE, {}) == {SLOT: WITHDRAWN_CLAIM}
-    assert announcer.updates(ALONE, {}) == {}
+    announcer = ReplicaOwnershipAnnouncer()
+    announcer.claims_to_gossip(ALONE, claim())
+    assert announcer.claims_to_gossip(ALONE, {}) == {SLOT: OWNERSHIP_CLAIM_TOMBSTONE}
+    assert announcer.claims_to_gossip(ALONE, {}) == {}

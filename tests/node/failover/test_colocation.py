@@ -13,7 +13,7 @@ from node.failover import claims, colocation
 from node.failover.claims import OwnershipClaim
 from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.owners import ReplicaOwner
-from node.failover.state_machine import FailoverMachine
+from node.failover.state_machine import FailoverStateMachine
 from node.lease.protocol import Voter
 from tests.support import builders as a
 
@@ -58,15 +58,15 @@ def site_input(state: PeerState, *, memory: int = 1024, **changes: Any) -> Failo
     return FailoverInput(**(given | changes))
 
 
-def stepped(failover: FailoverMachine, seen: FailoverInput, *times: float) -> FailoverOutcome:
+def stepped(failover: FailoverStateMachine, seen: FailoverInput, *times: float) -> FailoverOutcome:
     """Step at each of these times, and return the last outcome."""
-    outcomes = [colocation.step(failover, seen, now) for now in times]
+    outcomes = [colocation.run_failover_with_colocation(failover, seen, now) for now in times]
     return outcomes[-1]
 
 
-def machine() -> FailoverMachine:
+def machine() -> FailoverStateMachine:
     """Return the failover of a device that started long ago."""
-    return FailoverMachine(me=ME, started_at=0.0, voter=Voter(me=ME))
+    return FailoverStateMachine(me=ME, started_at=0.0, voter=Voter(me=ME))
 
 
 def test_group_is_taken_over_in_one_term() -> None:
@@ -92,7 +92,7 @@ def test_claim_to_one_slot_claims_the_whole_group(claimed: Slot) -> None:
     failover = machine()
     outcome = stepped(failover, site_input("alive", view=view), 100.0, 130.0)
     assert outcome.owned == {}
-    assert {failover.ownership.holder(slot) for slot in SLOTS} == {HOLDER}
+    assert {failover.ownership.owner_device_id(slot) for slot in SLOTS} == {HOLDER}
 
 
 def test_owner_is_kept_when_a_revision_changes_the_first_slot() -> None:
@@ -106,7 +106,7 @@ def test_owner_is_kept_when_a_revision_changes_the_first_slot() -> None:
 def test_giving_up_one_slot_gives_up_the_group() -> None:
     failover = machine()
     failover.ownership.owners.update(dict.fromkeys(SLOTS, ReplicaOwner(device=ME, term=5)))
-    failover.give_up(WEB)
+    failover.release_replica(WEB)
     assert stepped(failover, site_input("alive", planned={}), 100.0).owned == {}
 
 

@@ -12,10 +12,14 @@ from edge.model import Rejoin
 from edge.names import COUNTER_MAX
 from node.failover import claims, conflicts
 from node.failover.claims import OwnershipClaim
-from node.failover.conflicts import MAX_OUTBID_ATTEMPTS, TAKEOVER_RACE_WINDOW, OwnershipContender
+from node.failover.conflicts import (
+    MAX_OWNERSHIP_CONFLICT_ROUNDS,
+    TAKEOVER_RACE_WINDOW,
+    CompetingReplicaOwner,
+)
 from node.failover.models import FailoverInput
 from node.failover.owners import ReplicaOwner
-from node.failover.state_machine import FailoverMachine
+from node.failover.state_machine import FailoverStateMachine
 from node.failover.takeover_order import TAKEOVER_DELAY_PER_RANK
 from node.lease.protocol import LeaseGranted, LeaseRequest
 from tests.node.failover.test_state_machine import (
@@ -47,7 +51,7 @@ def test_plan_that_agrees_with_a_claim_does_not_take_a_slot_away() -> None:
         assert SLOT in machine.step(inputs, 130.0).owned
 
 
-def took_with_a_rival() -> FailoverMachine:
+def took_with_a_rival() -> FailoverStateMachine:
     """Return a machine that took the slot in term 2, at the same time as n3."""
     machine = failover()
     dead = site_input(view("dead", "alive"), local={})
@@ -59,7 +63,7 @@ def took_with_a_rival() -> FailoverMachine:
     return machine
 
 
-def leased() -> FailoverMachine:
+def leased() -> FailoverStateMachine:
     """Return a machine that has the lease of its strict slot, in term 1."""
     machine = failover()
     outcome = machine.step(strict(view("alive", "alive")), 100.0)
@@ -79,7 +83,7 @@ def claimed_by(device: str, term: int, **fields: Any) -> FailoverInput:
 
 def test_one_of_two_racing_devices_yields() -> None:
     machine = took_with_a_rival()
-    term = machine.ownership.term(SLOT)
+    term = machine.ownership.ownership_epoch(SLOT)
     unhealthy = claimed_by(OTHER, term + 1, is_healthy=False)
     assert SLOT in machine.step(unhealthy, 160.0).owned
     assert SLOT not in machine.step(claimed_by(OTHER, term + 1), 161.0).owned
@@ -150,11 +154,11 @@ def test_persistent_false_claim_causes_a_limited_number_of_raises() -> None:
     machine = failover()
     machine.step(mine(view("alive", "alive")), 100.0)
     for turn in range(100):
-        term = machine.ownership.term(SLOT) + 1
+        term = machine.ownership.ownership_epoch(SLOT) + 1
         gossiped = {HOLDER: claim(HOLDER, term, running_for=500.0)}
         inputs = mine(view("alive", "alive", gossiped=gossiped))
         assert SLOT in machine.step(inputs, 101.0 + turn / 100).owned
-    assert machine.ownership.term(SLOT) <= 1 + 2 * MAX_OUTBID_ATTEMPTS
+    assert machine.ownership.ownership_epoch(SLOT) <= 1 + 2 * MAX_OWNERSHIP_CONFLICT_ROUNDS
 
 
 def test_lease_holder_outbids_a_claim_without_a_lease() -> None:
@@ -186,7 +190,7 @@ def test_stale_owner_of_a_strict_slot_is_replaced_by_the_claimant() -> None:
     seen = view("alive", "alive", gossiped={OTHER: claim(OTHER, 2, running_for=60.0)})
     inputs = strict(seen, assigned={}, planned={})
     machine.step(inputs, TAKEOVER_RACE_WINDOW / 2)  # its claim may be on its way
-    assert machine.ownership.holder(SLOT) == HOLDER
+    assert machine.ownership.owner_device_id(SLOT) == HOLDER
     machine.step(inputs, TAKEOVER_RACE_WINDOW)
     assert machine.ownership.owners[SLOT] == ReplicaOwner(device=OTHER, term=6)
 
@@ -197,7 +201,7 @@ def test_planned_owner_of_a_strict_slot_is_not_stale() -> None:
     seen = view("alive", "alive", gossiped={OTHER: claim(OTHER, 2, running_for=60.0)})
     inputs = strict(seen, assigned={}, planned={SLOT: (HOLDER, 5)})
     machine.step(inputs, 10 * TAKEOVER_RACE_WINDOW)
-    assert machine.ownership.holder(SLOT) == HOLDER
+    assert machine.ownership.owner_device_id(SLOT) == HOLDER
 
 
 def test_only_one_neighbour_takes_over_from_a_drained_device() -> None:
@@ -237,18 +241,18 @@ def _gossip_of(gossiped: Mapping[str, OwnershipClaim]) -> dict[str, dict[str, by
     return {device: {each.slot: claims.encode(each)} for device, each in gossiped.items()}
 
 
-OLD = OwnershipContender(device="d-old", term=1, running_for=900.0)
-TAKER = OwnershipContender(device="d-new", term=2, running_for=30.0)
+OLD = CompetingReplicaOwner(device="d-old", term=1, running_for=900.0)
+TAKER = CompetingReplicaOwner(device="d-new", term=2, running_for=30.0)
 POLICIES = st.sampled_from(["keep_original", "keep_taker", "keep_longest"])
 
 
-def winner(policy: Rejoin, *contenders: OwnershipContender) -> str:
+def winner(policy: Rejoin, *contenders: CompetingReplicaOwner) -> str:
     """Return whose copy stays after d-new took over from d-old."""
     return conflicts.choose_winner(policy, contenders, "d-old").device
 
 
 def test_keep_original_picks_the_original_owner() -> None:
-    fresh = OwnershipContender(device="d-old", term=1, running_for=0.0)
+    fresh = CompetingReplicaOwner(device="d-old", term=1, running_for=0.0)
     assert winner("keep_original", fresh, TAKER) == "d-old"
 
 
@@ -261,7 +265,7 @@ def test_keep_longest_picks_the_replica_that_never_stopped() -> None:
 
 
 def test_keep_longest_picks_the_replacement_of_a_rebooted_device() -> None:
-    fresh = OwnershipContender(device="d-old", term=1, running_for=0.0)
+    fresh = CompetingReplicaOwner(device="d-old", term=1, running_for=0.0)
     assert winner("keep_longest", fresh, TAKER) == "d-new"
 
 
@@ -269,7 +273,7 @@ def test_keep_longest_picks_the_replacement_of_a_rebooted_device() -> None:
     POLICIES,
     st.lists(
         st.builds(
-            OwnershipContender,
+            CompetingReplicaOwner,
             device=st.sampled_from(["d-old", "d-b", "d-c", "d-d"]),
             term=st.integers(1, 5),
             running_for=st.floats(0, 1000),

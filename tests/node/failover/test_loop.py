@@ -11,7 +11,7 @@ import pytest
 from edge import envelope
 from edge.errors import RuntimeFailure, StoreError
 from edge.names import Slot
-from netmesh.view import MeshView, Peer, Roster
+from netmesh.view import MeshView, Peer, SiteMemberList
 from node.desired.decide import SiteCoordinationResult
 from node.desired.observed import ObservedState
 from node.failover import claims
@@ -36,12 +36,12 @@ class FakeMesh:
 
     def __init__(self) -> None:
         self.view = MeshView(at=0.0)
-        self.roster = Roster()
+        self.roster = SiteMemberList()
         self.announced: dict[str, bytes] = {}
         self.sent: list[tuple[str, bytes]] = []
         self.has_left = False
 
-    def set_roster(self, roster: Roster) -> None:
+    def set_roster(self, roster: SiteMemberList) -> None:
         self.roster = roster
 
     def announce(self, key: str, body: bytes) -> None:
@@ -162,8 +162,8 @@ def test_owners_are_saved_and_survive_a_restart(start: Start) -> None:
     assert not site.agent.replicas()
     assert (site.agent.device.store.folder / STATE_FILE).exists()
     again = start()
-    assert again.failover.ownership.holder(SLOT) == N2.id
-    assert again.failover.ownership.term(SLOT) == 4
+    assert again.failover.ownership.owner_device_id(SLOT) == N2.id
+    assert again.failover.ownership.ownership_epoch(SLOT) == 4
 
 
 def test_assignment_may_remove_a_slot_that_another_device_owns(start: Start) -> None:
@@ -272,7 +272,7 @@ def test_lease_file_is_written_before_a_strict_replica_starts(
 ) -> None:
     site = strict(start, monkeypatch)
     site.leases.folder.mkdir()
-    asyncio.run(site.admit(SLOT, "c1", inspect))
+    asyncio.run(site.check_container_may_start(SLOT, "c1", inspect))
     assert site.leases.read_all()[SLOT].deadline == 126.5
 
 
@@ -286,7 +286,7 @@ def test_strict_replica_is_refused_if_the_lease_expires_during_inspect(
         return await inspect(container)
 
     with pytest.raises(RuntimeFailure, match="its lease has expired"):
-        asyncio.run(site.admit(SLOT, "c1", slow))
+        asyncio.run(site.check_container_may_start(SLOT, "c1", slow))
     assert not site.leases.read_all()
 
 
@@ -302,7 +302,7 @@ def test_strict_replica_is_refused_if_the_lease_expires_waiting_for_the_guard(
     monkeypatch.setattr(site.leases, "has_seen", late)
     site.leases.folder.mkdir()
     with pytest.raises(RuntimeFailure, match="its lease has expired"):
-        asyncio.run(site.admit(SLOT, "c1", inspect))
+        asyncio.run(site.check_container_may_start(SLOT, "c1", inspect))
 
 
 async def test_granted_lease_postpones_the_next_wakeup(
@@ -346,7 +346,7 @@ def test_leave_is_announced_to_the_mesh(start: Start) -> None:
     site.step()
     assert isinstance(site.mesh, FakeMesh)
     assert site.mesh.has_left
-    assert site.has_handed_over
+    assert site.has_handed_over_all_replicas
 
 
 def test_handover_is_complete_only_after_the_local_replica_stopped(start: Start) -> None:
@@ -355,9 +355,9 @@ def test_handover_is_complete_only_after_the_local_replica_stopped(start: Start)
     site.step()
     site.failover.ownership.owners[SLOT] = ReplicaOwner(device=N2.id, term=2)
     site.agent.observed = ObservedState(busy=frozenset({SLOT}))
-    assert not site.has_handed_over
+    assert not site.has_handed_over_all_replicas
     site.agent.observed = ObservedState()
-    assert site.has_handed_over
+    assert site.has_handed_over_all_replicas
 
 
 def test_promise_is_not_sent_if_it_cannot_be_saved(start: Start, tmp_path: Path) -> None:
@@ -388,4 +388,4 @@ def test_decision_is_discarded_if_it_cannot_be_saved(
         site.step()
     assert not site.failover.ownership.owners
     site.step()
-    assert site.failover.ownership.holder(SLOT) == site.failover.me
+    assert site.failover.ownership.owner_device_id(SLOT) == site.failover.me

@@ -17,7 +17,7 @@ def test_only_a_higher_term_changes_the_owner() -> None:
     assert table.update_owner(SLOT, "d-a", 2)
     assert not table.update_owner(SLOT, "d-b", 2)
     assert not table.update_owner(SLOT, "d-b", 1)
-    assert table.holder(SLOT) == "d-a"
+    assert table.owner_device_id(SLOT) == "d-a"
 
 
 def test_rejects_an_implausible_jump_in_terms() -> None:
@@ -34,7 +34,7 @@ def test_takeover_records_the_original_owner() -> None:
     assert table.take_over(SLOT, "d-b", 10.0) == 2
     assert table.owners[SLOT].original == "d-a"
     assert table.since[SLOT] == 10.0
-    table.raise_term(SLOT, 5)
+    table.raise_ownership_epoch(SLOT, 5)
     assert table.owners[SLOT] == ReplicaOwner(device="d-b", term=5, original="d-a")
 
 
@@ -43,14 +43,14 @@ def test_terms_never_decrease(updates: list[tuple[str, int]]) -> None:
     table, before = OwnershipTable(), 0
     for device, term in updates:
         table.update_owner(SLOT, device, term)
-        assert table.term(SLOT) >= before
-        before = table.term(SLOT)
+        assert table.ownership_epoch(SLOT) >= before
+        before = table.ownership_epoch(SLOT)
 
 
 def test_forgets_slots_without_a_deployment() -> None:
     table = OwnershipTable()
     table.take_over(SLOT, "d-a", 1.0)
-    table.keep_only(())
+    table.prune_removed_replicas(())
     assert not table.owners
     assert not table.since
 

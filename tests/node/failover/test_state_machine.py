@@ -18,13 +18,13 @@ from node.failover.claims import OwnershipClaim
 from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.owners import ReplicaOwner
 from node.failover.state_machine import (
+    NEVER_SEEN_PEER_TIMEOUT,
     REPLICA_RECLAIM_DELAY,
     STARTUP_WAIT,
     UNCLAIMED_REPLICA_TIMEOUT,
-    UNKNOWN_PEER_TIMEOUT,
-    FailoverMachine,
+    FailoverStateMachine,
 )
-from node.failover.takeover_order import EVEN_SPLIT_TAKEOVER_DELAY, TAKEOVER_DELAY_PER_RANK
+from node.failover.takeover_order import EVEN_PARTITION_TAKEOVER_DELAY, TAKEOVER_DELAY_PER_RANK
 from node.lease.protocol import LeaseDenied, LeaseGranted, LeaseReleased, LeaseRequest, Voter
 from tests.support import builders
 
@@ -33,9 +33,9 @@ SLOT = Slot("web/web.1")
 RUNS = LocalReplicaState(is_running=True, is_healthy=True, running_for=50.0, is_prepared=True)
 
 
-def failover(me: str = ME, *, started_at: float = 0.0) -> FailoverMachine:
+def failover(me: str = ME, *, started_at: float = 0.0) -> FailoverStateMachine:
     """Return the machine of a device that started long ago."""
-    return FailoverMachine(me=me, started_at=started_at, voter=Voter(me=me))
+    return FailoverStateMachine(me=me, started_at=started_at, voter=Voter(me=me))
 
 
 def movable(**fields: Any) -> MovableReplica:
@@ -86,7 +86,7 @@ def kinds(outcome: FailoverOutcome) -> list[str]:
     return [each.kind for each in outcome.events]
 
 
-def after(machine: FailoverMachine, inputs: FailoverInput, *times: float) -> FailoverOutcome:
+def after(machine: FailoverStateMachine, inputs: FailoverInput, *times: float) -> FailoverOutcome:
     """Step at each of these times, and return the last outcome."""
     outcome = FailoverOutcome()
     for now in times:
@@ -146,8 +146,8 @@ def test_minority_takes_over_nothing() -> None:
 
 def test_half_of_a_site_takes_over_after_an_extra_delay() -> None:
     machine, inputs = failover(), site_input(view("dead"))
-    assert not after(machine, inputs, 100.0, 100.0 + EVEN_SPLIT_TAKEOVER_DELAY * 0.9).owned
-    assert machine.step(inputs, 100.0 + EVEN_SPLIT_TAKEOVER_DELAY).owned == {SLOT: 2}
+    assert not after(machine, inputs, 100.0, 100.0 + EVEN_PARTITION_TAKEOVER_DELAY * 0.9).owned
+    assert machine.step(inputs, 100.0 + EVEN_PARTITION_TAKEOVER_DELAY).owned == {SLOT: 2}
 
 
 def test_port_conflict_makes_a_slot_unschedulable() -> None:
@@ -165,14 +165,14 @@ def test_claim_is_ignored_while_the_owner_is_reachable() -> None:
     gossiped = {HOLDER: claim(HOLDER, 1), OTHER: claim(OTHER, 9)}
     machine = failover()
     machine.step(site_input(view("alive", "alive", gossiped=gossiped)), 100.0)
-    assert machine.ownership.holder(SLOT) == HOLDER
+    assert machine.ownership.owner_device_id(SLOT) == HOLDER
 
 
 def test_higher_claim_counts_once_the_owner_is_dead() -> None:
     gossiped = {HOLDER: claim(HOLDER, 1), OTHER: claim(OTHER, 2)}
     machine = failover()
     outcome = machine.step(site_input(view("dead", "alive", gossiped=gossiped)), 100.0)
-    assert machine.ownership.holder(SLOT) == OTHER
+    assert machine.ownership.owner_device_id(SLOT) == OTHER
     assert not outcome.owned
 
 
@@ -239,9 +239,9 @@ def test_slot_owned_before_startup_is_yielded_to_a_higher_claim() -> None:
 def test_device_never_seen_counts_as_down_after_a_timeout() -> None:
     """A whole site lost its power, and one device does not come back."""
     machine, inputs = failover(started_at=100.0), site_input(view("unknown", "alive"))
-    early = after(machine, inputs, 103.0, 100.0 + UNKNOWN_PEER_TIMEOUT * 0.9)
+    early = after(machine, inputs, 103.0, 100.0 + NEVER_SEEN_PEER_TIMEOUT * 0.9)
     assert (early.owned, early.events) == ({}, ())
-    assert early.wake_at == pytest.approx(100.0 + UNKNOWN_PEER_TIMEOUT)
+    assert early.wake_at == pytest.approx(100.0 + NEVER_SEEN_PEER_TIMEOUT)
     assert after(machine, inputs, 200.0, 200.0 + TAKEOVER_DELAY_PER_RANK).owned == {SLOT: 2}
 
 
@@ -250,7 +250,7 @@ def test_slot_claimed_by_a_live_device_in_a_lower_term_is_no_orphan() -> None:
     inputs = site_input(view("dead", "alive", gossiped=gossiped), planned={SLOT: (HOLDER, 4)})
     assert not after(failover(), inputs, 100.0, 110.0).owned
     leaving = site_input(view("dead", "leaving", gossiped=gossiped), planned={SLOT: (HOLDER, 4)})
-    late = 100.0 + EVEN_SPLIT_TAKEOVER_DELAY + TAKEOVER_DELAY_PER_RANK
+    late = 100.0 + EVEN_PARTITION_TAKEOVER_DELAY + TAKEOVER_DELAY_PER_RANK
     assert after(failover(), leaving, 100.0, late).owned == {SLOT: 5}
 
 
@@ -259,8 +259,8 @@ def test_timeout_for_an_unseen_device_starts_when_it_is_listed() -> None:
     seen = view("unknown", "alive")
     peers = {who: replace(each, since=named_at) for who, each in seen.peers.items()}
     inputs = site_input(replace(seen, peers=peers))
-    assert not after(machine, inputs, named_at, named_at + UNKNOWN_PEER_TIMEOUT * 0.9).owned
-    gone = named_at + UNKNOWN_PEER_TIMEOUT
+    assert not after(machine, inputs, named_at, named_at + NEVER_SEEN_PEER_TIMEOUT * 0.9).owned
+    gone = named_at + NEVER_SEEN_PEER_TIMEOUT
     assert after(machine, inputs, gone, gone + TAKEOVER_DELAY_PER_RANK).owned == {SLOT: 2}
 
 
@@ -343,7 +343,7 @@ def test_leaving_strict_owner_stops_once_a_successor_is_prepared() -> None:
     assert any(isinstance(gossiped, LeaseReleased) for _, gossiped in outcome.messages)
 
 
-def taken(*deniers: str) -> tuple[FailoverMachine, dict[str, Any]]:
+def taken(*deniers: str) -> tuple[FailoverStateMachine, dict[str, Any]]:
     """Return a machine that took a ``strict`` slot from n2, whose lease is still valid."""
     machine = failover()
     given: dict[str, Any] = {"assigned": {}, "planned": {SLOT: (HOLDER, 1)}}
@@ -377,7 +377,7 @@ def test_strict_slot_is_kept_if_the_old_owner_is_only_prepared() -> None:
     assert SLOT in after(machine, back, 101.6, 101.6 + REPLICA_RECLAIM_DELAY).owned
 
 
-def denied(me: str, rival: str, gossiped: Mapping[str, OwnershipClaim]) -> FailoverMachine:
+def denied(me: str, rival: str, gossiped: Mapping[str, OwnershipClaim]) -> FailoverStateMachine:
     """Return a machine whose request in term 2 a voter denied because of a rival."""
     machine = failover(me)
     seen = view("alive", "alive", gossiped=gossiped)
@@ -418,7 +418,7 @@ def test_unclaimed_slot_of_a_live_owner_is_taken_over_after_a_timeout() -> None:
     assert not after(machine, inputs, 100.0, 100.0 + UNCLAIMED_REPLICA_TIMEOUT * 0.9).owned
     late = 100.0 + UNCLAIMED_REPLICA_TIMEOUT
     assert after(
-        machine, inputs, late, late + EVEN_SPLIT_TAKEOVER_DELAY + TAKEOVER_DELAY_PER_RANK
+        machine, inputs, late, late + EVEN_PARTITION_TAKEOVER_DELAY + TAKEOVER_DELAY_PER_RANK
     ).owned == {SLOT: 2}
 
 
@@ -439,7 +439,7 @@ def test_strict_slot_assigned_by_the_hub_is_kept_during_the_handover() -> None:
 def test_slot_removed_by_an_operator_is_not_taken_back() -> None:
     machine, inputs = failover(), mine(view("alive"))
     machine.step(inputs, 100.0)
-    machine.give_up(SLOT)
+    machine.release_replica(SLOT)
     assert not after(machine, replace(inputs, assigned={}), 101.0, 200.0).owned
 
 

@@ -9,7 +9,7 @@ from node.desired import site_config
 from node.desired.site_config import MovableReplica
 from node.failover import takeover_order
 from node.failover.models import FailoverInput
-from node.failover.state_machine import FailoverMachine
+from node.failover.state_machine import FailoverStateMachine
 from node.lease.protocol import Voter
 from tests.support import builders as a
 from tests.support.stateful import backup, database
@@ -49,11 +49,11 @@ def order(candidates, owners=None, **node):
     ],
 )
 def test_isolation_state_depends_on_the_reachable_share(states, isolation):
-    assert takeover_order.isolation_state(view(*states)) == isolation
+    assert takeover_order.network_partition_state(view(*states)) == isolation
 
 
 def test_leaving_peers_do_not_count_towards_the_site_size():
-    assert takeover_order.isolation_state(view("leaving", "leaving", "alive")) == "free"
+    assert takeover_order.network_partition_state(view("leaving", "leaving", "alive")) == "free"
 
 
 def test_order_does_not_depend_on_the_input_order():
@@ -84,7 +84,7 @@ def outcome(*states, holder="d-2", can_take=True):
         planned={SLOT: (holder, 1)},
         can_take_over=can_take,
     )
-    machine = FailoverMachine(me="d-1", started_at=0.0, voter=Voter(me="d-1"))
+    machine = FailoverStateMachine(me="d-1", started_at=0.0, voter=Voter(me="d-1"))
     machine.step(inputs, 100.0)
     return machine.step(inputs, 100.0 + 3 * takeover_order.TAKEOVER_DELAY_PER_RANK)
 
@@ -107,8 +107,8 @@ def test_detects_a_suspected_owner():
         for name, state in (("d-1", "alive"), ("d-2", "suspect"))
     }
     view = MeshView(at=0.0, peers=peers)
-    assert takeover_order.is_any_suspected_down(["d-1", "d-2"], view)
-    assert not takeover_order.is_any_suspected_down(["d-1", "", "d-3"], view)
+    assert takeover_order.is_any_peer_suspected_down(["d-1", "d-2"], view)
+    assert not takeover_order.is_any_peer_suspected_down(["d-1", "", "d-3"], view)
 
 
 @pytest.mark.parametrize(("holder", "expected"), [("d-3", ("d-3",)), ("d-lost", ())])

@@ -55,5 +55,5 @@ def test_claim_has_the_running_revision() -> None:
 def test_revision_of_a_removed_slot_is_forgotten() -> None:
     table = OwnershipTable(versions={t.SLOT: 2})
     table.update_owner(t.SLOT, "d-a", 1)
-    table.keep_only(())
+    table.prune_removed_replicas(())
     assert table.versions == {}

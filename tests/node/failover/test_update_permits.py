@@ -6,14 +6,18 @@ import pytest
 from edge import envelope
 from edge.errors import StoreError
 from edge.names import Slot
-from netmesh.view import MeshView, Peer, Roster, RosterEntry
+from netmesh.view import MeshView, Peer, SiteMemberEntry, SiteMemberList
 from node.containers import container_spec
 from node.desired.observed import ObservedState
 from node.failover.loop import MAX_QUEUED_MESSAGES, FailoverLoop
-from node.failover.update_permits import PREPARING_WAIT_REASON
+from node.failover.update_permits import WAITING_FOR_IMAGE_REASON
 from node.rollout import budget_messages
-from node.rollout.budget_messages import BudgetReply, BudgetRequest, UpdateIntent
-from node.rollout.update_permits import WAITING_FOR_PERMIT
+from node.rollout.budget_messages import (
+    DisruptionBudgetReply,
+    DisruptionBudgetRequest,
+    ReplicaUpdateIntent,
+)
+from node.rollout.update_permits import WAITING_FOR_PERMIT_STATUS
 from tests.node.desired.test_agent import assigned, folder
 from tests.node.failover import test_loop as sites
 from tests.node.failover.test_loop import N2, SLOT, FakeMesh, Start, start
@@ -41,7 +45,7 @@ def runs(site: FailoverLoop, versions: dict[str, int], *, has_images: bool = Tru
     agent = site.agent
     images = {
         container_spec.image_id(each, agent.facts.architecture)
-        for each in (*agent.replicas(), *agent.standbys())
+        for each in (*agent.replicas(), *agent.standby_replicas())
         if has_images
     }
     statuses = tuple(a.status(slot, version) for slot, version in versions.items())
@@ -63,18 +67,18 @@ def mesh(site: FailoverLoop) -> FakeMesh:
     return site.mesh
 
 
-def add_neighbour(site: FailoverLoop, intent: UpdateIntent | None = None) -> None:
-    entry = RosterEntry(device=N2.id, name="n2", mesh="", sign="")
+def add_neighbour(site: FailoverLoop, intent: ReplicaUpdateIntent | None = None) -> None:
+    entry = SiteMemberEntry(device=N2.id, name="n2", mesh="", sign="")
     site.site_config.refresh()
-    site.site_config.roster = Roster(site="s", members={N2.id: entry})
-    announced_intent = {KEY: budget_messages.encode_intent(intent)} if intent else {}
+    site.site_config.roster = SiteMemberList(site="s", members={N2.id: entry})
+    announced_intent = {KEY: budget_messages.encode_update_intent(intent)} if intent else {}
     peer = Peer(device=N2.id, name="n2", state="alive", since=0.0)
     sites.clock[0] = 200.0  # long after the start
     mesh(site).view = MeshView(at=200.0, peers={N2.id: peer}, gossip={N2.id: announced_intent})
 
 
-def announced_intent(site: FailoverLoop) -> UpdateIntent | None:
-    return budget_messages.decode_intent(mesh(site).announced.get(KEY, b""))
+def announced_intent(site: FailoverLoop) -> ReplicaUpdateIntent | None:
+    return budget_messages.decode_update_intent(mesh(site).announced.get(KEY, b""))
 
 
 def test_lone_device_gets_a_permit_and_reconciles(start: Start) -> None:
@@ -83,10 +87,10 @@ def test_lone_device_gets_a_permit_and_reconciles(start: Start) -> None:
     calls: list[str] = []
     site.on_desired_change = lambda: calls.append("reconcile")
     deploy_update(site)
-    assert site.agent.revision_of(SLOT) == 1
-    assert site.status()["switches"] == {SLOT: WAITING_FOR_PERMIT}
+    assert site.agent.assigned_revision(SLOT) == 1
+    assert site.status()["switches"] == {SLOT: WAITING_FOR_PERMIT_STATUS}
     site.step()
-    assert site.agent.revision_of(SLOT) == NEW
+    assert site.agent.assigned_revision(SLOT) == NEW
     assert "reconcile" in calls
 
 
@@ -103,16 +107,16 @@ def test_replica_stops_after_the_neighbour_replies(start: Start) -> None:
     assert site.status()["switches"] == waits
     (to, body) = mesh(site).sent[-1]
     ask = budget_messages.decode_message(body)
-    assert isinstance(ask, BudgetRequest)
-    answer = BudgetReply("web", ask.ticket, ask.round, 1, 0)
+    assert isinstance(ask, DisruptionBudgetRequest)
+    answer = DisruptionBudgetReply("web", ask.ticket, ask.round, 1, 0)
     site.receive([(to, budget_messages.encode_message(answer))])
     site.step()
-    assert site.agent.revision_of(SLOT) == NEW
-    assert announced_intent(site) == UpdateIntent(down=1)
+    assert site.agent.assigned_revision(SLOT) == NEW
+    assert announced_intent(site) == ReplicaUpdateIntent(down=1)
     assert site.status()["switches"] == {}
     runs(site, {SLOT: NEW})
     site.step()
-    assert announced_intent(site) == UpdateIntent()
+    assert announced_intent(site) == ReplicaUpdateIntent()
     assert site.status()["switches"] == {}
 
 
@@ -123,29 +127,29 @@ def test_permit_is_requested_only_once_images_are_pulled(start: Start) -> None:
     deploy_update(site, has_images=False)
     add_neighbour(site)
     site.step()
-    assert site.status()["switches"] == {SLOT: PREPARING_WAIT_REASON}
-    assert announced_intent(site) == UpdateIntent()
+    assert site.status()["switches"] == {SLOT: WAITING_FOR_IMAGE_REASON}
+    assert announced_intent(site) == ReplicaUpdateIntent()
     runs(site, {SLOT: 1})
     site.step()
-    assert site.status()["switches"] == {SLOT: WAITING_FOR_PERMIT}
+    assert site.status()["switches"] == {SLOT: WAITING_FOR_PERMIT_STATUS}
 
 
 def test_request_is_answered_in_the_next_step(start: Start) -> None:
     site = device(start)
     runs(site, {})
-    add_neighbour(site, UpdateIntent(ticket=7))
-    site.receive([(N2.id, budget_messages.encode_message(BudgetRequest("web", 7, 1)))])
+    add_neighbour(site, ReplicaUpdateIntent(ticket=7))
+    site.receive([(N2.id, budget_messages.encode_message(DisruptionBudgetRequest("web", 7, 1)))])
     site.step()
     (to, body) = mesh(site).sent[-1]
     assert to == N2.id
-    assert budget_messages.decode_message(body) == BudgetReply("web", 7, 1, 1, 1)
+    assert budget_messages.decode_message(body) == DisruptionBudgetReply("web", 7, 1, 1, 1)
 
 
 def test_inbox_is_bounded_while_the_disk_fails(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     site = device(start)
-    add_neighbour(site, UpdateIntent(ticket=7))
+    add_neighbour(site, ReplicaUpdateIntent(ticket=7))
 
     def full(_: object) -> None:
         raise StoreError("cannot write: no space left on device")
@@ -153,19 +157,19 @@ def test_inbox_is_bounded_while_the_disk_fails(
     with monkeypatch.context() as broken:
         broken.setattr(site.store, "write", full)
         for number in range(3 * MAX_QUEUED_MESSAGES):
-            ask = budget_messages.encode_message(BudgetRequest("web", 7, number + 1))
+            ask = budget_messages.encode_message(DisruptionBudgetRequest("web", 7, number + 1))
             site.receive([(N2.id, ask)])
             site.step()
     site.step()
     answers = [budget_messages.decode_message(body) for _, body in mesh(site).sent]
     assert len(answers) == MAX_QUEUED_MESSAGES
-    assert answers[-1] == BudgetReply("web", 7, 3 * MAX_QUEUED_MESSAGES, 1, 0)
+    assert answers[-1] == DisruptionBudgetReply("web", 7, 3 * MAX_QUEUED_MESSAGES, 1, 0)
 
 
 def test_intent_is_announced_once_and_withdrawn_with_the_last_replica(start: Start) -> None:
     site = device(start)
     site.step()
-    assert announced_intent(site) == UpdateIntent()
+    assert announced_intent(site) == ReplicaUpdateIntent()
     mesh(site).announced.clear()
     site.step()
     assert announced_intent(site) is None
@@ -182,4 +186,4 @@ def test_intent_counts_replicas_that_cannot_move(start: Start) -> None:
     site.agent.assigned[fixed] = a.place(fixed)
     runs(site, {SLOT: 1, fixed: 1})
     site.step()
-    assert announced_intent(site) == UpdateIntent(fixed=1)
+    assert announced_intent(site) == ReplicaUpdateIntent(fixed=1)

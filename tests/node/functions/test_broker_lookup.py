@@ -3,7 +3,7 @@
 import pytest
 
 from edge.model import Serve
-from edge.runs.mqtt_trigger import MessageSource
+from edge.runs.mqtt_trigger import MqttTriggerSource
 from edge.services.policy import Service, ServiceRecord
 from node.functions import broker_lookup
 from node.network.nft_table import TEST_CONNECTION_MARK
@@ -19,15 +19,19 @@ TABLE = {"replicas": {"10.9.8.7 . tcp . 1883 . 5": "240.0.5.2 . 1883"}}
     ("source", "table", "expected"),
     [
         (
-            MessageSource("broker", 1883, "a"),
+            MqttTriggerSource("broker", 1883, "a"),
             TABLE,
             broker_lookup.BrokerAddress("240.0.5.2", 1883, TEST_CONNECTION_MARK),
         ),
-        (MessageSource("broker", 1883, "a"), {}, "waiting for site/broker"),
-        (MessageSource("broker", 8883, "a"), TABLE, "site/broker does not serve port 8883"),
-        (MessageSource("10.0.0.1", 1, "a"), TABLE, broker_lookup.BrokerAddress("10.0.0.1", 1)),
-        (MessageSource("mqtt.lan", 1, "a"), TABLE, broker_lookup.BrokerAddress("mqtt.lan", 1)),
-        (MessageSource("other", 1, "a"), TABLE, "may not call other: add `serves` to the broker"),
+        (MqttTriggerSource("broker", 1883, "a"), {}, "waiting for site/broker"),
+        (MqttTriggerSource("broker", 8883, "a"), TABLE, "site/broker does not serve port 8883"),
+        (MqttTriggerSource("10.0.0.1", 1, "a"), TABLE, broker_lookup.BrokerAddress("10.0.0.1", 1)),
+        (MqttTriggerSource("mqtt.lan", 1, "a"), TABLE, broker_lookup.BrokerAddress("mqtt.lan", 1)),
+        (
+            MqttTriggerSource("other", 1, "a"),
+            TABLE,
+            "may not call other: add `serves` to the broker",
+        ),
     ],
 )
 def test_returns_the_address_or_the_reason(source, table, expected):

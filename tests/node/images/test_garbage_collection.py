@@ -52,7 +52,7 @@ def test_records_only_images_that_were_not_present(folder: Path) -> None:
     asyncio.run(collector.record_pull(PULL))
     own = retention.local_image_name(PULL.image, PULL.platform)
     assert new_collector(folder).pulled.images == {FIRST: ("r.example/web", own)}
-    asyncio.run(collector.cancel_pull(PULL))
+    asyncio.run(collector.forget_failed_pull(PULL))
     runtime(collector).images.add(FIRST)
     asyncio.run(collector.record_pull(PULL))
     assert new_collector(folder).pulled.images == {}
@@ -62,7 +62,7 @@ def test_image_that_arrived_despite_a_failed_pull_stays_recorded(folder: Path) -
     collector = new_collector(folder)
     asyncio.run(collector.record_pull(PULL))
     runtime(collector).images.add(FIRST)
-    asyncio.run(collector.cancel_pull(PULL))
+    asyncio.run(collector.forget_failed_pull(PULL))
     assert FIRST in collector.pulled.images
 
 
@@ -96,12 +96,12 @@ def test_failed_removal_restarts_the_timer(folder: Path) -> None:
     collector = new_collector(folder)
     collector.pulled.add(FIRST, "r.example/web")
     runtime(collector).sighting = type(runtime(collector).sighting)(used=frozenset({FIRST}))
-    collector.next_removal((), (), SPACE, 0.0)
-    result = collector.next_removal((), (), SPACE, UNUSED_IMAGE_TTL)
+    collector.next_image_to_remove((), (), SPACE, 0.0)
+    result = collector.next_image_to_remove((), (), SPACE, UNUSED_IMAGE_TTL)
     assert result.image == FIRST
     with pytest.raises(RuntimeFailure):
         asyncio.run(collector.remove(result, UNUSED_IMAGE_TTL))
-    assert collector.next_removal((), (), SPACE, UNUSED_IMAGE_TTL + 1).image == ""
+    assert collector.next_image_to_remove((), (), SPACE, UNUSED_IMAGE_TTL + 1).image == ""
     assert FIRST in collector.pulled.images
 
 
@@ -109,16 +109,16 @@ def test_rollback_and_container_images_are_kept(folder: Path) -> None:
     collector = new_collector(folder, agent=baking_agent(folder))
     collector.pulled.add(a.IMAGE_ID, "registry.example:5000/web")
     assert [each.slot for each in collector.agent.replicas()] == [SLOT]
-    assert collector.next_removal((), (), SPACE, 0.0).idle == {}
+    assert collector.next_image_to_remove((), (), SPACE, 0.0).idle == {}
     collector.pulled.add(FIRST, "r.example/web")
-    assert collector.next_removal((), (FIRST,), SPACE, 0.0).idle == {}
-    assert collector.next_removal((), (), SPACE, 0.0).idle == {FIRST: 0.0}
+    assert collector.next_image_to_remove((), (FIRST,), SPACE, 0.0).idle == {}
+    assert collector.next_image_to_remove((), (), SPACE, 0.0).idle == {FIRST: 0.0}
 
 
 def test_unneeded_partial_download_is_deleted(folder: Path) -> None:
     part = partial.download_folder(folder, FIRST)
     part.mkdir(parents=True)
-    new_collector(folder).next_removal((a_replica(),), (), SPACE, 0.0)
+    new_collector(folder).next_image_to_remove((a_replica(),), (), SPACE, 0.0)
     assert part.exists()
-    new_collector(folder).next_removal((), (), SPACE, 0.0)
+    new_collector(folder).next_image_to_remove((), (), SPACE, 0.0)
     assert not part.exists()

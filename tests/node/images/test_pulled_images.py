@@ -30,8 +30,8 @@ def test_record_survives_a_restart(tmp_path: Path) -> None:
     pulled.add(FIRST, WEB)
     pulled.add(FIRST, "other.example/web")
     assert loaded(tmp_path).images == {FIRST: (WEB, "other.example/web")}
-    pulled.drop(FIRST)
-    pulled.drop(FIRST)
+    pulled.forget_image(FIRST)
+    pulled.forget_image(FIRST)
     assert loaded(tmp_path).images == {}
 
 
@@ -40,7 +40,7 @@ def test_unchanged_record_is_not_rewritten(tmp_path: Path) -> None:
     pulled.add(FIRST, WEB)
     (tmp_path / PULLED_IMAGES_FILE).unlink()
     pulled.add(FIRST, WEB)
-    pulled.drop(image_id(2))
+    pulled.forget_image(image_id(2))
     assert not (tmp_path / PULLED_IMAGES_FILE).exists()
 
 
@@ -81,5 +81,5 @@ def test_failed_write_changes_nothing(tmp_path: Path) -> None:
     with pytest.raises(StoreError):
         pulled.add(image_id(2), WEB)
     with pytest.raises(StoreError):
-        pulled.drop(FIRST)
+        pulled.forget_image(FIRST)
     assert pulled.images == {FIRST: (WEB,)}

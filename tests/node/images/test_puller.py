@@ -9,11 +9,11 @@ from edge.errors import EdgeError, RuntimeFailure, TemporaryError
 from edge.model import MIB
 from edge.registry.access import RegistryAccess
 from node.containers.actions import Pull
-from node.containers.runtime import ProxyPull
+from node.containers.runtime import RegistryProxyPull
 from node.device.disk_space import FreeSpace
 from node.images import retention
 from node.images.puller import ImagePuller, load_signature_policy
-from node.images.registry_proxy.messages import ImageReady, ProxyReply, PullError, ServeImage
+from node.images.registry_proxy.messages import ImageReady, ProxyReply, PullError, ServeImageRequest
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import image
 
@@ -32,7 +32,7 @@ class FakeProxy:
         self.open: set[str] = set()
         self.partial = ""
 
-    async def serve(self, request: ServeImage) -> ProxyReply:
+    async def serve(self, request: ServeImageRequest) -> ProxyReply:
         self.open.add(request.id)
         self.partial = request.partial
         return self.answer
@@ -75,7 +75,7 @@ def test_podman_pulls_through_the_proxy() -> None:
     puller = new_puller(proxy)
     asyncio.run(puller.pull_image(PULL))
     own = retention.local_image_name(PULL.image, PULL.platform)
-    assert pulls(puller) == [ProxyPull("127.0.0.1:1/tutti/x", own)]
+    assert pulls(puller) == [RegistryProxyPull("127.0.0.1:1/tutti/x", own)]
     assert not proxy.open
     assert proxy.partial == f"/state/layers/{PULL.platform.image_id[7:]}"
 
@@ -112,10 +112,10 @@ def test_changed_login_makes_a_failed_pull_retryable_once() -> None:
     puller = new_puller(FakeProxy(busy))
     with pytest.raises(TemporaryError):
         asyncio.run(puller.pull_image(PULL))
-    assert puller.take_retryable() == frozenset()
+    assert puller.pop_retryable_images() == frozenset()
     puller.access = lambda _: RegistryAccess(username="shop")
-    assert puller.take_retryable() == {PULL.platform.image_id}
-    assert puller.take_retryable() == frozenset()
+    assert puller.pop_retryable_images() == {PULL.platform.image_id}
+    assert puller.pop_retryable_images() == frozenset()
 
 
 def test_image_id_is_resolved_from_the_manifest() -> None:
@@ -133,7 +133,7 @@ def test_podman_resolves_the_id_if_the_proxy_is_locked_out() -> None:
     with pytest.raises(EdgeError, match="log in"):
         asyncio.run(puller.resolve_image_id(PULL))
     puller.access = lambda _: RegistryAccess(username="other")
-    assert puller.take_retryable() == {PULL.platform.image_id}
+    assert puller.pop_retryable_images() == {PULL.platform.image_id}
 
 
 def test_oversized_image_fails_before_the_download() -> None:

@@ -194,8 +194,8 @@ def test_all_unused_images_and_no_used_ones_are_eventually_removed(
 
 def test_partial_download_is_kept_while_needed_unless_the_disk_is_full() -> None:
     need = RetainedImages(needed=frozenset({FIRST, SECOND}), spare=frozenset({THIRD}))
-    assert retention.resumable_images(need, {SECOND}, AMPLE) == {FIRST, THIRD}
-    assert retention.resumable_images(need, (), FULL) == frozenset()
+    assert retention.images_with_resumable_pulls(need, {SECOND}, AMPLE) == {FIRST, THIRD}
+    assert retention.images_with_resumable_pulls(need, (), FULL) == frozenset()
 
 
 def test_local_name_combines_tag_and_digest() -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from edge.names import Slot
 from node.lease import guard
-from node.lease.guard import GuardedLease, LeaseGuard
+from node.lease.guard import LeaseFileContent, LeaseGuard
 
 ROOT = Path(__file__).parents[3]
 
@@ -64,7 +64,7 @@ def guarded(leases: LeaseGuard) -> LeaseGuard:
 
 def test_lease_file_is_read_back(leases):
     leases.write(SLOT, 12.345, Path("/run/x/pidfile"), CONTAINER)
-    lease = GuardedLease(deadline=12.35, pidfile=Path("/run/x/pidfile"), container=CONTAINER)
+    lease = LeaseFileContent(deadline=12.35, pidfile=Path("/run/x/pidfile"), container=CONTAINER)
     assert leases.read_all() == {SLOT: lease}
 
 
@@ -131,7 +131,7 @@ def test_hung_guard_is_replaced(guarded):
 
 
 def test_second_guard_exits(guarded):
-    second = subprocess.Popen(guard.guard_command(guarded.folder.parent))
+    second = subprocess.Popen(guard.watchdog_command(guarded.folder.parent))
     assert second.wait(timeout=5) == 0
     assert guarded.is_guarded(now())
 

@@ -87,14 +87,14 @@ def test_rebooted_voter_abstains_for_one_lease() -> None:
     """It may have promised the slot just before it rebooted."""
     held = voter()
     held.longest_lease = LEASE
-    held.abstain(100.0)
+    held.suspend_voting(100.0)
     assert denial(held.receive(request(), "d-a", 107.9)) == "abstaining"
     assert not denial(held.receive(request(), "d-a", 108.0))
 
 
 def test_voter_without_saved_state_abstains_for_the_requested_lease() -> None:
     held = voter()
-    held.abstain(100.0)
+    held.suspend_voting(100.0)
     assert denial(held.receive(request(), "d-a", 100.0 + LEASE - 0.1)) == "abstaining"
     held.longest_lease = 2 * LEASE  # a deployment that was not on the disk came in
     assert denial(held.receive(request(), "d-a", 100.0 + LEASE)) == "abstaining"
@@ -140,7 +140,7 @@ def test_denial_states_its_remaining_duration() -> None:
     assert isinstance(answer, LeaseDenied)
     assert answer.left == 1.5
     fresh = voter()
-    fresh.abstain(10.0)
+    fresh.suspend_voting(10.0)
     answer = fresh.receive(request(), "d-a", 13.0)
     assert isinstance(answer, LeaseDenied)
     assert (answer.why, answer.left) == ("abstaining", LEASE - 3.0)
@@ -183,12 +183,12 @@ def test_lease_needs_a_quorum_and_counts_from_the_request() -> None:
     assert sent is not None
     granted = LeaseGranted(SLOT, 1, sent.round)
     holder.receive(granted, "d-a", VOTERS, 10.0)
-    assert holder.held(10.1) is None
+    assert holder.valid_lease(10.1) is None
     holder.receive(granted, "d-x", VOTERS, 10.1)
-    assert holder.held(10.1) is None
+    assert holder.valid_lease(10.1) is None
     holder.receive(granted, "d-v", VOTERS, 13.0)
     assert holder.until == 18.0
-    assert holder.held(18.0 - protocol.KILL_BEFORE_EXPIRY_SECONDS) is None
+    assert holder.valid_lease(18.0 - protocol.KILL_BEFORE_EXPIRY_SECONDS) is None
 
 
 def test_renewal_may_be_sent_early() -> None:
@@ -197,7 +197,7 @@ def test_renewal_may_be_sent_early() -> None:
     assert first is not None
     for name in ("d-b", "d-v"):
         holder.receive(LeaseGranted(SLOT, 1, first.round), name, VOTERS, 100.0)
-    assert holder.deadline() == pytest.approx(102.6)
+    assert holder.next_request_time() == pytest.approx(102.6)
     assert holder.next_request(1, 101.2) is None
     assert holder.next_request(1, 101.4) is not None
 
@@ -206,7 +206,7 @@ def renewed(holder: LeaseHolder, now: float, voters: frozenset[str]) -> list[str
     """Renew with grants from all voters, and return the voters that were asked."""
     request = holder.next_request(1, now)
     assert request is not None
-    sent = holder.recipients(voters)
+    sent = holder.voters_to_ask(voters)
     for name in voters:
         holder.receive(LeaseGranted(SLOT, 1, request.round), name, voters, now)
     return sent
@@ -226,9 +226,9 @@ def test_unanswered_renewal_asks_all_voters() -> None:
     holder = LeaseHolder(me="d-a", slot=SLOT, term=1, lease=LEASE)
     renewed(holder, 100.0, VOTERS)
     assert holder.next_request(1, 102.6) is not None
-    assert len(holder.recipients(VOTERS)) == 1
+    assert len(holder.voters_to_ask(VOTERS)) == 1
     assert holder.next_request(1, 102.6 + protocol.RESEND_INTERVAL) is not None
-    assert holder.recipients(VOTERS) == ["d-b", "d-v"]
+    assert holder.voters_to_ask(VOTERS) == ["d-b", "d-v"]
 
 
 def test_short_lease_asks_all_voters_at_once() -> None:
@@ -245,8 +245,8 @@ def test_failed_round_is_released_once() -> None:
     assert sent is not None
     for each in ("d-b", "d-v"):
         holder.receive(LeaseDenied(SLOT, 1, sent.round, "held"), each, VOTERS, 10.0)
-    assert holder.release_failed_round() == LeaseReleased(SLOT, 1, sent.round)
-    assert holder.release_failed_round() is None
+    assert holder.release_votes_of_lost_round() == LeaseReleased(SLOT, 1, sent.round)
+    assert holder.release_votes_of_lost_round() is None
     assert holder.next_request(1, 10.5) is None
     assert holder.next_request(1, 10.0 + protocol.DENIED_RETRY_DELAY) is not None
 
@@ -255,10 +255,10 @@ def test_unwanted_lease_has_no_deadline() -> None:
     mine = voter("d-a")
     leasing = LeaseManager(me="d-a", voter=mine)
     leasing.step({SLOT: DesiredLease(term=1, lease=LEASE)}, frozenset(), 10.0)
-    assert leasing.deadline(10.0) is not None
+    assert leasing.next_request_time(10.0) is not None
     leasing.step({}, frozenset({SLOT}), 10.1)
     assert leasing.holders
-    assert leasing.deadline(10.1) is None
+    assert leasing.next_request_time(10.1) is None
 
 
 @given(st.binary(max_size=120))
@@ -310,7 +310,7 @@ class Site:
             self.reboot(self.rng.choice(self.names), now)
         for name, holder in sorted(self.holders.items()):
             sent = holder.next_request(1, now)
-            whom = {name, *holder.recipients(frozenset(self.names))}
+            whom = {name, *holder.voters_to_ask(frozenset(self.names))}
             for each in sorted(whom) if sent else ():
                 self.post(now, name, each, sent or request())
         due = sorted((each for each in self.mail if each[0] <= now), key=lambda each: each[:3])
@@ -321,7 +321,7 @@ class Site:
     def reboot(self, name: str, now: float) -> None:
         """Promises are gone, terms are on disk."""
         self.voters[name].promises.clear()
-        self.voters[name].abstain(now)
+        self.voters[name].suspend_voting(now)
         self.holders.pop(name, None)
 
     def deliver(self, now: float, sender: str, to: str, message: protocol.LeaseMessage) -> None:
@@ -345,10 +345,10 @@ def test_new_holder_waits_one_lease_after_a_voter_change() -> None:
     leasing.step(wanted, frozenset(), LEASE)  # only d-a itself grants
     leasing.set_voters(voter_list(4, "d-a"), LEASE + 1)
     leasing.step(wanted, frozenset(), LEASE + 1.1)
-    assert leasing.held(LEASE + 1.1) == {}
-    assert leasing.deadline(LEASE + 1.1) == 2 * LEASE + 1
+    assert leasing.held_leases(LEASE + 1.1) == {}
+    assert leasing.next_request_time(LEASE + 1.1) == 2 * LEASE + 1
     leasing.step(wanted, frozenset(), 2 * LEASE + 1)
-    assert SLOT in leasing.held(2 * LEASE + 1)
+    assert SLOT in leasing.held_leases(2 * LEASE + 1)
 
 
 def test_holder_renews_at_once_after_a_voter_change() -> None:
@@ -366,7 +366,7 @@ def test_leases_of_two_devices_never_overlap(seed: int, count: int, loss: float)
     site = Site(seed, count, loss)
     for step in range(400):
         site.step(step * 0.25)
-        held = [each.held(step * 0.25) for each in site.holders.values()]
+        held = [each.valid_lease(step * 0.25) for each in site.holders.values()]
         assert sum(each is not None for each in held) <= 1
 
 
@@ -375,7 +375,7 @@ def test_new_holder_learns_the_note_of_the_previous_one() -> None:
     first = LeaseHolder(me="d-a", slot=SLOT, term=1, lease=LEASE)
     assert first.newest_note is None
     collect(first, voters, {"d-a", "d-b"}, 0.0)
-    assert first.newest_note == protocol.NO_JOB_NOTE
+    assert first.newest_note == protocol.NO_JOB_RUN_RECORD
     first.record_note("run#1")
     assert not first.is_note_recorded("run#1")
     collect(first, voters, {"d-a", "d-b"}, 1.0)
@@ -406,7 +406,7 @@ def test_note_is_not_recorded_by_voters_of_an_earlier_release() -> None:
     for name in sorted(VOTERS):
         answer = LeaseGranted(SLOT, 1, sent.round)
         holder.receive(answer, name, VOTERS, 0.0)
-    assert holder.held(0.0) is not None
+    assert holder.valid_lease(0.0) is not None
     assert not holder.is_note_recorded("run#1")
 
 
@@ -417,7 +417,7 @@ def test_scheduled_run_never_starts_twice(seed: int, count: int, loss: float) ->
         now, due = step * 0.25, str(step // 80)  # every 20 s
         site.step(now)
         for name, holder in sorted(site.holders.items()):
-            if holder.held(now) is None or holder.newest_note is None:
+            if holder.valid_lease(now) is None or holder.newest_note is None:
                 continue
             note = pending.get(name)
             if note and holder.is_note_recorded(note):

@@ -77,7 +77,7 @@ def test_new_reader_resumes_from_a_cursor(path, has_rotated):
     if has_rotated:
         rotate(path, lines(range(3, 5)))
     again = RotatingLogReader(path)
-    again.resume(cursor)
+    again.resume_from_cursor(cursor)
     assert again.has_gap is has_rotated
     assert read_all(again) == (["3", "4"] if has_rotated else ["1", "2"])
     again.close()

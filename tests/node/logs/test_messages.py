@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 
 from edge.errors import WireError
 from node.logs import messages
-from node.logs.messages import LogCaughtUp, LogChunk, LogStreamDecoder
+from node.logs.messages import EndOfExistingLogs, LogChunk, LogStreamDecoder
 
-MESSAGES = (LogChunk(source="abc", packed=messages.compress(b"x" * 99)), LogCaughtUp(now=1.0))
+MESSAGES = (LogChunk(source="abc", packed=messages.compress(b"x" * 99)), EndOfExistingLogs(now=1.0))
 
 
 @given(st.integers(1, 30))

@@ -97,5 +97,5 @@ def test_event_log_stops_at_the_end_and_resumes_from_a_cursor(tmp_path):
     events.add("stopped", "web/web.1", "", 9.0)
     assert len(texts(log.read())) == 5
     again = EventLogReader(events)
-    again.resume(log.cursor)
+    again.resume_from_cursor(log.cursor)
     assert texts(again.read()) == ["stopped web/web.1"]

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from edge.remote.bodies import DeviceLogsRequest, ReplicaLogsRequest
 from node.logs import messages, streaming
-from node.logs.messages import LogCaughtUp, LogChunk, LogStreamDecoder
+from node.logs.messages import EndOfExistingLogs, LogChunk, LogStreamDecoder
 from node.logs.sources import LogCatalog
 from node.logs.streaming import LogSession
 from tests.node.logs.test_sources import DB, WEB, WEB_2, make_catalog
@@ -28,14 +28,16 @@ def lines_by_source(chunks) -> dict[str, list[str]]:
     return result
 
 
-async def serve(request: DeviceLogsRequest, catalog: LogCatalog) -> list[LogChunk | LogCaughtUp]:
+async def serve(
+    request: DeviceLogsRequest, catalog: LogCatalog
+) -> list[LogChunk | EndOfExistingLogs]:
     """Return all messages that a request produces."""
     sent: list[bytes] = []
 
     async def send(body: bytes) -> None:
         sent.append(body)
 
-    await streaming.serve(request, catalog, lambda: 50.0, send)
+    await streaming.stream_logs(request, catalog, lambda: 50.0, send)
     return [*LogStreamDecoder().feed(b"".join(sent))]
 
 
@@ -46,7 +48,7 @@ async def test_without_follow_it_ends_with_a_caught_up_message(tmp_path):
         WEB.id[:12]: [WEB.name],
         DB.id[:12]: [DB.name],
     }
-    assert caught_up == LogCaughtUp(now=50.0)
+    assert caught_up == EndOfExistingLogs(now=50.0)
 
 
 async def test_since_uses_the_device_clock(tmp_path):
@@ -89,11 +91,11 @@ def test_follows_a_replacement_container_after_draining_the_old_log(tmp_path):
     session = LogSession(following, replace(catalog, containers=lambda: running), 0.0)
     write(catalog, WEB, line(2, "bye"))
     running[:] = [WEB_2]
-    session.refresh()
+    session.open_new_log_files()
     result = lines_by_source(chunk for _ in range(3) for chunk in session.next_chunks())
     assert result == {"edge-node": [], WEB.id[:12]: ["bye"], WEB_2.id[:12]: [WEB_2.name]}
     running[:] = [WEB, WEB_2]
-    session.refresh()
+    session.open_new_log_files()
     assert lines_by_source(session.next_chunks()) == {
         WEB.id[:12]: []
     }  # known again, and nothing twice
@@ -104,8 +106,8 @@ async def test_follow_streams_new_lines_until_cancelled(tmp_path):
     catalog = make_catalog(tmp_path, WEB)
     sent: asyncio.Queue[bytes] = asyncio.Queue()
     following = ReplicaLogsRequest(slot=WEB.slot, follow=True, lines=0)
-    task = asyncio.create_task(streaming.serve(following, catalog, lambda: 0.0, sent.put))
-    while not isinstance(LogStreamDecoder().feed(await sent.get())[0], LogCaughtUp):
+    task = asyncio.create_task(streaming.stream_logs(following, catalog, lambda: 0.0, sent.put))
+    while not isinstance(LogStreamDecoder().feed(await sent.get())[0], EndOfExistingLogs):
         pass
     write(catalog, WEB, line(3, "new"))
     assert lines_by_source([LogStreamDecoder().feed(await sent.get())[0]]) == {WEB.id[:12]: ["new"]}

@@ -77,7 +77,7 @@ def test_decodes_draining_addresses():
     ("containers", "address"), [(b"", ""), (peers.encode_endpoints("240.0.0.9"), "240.1.2.9")]
 )
 def test_function_endpoint_is_on_the_device_that_owns_the_slot(containers, address):
-    gossip = view({"=shop/hook.1": peers.encode_function_port(4711) + containers})
+    gossip = view({"=shop/hook.1": peers.encode_serverless_port(4711) + containers})
     (actual,) = peers.remote_replicas(NUMBERS, gossip, lambda _slot: OTHER)
     assert (actual.function_endpoint, actual.address) == ("240.1.2.1 . 4711", address)
     (actual,) = peers.remote_replicas(NUMBERS, gossip, lambda _slot: ONE)

@@ -72,13 +72,15 @@ def test_a_scopes_login_does_not_override_the_fleets_for_other_images(device):
     fleets = RegistryAccess(registry=access.registry_of(image), username="fleet")
     scoped = RegistryAccess(registry=image, username="bob")
     owners, bobs = (
-        sealed_for(device, access.secret_name(each.registry), access.encode(each))
+        sealed_for(
+            device, access.login_secret_name(each.registry), access.encode_registry_access(each)
+        )
         for each in (fleets, scoped)
     )
     bobs = documents.sign(replace(a.decode_unverified(bobs)[0], scope="bobs"), a.signing_key("bob"))
     device.receive(envelope.bundle([revision("bob"), owners, bobs]))
-    assert permissions.registry_access(device, image) == scoped
+    assert permissions.registry_login_for_image(device, image) == scoped
     assert permissions.is_image_unprivileged(device, image)
     device.receive(envelope.bundle([revision("operator", name="till", scope="")]))
-    assert permissions.registry_access(device, image) == fleets
+    assert permissions.registry_login_for_image(device, image) == fleets
     assert not permissions.is_image_unprivileged(device, image)

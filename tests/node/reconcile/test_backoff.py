@@ -13,7 +13,7 @@ ALIVE = a_container(a_replica())
 
 
 def observe(record: RestartRecord, container, now: float, *, unhealthy="") -> RestartRecord:
-    return backoff.observe(record, container, now, unhealthy=unhealthy)
+    return backoff.update_restart_record(record, container, now, unhealthy=unhealthy)
 
 
 def crashes(count: int, apart: float = 1.0) -> RestartRecord:
@@ -30,7 +30,7 @@ def crashes(count: int, apart: float = 1.0) -> RestartRecord:
     ("failures", "seconds"), [(0, 0), (1, 0), (2, 1), (3, 2), (4, 4), (7, 32), (8, 60), (10**6, 60)]
 )
 def test_first_restart_is_immediate_then_doubles_up_to_a_minute(failures, seconds):
-    assert backoff.delay(failures) == seconds
+    assert backoff.backoff_delay(failures) == seconds
 
 
 def test_short_runs_count_as_failures():
@@ -107,7 +107,9 @@ def test_missing_podman_restart_counts_as_a_failure():
 def test_lost_process_counts_only_after_a_grace_period():
     lost = replace(ALIVE, is_alive=False)
     record = observe(observe(RestartRecord(), ALIVE, 100.0), lost, 101.0)
-    assert backoff.podman_restart_deadline(record, lost) == 101.0 + backoff.PROCESS_LOST_TIMEOUT
+    assert (
+        backoff.podman_restart_deadline(record, lost) == 101.0 + backoff.STALE_RUNNING_STATE_TIMEOUT
+    )
     assert observe(record, lost, 103.0).failures == 1
 
 

@@ -125,7 +125,7 @@ def test_idle_job_has_its_image_but_no_secrets(device):
     device.model.images.clear()
     assert kinds(device.look(wanted_job)) == [Pull]
     assert device.work(wanted_job).statuses[0].state == "ready"
-    device.runs.trigger("web/web.1")
+    device.runs.trigger_job_run("web/web.1")
     assert kinds(device.look(wanted_job)) == [Create, ProvideSecrets, Start]
     device.work(wanted_job)
     device.end()
@@ -153,8 +153,8 @@ def test_service_that_becomes_a_job_is_stopped_first(device):
 def test_only_a_failed_job_is_unhealthy_during_bake_time():
     """A running job has its own timeout."""
     status = ReplicaStatus(slot="a/b.1", deployment="a", workload="b", version=1, state="failed")
-    assert job_step.health_sample(status).is_unhealthy
-    running = job_step.health_sample(replace(status, state="running"))
+    assert job_step.job_health_sample(status).is_unhealthy
+    running = job_step.job_health_sample(replace(status, state="running"))
     assert (running.is_unhealthy, running.has_begun) == (False, False)
 
 
@@ -170,14 +170,14 @@ def test_workflow_steps_run_in_order_within_one_run(device):
     flow = [collect, workflow_step("web", name="send"), workflow_step("send:failed", name="mail")]
     device.work(*flow)
     assert not device.model.containers
-    device.runs.trigger("web/web.1")
+    device.runs.trigger_job_run("web/web.1")
     device.work(*flow)
     device.end()
     device.work(*flow)
     (sending,) = device.model.running("web/send.1")
     assert sending.attempt.run == "web/send@2027-01-15T08:16:40Z"
     with pytest.raises(ConfigError, match="has not finished"):
-        device.runs.trigger("web/web.1")
+        device.runs.trigger_job_run("web/web.1")
     device.model.add(exited(sending, 3, exited_at=9))
     plan = device.work(*flow)
     (mailing,) = device.model.running("web/mail.1")
@@ -207,7 +207,7 @@ def test_run_once_job_can_be_triggered_manually(device):
     device.work(job())
     device.end()
     device.work(job())
-    device.runs.trigger("web/web.1")
+    device.runs.trigger_job_run("web/web.1")
     device.work(job())
     (running,) = device.model.running("web/web.1")
     assert running.attempt.run == "web/web@2027-01-15T08:16:40Z"

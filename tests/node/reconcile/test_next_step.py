@@ -62,7 +62,7 @@ def test_teardown_wipes_secrets_only_if_there_are_any():
 def test_waits_for_a_stopping_container():
     step = next_step.plan_replica(make_input(replace(a_container(WEB), state="stopping")))
     assert (step.state, step.actions) == ("stopping", ())
-    assert step.wake_at == 100.0 + next_step.TRANSITION_POLL_INTERVAL
+    assert step.wake_at == 100.0 + next_step.TRANSIENT_STATE_POLL_INTERVAL
 
 
 def test_backoff_reports_its_cause_and_a_constant_delay():

@@ -162,7 +162,9 @@ def test_known_large_image_waits_for_disk_space():
 def test_slow_pull_reports_progress():
     device, replica = Device(PodmanModel()), a_replica()
     image_id = replica.workload.image.platforms[0].image_id
-    plan = device.plan([replica], pull_progress={planner.PULL_KEY_PREFIX + image_id: "5 of 50 MiB"})
+    plan = device.plan(
+        [replica], pull_progress={planner.PULL_ACTION_KEY_PREFIX + image_id: "5 of 50 MiB"}
+    )
     assert plan.statuses[0].state == "pulling"
     assert plan.statuses[0].reason == "5 of 50 MiB"
 
@@ -268,7 +270,7 @@ def test_container_with_a_lost_process_is_recreated():
     lost = replace(running(device.model, a_replica()), is_alive=False)
     device.model.add(lost)
     assert kinds(device.plan([a_replica()])) == []
-    device.now += backoff.PROCESS_LOST_TIMEOUT
+    device.now += backoff.STALE_RUNNING_STATE_TIMEOUT
     assert kinds(device.plan([a_replica()])) == [Remove, Create, Start]
 
 
@@ -298,7 +300,7 @@ def test_exited_container_over_its_storage_limit_is_recreated():
     old = running(device.model, wanted)
     device.model.crash(old)
     device.plan([wanted])
-    device.now += backoff.PROCESS_LOST_TIMEOUT
+    device.now += backoff.STALE_RUNNING_STATE_TIMEOUT
     plan = device.plan([wanted], storage_violations={old.id: "wrote 9 MiB"})
     assert kinds(plan) == [Remove, Create, Start]
 

@@ -7,11 +7,15 @@ import pytest
 
 from edge.model import MIB, Resources
 from node.reconcile import storage_limits
-from node.reconcile.storage_limits import MEASURE_INTERVAL, LayerUsage, StorageLimiter
+from node.reconcile.storage_limits import (
+    DISK_USAGE_SCAN_INTERVAL,
+    StorageLimiter,
+    WritableLayerUsage,
+)
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import HOST, a_container, a_replica, a_workload, exited
 
-LAST = LayerUsage(size=10 * MIB, free=500 * MIB, at=1000.0, duration=0.1)
+LAST = WritableLayerUsage(size=10 * MIB, free=500 * MIB, at=1000.0, duration=0.1)
 
 
 @pytest.mark.parametrize(
@@ -23,13 +27,13 @@ LAST = LayerUsage(size=10 * MIB, free=500 * MIB, at=1000.0, duration=0.1)
         ((450, 900, 859), 1100.0, True),  # other files were deleted in between
         ((409,), 1009.0, False),  # measuring may use at most 1 % of a core
         ((900,), 1100.0, False),
-        ((900,), 1000.0 + MEASURE_INTERVAL, True),
+        ((900,), 1000.0 + DISK_USAGE_SCAN_INTERVAL, True),
     ],
 )
 def test_layer_is_measured_when_the_limit_may_be_reached(readings, now, is_due):
     count = LAST
     for free in readings:
-        count = storage_limits.with_free_space(count, free * MIB)
+        count = storage_limits.update_usage_estimate(count, free * MIB)
     assert storage_limits.is_measurement_due(count, 100 * MIB, now) is is_due
 
 
@@ -59,7 +63,7 @@ class Device:
             clock=lambda: self.now,
             on_excess=self.wake,
         )
-        self.limits.watch({"c1": MIB})
+        self.limits.set_container_limits({"c1": MIB})
 
     def wake(self) -> None:
         self.woken += 1
@@ -82,7 +86,7 @@ def test_violation_is_reported_until_the_container_is_gone():
     assert "wrote 3 MiB" in device.limits.violations["c1"]
     assert "its limit is 1 MiB" in device.limits.violations["c1"]
     assert device.woken == 1
-    device.limits.watch({"c2": MIB})
+    device.limits.set_container_limits({"c2": MIB})
     assert not device.limits.violations
 
 
@@ -93,7 +97,7 @@ def test_small_disk_growth_causes_no_measurement():
     device.write(MIB // 2)
     device.check()
     assert device.runtime.asked == [("written", "c1")]
-    device.limits.watch({"c1": MIB // 4})  # a new version allows less
+    device.limits.set_container_limits({"c1": MIB // 4})  # a new version allows less
     device.check()
     assert len(device.runtime.asked) == 2
     assert device.limits.violations

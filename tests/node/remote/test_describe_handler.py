@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import msgspec
 
-from edge.remote.bodies import DescribeRequest
+from edge.remote.bodies import DeviceDiagnosticsRequest
 from node.device.journal import Event
 from node.remote import describe_handler
 from node.remote.call import RemoteCall
@@ -32,10 +32,10 @@ async def test_reports_status_and_newest_events_when_podman_is_down(tmp_path):
         status=lambda: {"name": "n1", "bad": [{"version": 2, "log": "output"}]},
         traffic=SimpleNamespace(tunnel_status=_tunnels),
     )
-    body = msgspec.json.encode(DescribeRequest(events=2)).decode()
+    body = msgspec.json.encode(DeviceDiagnosticsRequest(events=2)).decode()
     call = RemoteCall(name="describe", body=body, operators="me", context=fake_context)
     stream = FakeStream()
-    await describe_handler.serve(call, stream)
+    await describe_handler.serve_device_status(call, stream)
     report = msgspec.json.decode(stream.content)
     assert report["status"] == {"name": "n1", "bad": [{"version": 2, "log": ""}]}
     assert report["tunnels"] == [{"node": "n2"}]

@@ -11,16 +11,16 @@ from edge import documents
 from edge.documents import Command
 from edge.remote import frames, handshake
 from edge.remote.bodies import RestartRequest
-from edge.remote.channel import CallChannel, CallEnd
-from edge.remote.frames import CallFrame
+from edge.remote.channel import RemoteCallChannel, RemoteCallResult
+from edge.remote.frames import RemoteCallFrame
 from edge.remote.handshake import EphemeralKey
 from node.containers.actions import Stop
 from node.desired.agent import Agent
 from node.desired.observed import ObservedState
 from node.device import identity, journal
-from node.device.device import open_device
-from node.remote.call import CallContext
-from node.remote.dispatcher import COMMAND_TIMEOUT, MAX_PENDING_HANDSHAKES, CallDispatcher
+from node.device.device import open_device_state
+from node.remote.call import RemoteHandlerContext
+from node.remote.dispatcher import COMMAND_TIMEOUT, MAX_PENDING_HANDSHAKES, RemoteSessionDispatcher
 from node.settings import Settings
 from tests.support import builders as a
 from tests.support import replicas
@@ -46,7 +46,7 @@ class FakeDevice:
         (folder / "anchor").write_text(f"shop {a.empty_ledger().anchor}\n")
         self.keys = identity.create(folder / "keys.json", os.urandom)
         settings = Settings(state=folder)
-        device = open_device(settings, None, os.urandom, lambda: a.NOW)
+        device = open_device_state(settings, None, os.urandom, lambda: a.NOW)
         member = documents.Member(
             fleet=a.FLEET,
             device=self.keys.device,
@@ -67,7 +67,7 @@ class FakeDevice:
         self.answers = asyncio.Queue()
 
     def dispatcher(self, tasks):
-        call_context = CallContext(
+        call_context = RemoteHandlerContext(
             agent=self.agent,
             runtime=self.runtime,
             host=replicas.HOST,
@@ -76,7 +76,7 @@ class FakeDevice:
             traffic=SimpleNamespace(drain=_drain, cancel_drain=_cancel_drain),
             runs=SimpleNamespace,  # used only by job calls
         )
-        return CallDispatcher(
+        return RemoteSessionDispatcher(
             context=call_context, tasks=tasks, publish=self.publish, clock=lambda: self.now
         )
 
@@ -100,7 +100,7 @@ class Caller:
         self.channel = None
 
     def send(self, kind, content):
-        frame = CallFrame(call=self.call, kind=kind, content=content)
+        frame = RemoteCallFrame(call=self.call, kind=kind, content=content)
         self.dispatcher.receive(frames.encode(frame))
 
     async def receive(self):
@@ -110,11 +110,13 @@ class Caller:
         return frame
 
     async def shake_hands(self):
-        self.send(frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(self.ephemeral))
+        self.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(self.ephemeral))
         content = (await self.receive()).content
         sign = self.target.keys.public.sign
-        self.device_key = handshake.verify_introduction(self.call, self.ephemeral, content, sign)
-        self.channel = CallChannel(key=self.ephemeral.shared_key(self.device_key), is_device=False)
+        self.device_key = handshake.verify_device_hello(self.call, self.ephemeral, content, sign)
+        self.channel = RemoteCallChannel(
+            key=self.ephemeral.shared_key(self.device_key), is_device=False
+        )
 
     def command(self, signer=a.OPERATOR, **changes):
         result = Command(
@@ -134,7 +136,7 @@ class Caller:
 
     async def wait_for_end(self):
         while not isinstance(
-            message := self.channel.receive((await self.receive()).content), CallEnd
+            message := self.channel.receive((await self.receive()).content), RemoteCallResult
         ):
             pass
         return message
@@ -181,7 +183,7 @@ async def test_runs_and_logs_a_signed_command(target, dispatcher):
     caller = await start_call(target, dispatcher)
     await until(lambda: target.stops)
     mark_restarted(target)
-    assert await caller.wait_for_end() == CallEnd()
+    assert await caller.wait_for_end() == RemoteCallResult()
     assert target.stops[0].container == CONTAINER.id
     events = [each for each in target.agent.journal.events if each.kind == "called"]
     assert [(e.subject, e.text) for e in events] == [(SLOT, "restart, signed by operator")]
@@ -194,7 +196,7 @@ async def test_ignores_a_replayed_command(target, dispatcher):
     mark_restarted(target)
     await caller.wait_for_end()
     caller.send(frames.ENCRYPTED_FRAME, caller.sealed)
-    caller.send(frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(caller.ephemeral))
+    caller.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(caller.ephemeral))
     await caller.receive()
     caller.send(frames.ENCRYPTED_FRAME, caller.sealed)
     await asyncio.sleep(0)
@@ -247,10 +249,10 @@ async def test_replies_unknown_after_a_lost_command_or_a_restart(target, dispatc
             await caller.shake_hands()
             caller.channel.seal(caller.command())
         else:
-            caller.channel = CallChannel(
+            caller.channel = RemoteCallChannel(
                 key=caller.ephemeral.shared_key(a.HUB.public), is_device=False
             )
-        caller.send(frames.ENCRYPTED_FRAME, caller.channel.encode_credit())
+        caller.send(frames.ENCRYPTED_FRAME, caller.channel.encode_flow_credit())
         assert (await caller.receive()).kind == frames.UNKNOWN_CALL_FRAME
 
 
@@ -258,14 +260,14 @@ async def test_ignores_frames_after_the_end_of_a_call(target, dispatcher):
     """The result is in transit, so the call must not be reported as lost."""
     caller = await start_call(target, dispatcher, signer=a.HUB)
     await caller.wait_for_end()
-    caller.send(frames.ENCRYPTED_FRAME, caller.channel.encode_credit())
+    caller.send(frames.ENCRYPTED_FRAME, caller.channel.encode_flow_credit())
     await Caller(target, dispatcher, 2).shake_hands()
 
 
 async def test_closing_the_call_cancels_its_task(target, dispatcher):
     caller = await start_call(target, dispatcher)
     await until(lambda: target.stops)
-    caller.send(frames.ENCRYPTED_FRAME, caller.channel.encode_end(CallEnd()))
+    caller.send(frames.ENCRYPTED_FRAME, caller.channel.encode_call_result(RemoteCallResult()))
     await until(lambda: not dispatcher.active)
 
 
@@ -273,7 +275,7 @@ async def test_pending_handshakes_are_bounded(target, dispatcher):
     for number in range(3 * MAX_PENDING_HANDSHAKES):
         target.now += 1.0
         Caller(target, dispatcher, number).send(
-            frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(EphemeralKey(os.urandom(32)))
+            frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(EphemeralKey(os.urandom(32)))
         )
     assert len(dispatcher.pending) == MAX_PENDING_HANDSHAKES
 
@@ -282,6 +284,6 @@ async def test_handshakes_are_rate_limited(target, dispatcher):
     """A small board can sign only a few hundred a second."""
     for number in range(3 * MAX_PENDING_HANDSHAKES):
         Caller(target, dispatcher, number).send(
-            frames.CLIENT_HELLO_FRAME, handshake.encode_greeting(EphemeralKey(os.urandom(32)))
+            frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(EphemeralKey(os.urandom(32)))
         )
     assert target.agent.intake.refusals["call: too-many"] == 2 * MAX_PENDING_HANDSHAKES

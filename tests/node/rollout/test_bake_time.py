@@ -28,7 +28,7 @@ CRASHED = replace(STARTING, failures=2, reason="ended with exit code 1")
 def baking(criteria: BakeCriteria = CRITERIA, state: BakeState | None = None) -> BakeTracker:
     """Return the tracker of a device that was just assigned revision 2."""
     built = BakeTracker(state=state or BakeState())
-    built.set_slots({SLOT: criteria}, {"web": 2})
+    built.set_watched_replicas({SLOT: criteria}, {"web": 2})
     return built
 
 
@@ -37,22 +37,22 @@ def failed(criteria: BakeCriteria = CRITERIA, **changes: Any) -> BakeTracker:
     built = baking(criteria)
     built.evaluate([UNHEALTHY], 0.0)
     built.mark_failed(SLOT, "unhealthy: answered 500", a.NOW, **changes)
-    built.set_slots({SLOT: criteria}, {"web": 2})
+    built.set_watched_replicas({SLOT: criteria}, {"web": 2})
     return built
 
 
 def restarted(tracker: BakeTracker, criteria: BakeCriteria = CRITERIA) -> BakeTracker:
     """Return the tracker that a restarted daemon loads from disk."""
-    built = BakeTracker(state=bake_time.decode(bake_time.encode(tracker.state)))
-    built.count_restart(a.NOW)
-    built.set_slots({SLOT: criteria}, {"web": 2})
+    built = BakeTracker(state=bake_time.decode_bake_state(bake_time.encode(tracker.state)))
+    built.record_daemon_restart(a.NOW)
+    built.set_watched_replicas({SLOT: criteria}, {"web": 2})
     return built
 
 
 def test_passes_after_being_healthy_for_the_bake_time():
     tracker = baking()
     assert not tracker.evaluate([HEALTHY], 100.0).passed
-    assert tracker.wake_at() == 110.0
+    assert tracker.next_evaluation_time() == 110.0
     assert tracker.evaluate([HEALTHY], 110.0).passed == (SLOT,)
     assert tracker.has_passed(SLOT, 2)
     assert not tracker.state.watched
@@ -90,7 +90,7 @@ def test_fails_at_the_deadline():
     """Counted from the first start of its container."""
     tracker = baking()
     tracker.evaluate([STARTING], 100.0)
-    assert tracker.wake_at() == 160.0
+    assert tracker.next_evaluation_time() == 160.0
     assert not tracker.evaluate([STARTING], 159.0).failing
     assert tracker.evaluate([STARTING], 160.0).failing == {SLOT: "not healthy within 60 s"}
 
@@ -99,9 +99,9 @@ def test_pull_time_does_not_count_towards_the_deadline():
     tracker = baking()
     for at in (0.0, 1_000.0):
         assert not tracker.evaluate([PULLING], at).failing
-    assert tracker.wake_at() is None
+    assert tracker.next_evaluation_time() is None
     tracker.evaluate([STARTING], 2_000.0)
-    assert tracker.wake_at() == 2_060.0
+    assert tracker.next_evaluation_time() == 2_060.0
 
 
 def test_ignores_samples_of_the_previous_revision():
@@ -115,11 +115,11 @@ def test_failure_is_reported_with_reason_and_log():
     tracker = failed(log=FailureLog(plain="boom", sealed=sealed))
     assert tracker.failed_revisions == {("web", 2)}
     assert tracker.has_failed(SLOT, 2)
-    assert tracker.failed_slots == {(SLOT, 2)}
-    assert not tracker.admitted
+    assert tracker.failed_replica_revisions == {(SLOT, 2)}
+    assert not tracker.baking_or_passed_revisions
     (failure,) = tracker.failures()
     assert (failure.version, failure.at, failure.sealed_log) == (2, a.NOW, sealed)
-    assert tracker.last_lines(failure) == "boom"
+    assert tracker.failure_log_tail(failure) == "boom"
     assert failure.reason == "unhealthy: answered 500"
     assert not tracker.state.watched
 
@@ -135,7 +135,7 @@ def test_failed_revision_without_a_rollback_target_can_still_pass():
     tracker = failed(NO_ROLLBACK)
     assert tracker.state.watched
     assert not tracker.evaluate([UNHEALTHY], 100.0).failing
-    assert tracker.wake_at() is None
+    assert tracker.next_evaluation_time() is None
     tracker.evaluate([HEALTHY], 200.0)
     tracker.evaluate([HEALTHY], 210.0)
     assert tracker.has_passed(SLOT, 2)
@@ -144,10 +144,10 @@ def test_failed_revision_without_a_rollback_target_can_still_pass():
 
 def test_failure_is_reported_until_a_newer_revision_passes():
     tracker = failed()
-    tracker.set_slots({SLOT: NO_BAKE_TIME}, {"web": 2})
+    tracker.set_watched_replicas({SLOT: NO_BAKE_TIME}, {"web": 2})
     assert tracker.failures()
     newer = replace(CRITERIA, version=3)
-    tracker.set_slots({SLOT: newer}, {"web": 3})
+    tracker.set_watched_replicas({SLOT: newer}, {"web": 3})
     sample = replace(HEALTHY, version=3)
     tracker.evaluate([sample], 0.0)
     assert tracker.failures()
@@ -161,39 +161,39 @@ def test_failure_is_reported_until_a_newer_revision_passes():
 def test_failure_of_a_moved_slot_is_reported_while_its_revision_is_newest(heads, is_reported):
     """The slot must not return to this device at that revision."""
     tracker = failed()
-    tracker.set_slots({}, heads)
+    tracker.set_watched_replicas({}, heads)
     assert bool(tracker.failures()) is is_reported
 
 
 def test_passed_revision_is_remembered_while_the_slot_is_assigned():
     tracker = BakeTracker(state=BakeState(proved={SLOT: 1}))
-    tracker.set_slots({SLOT: CRITERIA}, {"web": 2})
+    tracker.set_watched_replicas({SLOT: CRITERIA}, {"web": 2})
     assert tracker.state.watched
     assert tracker.has_passed(SLOT, 1)
-    tracker.set_slots({}, {"web": 2})
+    tracker.set_watched_replicas({}, {"web": 2})
     assert tracker.state == BakeState()
 
 
 def test_previous_revision_is_remembered_during_bake_time():
     tracker = BakeTracker()
-    tracker.set_slots({SLOT: CRITERIA}, {"web": 2}, {SLOT: 1})
-    assert tracker.admitted == {(SLOT, 2)}
+    tracker.set_watched_replicas({SLOT: CRITERIA}, {"web": 2}, {SLOT: 1})
+    assert tracker.baking_or_passed_revisions == {(SLOT, 2)}
     after = restarted(tracker)
     assert after.state.before == {SLOT: 1}
     after.evaluate([HEALTHY], 0.0)
     after.evaluate([HEALTHY], 10.0)
     assert not after.state.before
-    after.set_slots({SLOT: CRITERIA}, {"web": 2}, {SLOT: 3})
+    after.set_watched_replicas({SLOT: CRITERIA}, {"web": 2}, {SLOT: 3})
     assert not after.state.before
 
 
 def test_only_the_newest_failures_of_a_slot_are_kept():
     tracker = BakeTracker()
     for version in range(1, 7):
-        tracker.set_slots({SLOT: replace(CRITERIA, version=version)}, {"web": version})
+        tracker.set_watched_replicas({SLOT: replace(CRITERIA, version=version)}, {"web": version})
         tracker.mark_failed(SLOT, "no", a.NOW)
     assert [each.version for each in tracker.failures()] == [3, 4, 5, 6]
-    tracker.set_slots({SLOT: replace(CRITERIA, version=7)}, {"web": 7})
+    tracker.set_watched_replicas({SLOT: replace(CRITERIA, version=7)}, {"web": 7})
     for at in (0.0, 10.0):
         tracker.evaluate([replace(HEALTHY, version=7)], at)
     assert not tracker.failures()
@@ -211,7 +211,7 @@ def test_restarts_before_the_first_start_do_not_count():
     tracker = baking()
     tracker.mark_started(SLOT, 1)
     tracker.mark_started("web/other.1", 2)
-    for _ in range(bake_time.MAX_DAEMON_STARTS):
+    for _ in range(bake_time.MAX_DAEMON_STARTS_IN_BAKE):
         tracker = restarted(tracker)
     assert tracker.state.watched
     assert not tracker.failures()
@@ -221,7 +221,7 @@ def test_third_restart_fails_the_revision():
     """The revision may be what takes the device down."""
     tracker = baking()
     tracker.mark_started(SLOT, 2)
-    for _ in range(bake_time.MAX_DAEMON_STARTS - 1):
+    for _ in range(bake_time.MAX_DAEMON_STARTS_IN_BAKE - 1):
         tracker = restarted(tracker)
         assert tracker.state.watched
     tracker = restarted(tracker)
@@ -240,19 +240,19 @@ def test_only_the_newest_failures_keep_their_logs():
     """All of them must fit into one report."""
     criteria = {f"web/web.{n}": CRITERIA for n in range(1, 12)}
     tracker = BakeTracker()
-    tracker.set_slots(criteria, {"web": 2})
+    tracker.set_watched_replicas(criteria, {"web": 2})
     for number, slot in enumerate(criteria):
         log = FailureLog(plain="boom", sealed=a.model.SealedText(box="", keys={}))
         tracker.mark_failed(slot, "no", a.NOW + number, log)
     reported = tracker.failures()
     logged = [each.slot for each in reported if each.sealed_log]
-    assert logged == [each.slot for each in reported if tracker.last_lines(each)]
+    assert logged == [each.slot for each in reported if tracker.failure_log_tail(each)]
     assert logged == sorted(list(criteria)[-MAX_FAILURES_WITH_LOGS:])
 
 
 def test_damaged_state_raises_a_wire_error():
     with pytest.raises(WireError, match="bake time"):
-        bake_time.decode(b'{"watched": 1}')
+        bake_time.decode_bake_state(b'{"watched": 1}')
 
 
 def test_deployment_without_a_rollout_has_no_bake_time():
@@ -283,7 +283,7 @@ def test_passes_only_after_one_uninterrupted_healthy_period(steps, criteria):
         assert (SLOT in result.passed) == is_long
         for slot, reason in result.failing.items():
             assert tracker.mark_failed(slot, reason, a.NOW)
-            tracker.set_slots({SLOT: criteria}, {"web": 2})
+            tracker.set_watched_replicas({SLOT: criteria}, {"web": 2})
         assert not (tracker.has_failed(SLOT, 2) and tracker.has_passed(SLOT, 2))
 
 
@@ -299,7 +299,7 @@ def test_started_bake_time_always_ends(steps):
         if result.failing or result.passed:
             return
     if tracker.state.watched:
-        assert starts < bake_time.MAX_DAEMON_STARTS
+        assert starts < bake_time.MAX_DAEMON_STARTS_IN_BAKE
         tracker.evaluate([STARTING], now)
         assert tracker.evaluate([STARTING], now + CRITERIA.deadline).failing
 
@@ -311,7 +311,7 @@ def test_failure_is_final_for_a_revision(steps):
         now += gap
         tracker = restarted(tracker) if is_restart else tracker
         tracker.evaluate([sample] if sample else [], now)
-        tracker.set_slots({SLOT: CRITERIA}, {"web": 2})
+        tracker.set_watched_replicas({SLOT: CRITERIA}, {"web": 2})
         assert tracker.has_failed(SLOT, 2)
 
 
@@ -323,4 +323,4 @@ def test_state_round_trips(steps):
         result = tracker.evaluate([sample] if sample else [], now)
         for slot, reason in result.failing.items():
             tracker.mark_failed(slot, reason, a.NOW)
-        assert bake_time.decode(bake_time.encode(tracker.state)) == tracker.state
+        assert bake_time.decode_bake_state(bake_time.encode(tracker.state)) == tracker.state

@@ -8,24 +8,31 @@ from hypothesis import strategies as st
 from netmesh import wire
 from node.lease import protocol
 from node.rollout import budget_messages
-from node.rollout.budget_messages import BudgetReply, BudgetRequest, UpdateIntent
+from node.rollout.budget_messages import (
+    DisruptionBudgetReply,
+    DisruptionBudgetRequest,
+    ReplicaUpdateIntent,
+)
 
 LONG = "a" * 63
 HUGE = 2**53 - 1
-INTENT = UpdateIntent(fixed=1, down=2, ticket=HUGE)
-MESSAGES = (BudgetRequest(LONG, HUGE, HUGE), BudgetReply(LONG, HUGE, HUGE, 1024, 1024))
+INTENT = ReplicaUpdateIntent(fixed=1, down=2, ticket=HUGE)
+MESSAGES = (
+    DisruptionBudgetRequest(LONG, HUGE, HUGE),
+    DisruptionBudgetReply(LONG, HUGE, HUGE, 1024, 1024),
+)
 
 
 def test_intent_round_trips_and_fits_a_gossip_entry() -> None:
-    body = budget_messages.encode_intent(INTENT)
-    assert budget_messages.decode_intent(body) == INTENT
+    body = budget_messages.encode_update_intent(INTENT)
+    assert budget_messages.decode_update_intent(body) == INTENT
     assert len(body) <= budget_messages.MAX_UPDATE_INTENT_BYTES <= wire.GOSSIP_BODY_MAX
     assert len(budget_messages.gossip_key(LONG)) <= wire.GOSSIP_KEY_LENGTH_MAX
 
 
 @pytest.mark.parametrize("message", MESSAGES)
 def test_messages_round_trip_and_differ_from_lease_messages(
-    message: BudgetRequest | BudgetReply,
+    message: DisruptionBudgetRequest | DisruptionBudgetReply,
 ) -> None:
     """Both kinds arrive on the same channel."""
     body = budget_messages.encode_message(message)
@@ -44,7 +51,10 @@ def longer(body: bytes) -> bytes:
 
 
 def test_extra_fields_are_ignored() -> None:
-    assert budget_messages.decode_intent(longer(budget_messages.encode_intent(INTENT))) == INTENT
+    assert (
+        budget_messages.decode_update_intent(longer(budget_messages.encode_update_intent(INTENT)))
+        == INTENT
+    )
     for message in MESSAGES:
         body = longer(budget_messages.encode_message(message))
         assert budget_messages.decode_message(body) == message
@@ -52,6 +62,6 @@ def test_extra_fields_are_ignored() -> None:
 
 @given(st.binary(max_size=200))
 def test_arbitrary_bytes_decode_safely(body: bytes) -> None:
-    result = budget_messages.decode_intent(body)
+    result = budget_messages.decode_update_intent(body)
     assert result is None or result.down <= 1024
     budget_messages.decode_message(body)

@@ -17,7 +17,7 @@ def history_after(failed) -> FailureHistory:
     for at, (slot, version, has_log) in enumerate(failed):
         failure = Failure(slot=f"web/web.{slot}", deployment="web", version=version, at=float(at))
         words = FailureLog(plain="boom", sealed=BOX) if has_log else failures.EMPTY_LOG
-        history = failures.add(history.bad, history.lines, failure, words)
+        history = failures.add_failure(history.bad, history.lines, failure, words)
     return history
 
 
@@ -35,7 +35,10 @@ def test_history_is_bounded_and_logs_match_failures(failed):
 def test_logs_are_dropped_with_their_failure(failed):
     history = history_after(failed)
     rest = dict(list(history.bad.items())[::2])
-    assert failures.trim_logs(rest, history.lines).keys() == rest.keys() & history.lines.keys()
+    assert (
+        failures.keep_newest_failure_logs(rest, history.lines).keys()
+        == rest.keys() & history.lines.keys()
+    )
 
 
 def test_report_has_the_newest_failures_sorted_by_slot():
@@ -51,13 +54,13 @@ def test_report_has_the_newest_failures_sorted_by_slot():
 
 def test_long_reason_is_truncated():
     failure = Failure(slot="web/web.1", deployment="web", version=2, reason="x" * 999)
-    (retained,) = failures.add({}, {}, failure, failures.EMPTY_LOG).bad.values()
+    (retained,) = failures.add_failure({}, {}, failure, failures.EMPTY_LOG).bad.values()
     assert retained.reason == "x" * failures.MAX_REASON_LENGTH
 
 
 def test_last_lines_are_bounded_and_sanitised():
     log = b"\n".join(b"line %d" % number for number in range(100)) + b"\n\x1b[2Jend\xff"
-    lines = failures.last_lines(log).splitlines()
+    lines = failures.sanitized_log_tail(log).splitlines()
     assert len(lines) == failures.MAX_LOG_LINES
     assert lines[-1] == "end\N{REPLACEMENT CHARACTER}"
-    assert len(failures.last_lines("ä".encode() * 9_000).encode()) <= failures.MAX_LOG_BYTES
+    assert len(failures.sanitized_log_tail("ä".encode() * 9_000).encode()) <= failures.MAX_LOG_BYTES

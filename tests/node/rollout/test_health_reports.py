@@ -14,8 +14,8 @@ def test_passed_result_is_recorded_once():
     proofs = PeerHealthReports()
     assert proofs.add_reports([GOOD], STAGED)
     assert not proofs.add_reports([GOOD], STAGED)
-    assert [each.node for each in proofs.results_for("web", 2)] == ["n1"]
-    assert not proofs.has_failed("web", 2)
+    assert [each.node for each in proofs.results_for_revision("web", 2)] == ["n1"]
+    assert not proofs.any_device_reported_failure("web", 2)
 
 
 def test_older_report_does_not_undo_a_failure():
@@ -23,7 +23,7 @@ def test_older_report_does_not_undo_a_failure():
     proofs = PeerHealthReports()
     assert proofs.add_reports([GOOD, BAD], STAGED)
     assert not proofs.add_reports([GOOD], STAGED)
-    assert proofs.has_failed("web", 2)
+    assert proofs.any_device_reported_failure("web", 2)
 
 
 def test_healthy_without_passing_bake_time_is_no_proof():
@@ -43,7 +43,7 @@ def test_memory_is_bounded():
     proofs = PeerHealthReports()
     many = [a.report(a.Device(f"n{each}"), replicas=GOOD.replicas) for each in range(60)]
     assert proofs.add_reports(many, STAGED)
-    assert len(proofs.results_for("web", 2)) == health_reports.MAX_TRACKED_DEVICES
+    assert len(proofs.results_for_revision("web", 2)) == health_reports.MAX_TRACKED_DEVICES
     names = [f"d{each}" for each in range(100)]
     deployments = {name: a.deployment(name, 2, rollout=a.rollout(), fallback=1) for name in names}
     slots = tuple(a.status(f"{name}/{name}.1", 2, proved=True) for name in names)

@@ -72,8 +72,8 @@ def test_new_revision_bakes_and_this_survives_a_restart(folder):
 def test_passed_revision_is_marked_as_baked(folder):
     node = baking_agent(folder)
     assert not node.replicas()[0].has_baked
-    node.evaluate_bake([sample()], 0.0)
-    assert node.evaluate_bake([sample()], 10.0).passed == (SLOT,)
+    node.evaluate_rollout_health([sample()], 0.0)
+    assert node.evaluate_rollout_health([sample()], 10.0).passed == (SLOT,)
     assert node.replicas()[0].has_baked
     assert agent(folder).replicas()[0].has_baked
     assert events(node) == ["trial", "proved"]
@@ -81,14 +81,14 @@ def test_passed_revision_is_marked_as_baked(folder):
 
 def test_failed_revision_is_rolled_back_and_reported(folder):
     node = baking_agent(folder)
-    result = node.evaluate_bake([sample(is_healthy=False, is_unhealthy=True)], 0.0)
+    result = node.evaluate_rollout_health([sample(is_healthy=False, is_unhealthy=True)], 0.0)
     node.fail_revision(SLOT, result.failing[SLOT], "boom")
     assert versions(node) == versions(agent(folder)) == [1]
     (failure,) = report(node).failures
     assert failure.version == 2
     assert failure.sealed_log is not None
     key = a.OPERATOR_SEAL
-    assert sealed_text.unseal(failure.sealed_log, key.public, key) == "boom"
+    assert sealed_text.decrypt_text(failure.sealed_log, key.public, key) == "boom"
     assert b"boom" not in msgspec.json.encode(report(node))
     assert report(agent(folder)).failures == (failure,)
     assert events(node) == ["trial", "bad", "went back"]
@@ -127,7 +127,7 @@ def test_superseded_revision_keeps_baking_while_it_runs(folder):
     third = a.deployment(version=3, rollout=LATE, fallback=1)
     node.receive(envelope.bundle([a.signed(third)]))
     assert versions(node) == [2]
-    result = node.evaluate_bake([sample(is_healthy=False, is_unhealthy=True)], 0.0)
+    result = node.evaluate_rollout_health([sample(is_healthy=False, is_unhealthy=True)], 0.0)
     node.fail_revision(SLOT, result.failing[SLOT], "")
     assert versions(node) == versions(agent(folder)) == [1]
 
@@ -156,8 +156,8 @@ def test_rollback_revision_may_arrive_after_the_newest(folder):
 def test_passed_revision_cannot_be_marked_failed(folder):
     """It may pass while its log is being read."""
     node = baking_agent(folder)
-    node.evaluate_bake([sample()], 0.0)
-    node.evaluate_bake([sample()], 10.0)
+    node.evaluate_rollout_health([sample()], 0.0)
+    node.evaluate_rollout_health([sample()], 10.0)
     node.fail_revision(SLOT, "too late", "")
     assert versions(node) == [2]
 
@@ -206,8 +206,8 @@ def test_rolls_back_on_an_abort_even_after_a_restart(folder):
 
 
 def test_three_restarts_during_bake_time_fail_the_revision(folder):
-    baking_agent(folder).rollouts.mark_started(SLOT, 2)
-    for _ in range(bake_time.MAX_DAEMON_STARTS - 1):
+    baking_agent(folder).rollouts.mark_revision_started(SLOT, 2)
+    for _ in range(bake_time.MAX_DAEMON_STARTS_IN_BAKE - 1):
         assert versions(agent(folder)) == [2]
     last = agent(folder)
     assert versions(last) == [1]
@@ -216,7 +216,7 @@ def test_three_restarts_during_bake_time_fail_the_revision(folder):
 
 def test_restarts_during_the_pull_do_not_count(folder):
     baking_agent(folder)
-    for _ in range(bake_time.MAX_DAEMON_STARTS):
+    for _ in range(bake_time.MAX_DAEMON_STARTS_IN_BAKE):
         assert versions(agent(folder)) == [2]
 
 
@@ -224,14 +224,14 @@ def test_update_waits_for_its_window_and_prefetches(folder):
     shut = Window(opens="0 3 * * *", lasts=60.0)
     node = baking_agent(folder, rollout=a.rollout(window=shut))
     assert versions(node) == [1]
-    assert [each.version for each in node.standbys()] == [2]
+    assert [each.version for each in node.standby_replicas()] == [2]
     assert not node.apply_due_updates()
     assert not node.intake.refusals
     open_now = Window(opens="* * * * *", lasts=60.0)
     node.ledger.deployments["web"] = newest(rollout=a.rollout(window=open_now))
     assert node.apply_due_updates()
     assert versions(node) == [2]
-    assert node.standbys() == ()
+    assert node.standby_replicas() == ()
     assert not node.apply_due_updates()
 
 
@@ -241,7 +241,7 @@ def test_clock_behind_the_time_floor_counts_as_unset(folder):
     node = baking_agent(folder, rollout=a.rollout(window=open_now))
     assert versions(node) == [2]
     node.ledger.floor = a.NOW + 1
-    assert node.rollouts.gates().at is None
+    assert node.rollouts.revision_change_conditions().at is None
 
 
 def test_no_update_if_the_bake_state_cannot_be_saved(folder):
@@ -251,12 +251,12 @@ def test_no_update_if_the_bake_state_cannot_be_saved(folder):
     def full(content: bytes) -> None:
         raise StoreError(f"cannot write {len(content)} bytes: no space left")
 
-    node.device.store.write_bake_state = full
+    node.device.store.write_rollout_health_state = full
     second = [a.signed(newest()), assigned(node, a.place(SLOT, 2), seq=2)]
     node.receive(envelope.bundle(second))
     assert versions(node) == [1]
     assert not node.rollouts.bake.state.watched
-    del node.device.store.write_bake_state
+    del node.device.store.write_rollout_health_state
     assert node.retry_after_store_error()
     assert versions(node) == [2]
 
@@ -277,7 +277,7 @@ def test_restart_on_a_full_disk_keeps_baking(folder):
     with full_disk():
         again = agent(folder)
         assert again.rollouts.bake.state.watched
-        result = again.evaluate_bake([sample(is_healthy=False, is_unhealthy=True)], 0.0)
+        result = again.evaluate_rollout_health([sample(is_healthy=False, is_unhealthy=True)], 0.0)
         assert SLOT in result.failing
         again.fail_revision(SLOT, result.failing[SLOT], "")
         assert versions(again) == [1]
@@ -297,9 +297,9 @@ def test_failure_of_a_superseded_revision_does_not_affect_the_new_one(folder):
 
 def test_unsaved_pass_counts_until_the_next_restart(folder):
     node = baking_agent(folder)
-    node.evaluate_bake([sample()], 0.0)
+    node.evaluate_rollout_health([sample()], 0.0)
     with full_disk():
-        assert node.evaluate_bake([sample()], 10.0).passed
+        assert node.evaluate_rollout_health([sample()], 10.0).passed
     assert node.replicas()[0].has_baked
     assert agent(folder).rollouts.bake.state.watched
 
@@ -353,14 +353,14 @@ def test_takeover_and_standby_use_the_previous_owners_revision(folder, previous,
     node.receive(envelope.bundle([a.signed(old)]))
     node.receive(envelope.bundle([a.signed(newest(workloads=(workload,)))]))
     node.site_decision = site_decision(others=frozenset({SLOT}), versions={SLOT: previous})
-    node.decide()
+    node.recompute_desired_state()
     assert versions(node) == []
-    assert [each.version for each in node.standbys()] == [runs]
+    assert [each.version for each in node.standby_replicas()] == [runs]
     node.site_decision = site_decision(ours={SLOT: 2}, versions={SLOT: previous})
-    node.decide()
+    node.recompute_desired_state()
     assert versions(node) == [runs]
-    assert node.revision_of(SLOT) == runs
-    assert node.revision_of("web/web.9") == 0
+    assert node.assigned_revision(SLOT) == runs
+    assert node.assigned_revision("web/web.9") == 0
     assert bool(node.rollouts.bake.state.watched) is (runs == 2)
 
 
@@ -382,12 +382,12 @@ def awaiting_permit(folder, site: SiteCoordinationResult, **changes: Any) -> Age
 def test_update_waits_for_a_permit_and_prefetches(folder):
     node = awaiting_permit(folder, WAITS)
     assert versions(node) == [1]
-    assert [each.version for each in node.standbys()] == [2]
+    assert [each.version for each in node.standby_replicas()] == [2]
     assert not node.rollouts.bake.state.watched
     node.site_decision = ALONE
-    node.decide()
+    node.recompute_desired_state()
     assert versions(node) == [2]
-    assert node.standbys() == ()
+    assert node.standby_replicas() == ()
     assert events(node) == ["trial"]
 
 
@@ -396,7 +396,7 @@ def test_restarted_daemon_still_waits_for_a_permit(folder):
     again = agent(folder, WAITS)
     assert versions(again) == [1]
     again.site_decision = ALONE
-    again.decide()
+    again.recompute_desired_state()
     assert versions(again) == [2]
 
 
@@ -409,7 +409,7 @@ def test_start_first_rollback_needs_a_permit(folder):
     node.receive(envelope.bundle([order, assigned(node, a.place(SLOT, 1), seq=3)]))
     assert versions(node) == [2]
     node.site_decision = ALONE
-    node.decide()
+    node.recompute_desired_state()
     assert versions(node) == [1]
 
 

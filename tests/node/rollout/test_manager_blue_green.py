@@ -41,8 +41,8 @@ def blue_revisions(node: Agent) -> list[int]:
 
 
 def pass_bake_time(node: Agent, version: int = 2) -> None:
-    node.evaluate_bake([sample(version)], 0.0)
-    assert node.evaluate_bake([sample(version)], 10.0).passed
+    node.evaluate_rollout_health([sample(version)], 0.0)
+    assert node.evaluate_rollout_health([sample(version)], 10.0).passed
 
 
 def send_order(node: Agent, action: str, target: int = 2, version: int = 1) -> None:
@@ -61,7 +61,7 @@ def test_blue_keeps_running_until_promotion(folder):
     node = blue_and_green(folder)
     assert (versions(node), blue_revisions(node)) == ([2], [1])
     pass_bake_time(node)
-    node.rollouts.expire_blues(1e9)
+    node.rollouts.remove_expired_old_replicas(1e9)
     again = agent(folder)
     assert (versions(again), blue_revisions(again)) == ([2], [1])
     assert again.device.store.deployment("web", 1) == OLD
@@ -71,34 +71,37 @@ def test_blue_is_removed_keep_for_after_promotion(folder):
     node = blue_and_green(folder)
     pass_bake_time(node)
     send_order(node, "promote")
-    node.rollouts.expire_blues(1000.0)
-    assert (blue_revisions(node), node.rollouts.next_blue_expiry()) == ([1], 1000.0 + KEEP_FOR)
-    node.rollouts.expire_blues(1000.0 + KEEP_FOR)
+    node.rollouts.remove_expired_old_replicas(1000.0)
+    assert (blue_revisions(node), node.rollouts.next_old_replica_expiry()) == (
+        [1],
+        1000.0 + KEEP_FOR,
+    )
+    node.rollouts.remove_expired_old_replicas(1000.0 + KEEP_FOR)
     assert (versions(node), blue_revisions(node)) == ([2], [])
     again = agent(folder)
-    again.decide()
+    again.recompute_desired_state()
     assert (versions(again), blue_revisions(again)) == ([2], [])
 
 
 def test_early_promotion_waits_for_the_bake_time(folder):
     node = blue_and_green(folder)
     send_order(node, "promote")
-    node.rollouts.expire_blues(1000.0)
-    node.rollouts.expire_blues(5000.0)
+    node.rollouts.remove_expired_old_replicas(1000.0)
+    node.rollouts.remove_expired_old_replicas(5000.0)
     assert blue_revisions(node) == [1]
     pass_bake_time(node)
-    node.rollouts.expire_blues(5001.0)
-    assert node.rollouts.next_blue_expiry() == 5001.0 + KEEP_FOR
+    node.rollouts.remove_expired_old_replicas(5001.0)
+    assert node.rollouts.next_old_replica_expiry() == 5001.0 + KEEP_FOR
 
 
 def test_keep_for_timer_survives_a_restart(folder):
     node = blue_and_green(folder)
     pass_bake_time(node)
     send_order(node, "promote")
-    node.rollouts.expire_blues(1000.0)
+    node.rollouts.remove_expired_old_replicas(1000.0)
     again = agent(folder)
-    assert again.rollouts.next_blue_expiry() == 1000.0 + KEEP_FOR
-    again.rollouts.expire_blues(1000.0 + KEEP_FOR - 0.1)
+    assert again.rollouts.next_old_replica_expiry() == 1000.0 + KEEP_FOR
+    again.rollouts.remove_expired_old_replicas(1000.0 + KEEP_FOR - 0.1)
     assert blue_revisions(again) == [1]
 
 
@@ -113,7 +116,7 @@ def test_abort_after_promotion_rolls_back_to_blue(folder):
     node = blue_and_green(folder)
     pass_bake_time(node)
     send_order(node, "promote")
-    node.rollouts.expire_blues(1000.0)
+    node.rollouts.remove_expired_old_replicas(1000.0)
     send_order(node, "abort", version=2)
     node.receive(envelope.bundle([assigned(node, a.place(SLOT, 1), seq=3)]))
     assert (versions(node), blue_revisions(node)) == ([1], [])
@@ -132,7 +135,7 @@ def test_newer_revision_after_promotion_makes_green_the_blue(folder):
     node = blue_and_green(folder)
     pass_bake_time(node)
     send_order(node, "promote")
-    node.rollouts.expire_blues(1000.0)
+    node.rollouts.remove_expired_old_replicas(1000.0)
     deploy_third(node, fallback=2)
     assert (versions(node), blue_revisions(node)) == ([3], [2])
     again = agent(folder)
@@ -150,12 +153,12 @@ def test_unassigned_newer_revision_does_not_extend_keep_for(folder):
     node = blue_and_green(folder)
     pass_bake_time(node)
     send_order(node, "promote")
-    node.rollouts.expire_blues(1000.0)
+    node.rollouts.remove_expired_old_replicas(1000.0)
     newer = a.deployment(version=3, rollout=BLUE_GREEN, fallback=2)
     node.receive(envelope.bundle([a.signed(newer)]))
     assert (versions(node), blue_revisions(node)) == ([2], [1])
-    assert node.rollouts.next_blue_expiry() == 1000.0 + KEEP_FOR
-    node.rollouts.expire_blues(1000.0 + KEEP_FOR)
+    assert node.rollouts.next_old_replica_expiry() == 1000.0 + KEEP_FOR
+    node.rollouts.remove_expired_old_replicas(1000.0 + KEEP_FOR)
     assert blue_revisions(node) == []
 
 
@@ -177,8 +180,8 @@ def test_full_disk_never_removes_blue_early(folder):
     pass_bake_time(node)
     send_order(node, "promote")
     with full_disk():
-        node.rollouts.expire_blues(1000.0)
-        node.rollouts.expire_blues(1000.0 + KEEP_FOR)
+        node.rollouts.remove_expired_old_replicas(1000.0)
+        node.rollouts.remove_expired_old_replicas(1000.0 + KEEP_FOR)
     assert blue_revisions(agent(folder)) == [1]
 
 
@@ -191,12 +194,14 @@ def test_blue_without_its_revision_is_not_desired(folder):
 
 def test_blue_with_a_lost_document_is_left_running(folder):
     node = blue_and_green(folder)
-    assert node.rollouts.lost_blues(node.assigned, node.revisions) == frozenset()
+    assert node.rollouts.old_replicas_missing_revision(node.assigned, node.revisions) == frozenset()
     (path,) = folder.rglob("deployment+web.1.json")
     path.unlink()
     again = agent(folder)
     assert (versions(again), blue_revisions(again)) == ([2], [])
-    assert again.rollouts.lost_blues(again.assigned, again.revisions) == {(SLOT, 1)}
+    assert again.rollouts.old_replicas_missing_revision(again.assigned, again.revisions) == {
+        (SLOT, 1)
+    }
 
 
 def test_moved_slot_gets_both_sides(folder):
@@ -219,6 +224,6 @@ def test_taken_over_slot_gets_blue_only_before_promotion(folder, is_promoted, bl
         send_order(node, "promote")
     order = site_decision(ours={SLOT: 2}, versions={SLOT: 2})
     node.site_decision = replace(order, waits={SLOT: "w"})
-    node.decide()
+    node.recompute_desired_state()
     assert (versions(node), blue_revisions(node)) == ([2], blues)
     assert all(each.waits_for == "w" for each in (*node.replicas(), *node.blue_replicas()))

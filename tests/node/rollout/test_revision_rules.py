@@ -41,7 +41,7 @@ def orders(action: str, **changes: object) -> dict[str, a.Control]:
 def check(wanted, current, gates=RolloutGates(), node=LATECOMER, newest=NEWEST):  # noqa: B008
     """Return the decision on a revision; ``current`` is 0 for a new slot."""
     before = place(current) if current else None
-    return revision_rules.check_revision(place(wanted), before, newest, gates, node)
+    return revision_rules.check_revision_change(place(wanted), before, newest, gates, node)
 
 
 def test_first_wave_updates_at_once():
@@ -155,7 +155,7 @@ def test_window_is_closed_if_the_time_is_unknown_or_it_is_malformed():
     newest = a.deployment(version=3, rollout=a.rollout(window=DAILY), fallback=2)
     assert check(3, 2, RolloutGates(at=None), node=CANARY, newest=newest) == REVISION_DEFERRED
     odd = Window(opens="whenever", lasts=3_600.0)
-    assert not revision_rules.is_window_open(odd, OPEN_AT, CANARY)
+    assert not revision_rules.is_maintenance_window_open(odd, OPEN_AT, CANARY)
 
 
 STORED = {("web", 2): a.deployment(version=2), ("web", 3): NEWEST}
@@ -175,14 +175,14 @@ STORED = {("web", 2): a.deployment(version=2), ("web", 3): NEWEST}
 )
 def test_takeover_uses_the_previous_revision_if_allowed(previous, node, gates, version):
     """A failed revision must not spread from device to device."""
-    assert revision_rules.takeover_revision(NEWEST, previous, STORED, gates, node) == version
+    assert revision_rules.revision_for_failover(NEWEST, previous, STORED, gates, node) == version
 
 
 def test_takeover_without_the_rollback_target_uses_the_newest():
     only = {("web", 3): NEWEST}
-    assert revision_rules.takeover_revision(NEWEST, 2, only, RolloutGates(), LATECOMER) == 3
+    assert revision_rules.revision_for_failover(NEWEST, 2, only, RolloutGates(), LATECOMER) == 3
     plain = a.deployment(version=3)
-    assert revision_rules.takeover_revision(plain, 2, STORED, RolloutGates(), LATECOMER) == 3
+    assert revision_rules.revision_for_failover(plain, 2, STORED, RolloutGates(), LATECOMER) == 3
 
 
 all_gates = st.builds(

@@ -33,7 +33,7 @@ def policy(state: BakeState, **revisions: int) -> RollbackPolicy:
 
 def running_revision(state: BakeState, **revisions: int) -> int:
     """Return the revision that runs in a slot that was assigned revision 3."""
-    return policy(state, **revisions).apply({SLOT: PLACE}, {})[SLOT].version
+    return policy(state, **revisions).roll_back_failed_revisions({SLOT: PLACE}, {})[SLOT].version
 
 
 def test_rolls_back_to_the_signed_target_or_the_previous_revision():
@@ -51,4 +51,4 @@ def test_blue_belongs_to_one_green_revision():
     state = BakeState(elders={SLOT: BlueReplica(version=2, beside=3)}, before={SLOT: 1})
     retained = rollback.rollback_targets({SLOT: PLACE}, state)
     assert [each.version for each in retained] == [1, 2]
-    assert rollback.blue_replica_placements({SLOT: a.place(SLOT, 4)}, state) == ()
+    assert rollback.blue_green_old_placements({SLOT: a.place(SLOT, 4)}, state) == ()

@@ -2,17 +2,17 @@
 
 import asyncio
 
-from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
+from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
 from node.runs.outputs import JobOutputs
 
 
 def test_oversized_output_is_reported_once_per_attempt(tmp_path):
     outputs = JobOutputs()
-    outputs.watch([str(tmp_path)])
+    outputs.set_monitored_folders([str(tmp_path)])
     with (tmp_path / "dump").open("wb") as file:
-        file.truncate(MAX_OUTPUT_BYTES)
+        file.truncate(MAX_JOB_OUTPUT_BYTES)
         assert not outputs.measure()
-        file.truncate(MAX_OUTPUT_BYTES + 1)
+        file.truncate(MAX_JOB_OUTPUT_BYTES + 1)
 
     async def noticed() -> None:
         notified = asyncio.Event()
@@ -23,5 +23,5 @@ def test_oversized_output_is_reported_once_per_attempt(tmp_path):
 
     asyncio.run(noticed())
     assert not outputs.measure()
-    outputs.watch([])
+    outputs.set_monitored_folders([])
     assert not outputs.sizes

@@ -9,10 +9,10 @@ from node.runs.record import MAX_RUNS_KEPT, JobRecord, JobRun
 
 def test_record_round_trips_and_rejects_damage():
     built = JobRecord(runs=(JobRun(name="a/b@r1", version=1, state="done"),), ended=1)
-    assert record.decode(record.encode(built)) == built
+    assert record.decode_job_record(record.encode_job_record(built)) == built
     for content in (b"{", b'{"runs": [{}]}', b'{"more": 1}'):
         with pytest.raises(WireError, match="cannot read the runs"):
-            record.decode(content)
+            record.decode_job_record(content)
 
 
 def test_only_the_newest_runs_are_kept():
@@ -21,7 +21,7 @@ def test_only_the_newest_runs_are_kept():
         run = JobRun(name=f"a/b@r{number}", version=number, state="done")
         history = history.with_run(run)
     assert len(history.runs) == MAX_RUNS_KEPT
-    assert history.open_run is None
-    assert history.with_run(JobRun(name="a/b@r99", version=99)).open_run
-    assert not history.has_run("a/b@r4")
-    assert history.has_run("a/b@r5")
+    assert history.unfinished_run is None
+    assert history.with_run(JobRun(name="a/b@r99", version=99)).unfinished_run
+    assert not history.has_run_named("a/b@r4")
+    assert history.has_run_named("a/b@r5")

@@ -67,7 +67,7 @@ def test_job_does_not_start_if_its_record_cannot_be_saved(runs, tmp_path):
     (tmp_path / "runs").write_text("no folder")
     with pytest.raises(StoreError, match="cannot write"):
         runs.mark_started(SLOT, 1)
-    assert runs.history(SLOT).open_run.state == "due"
+    assert runs.history(SLOT).unfinished_run.state == "due"
 
 
 def test_damaged_record_is_moved_aside_and_reported(runs, tmp_path, events):
@@ -80,24 +80,24 @@ def test_damaged_record_is_moved_aside_and_reported(runs, tmp_path, events):
 
 def test_trigger_needs_an_idle_job(runs):
     with pytest.raises(ConfigError, match="not a job"):
-        runs.trigger("web/other.1")
+        runs.trigger_job_run("web/other.1")
     advance(runs, Run(called=True))
-    assert runs.trigger(SLOT) == "web/web@2027-01-15T08:00:00Z"
+    assert runs.trigger_job_run(SLOT) == "web/web@2027-01-15T08:00:00Z"
     with pytest.raises(ConfigError, match="has not finished"):
-        runs.trigger(SLOT)
+        runs.trigger_job_run(SLOT)
 
 
 def test_trigger_passes_a_message_to_a_function(runs):
     hello = TriggerMessage(topic="press/7", payload=b"hello")
     advance(runs, Run(called=True))
     with pytest.raises(ConfigError, match="not a function"):
-        runs.trigger(SLOT, hello)
+        runs.trigger_job_run(SLOT, hello)
     advance(runs, Run(http=8095))
-    name = runs.trigger(SLOT, hello)
+    name = runs.trigger_job_run(SLOT, hello)
     assert name == "web/web@m1"
-    assert runs.message_of(SLOT, name) == hello
+    assert runs.triggering_message_of_run(SLOT, name) == hello
     with pytest.raises(ConfigError, match="is no longer stored"):
-        runs.message_of(SLOT, "web/web@m2")
+        runs.triggering_message_of_run(SLOT, "web/web@m2")
 
 
 def test_prune_removes_only_records_of_removed_deployments(runs, tmp_path):
@@ -159,7 +159,7 @@ def test_message_numbers_are_not_reused_after_a_restart(runs):
 def test_failed_message_outlives_its_run(runs):
     """A hundred failed messages are kept, but only twenty runs."""
     runs.inbox(SLOT).finish(runs.inbox(SLOT).put("", b"one"), is_done=False)
-    assert runs.message_of(SLOT, "web/web@m1").payload == b"one"
+    assert runs.triggering_message_of_run(SLOT, "web/web@m1").payload == b"one"
 
 
 def test_another_devices_message_numbers_are_ignored(runs):
@@ -249,4 +249,4 @@ def test_oversized_message_fails_without_a_start(runs, events):
     later = replace(again, clock=lambda: 2000.0)
     assert advance(later, run).message.payload == bytes(MESSAGE_MAX)
     with pytest.raises(ConfigError, match="again: its message has more than 256 KiB"):
-        later.message_of(SLOT, "web/web@m1")
+        later.triggering_message_of_run(SLOT, "web/web@m1")

@@ -11,7 +11,7 @@ from edge.model import Run
 from node.containers.replica import Container, JobAttempt
 from node.runs import state_machine
 from node.runs.record import JobRecord
-from node.runs.state_machine import JobConfig, JobObservation
+from node.runs.state_machine import JobConfig, JobStateMachineInput
 from tests.support.replicas import a_container, a_replica
 
 WALL = 1_800_000_000.0  # a Friday, 08:00 UTC
@@ -29,8 +29,10 @@ class Device:
         self.starts: Counter[str] = Counter()
         self.events: list[str] = []
 
-    def now(self, **changes) -> JobObservation:
-        observation = JobObservation(wall=self.wall, since_boot=self.boot, container=self.container)
+    def now(self, **changes) -> JobStateMachineInput:
+        observation = JobStateMachineInput(
+            wall=self.wall, since_boot=self.boot, container=self.container
+        )
         return replace(observation, **changes)
 
     def step(self, **changes) -> None:
@@ -39,14 +41,16 @@ class Device:
         self.record = transition.record
         self.events += [each.text for each in transition.events]
         attempt = state_machine.current_attempt(self.record, self.boot)
-        run = self.record.open_run
+        run = self.record.unfinished_run
         if attempt is not None and run is not None and run.state == "due":
             self.begin(attempt)
 
     def begin(self, attempt: JobAttempt, *, is_cut: bool = False) -> None:
         """Start an attempt, or lose power just before its process is there."""
         assert not (self.container and self.container.is_running)
-        self.record = state_machine.mark_started(self.record, self.job.version, self.now())
+        self.record = state_machine.record_attempt_started(
+            self.record, self.job.version, self.now()
+        )
         created = a_container(a_replica(), state="created", pid=0, is_alive=False, attempt=attempt)
         self.container = replace(created, started_at=0, version=self.job.version)
         if not is_cut:
@@ -271,7 +275,7 @@ def test_no_run_exceeds_its_attempts_or_repeats_after_success(job, retries, even
                 device.cut()
             case "cut at the start":
                 attempt = state_machine.current_attempt(device.record, device.boot)
-                run = device.record.open_run
+                run = device.record.unfinished_run
                 if attempt and run and run.state == "due":
                     device.begin(attempt, is_cut=True)
                 device.cut()

@@ -49,5 +49,5 @@ def test_sends_the_device_first_and_newest_first():
 
 
 def test_clock_step_shifts_only_entries_of_this_run():
-    moved = backlog.shift_times([entry(1), entry(2, is_from_this_run=True)], 1e9)
+    moved = backlog.shift_timestamps([entry(1), entry(2, is_from_this_run=True)], 1e9)
     assert [each.window.at for each in moved] == [900.0, 1e9 + 1800.0]

@@ -16,7 +16,7 @@ def test_never_exceeds_the_budget_plus_burst(tries, daily):
     bucket, now, spent = BandwidthBudget(daily=daily), 0.0, 0
     for gap, size in tries:
         now += gap
-        if bucket.allows(size, now):
+        if bucket.allows_sending(size, now):
             bucket.spend(size)
             spent += size
     assert spent <= daily * (BUCKET_CAPACITY_DAYS + now / DAY) + 5000
@@ -25,23 +25,23 @@ def test_never_exceeds_the_budget_plus_burst(tries, daily):
 def test_oversized_message_is_sent_when_the_bucket_is_full():
     """Otherwise a workload with many metrics would never be reported."""
     bucket = BandwidthBudget(daily=1000.0)
-    assert bucket.allows(5000, 0.0)
+    assert bucket.allows_sending(5000, 0.0)
     bucket.spend(5000)
-    assert not bucket.allows(5000, 4 * DAY)
-    assert bucket.allows(5000, 5 * DAY + 1)
+    assert not bucket.allows_sending(5000, 4 * DAY)
+    assert bucket.allows_sending(5000, 5 * DAY + 1)
 
 
 def test_backlog_leaves_budget_for_current_metrics():
     bucket = BandwidthBudget(daily=10_000.0)
-    while bucket.allows(100, 0.0, share=0.5):
+    while bucket.allows_sending(100, 0.0, share=0.5):
         bucket.spend(100)
-    assert bucket.allows(1000, 0.0)
+    assert bucket.allows_sending(1000, 0.0)
 
 
 def test_infinite_budget_allows_everything():
     bucket = BandwidthBudget(daily=math.inf)
     bucket.spend(10**12)
-    assert bucket.allows(10**12, 0.0)
+    assert bucket.allows_sending(10**12, 0.0)
 
 
 def test_wire_size_includes_protocol_overhead():

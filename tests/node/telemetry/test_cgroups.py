@@ -30,9 +30,9 @@ def test_v2_has_one_directory_at_two_possible_mounts():
 
 def test_parses_flat_keyed_files():
     text = "anon 5\ninactive_file 7\n\n"
-    assert cgroups.parse_field(text, "anon") == 5
-    assert cgroups.parse_field(text, "inactive_file") == 7
-    assert cgroups.parse_field(text, "file") is None
+    assert cgroups.parse_stat_file_value(text, "anon") == 5
+    assert cgroups.parse_stat_file_value(text, "inactive_file") == 7
+    assert cgroups.parse_stat_file_value(text, "file") is None
 
 
 def test_sums_bytes_written_over_all_disks():

@@ -19,7 +19,7 @@ def test_includes_the_clock_offset_once_it_is_known(tmp_path):
 
 
 def test_includes_custom_workload_metrics(tmp_path):
-    custom = {"web/a": aggregation.add_reading({}, {"app_water_c": 4.0})}
+    custom = {"web/a": aggregation.add_metrics_sample({}, {"app_water_c": 4.0})}
     collector = MetricsCollector(
         cores=1,
         disk=lambda: tmp_path,

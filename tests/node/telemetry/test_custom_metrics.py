@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.telemetry import custom_metrics
-from node.telemetry.custom_metrics import MetricsRejection
+from node.telemetry.custom_metrics import MetricsErrorResponse
 
 CURL = (
     b"POST / HTTP/1.1\r\nHost: tutti\r\nUser-Agent: curl/7.88.1\r\nAccept: */*\r\n"
@@ -31,7 +31,7 @@ def test_parses_a_curl_request_once_it_is_complete():
 )
 def test_rejects_invalid_requests_with_an_http_status(request_, status):
     refused = custom_metrics.parse_body(request_)
-    assert refused.response.startswith(f"HTTP/1.1 {status} ".encode())
+    assert refused.to_http_bytes.startswith(f"HTTP/1.1 {status} ".encode())
 
 
 def test_custom_metric_names_get_a_prefix():
@@ -57,7 +57,7 @@ def test_custom_metric_names_get_a_prefix():
 )
 def test_explains_invalid_metrics(text, problem):
     refused = custom_metrics.parse_metrics(text)
-    assert isinstance(refused, MetricsRejection)
+    assert isinstance(refused, MetricsErrorResponse)
     assert problem in refused.problem
 
 

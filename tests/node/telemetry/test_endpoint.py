@@ -43,7 +43,7 @@ async def post(folder, text):
 
 async def test_take_returns_the_aggregated_metrics_once(tmp_path):
     folder, endpoint = workload_folder(tmp_path), CustomMetricsServer(tmp_path)
-    endpoint.open()
+    endpoint.open_workload_sockets()
     async with serving(endpoint):
         for value in (21, 80, 22):
             assert (await post(folder, f'{{"water_c": {value}}}')).startswith(OK)
@@ -55,7 +55,7 @@ async def test_listens_in_a_path_longer_than_the_socket_limit(tmp_path):
     """The kernel allows 108 bytes; the names alone may be longer."""
     folder = workload_folder(tmp_path, f"{'d' * 63}/{'w' * 63}")
     endpoint = CustomMetricsServer(tmp_path)
-    endpoint.open()
+    endpoint.open_workload_sockets()
     async with serving(endpoint):
         assert (await post(folder, '{"a": 1}')).startswith(OK)
 
@@ -63,7 +63,7 @@ async def test_listens_in_a_path_longer_than_the_socket_limit(tmp_path):
 async def test_stalled_request_times_out_and_blocks_no_other_workload(tmp_path):
     silent, busy = workload_folder(tmp_path), workload_folder(tmp_path, "web/b")
     endpoint = CustomMetricsServer(tmp_path)
-    endpoint.open()
+    endpoint.open_workload_sockets()
     async with serving(endpoint):
         held = os.open(silent, os.O_PATH)
         path = f"/proc/self/fd/{held}/{SOCKET_NAME}"
@@ -76,7 +76,7 @@ async def test_stalled_request_times_out_and_blocks_no_other_workload(tmp_path):
 
 async def test_limits_the_number_of_distinct_metrics(tmp_path):
     folder, endpoint = workload_folder(tmp_path), CustomMetricsServer(tmp_path)
-    endpoint.open()
+    endpoint.open_workload_sockets()
     async with serving(endpoint):
         for start in (0, 20):
             names = range(start, start + 20)
@@ -87,10 +87,10 @@ async def test_limits_the_number_of_distinct_metrics(tmp_path):
 async def test_listens_again_after_a_restart(tmp_path):
     folder = workload_folder(tmp_path)
     before = CustomMetricsServer(tmp_path)
-    before.open()
+    before.open_workload_sockets()
     before.close()
     endpoint = CustomMetricsServer(tmp_path)
-    endpoint.open()
+    endpoint.open_workload_sockets()
     async with serving(endpoint):
         assert (await post(folder, '{"a": 1}')).startswith(OK)
 
@@ -98,7 +98,7 @@ async def test_listens_again_after_a_restart(tmp_path):
 def test_socket_is_accessible_to_non_root_workloads(tmp_path):
     folder, endpoint = workload_folder(tmp_path), CustomMetricsServer(tmp_path)
     folder.chmod(0o700)
-    endpoint.open()
+    endpoint.open_workload_sockets()
     modes = [stat.S_IMODE(p.stat().st_mode) for p in (folder, folder / SOCKET_NAME)]
     endpoint.close()
     assert modes == [0o755, 0o666]
@@ -106,8 +106,8 @@ def test_socket_is_accessible_to_non_root_workloads(tmp_path):
 
 def test_sweep_removes_folders_of_deleted_deployments(tmp_path):
     current, ended = workload_folder(tmp_path), workload_folder(tmp_path, "old/a")
-    CustomMetricsServer(tmp_path).sweep({"web"})
+    CustomMetricsServer(tmp_path).remove_unused_socket_folders({"web"})
     assert current.exists()
     assert not ended.exists()
     with suppress(FileNotFoundError):
-        CustomMetricsServer(tmp_path / "none").sweep(set())
+        CustomMetricsServer(tmp_path / "none").remove_unused_socket_folders(set())

@@ -63,7 +63,7 @@ def device(folder, link, settings, measure=None, wall=now):
         profile=settings.uplink_profile,
         folder=folder,
         measure=lambda at: {
-            name: aggregation.add_reading({}, values)
+            name: aggregation.add_metrics_sample({}, values)
             for name, values in (measure or default_metrics)(at).items()
         },
         send=link.send,
@@ -154,7 +154,7 @@ async def run_outage(folder, seconds, settings):
     async def check_disk():
         """Check the backlog's size after each write."""
         while True:
-            await asyncio.sleep(loop.BACKLOG_WINDOW)
+            await asyncio.sleep(loop.BACKLOG_AGGREGATION_WINDOW)
             sizes = [each.stat().st_size for each in folder.iterdir()]
             assert sum(sizes) <= loop.BACKLOG_MAX_BYTES
 
@@ -212,7 +212,7 @@ def test_power_cut_loses_at_most_half_an_hour(tmp_path):
         link = Uplink()
         await run_for(device(after, link, settings), HOUR)
         lasted = sum(each.window.lasts for each in link.received(BUFFERED_TOPIC_SUFFIX))
-        assert gone - 2 * loop.BACKLOG_WINDOW - 60.0 <= lasted < gone
+        assert gone - 2 * loop.BACKLOG_AGGREGATION_WINDOW - 60.0 <= lasted < gone
         assert not torn.exists()
 
     virtual_time.run(scenario())

@@ -33,7 +33,7 @@ def test_used_memory_is_total_minus_available():
 
 
 def test_reads_the_metrics_of_this_machine(tmp_path):
-    reading = system.read(None, tmp_path)
+    reading = system.sample_system_metrics(None, tmp_path)
     assert {"cpu_percent", "mem_used_bytes", "disk_free_bytes"} <= set(reading.values)
     has_sensor = (Path("/") / system.TEMPERATURE_PATH).exists()
     assert ("temp_c" in reading.values) <= has_sensor
@@ -50,11 +50,11 @@ NET = """Inter-|   Receive                     |  Transmit
 def test_traffic_counts_only_physical_interfaces():
     """A bridge would count every byte twice."""
     counts = system.parse_network(NET)
-    assert system.sum_traffic(counts, ["eth0"]) == {"net_rx_bytes": 100, "net_tx_bytes": 20}
+    assert system.sum_network_traffic(counts, ["eth0"]) == {"net_rx_bytes": 100, "net_tx_bytes": 20}
 
 
 def test_without_physical_interfaces_all_but_loopback_count():
-    assert system.sum_traffic(system.parse_network(NET), []) == {
+    assert system.sum_network_traffic(system.parse_network(NET), []) == {
         "net_rx_bytes": 5100,
         "net_tx_bytes": 4020,
     }
@@ -62,7 +62,7 @@ def test_without_physical_interfaces_all_but_loopback_count():
 
 def test_partitions_are_not_counted_twice():
     stats = "179 0 mmcblk0 1 0 8 0 2 0 16 0 0 0 0\n179 1 mmcblk0p1 1 0 8 0 2 0 16 0 0 0"
-    assert system.parse_written(stats, ["mmcblk0"]) == 16 * 512
+    assert system.parse_disk_bytes_written(stats, ["mmcblk0"]) == 16 * 512
 
 
 @pytest.mark.parametrize(("bits", "percent"), [("50000\n", 0.0), ("50005\n", 100.0)])
@@ -71,7 +71,7 @@ def test_reads_raspberry_pi_throttling(tmp_path, bits, percent):
     file = tmp_path / system.PI_THROTTLED_PATH
     file.parent.mkdir(parents=True)
     file.write_text(bits)
-    assert system.throttling(tmp_path) == {"throttled_percent": percent}
+    assert system.cpu_throttled_percent(tmp_path) == {"throttled_percent": percent}
 
 
 @pytest.mark.parametrize(("state", "percent"), [("0", 0.0), ("3", 100.0)])
@@ -81,8 +81,8 @@ def test_reads_throttling_from_cpu_cooling_devices_but_not_fans(tmp_path, state,
         folder.mkdir(parents=True)
         (folder / "type").write_text(kind)
         (folder / "cur_state").write_text(now)
-    assert system.throttling(tmp_path) == {"throttled_percent": percent}
+    assert system.cpu_throttled_percent(tmp_path) == {"throttled_percent": percent}
 
 
 def test_omits_throttling_without_a_source(tmp_path):
-    assert system.throttling(tmp_path) == {}
+    assert system.cpu_throttled_percent(tmp_path) == {}

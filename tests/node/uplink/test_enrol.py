@@ -51,10 +51,10 @@ class OtherServer(http.server.BaseHTTPRequestHandler):
 def other_server(request):
     """Return the address of a web server that is no hub."""
     key = authority.generate_key()
-    ca = authority.load(authority.create(key, "other", a.NOW), key)
+    ca = authority.load_ca(authority.create_ca_certificate(key, "other", a.NOW), key)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     descriptor = os.memfd_create("server")
-    os.write(descriptor, authority.issue_server(ca, ["127.0.0.1"], key, VALIDITY) + key)
+    os.write(descriptor, authority.issue_server_certificate(ca, ["127.0.0.1"], key, VALIDITY) + key)
     context.load_cert_chain(f"/proc/self/fd/{descriptor}")
     os.close(descriptor)
     handler = type("Now", (OtherServer,), {"code": request.param[0], "body": request.param[1]})
@@ -69,7 +69,7 @@ def other_server(request):
 @pytest.fixture
 def device(tmp_path):
     settings = Settings(state=tmp_path / "state")
-    return devices.open_device(settings, JOIN, os.urandom, lambda: a.NOW)
+    return devices.open_device_state(settings, JOIN, os.urandom, lambda: a.NOW)
 
 
 def test_error_from_another_server_does_not_end_the_search(device, other_server):
@@ -146,5 +146,5 @@ def test_name_hub_is_reserved(device):
     ],
 )
 def test_node_name_is_derived_from_the_host_name(host, name):
-    assert enrol.name_from_host(host) == name
+    assert enrol.node_name_from_hostname(host) == name
     assert not name or names.is_name(name)

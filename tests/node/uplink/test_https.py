@@ -42,11 +42,11 @@ def slow_drip_server() -> Iterator[str]:
 def test_slow_drip_response_hits_the_total_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(https, "REQUEST_TIMEOUT", 0.3)
     with slow_drip_server() as url, pytest.raises(Unreachable, match="timed out"):
-        HubApi(url, tls.unverified_context()).fetch_trust(0)
+        HubApi(url, tls.unverified_context()).fetch_trusted_key_lists(0)
 
 
 def test_unreachable_hub_is_named_in_the_error() -> None:
     with socket.create_server(("127.0.0.1", 0)) as once:
         url = f"https://127.0.0.1:{once.getsockname()[1]}"
     with pytest.raises(Unreachable, match=f"cannot reach the hub at {url}"):
-        HubApi(url, tls.unverified_context()).fetch_trust(0)
+        HubApi(url, tls.unverified_context()).fetch_trusted_key_lists(0)

@@ -21,10 +21,10 @@ def test_new_device_has_no_configured_urls():
 
 def test_proxy_used_for_enrolment_is_saved(tmp_path):
     ledger = a.ledger_of(a.enrolled())
-    hub_discovery.save_proxy(tmp_path, "https://127.0.0.1:8443", ledger)
-    assert hub_discovery.saved_proxy(tmp_path) == ()
-    hub_discovery.save_proxy(tmp_path, "https://till-1.lan:8445", ledger)
-    assert hub_discovery.saved_proxy(tmp_path) == (("till-1.lan", 8446),)
+    hub_discovery.save_hub_proxy_address(tmp_path, "https://127.0.0.1:8443", ledger)
+    assert hub_discovery.saved_hub_proxy_address(tmp_path) == ()
+    hub_discovery.save_hub_proxy_address(tmp_path, "https://till-1.lan:8445", ledger)
+    assert hub_discovery.saved_hub_proxy_address(tmp_path) == (("till-1.lan", 8446),)
 
 
 def test_known_urls_are_tried_before_mdns():
@@ -37,7 +37,7 @@ def test_each_url_pings_the_watchdog(tmp_path, monkeypatch):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as init:
         init.bind(str(tmp_path / "notify"))
         init.settimeout(5)
-        monkeypatch.setenv(systemd.SOCKET_VARIABLE, str(tmp_path / "notify"))
+        monkeypatch.setenv(systemd.NOTIFY_SOCKET_ENV_VAR, str(tmp_path / "notify"))
         tried = hub_discovery.candidate_urls("shop", ["https://a:1", "https://b:1"])
         for _ in range(2):
             next(tried)

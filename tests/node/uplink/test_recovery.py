@@ -77,4 +77,4 @@ def test_arbitrary_requests_give_a_bounded_list(payload):
 )
 def test_hub_boot_number_is_accepted_within_limits(payload: bytes, number: int):
     """A hub must not be able to exhaust the counter."""
-    assert recovery.hub_boot_number(payload) == number
+    assert recovery.boot_number_known_to_hub(payload) == number

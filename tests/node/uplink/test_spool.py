@@ -9,8 +9,8 @@ TRUST = a.signed(a.trusted())
 
 def test_documents_are_taken_once(tmp_path):
     spool.write_documents(tmp_path, [TRUST])
-    assert envelope.unbundle(spool.take_documents(tmp_path)) == (TRUST,)
-    assert spool.take_documents(tmp_path) == b""
+    assert envelope.unbundle(spool.read_and_delete_documents(tmp_path)) == (TRUST,)
+    assert spool.read_and_delete_documents(tmp_path) == b""
 
 
 def test_nothing_is_written_without_a_run_folder_or_documents(tmp_path):

@@ -17,9 +17,9 @@ from edge.manifest.scalars import quote_value
 
 MAX_COLLECTION_ENTRIES = 256  # as in a manifest
 MAX_UNTRANSLATED_YAML_NODES = 10_000  # in a value that is copied without translation
-NULL_WORDS = frozenset({"", "~", "null", "Null", "NULL"})
-TRUE_WORDS = frozenset({"true", "True", "TRUE"})
-FALSE_WORDS = frozenset({"false", "False", "FALSE"})
+YAML_NULL_LITERALS = frozenset({"", "~", "null", "Null", "NULL"})
+YAML_TRUE_LITERALS = frozenset({"true", "True", "TRUE"})
+YAML_FALSE_LITERALS = frozenset({"false", "False", "FALSE"})
 YAML_1_1_BOOLS = {
     **dict.fromkeys(("yes", "Yes", "YES", "on", "On", "ON"), True),
     **dict.fromkeys(("no", "No", "NO", "off", "Off", "OFF"), False),
@@ -62,7 +62,7 @@ class ScalarNode(YamlNode, frozen=True, kw_only=True, eq=False):
     @property
     def is_empty(self) -> bool:
         """Return whether the scalar is empty or null."""
-        return self.is_plain and self.text in NULL_WORDS
+        return self.is_plain and self.text in YAML_NULL_LITERALS
 
 
 class ListNode(YamlNode, frozen=True, kw_only=True, eq=False):
@@ -83,21 +83,21 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
     node: YamlNode
     path: KeyPath = ()
 
-    def child(self, node: YamlNode, step: str | int) -> "YamlCursor":
+    def cursor_for_child(self, node: YamlNode, step: str | int) -> "YamlCursor":
         """Return the cursor for a child node."""
         return YamlCursor(node=node, path=(*self.path, step))
 
-    def error(self, problem: str) -> ManifestError:
+    def error_at_node(self, problem: str) -> ManifestError:
         """Return a `ManifestError` located at this node."""
         path = format_path(self.path)
         return ManifestError(problem, path=path, file=self.node.file, line=self.node.line)
 
-    def invalid(self, advice: str) -> ManifestError:
+    def invalid_value_error(self, advice: str) -> ManifestError:
         """Return the error for an invalid value, with advice on how to fix it."""
-        return self.error(f"cannot use {self.quoted}: {advice}")
+        return self.error_at_node(f"cannot use {self.format_value_for_error}: {advice}")
 
     @property
-    def quoted(self) -> str:
+    def format_value_for_error(self) -> str:
         """Return the value formatted for an error message."""
         if isinstance(self.node, ScalarNode):
             return quote_value(self.node.text)
@@ -120,23 +120,23 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
     def is_map(self) -> bool:
         return isinstance(self.node, MapNode)
 
-    def fields(self, max_entries: int = MAX_COLLECTION_ENTRIES) -> dict[str, "YamlCursor"]:
+    def mapping_entries(self, max_entries: int = MAX_COLLECTION_ENTRIES) -> dict[str, "YamlCursor"]:
         """Return the entries of a mapping by key; an empty node has none."""
         if self.is_empty:
             return {}
         if not isinstance(self.node, MapNode):
-            raise self.invalid("write keys and values, `key: value`")
+            raise self.invalid_value_error("write keys and values, `key: value`")
         self._check_length(len(self.node.entries), max_entries)
-        return {key: self.child(node, key) for key, node in self.node.entries.items()}
+        return {key: self.cursor_for_child(node, key) for key, node in self.node.entries.items()}
 
     def items(self) -> tuple["YamlCursor", ...]:
         """Return the items of a list; an empty node has none."""
         if self.is_empty:
             return ()
         if not isinstance(self.node, ListNode):
-            raise self.invalid("write a list, `[…]` or lines that begin with `- `")
+            raise self.invalid_value_error("write a list, `[…]` or lines that begin with `- `")
         self._check_length(len(self.node.items), MAX_COLLECTION_ENTRIES)
-        return tuple(self.child(node, at) for at, node in enumerate(self.node.items))
+        return tuple(self.cursor_for_child(node, at) for at, node in enumerate(self.node.items))
 
     def as_list(self) -> tuple["YamlCursor", ...]:
         """Return the items of a list, or a single scalar as a list of one."""
@@ -145,7 +145,7 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
 
     def get(self, key: str, *nested: str) -> "YamlCursor | None":
         """Return an entry of a mapping, or one nested in it; None if it is absent or empty."""
-        entry = self.fields().get(key)
+        entry = self.mapping_entries().get(key)
         if entry is None or entry.is_empty:
             return None
         return entry.get(*nested) if nested else entry
@@ -153,40 +153,42 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
     def text(self) -> str:
         """Return a scalar's text; raise for other nodes or failed interpolation."""
         if not isinstance(self.node, ScalarNode):
-            raise self.invalid("write a single value")
+            raise self.invalid_value_error("write a single value")
         if self.node.interpolation_error:
-            raise self.error(self.node.interpolation_error)
+            raise self.error_at_node(self.node.interpolation_error)
         return "" if self.node.is_empty else self.node.text
 
     def as_bool(self) -> bool:
         """Return the value as a boolean; it may be quoted."""
         text = self.text()
-        if text in TRUE_WORDS | FALSE_WORDS:
-            return text in TRUE_WORDS
+        if text in YAML_TRUE_LITERALS | YAML_FALSE_LITERALS:
+            return text in YAML_TRUE_LITERALS
         if text not in YAML_1_1_BOOLS:
-            raise self.invalid("write true or false")
+            raise self.invalid_value_error("write true or false")
         return YAML_1_1_BOOLS[text]
 
     def as_int(self) -> int:
         """Return the value as an integer; it may be quoted."""
         if not _WHOLE.fullmatch(self.text()):
-            raise self.invalid("write a whole number")
+            raise self.invalid_value_error("write a whole number")
         return int(self.text())
 
     def as_float(self) -> float:
         """Return the value as a float; it may be quoted."""
         if not _NUMBER.fullmatch(self.text()):
-            raise self.invalid("write a number")
+            raise self.invalid_value_error("write a number")
         return float(self.text())
 
     def to_python(self) -> object:
         """Return the subtree as Python values, by the YAML 1.2 core schema."""
-        count = sum(1 for _ in self.walk(MAX_UNTRANSLATED_YAML_NODES))
+        count = sum(1 for _ in self.walk_descendants(MAX_UNTRANSLATED_YAML_NODES))
         if count >= MAX_UNTRANSLATED_YAML_NODES:
-            raise self.error(f"cannot use more than {MAX_UNTRANSLATED_YAML_NODES} values here")
+            raise self.error_at_node(
+                f"cannot use more than {MAX_UNTRANSLATED_YAML_NODES} values here"
+            )
         return _to_python(self)
 
-    def walk(self, limit: int) -> Iterator["YamlCursor"]:
+    def walk_descendants(self, limit: int) -> Iterator["YamlCursor"]:
         """Yield this node and its descendants, at most ``limit`` of them."""
         stack = [self]
         while stack and limit > 0:
@@ -195,29 +197,34 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
             yield cursor
             if isinstance(cursor.node, MapNode):
                 entries = reversed([*cursor.node.entries.items()])
-                stack += [cursor.child(node, key) for key, node in entries]
+                stack += [cursor.cursor_for_child(node, key) for key, node in entries]
             elif isinstance(cursor.node, ListNode):
-                items = [cursor.child(node, at) for at, node in enumerate(cursor.node.items)]
+                items = [
+                    cursor.cursor_for_child(node, at) for at, node in enumerate(cursor.node.items)
+                ]
                 stack += reversed(items)
 
     def _check_length(self, count: int, limit: int) -> None:
         if count > limit:
-            raise self.error(f"cannot have {count} entries here: at most {limit}")
+            raise self.error_at_node(f"cannot have {count} entries here: at most {limit}")
 
 
 def _to_python(cursor: YamlCursor) -> object:
     if isinstance(cursor.node, MapNode):
         entries = cursor.node.entries.items()
-        return {key: _to_python(cursor.child(node, key)) for key, node in entries}
+        return {key: _to_python(cursor.cursor_for_child(node, key)) for key, node in entries}
     if isinstance(cursor.node, ListNode):
-        return [_to_python(cursor.child(node, at)) for at, node in enumerate(cursor.node.items)]
+        return [
+            _to_python(cursor.cursor_for_child(node, at))
+            for at, node in enumerate(cursor.node.items)
+        ]
     text = cursor.text()
     if not isinstance(cursor.node, ScalarNode) or not cursor.node.is_plain:
         return text
     if cursor.node.is_empty:
-        raise cursor.error("cannot use a key without a value")
-    if text in TRUE_WORDS | FALSE_WORDS:
-        return text in TRUE_WORDS
+        raise cursor.error_at_node("cannot use a key without a value")
+    if text in YAML_TRUE_LITERALS | YAML_FALSE_LITERALS:
+        return text in YAML_TRUE_LITERALS
     if _WHOLE.fullmatch(text):
         return int(text)
     return float(text) if _NUMBER.fullmatch(text) else text

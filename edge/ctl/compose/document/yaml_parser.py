@@ -19,7 +19,7 @@ from edge.units import KIB
 MAX_COMPOSE_BYTES = 256 * KIB  # the largest public Compose files have 60 KB
 MAX_NESTING_DEPTH = 50
 MAX_MERGED_ENTRIES = 100_000  # total entries that the `<<` merge keys of a file may copy
-MERGE_KEY = "<<"
+YAML_MERGE_KEY = "<<"
 COMPOSE_YAML_TAGS = frozenset({"!reset", "!override"})
 UNICODE_SPACES = "\xa0\u2002\u2003\u2009\u202f\u3000"
 """Spaces pasted from web pages and e-mails; YAML treats them as part of a word."""
@@ -65,8 +65,8 @@ def _lookalike_hint(text: str, lines: list[str], line: int, column: int) -> str:
     for at in (line, max(nonblank, default=-1)):
         for index, char in enumerate(lines[at] if 0 <= at < len(lines) else ""):
             if char in UNICODE_SPACES:
-                return text_utils.pasted_character_hint(text, at + 1, index + 1)
-    return text_utils.pasted_character_hint(text, line + 1, column + 1)
+                return text_utils.lookalike_character_hint(text, at + 1, index + 1)
+    return text_utils.lookalike_character_hint(text, line + 1, column + 1)
 
 
 class _Builder:
@@ -148,14 +148,14 @@ class _Builder:
                 raise self._error(event, "cannot use a list or table as a key")
             if key.text in own:
                 first = f"cannot have {quote_value(key.text)} twice, it is in line"
-                advice = "; write `<<: [*a, *b]`" if key.text == MERGE_KEY else ""
+                advice = "; write `<<: [*a, *b]`" if key.text == YAML_MERGE_KEY else ""
                 raise self._error(event, f"{first} {lines[key.text]} already{advice}")
             own[key.text] = self._node(next(events), events)
             lines[key.text] = _line(event)
         return self._with_merged(own)
 
     def _with_merged(self, own: dict[str, YamlNode]) -> dict[str, YamlNode]:
-        merged = own.pop(MERGE_KEY, None)
+        merged = own.pop(YAML_MERGE_KEY, None)
         if merged is None:
             return own
         for each in merged.items if isinstance(merged, ListNode) else (merged,):

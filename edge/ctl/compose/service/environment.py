@@ -6,7 +6,12 @@ from errno import EFBIG
 
 from edge import text_utils
 from edge.ctl.compose.document import interpolation
-from edge.ctl.compose.document.nodes import FALSE_WORDS, TRUE_WORDS, ScalarNode, YamlCursor
+from edge.ctl.compose.document.nodes import (
+    YAML_FALSE_LITERALS,
+    YAML_TRUE_LITERALS,
+    ScalarNode,
+    YamlCursor,
+)
 from edge.ctl.compose.models import (
     ComposeNotice,
     ComposeService,
@@ -17,7 +22,7 @@ from edge.ctl.compose.models import (
 from edge.ctl.compose.service import passwords, syntax
 
 
-def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
+def translate_environment(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Yield a Compose service's environment variables; ``environment`` overrides ``env_file``."""
     env: dict[str, tuple[str, YamlCursor]] = {}
     for at in _files(service):
@@ -36,9 +41,9 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
     if unset:  # one notice for all: hundreds of them would bury the other notices
         verb = "have no value and are" if len(unset) > 1 else "has no value and is"
         first = next(iter(unset.values()))
-        yield ComposeNotice(f"{text_utils.join_some(unset)} {verb} not set", first)
+        yield ComposeNotice(f"{text_utils.join_truncated(unset)} {verb} not set", first)
     for name, (text, at) in env.items():
-        if passwords.is_secret(name, text):
+        if passwords.is_secret_env_variable(name, text):
             secret = syntax.to_manifest_name(name)
             yield ManifestField(("secrets", secret), f"${name}", at)
             yield SecretSource(name=secret, text=text, at=at)
@@ -49,7 +54,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
 def read_key_value_pairs(at: YamlCursor) -> dict[str, YamlCursor]:
     """Return the entries of a mapping, or of a list of ``NAME=value``."""
     if at.is_map or at.is_empty:
-        return at.fields()
+        return at.mapping_entries()
     entries: dict[str, YamlCursor] = {}
     for item in at.items():
         name, equals, text = item.text().partition("=")
@@ -81,7 +86,7 @@ def _value(name: str, at: YamlCursor, values: Mapping[str, str]) -> str | None:
         return values.get(name)
     text = at.text()
     is_plain = isinstance(at.node, ScalarNode) and at.node.is_plain
-    return text.lower() if is_plain and text in TRUE_WORDS | FALSE_WORDS else text
+    return text.lower() if is_plain and text in YAML_TRUE_LITERALS | YAML_FALSE_LITERALS else text
 
 
 def _files(service: ComposeService) -> tuple[YamlCursor, ...]:
@@ -92,9 +97,9 @@ def _files(service: ComposeService) -> tuple[YamlCursor, ...]:
 
 
 def _read_env_file(service: ComposeService, at: YamlCursor) -> Mapping[str, str]:
-    fields = at.fields() if at.is_map else {"path": at}
+    fields = at.mapping_entries() if at.is_map else {"path": at}
     if "path" not in fields:
-        raise at.error("cannot read a file without its name: write `path: …`")
+        raise at.error_at_node("cannot read a file without its name: write `path: …`")
     is_raw = "format" in fields and fields["format"].text() == "raw"
     name = resolve_path(fields["path"])
     try:
@@ -104,11 +109,11 @@ def _read_env_file(service: ComposeService, at: YamlCursor) -> Mapping[str, str]
         if is_optional and error.errno != EFBIG:
             return {}
         why = error.strerror or error
-        raise fields["path"].error(f"cannot read {name}: {why}") from error
+        raise fields["path"].error_at_node(f"cannot read {name}: {why}") from error
     try:
         text = text_utils.decode_text(content)
     except ValueError as error:
-        raise fields["path"].error(f"cannot read {name}: {error}") from error
+        raise fields["path"].error_at_node(f"cannot read {name}: {error}") from error
     entries = interpolation.parse_env_file(text, name, service.project.variables, is_raw=is_raw)
     return {key: value for key, value in entries.items() if value is not None}
 

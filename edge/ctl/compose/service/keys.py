@@ -45,7 +45,7 @@ PREPROCESSED_KEYS = frozenset({"profiles", "extends"})
 """Keys that are handled before a service is translated."""
 
 
-def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
+def check_and_list_ignored_keys(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Yield the ignored keys; raise for unknown keys and those unsafe to ignore."""
     for key, at in service.fields.items():
         if key in TRANSLATED_KEYS or key in PREPROCESSED_KEYS or key.startswith("x-"):
@@ -60,7 +60,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
 def _ignored_deploy_keys(service: ComposeService) -> Iterator[IgnoredKey]:
     """Yield the keys under ``deploy`` other than replicas and limits."""
     deploy = service.fields.get("deploy")
-    for key, at in deploy.fields().items() if deploy is not None else ():
+    for key, at in deploy.mapping_entries().items() if deploy is not None else ():
         if key not in TRANSLATED_DEPLOY_KEYS and not key.startswith("x-"):
             yield IgnoredKey(f"deploy.{key}", at)
         elif key == "resources" and at.get("reservations") is not None:
@@ -73,4 +73,4 @@ def unsupported_key_error(
     """Return the error for an unsupported or unknown key, with a hint."""
     near = closest_match(key, sorted(valid_keys))
     advice = hints.get(key) or (f"did you mean {near}?" if near else "remove it")
-    return at.error(f"cannot use the key {quote_value(key)}: {advice}")
+    return at.error_at_node(f"cannot use the key {quote_value(key)}: {advice}")

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
-    APPEND_TO_LIST,
+    APPEND_TO_LIST_MARKER,
     ComposeNotice,
     ComposeService,
     IgnoredKey,
@@ -22,15 +22,15 @@ DEFAULT_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
 """Granted to every service: most images start as root, chown their data folder and then
 switch to another user."""
 ALL_CAPABILITIES = "ALL"
-PRIVILEGE_ADVICE = (
+PRIVILEGED_MODE_HINT = (
     "list the devices and capabilities the service needs under x-edge (devices, security)"
 )
 SECCOMP_UNCONFINED_OPTIONS = ("seccomp:unconfined", "seccomp=unconfined")
-NO_NEW_PRIVILEGES = "no-new-privileges"
+NO_NEW_PRIVILEGES_OPTIONS = "no-new-privileges"
 """A security option that is already the default for every container."""
 
 
-def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
+def translate_limits_and_devices(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Translate a Compose service's resource limits, Linux capabilities and device files."""
     yield from _resources(service)
     yield from _replicas(service)
@@ -38,13 +38,13 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
     yield from _sysctls(service)
     fields = service.fields
     for entry in fields["devices"].items() if "devices" in fields else ():
-        yield ManifestField(("devices", APPEND_TO_LIST), _device(entry), entry)
+        yield ManifestField(("devices", APPEND_TO_LIST_MARKER), _device(entry), entry)
     for entry in fields["group_add"].items() if "group_add" in fields else ():
         text = entry.text()
         yield ManifestField(
-            ("groups", APPEND_TO_LIST), int(text) if text.isdecimal() else text, entry
+            ("groups", APPEND_TO_LIST_MARKER), int(text) if text.isdecimal() else text, entry
         )
-    for name, at in fields["ulimits"].fields().items() if "ulimits" in fields else ():
+    for name, at in fields["ulimits"].mapping_entries().items() if "ulimits" in fields else ():
         yield ManifestField(("ulimits", name), _ulimit(at), at)
 
 
@@ -63,7 +63,7 @@ def _sysctls(service: ComposeService) -> Iterator[TranslationOutcome]:
 def _resources(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Yield resource limits, from `deploy` or the equivalent legacy keys."""
     limits = service.get("deploy", "resources", "limits")
-    values = limits.fields() if limits is not None else {}
+    values = limits.mapping_entries() if limits is not None else {}
     memory = values.get("memory") or service.fields.get("mem_limit")
     cpus = values.get("cpus") or service.fields.get("cpus")
     pids = values.get("pids") or service.fields.get("pids_limit")
@@ -75,7 +75,7 @@ def _resources(service: ComposeService) -> Iterator[TranslationOutcome]:
         yield ManifestField(("resources", "pids"), max_pids, pids)
     reserved = service.get("deploy", "resources", "reservations")
     if reserved is not None and reserved.get("devices") is not None:
-        yield ComposeNotice(f"GPU reservations are ignored: {PRIVILEGE_ADVICE}", reserved)
+        yield ComposeNotice(f"GPU reservations are ignored: {PRIVILEGED_MODE_HINT}", reserved)
 
 
 def _replicas(service: ComposeService) -> Iterator[TranslationOutcome]:
@@ -89,24 +89,24 @@ def _replicas(service: ComposeService) -> Iterator[TranslationOutcome]:
 
 def _security(service: ComposeService) -> Iterator[TranslationOutcome]:
     fields = service.fields
-    added = {_capability(each): each for each in service.list_field("cap_add")}
-    dropped = {_capability(each) for each in service.list_field("cap_drop")}
+    added = {_capability(each): each for each in service.list_items_of_key("cap_add")}
+    dropped = {_capability(each) for each in service.list_items_of_key("cap_drop")}
     granted = {} if ALL_CAPABILITIES in dropped else dict.fromkeys(DEFAULT_CAPABILITIES, service.at)
     granted = {name: at for name, at in granted.items() if name not in dropped} | added
     if ALL_CAPABILITIES in granted:
-        notice = f"cap_add ALL grants only the default capabilities: {PRIVILEGE_ADVICE}"
+        notice = f"cap_add ALL grants only the default capabilities: {PRIVILEGED_MODE_HINT}"
         yield ComposeNotice(notice, granted.pop(ALL_CAPABILITIES))
         granted = dict.fromkeys(DEFAULT_CAPABILITIES, service.at) | granted
     for name, at in sorted(granted.items()):
-        yield ManifestField(("security", "capabilities", APPEND_TO_LIST), name, at)
+        yield ManifestField(("security", "capabilities", APPEND_TO_LIST_MARKER), name, at)
     if "read_only" in fields and (is_on := fields["read_only"].as_bool()):
         yield ManifestField(("security", "read_only"), is_on, fields["read_only"])
     if "privileged" in fields and fields["privileged"].as_bool():
-        yield ComposeNotice(f"privileged is ignored: {PRIVILEGE_ADVICE}", fields["privileged"])
-    for each in service.list_field("security_opt"):
+        yield ComposeNotice(f"privileged is ignored: {PRIVILEGED_MODE_HINT}", fields["privileged"])
+    for each in service.list_items_of_key("security_opt"):
         if each.text() in SECCOMP_UNCONFINED_OPTIONS:
             yield ManifestField(("security", "seccomp"), "unconfined", each)
-        elif not each.text().startswith(NO_NEW_PRIVILEGES):
+        elif not each.text().startswith(NO_NEW_PRIVILEGES_OPTIONS):
             yield IgnoredKey(f"security_opt {each.text()}", each)
 
 
@@ -117,12 +117,12 @@ def _capability(at: YamlCursor) -> str:
 def _device(at: YamlCursor) -> str:
     """Convert ``/dev/a:/dev/b:rwm`` to manifest syntax; ``m`` (mknod) is dropped."""
     if at.is_map:
-        fields = {key: each.text() for key, each in at.fields().items()}
+        fields = {key: each.text() for key, each in at.mapping_entries().items()}
         parts = [fields.get(key, "") for key in ("source", "target", "permissions")]
     else:
         parts = at.text().split(":")
     if not parts[0].startswith("/dev/"):
-        raise at.invalid('write a device such as "/dev/ttyUSB0"')
+        raise at.invalid_value_error('write a device such as "/dev/ttyUSB0"')
     source, target, access = (*parts, "", "")[:3]
     if target and not target.startswith("/"):
         target, access = "", target
@@ -134,4 +134,4 @@ def _device(at: YamlCursor) -> str:
 def _ulimit(at: YamlCursor) -> object:
     if not at.is_map:
         return at.as_int()
-    return {key: each.as_int() for key, each in at.fields().items()}
+    return {key: each.as_int() for key, each in at.mapping_entries().items()}

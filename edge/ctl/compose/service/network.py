@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
-    APPEND_TO_LIST,
+    APPEND_TO_LIST_MARKER,
     ComposeService,
     IgnoredKey,
     ManifestField,
@@ -25,7 +25,7 @@ SHARED_NETWORK_PREFIXES = ("service:", "container:")
 WILDCARD_ADDRESSES = ("0.0.0.0", "::")  # noqa: S104 - only compared, never bound
 
 
-def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
+def translate_ports_and_network(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Yield the published ports, and the ports that other services can reach."""
     yield from _hosts(service)
     mode = service.fields.get("network_mode")
@@ -33,23 +33,23 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
     if mode is not None and network.startswith(SHARED_NETWORK_PREFIXES):
         problem = "cannot share the network of another container"
         advice = "write `network_mode: host` for both, or exclude one with --without"
-        raise mode.error(f"{problem}; {advice}")
+        raise mode.error_at_node(f"{problem}; {advice}")
     if mode is not None and network in {"host", "none"}:
         yield ManifestField(("network",), network, mode)
         for key in {"ports", "expose"} & service.fields.keys():
             why = "all ports are open" if network == "host" else "it has no network"
             yield IgnoredKey(key, service.fields[key], f"with network_mode {network} {why}")
         return
-    for entry in service.list_field("ports"):
-        yield ManifestField(("ports", APPEND_TO_LIST), _published(entry), entry)
+    for entry in service.list_items_of_key("ports"):
+        yield ManifestField(("ports", APPEND_TO_LIST_MARKER), _published(entry), entry)
     for text, entry in _served(service).items():
         yield ManifestField(
-            ("serves", APPEND_TO_LIST), int(text) if text.isdecimal() else text, entry
+            ("serves", APPEND_TO_LIST_MARKER), int(text) if text.isdecimal() else text, entry
         )
     if len(service.project.workloads) > 1:
-        yield ManifestField(("serves", APPEND_TO_LIST), EXPOSED_PORTS_KEYWORD, service.at)
+        yield ManifestField(("serves", APPEND_TO_LIST_MARKER), EXPOSED_PORTS_KEYWORD, service.at)
         for name, entry in _aliases(service).items():
-            yield ManifestField(("aliases", APPEND_TO_LIST), name, entry)
+            yield ManifestField(("aliases", APPEND_TO_LIST_MARKER), name, entry)
 
 
 def _hosts(service: ComposeService) -> Iterator[TranslationOutcome]:
@@ -58,7 +58,7 @@ def _hosts(service: ComposeService) -> Iterator[TranslationOutcome]:
     if at is None:
         return
     if at.is_map:
-        entries = [(f"{name}:{e.text()}", e) for name, e in at.fields().items()]
+        entries = [(f"{name}:{e.text()}", e) for name, e in at.mapping_entries().items()]
     else:
         entries = [(entry.text(), entry) for entry in at.items()]
     for text, entry in entries:
@@ -72,12 +72,12 @@ def _hosts(service: ComposeService) -> Iterator[TranslationOutcome]:
 def _served(service: ComposeService) -> dict[str, YamlCursor]:
     """Return the container ports that the file mentions, in `serves` syntax."""
     served: dict[str, YamlCursor] = {}
-    for entry in service.list_field("ports"):
+    for entry in service.list_items_of_key("ports"):
         served |= dict.fromkeys(_container_ports(_published(entry)), entry)
-    for entry in service.list_field("expose"):
+    for entry in service.list_items_of_key("expose"):
         text = entry.text()
         if not _EXPOSED.fullmatch(text):
-            raise entry.invalid('write the port inside the container, "80" or "53/udp"')
+            raise entry.invalid_value_error('write the port inside the container, "80" or "53/udp"')
         served |= dict.fromkeys(_container_ports(text.rstrip("/")), entry)
     container_name = service.get("container_name")
     for name in (service.name, container_name.text() if container_name else ""):
@@ -93,7 +93,7 @@ def _aliases(service: ComposeService) -> dict[str, YamlCursor]:
     if at is not None and _NAME.fullmatch(at.text()):
         names[at.text()] = at
     networks = service.fields.get("networks")
-    for network in networks.fields().values() if networks and networks.is_map else ():
+    for network in networks.mapping_entries().values() if networks and networks.is_map else ():
         aliases = network.get("aliases") if network.is_map else None
         names |= {alias.text(): alias for alias in (aliases.items() if aliases else ())}
     names |= service.project.link_aliases.get(service.name, {})
@@ -109,17 +109,17 @@ def _published(at: YamlCursor) -> str:
     *before, inside = text.rsplit(":", 2)
     host, address = before.pop() if before else "", "".join(before)
     if not all(_RANGE.fullmatch(each) for each in (inside, host or inside)):
-        raise at.invalid(_ADVICE)
+        raise at.invalid_value_error(_ADVICE)
     return _format_port(at, (address, host, inside), protocol)
 
 
 def _long_syntax_port(at: YamlCursor) -> str:
-    fields = {key: each.text() for key, each in at.fields().items() if each.is_scalar}
+    fields = {key: each.text() for key, each in at.mapping_entries().items() if each.is_scalar}
     if not fields.get("target"):
-        raise at.error("cannot publish a port without `target`, the container port")
+        raise at.error_at_node("cannot publish a port without `target`, the container port")
     inside, host = fields["target"], fields.get("published", "")
     if not all(_RANGE.fullmatch(each) for each in (inside, host or inside)):
-        raise at.error("cannot read these ports: write numbers")
+        raise at.error_at_node("cannot read these ports: write numbers")
     address, protocol = fields.get("host_ip", ""), fields.get("protocol", "")
     return _format_port(at, (address, host, inside), protocol)
 
@@ -128,10 +128,10 @@ def _format_port(at: YamlCursor, parts: tuple[str, str, str], protocol: str) -> 
     address, host, container = parts
     if not host:
         problem = f"cannot publish port {container} on a random host port"
-        raise at.error(f'{problem}: write "{container}:{container}", host port first')
+        raise at.error_at_node(f'{problem}: write "{container}:{container}", host port first')
     if ("-" in host) != ("-" in container):
         problem = f"cannot choose one of the ports in the host range {host}"
-        raise at.error(f'{problem}: write one, "{host.partition("-")[0]}:{container}"')
+        raise at.error_at_node(f'{problem}: write one, "{host.partition("-")[0]}:{container}"')
     address = address.strip("[]")
     address = "" if address in WILDCARD_ADDRESSES else address
     address = f"[{address}]" if ":" in address else address

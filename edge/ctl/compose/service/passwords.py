@@ -19,7 +19,7 @@ _LOGIN = re.compile(r"://[^/@:\s]*:[^/@\s]+@")
 _SHELL = re.compile(r"[A-Za-z_][A-Za-z0-9_]*", re.ASCII)
 
 
-def is_secret(name: str, text: str) -> bool:
+def is_secret_env_variable(name: str, text: str) -> bool:
     """Return whether a variable holds a password, by its name or a URL with a login.
 
     A name with a dot never counts, because a shell could not set it.
@@ -36,7 +36,7 @@ def is_shell_variable_name(name: str) -> bool:
     return _SHELL.fullmatch(name) is not None
 
 
-def disambiguate_secrets(
+def disambiguate_secret_names(
     by_workload: Mapping[str, Sequence[TranslationOutcome]],
 ) -> dict[str, list[TranslationOutcome]]:
     """Rename secrets that have the same name but different values.

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
-    APPEND_TO_LIST,
+    APPEND_TO_LIST_MARKER,
     ComposeNotice,
     ComposeService,
     IgnoredKey,
@@ -13,7 +13,7 @@ from edge.ctl.compose.models import (
 )
 from edge.ctl.compose.service import syntax
 
-DOCKER_HUB = "docker.io"
+DOCKER_HUB_REGISTRY = "docker.io"
 JOB_RESTART_POLICIES = ("no", "none", "false", "on-failure")
 """Values of ``restart`` that allow a program to exit."""
 LONG_RUNNING_SERVICE_KEYS = ("ports", "expose", "healthcheck")
@@ -32,7 +32,7 @@ STRING_KEY_TRANSLATIONS = {
 }
 
 
-def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
+def translate_process_settings(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Yield the image, command, health check and other process settings."""
     fields = service.fields
     yield from _image(service)
@@ -41,7 +41,9 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
             arguments = syntax.to_argument_list(fields[key])
             if not arguments:
                 yield IgnoredKey(key, fields[key], "empty; the image's default is used")
-            yield from (ManifestField((key, APPEND_TO_LIST), arg, fields[key]) for arg in arguments)
+            yield from (
+                ManifestField((key, APPEND_TO_LIST_MARKER), arg, fields[key]) for arg in arguments
+            )
     for key, field in STRING_KEY_TRANSLATIONS.items():
         if key in fields:
             text = fields[key].text()
@@ -63,8 +65,8 @@ def _image(service: ComposeService) -> Iterator[TranslationOutcome]:
     if image is None:
         if build is not None:
             problem = "cannot build an image: build it, push it to a registry"
-            raise build.error(f"{problem}, and name it under `image`")
-        raise service.at.error("cannot run the service without an image: write `image: …`")
+            raise build.error_at_node(f"{problem}, and name it under `image`")
+        raise service.at.error_at_node("cannot run the service without an image: write `image: …`")
     yield ManifestField(("image",), _reference(image.text()), image)
     if build is not None:
         advice = f"build and push {image.text()} before you deploy it"
@@ -75,16 +77,16 @@ def _reference(text: str) -> str:
     """Return an image name with its registry, which defaults to Docker Hub."""
     first, slash, _ = text.partition("/")
     if not slash:
-        return f"{DOCKER_HUB}/library/{text}"
+        return f"{DOCKER_HUB_REGISTRY}/library/{text}"
     is_registry = "." in first or ":" in first or first == "localhost"
-    return text if is_registry else f"{DOCKER_HUB}/{text}"
+    return text if is_registry else f"{DOCKER_HUB_REGISTRY}/{text}"
 
 
 def _health(at: YamlCursor | None) -> Iterator[TranslationOutcome]:
     """Yield the health check fields."""
     if at is None:
         return
-    fields = {key: each for key, each in at.fields().items() if not each.is_empty}
+    fields = {key: each for key, each in at.mapping_entries().items() if not each.is_empty}
     test = fields.get("test")
     is_off = "disable" in fields and fields["disable"].as_bool()
     command = [] if test is None else _test(test)
@@ -93,7 +95,7 @@ def _health(at: YamlCursor | None) -> Iterator[TranslationOutcome]:
             yield IgnoredKey("healthcheck", at, "the health check has no `test`")
         return
     for word in command:
-        yield ManifestField(("health", "command", APPEND_TO_LIST), word, test)
+        yield ManifestField(("health", "command", APPEND_TO_LIST_MARKER), word, test)
     yield ManifestField(("health", "timeout"), DEFAULT_PROBE_TIMEOUT, at)
     for key, field in (("interval", "every"), ("timeout",) * 2, ("start_period",) * 2):
         if key in fields:
@@ -116,7 +118,9 @@ def _test(at: YamlCursor) -> list[str]:
             return rest
         case "CMD-SHELL" if len(rest) == 1:
             return ["sh", "-c", *rest]
-    raise at.error('cannot read this health check test: write ["CMD", "program", "argument"]')
+    raise at.error_at_node(
+        'cannot read this health check test: write ["CMD", "program", "argument"]'
+    )
 
 
 def _restart_policy(service: ComposeService) -> Iterator[TranslationOutcome]:
@@ -151,7 +155,9 @@ def _needs(service: ComposeService) -> Iterator[TranslationOutcome]:
     at = service.fields.get("depends_on")
     if at is None:
         return
-    names = at.fields() if at.is_map else {entry.text(): entry for entry in at.items()}
+    names = at.mapping_entries() if at.is_map else {entry.text(): entry for entry in at.items()}
     for name, entry in names.items():
         if name in service.project.workloads:
-            yield ManifestField(("needs", APPEND_TO_LIST), service.project.workloads[name], entry)
+            yield ManifestField(
+                ("needs", APPEND_TO_LIST_MARKER), service.project.workloads[name], entry
+            )

@@ -14,7 +14,7 @@ import msgspec
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
-    APPEND_TO_LIST,
+    APPEND_TO_LIST_MARKER,
     ComposeNotice,
     ComposeService,
     IgnoredKey,
@@ -29,7 +29,7 @@ from edge.model import FILE_MAX, FILES_MAX
 
 MAX_MOUNTED_FOLDER_FILES = 32
 """A folder with more files than this is not treated as configuration."""
-DOCKER_PATHS = ("/var/run/docker.sock", "/run/docker.sock", "/var/lib/docker")
+DOCKER_DAEMON_PATHS = ("/var/run/docker.sock", "/run/docker.sock", "/var/lib/docker")
 TIME_ZONE_FILES = ("/etc/localtime", "/etc/timezone")
 DEFAULT_VOLUME_DRIVERS = ("", "local", "default")
 _SUFFIX = re.compile(r"\.[A-Za-z][A-Za-z0-9]{1,9}\Z")
@@ -44,12 +44,12 @@ class ComposeMount(msgspec.Struct, frozen=True, kw_only=True):
     at: YamlCursor
 
     @property
-    def is_path(self) -> bool:
+    def has_host_path_source(self) -> bool:
         """Return whether the source is a path rather than a volume name."""
         return self.source.startswith(("/", ".", "~"))
 
 
-def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
+def translate_mounts(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Yield the volumes, tmpfs mounts and shared memory size."""
     fields = service.fields
     for entry in fields["volumes"].items() if "volumes" in fields else ():
@@ -57,8 +57,8 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
             yield _tmpfs_volume(entry)
         else:
             yield from _mount(service, _parse_mount(service.name, entry))
-    for entry in service.list_field("tmpfs"):
-        yield ManifestField(("tmpfs", APPEND_TO_LIST), _tmpfs(entry), entry)
+    for entry in service.list_items_of_key("tmpfs"):
+        yield ManifestField(("tmpfs", APPEND_TO_LIST_MARKER), _tmpfs(entry), entry)
     if "shm_size" in fields:
         at = fields["shm_size"]
         yield ManifestField(("shm_size",), syntax.to_manifest_size(at), at)
@@ -115,7 +115,7 @@ def _bind_mounts(services: Mapping[str, YamlCursor]) -> Iterator[tuple[str, Comp
         volumes = at.get("volumes")
         for entry in volumes.items() if volumes is not None else ():
             with suppress(ManifestError):  # `translate` reports the error
-                if (mount := _parse_mount(service, entry)).is_path:
+                if (mount := _parse_mount(service, entry)).has_host_path_source:
                     yield service, mount
 
 
@@ -139,7 +139,7 @@ def _parse_mount(service: str, at: YamlCursor) -> ComposeMount:
         return ComposeMount(source=name, target=target, is_read_only=False, at=at)
     options = parts[2].split(",") if len(parts) > 2 else []  # noqa: PLR2004
     if len(parts) > 3 or not parts[0]:  # noqa: PLR2004 - source, target, options
-        raise at.invalid('write "name:/path/inside" or "./folder:/path/inside:ro"')
+        raise at.invalid_value_error('write "name:/path/inside" or "./folder:/path/inside:ro"')
     target = posixpath.normpath(parts[1])
     return ComposeMount(source=parts[0], target=target, is_read_only="ro" in options, at=at)
 
@@ -147,13 +147,13 @@ def _parse_mount(service: str, at: YamlCursor) -> ComposeMount:
 def _parse_long_mount(at: YamlCursor) -> ComposeMount:
     kind = _kind(at)
     if kind not in {"bind", "volume"}:
-        raise at.error(f'cannot mount a {kind}: write "bind" or "volume"')
+        raise at.error_at_node(f'cannot mount a {kind}: write "bind" or "volume"')
     source, target = at.get("source"), at.get("target")
     if target is None or source is None:
-        raise at.error("cannot mount a volume without `source` and `target`")
+        raise at.error_at_node("cannot mount a volume without `source` and `target`")
     if (part := at.get("volume", "subpath")) is not None:
         problem = "cannot mount a part of a volume"
-        raise part.error(f"{problem}: mount all of it, or use a separate volume")
+        raise part.error_at_node(f"{problem}: mount all of it, or use a separate volume")
     is_read_only = (flag := at.get("read_only")) is not None and flag.as_bool()
     name = source.text()
     if kind == "bind" and not name.startswith(("/", ".", "~")):
@@ -165,19 +165,19 @@ def _parse_long_mount(at: YamlCursor) -> ComposeMount:
 def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[TranslationOutcome]:
     """Translate one mount according to the kind of its source."""
     source, at = mount.source, mount.at
-    if source.startswith(DOCKER_PATHS):
+    if source.startswith(DOCKER_DAEMON_PATHS):
         problem = "cannot mount Docker's files: devices do not run Docker"
-        raise at.error(f"{problem}; exclude the service with --without {service.name}")
+        raise at.error_at_node(f"{problem}; exclude the service with --without {service.name}")
     if source in TIME_ZONE_FILES or mount.target in TIME_ZONE_FILES:
         yield IgnoredKey(source, at, "set the time zone with the TZ variable")
     elif mount.target in KERNEL_FOLDERS or mount.target.startswith("/sys/"):
         yield IgnoredKey(source, at, f"a container has its own {mount.target}")
     elif source.startswith("/dev/"):
         name = source if source == mount.target else f"{source}:{mount.target}"
-        yield ManifestField(("devices", APPEND_TO_LIST), name, at)
+        yield ManifestField(("devices", APPEND_TO_LIST_MARKER), name, at)
     elif source.startswith("/"):
         yield from _host_path(mount, source)
-    elif mount.is_path:
+    elif mount.has_host_path_source:
         yield from _local_mount(service, mount)
     else:
         yield from _volume(service, mount)
@@ -192,7 +192,9 @@ def _host_path(mount: ComposeMount, path: str) -> Iterator[TranslationOutcome]:
 
 def _volume_field(mount: ComposeMount, source: str) -> ManifestField:
     suffix = ":ro" if mount.is_read_only else ""
-    return ManifestField(("volumes", APPEND_TO_LIST), f"{source}:{mount.target}{suffix}", mount.at)
+    return ManifestField(
+        ("volumes", APPEND_TO_LIST_MARKER), f"{source}:{mount.target}{suffix}", mount.at
+    )
 
 
 def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[TranslationOutcome]:
@@ -202,8 +204,8 @@ def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translatio
         options = declared.get("driver_opts")
         driver = declared.get("driver")
         if driver is not None and driver.text() not in DEFAULT_VOLUME_DRIVERS:
-            problem = f"cannot use the driver {driver.quoted}"
-            raise driver.error(f"{problem}: remove this option to use a local volume")
+            problem = f"cannot use the driver {driver.format_value_for_error}"
+            raise driver.error_at_node(f"{problem}: remove this option to use a local volume")
         if options is not None:
             yield from _driver_opts_volume(mount, options)
             return
@@ -231,7 +233,7 @@ def _driver_opts_volume(mount: ComposeMount, options: YamlCursor) -> Iterator[Tr
     fs_type = kind.text() if kind is not None else "none"
     if device is None or fs_type not in {"none", "bind"}:
         problem = f"cannot mount {fs_type} on a device: mount it on the device yourself"
-        raise options.error(f"{problem}, and use that path: /mnt/x:{mount.target}")
+        raise options.error_at_node(f"{problem}, and use that path: /mnt/x:{mount.target}")
     yield from _host_path(mount, device.text())
 
 
@@ -241,11 +243,13 @@ def _local_mount(service: ComposeService, mount: ComposeMount) -> Iterator[Trans
     name = _local_path(mount)
     is_outside = False
     try:
-        sizes = service.project.files.list_sizes(name)
+        sizes = service.project.files.list_file_sizes(name)
     except PermissionError:  # outside the project folder, as ../data is: contents unknown
         sizes, is_outside = None, True
     except OSError as error:
-        raise mount.at.invalid(f"{error.strerror or error}; use another path") from error
+        raise mount.at.invalid_value_error(
+            f"{error.strerror or error}; use another path"
+        ) from error
     has_suffix = any(_SUFFIX.search(each) for each in (name, mount.target))
     if (sizes is None and has_suffix) or (sizes is not None and "" in sizes):
         yield from _file(service, name, mount.target, mount.at)
@@ -307,11 +311,11 @@ def _is_signable(service: ComposeService, name: str, sizes: Mapping[str, int]) -
 def _tmpfs_volume(at: YamlCursor) -> ManifestField:
     target = at.get("target")
     if target is None:
-        raise at.error("cannot mount a tmpfs without `target`")
+        raise at.error_at_node("cannot mount a tmpfs without `target`")
     size = at.get("tmpfs", "size")
     suffix = f":size={syntax.to_manifest_size(size)}" if size is not None else ""
     return ManifestField(
-        ("tmpfs", APPEND_TO_LIST), f"{posixpath.normpath(target.text())}{suffix}", at
+        ("tmpfs", APPEND_TO_LIST_MARKER), f"{posixpath.normpath(target.text())}{suffix}", at
     )
 
 

@@ -28,7 +28,7 @@ def to_manifest_size(at: YamlCursor) -> str:
     """Convert a size: ``256m`` → ``"256MiB"``, 500000000 → ``"500MB"``."""
     match = _SIZE.fullmatch(at.text().strip())
     if match is None:
-        raise at.invalid('write a size such as "256m" or "1g"')
+        raise at.invalid_value_error('write a size such as "256m" or "1g"')
     count = int(Decimal(match[1]) * _UNITS[match[2].lower()])
     for suffix, unit in _OUTPUT_UNITS.items():
         if count % unit == 0:
@@ -41,7 +41,7 @@ def to_manifest_duration(at: YamlCursor) -> str:
     text = at.text().strip()
     parts = list(_SPAN.finditer(text))
     if "".join(part[0] for part in parts) != text or not parts:
-        raise at.invalid('write a duration such as "30s" or "1m30s"')
+        raise at.invalid_value_error('write a duration such as "30s" or "1m30s"')
     seconds = sum(float(part[1]) * _SECONDS[part[2]] for part in parts)
     if seconds and seconds % 3600 == 0:
         return f"{seconds / 3600:.0f}h"
@@ -57,4 +57,4 @@ def to_argument_list(at: YamlCursor) -> list[str]:
     try:
         return shlex.split(at.text())
     except ValueError as error:
-        raise at.invalid("a quotation mark in the command is not closed") from error
+        raise at.invalid_value_error("a quotation mark in the command is not closed") from error

@@ -53,7 +53,7 @@ def test_escapes_placeholders_in_values_from_older_releases():
     old = builders.workload("web", env={"A": "@{x}"})
     exported = export.export_manifest(builders.deployment("shop", workloads=(old,)))
     (again,) = resolved(exported.text)
-    assert substitution.substitute_workload(again, {"node": "n1"}).env == {"A": "@{x}"}
+    assert substitution.substitute_workload_labels(again, {"node": "n1"}).env == {"A": "@{x}"}
 
 
 @pytest.mark.parametrize("failover", ["available", "strict", "none"])

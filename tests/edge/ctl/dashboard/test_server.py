@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from edge.ctl.dashboard import server
-from edge.ctl.dashboard.server import DashboardServer, find_uid, peer_uid
+from edge.ctl.dashboard.server import DashboardServer, find_socket_owner_uid, peer_uid
 from edge.ctl.hub.http_client import HttpReply
 from edge.errors import RequestError, Unreachable
 from edge.web import pages
@@ -35,7 +35,7 @@ class FakeHub:
         hostile = {"set-cookie": "a=b", "location": "//evil", "refresh": "0"}
         return HttpReply(status=200, body=PAGE, headers={"content-type": "text/html", **hostile})
 
-    def live(self, path: str) -> Iterator[bytes]:
+    def stream_dashboard_events(self, path: str) -> Iterator[bytes]:
         self._record(path)
         return iter(self.events)
 
@@ -84,7 +84,7 @@ def serving(hub: FakeHub, **more: Any) -> Iterator[tuple[DashboardServer, Browse
             browser.close()
             proxy.shutdown()
             thread.join()
-    assert links[-1] == proxy.link
+    assert links[-1] == proxy.current_login_link
 
 
 def path_of(link: str) -> str:
@@ -95,14 +95,14 @@ def path_of(link: str) -> str:
 def test_login_link_opens_the_dashboard_once() -> None:
     hub = FakeHub()
     with serving(hub) as (proxy, browser):
-        link = path_of(proxy.link)
+        link = path_of(proxy.current_login_link)
         assert browser.get("/")[0] == 403
         status, body, headers = browser.get(link)
         assert (status, b'url=/"' in body) == (200, True)
         assert headers["cache-control"] == "no-store"
         assert browser.get("/?q=till")[:2] == (200, PAGE)
         assert hub.paths == ["/?q=till"]
-        assert path_of(proxy.link) != link
+        assert path_of(proxy.current_login_link) != link
         browser.cookie = ""
         assert browser.get(link)[0] == 403
 
@@ -111,7 +111,7 @@ def test_proxies_only_dashboard_paths() -> None:
     """The hub connection has an operator's session, which can read everything."""
     hub = FakeHub()
     with serving(hub) as (proxy, browser):
-        browser.get(path_of(proxy.link))
+        browser.get(path_of(proxy.current_login_link))
         for path in ("/v1/nodes", "/nodes/../v1/nodes", "//v1/nodes", "http://a/", "/x"):
             assert browser.get(path)[0] in {403, 404}, path
         assert browser.get("/", Host="evil.example")[0] == 403
@@ -122,7 +122,7 @@ def test_proxies_only_dashboard_paths() -> None:
 def test_replaces_the_hubs_response_headers() -> None:
     """A compromised hub must not set cookies or redirect the browser."""
     with serving(FakeHub()) as (proxy, browser):
-        browser.get(path_of(proxy.link))
+        browser.get(path_of(proxy.current_login_link))
         _, _, headers = browser.get("/")
         for name, value in pages.SECURITY_HEADERS.items():
             assert headers[name.lower()] == value
@@ -131,7 +131,7 @@ def test_replaces_the_hubs_response_headers() -> None:
 
 def test_forwards_304_and_keeps_the_connection() -> None:
     with serving(FakeHub()) as (proxy, browser):
-        browser.get(path_of(proxy.link))
+        browser.get(path_of(proxy.current_login_link))
         assert browser.get("/static/tutti.css", If_None_Match='"same"')[:2] == (304, b"")
         assert browser.get("/")[:2] == (200, PAGE)
 
@@ -139,7 +139,7 @@ def test_forwards_304_and_keeps_the_connection() -> None:
 def test_forwards_the_event_stream_of_a_live_page() -> None:
     hub = FakeHub()
     with serving(hub) as (proxy, browser):
-        browser.get(path_of(proxy.link))
+        browser.get(path_of(proxy.current_login_link))
         status, body, headers = browser.get("/live/nodes/n1")
         assert (status, body) == (200, b"".join(hub.events))
         assert headers["content-type"] == "text/event-stream"
@@ -148,7 +148,7 @@ def test_forwards_the_event_stream_of_a_live_page() -> None:
 def test_reports_an_unreachable_hub_and_makes_the_browser_retry() -> None:
     hub = FakeHub()
     with serving(hub) as (proxy, browser):
-        browser.get(path_of(proxy.link))
+        browser.get(path_of(proxy.current_login_link))
         hub.error = Unreachable("cannot reach <b>https://hub</b>")
         status, body, headers = browser.get("/")
         assert (status, headers["refresh"]) == (502, str(server.ERROR_PAGE_RELOAD_SECONDS))
@@ -172,5 +172,7 @@ def test_finds_the_peer_uid_by_both_socket_addresses() -> None:
 
 
 def test_ignores_a_truncated_line_of_the_tcp_table() -> None:
-    assert find_uid("", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None
-    assert find_uid("head\n 0: 0100007F:0001", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None
+    assert find_socket_owner_uid("", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None
+    assert (
+        find_socket_owner_uid("head\n 0: 0100007F:0001", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None
+    )

@@ -46,7 +46,9 @@ def running_on(node, content, **obstacles):
 def test_credentials_stay_sealed_where_devices_can_take_them(read):
     content = read()
     assert set(content.workloads[0].secrets.values()) == {"$ADMIN_PW", "/app/.env"}
-    assert plaintext.fall_back_to_plaintext(content, None, DeviceSecretSupport(nodes=NODES)) == (
+    assert plaintext.fall_back_to_plaintext_secrets(
+        content, None, DeviceSecretSupport(nodes=NODES)
+    ) == (
         content,
         (),
     )
@@ -57,20 +59,23 @@ def test_credentials_fall_back_to_what_earlier_releases_signed(read, obstacle):
     """So a repeated deploy changes nothing; the warning names values and device."""
     content = read()
     targets = running_on("n2", content, **{obstacle: frozenset({"n2"})})
-    result, (warning,) = plaintext.fall_back_to_plaintext(content, None, targets)
+    result, (warning,) = plaintext.fall_back_to_plaintext_secrets(content, None, targets)
     (workload,) = result.workloads
     assert workload.env == {"ADMIN_PW": "a@@{b}", "TZ": "UTC"}
     assert (workload.files, workload.secrets) == ({"/app/.env": "A=1\n"}, {})
     assert workload.values == ("node",)
     assert all(word in warning for word in ("ADMIN_PW", "/app/.env", "n2"))
-    assert plaintext.fall_back_to_plaintext(content, version(1, workload), targets)[0] == result
+    assert (
+        plaintext.fall_back_to_plaintext_secrets(content, version(1, workload), targets)[0]
+        == result
+    )
 
 
 def test_a_password_that_earlier_releases_sealed_never_falls_back(read):
     """It works on an outdated device as it always did."""
     content = read(COMPOSE.replace("TZ:", "DB_PASSWORD:"))
     targets = DeviceSecretSupport(nodes=NODES, outdated=frozenset({"n1", "n2"}))
-    (workload,) = plaintext.fall_back_to_plaintext(content, None, targets)[0].workloads
+    (workload,) = plaintext.fall_back_to_plaintext_secrets(content, None, targets)[0].workloads
     assert workload.secrets == {"db-password": "$DB_PASSWORD"}
 
 
@@ -79,8 +84,10 @@ def test_another_device_matters_only_if_the_workload_fails_over(read, obstacle):
     """One unapproved device in the fleet must not expose all credentials."""
     pinned, moving = read(), read(f"{COMPOSE}    x-edge: {{failover: available}}")
     targets = running_on("n1", pinned, **{obstacle: frozenset({"n2"})})
-    assert plaintext.fall_back_to_plaintext(pinned, None, targets)[0] == pinned
-    assert not plaintext.fall_back_to_plaintext(moving, None, targets)[0].workloads[0].secrets
+    assert plaintext.fall_back_to_plaintext_secrets(pinned, None, targets)[0] == pinned
+    assert (
+        not plaintext.fall_back_to_plaintext_secrets(moving, None, targets)[0].workloads[0].secrets
+    )
 
 
 def test_a_sealed_value_stays_sealed_when_its_device_looks_outdated(read):
@@ -88,7 +95,7 @@ def test_a_sealed_value_stays_sealed_when_its_device_looks_outdated(read):
     content = read()
     targets = running_on("n1", content, outdated=frozenset({"n1"}))
     before = version(1, *content.workloads)
-    result, (warning,) = plaintext.fall_back_to_plaintext(content, before, targets)
+    result, (warning,) = plaintext.fall_back_to_plaintext_secrets(content, before, targets)
     assert result == content
     assert "n1" in warning
 
@@ -96,7 +103,7 @@ def test_a_sealed_value_stays_sealed_when_its_device_looks_outdated(read):
 def test_sealing_a_value_that_was_signed_before_warns_to_change_it(read):
     """The revision history and the backups still have it."""
     before = version(1, a.workload("web", env={"ADMIN_PW": "old"}))
-    _, (warning,) = plaintext.fall_back_to_plaintext(
+    _, (warning,) = plaintext.fall_back_to_plaintext_secrets(
         read(), before, DeviceSecretSupport(nodes=NODES)
     )
     assert "ADMIN_PW" in warning

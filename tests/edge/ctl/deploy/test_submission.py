@@ -9,7 +9,7 @@ import pytest
 
 from edge.ctl.deploy import submission
 from edge.ctl.deploy.plan import NetworkPolicyChange
-from edge.ctl.deploy.planner import DeployDraft
+from edge.ctl.deploy.planner import PreparedDeploy
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import eligibility
 from edge.ctl.secrets.distribution import SecretChanges
@@ -25,7 +25,7 @@ def draft(after=None, **changes):
     new = after or version(2, a.workload("web", env={"A": "2"}))
     inputs = impact_input(OLD, new, view("n1"))
     plan = msgspec.structs.replace(plan_in_place(inputs, 1), **changes)
-    return DeployDraft(
+    return PreparedDeploy(
         deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=inputs
     )
 
@@ -35,7 +35,7 @@ def other_project():
     new = version(2, a.workload("photos"))
     inputs = impact_input(OLD, new, view("n1"))
     plan = planned(inputs, {"web/photos.1": "n1"}, {"web/web.1": "n1"})
-    return DeployDraft(
+    return PreparedDeploy(
         deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=inputs
     )
 
@@ -154,7 +154,7 @@ def compose_draft(now="", nodes=("n1", "n2"), **fields):
     inputs = impact_input(old, new, *map(view, nodes))
     plan = planned(inputs, {"web/web.1": "n1"}, {"web/web.1": now} if now else {})
     parts = {"deployment": new, "before": old, "plan": plan, "impact_input": inputs}
-    return DeployDraft(**parts, secret_changes=SecretChanges(), is_compose=True)
+    return PreparedDeploy(**parts, secret_changes=SecretChanges(), is_compose=True)
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from edge.api.nodes import ReplicaRow
 from edge.ctl.deploy import watch
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.output.live import LogView
+from edge.ctl.output.live import PlainTextProgressView
 from edge.errors import RequestError, Unreachable
 from tests.support import builders as a
 from tests.support.deploy_plans import next_version, version
@@ -27,26 +27,26 @@ class FakeHub:
         self.answers = list(answers)
         self.asked = []
 
-    def rollout(self, name, etag, wait):
+    def get_rollout_status(self, name, etag, wait):
         self.asked.append((name, etag, wait))
         result = self.answers.pop(0)
         if isinstance(result, BaseException):
             raise result
         return result, f"tag-{len(self.asked)}"
 
-    status = rollout
+    status = get_rollout_status
 
-    def unseal_logs(self, stage):
+    def decrypt_rollout_logs(self, stage):
         return stage
 
 
-class RecordingView(LogView):
+class RecordingView(PlainTextProgressView):
     """Records what is shown; ``is_live`` simulates a terminal."""
 
     def __init__(self, *, is_live=False):
         self.pictures = []
         super().__init__(lambda _: None)
-        self.is_live = is_live
+        self.redraws_in_place = is_live
 
     def show(self, picture, news):
         self.pictures.append(picture)
@@ -57,7 +57,7 @@ def watched(*answers, shown=None, version=2, **options):
     """Watch a hub that gives these answers; return the last state."""
     hub = FakeHub(*answers)
     return watch.watch_rollout(
-        partial(hub.rollout, "web"), "web", version, shown or RecordingView(), **options
+        partial(hub.get_rollout_status, "web"), "web", version, shown or RecordingView(), **options
     )
 
 
@@ -160,7 +160,7 @@ def test_timeout_exits_as_timed_out():
 
 def test_terminal_is_redrawn_every_second():
     shown, hub = RecordingView(is_live=True), FakeHub(ROLLING, None, None, DONE)
-    watch.watch_rollout(partial(hub.rollout, "web"), "web", 2, shown)
+    watch.watch_rollout(partial(hub.get_rollout_status, "web"), "web", 2, shown)
     assert len(shown.pictures) == 4
     assert [wait for _, _, wait in hub.asked] == [0.0, 1.0, 1.0, 1.0]
     assert [etag for _, etag, _ in hub.asked] == ["", "tag-1", "tag-2", "tag-3"]
@@ -168,7 +168,7 @@ def test_terminal_is_redrawn_every_second():
 
 def test_log_output_uses_long_polling():
     hub = FakeHub(ROLLING, DONE)
-    watch.watch_rollout(partial(hub.rollout, "web"), "web", 2, RecordingView())
+    watch.watch_rollout(partial(hub.get_rollout_status, "web"), "web", 2, RecordingView())
     assert [wait for _, _, wait in hub.asked] == [0.0, 20.0]
 
 

@@ -136,9 +136,9 @@ def view(site, lost):
 @pytest.mark.parametrize("site", range(2, 8))
 def test_min_connected_matches_the_isolation_guard(site):
     enough = prediction.min_devices_for_failover(site)
-    assert takeover_order.isolation_state(view(site, site - enough)) != "held"
+    assert takeover_order.network_partition_state(view(site, site - enough)) != "held"
     if enough > 1:
-        assert takeover_order.isolation_state(view(site, site - enough + 1)) == "held"
+        assert takeover_order.network_partition_state(view(site, site - enough + 1)) == "held"
 
 
 @pytest.mark.parametrize("count", range(1, 8))
@@ -156,7 +156,7 @@ def lease_with(promises, voters):
     for each in sorted(voters)[:promises]:
         granted = LeaseGranted("web/web.1", 1, request.round)
         holder.receive(granted, each, voters, 0.1)
-    return holder.held(0.2) is not None
+    return holder.valid_lease(0.2) is not None
 
 
 def test_strict_with_few_voters_also_needs_half_of_the_site():

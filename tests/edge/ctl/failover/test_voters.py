@@ -114,14 +114,14 @@ def test_rejects_removing_a_non_voter():
 
 
 def test_two_voters_get_advice_on_a_witness():
-    text = " ".join(voters.quorum_notes(2, 2))
+    text = " ".join(voters.voter_quorum_messages(2, 2))
     assert "needs 2 of 2 voters: none may fail" in text
     assert "witness" in text
 
 
 def test_even_count_gets_advice_to_use_an_odd_one():
-    assert any("3 voters tolerate as many" in each for each in voters.quorum_notes(4, 4))
-    assert len(voters.quorum_notes(3, 3)) == 1
+    assert any("3 voters tolerate as many" in each for each in voters.voter_quorum_messages(4, 4))
+    assert len(voters.voter_quorum_messages(3, 3)) == 1
 
 
 SOME = st.sets(st.sampled_from("abcdefghijklmnopqrst"), min_size=1, max_size=15)

@@ -20,12 +20,12 @@ def fleet(*devices, uses=100):
 
 def refusal(ledger, name="n1", first_seen=None, now=a.NOW):
     """Return why a device is not approved in bulk."""
-    device = next(each for each in approval.devices(ledger) if each.name == name)
-    return approval.bulk_rejection_reason(device, ledger, first_seen or {}, now)
+    device = next(each for each in approval.list_enrolled_devices(ledger) if each.name == name)
+    return approval.bulk_approval_blocker(device, ledger, first_seen or {}, now)
 
 
 def test_unapproved_device_has_the_site_and_labels_of_its_token():
-    (device,) = approval.devices(fleet(N1))
+    (device,) = approval.list_enrolled_devices(fleet(N1))
     assert (device.name, device.site, device.labels) == ("n1", "home", {"role": "sensor"})
     assert device.node is None
 
@@ -34,14 +34,14 @@ def test_node_document_overrides_the_token():
     ledger = fleet(N1)
     document = a.node(N1, site="away", labels={})
     ledger.nodes[N1.id] = document
-    (device,) = approval.devices(ledger)
+    (device,) = approval.list_enrolled_devices(ledger)
     assert (device.site, device.labels, device.node) == ("away", {}, document)
 
 
 def test_omits_a_revoked_device():
     ledger = fleet(N1, N2)
     ledger.record(judge(a.signed(a.revocation(devices=(N1.id,))), ledger, a.NOW))
-    assert [device.name for device in approval.devices(ledger)] == ["n2"]
+    assert [device.name for device in approval.list_enrolled_devices(ledger)] == ["n2"]
 
 
 def test_approves_a_device_seen_while_its_token_was_valid():
@@ -67,7 +67,7 @@ def test_rejects_all_devices_of_an_overused_token():
 
 
 def test_node_document_names_the_member_by_digest():
-    (device,) = approval.devices(fleet(N1))
+    (device,) = approval.list_enrolled_devices(fleet(N1))
     document = approval.build_device_approval(device, 4, "", a.NOW)
     assert document.member == a.digest(a.member(N1))
     assert (document.version, document.labels, document.scheduling) == (
@@ -80,9 +80,9 @@ def test_node_document_names_the_member_by_digest():
 def test_next_node_document_keeps_a_cordon():
     ledger = fleet(N1)
     ledger.nodes[N1.id] = a.node(N1, scheduling="cordoned")
-    (device,) = approval.devices(ledger)
+    (device,) = approval.list_enrolled_devices(ledger)
     assert approval.build_device_approval(device, 2, "", a.NOW).scheduling == "cordoned"
-    assert approval.with_scheduling(a.node(N1), "drained").scheduling == "drained"
+    assert approval.with_scheduling_state(a.node(N1), "drained").scheduling == "drained"
 
 
 def test_sets_and_removes_labels():

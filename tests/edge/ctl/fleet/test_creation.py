@@ -3,7 +3,7 @@
 import pytest
 
 from edge.ctl.fleet import creation
-from edge.ctl.fleet.creation import NewFleet
+from edge.ctl.fleet.creation import NewFleetSettings
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, ROOT_KEY_FILE
 from edge.ctl.home import contexts, keys, trust_store
 from edge.errors import ConfigError
@@ -19,7 +19,7 @@ def create_fleet(path, **changes):
         "expires_at": a.NOW + a.DAY,
         "passphrase": None,
     }
-    return creation.create(NewFleet(**{**fields, **changes}), a.NOW, path)
+    return creation.create_fleet(NewFleetSettings(**{**fields, **changes}), a.NOW, path)
 
 
 def test_creates_keys_a_trust_document_and_a_current_context(tmp_path):
@@ -28,7 +28,7 @@ def test_creates_keys_a_trust_document_and_a_current_context(tmp_path):
     trust = trust_store.load(folder, "shop", context.anchor).ledger.trust
     assert contexts.get(home=tmp_path) == ("shop", context)
     assert trust is not None
-    assert trust.root.keys == (keys.unlock_root(folder / ROOT_KEY_FILE).public,)
+    assert trust.root.keys == (keys.unlock_root_key(folder / ROOT_KEY_FILE).public,)
     operator, _ = keys.unlock_operator(folder / OPERATOR_KEY_FILE)
     (named,) = trust.operators
     assert (named.name, named.key, named.seal) == ("anna", operator.public, operator.seal)

@@ -61,8 +61,8 @@ def test_history_has_the_deploy_placement_failure_and_takeover():
 
 
 def test_finds_the_devices_that_took_over_a_replica():
-    assert explanations.observing_devices(FAILOVER) == ["n2"]
-    assert explanations.observing_devices(FAILOVER[:3]) == []
+    assert explanations.devices_reacting_to_peer_state(FAILOVER) == ["n2"]
+    assert explanations.devices_reacting_to_peer_state(FAILOVER[:3]) == []
 
 
 def test_explains_a_taken_over_replica_once():
@@ -116,7 +116,7 @@ def test_empty_device_explains_each_absent_workload():
     deployments = [a.deployment(workloads=workloads)]
     elsewhere = [replica(workload="api", slot="web/api.1", replica="api.1")]
     view = NodeView(name="n3", site="shop")
-    refused = explanations.placement_rejections(view, deployments, elsewhere)
+    refused = explanations.scheduling_rejection_reasons(view, deployments, elsewhere)
     assert refused == {"web/api": "could run here, but runs on n2", "web/web": "needs label gpu=1"}
     row = NodeRow(name="n3", id="d-3", site="shop", labels={}, state="ready")
     explanation = explanations.explain_device(row, elsewhere, refused, FAILOVER)
@@ -126,5 +126,5 @@ def test_empty_device_explains_each_absent_workload():
 
 def test_matches_a_replica_by_any_of_its_names():
     names = ("web", "web/web", "web.1", SLOT)
-    assert all(explanations.matches_name(replica(), name) for name in names)
-    assert not explanations.matches_name(replica(), "n2")
+    assert all(explanations.replica_matches_name(replica(), name) for name in names)
+    assert not explanations.replica_matches_name(replica(), "n2")

@@ -3,10 +3,10 @@
 import pytest
 
 from edge.api.hub import HubWord
-from edge.ctl.fleet.fleet import check_hub_supports, open_fleet
+from edge.ctl.fleet.fleet import check_hub_supports_documents, open_fleet
 from edge.ctl.home import contexts, trust_store
 from edge.ctl.home.contexts import Context
-from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
+from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
 from edge.errors import ConfigError
 from edge.model import Workload
 from tests.support import builders as a
@@ -23,12 +23,12 @@ class FakeHub:
 
 
 def test_rejects_a_document_that_the_hub_is_too_old_for(monkeypatch):
-    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "stop_after"), 2)
+    monkeypatch.setitem(SCHEMA_VERSION_BY_FEATURE, SchemaFeature(Workload, "stop_after"), 2)
     newer = a.deployment(workloads=(a.workload(stop_after=3.0),))
     with pytest.raises(ConfigError, match=r"`stop_after`: .* upgrade edge-hub first"):
-        check_hub_supports((newer,), FakeHub(1))
-    check_hub_supports((newer,), FakeHub(2))
-    check_hub_supports((a.deployment(),), FakeHub(1))
+        check_hub_supports_documents((newer,), FakeHub(1))
+    check_hub_supports_documents((newer,), FakeHub(2))
+    check_hub_supports_documents((a.deployment(),), FakeHub(1))
 
 
 @pytest.mark.parametrize(
@@ -45,9 +45,9 @@ def test_context_follows_a_moved_hub_unless_its_address_is_custom(
     context = Context(fleet=a.FLEET, anchor=a.empty_ledger().anchor, hub=typed)
     folder = contexts.create_context("shop", context)
     store = trust_store.load(folder, context.fleet, context.anchor)
-    store.verify_and_record(a.signed(a.trusted()), a.NOW)
+    store.verify_and_store_document(a.signed(a.trusted()), a.NOW)
     store.save()
     moved = a.trusted(2, hubs=(a.hub_site(url="https://hub.example:8443"),))
     with open_fleet("shop") as fleet:
-        fleet.accept_trust((a.signed(moved),))
+        fleet.verify_and_store_trusted_keys((a.signed(moved),))
     assert contexts.get("shop")[1].hub == expected

@@ -27,7 +27,7 @@ def fleet(*more):
 
 
 def test_lists_everything_that_a_key_signed():
-    result = leftovers.find_signed_by_key(fleet(), ANNA.public)
+    result = leftovers.find_documents_signed_by_key(fleet(), ANNA.public)
     assert result.tokens == {"v1": ("n1", "n2")}
     assert (result.approvals, result.deployments) == (("n1", "n2"), ("web",))
     assert any("edgectl token revoke v1" in line for line in result.lines())
@@ -35,13 +35,13 @@ def test_lists_everything_that_a_key_signed():
 
 def test_omits_documents_that_another_operator_replaced():
     ledger = fleet(a.signed(a.node(N1, 2)), a.signed(a.deployment("web", 2)))
-    result = leftovers.find_signed_by_key(ledger, ANNA.public)
+    result = leftovers.find_documents_signed_by_key(ledger, ANNA.public)
     assert (result.approvals, result.deployments) == (("n2",), ())
 
 
 def test_omits_a_revoked_token_and_its_devices():
     ledger = fleet(a.signed(a.revocation(vouchers=("v1",))))
-    result = leftovers.find_signed_by_key(ledger, ANNA.public)
+    result = leftovers.find_documents_signed_by_key(ledger, ANNA.public)
     assert (result.tokens, result.approvals) == ({}, ())
 
 
@@ -69,7 +69,7 @@ def test_reports_deployments_beyond_their_signers_scope():
     for data in envelopes:
         ledger.record(trust.judge(data, ledger, None))
     unknown = a.signed(mounting("new", "/srv"), BOB)
-    result = leftovers.deployments_beyond_scope([*envelopes, unknown, b"{}"], ledger)
+    result = leftovers.deployments_lacking_host_access([*envelopes, unknown, b"{}"], ledger)
     assert sorted(result) == ["panel", "peek"]
     assert "workload.peek.volumes asks for '/srv'" in result["peek"]
     assert "/run/podman" in result["panel"]

@@ -14,7 +14,7 @@ KEY = OperatorKey(
     signer=OPERATOR,
     opener=OPERATOR_SEAL,
 )
-LOG = sealed_text.seal("boot\nno such table", (OPERATOR_SEAL.public,))
+LOG = sealed_text.encrypt_text("boot\nno such table", (OPERATOR_SEAL.public,))
 
 
 def lines(key, log=LOG):
@@ -33,7 +33,7 @@ def test_decrypts_the_last_lines():
 
 def test_removes_control_characters():
     """Devices of the first release send partial colour sequences."""
-    log = sealed_text.seal("\x1b[31mboom\x1b[0m\a", (OPERATOR_SEAL.public,))
+    log = sealed_text.encrypt_text("\x1b[31mboom\x1b[0m\a", (OPERATOR_SEAL.public,))
     assert lines(KEY, log) == ("boom�",)
 
 
@@ -42,7 +42,7 @@ def test_locked_key_gives_a_notice_instead_of_a_prompt():
 
 
 def test_reports_a_log_sealed_to_other_operators():
-    other = sealed_text.seal("secret", (opening_key("other").public,))
+    other = sealed_text.encrypt_text("secret", (opening_key("other").public,))
     (line,) = lines(KEY, other)
     assert "other operators" in line
     assert "secret" not in line

@@ -22,13 +22,13 @@ DAY = 86400.0
 def hub(tmp_path, monkeypatch):
     """A server with a certificate from the fleet's CA, and a context with a session."""
     monkeypatch.setenv("EDGE_HOME", str(tmp_path))
-    prefetch.start_for_deploy.cache_clear()
+    prefetch.prefetch_deploy_requests.cache_clear()
     now, key = time.time(), authority.generate_key()
-    ca = authority.create(key, "shop", now)
+    ca = authority.create_ca_certificate(key, "shop", now)
     window = Validity(not_before=now - DAY, not_after=now + DAY)
     server_key = authority.generate_key()
-    certificate = authority.issue_server(
-        authority.load(ca, key), ("127.0.0.1",), server_key, window
+    certificate = authority.issue_server_certificate(
+        authority.load_ca(ca, key), ("127.0.0.1",), server_key, window
     )
     pem = tmp_path / "server.pem"
     pem.write_bytes(server_key + certificate)
@@ -48,31 +48,31 @@ def hub(tmp_path, monkeypatch):
 
 def test_first_request_announces_the_deploy_with_the_cached_token(hub):
     server, _, cached = hub
-    prefetched = prefetch.start_for_deploy(None)
+    prefetched = prefetch.prefetch_deploy_requests(None)
     prefetched.thread.join()
     assert prefetched.thread.error is None
     assert prefetched.session == cached
     assert server.paths() == list(paths.deploy_prefetch_paths(3))
     first = server.asked[0].headers
     assert (first["Authorization"], first["Tutti-Deploying"]) == ("Bearer good", "yes")
-    assert prefetch.start_for_deploy(None) is prefetched
+    assert prefetch.prefetch_deploy_requests(None) is prefetched
 
 
 @pytest.mark.parametrize("change", [{"expires_at": 1.0}, {"token": ""}, {"ca": ""}])
 def test_sends_nothing_without_a_usable_session(hub, change):
     server, path, cached = hub
     path.write_bytes(msgspec.json.encode(msgspec.structs.replace(cached, **change)))
-    assert prefetch.start_for_deploy(None) is None
-    assert prefetch.start_for_deploy("nonsense") is None
+    assert prefetch.prefetch_deploy_requests(None) is None
+    assert prefetch.prefetch_deploy_requests("nonsense") is None
     assert server.asked == []
 
 
 def test_sends_no_token_to_a_server_with_another_ca(hub):
     server, path, cached = hub
-    other = authority.create(authority.generate_key(), "shop", time.time())
+    other = authority.create_ca_certificate(authority.generate_key(), "shop", time.time())
     changed = msgspec.structs.replace(cached, ca=other.decode())
     path.write_bytes(msgspec.json.encode(changed))
-    prefetched = prefetch.start_for_deploy(None)
+    prefetched = prefetch.prefetch_deploy_requests(None)
     prefetched.thread.join()
     assert prefetched.thread.error is not None
     assert server.asked == []

@@ -22,7 +22,7 @@ def test_first_document_has_one_operator_and_no_hub():
 
 def test_new_hub_replaces_the_previous_hub_and_ca():
     other = a.hub_site(url="https://other:8443")
-    document = trust_chain.with_hub(a.trusted(), other, "PEM", 2, a.NOW)
+    document = trust_chain.with_trusted_hub(a.trusted(), other, "PEM", 2, a.NOW)
     assert (document.version, document.hubs, document.ca) == (2, (other,), "PEM")
     assert document.operators == a.trusted().operators
 
@@ -34,18 +34,18 @@ def test_stores_one_sealed_copy_of_the_hub_keys():
     for document in (first, second):
         assert hubkeys.ca_certificate(document.ca) == "PEM\n"
         assert document.ca.count(hubkeys.PEM_BEGIN) == 1
-        assert hubkeys.unseal(document.ca, a.ROOT) == keys
+        assert hubkeys.decrypt_hub_key_backup(document.ca, a.ROOT) == keys
 
 
 def test_adds_an_operator():
-    document = trust_chain.with_operator(a.trusted(), OTHER, 2, a.NOW)
+    document = trust_chain.with_trusted_operator(a.trusted(), OTHER, 2, a.NOW)
     assert [each.name for each in document.operators] == ["anna", "operator"]
     assert reason(document, a.ledger_of([a.signed(a.trusted())])) == "accepted"
 
 
 def test_replaces_an_operator_with_the_same_name():
     limited = a.operator("operator", scope=Scope(name="north", sites=("north",)))
-    document = trust_chain.with_operator(a.trusted(), limited, 2, a.NOW)
+    document = trust_chain.with_trusted_operator(a.trusted(), limited, 2, a.NOW)
     assert document.operators == (limited,)
 
 
@@ -53,12 +53,12 @@ def test_rejects_a_second_name_for_a_key():
     """A second name would hide who signed."""
     twin = a.operator("anna", key=a.OPERATOR.public)
     with pytest.raises(ConfigError, match="'operator' has that key"):
-        trust_chain.with_operator(a.trusted(), twin, 2, a.NOW)
+        trust_chain.with_trusted_operator(a.trusted(), twin, 2, a.NOW)
 
 
 def test_removes_an_operator():
-    two = trust_chain.with_operator(a.trusted(), OTHER, 2, a.NOW)
-    assert trust_chain.without_operator(two, "anna", 3, a.NOW).operators == (a.operator(),)
+    two = trust_chain.with_trusted_operator(a.trusted(), OTHER, 2, a.NOW)
+    assert trust_chain.without_trusted_operator(two, "anna", 3, a.NOW).operators == (a.operator(),)
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_removes_an_operator():
 )
 def test_cannot_remove_the_last_or_an_unknown_operator(name, message):
     with pytest.raises(ConfigError, match=message):
-        trust_chain.without_operator(a.trusted(), name, 2, a.NOW)
+        trust_chain.without_trusted_operator(a.trusted(), name, 2, a.NOW)
 
 
 def row(name: str, schema: int, state: str = "ready") -> NodeRow:
@@ -77,8 +77,8 @@ def row(name: str, schema: int, state: str = "ready") -> NodeRow:
 def test_host_scope_is_rejected_while_hub_or_devices_are_too_old():
     """Revoked devices do not count."""
     others = [row("n1", 2), row("n2", 1, "revoked"), row("n3", 0)]
-    trust_chain.check_host_scope_supported(2, others)
+    trust_chain.check_host_access_supported(2, others)
     with pytest.raises(ConfigError, match="--host: the hub would"):
-        trust_chain.check_host_scope_supported(1, others)
+        trust_chain.check_host_access_supported(1, others)
     with pytest.raises(ConfigError, match="--host: n4, n5 would"):
-        trust_chain.check_host_scope_supported(2, [*others, row("n4", 1), row("n5", 1, "offline")])
+        trust_chain.check_host_access_supported(2, [*others, row("n4", 1), row("n5", 1, "offline")])

@@ -91,7 +91,7 @@ def test_install_moves_the_prepared_folder_into_place(tmp_path):
     ready = tmp_path / ".new"
     ready.mkdir()
     (ready / "root.key").write_text("x")
-    contexts.install_context("shop", SHOP, ready, tmp_path)
+    contexts.add_context_from_folder("shop", SHOP, ready, tmp_path)
     assert (contexts.context_folder("shop", tmp_path) / "root.key").exists()
     assert not ready.exists()
 
@@ -102,7 +102,7 @@ def test_install_does_not_overwrite_an_existing_folder(tmp_path):
     ready = tmp_path / ".new"
     ready.mkdir()
     with pytest.raises(ConfigError, match="already exists"):
-        contexts.install_context("shop", SHOP, ready, tmp_path)
+        contexts.add_context_from_folder("shop", SHOP, ready, tmp_path)
 
 
 def test_reports_a_damaged_contexts_file(tmp_path):

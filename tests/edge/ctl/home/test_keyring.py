@@ -6,11 +6,11 @@ import pytest
 from edge import documents, envelope, sealing
 from edge.ctl.home import keyring, keys
 from edge.ctl.home.keyring import (
-    AddRequest,
+    AddKeyRequest,
+    DecryptRequest,
+    DropAllKeysRequest,
     Keyring,
-    ListRequest,
-    LockRequest,
-    OpenRequest,
+    ListKeysRequest,
     SignRequest,
 )
 from tests.support import builders as a
@@ -21,14 +21,14 @@ KEY = keys.operator_key_from_seeds("operator", SEEDS).public
 
 def send(ring, request, now=0.0):
     """Encode a request and return the response."""
-    return ring.handle(msgspec.json.encode(request), now)
+    return ring.handle_agent_request(msgspec.json.encode(request), now)
 
 
 @pytest.fixture
 def ring():
     """An agent that holds the operator's key for 100 s."""
     new_ring = Keyring()
-    send(new_ring, AddRequest(name="operator", seeds=sealing.to_text(SEEDS), hold_for=100.0))
+    send(new_ring, AddKeyRequest(name="operator", seeds=sealing.to_text(SEEDS), hold_for=100.0))
     return new_ring
 
 
@@ -61,13 +61,13 @@ def test_refuses_to_sign_anything_else(ring, message):
 
 def test_opens_a_sealed_box(ring):
     box = sealing.seal(a.OPERATOR_SEAL.public, b"hunter2")
-    response = send(ring, OpenRequest(key=KEY, box=sealing.to_text(box)))
+    response = send(ring, DecryptRequest(key=KEY, box=sealing.to_text(box)))
     assert sealing.from_text(response.value) == b"hunter2"
 
 
 def test_reports_a_box_sealed_to_another_key(ring):
     box = sealing.seal(a.opening_key("stranger").public, b"hunter2")
-    assert "cannot open" in send(ring, OpenRequest(key=KEY, box=sealing.to_text(box))).problem
+    assert "cannot open" in send(ring, DecryptRequest(key=KEY, box=sealing.to_text(box))).problem
 
 
 def test_drops_a_key_when_it_expires(ring):
@@ -78,12 +78,12 @@ def test_drops_a_key_when_it_expires(ring):
 
 
 def test_lock_drops_every_key(ring):
-    send(ring, LockRequest())
-    assert send(ring, ListRequest()).keys == ()
+    send(ring, DropAllKeysRequest())
+    assert send(ring, ListKeysRequest()).keys == ()
 
 
 def test_key_list_contains_no_seeds(ring):
-    listing = msgspec.json.encode(send(ring, ListRequest(), now=40.0))
+    listing = msgspec.json.encode(send(ring, ListKeysRequest(), now=40.0))
     assert b'"left":60.0' in listing
     for half in (SEEDS[:32], SEEDS[32:]):
         assert sealing.to_text(half).encode() not in listing
@@ -104,12 +104,12 @@ def test_key_list_contains_no_seeds(ring):
     ],
 )
 def test_survives_a_malformed_request(ring, data):
-    assert ring.handle(data, 0.0).problem
-    assert send(ring, ListRequest()).keys
+    assert ring.handle_agent_request(data, 0.0).problem
+    assert send(ring, ListKeysRequest()).keys
 
 
 def test_rejects_an_unlock_longer_than_a_week(ring):
-    add = AddRequest(
-        name="x", seeds=sealing.to_text(SEEDS), hold_for=keyring.UNLOCK_SECONDS_MAX + 1
+    add = AddKeyRequest(
+        name="x", seeds=sealing.to_text(SEEDS), hold_for=keyring.MAX_KEY_UNLOCK_SECONDS + 1
     )
     assert "cannot read the request" in send(ring, add).problem

@@ -50,7 +50,7 @@ def write_key(path, key):
 
 
 def test_decrypts_a_key_with_its_passphrase(locked):
-    key = keys.operator_key_from_seeds("anna", keys.decrypt_seeds(locked, PASSPHRASE))
+    key = keys.operator_key_from_seeds("anna", keys.decrypt_private_key_seeds(locked, PASSPHRASE))
     assert (key.public, key.seal) == (locked.public, locked.seal)
 
 
@@ -58,29 +58,29 @@ def test_decrypts_a_key_with_its_passphrase(locked):
 def test_default_kdf_cost_is_3_passes_over_256_mib():
     key = keys.generate("operator", "anna", PASSPHRASE)
     assert (key.operations, key.memory) == (3, 256 * 1024 * 1024)
-    assert len(keys.decrypt_seeds(key, PASSPHRASE)) == 64
+    assert len(keys.decrypt_private_key_seeds(key, PASSPHRASE)) == 64
 
 
 def test_rejects_a_wrong_passphrase(locked):
     with pytest.raises(ConfigError, match="wrong passphrase, or the file is damaged"):
-        keys.decrypt_seeds(locked, "correct hors")
+        keys.decrypt_private_key_seeds(locked, "correct hors")
 
 
 def test_rejects_a_modified_ciphertext(locked):
     other = "B" if locked.body[0] == "A" else "A"
     tampered = msgspec.structs.replace(locked, body=other + locked.body[1:])
     with pytest.raises(ConfigError, match="cannot unlock"):
-        keys.decrypt_seeds(tampered, PASSPHRASE)
+        keys.decrypt_private_key_seeds(tampered, PASSPHRASE)
 
 
 def test_rejects_a_mismatched_public_key(locked):
     other = sealing.SigningKey(b"x" * 32).public
     with pytest.raises(ConfigError, match="damaged"):
-        keys.decrypt_seeds(msgspec.structs.replace(locked, public=other), PASSPHRASE)
+        keys.decrypt_private_key_seeds(msgspec.structs.replace(locked, public=other), PASSPHRASE)
 
 
 def test_encrypted_file_contains_no_seed(locked):
-    body = keys.decrypt_seeds(locked, PASSPHRASE)
+    body = keys.decrypt_private_key_seeds(locked, PASSPHRASE)
     content = msgspec.json.encode(locked)
     assert sealing.to_text(body[:32])[:20].encode() not in content
 
@@ -137,7 +137,7 @@ def test_root_key_cannot_be_used_as_an_operator_key(tmp_path):
     path = write_key(tmp_path, keys.generate("root", "shop", None))
     with pytest.raises(ConfigError, match="it is the root key, not operator"):
         keys.unlock_operator(path)
-    assert keys.unlock_root(path).public == keys.read(path).public
+    assert keys.unlock_root_key(path).public == keys.read(path).public
 
 
 @pytest.mark.parametrize(
@@ -159,7 +159,7 @@ def test_reports_a_missing_key_file(tmp_path):
 
 @pytest.mark.parametrize(
     ("unlock_key", "advice"),
-    [(keys.unlock_operator, "edgectl key make"), (keys.unlock_root, "--root-key")],
+    [(keys.unlock_operator, "edgectl key make"), (keys.unlock_root_key, "--root-key")],
 )
 def test_missing_key_error_has_a_hint_for_its_kind(tmp_path, unlock_key, advice):
     """`KeyMissing` exits with 4 (not allowed)."""

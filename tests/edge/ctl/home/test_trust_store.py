@@ -25,7 +25,7 @@ def store_with(path, *envelopes, now=a.NOW):
     """Return a saved trust store that has verified these envelopes."""
     store = load(path)
     for each in envelopes:
-        assert not isinstance(store.verify_and_record(each, now), Refused)
+        assert not isinstance(store.verify_and_store_document(each, now), Refused)
     store.save()
     return store
 
@@ -33,7 +33,7 @@ def store_with(path, *envelopes, now=a.NOW):
 def test_empty_store_starts_at_version_1(tmp_path):
     store = load(tmp_path)
     assert store.ledger.trust is None
-    assert store.next_version("deployment/web") == 1
+    assert store.next_document_version("deployment/web") == 1
 
 
 def test_reloads_the_trust_chain(tmp_path):
@@ -47,7 +47,7 @@ def test_reloads_the_trust_chain(tmp_path):
 def test_rejects_an_older_document_after_a_reload(tmp_path):
     old, new = (a.signed(a.deployment("web", version)) for version in (1, 2))
     store_with(tmp_path, a.signed(a.trusted()), new)
-    verdict = load(tmp_path).verify_and_record(old, a.NOW)
+    verdict = load(tmp_path).verify_and_store_document(old, a.NOW)
     assert isinstance(verdict, Refused)
     assert verdict.reason == "rolled-back"
 
@@ -57,7 +57,7 @@ def test_recognises_a_known_document_after_a_reload(tmp_path):
     web = a.signed(a.deployment("web"))
     store_with(tmp_path, a.signed(a.trusted()), web)
     reloaded = load(tmp_path)
-    assert isinstance(reloaded.verify_and_record(web, a.NOW), Known)
+    assert isinstance(reloaded.verify_and_store_document(web, a.NOW), Known)
     assert reloaded.ledger.deployments["web"] == a.deployment("web")
 
 
@@ -65,20 +65,20 @@ def test_accepted_document_outlives_the_operator_key(tmp_path):
     web = a.signed(a.deployment("web"))
     store_with(tmp_path, a.signed(a.trusted()), web)
     later = a.NOW + 2 * 365 * a.DAY
-    assert isinstance(load(tmp_path).verify_and_record(web, later), Known)
+    assert isinstance(load(tmp_path).verify_and_store_document(web, later), Known)
     other = a.signed(a.deployment("api"))
-    assert isinstance(load(tmp_path).verify_and_record(other, later), Refused)
+    assert isinstance(load(tmp_path).verify_and_store_document(other, later), Refused)
 
 
 def test_name_stays_with_its_first_device(tmp_path):
     base = (a.signed(a.trusted()), a.signed(a.voucher()))
     store_with(tmp_path, *base, a.signed(a.member(N1)))
     reloaded = load(tmp_path)
-    reloaded.verify_and_record(base[1], a.NOW)
+    reloaded.verify_and_store_document(base[1], a.NOW)
     thief = a.Device("thief")
     stolen = a.member(thief, name="n1")
     keys = (a.JOIN, thief.sign)
-    verdict = reloaded.verify_and_record(a.signed(stolen, *keys), a.NOW)
+    verdict = reloaded.verify_and_store_document(a.signed(stolen, *keys), a.NOW)
     assert isinstance(verdict, Refused)
     assert verdict.reason == "name-taken"
 
@@ -86,33 +86,33 @@ def test_name_stays_with_its_first_device(tmp_path):
 def test_never_reuses_a_reserved_version(tmp_path):
     """The hub may not have received the document, or may hide it."""
     store = store_with(tmp_path, a.signed(a.trusted()))
-    store.reserve(a.deployment("web", 7))
-    assert load(tmp_path).next_version("deployment/web") == 8
+    store.reserve_document_versions(a.deployment("web", 7))
+    assert load(tmp_path).next_document_version("deployment/web") == 8
 
 
 def test_next_version_follows_the_newest_seen(tmp_path):
     store = store_with(tmp_path, a.signed(a.trusted()), a.signed(a.deployment("web", 5)))
-    assert store.next_version("deployment/web") == 6
+    assert store.next_document_version("deployment/web") == 6
 
 
 def test_concurrent_saves_merge_versions(tmp_path):
     store_with(tmp_path, a.signed(a.trusted()))
     first, second = load(tmp_path), load(tmp_path)
-    first.verify_and_record(a.signed(a.deployment("web", 3)), a.NOW)
-    first.reserve(a.deployment("web", 4))
-    second.verify_and_record(a.signed(a.deployment("api", 1)), a.NOW)
+    first.verify_and_store_document(a.signed(a.deployment("web", 3)), a.NOW)
+    first.reserve_document_versions(a.deployment("web", 4))
+    second.verify_and_store_document(a.signed(a.deployment("api", 1)), a.NOW)
     second.save()
     reloaded = load(tmp_path)
-    assert reloaded.next_version("deployment/web") == 5
-    assert reloaded.next_version("deployment/api") == 2
+    assert reloaded.next_document_version("deployment/web") == 5
+    assert reloaded.next_document_version("deployment/api") == 2
 
 
 def test_detects_a_stream_that_the_hub_no_longer_serves(tmp_path):
     store_with(tmp_path, a.signed(a.trusted()), a.signed(a.deployment("web")))
     reloaded = load(tmp_path)
-    assert reloaded.missing_streams("deployment/") == ("deployment/web",)
-    reloaded.verify_and_record(a.signed(a.deployment("web")), a.NOW)
-    assert reloaded.missing_streams("deployment/") == ()
+    assert reloaded.documents_missing_from_hub("deployment/") == ("deployment/web",)
+    reloaded.verify_and_store_document(a.signed(a.deployment("web")), a.NOW)
+    assert reloaded.documents_missing_from_hub("deployment/") == ()
 
 
 def test_keeps_the_time_a_member_was_first_seen(tmp_path):
@@ -121,7 +121,7 @@ def test_keeps_the_time_a_member_was_first_seen(tmp_path):
     store_with(tmp_path, *base)
     reloaded = load(tmp_path)
     for each in base:
-        reloaded.verify_and_record(each, a.NOW + 5)
+        reloaded.verify_and_store_document(each, a.NOW + 5)
     assert reloaded.first_seen == {N1.id: a.NOW}
 
 
@@ -129,14 +129,14 @@ def test_tracks_unsaved_changes(tmp_path):
     store = store_with(tmp_path, a.signed(a.trusted()))
     web = a.signed(a.deployment("web"))
     assert store.is_saved
-    store.verify_and_record(web, a.NOW)
+    store.verify_and_store_document(web, a.NOW)
     assert not store.is_saved
     store.save()
-    store.verify_and_record(web, a.NOW)
+    store.verify_and_store_document(web, a.NOW)
     assert store.is_saved
 
 
-@pytest.mark.parametrize("name", [trust_store.TRUST_CHAIN_FILE, trust_store.LATEST_VERSIONS_FILE])
+@pytest.mark.parametrize("name", [trust_store.TRUST_CHAIN_FILE, trust_store.DOCUMENT_VERSIONS_FILE])
 def test_reports_a_damaged_file(tmp_path, name):
     """Starting with an empty store would trust a rolled-back hub."""
     store_with(tmp_path, a.signed(a.trusted()))
@@ -157,15 +157,15 @@ def test_detects_a_trust_file_older_than_the_heads_file(tmp_path):
 def test_rejects_a_trust_document_of_another_root(tmp_path):
     stranger = sealing.SigningKey(b"s" * 32)
     document = a.trusted(root=KeySet(keys=(stranger.public,)))
-    verdict = load(tmp_path).verify_and_record(a.signed(document, stranger), a.NOW)
+    verdict = load(tmp_path).verify_and_store_document(a.signed(document, stranger), a.NOW)
     with pytest.raises(TrustError, match="cannot trust the hub's document"):
-        trust_store.require_valid(verdict, "the hub's document")
+        trust_store.require_verified_document(verdict, "the hub's document")
 
 
 def test_require_valid_passes_an_accepted_document(tmp_path):
-    verdict = load(tmp_path).verify_and_record(a.signed(a.trusted()), a.NOW)
+    verdict = load(tmp_path).verify_and_store_document(a.signed(a.trusted()), a.NOW)
     assert isinstance(verdict, Accepted)
-    trust_store.require_valid(verdict, "the hub's document")
+    trust_store.require_verified_document(verdict, "the hub's document")
 
 
 def test_keeps_an_approval_that_a_newer_one_replaced(tmp_path):
@@ -177,7 +177,7 @@ def test_keeps_an_approval_that_a_newer_one_replaced(tmp_path):
     store_with(tmp_path, *base, narrow)
     reloaded = load(tmp_path)
     for each in (*base[1:], narrow):
-        reloaded.verify_and_record(each, a.NOW)
+        reloaded.verify_and_store_document(each, a.NOW)
     assert trust.approvers(reloaded.ledger, N1.id) == {"", "seven"}
 
 
@@ -186,9 +186,9 @@ def test_concurrent_saves_merge_approvals(tmp_path):
     store_with(tmp_path, *base)
     first, second = load(tmp_path), load(tmp_path)
     for store in (first, second):
-        store.verify_and_record(base[1], a.NOW)
-        store.verify_and_record(base[2], a.NOW)
-    first.verify_and_record(a.signed(a.node(N1)), a.NOW)
+        store.verify_and_store_document(base[1], a.NOW)
+        store.verify_and_store_document(base[2], a.NOW)
+    first.verify_and_store_document(a.signed(a.node(N1)), a.NOW)
     first.save()
     second.is_saved = False
     second.save()
@@ -202,23 +202,27 @@ def test_skips_a_version_that_a_removed_operator_used(tmp_path):
     store = store_with(tmp_path, *trusts)
     document = a.secret("till/card", N1, version=4)
     by_anna = a.signed(document, a.signing_key("anna"))
-    assert isinstance(store.verify_and_record(by_anna, a.NOW), Refused)
-    store.record_rejected(by_anna)
-    assert store.next_version(document.stream) == 5
-    store.record_rejected(a.signed(a.secret("till/card", N1, version=9), a.signing_key("eve")))
-    assert store.next_version(document.stream) == 5
+    assert isinstance(store.verify_and_store_document(by_anna, a.NOW), Refused)
+    store.record_rejected_document(by_anna)
+    assert store.next_document_version(document.stream) == 5
+    store.record_rejected_document(
+        a.signed(a.secret("till/card", N1, version=9), a.signing_key("eve"))
+    )
+    assert store.next_document_version(document.stream) == 5
 
 
 def test_store_of_version_0_1_0_gains_approvals(tmp_path):
     """That release stored none; they are recovered from known documents."""
     fleet = [a.signed(a.trusted()), *a.enrolled(N1)[1:], a.signed(a.node(N1))]
     store_with(tmp_path, *fleet)
-    path = tmp_path / trust_store.LATEST_VERSIONS_FILE
+    path = tmp_path / trust_store.DOCUMENT_VERSIONS_FILE
     content = json.loads(path.read_bytes())
     assert content.pop("approvals")
     path.write_text(json.dumps(content))
     reloaded = load(tmp_path)
-    assert isinstance([reloaded.verify_and_record(each, a.NOW) for each in fleet][-1], Known)
+    assert isinstance(
+        [reloaded.verify_and_store_document(each, a.NOW) for each in fleet][-1], Known
+    )
     assert trust.approvers(reloaded.ledger, N1.id) == {""}
     reloaded.save()
     assert load(tmp_path).ledger.approvals.keys() == {N1.id}
@@ -231,7 +235,7 @@ def test_caches_current_names_for_completion(tmp_path):
     known = trust_store.load_completion_names(tmp_path)
     assert (known.nodes, known.deployments) == (("n1",), ("shop", "web"))
     reloaded = load(tmp_path)
-    reloaded.verify_and_record(a.signed(a.tombstone("web", 2)), a.NOW)
+    reloaded.verify_and_store_document(a.signed(a.tombstone("web", 2)), a.NOW)
     reloaded.save_completion_names()
     assert trust_store.load_completion_names(tmp_path) == trust_store.CompletionNames(
         nodes=("n1",), deployments=("shop",)

@@ -64,8 +64,8 @@ def hub(folder, token):
 def test_deploy_prefetch_covers_its_first_requests(tmp_path):
     with hub(tmp_path, "good") as (client, requests):
         client.prefetch(*paths.deploy_prefetch_paths(3))
-        assert client.trust_since(3) == ()
-        assert list(client.documents("deployment/")) == []
+        assert client.get_trusted_key_updates(3) == ()
+        assert list(client.list_signed_documents("deployment/")) == []
         assert (client.nodes(), client.replicas()) == ((), ())
         assert requests == list(paths.deploy_prefetch_paths(3))
         assert client.replicas() == ()
@@ -74,10 +74,13 @@ def test_deploy_prefetch_covers_its_first_requests(tmp_path):
 
 def test_remote_call_prefetch_covers_its_first_requests(tmp_path):
     with hub(tmp_path, "good") as (client, requests):
-        client.prefetch(*paths.remote_prefetch_paths("web/web.2"))
+        client.prefetch(*paths.remote_command_prefetch_paths("web/web.2"))
         assert client.replicas("web") == ()
-        assert [*client.documents("voucher/"), *client.documents("revocation")] == []
-        assert requests == list(paths.remote_prefetch_paths("web/web.2"))
+        assert [
+            *client.list_signed_documents("voucher/"),
+            *client.list_signed_documents("revocation"),
+        ] == []
+        assert requests == list(paths.remote_command_prefetch_paths("web/web.2"))
 
 
 def test_repeats_a_prefetched_request_that_was_rejected(tmp_path):

@@ -15,7 +15,7 @@ from edge.lab.controller import LabController
 def fleet(tmp_path) -> LabFleet:
     """A lab that has not been started."""
     nodes = layout.parse_nodes(1, None)
-    planned = layout.plan_lab("t", "10.77.0.0/24", nodes, tmp_path)
+    planned = layout.build_lab_layout("t", "10.77.0.0/24", nodes, tmp_path)
     return LabFleet(LabController(planned), lambda _: None)
 
 

@@ -37,7 +37,7 @@ def test_joins_partial_records_separately_for_each_stream():
 def test_splits_an_overlong_line():
     many = chunk(*[part(b"x" * 8192)] * 20)
     result = LineAssembler("n1").add(many)
-    assert [len(each.text) for each in result] == [lines.LINE_MAX] * 2
+    assert [len(each.text) for each in result] == [lines.MAX_LINE_BYTES] * 2
 
 
 def test_keeps_the_resume_position_of_each_source():

@@ -8,7 +8,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import EdgeError, Unreachable
 from edge.remote.bodies import DeviceLogsRequest
 from node.logs import messages
-from node.logs.messages import LogCaughtUp, LogChunk
+from node.logs.messages import EndOfExistingLogs, LogChunk
 from tests.support.logs import line
 
 LOST = Unreachable("cannot reach the hub")
@@ -81,7 +81,7 @@ def test_flushes_a_partial_line_at_the_end():
 
 
 def test_emits_the_device_clock_when_caught_up():
-    updates = read_updates(FakeDevice([messages.encode(LogCaughtUp(now=9.0))]), follow=False)
+    updates = read_updates(FakeDevice([messages.encode(EndOfExistingLogs(now=9.0))]), follow=False)
     assert [each.clock for each in updates] == [9.0, None]
 
 

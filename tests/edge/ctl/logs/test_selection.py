@@ -20,7 +20,7 @@ ROWS = (row("web/web.1"), row("web/web.2", "n2"), row("db/db.1", "n3"))
 
 def select(name: str = "", *labels: tuple[str, str]) -> list[LogTarget]:
     """Return the selected log sources."""
-    return list(selection.find_targets(name, labels, ROWS, lambda: NODES))
+    return list(selection.find_log_sources(name, labels, ROWS, lambda: NODES))
 
 
 def test_workload_selects_all_its_replicas():
@@ -48,7 +48,7 @@ def test_no_match_is_not_found(query):
 def test_rejects_too_many_logs_at_once():
     many = [row(f"web/web.{number}") for number in range(1, 1000)]
     with pytest.raises(CommandExit, match="999 logs") as caught:
-        selection.find_targets("web", (), many, lambda: NODES)
+        selection.find_log_sources("web", (), many, lambda: NODES)
     assert caught.value.code is ExitCode.USAGE
 
 
@@ -57,4 +57,4 @@ def test_fetches_no_devices_for_a_replica_name():
     def never():
         raise AssertionError
 
-    assert len(selection.find_targets("db", (), ROWS, never)) == 1
+    assert len(selection.find_log_sources("db", (), ROWS, never)) == 1

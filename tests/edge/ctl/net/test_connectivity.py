@@ -104,7 +104,7 @@ def test_reports_a_firewall_on_either_end():
 
 
 def test_resolves_the_callers_short_name_for_a_service():
-    assert connectivity.resolve_endpoints(BOTH, "daily", "db") == ENDPOINTS
+    assert connectivity.resolve_client_and_service(BOTH, "daily", "db") == ENDPOINTS
 
 
 @pytest.mark.parametrize(
@@ -117,6 +117,6 @@ def test_resolves_the_callers_short_name_for_a_service():
 )
 def test_unknown_or_ambiguous_name_gives_suggestions(caller, code, text):
     with pytest.raises(CommandExit, match="cannot") as caught:
-        connectivity.resolve_endpoints(BOTH, caller, "db")
+        connectivity.resolve_client_and_service(BOTH, caller, "db")
     assert caught.value.code == code
     assert text in str(caught.value)

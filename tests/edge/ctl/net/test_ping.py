@@ -53,4 +53,4 @@ def test_picks_one_caller_on_each_device():
             [("web", "n1"), ("web", "n1"), ("web", "n2"), ("db", "n3"), ("web", "")]
         )
     ]
-    assert [each.node for each in ping.pick_callers(rows, "shop/web")] == ["n1", "n2"]
+    assert [each.node for each in ping.pick_source_replicas(rows, "shop/web")] == ["n1", "n2"]

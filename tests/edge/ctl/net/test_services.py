@@ -52,8 +52,8 @@ def test_wide_table_lists_all_callers():
 def test_matches_a_service_by_name_part_or_address():
     (result,) = services.service_rows(BOTH, ())
     queries = ("", "shop", "db", "shop/db", result.address)
-    assert all(services.matches_name(result, each) for each in queries)
-    assert not services.matches_name(result, "reports")
+    assert all(services.service_matches_name(result, each) for each in queries)
+    assert not services.service_matches_name(result, "reports")
 
 
 def test_unknown_service_gives_a_hint():

@@ -83,7 +83,7 @@ def markers(data: object) -> set[str]:
 @pytest.mark.parametrize("name", SOURCES)
 def test_drops_secrets_container_output_and_unknown_fields(name: str) -> None:
     assert any(map(SENSITIVE.search, markers(SOURCES[name])))
-    kept = markers(scrub.select(SOURCES[name], FILES[name]))
+    kept = markers(scrub.filter_by_allowlist(SOURCES[name], FILES[name]))
     assert set(filter(SENSITIVE.search, kept)) == set()
 
 
@@ -102,13 +102,13 @@ def test_drops_secrets_container_output_and_unknown_fields(name: str) -> None:
 )
 def test_keeps_the_fields_that_a_bug_report_needs(name: str, useful: set[str]) -> None:
     """An empty bundle would pass the previous test."""
-    assert useful <= markers(scrub.select(SOURCES[name], FILES[name]))
+    assert useful <= markers(scrub.filter_by_allowlist(SOURCES[name], FILES[name]))
 
 
 def test_workload_keeps_its_fields_and_their_types() -> None:
     """Scripts read the bundle."""
     source = SOURCES["deployments.json"]
-    selected = scrub.select(source, FILES["deployments.json"])
+    selected = scrub.filter_by_allowlist(source, FILES["deployments.json"])
     before, after = (each["name"]["workloads"][0] for each in (source, selected))
     assert [(key, type(value)) for key, value in after.items()] == [
         (key, type(value)) for key, value in before.items()
@@ -119,4 +119,4 @@ def test_workload_keeps_its_fields_and_their_types() -> None:
 def test_plain_deployment_adds_no_values_to_redact() -> None:
     """Removed values are also redacted from event messages."""
     signed = msgspec.to_builtins({"web": builders.deployment()})
-    assert scrub.removed_values(signed, FILES["deployments.json"]) == ()
+    assert scrub.collect_redacted_values(signed, FILES["deployments.json"]) == ()

@@ -52,6 +52,6 @@ def test_help_lists_every_exit_code():
 
 def test_unreachable_new_address_suggests_checking_it():
     hint = "check the address"
-    with pytest.raises(CommandExit, match=hint) as caught, exits.hint_if_unreachable():
+    with pytest.raises(CommandExit, match=hint) as caught, exits.add_unreachable_hub_hint():
         raise Unreachable("cannot reach https://127.0.0.1:9")
     assert caught.value.code is ExitCode.UNREACHABLE

@@ -5,8 +5,8 @@ from edge.ctl.output import findings
 
 def test_prints_advice_below_its_finding():
     results = (
-        findings.passed("broker", "answers"),
-        findings.problem("hub", "does not answer", "start it"),
+        findings.passed_finding("broker", "answers"),
+        findings.problem_finding("hub", "does not answer", "start it"),
     )
     assert findings.count_problems(results) == 1
     assert findings.format_findings(results).split("\n") == [

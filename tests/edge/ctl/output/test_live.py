@@ -4,13 +4,13 @@ import io
 
 from edge import text_utils
 from edge.ctl.output import live
-from edge.ctl.output.live import LogView, TerminalView
+from edge.ctl.output.live import PlainTextProgressView, TerminalProgressView
 
 
 def draw(*frames, size=(80, 24)):
     """Return the terminal output for a sequence of frames."""
     out = io.StringIO()
-    screen = TerminalView(out, lambda: size)
+    screen = TerminalProgressView(out, lambda: size)
     for each in frames:
         screen.show(each, ())
     return out.getvalue()
@@ -28,7 +28,7 @@ def test_truncates_a_line_to_the_width():
 
 def test_counts_the_lines_that_do_not_fit():
     assert draw(["a", "b", "c", "d"], size=(80, 4)) == ("\x1b[Ja\nb\n  and 2 more lines\n")
-    assert list(live.fit_lines(["a", "b"], 0)) == ["a", "  and 1 more lines"]
+    assert list(live.truncate_lines_to_fit(["a", "b"], 0)) == ["a", "  and 1 more lines"]
 
 
 def test_replaces_control_characters():
@@ -37,16 +37,16 @@ def test_replaces_control_characters():
 
 def test_log_prints_only_new_lines():
     printed: list[str] = []
-    log = LogView(printed.append)
+    log = PlainTextProgressView(printed.append)
     log.show((), ["a", "b"])
     log.show((), ["a", "c"])
     log.show((), ["b"])
     assert printed == ["  a", "  b", "  c", "  b"]
-    assert not log.is_live
+    assert not log.redraws_in_place
 
 
 def test_uses_a_log_without_a_terminal():
-    assert isinstance(live.create_view(), LogView)
+    assert isinstance(live.create_progress_view(), PlainTextProgressView)
 
 
 def test_log_finds_new_lines_in_linear_time():
@@ -61,7 +61,7 @@ def test_log_finds_new_lines_in_linear_time():
             compared.append(other)
             return str.__eq__(self, other)
 
-    log = LogView(lambda _: None)
+    log = PlainTextProgressView(lambda _: None)
     for _ in range(2):
         log.show((), [Line(each) for each in range(100)])
     assert len(compared) <= 100

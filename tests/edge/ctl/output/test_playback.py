@@ -4,7 +4,12 @@ import json
 
 from edge import model
 from edge.ctl.output import playback, tables
-from edge.ctl.output.playback import WARMUP_SECONDS, ReplicaOutcome, SimulationResult, TimelineEntry
+from edge.ctl.output.playback import (
+    SIMULATION_WARMUP_SECONDS,
+    SimulatedReplicaOutcome,
+    SimulationResult,
+    TimelineEntry,
+)
 from edge.sim import fleet
 from edge.sim.scenario.faults import SimFault
 from edge.sim.scenario.scenario import Scenario
@@ -21,7 +26,7 @@ def scenario(*faults, devices=3, seconds=30.0, **fields):
     return Scenario(
         seed=7,
         sites={"a": devices},
-        duration=WARMUP_SECONDS + seconds,
+        duration=SIMULATION_WARMUP_SECONDS + seconds,
         deployments={"shop": (workload(**fields),)},
         faults=faults,
     )
@@ -29,7 +34,7 @@ def scenario(*faults, devices=3, seconds=30.0, **fields):
 
 def test_timeline_shows_a_failover_from_kill_to_recovery():
     result = playback.run_simulation(
-        scenario(SimFault(kind="kill", at=WARMUP_SECONDS + 10, node="n1"))
+        scenario(SimFault(kind="kill", at=SIMULATION_WARMUP_SECONDS + 10, node="n1"))
     )
     kinds = [each.kind for each in result.timeline if each.kind != "moved"]
     assert kinds[:3] == ["runs", "kill", "ended"]
@@ -44,7 +49,9 @@ def test_timeline_shows_a_failover_from_kill_to_recovery():
 
 
 def test_result_is_deterministic_with_or_without_progress_ticks():
-    failure = scenario(SimFault(kind="kill", at=WARMUP_SECONDS + 1, node="n1"), seconds=5.0)
+    failure = scenario(
+        SimFault(kind="kill", at=SIMULATION_WARMUP_SECONDS + 1, node="n1"), seconds=5.0
+    )
     ticks: list[float] = []
     assert playback.run_simulation(failure) == playback.run_simulation(failure, ticks.append)
     assert sum(ticks) == failure.duration
@@ -61,7 +68,7 @@ def test_reports_a_workload_that_matches_no_device():
         scenario(every="role=sensor", replicas=0, failover="none", seconds=5.0)
     )
     assert result.unmatched == ("shop/web",)
-    assert "shop/web: no device matches" in playback.format_result(result)
+    assert "shop/web: no device matches" in playback.format_simulation_result(result)
 
 
 RESULT = SimulationResult(
@@ -80,7 +87,7 @@ RESULT = SimulationResult(
         ),
     ),
     replicas=(
-        ReplicaOutcome(
+        SimulatedReplicaOutcome(
             replica="shop/web.1",
             nodes=(),
             term=0,
@@ -96,7 +103,7 @@ RESULT = SimulationResult(
 
 
 def test_text_has_a_filtered_timeline_and_a_table():
-    lines = playback.format_result(RESULT).split("\n")
+    lines = playback.format_simulation_result(RESULT).split("\n")
     assert lines[0] == "    0.000 s  n1      runs      shop/web.1 (term 1)"
     assert lines[1].endswith("shop/web.1: taken over in term 2: n1 is dead")
     assert lines[-2].split() == [

@@ -35,7 +35,9 @@ PLANTED = "hunter2"
 )
 def test_redacts_text_that_looks_like_a_secret(message: str) -> None:
     assert PLANTED not in scrub.redact(message)
-    assert PLANTED not in json.dumps(scrub.select({"a": [message]}, {"a": scrub.keep}))
+    assert PLANTED not in json.dumps(
+        scrub.filter_by_allowlist({"a": [message]}, {"a": scrub.keep_plain_value})
+    )
     assert REDACTED_PLACEHOLDER in scrub.redact(message)
 
 
@@ -61,7 +63,9 @@ def test_workload_keeps_its_structure_but_not_its_values() -> None:
         entrypoint=(f"mysql -p{PLANTED}",),
         health=Health(http=f"http://a:{PLANTED}@:80/{PLANTED}?k={PLANTED}"),
     )
-    selected = scrub.select(msgspec.to_builtins(workload), bundle_fields.WORKLOAD_FIELDS)
+    selected = scrub.filter_by_allowlist(
+        msgspec.to_builtins(workload), bundle_fields.WORKLOAD_FIELDS
+    )
     assert PLANTED not in json.dumps(selected)
     assert selected["env"] == {"GREETING": REDACTED_PLACEHOLDER}
     assert selected["command"] == ["serve", REDACTED_PLACEHOLDER]
@@ -72,19 +76,25 @@ def test_redacts_removed_values_from_messages() -> None:
     """The reason why a command cannot start may quote it."""
     command = f"mysql -p{PLANTED}"
     workload = builders.workload("database", command=(command,), env={"A": "database"})
-    quoted = scrub.removed_values(msgspec.to_builtins(workload), bundle_fields.WORKLOAD_FIELDS)
-    reason = scrub.select(f"database: cannot start {command}", scrub.TextRedactionRule(), quoted)
+    quoted = scrub.collect_redacted_values(
+        msgspec.to_builtins(workload), bundle_fields.WORKLOAD_FIELDS
+    )
+    reason = scrub.filter_by_allowlist(
+        f"database: cannot start {command}", scrub.TextRedactionRule(), quoted
+    )
     assert reason == f"database: cannot start {REDACTED_PLACEHOLDER}"
 
 
-@pytest.mark.parametrize("rule", [scrub.keep, scrub.TextRedactionRule(), {"name": scrub.keep}])
+@pytest.mark.parametrize(
+    "rule", [scrub.keep_plain_value, scrub.TextRedactionRule(), {"name": scrub.keep_plain_value}]
+)
 def test_removes_a_field_that_became_an_object(rule: scrub.Rule) -> None:
     """A newer device may send more under an allowed name."""
-    assert PLANTED not in json.dumps(scrub.select([{"output": PLANTED}], rule))
+    assert PLANTED not in json.dumps(scrub.filter_by_allowlist([{"output": PLANTED}], rule))
 
 
 def test_removes_a_label_named_like_a_secret() -> None:
     """Labels can be substituted into environment variables."""
     labels = {"api-token": PLANTED, "role": "till"}
     expected = {"api-token": REDACTED_PLACEHOLDER, "role": "till"}
-    assert scrub.select(labels, bundle_fields.PLAIN_MAPPING_RULE) == expected
+    assert scrub.filter_by_allowlist(labels, bundle_fields.KEEP_MAPPING_VALUES_RULE) == expected

@@ -23,7 +23,8 @@ def chosen(names, *wanted):
     """Return the selected digest for each architecture."""
     available = indexes.entries_by_architecture(entries(*names))
     return {
-        name: available[name].digest for name in indexes.needed_architectures(available, wanted)
+        name: available[name].digest
+        for name in indexes.required_cpu_architectures(available, wanted)
     }
 
 
@@ -91,7 +92,7 @@ def test_unresolved_platform_suffices_unless_the_device_is_old():
 
 def pinned(found, *architectures):
     """Return an image with additional, unresolved architectures."""
-    more = [platforms.unresolved_platform(each, each) for each in architectures]
+    more = [platforms.platform_without_image_id(each, each) for each in architectures]
     every = tuple(sorted([*found.platforms, *more], key=lambda each: each.architecture))
     return msgspec.structs.replace(found, platforms=every)
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from edge.ctl.registry.logins import LocalLogins
-from edge.registry.access import ANONYMOUS, RegistryAccess
+from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 
 HELPER = """#!/bin/sh
 read -r server
@@ -35,18 +35,20 @@ def test_queries_a_helper_once(home):
     """It may prompt the user to unlock a keyring."""
     known = logins(home, credsStore="vault")
     for repository in ("a", "b"):
-        assert known.find("quay.io", repository) == RegistryAccess(username="me", password="hidden")
+        assert known.find_login_for_image("quay.io", repository) == RegistryAccess(
+            username="me", password="hidden"
+        )
     assert (home / "asked").read_text() == "quay.io\n"
 
 
 def test_anonymous_if_the_helper_has_no_login(home):
-    assert logins(home, credsStore="vault").find("ghcr.io", "a") == ANONYMOUS
+    assert logins(home, credsStore="vault").find_login_for_image("ghcr.io", "a") == ANONYMOUS_ACCESS
 
 
 def test_warns_of_a_missing_helper(home, capsys):
     """Public images need none, and many files name an uninstalled helper."""
-    result = logins(home, credHelpers={"quay.io": "nope"}).find("quay.io", "a")
-    assert result == ANONYMOUS
+    result = logins(home, credHelpers={"quay.io": "nope"}).find_login_for_image("quay.io", "a")
+    assert result == ANONYMOUS_ACCESS
     assert "docker-credential-nope" in capsys.readouterr().err
 
 
@@ -54,13 +56,13 @@ def test_warns_of_a_damaged_file_and_uses_the_next(home, capsys):
     (home / "containers").mkdir()
     (home / "containers/auth.json").write_text("{")
     known = logins(home, auths={"quay.io": {"username": "me", "password": "x"}})
-    assert known.find("quay.io", "a").username == "me"
+    assert known.find_login_for_image("quay.io", "a").username == "me"
     assert "containers/auth.json" in capsys.readouterr().err
 
 
 def test_anonymous_without_auth_files(tmp_path):
     environment = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    assert LocalLogins(environment).find("quay.io", "a") == ANONYMOUS
+    assert LocalLogins(environment).find_login_for_image("quay.io", "a") == ANONYMOUS_ACCESS
 
 
 def test_reads_the_ca_from_certs_d(tmp_path):
@@ -68,5 +70,7 @@ def test_reads_the_ca_from_certs_d(tmp_path):
     folder.mkdir(parents=True)
     (folder / "ca.crt").write_text("PEM")
     environment = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    assert LocalLogins(environment).find("quay.io:5000", "a") == RegistryAccess(ca="PEM")
-    assert LocalLogins(environment).find("quay.io", "a") == ANONYMOUS
+    assert LocalLogins(environment).find_login_for_image("quay.io:5000", "a") == RegistryAccess(
+        ca="PEM"
+    )
+    assert LocalLogins(environment).find_login_for_image("quay.io", "a") == ANONYMOUS_ACCESS

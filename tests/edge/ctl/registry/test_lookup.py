@@ -65,7 +65,7 @@ def resolve(tmp_path):
     def resolve(server, name="web:1", wanted=DEFAULT_ARCHITECTURES, access=KNOWN):
         lookup = ImageLookup(lambda *_: access, ManifestCache(tmp_path))
         try:
-            return lookup.resolve(manifest.reference(f"{server.name}/{name}"), wanted)
+            return lookup.resolve_reference(manifest.reference(f"{server.name}/{name}"), wanted)
         finally:
             lookup.close()
 
@@ -74,7 +74,7 @@ def resolve(tmp_path):
 
 def ids(image):
     """Image IDs by architecture, of those that were read."""
-    read = [each for each in image.platforms if not platforms.is_unresolved(each)]
+    read = [each for each in image.platforms if not platforms.lacks_image_id(each)]
     return {each.architecture: each.image_id for each in read}
 
 
@@ -113,7 +113,7 @@ def test_accepts_an_image_for_no_current_device(registry, resolve):
     registry.index("1", registry.image(architecture="arm64"))
     with serve_scripted(registry.rule) as server:
         (only,) = resolve(server, wanted={"amd64"}).platforms
-    assert platforms.is_unresolved(only)
+    assert platforms.lacks_image_id(only)
 
 
 def test_notices_a_moved_tag(registry, resolve):
@@ -213,7 +213,10 @@ def test_rejects_an_index_that_is_also_an_image(registry, resolve):
     """CVE-2021-41190: two clients would run different images."""
     content = json.loads(registry[registry.image()["digest"]])
     registry.add({**content, "manifests": []}, tag="1")
-    with serve_scripted(registry.rule) as server, pytest.raises(ManifestError, match="both an index and an image"):
+    with (
+        serve_scripted(registry.rule) as server,
+        pytest.raises(ManifestError, match="both an index and an image"),
+    ):
         resolve(server)
 
 
@@ -264,7 +267,7 @@ def test_warns_once_of_an_unreachable_mirror(registry, tmp_path, capsys):
         lookup = ImageLookup(lambda *_: access, ManifestCache(tmp_path))
         reference = manifest.reference(f"{server.name}/web:1")
         for _ in range(2):
-            assert lookup.resolve(reference, DEFAULT_ARCHITECTURES)
+            assert lookup.resolve_reference(reference, DEFAULT_ARCHITECTURES)
         lookup.close()
     text = capsys.readouterr().err
     assert text.count(f"cannot use the mirror of {server.name}") == 1

@@ -8,7 +8,7 @@ import pytest
 
 from edge.ctl.registry.resolver import BackgroundTask, ImageResolver
 from edge.errors import ManifestError, TemporaryError
-from edge.registry.access import ANONYMOUS, RegistryAccess
+from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 
 
 def test_slow_task_times_out():
@@ -35,9 +35,9 @@ def test_plain_http_only_for_loopback_and_listed_registries(tmp_path):
     environment = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
     resolver = ImageResolver(tmp_path, ["plain.example:5000"], environment)
     plain = ("localhost:5000", "127.0.0.1:5000", "[::1]:5000", "plain.example:5000")
-    assert all(resolver.local_access(each, "web").is_plain for each in plain)
+    assert all(resolver.local_registry_access(each, "web").is_plain for each in plain)
     for each in ("plain.example", "127.0.0.2:5000", "10.0.0.1:5000"):
-        assert resolver.local_access(each, "web") == ANONYMOUS
+        assert resolver.local_registry_access(each, "web") == ANONYMOUS_ACCESS
 
 
 def test_mirror_uses_its_own_local_login(tmp_path):
@@ -48,8 +48,8 @@ def test_mirror_uses_its_own_local_login(tmp_path):
     environment["XDG_RUNTIME_DIR"] = str(tmp_path)
     known = RegistryAccess(registry="cache.lan:5000/hub", is_plain=True)
     resolver = ImageResolver(tmp_path, (), environment, mirrored={"docker.io": known})
-    result = resolver.local_access("docker.io", "nginx")
+    result = resolver.local_registry_access("docker.io", "nginx")
     assert not result.has_login
     assert result.mirror.registry == "cache.lan:5000/hub"
     assert (result.mirror.username, result.mirror.is_plain) == ("till", True)
-    assert resolver.local_access("quay.io", "till") == ANONYMOUS
+    assert resolver.local_registry_access("quay.io", "till") == ANONYMOUS_ACCESS

@@ -17,4 +17,4 @@ def test_orders_unhealthy_online_devices_first_and_omits_revoked_ones():
         node("n3", "not ready"),
         node("n4", "revoked"),
     )
-    assert fanout.devices_by_priority(rows) == ("n3", "n1", "n2")
+    assert fanout.devices_in_query_order(rows) == ("n3", "n1", "n2")

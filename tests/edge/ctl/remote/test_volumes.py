@@ -15,7 +15,7 @@ RESPONSE = {"volumes": [{"deployment": "shop", "volume": "data"}]}
 def listing_from(responses, offline=(), **errors):
     """Return the listing for these responses, in a fleet without deployments."""
     result = FanoutResult(responses=responses, errors=errors)
-    return volumes.build_listing(result, offline, Ledger(fleet="f", anchor=""))
+    return volumes.merge_device_volume_lists(result, offline, Ledger(fleet="f", anchor=""))
 
 
 def test_parses_a_name_with_optional_prefix_and_device():

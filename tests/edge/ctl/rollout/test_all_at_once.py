@@ -49,7 +49,7 @@ def test_all_healthy_is_done():
     result = status(row(1), row(2))
     assert classify(result) == RolloutDone()
     assert (
-        outcome.format_success(all_at_once.rollout_from_status(result, TWO))
+        outcome.format_rollout_success(all_at_once.rollout_from_status(result, TWO))
         == "web: revision 2 deployed, 2/2 replicas healthy"
     )
 

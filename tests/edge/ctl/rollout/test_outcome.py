@@ -130,7 +130,7 @@ def test_promotable_rollout_is_ready_and_names_the_next_commands():
     away = unit(2, online=False, wanted=2)
     rollout = rollout_view(proved(1), away, phase="promotable", strategy="blue-green")
     assert outcome.classify_rollout(rollout, 2) == RolloutReadyToPromote(waiting=("n2",))
-    assert outcome.format_success(rollout, "3.1 s") == (
+    assert outcome.format_rollout_success(rollout, "3.1 s") == (
         "web: revision 2 runs beside revision 1 (3.1 s): `edgectl rollout promote"
         " web` switches to"
         " it, `edgectl rollout abort web` removes it"
@@ -140,6 +140,6 @@ def test_promotable_rollout_is_ready_and_names_the_next_commands():
 def test_success_counts_only_healthy_replicas():
     rollout = rollout_view(proved(1), unit(2, online=False), phase="done")
     assert (
-        outcome.format_success(rollout, "3.1 s")
+        outcome.format_rollout_success(rollout, "3.1 s")
         == "web: revision 2 deployed, 1/2 replicas healthy (3.1 s)"
     )

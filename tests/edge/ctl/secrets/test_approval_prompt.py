@@ -10,7 +10,7 @@ N1 = a.Device("n1")
 
 def device():
     """Return a device that just joined."""
-    (result,) = approval.devices(a.ledger_of(a.enrolled(N1)))
+    (result,) = approval.list_enrolled_devices(a.ledger_of(a.enrolled(N1)))
     return result
 
 

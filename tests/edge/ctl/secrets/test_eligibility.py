@@ -59,7 +59,7 @@ def fleet(tmp_path):
         members = (a.signed(a.member(each)) for each in devices)
         trusted = a.signed(a.trusted(operators=both))
         for each in (trusted, a.signed(a.voucher()), *members, *more):
-            trust_store.require_valid(seen.verify_and_record(each, a.NOW), "it")
+            trust_store.require_verified_document(seen.verify_and_store_document(each, a.NOW), "it")
         opened = FixedClockFleet(
             name="shop",
             context=Context(fleet=a.FLEET, anchor=anchor),
@@ -87,7 +87,7 @@ def everywhere(**changes):
 
 def names(found, deployment):
     """Return the names of the token's recipients."""
-    return [device.name for device in found.recipients_of(deployment, "token")]
+    return [device.name for device in found.devices_receiving_secret(deployment, "token")]
 
 
 def test_asks_once_about_all_new_devices(fleet):
@@ -109,9 +109,9 @@ def test_device_views_are_computed_once(fleet, monkeypatch):
 def test_declined_devices_get_no_secret(fleet):
     holders, _ = fleet(a.signed(a.node(N1)), says_yes=False)
     holders.prompt_for_recipients(everywhere(), ["token"])
-    holding = holders.recipients_of(everywhere(), "token")
+    holding = holders.devices_receiving_secret(everywhere(), "token")
     assert [device.name for device in holding] == ["n1"]
-    assert holders.denied_devices(everywhere(), "token", holding) == {
+    assert holders.devices_denied_secret(everywhere(), "token", holding) == {
         "n2": "it is not approved",
         "n3": "it is not approved",
     }
@@ -126,7 +126,7 @@ def one_replica(**changes):
 def test_names_the_declined_device_that_would_run_the_first_replica(fleet):
     holders, _ = fleet(says_yes=False)
     holders.prompt_for_recipients(one_replica(takers=0), ["token"])
-    left = holders.denied_devices(one_replica(takers=0), "token", ())
+    left = holders.devices_denied_secret(one_replica(takers=0), "token", ())
     assert left == {"n1": eligibility.REASON_UNAPPROVED}
 
 
@@ -135,7 +135,10 @@ def test_declined_device_is_not_reported_if_others_substitute(fleet):
     one = one_replica(takers=1)
     holders.prompt_for_recipients(one, ["token"])
     assert names(holders, one) == ["n2", "n3"]
-    assert holders.denied_devices(one, "token", holders.recipients_of(one, "token")) == {}
+    assert (
+        holders.devices_denied_secret(one, "token", holders.devices_receiving_secret(one, "token"))
+        == {}
+    )
 
 
 def test_current_consumer_gets_the_next_value(fleet):
@@ -145,18 +148,21 @@ def test_current_consumer_gets_the_next_value(fleet):
     approved = [a.signed(a.node(each)) for each in (N1, N2, N3)]
     holders, _ = fleet(*approved, replicas=[running(N1), running(N3)])
     assert {"n1", "n3"} <= set(names(holders, one))
-    assert holders.denied_devices(one, "token", holders.recipients_of(one, "token")) == {}
+    assert (
+        holders.devices_denied_secret(one, "token", holders.devices_receiving_secret(one, "token"))
+        == {}
+    )
 
 
 def test_names_a_consumer_that_is_no_longer_a_member(fleet):
     """Its token was signed by a removed operator, so it keeps the old value."""
     lost = a.Device("n4")
     holders, _ = fleet(a.signed(a.node(N1)), replicas=[running(N1), running(lost)])
-    left = holders.denied_devices(
-        everywhere(), "token", holders.recipients_of(everywhere(), "token")
+    left = holders.devices_denied_secret(
+        everywhere(), "token", holders.devices_receiving_secret(everywhere(), "token")
     )
     assert left == {"n4": eligibility.REASON_UNTRUSTED_JOIN_TOKEN}
-    assert holders.denied_devices(a.deployment(workloads=()), "token", ()) == {}
+    assert holders.devices_denied_secret(a.deployment(workloads=()), "token", ()) == {}
 
 
 def test_approval_by_another_scope_does_not_count(fleet):
@@ -178,5 +184,5 @@ def test_device_from_a_leaked_token_is_not_offered_for_approval(fleet):
     holders.opened.ledger.uses["v2"] = {N1.id, N2.id}
     holders.prompt_for_recipients(everywhere(), ["token"])
     assert asked == [["n2", "n3"]]
-    assert "may have leaked" in holders.ineligible_devices()["n1"]
-    assert "run `edgectl node approve n1`" in holders.ineligible_devices()["n1"]
+    assert "may have leaked" in holders.devices_ineligible_for_secrets()["n1"]
+    assert "run `edgectl node approve n1`" in holders.devices_ineligible_for_secrets()["n1"]

@@ -1,6 +1,6 @@
 """Which devices get a registry login."""
 
-from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.secrets import login_recipients
 from tests.support import builders as a
 
@@ -8,7 +8,7 @@ QUAY = a.image(reference="quay.io/shop/till")
 
 
 def device(site="home", **labels):
-    return MemberDevice(enrolled=None, site=site, labels=labels, node=None)
+    return EnrolledDevice(enrolled=None, site=site, labels=labels, node=None)
 
 
 SENSOR, TILL, FAR = device(role="sensor"), device(role="till"), device("far")

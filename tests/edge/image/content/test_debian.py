@@ -6,7 +6,7 @@ from edge.image.content import debian, recipe
 from edge.image.content.parts import BuildOptions
 
 RECIPES = Path(__file__).parents[4] / "firmware-images"
-AMD64 = recipe.read_recipe(RECIPES, "debian-amd64")
+AMD64 = recipe.read_image_recipe(RECIPES, "debian-amd64")
 
 
 def test_firmware_option_adds_the_non_free_component(tmp_path):
@@ -25,11 +25,11 @@ def test_command_names_no_mirror(tmp_path):
 
 
 def test_lists_extra_esp_files_by_relative_path(tmp_path):
-    assert debian.extra_esp_files(tmp_path / "none") == ()
+    assert debian.extra_efi_partition_files(tmp_path / "none") == ()
     (tmp_path / "overlays").mkdir()
     for name in ("start4.elf", "overlays/a.dtbo"):
         (tmp_path / name).touch()
-    assert [name for name, _ in debian.extra_esp_files(tmp_path)] == [
+    assert [name for name, _ in debian.extra_efi_partition_files(tmp_path)] == [
         "overlays/a.dtbo",
         "start4.elf",
     ]

@@ -40,7 +40,7 @@ def test_falls_back_to_a_fixed_epoch_without_git_history(tmp_path, monkeypatch):
 def ssh_files(tmp_path: Path) -> Path:
     """Return a payload that has only the SSH files."""
     (tmp_path / "etc" / "ssh" / "sshd_config.d").mkdir(parents=True)
-    units = tmp_path / payload.UNIT_DIR
+    units = tmp_path / payload.SYSTEMD_UNIT_DIR
     units.mkdir(parents=True)
     (units / "tutti-ssh-keys.service").touch()
     return tmp_path
@@ -49,7 +49,7 @@ def ssh_files(tmp_path: Path) -> Path:
 def test_removes_ssh_files_without_a_key(ssh_files):
     payload.configure_ssh(ssh_files, BuildOptions())
     assert not (ssh_files / "etc" / "ssh").exists()
-    assert not (ssh_files / payload.UNIT_DIR / "tutti-ssh-keys.service").exists()
+    assert not (ssh_files / payload.SYSTEMD_UNIT_DIR / "tutti-ssh-keys.service").exists()
 
 
 def test_writes_the_key_where_sshd_reads_it(ssh_files):
@@ -64,7 +64,7 @@ def test_creates_the_directories_that_units_need_on_a_read_only_root(tmp_path):
     """A unit never starts if one is missing."""
     root = tmp_path / "root"
     payload.copy_system_files(SOURCE, RECIPES / "common", root)
-    units = [path for path in (root / payload.UNIT_DIR).rglob("*") if path.is_file()]
+    units = [path for path in (root / payload.SYSTEMD_UNIT_DIR).rglob("*") if path.is_file()]
     required = {(unit.name, each) for unit in units for each in required_folders(unit)}
     assert ("edge-node.service", "/etc/tutti") in required
     fixed = {each for each in required if not each[1].startswith(WRITABLE)}
@@ -95,6 +95,6 @@ def test_normalises_file_modes_and_timestamps(tmp_path):
     (tmp_path / "sub" / "script").chmod(0o700)
     (tmp_path / "text").write_text("")
     (tmp_path / "text").chmod(0o600)
-    payload.normalise_metadata(tmp_path, 1000)
+    payload.normalise_modes_and_mtimes(tmp_path, 1000)
     metadata = {p.name: (p.stat().st_mode & 0o777, p.stat().st_mtime) for p in tmp_path.rglob("*")}
     assert metadata == {"sub": (0o755, 1000), "script": (0o755, 1000), "text": (0o644, 1000)}

@@ -31,12 +31,12 @@ def write_recipe(folder: Path, text: str) -> Path:
 
 
 def test_lists_the_bundled_recipes():
-    assert recipe.list_recipes(RECIPES) == ["debian-amd64", "debian-arm64"]
+    assert recipe.list_image_recipes(RECIPES) == ["debian-amd64", "debian-arm64"]
 
 
-@pytest.mark.parametrize("name", recipe.list_recipes(RECIPES))
+@pytest.mark.parametrize("name", recipe.list_image_recipes(RECIPES))
 def test_bundled_recipes_install_a_kernel_podman_and_python(name):
-    spec = recipe.read_recipe(RECIPES, name)
+    spec = recipe.read_image_recipe(RECIPES, name)
     installed = recipe.debian_packages(spec, BuildOptions())
     assert {"podman", "python3", f"linux-image-{spec.architecture}"} <= set(installed)
     assert recipe.SSH_PACKAGE not in installed
@@ -44,7 +44,7 @@ def test_bundled_recipes_install_a_kernel_podman_and_python(name):
 
 
 def test_ssh_and_firmware_options_add_packages(tmp_path):
-    spec = recipe.read_recipe(write_recipe(tmp_path, VALID_RECIPE), "test")
+    spec = recipe.read_image_recipe(write_recipe(tmp_path, VALID_RECIPE), "test")
     assert recipe.debian_packages(spec, BuildOptions()) == (
         "linux-image-amd64",
         "nftables",
@@ -58,7 +58,7 @@ def test_ssh_and_firmware_options_add_packages(tmp_path):
 
 def test_path_filters_keep_their_order(tmp_path):
     """In dpkg, the last match wins."""
-    spec = recipe.read_recipe(write_recipe(tmp_path, VALID_RECIPE), "test")
+    spec = recipe.read_image_recipe(write_recipe(tmp_path, VALID_RECIPE), "test")
     assert recipe.dpkg_path_filters(spec) == (
         "path-exclude=/usr/share/doc/*",
         "path-include=/usr/share/doc/c",
@@ -81,7 +81,7 @@ def test_path_filters_keep_their_order(tmp_path):
 def test_keeps_drivers_for_devices_that_containers_use(module, expected):
     """The docs name /dev/snd and /dev/dri. In dpkg's patterns, "*" also matches slashes."""
     file, is_included = f"/lib/modules/6.1.0-9-amd64/kernel/{module}", True
-    for rule in recipe.dpkg_path_filters(recipe.read_recipe(RECIPES, "debian-amd64")):
+    for rule in recipe.dpkg_path_filters(recipe.read_image_recipe(RECIPES, "debian-amd64")):
         kind, _, pattern = rule.partition("=")
         if fnmatchcase(file, pattern):
             is_included = kind == "path-include"
@@ -102,16 +102,16 @@ def test_keeps_drivers_for_devices_that_containers_use(module, expected):
 def test_rejects_an_invalid_recipe(tmp_path, old, new, problem):
     folder = write_recipe(tmp_path, VALID_RECIPE.replace(old, new, 1))
     with pytest.raises(ImageError, match=problem):
-        recipe.read_recipe(folder, "test")
+        recipe.read_image_recipe(folder, "test")
 
 
 def test_unknown_recipe_error_lists_the_known_ones(tmp_path):
     write_recipe(tmp_path, VALID_RECIPE)
     with pytest.raises(ImageError, match="found: test"):
-        recipe.read_recipe(tmp_path, "../tmp")
+        recipe.read_image_recipe(tmp_path, "../tmp")
 
 
 def test_rejects_an_oversized_recipe(tmp_path):
     folder = write_recipe(tmp_path, VALID_RECIPE + "#" * recipe.MAX_RECIPE_FILE_BYTES)
     with pytest.raises(ImageError, match="longer than"):
-        recipe.read_recipe(folder, "test")
+        recipe.read_image_recipe(folder, "test")

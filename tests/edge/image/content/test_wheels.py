@@ -61,9 +61,9 @@ def test_installs_from_site_packages_without_a_clone(tmp_path):
     assert (target / "node" / "cli.py").read_bytes() == (ROOT / "node" / "cli.py").read_bytes()
     assert list(target.glob("tutti_edge-*.dist-info/METADATA"))
     assert not any((target / each).exists() for each in NOT_ON_DEVICES)
-    assert recipe.list_recipes(installed / "edge" / "image" / "recipes") == recipe.list_recipes(
-        ROOT / "firmware-images"
-    )
+    assert recipe.list_image_recipes(
+        installed / "edge" / "image" / "recipes"
+    ) == recipe.list_image_recipes(ROOT / "firmware-images")
 
 
 def test_rejects_an_oversized_wheel(tmp_path, monkeypatch):

@@ -24,13 +24,13 @@ def test_image_contains_all_parts(tmp_path):
     with image.open("rb") as file:
         file.seek(table[gpt.ROOT_A_PARTITION_NAME].start)
         assert file.read(len(root)) == root
-    esp = fat.partition_volume(image, table[gpt.ESP_NAME], images.EPOCH)
+    esp = fat.fat_volume_in_partition(image, table[gpt.ESP_NAME], images.EPOCH)
     assert fat.read_file(esp, "EFI/BOOT/BOOTX64.EFI") == parts.loader.read_bytes()
     assert fat.read_file(esp, "a/vmlinuz") == parts.kernel.read_bytes()
     assert fat.read_file(esp, "a/initrd.img") == parts.initrd.read_bytes()
     entry = fat.read_file(esp, "loader/entries/tutti-a+3.conf") or b""
     assert parts.options in entry.decode()
-    on_card = fat.partition_volume(image, table[gpt.CONFIG_PARTITION_NAME], images.EPOCH)
+    on_card = fat.fat_volume_in_partition(image, table[gpt.CONFIG_PARTITION_NAME], images.EPOCH)
     assert sorted(fat.list_folder(on_card)) == ["README.txt", "join.toml", "network.toml"]
     assert fat.read_file(on_card, "join.toml") == images.join_text().encode()
 
@@ -62,7 +62,7 @@ def test_copies_extra_files_to_the_boot_partition(tmp_path):
     table = assemble.assemble_image(
         replace(parts, extra=extra), ConfigPartitionFiles(), image, images.ignore_progress
     )
-    esp = fat.partition_volume(image, table[gpt.ESP_NAME], images.EPOCH)
+    esp = fat.fat_volume_in_partition(image, table[gpt.ESP_NAME], images.EPOCH)
     assert fat.read_file(esp, "start4.elf") == b"elf"
     assert fat.read_file(esp, "dtb/x") == parts.kernel.read_bytes()
     assert fat.list_folder(esp, "EFI/BOOT") == ["BOOTAA64.EFI"]
@@ -82,6 +82,6 @@ def test_rewriting_the_card_erases_the_old_join_file(tmp_path):
     image, table = images.image(tmp_path)
     assert any(b"store-7" in block for block in images.nonzero_blocks(image).values())
     assemble.write_config_partition(
-        ConfigPartitionFiles(network=card.NETWORK_TEMPLATE), image, table, images.EPOCH
+        ConfigPartitionFiles(network=card.NETWORK_FILE_TEMPLATE), image, table, images.EPOCH
     )
     assert not any(b"store-7" in block for block in images.nonzero_blocks(image).values())

@@ -34,9 +34,9 @@ def test_rejects_a_damaged_join_file():
 
 
 def test_appends_wifi_networks_and_keeps_comments():
-    text = card.prepare_network_file(card.NETWORK_TEMPLATE, WIFI)
+    text = card.prepare_network_file(card.NETWORK_FILE_TEMPLATE, WIFI)
     assert tomllib.loads(text) == tomllib.loads(WIFI)
-    assert text.startswith(card.NETWORK_TEMPLATE.rstrip())
+    assert text.startswith(card.NETWORK_FILE_TEMPLATE.rstrip())
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_rejects_an_invalid_network_file(network, wifi, problem):
 
 
 def test_uncommented_template_is_a_valid_network_file():
-    lines = card.NETWORK_TEMPLATE.split("Uncomment the lines you need:")
+    lines = card.NETWORK_FILE_TEMPLATE.split("Uncomment the lines you need:")
     text = "\n".join(line.removeprefix("# ").rstrip("#") for line in lines[1].split("\n"))
     assert tomllib.loads(text)["hostname"] == "till-7"
     assert card.prepare_network_file(text) == text
@@ -63,10 +63,10 @@ def test_uncommented_template_is_a_valid_network_file():
 
 def test_default_card_has_no_join_file():
     assert sorted(ConfigPartitionFiles().files) == ["README.txt", "network.toml"]
-    assert ConfigPartitionFiles().voucher is None
+    assert ConfigPartitionFiles().read_join_token is None
 
 
 def test_card_exposes_the_voucher_of_its_join_file():
-    voucher = ConfigPartitionFiles(join=images.join_text()).voucher
+    voucher = ConfigPartitionFiles(join=images.join_text()).read_join_token
     assert voucher is not None
     assert (voucher.site, voucher.uses) == ("store-7", 20)

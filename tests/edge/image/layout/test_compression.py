@@ -48,7 +48,7 @@ def test_rejects_a_truncated_file(tmp_path, image):
 def test_atomic_output_replaces_the_target_at_the_end(tmp_path):
     target = tmp_path / "x"
     target.write_text("old")
-    with compression.atomic_output(target) as part:
+    with compression.atomic_output_file(target) as part:
         part.write_text("new")
         assert target.read_text() == "old"
     assert target.read_text() == "new"
@@ -59,7 +59,7 @@ def test_atomic_output_replaces_the_target_at_the_end(tmp_path):
 def test_atomic_output_leaves_nothing_after_a_failure(tmp_path, failure):
 
     def fail() -> None:
-        with compression.atomic_output(tmp_path / "x") as part:
+        with compression.atomic_output_file(tmp_path / "x") as part:
             part.write_text("half")
             raise failure
 
@@ -72,6 +72,6 @@ def test_atomic_output_reports_a_missing_folder(tmp_path):
     target = tmp_path / "nowhere" / "x"
     with (
         pytest.raises(ImageError, match=r"cannot write .*nowhere/x: No such"),
-        compression.atomic_output(target) as part,
+        compression.atomic_output_file(target) as part,
     ):
         part.write_text("x")

@@ -76,7 +76,7 @@ def test_formats_with_the_requested_type_id_and_label(volume, tmp_path):
     with esp.image.open("rb") as file:
         file.seek(esp.start)
         assert file.read(90)[82:90] == b"FAT32   "
-    printed = tools.run_command("mdir", "-i", volume.drive, "::/").decode()
+    printed = tools.run_command("mdir", "-i", volume.mtools_image_argument, "::/").decode()
     assert "0123-ABCD" in printed
     assert "TUTTI" in printed
     tools.run_command("fsck.vfat", "-n", extract_volume(esp, tmp_path / "cut"))

@@ -16,10 +16,10 @@ DIGEST = "ab" * 32
 
 @given(st.integers(1, 4096 * MIB))
 def test_root_slots_are_equal_large_enough_and_aligned(size):
-    table = gpt.plan_partitions("amd64", size, DIGEST)
+    table = gpt.build_partition_table("amd64", size, DIGEST)
     a, b = table[gpt.ROOT_A_PARTITION_NAME], table[gpt.ROOT_B_PARTITION_NAME]
     assert a.size == b.size >= max(size, gpt.MIN_ROOT_PARTITION_SIZE)
-    assert a.size - size < max(gpt.MIN_ROOT_PARTITION_SIZE, gpt.ROOT_PARTITION_SIZE_STEP)
+    assert a.size - size < max(gpt.MIN_ROOT_PARTITION_SIZE, gpt.ROOT_PARTITION_SIZE_MULTIPLE)
     ends = [each.start + each.size for each in table.partitions]
     assert [each.start for each in table.partitions] == [MIB, *ends[:-1]]
     assert not any(each.start % MIB for each in table.partitions)
@@ -27,8 +27,8 @@ def test_root_slots_are_equal_large_enough_and_aligned(size):
 
 
 def test_guids_are_derived_from_the_root_digest():
-    first, again = (gpt.plan_partitions("amd64", 1, DIGEST) for _ in range(2))
-    other = gpt.plan_partitions("amd64", 1, "cd" * 32)
+    first, again = (gpt.build_partition_table("amd64", 1, DIGEST) for _ in range(2))
+    other = gpt.build_partition_table("amd64", 1, "cd" * 32)
     assert first == again
     guids = [first.guid, *(each.guid for each in first.partitions)]
     assert len(set(guids)) == 5
@@ -39,7 +39,7 @@ def test_guids_are_derived_from_the_root_digest():
 
 @pytest.mark.parametrize("architecture", ["amd64", "arm64"])
 def test_sfdisk_creates_the_planned_table(tmp_path, architecture):
-    table = gpt.plan_partitions(architecture, 400 * MIB, DIGEST)
+    table = gpt.build_partition_table(architecture, 400 * MIB, DIGEST)
     image = tmp_path / "disk"
     with image.open("xb") as file:
         file.truncate(table.size)
@@ -60,5 +60,5 @@ def test_rejects_a_dos_partition_table(tmp_path):
 
 @pytest.mark.parametrize("architecture", ["amd64", "arm64"])
 def test_detects_the_architecture_from_the_table(architecture):
-    table = gpt.plan_partitions(architecture, 1, DIGEST)
+    table = gpt.build_partition_table(architecture, 1, DIGEST)
     assert gpt.detect_architecture(table) == architecture

@@ -24,7 +24,7 @@ def installed(request, tmp_path) -> tuple[debian.DebianPackage, Path]:
     package, root, deb = request.param, tmp_path / "root", tmp_path / "made.deb"
     (root / package.venv[1:]).mkdir(parents=True)
     build.add_system_files(package, root)
-    build.add_control_files(package, root, debian.render_control(package, "1.0", "amd64", 1))
+    build.add_control_files(package, root, debian.render_control_file(package, "1.0", "amd64", 1))
     unpacked = tmp_path / "unpacked"
     for args in (("--build", root, deb), ("--raw-extract", deb, unpacked)):
         subprocess.run(["dpkg-deb", *args], check=True, capture_output=True)
@@ -36,12 +36,12 @@ def test_packaged_units_start_the_packaged_program(installed):
     package, root = installed
     folder = build.SOURCE_ROOT / package.source / "systemd"
     for unit in package.units:
-        text = (root / steps.PACKAGE_UNIT_DIR[1:] / unit).read_text()
+        text = (root / steps.PACKAGED_SYSTEMD_UNIT_DIR[1:] / unit).read_text()
         assert f"ExecStart={package.venv}/bin/{package.program}" in text
         expected_unit = FileSpec(
-            path=unit, text=steps.relocate_unit((folder / unit).read_text(), package.venv)
+            path=unit, text=steps.rewrite_unit_for_venv((folder / unit).read_text(), package.venv)
         )
-        path = f"{steps.PACKAGE_UNIT_DIR}/{unit}"
+        path = f"{steps.PACKAGED_SYSTEMD_UNIT_DIR}/{unit}"
         state = SystemState(files={path: FileSpec(path=path, text=text)})
         assert (
             steps.plan_install(InstallRequirements(packages={}, units=(expected_unit,)), state)
@@ -78,7 +78,7 @@ def wheel(tmp_path_factory) -> Path:
 
 def start(package, wheel, home, *args) -> subprocess.Popen[str]:
     """Run a package's built command on its own modules and our libraries."""
-    build.add_program(package, wheel, home)
+    build.add_modules_and_launcher(package, wheel, home)
     return subprocess.Popen(
         [sys.executable, home / "bin" / package.program, *args],
         env={**os.environ, "PYTHONPATH": str(home / build.SITE_PACKAGES), "EDGE_HOME": "."},
@@ -124,7 +124,7 @@ PUBLIC = (
 )
 def test_a_package_can_import_its_modules_and_the_public_ones(package, wheel, tmp_path):
     """``-IS`` hides this checkout, which would supply a module that was left out."""
-    build.add_program(package, wheel, tmp_path)
+    build.add_modules_and_launcher(package, wheel, tmp_path)
     paths = (tmp_path / build.SITE_PACKAGES, sysconfig.get_path("purelib"))
     subprocess.run([sys.executable, "-IS", "-c", IMPORT_ALL, *paths, *PUBLIC], check=True)
 

@@ -27,7 +27,7 @@ def test_finds_the_transitive_dependencies_of_an_extra():
 
 
 def test_filtered_entries_keep_their_hashes():
-    assert locks.filter_lock(LOCK, frozenset({"loop"})) == (
+    assert locks.filter_lock_file_entries(LOCK, frozenset({"loop"})) == (
         "loop==2.0 ; sys_platform != 'win32' \\\n    --hash=sha256:bb\n"
     )
-    assert locks.filter_lock(LOCK, frozenset({"crypto", "loop", "screen"})) == LOCK
+    assert locks.filter_lock_file_entries(LOCK, frozenset({"crypto", "loop", "screen"})) == LOCK

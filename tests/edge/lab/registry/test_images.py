@@ -63,6 +63,6 @@ def test_rejects_a_missing_folder(tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", ["", "Web:1", "web:a b", "../web", "web@x"])
 def test_rejects_an_invalid_image_name(name: str, tmp_path: Path) -> None:
     nodes = layout.parse_nodes(1, None)
-    lab = layout.plan_lab("lab", layout.DEFAULT_SUBNET, nodes, tmp_path)
+    lab = layout.build_lab_layout("lab", layout.DEFAULT_SUBNET, nodes, tmp_path)
     with pytest.raises(LabError, match="cannot name an image"):
         images.push_image(lab, (), name, LabImageConfig())

@@ -9,7 +9,7 @@ import pytest
 
 from edge.sim.device.disk import SimDisk, SimJournal
 from edge.sim.device.failover import SimFailoverLoop, SimFailoverStore, SimLeaseFiles
-from edge.sim.device.jobs import SimRuns
+from edge.sim.device.jobs import SimJobRunStore
 
 SIMULATOR_ONLY = {
     SimDisk: {
@@ -20,7 +20,7 @@ SIMULATOR_ONLY = {
     SimLeaseFiles: set(),
     SimFailoverStore: set(),
     SimFailoverLoop: {"admit_now"},
-    SimRuns: set(),
+    SimJobRunStore: set(),
 }
 """Each subclass, and its methods that are not meant to override anything."""
 

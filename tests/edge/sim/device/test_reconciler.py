@@ -22,7 +22,7 @@ def test_crashing_container_restarts_with_backoff():
     runtime = simulation.nodes["n1"].containers
     while len(simulation.container_runs) < 5:
         for each in tuple(runtime.running):
-            runtime.crash(each)
+            runtime.crash_container(each)
         simulation.run(simulation.kernel.now + 0.1)
     pauses = [later.began_at - run.ended_at for run, later in pairwise(simulation.container_runs)]
     assert [int(each) for each in pauses] == [0, 1, 2, 4]
@@ -32,7 +32,7 @@ def test_container_is_restarted_after_a_power_cut():
     simulation = run_single_device()
     node = simulation.nodes["n1"]
     created = set(node.containers.created)
-    node.kill()
+    node.cut_power()
     node.boot()
     simulation.run(simulation.kernel.now + 20.0)
     assert set(node.containers.created) == created

@@ -98,9 +98,9 @@ def test_down_reason_comes_from_the_surviving_device():
 
 def test_lists_the_runs_active_at_a_time():
     runs = [run("n1", 5.0, 20.0), run("n2", 22.0)]
-    assert [each.node for each in availability.running_at(runs, 10.0)] == ["n1"]
-    assert [each.node for each in availability.running_at(runs, 21.0)] == []
-    assert [each.node for each in availability.running_at(runs, 50.0)] == ["n2"]
+    assert [each.node for each in availability.containers_running_at(runs, 10.0)] == ["n1"]
+    assert [each.node for each in availability.containers_running_at(runs, 21.0)] == []
+    assert [each.node for each in availability.containers_running_at(runs, 50.0)] == ["n2"]
 
 
 def test_job_has_a_state_and_no_gaps():

@@ -22,7 +22,7 @@ def load_notifier(
 ) -> AlertNotifier:
     """Return a notifier as the hub creates it at startup."""
     notifier = AlertNotifier(writer=writer, folder=folder, log=log)
-    notifier.load()
+    notifier.load_outbox()
     return notifier
 
 

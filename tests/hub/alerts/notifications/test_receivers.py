@@ -17,14 +17,14 @@ to = ["duty@example.org"]
 
 
 def test_parses_receivers_named_after_their_tables() -> None:
-    result = receivers.parse(GOOD.encode(), "alerts.toml")
+    result = receivers.parse_receivers(GOOD.encode(), "alerts.toml")
     assert list(result) == ["webhook.ops", "email.duty"]
     hook, mail = result.values()
     assert isinstance(hook, Webhook)
-    assert len(hook.key) == 24
+    assert len(hook.signing_key) == 24
     assert isinstance(mail, Email)
     assert receivers.split_url(mail.server)[1] == 465
-    assert receivers.parse(b"", "alerts.toml") == {}
+    assert receivers.parse_receivers(b"", "alerts.toml") == {}
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def test_parses_receivers_named_after_their_tables() -> None:
 )
 def test_errors_name_the_file_and_leak_no_secrets(before: str, after: str, problem: str) -> None:
     with pytest.raises(ConfigError) as caught:
-        receivers.parse(GOOD.replace(before, after).encode(), "alerts.toml")
+        receivers.parse_receivers(GOOD.replace(before, after).encode(), "alerts.toml")
     assert problem in str(caught.value)
     assert "hunter2" not in str(caught.value)
     assert "alerts.toml" in str(caught.value)

@@ -93,7 +93,7 @@ async def test_email_needs_trusted_tls_and_logs_in(
     scheme: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hub, box = offline_hub.init_hub(tmp_path), Mailbox()
-    secure = identity.server_context(hub)
+    secure = identity.server_tls_context(hub)
     uses_starttls = scheme == "smtp"
     server = await asyncio.get_running_loop().create_server(
         lambda: SMTP(

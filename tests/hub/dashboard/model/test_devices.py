@@ -2,7 +2,7 @@ import pytest
 
 from hub.dashboard.model import devices, snapshot
 from hub.dashboard.model.devices import DeviceSummary
-from hub.dashboard.model.snapshot import SnapshotExtras
+from hub.dashboard.model.snapshot import ExtraDashboardData
 from tests.support import corner_shops
 
 
@@ -10,7 +10,7 @@ from tests.support import corner_shops
 def summaries() -> dict[str, DeviceSummary]:
     """The device summaries of a fleet with several problems."""
     shops = corner_shops.faulty_fleet()
-    return dict(snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now).devices)
+    return dict(snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now).devices)
 
 
 def test_dead_device_is_down_only_if_a_replica_runs_nowhere(summaries) -> None:
@@ -45,6 +45,6 @@ def test_sorts_names_that_start_with_a_digit_or_a_letter() -> None:
 
 
 def test_as_sentence_keeps_the_case_of_a_leading_name() -> None:
-    assert devices.as_sentence("dead, says n1") == "Dead, says n1."
-    assert devices.as_sentence("till-1 passed it on") == "till-1 passed it on."
-    assert devices.as_sentence("") == ""
+    assert devices.format_as_sentence("dead, says n1") == "Dead, says n1."
+    assert devices.format_as_sentence("till-1 passed it on") == "till-1 passed it on."
+    assert devices.format_as_sentence("") == ""

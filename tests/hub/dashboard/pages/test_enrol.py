@@ -1,5 +1,5 @@
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import SnapshotExtras
+from hub.dashboard.model.snapshot import ExtraDashboardData
 from hub.dashboard.pages import enrol, filters
 from hub.dashboard.pages.enrol import EnrolPage
 from hub.dashboard.parts.times import TimeFormatter
@@ -11,8 +11,8 @@ NAMES = "store-45-camera-1 store-45-till-1 store-45-till-2"
 
 def page(shops: Shops, query: str = "") -> EnrolPage:
     """Build the enrolment page."""
-    taken = snapshot.take_snapshot(shops.state, SnapshotExtras(), NOW)
-    return enrol.build_page(taken, filters.parse(query), TimeFormatter(now=NOW))
+    taken = snapshot.take_snapshot(shops.state, ExtraDashboardData(), NOW)
+    return enrol.build_page(taken, filters.parse_page_filters(query), TimeFormatter(now=NOW))
 
 
 def test_shows_pending_devices_with_their_fingerprints() -> None:

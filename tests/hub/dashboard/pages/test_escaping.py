@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
+from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
 from hub.dashboard.pages import render_page
 from tests.support import builders, corner_shops
 from tests.support.corner_shops import NOW, Shops
@@ -43,13 +43,13 @@ def fleet(text: str) -> DashboardSnapshot:
     latest = shops.state.reports[corner_shops.fingerprint_of(till)]
     facts = replace(corner_shops.BOARD, model=text, serial=text)
     report = replace(latest.report, seq=99, facts=facts, address=text)
-    shops.state.add_report(report, NOW, None)
+    shops.state.add_device_report(report, NOW, None)
     parts = {"subject": f"{till} {text}", "text": text, "node": till, "site": site}
     event = Event(id=1, at=NOW, kind="alarm", **parts)
     alert = AlertRow(
         id="a", kind="clock-wrong", text=f"{text}: {text}", began_at=NOW, subjects=(gate,)
     )
-    extras = SnapshotExtras(version=text, url="https://h:1", events=(event,), alerts=(alert,))
+    extras = ExtraDashboardData(version=text, url="https://h:1", events=(event,), alerts=(alert,))
     return replace(snapshot.take_snapshot(shops.state, extras, NOW), fleet=text)
 
 

@@ -11,7 +11,7 @@ EVENTS = corner_shops.fault_events()
 
 def page(query: str = "", recent: tuple[Event, ...] = EVENTS) -> EventsPage:
     """Build the events page."""
-    return events.build_page(recent, filters.parse(query), TimeFormatter(now=NOW))
+    return events.build_page(recent, filters.parse_page_filters(query), TimeFormatter(now=NOW))
 
 
 def sizes(result: EventsPage) -> list[int]:

@@ -7,7 +7,7 @@ from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
 
 
 def test_query_string_round_trips() -> None:
-    result = filters.parse("q=Store-7+till&state=down&state=warning&view=list&page=3")
+    result = filters.parse_page_filters("q=Store-7+till&state=down&state=warning&view=list&page=3")
     assert result.search_terms == ("store-7", "till")
     assert (result.badges, result.is_list, result.page) == (("down", "warning"), True, 3)
     assert result.query_string(3) == "?q=Store-7+till&state=down&state=warning&view=list&page=3"
@@ -15,13 +15,13 @@ def test_query_string_round_trips() -> None:
 
 @pytest.mark.parametrize("query", ["page=0", "page=-1", "page=x", "page=²", "&" * 99])
 def test_ignores_invalid_values(query: str) -> None:
-    assert filters.parse(query) == PageFilters()
+    assert filters.parse_page_filters(query) == PageFilters()
 
 
 @given(st.text("q=&page+%;state:view 0129²xÄ", max_size=60))
 def test_any_query_parses_and_round_trips(query: str) -> None:
-    result = filters.parse(query)
-    assert filters.parse(result.query_string(result.page).removeprefix("?")) == result
+    result = filters.parse_page_filters(query)
+    assert filters.parse_page_filters(result.query_string(result.page).removeprefix("?")) == result
 
 
 def test_matches_all_search_terms_and_any_badge() -> None:
@@ -42,6 +42,8 @@ def test_paginates_rows() -> None:
 
 def test_accepts_the_state_values_of_earlier_releases() -> None:
     """Bookmarks may still have them; links on the page use the current values."""
-    result = filters.parse("state=look&state=silent&state=alone&state=rest&state=warning")
+    result = filters.parse_page_filters(
+        "state=look&state=silent&state=alone&state=rest&state=warning"
+    )
     assert result.badges == ("warning", "offline", "isolated", "inactive")
     assert result.query_string() == "?state=warning&state=offline&state=isolated&state=inactive"

@@ -4,7 +4,7 @@ import pytest
 
 from edge.api.alerts import AlertRow
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
+from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
 from hub.dashboard.parts import attention, headline
 from hub.dashboard.parts.attention import AttentionItem
 from tests.support import builders, corner_shops, rollout_hub
@@ -13,7 +13,7 @@ from tests.support.corner_shops import NOW, STORE, Shops, at
 
 def problems(shops: Shops) -> list[tuple[str, str, str]]:
     """Return the badge, title and text of each problem."""
-    taken = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
+    taken = snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now)
     return [(each.badge, each.title, each.text) for each in attention.find_problems(taken)]
 
 
@@ -46,7 +46,7 @@ def test_workload_failing_at_many_sites_is_one_item() -> None:
         device = f"store-{number}-display-1"
         slot = f"signs/player@{device}"
         shops.run(device, slot, state="failed", healthy=False, since=shops.now)
-        shops.add_report(device, shops.now)
+        shops.add_device_report(device, shops.now)
     ((badge, title, text),) = problems(shops)
     assert (badge, title) == ("down", "signs/player is failing on 3 devices")
     assert text == "On store-1-display-1 it is not running."
@@ -67,7 +67,7 @@ def test_automatic_rollback_needs_no_attention() -> None:
     hub = rollout_hub.rolling()
     hub.fail(2, rollout_hub.N1)
     hub.decide()
-    taken = snapshot.take_snapshot(hub.state, SnapshotExtras(), hub.now)
+    taken = snapshot.take_snapshot(hub.state, ExtraDashboardData(), hub.now)
     assert attention.find_problems(taken) == ()  # it rolls back automatically
 
 
@@ -92,14 +92,16 @@ def disk(device: str) -> AlertRow:
 def with_alerts(*alerts: AlertRow, shops: Shops | None = None) -> DashboardSnapshot:
     """Return a snapshot with these alerts; by default of a fleet with several problems."""
     taken = shops or corner_shops.faulty_fleet()
-    return snapshot.take_snapshot(taken.state, SnapshotExtras(alerts=alerts), NOW)
+    return snapshot.take_snapshot(taken.state, ExtraDashboardData(alerts=alerts), NOW)
 
 
 def added(*alerts: AlertRow, shops: Shops | None = None) -> list[AttentionItem]:
     """Return the items that these alerts add or change."""
     taken = with_alerts(*alerts, shops=shops)
     items = attention.find_problems(taken)
-    return [each for each in attention.merge_alerts(items, taken) if each not in items]
+    return [
+        each for each in attention.merge_alerts_into_problems(items, taken) if each not in items
+    ]
 
 
 def under_maintenance(site: str, shops: Shops) -> Shops:
@@ -157,7 +159,10 @@ def test_alerts_link_to_their_deployment_or_nowhere() -> None:
 def test_site_under_maintenance_is_left_out() -> None:
     shops = under_maintenance("store-7", corner_shops.faulty_fleet())
     taken = with_alerts(disk(DEAD), disk(HEALTHY), shops=shops)
-    titles = [each.title for each in attention.merge_alerts(attention.find_problems(taken), taken)]
+    titles = [
+        each.title
+        for each in attention.merge_alerts_into_problems(attention.find_problems(taken), taken)
+    ]
     assert not any("store-7" in each for each in titles)
     assert any(HEALTHY in each for each in titles)
     result = headline.fleet_headline(taken)

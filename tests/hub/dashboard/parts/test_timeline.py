@@ -1,5 +1,5 @@
 from hub.dashboard.model import failures
-from hub.dashboard.model.failures import DeviceFailure, ReplicaTakeover
+from hub.dashboard.model.failures import DeviceFailure, ReplicaFailover
 from hub.dashboard.parts import timeline
 from hub.dashboard.parts.timeline import FailoverTimeline
 from tests.support import corner_shops
@@ -48,14 +48,14 @@ def test_no_timeline_without_timings() -> None:
 
 def test_replica_that_does_not_serve_yet_is_not_green() -> None:
     failure = DeviceFailure(peer="n1", site="home", at=1.0, dead_after=1.0, reason="")
-    failure.moves["web/web.1"] = ReplicaTakeover(slot="web/web.1", node="n2", taken_after=1.0)
+    failure.moves["web/web.1"] = ReplicaFailover(slot="web/web.1", node="n2", taken_after=1.0)
     before, after = timeline.build_timeline(failure, []).bars
     assert (before.kind, after.kind) == ("movable", "fixed")
 
 
 def test_timeline_extends_to_fit_a_slow_takeover() -> None:
     failure = DeviceFailure(peer="n1", site="home", at=1.0, dead_after=1.0, reason="")
-    failure.moves["web/web.1"] = ReplicaTakeover(
+    failure.moves["web/web.1"] = ReplicaFailover(
         slot="web/web.1", node="n2", taken_after=1.0, served_after=50.0
     )
     result = timeline.build_timeline(failure, [])

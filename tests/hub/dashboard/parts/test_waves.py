@@ -1,13 +1,15 @@
 from hub.api import rollout_rows
 from hub.dashboard.parts import waves
-from hub.dashboard.parts.waves import WaveView
+from hub.dashboard.parts.waves import RolloutWaveProgress
 from tests.support import rollout_hub
 from tests.support.rollout_hub import LIMITS, N2, Hub
 
 
-def wave_views(hub: Hub) -> tuple[WaveView, ...]:
+def wave_views(hub: Hub) -> tuple[RolloutWaveProgress, ...]:
     """Return the waves of web's rollout."""
-    row = rollout_rows.rollout_row(rollout_rows.take_snapshot(hub.state, hub.now), "web")
+    row = rollout_rows.build_rollout_status(
+        rollout_rows.take_rollout_snapshot(hub.state, hub.now), "web"
+    )
     return waves.rollout_waves(row, LIMITS)
 
 

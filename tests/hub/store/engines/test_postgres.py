@@ -9,7 +9,7 @@ import pytest
 
 from edge.errors import ConfigError, StoreAway, StoreError
 from edge.lab import programs
-from edge.lab.servers.postgresql import PASSWORD_FILE, UNSHARE_PREFIX
+from edge.lab.servers.postgresql import PASSWORD_FILE, UNSHARE_COMMAND_PREFIX
 from hub import settings
 from hub.store.database import Database
 from hub.store.engines.postgres import PostgresEngine
@@ -27,9 +27,9 @@ def test_hub_that_lost_the_lock_cannot_write_again(postgresql) -> None:
     """By default SQLAlchemy would reconnect on the second attempt."""
     url = postgresql.fresh()
     with closing(Database(first := PostgresEngine(url, NONE))) as store:
-        assert first.try_lock()
+        assert first.try_acquire_leader_lock()
         with closing(PostgresEngine(url, NONE)) as second:
-            assert not second.try_lock()
+            assert not second.try_acquire_leader_lock()
         postgres.execute_sql(url, TERMINATE_OTHERS)
         for _ in range(3):
             with pytest.raises(StoreAway, match="cannot write"):
@@ -40,7 +40,7 @@ def test_hub_that_lost_the_lock_cannot_write_again(postgresql) -> None:
 def test_migration_is_refused_while_another_hub_leads(postgresql) -> None:
     url = postgresql.fresh()
     with closing(PostgresEngine(url, NONE)) as older:
-        assert older.try_lock()
+        assert older.try_acquire_leader_lock()
         with pytest.raises(StoreAway, match="stop every other hub"):
             Database(PostgresEngine(url, NONE))
 
@@ -58,7 +58,7 @@ def test_rejects_a_database_that_is_not_utf8(postgresql) -> None:
 
 def test_reads_the_password_from_pgpass(postgresql, tmp_path: Path) -> None:
     """Under systemd the hub has no home for a .pgpass."""
-    url, file = settings.without_password(postgresql.url()), tmp_path / "pgpass"
+    url, file = settings.redact_database_url(postgresql.url()), tmp_path / "pgpass"
     with pytest.raises(StoreAway, match="in `pgpass`"):
         PostgresEngine(url, file)
     file.touch(mode=0o600)
@@ -95,7 +95,7 @@ def test_rejects_a_connection_pooler(postgresql, tmp_path: Path, mode: str) -> N
         f"listen_addr = 127.0.0.1\nlisten_port = {port}\n"
         "auth_type = any\nunix_socket_dir =\n"
     )
-    nobody = UNSHARE_PREFIX if os.geteuid() == 0 else ()
+    nobody = UNSHARE_COMMAND_PREFIX if os.geteuid() == 0 else ()
     argv = (*nobody, programs.find_program("pgbouncer"), str(tmp_path / "ini"))
     url = f"postgresql://tutti@127.0.0.1:{port}/postgres"
     with (

@@ -7,7 +7,7 @@ TEXTS = {"/etc/b": "2", "/etc/a": "1"}
 
 
 def test_each_file_gets_its_own_host_path():
-    result = config_mounts.host_paths("/state/files", "web_r1", TEXTS)
+    result = config_mounts.config_file_host_paths("/state/files", "web_r1", TEXTS)
     assert result == {"/etc/a": "/state/files/web_r1/0", "/etc/b": "/state/files/web_r1/1"}
 
 
@@ -32,16 +32,16 @@ def test_rewrite_keeps_the_inode_and_clears_the_loaded_digest(tmp_path):
     config.write("web", TEXTS)
     path = tmp_path / "web" / "0"
     before = path.stat().st_ino
-    assert config.loaded_digest("web") == config_mounts.digest(TEXTS)
+    assert config.loaded_config_digest("web") == config_mounts.config_files_digest(TEXTS)
     other = {**TEXTS, "/etc/a": ""}
-    config.rewrite("web", other)
+    config.overwrite_in_place("web", other)
     assert (path.read_text(), path.stat().st_ino) == ("", before)
     for each in (config, ConfigFiles(str(tmp_path))):
-        assert each.loaded_digest("web") == ""
-    config.mark_loaded("web", other)
+        assert each.loaded_config_digest("web") == ""
+    config.mark_loaded_by_container("web", other)
     for each in (config, ConfigFiles(str(tmp_path))):
-        assert each.loaded_digest("web") == config_mounts.digest(other)
-    assert config.loaded_digest("none") == config_mounts.digest({}) == ""
+        assert each.loaded_config_digest("web") == config_mounts.config_files_digest(other)
+    assert config.loaded_config_digest("none") == config_mounts.config_files_digest({}) == ""
 
 
 def test_prune_leaves_unrelated_folders_alone(tmp_path, monkeypatch):

@@ -43,8 +43,8 @@ def test_detects_that_forwarding_would_drop_autoconfigured_addresses(
     for folder, name, value in ((NAME, "accept_ra", accept_ra), ("all", "forwarding", forwarding)):
         (tmp_path / folder).mkdir()
         (tmp_path / folder / name).write_text(f"{value}\n")
-    assert ipv6.forwarding_drops_addresses(network_state("fd00::5"), tmp_path) == drops
+    assert ipv6.forwarding_breaks_slaac(network_state("fd00::5"), tmp_path) == drops
 
 
 def test_missing_ipv6_sysctls_are_tolerated(tmp_path):
-    assert not ipv6.forwarding_drops_addresses(network_state("fd00::5"), tmp_path)
+    assert not ipv6.forwarding_breaks_slaac(network_state("fd00::5"), tmp_path)

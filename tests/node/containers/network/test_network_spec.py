@@ -14,8 +14,8 @@ def test_veth_does_not_change_the_spec_digest():
     replica = a_replica(workload=a_workload(ports=(Port(host=8080, container=80),)))
     endpoint = AddressAllocator().allocate(replica, "web", "web-1")
     attachment = VethAttachment(endpoint=endpoint, folder="/var/x")
-    plain = container_spec.render(replica, HOST)
-    spec = container_spec.render(replica, HOST, attachment=attachment)
+    plain = container_spec.build_podman_spec(replica, HOST)
+    spec = container_spec.build_podman_spec(replica, HOST, attachment=attachment)
     assert spec["labels"][container_spec.SPEC_DIGEST_LABEL] == plain["labels"]["tutti.spec"]
     assert plain["portmappings"][0]["host_port"] == 8080
     assert "portmappings" not in spec
@@ -31,8 +31,8 @@ def test_function_port_is_not_published_by_its_container():
     replica = a_replica(workload=a_workload(run=POSTED, ports=ports))
     endpoint = AddressAllocator().allocate(replica, "web", "web-1")
     assert endpoint.ports == ports[1:]
-    assert len(network_spec.render(replica, None)["portmappings"]) == 1
-    labels = network_spec.render(replica, VethAttachment(endpoint=endpoint, folder="/var/x"))[
-        "labels"
-    ]
-    assert veth.decode_ports(labels[veth.PORTS_LABEL]) == ports[1:]
+    assert len(network_spec.build_podman_network_fields(replica, None)["portmappings"]) == 1
+    labels = network_spec.build_podman_network_fields(
+        replica, VethAttachment(endpoint=endpoint, folder="/var/x")
+    )["labels"]
+    assert veth.decode_ports_label(labels[veth.PORTS_LABEL]) == ports[1:]

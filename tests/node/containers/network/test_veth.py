@@ -30,7 +30,7 @@ def test_no_two_containers_share_an_address(steps):
             existing[name] = allocator.allocate(a_replica(), name, "web")
         elif not stays:
             existing.pop(name, None)
-            allocator.sync(existing.values())
+            allocator.sync_with_containers(existing.values())
         addresses = {each.address for each in existing.values()}
         assert len(addresses) == len(existing)
 
@@ -39,8 +39,8 @@ def test_freed_address_is_not_reused_immediately():
     """A client of the old container must not reach the new one."""
     allocator = AddressAllocator()
     old = allocator.allocate(a_replica(), "old", "web")
-    allocator.sync([old])
-    assert allocator.sync([]) == {"old"}
+    allocator.sync_with_containers([old])
+    assert allocator.sync_with_containers([]) == {"old"}
     assert allocator.allocate(a_replica(), "new", "web").address != old.address
 
 
@@ -55,15 +55,15 @@ def test_fails_when_all_addresses_are_in_use():
 
 @given(PORTS)
 def test_ports_label_round_trips(ports):
-    assert veth.decode_ports(veth.encode_ports(ports)) == ports
+    assert veth.decode_ports_label(veth.encode_ports_label(ports)) == ports
 
 
 def test_replacement_with_the_same_name_keeps_its_address():
     """A secret rotation removes a container and creates one of the same name."""
     allocator = AddressAllocator()
-    allocator.sync([allocator.allocate(a_replica(), "web", "web")])
+    allocator.sync_with_containers([allocator.allocate(a_replica(), "web", "web")])
     new = allocator.allocate(a_replica(), "web", "web")
-    assert allocator.sync([]) == frozenset()
+    assert allocator.sync_with_containers([]) == frozenset()
     assert allocator.taken == {"web": new}
-    allocator.sync([new])
-    assert allocator.sync([]) == {"web"}
+    allocator.sync_with_containers([new])
+    assert allocator.sync_with_containers([]) == {"web"}

@@ -23,8 +23,8 @@ def test_network_file_is_updated_in_place(veths):
     attachment = veths.attach(WEB, "web")
     path = veths.folder / "web" / "hosts"
     inode = path.stat().st_ino
-    veths.write_files(attachment.endpoint, {"hosts": "a long first text\n"})
-    veths.write_files(attachment.endpoint, {"hosts": "short\n"})
+    veths.write_container_etc_files(attachment.endpoint, {"hosts": "a long first text\n"})
+    veths.write_container_etc_files(attachment.endpoint, {"hosts": "short\n"})
     assert path.read_text() == "short\n"
     assert path.stat().st_ino == inode
     assert path.stat().st_mode & 0o777 == 0o644
@@ -36,7 +36,7 @@ def test_sync_removes_the_files_of_deleted_containers_only(veths):
     (veths.folder / "photos" / "me.jpg").touch()
     again = VethManager(veths.folder)
     again.is_ready = True
-    again.sync([])
+    again.sync_with_containers([])
     assert [each.name for each in veths.folder.iterdir()] == ["photos"]
 
 
@@ -45,7 +45,7 @@ def test_container_keeps_its_address_after_a_daemon_restart(veths):
     container = replace(a_container(WEB), name="web", address=address, host_name="w")
     again = VethManager(veths.folder)
     again.is_ready = True
-    again.sync([container])
+    again.sync_with_containers([container])
     assert [each.address for each in again.endpoints] == [address]
     assert again.attach(a_replica("web/new.1"), "new").endpoint.address != address
     assert (veths.folder / "web" / "hosts").exists()

@@ -51,28 +51,35 @@ def test_no_durations_unless_the_owner_died(peer):
 
 def test_served_event_is_emitted_once_when_the_replica_is_healthy():
     tracker = PeerEventTracker()
-    tracker.watch_takeovers([events.takeover_event(site_input(DEAD), SLOT, "d-1", 2, 101.5)], 101.5)
-    assert tracker.recovery_events({SLOT}, ObservedState(), 101.7) == []
-    (event,) = tracker.recovery_events({SLOT}, serving(), 102.25)
+    tracker.track_failed_over_replicas(
+        [events.takeover_event(site_input(DEAD), SLOT, "d-1", 2, 101.5)], 101.5
+    )
+    assert tracker.replica_recovered_events({SLOT}, ObservedState(), 101.7) == []
+    (event,) = tracker.replica_recovered_events({SLOT}, serving(), 102.25)
     assert (event.kind, event.subject) == ("served", SLOT)
     assert event.parts["served_after"] == 2.25
     assert event.parts["dead_after"] == 1.0
     assert event.parts["version"] == 3
-    assert tracker.recovery_events({SLOT}, serving(), 102.5) == []
+    assert tracker.replica_recovered_events({SLOT}, serving(), 102.5) == []
 
 
 def test_no_served_event_for_a_slot_that_was_given_back():
     tracker = PeerEventTracker()
-    tracker.watch_takeovers([events.takeover_event(site_input(DEAD), SLOT, "d-1", 2, 101.5)], 101.5)
-    assert tracker.recovery_events((), serving(), 102.0) == []
-    assert tracker.recovery_events({SLOT}, serving(), 103.0) == []
+    tracker.track_failed_over_replicas(
+        [events.takeover_event(site_input(DEAD), SLOT, "d-1", 2, 101.5)], 101.5
+    )
+    assert tracker.replica_recovered_events((), serving(), 102.0) == []
+    assert tracker.replica_recovered_events({SLOT}, serving(), 103.0) == []
 
 
 def test_peer_state_changes_emit_events_except_suspicions():
     tracker = PeerEventTracker()
-    (dead,) = tracker.peer_changes(site_input(DEAD).view)
+    (dead,) = tracker.peer_state_change_events(site_input(DEAD).view)
     assert (dead.kind, dead.subject, dead.text) == ("dead", "n1", "silent")
     assert dead.parts == {"dead_after": 1.0}
-    assert tracker.peer_changes(site_input(DEAD).view) == []
-    assert tracker.peer_changes(site_input(replace(DEAD, state="suspect")).view) == []
-    assert tracker.peer_changes(site_input(replace(DEAD, state="alive")).view)[0].parts == {}
+    assert tracker.peer_state_change_events(site_input(DEAD).view) == []
+    assert tracker.peer_state_change_events(site_input(replace(DEAD, state="suspect")).view) == []
+    assert (
+        tracker.peer_state_change_events(site_input(replace(DEAD, state="alive")).view)[0].parts
+        == {}
+    )

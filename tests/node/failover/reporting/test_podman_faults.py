@@ -14,7 +14,7 @@ from node.desired.site_config import MovableReplica
 from node.failover import claims
 from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.reporting import podman_faults
-from node.failover.state_machine import FailoverMachine
+from node.failover.state_machine import FailoverStateMachine
 from node.lease.protocol import Voter
 from tests.support import builders
 
@@ -50,7 +50,7 @@ def simulate(
 ) -> dict[str, FailoverOutcome]:
     """Run failover on a site; the ``old`` devices cannot read Podman faults."""
     machines = {
-        each: FailoverMachine(me=each, started_at=0.0, voter=Voter(me=each)) for each in IDS
+        each: FailoverStateMachine(me=each, started_at=0.0, voter=Voter(me=each)) for each in IDS
     }
     faults = {each: {podman_faults.GOSSIP_KEY: podman_faults.encode(FAULT)} for each in unhealthy}
     outcomes = {each: FailoverOutcome() for each in IDS}
@@ -109,7 +109,7 @@ def test_fault_is_the_unschedulable_reason_if_all_devices_have_it():
 
 def test_fault_is_announced_and_withdrawn_once():
     gossip: list[tuple[str, bytes]] = []
-    announcer = podman_faults.FaultAnnouncer(
+    announcer = podman_faults.PodmanFaultAnnouncer(
         lambda key, body: gossip.append((key, body)), lambda key: gossip.append((key, b""))
     )
     for each in ("", "ä" * 100, "ä" * 100, ""):

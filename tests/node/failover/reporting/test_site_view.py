@@ -21,8 +21,8 @@ def view(**changes: object) -> MeshView:
 
 
 def test_report_forwards_heartbeats_only_for_peers_without_the_hub() -> None:
-    (cut,) = site_view.report_neighbours(view())
-    (linked,) = site_view.report_neighbours(view(has_hub=True))
+    (cut,) = site_view.build_neighbour_report(view())
+    (linked,) = site_view.build_neighbour_report(view(has_hub=True))
     assert (cut.beat, linked.beat) == ("Yg", "")
 
 
@@ -30,14 +30,14 @@ def test_report_lists_at_most_100_neighbours_with_unhealthy_ones_first():
     (peer,) = view(has_hub=True).peers.values()
     peers = {f"d-{n:03}": replace(peer, device=f"d-{n:03}") for n in range(150)}
     peers["d-149"] = replace(peers["d-149"], state="dead")
-    reported = site_view.report_neighbours(replace(view(), peers=peers))
+    reported = site_view.build_neighbour_report(replace(view(), peers=peers))
     assert len(reported) == 100
     assert (reported[-1].device, reported[-1].state) == ("d-149", "dead")
 
 
 def test_reason_is_truncated_and_omitted_for_live_peers() -> None:
-    (dead,) = site_view.report_neighbours(view(state="dead", reason="x" * 1000))
-    (alive,) = site_view.report_neighbours(view(reason="was silent"))
+    (dead,) = site_view.build_neighbour_report(view(state="dead", reason="x" * 1000))
+    (alive,) = site_view.build_neighbour_report(view(reason="was silent"))
     assert len(dead.reason) == site_view.MAX_REASON_LENGTH
     assert not alive.reason
 
@@ -84,13 +84,13 @@ def test_slot_row_shows_the_term_that_the_owner_claims() -> None:
 
 def test_report_has_a_path_only_for_indirectly_reached_peers() -> None:
     states = [("alive", "peer"), ("alive", "direct"), ("dead", "peer"), ("alive", "")]
-    reported = [site_view.report_neighbours(view(state=s, path=p))[0].path for s, p in states]
+    reported = [site_view.build_neighbour_report(view(state=s, path=p))[0].path for s, p in states]
     assert reported == ["peer", "", "", ""]
 
 
 def test_indirect_route_is_reported_only_once_stable() -> None:
     """On a lossy network routes change every second."""
-    reporter = site_view.RouteReporter(interval=15.0)
+    reporter = site_view.IndirectPeerReportTimer(interval=15.0)
     flapping = [view(path="peer" if n % 2 else "direct") for n in range(100)]
     assert not any(reporter.is_due(each, float(n)) for n, each in enumerate(flapping))
     steady = view(path="peer")
@@ -103,12 +103,12 @@ def test_indirect_route_is_reported_only_once_stable() -> None:
 
 def test_end_of_a_reported_suspicion_is_reported() -> None:
     """Otherwise the hub would show a partition for minutes."""
-    reporter = site_view.RouteReporter(interval=15.0)
+    reporter = site_view.IndirectPeerReportTimer(interval=15.0)
     suspected, well = view(state="suspect"), view(state="alive")
     assert not reporter.is_due(suspected, 0.0)
     assert not reporter.is_due(well, 1.0)
     for now, is_due in ((2.0, True), (4.0, False), (18.0, True)):
-        reporter.record_reported(site_view.report_neighbours(suspected))
+        reporter.record_reported_neighbours(site_view.build_neighbour_report(suspected))
         assert not reporter.is_due(suspected, now)
         assert reporter.is_due(well, now + 1.0) is is_due
     assert not reporter.is_due(well, 99.0)

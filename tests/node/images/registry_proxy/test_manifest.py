@@ -40,7 +40,7 @@ def test_implausible_footer_uses_the_typical_ratio(tail: bytes) -> None:
 
 def test_daemon_and_proxy_use_the_same_unpack_ratio() -> None:
     """The constant is duplicated so that the proxy needs fewer imports."""
-    assert 1 + manifest.TYPICAL_UNPACK_RATIO == disk_space.UNPACK_FACTOR
+    assert 1 + manifest.TYPICAL_UNPACK_RATIO == disk_space.IMAGE_UNPACK_SIZE_FACTOR
 
 
 def test_disk_needed_includes_packed_and_unpacked_layers() -> None:

@@ -12,16 +12,20 @@ from edge.errors import (
     WireError,
 )
 from node.images.registry_proxy import messages
-from node.images.registry_proxy.messages import CloseImage, ImageReady, ServeImage
+from node.images.registry_proxy.messages import (
+    ImageReady,
+    ServeImageRequest,
+    StopServingImageRequest,
+)
 
 
 def test_messages_round_trip_as_one_line() -> None:
-    request = ServeImage(id="a", registry="r", repository="web", manifest="sha256:b")
-    for message in (request, CloseImage(id="a")):
-        assert messages.decode_request(messages.encode(message)) == message
+    request = ServeImageRequest(id="a", registry="r", repository="web", manifest="sha256:b")
+    for message in (request, StopServingImageRequest(id="a")):
+        assert messages.decode_request(messages.encode_message(message)) == message
     ready = ImageReady(id="a", source="127.0.0.1:1/tutti/a", needed=1)
-    assert messages.decode_message(messages.encode(ready)) == ready
-    assert messages.encode(ready).count(b"\n") == 1
+    assert messages.decode_message(messages.encode_message(ready)) == ready
+    assert messages.encode_message(ready).count(b"\n") == 1
 
 
 @pytest.mark.parametrize(
@@ -38,10 +42,10 @@ def test_messages_round_trip_as_one_line() -> None:
 )
 def test_access_errors_are_marked_as_locked_out(error: EdgeError, is_locked_out: bool) -> None:
     """Podman may have a local login that works."""
-    assert messages.pull_error("a", error).is_locked_out is is_locked_out
+    assert messages.exception_to_pull_error("a", error).is_locked_out is is_locked_out
 
 
 def test_only_the_registry_sets_retry_after() -> None:
-    asked = messages.pull_error("a", TemporaryError("busy", retry_after=60.0))
-    broken = messages.pull_error("a", Unreachable("away", retry_after=60.0))
+    asked = messages.exception_to_pull_error("a", TemporaryError("busy", retry_after=60.0))
+    broken = messages.exception_to_pull_error("a", Unreachable("away", retry_after=60.0))
     assert (asked.retry_after, broken.retry_after) == (60.0, 0.0)

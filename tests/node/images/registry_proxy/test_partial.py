@@ -13,7 +13,7 @@ LAYER = os.urandom(3 * CHUNK_BYTES + 10)
 def saved_layer(folder: Path) -> PartialDownload:
     download, step = PartialDownload(folder), CHUNK_BYTES // 3 + 7
     for at in range(0, len(LAYER), step):
-        download.add(DIGEST, at, LAYER[at : at + step])
+        download.buffer_received_data(DIGEST, at, LAYER[at : at + step])
     return download
 
 
@@ -28,11 +28,11 @@ def read(download: PartialDownload, at: int) -> bytes:
 def test_complete_chunks_survive_a_restart(tmp_path: Path) -> None:
     saved_layer(tmp_path)
     again = PartialDownload(tmp_path)
-    assert again.has(DIGEST)
+    assert again.has_chunks_of_layer(DIGEST)
     assert len(read(again, 0)) >= 2 * CHUNK_BYTES
     assert LAYER.startswith(read(again, 0))
     assert LAYER[1000:].startswith(read(again, 1000))
-    assert not again.covers(DIGEST, len(LAYER))
+    assert not again.has_byte_at_offset(DIGEST, len(LAYER))
 
 
 def test_torn_chunk_is_ignored(tmp_path: Path) -> None:
@@ -48,28 +48,28 @@ def test_torn_chunk_is_ignored(tmp_path: Path) -> None:
 
 def test_gap_discards_the_incomplete_chunk(tmp_path: Path) -> None:
     download = PartialDownload(tmp_path)
-    download.add(DIGEST, 0, LAYER[: CHUNK_BYTES - 1])
-    download.add(DIGEST, CHUNK_BYTES, LAYER[CHUNK_BYTES : 2 * CHUNK_BYTES])
+    download.buffer_received_data(DIGEST, 0, LAYER[: CHUNK_BYTES - 1])
+    download.buffer_received_data(DIGEST, CHUNK_BYTES, LAYER[CHUNK_BYTES : 2 * CHUNK_BYTES])
     assert download.read(DIGEST, 0) == b""
     assert download.read(DIGEST, CHUNK_BYTES) == LAYER[CHUNK_BYTES : 2 * CHUNK_BYTES]
 
 
 def test_drop_deletes_the_chunks(tmp_path: Path) -> None:
-    saved_layer(tmp_path).drop()
+    saved_layer(tmp_path).delete_chunks()
     assert list(tmp_path.iterdir()) == []
 
 
 def test_digest_cannot_escape_the_folder(tmp_path: Path) -> None:
     folder = tmp_path / "in"
-    PartialDownload(folder).add("sha256:/../../out", 0, LAYER)
+    PartialDownload(folder).buffer_received_data("sha256:/../../out", 0, LAYER)
     assert list(tmp_path.rglob("*-0")) == []
 
 
 def test_failed_write_saves_nothing(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     download = PartialDownload(tmp_path / "file/in")
-    download.add(DIGEST, 0, LAYER)
-    assert not download.has(DIGEST)
+    download.buffer_received_data(DIGEST, 0, LAYER)
+    assert not download.has_chunks_of_layer(DIGEST)
 
 
 def test_prune_removes_unneeded_images(tmp_path: Path) -> None:

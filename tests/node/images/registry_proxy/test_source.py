@@ -15,7 +15,7 @@ from edge.model import MIB
 from edge.registry.access import RegistryAccess
 from edge.registry.client import RegistryClient
 from edge.registry.mirrors import PullSource
-from node.images.registry_proxy.messages import ServeImage
+from node.images.registry_proxy.messages import ServeImageRequest
 from node.images.registry_proxy.server import RegistryProxyServer
 from node.images.registry_proxy.source import (
     BACKOFF_RESET_BYTES,
@@ -64,7 +64,7 @@ def opened(
     rule: Callable[[RecordedRequest], ScriptedResponse], clock: Clock, **changes: object
 ) -> Iterator[tuple[ImageSource, ScriptedRegistry]]:
     with serve_scripted(rule) as server:
-        request = ServeImage(
+        request = ServeImageRequest(
             id="a",
             registry=server.name,
             repository="web",
@@ -263,7 +263,7 @@ def test_confined_pull_is_not_redirected_to_another_local_port(status, is_confin
         url = f"http://{private.name}/do"
         headers = (("Location", url), ("WWW-Authenticate", f'Bearer realm="{url}"'))
         with serve_scripted(lambda _: ScriptedResponse(status, headers=headers)) as registry:
-            request = ServeImage(
+            request = ServeImageRequest(
                 id="a/b",
                 registry=registry.name,
                 repository="web",
@@ -290,7 +290,7 @@ def test_slow_connection_is_never_given_up() -> None:
     while now < 30 * 86400.0:
         now += STALL_TIMEOUT - MAX_RETRY_DELAY
         assert backoff.next_delay(now) is not None
-        backoff.record_bytes(1, now)
+        backoff.record_received_bytes(1, now)
 
 
 def test_silent_connection_is_given_up() -> None:
@@ -302,9 +302,9 @@ def test_silent_connection_is_given_up() -> None:
 def test_backoff_resets_only_after_enough_data() -> None:
     backoff = DownloadBackoff(0.0)
     backoff.next_delay(0.0)
-    backoff.record_bytes(1, 0.0)
+    backoff.record_received_bytes(1, 0.0)
     assert backoff.next_delay(0.0)
-    backoff.record_bytes(BACKOFF_RESET_BYTES, 0.0)
+    backoff.record_received_bytes(BACKOFF_RESET_BYTES, 0.0)
     assert backoff.next_delay(0.0) == 0.0
 
 
@@ -315,21 +315,21 @@ def test_long_retry_after_gives_up() -> None:
 
 def test_fast_pull_reports_no_progress() -> None:
     progress = ProgressReporter(50 * MIB, 0.0)
-    assert progress.add(49 * MIB, PROGRESS_INTERVAL - 1) == ""
+    assert progress.count_received_bytes(49 * MIB, PROGRESS_INTERVAL - 1) == ""
 
 
 def test_progress_is_reported_at_once_after_a_wait() -> None:
     progress = ProgressReporter(50 * MIB, 0.0)
-    assert progress.add(10 * MIB, 60.0)
-    progress.report_next()
-    assert progress.add(1, 60.0) == "10 of 50 MiB"
-    assert progress.add(1, 60.0) == ""
+    assert progress.count_received_bytes(10 * MIB, 60.0)
+    progress.skip_rate_limit_once()
+    assert progress.count_received_bytes(1, 60.0) == "10 of 50 MiB"
+    assert progress.count_received_bytes(1, 60.0) == ""
 
 
 def test_slow_pull_reports_at_most_ten_times() -> None:
     """Each report costs data on a metered uplink."""
     progress = ProgressReporter(50 * MIB, 0.0)
-    header = [progress.add(MIB // 2, 60.0 * minute) for minute in range(100)]
+    header = [progress.count_received_bytes(MIB // 2, 60.0 * minute) for minute in range(100)]
     messages = [each for each in header if each]
     assert len(messages) <= 10
     assert messages[0] == "5 of 50 MiB"

@@ -94,7 +94,7 @@ class Site:
         """Tick a device every ten seconds, as its daemon does."""
         sync = self.syncs[node.device.identity.device]
         for second in range(0, lasts, 10):
-            self.later(second, lambda: sync.tick(has_hub=has_hub))
+            self.later(second, lambda: sync.start_sync_if_due(has_hub=has_hub))
         while self.timers:
             self.timers.sort(reverse=True)
             self.now, _, action = self.timers.pop()

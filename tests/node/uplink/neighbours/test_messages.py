@@ -16,12 +16,12 @@ from node.uplink.neighbours.messages import (
 LARGEST = 2**53 - 1
 STREAM = f"deployment/{'w' * 63}"
 VERSIONS = tuple((f"{number}/{STREAM}", (LARGEST,) * 3) for number in range(200))
-FULL = next(messages.paginate(VERSIONS))
+FULL = next(messages.paginate_document_versions(VERSIONS))
 ALL = (
     CompareVersionsRequest(LARGEST, FULL),
     CompareVersionsReply(LARGEST, tuple(stream for stream, _ in FULL)),
     ChunkRequest(LARGEST, STREAM, (LARGEST,) * 3, 1024 * 1024),
-    ChunkReply(LARGEST, bytes(messages.BATCH_DIGEST_BYTES), bytes(messages.CHUNK_BYTES)),
+    ChunkReply(LARGEST, bytes(messages.DOCUMENT_BATCH_DIGEST_BYTES), bytes(messages.CHUNK_BYTES)),
 )
 
 
@@ -38,7 +38,10 @@ def test_largest_message_fits_and_is_ignored_by_other_decoders(message):
 def test_pagination_keeps_all_streams_in_order():
     short = tuple((f"control/{number}", ()) for number in range(100))
     for versions in (VERSIONS, short, ()):
-        assert tuple(each for page in messages.paginate(versions) for each in page) == versions
+        assert (
+            tuple(each for page in messages.paginate_document_versions(versions) for each in page)
+            == versions
+        )
 
 
 @pytest.mark.parametrize("body", [b"", b"\xc1", b"\x91\xa7compare", bytes(601)])

@@ -102,5 +102,5 @@ def test_neighbours_facts_count_as_labels():
     plan = msgspec.structs.replace(a.plan(N1, N3, seq=2), members=(arm,))
     base = (a.trusted(), a.voucher(), a.member(N1), a.member(N2), a.member(N3))
     ledger = a.ledger_of(map(a.signed, (*base, works, plan)), me=N1.id)
-    may = [sync_server.may_fetch(each.id, works.stream, ledger) for each in (N2, N3)]
+    may = [sync_server.may_peer_fetch_document(each.id, works.stream, ledger) for each in (N2, N3)]
     assert may == [True, False]

@@ -40,7 +40,7 @@ def test_records_unset_variables_with_their_message():
 def test_rejects_a_stray_dollar_sign_when_the_value_is_read(text):
     root = interpolation.interpolate_tree(yaml_parser.parse_yaml(f"a: '{text}'", "f"), VALUES)
     with pytest.raises(ManifestError, match=r"write \$\$ for|write \}|write \"\$\{NAME"):
-        YamlCursor(node=root).fields()["a"].text()
+        YamlCursor(node=root).mapping_entries()["a"].text()
 
 
 @given(st.text("${}:-?+Aa", max_size=30))

@@ -9,7 +9,7 @@ from edge.errors import ManifestError
 
 def cursor(text):
     """The value of `a` in a document."""
-    return YamlCursor(node=yaml_parser.parse_yaml(f"a: {text}", "f")).fields()["a"]
+    return YamlCursor(node=yaml_parser.parse_yaml(f"a: {text}", "f")).mapping_entries()["a"]
 
 
 def test_accepts_yaml_1_1_booleans_but_not_numbers():
@@ -36,13 +36,13 @@ def test_rejects_invalid_numbers(text):
 
 def test_empty_node_is_an_empty_list_or_mapping():
     assert cursor("").items() == () == cursor("~").as_list()
-    assert cursor("null").fields() == {}
+    assert cursor("null").mapping_entries() == {}
     assert [each.text() for each in cursor("one").as_list()] == ["one"]
 
 
 def test_walk_stops_at_its_limit():
     """This bounds the cost of repeated aliases."""
-    assert sum(1 for _ in cursor("[1, 2, 3]").walk(2)) == 2
+    assert sum(1 for _ in cursor("[1, 2, 3]").walk_descendants(2)) == 2
 
 
 def test_rejects_long_lists():

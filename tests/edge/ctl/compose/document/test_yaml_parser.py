@@ -57,7 +57,7 @@ def test_own_keys_override_merged_keys():
 def test_aliased_node_keeps_its_line():
     root = YamlCursor(node=yaml_parser.parse_yaml("a: &a\n  - b\nc: *a\n", "a.yaml"))
     with pytest.raises(ManifestError, match=r"^a\.yaml:2: c\[0\]: cannot use \"b\": no"):
-        raise root.fields()["c"].items()[0].invalid("no")
+        raise root.mapping_entries()["c"].items()[0].invalid_value_error("no")
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ def test_rejects_exponential_expansion():
     lines += [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 40)]
     root = yaml_parser.parse_yaml("\n".join(lines), "a.yaml")
     with pytest.raises(ManifestError, match="more than 10000 values"):
-        YamlCursor(node=root).fields()["a39"].to_python()
+        YamlCursor(node=root).mapping_entries()["a39"].to_python()
     lines += [f"a{n}: &a{n} [*a{n - 1}]" for n in range(40, 80)]
     with pytest.raises(ManifestError, match="levels"):
         yaml_parser.parse_yaml("\n".join(lines), "a.yaml")

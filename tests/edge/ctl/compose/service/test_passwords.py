@@ -17,7 +17,7 @@ from tests.support.compose_files import converted, parse
     ],
 )
 def test_recognises_a_password_by_name_or_in_a_url(name, text):
-    assert passwords.is_secret(name, text)
+    assert passwords.is_secret_env_variable(name, text)
 
 
 @pytest.mark.parametrize(
@@ -33,7 +33,7 @@ def test_recognises_a_password_by_name_or_in_a_url(name, text):
     ],
 )
 def test_lookalike_names_stay_plain_variables(name, text):
-    assert not passwords.is_secret(name, text)
+    assert not passwords.is_secret_env_variable(name, text)
 
 
 def test_secrets_with_one_name_and_different_values_are_renamed():
