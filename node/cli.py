@@ -50,7 +50,7 @@ SETTINGS_CLI_FLAGS = {
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run one command and exit with its code."""
-    options = build_parser().parse_args(arguments)
+    options = parser().parse_args(arguments)
     debug_log.configure(options.log_level, may_block=False)
     try:
         _check_unknown_variables(
@@ -83,7 +83,7 @@ def _check_unknown_variables(unknown: Sequence[str], options: argparse.Namespace
         print(f"edge-node: warning: {problem}; ignoring it", file=sys.stderr)
 
 
-def build_parser() -> argparse.ArgumentParser:
+def parser() -> argparse.ArgumentParser:
     """Build the argument parser of `edge-node`."""
     root = argparse.ArgumentParser(
         prog="edge-node", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter

@@ -111,7 +111,7 @@ def test_rollout_page_follows_pause_and_promote(fleet, visitor):
     words = ("--yes", "--timeout", "1s")
     fleet.edgectl("deploy", fleet.manifest("tills", newer), *words, code=EXIT_TIMEOUT)
     expect(headline).to_have_text("Revision 2 of tills is in wave 1 of 2.")
-    expect(page.locator("#units")).to_contain_text("healthy on revision 2, still in")
+    expect(page.locator("#units")).to_contain_text("healthy on revision 2, but the bake time")
     run_copied_command(fleet, page, "edgectl rollout pause tills")
     expect(headline).to_contain_text("Revision 2 of tills is paused.")
     page.get_by_text("Promote", exact=True).click()

@@ -146,7 +146,7 @@ def test_terminal_interaction_works_through_the_server(home):
         wait(lambda: state(person.pid) != "T", "`fg`")
         person.types(CTRL_C)
         assert person.ended() == ExitCode.INTERRUPTED
-        assert b"stopped" in person.seen
+        assert b"interrupted" in person.seen
 
         person = TerminalUser("delete", "web")
         person.reads("Delete web? [y/N]: ")

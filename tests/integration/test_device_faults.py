@@ -456,7 +456,7 @@ def test_device_works_with_a_wrong_clock(fleet, tmp_path):
             *("deploy", manifest(fleet, "old", "web:2"), "--yes"), *("--timeout", "2s"), code=7
         )
         wait(
-            lambda: any("it is 2100-" in each for each in device.events("refused")),
+            lambda: any("today is 2100-" in each for each in device.events("refused")),
             "the device to reject the operator key as expired",
         )
         assert container_and_pid(fleet, "n2", "old") == before

@@ -19,7 +19,7 @@ from node.device import nft
 print(firewalls.blocking_firewall(nft.list_ruleset()) or "none")
 subprocess.run(["nft", "-f", "-"], input=WALL, text=True, check=True)
 print(name := firewalls.blocking_firewall(nft.list_ruleset()))
-subprocess.run(firewalls.fix_command(name), shell=True, check=True)
+subprocess.run(firewalls.allow_containers_command(name), shell=True, check=True)
 print(firewalls.blocking_firewall(nft.list_ruleset()) or "none")
 """
 

@@ -130,7 +130,7 @@ def test_devices_keep_running_while_the_hub_is_down(fleet):
     with ThreadPoolExecutor() as threads:
         for done in threads.map(lambda words: fleet.edgectl(*words, code=5), asked):
             assert f"cannot reach https://{fleet.prefix}.2:8443" in done.stderr
-            assert "devices keep running without it" in done.stderr
+            assert "devices keep running without the hub" in done.stderr
     assert all(fleet.fetch(node) for node in NODES)
     booted_at = time.time()
     fleet.lab("boot", "hub")

@@ -73,7 +73,7 @@ def test_measures_a_private_output_folder_without_changing_it(tmp_path, out):
     "program",
     [
         "from node.runs.outputs import JobOutputs; JobOutputs().discard(out, 1)",
-        "run_files.prune_run_outputs(root, 'web', [])",
+        "run_files.prune_job_outputs(root, 'web', [])",
         "run_files.prepare_job_folders(root, job)",
     ],
 )
@@ -86,5 +86,5 @@ def test_removes_all_job_output_without_following_links(tmp_path, out, program):
 
 def test_non_root_function_reads_its_message_and_returns_an_answer(tmp_path, out):
     assert out.with_name("web.in").stat().st_mode & 0o005 == 0o005
-    program = "print(run_files.read_response(root, 'web', 'web/web@r1', 'web'))"
+    program = "print(run_files.read_function_response(root, 'web', 'web/web@r1', 'web'))"
     assert as_daemon(tmp_path, program) == "b'HELLO'"

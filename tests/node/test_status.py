@@ -27,7 +27,7 @@ def test_status_file_round_trips(tmp_path):
 
 
 def test_missing_status_file_says_to_start_the_daemon(tmp_path):
-    with pytest.raises(ConfigError, match="start it"):
+    with pytest.raises(ConfigError, match="start edge-node"):
         status.read(tmp_path)
 
 

@@ -25,7 +25,7 @@ class FakeRuntime:
         self.size = 0
         self.pull_fails: list[Exception] = []
 
-    async def observe(self, images):
+    async def list_containers_and_images(self, images):
         self.asked.append(("observe", images))
         return self.sighting
 
@@ -73,7 +73,7 @@ class FakeRuntime:
         self.asked.append(("store",))
         return Path("/")
 
-    async def registries(self):
+    async def registry_config(self):
         return self.settings
 
     async def pull(self, image, platform, detour=None):

@@ -47,7 +47,9 @@ def test_disk_survives_a_power_cycle(guest):
 def test_wait_for_fails_at_once_if_qemu_has_exited(guest):
     guest.start()
     os.kill(guest.pid, signal.SIGKILL)
-    with pytest.raises(ImageError, match=r"'never said' on the console of g1 \(powered off"):
+    with pytest.raises(
+        ImageError, match=r"'never said' did not appear on the console of VM g1 \(powered off"
+    ):
         guest.wait_for("never said", 30)
 
 

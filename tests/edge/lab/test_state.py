@@ -112,7 +112,7 @@ def test_default_lab_is_the_context_then_the_default_name_then_the_only_one(
 
 
 def test_default_lab_is_an_error_if_ambiguous(tmp_path: Path) -> None:
-    with pytest.raises(LabError, match="there are docs, sec; add --name"):
+    with pytest.raises(LabError, match=r"\(docs, sec\); add --name"):
         state.default_lab_name("shop", save_labs(tmp_path, "docs", "sec"))
 
 

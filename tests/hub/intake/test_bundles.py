@@ -106,8 +106,8 @@ def test_only_members_and_certificate_requests_have_a_subject() -> None:
         (builders.deployment(), {"affects_placement"}),
         (builders.node(N1), {"affects_placement"}),
         (builders.revocation(), {"affects_placement", "has_revocation"}),
-        (builders.trusted(2), {"affects_placement", "has_trust"}),
-        (builders.member(Device("n3")), {"has_member"}),
+        (builders.trusted(2), {"affects_placement", "has_trust_document"}),
+        (builders.member(Device("n3")), {"has_device_enrolment"}),
         (builders.voucher("v2"), set()),
     ],
 )
@@ -115,7 +115,13 @@ def test_bundle_flags_depend_on_the_document_kind(
     state: HubState, document: object, traits: set[str]
 ) -> None:
     bundle = bundles.verify_and_apply_documents(state, [signed(document)], NOW)
-    every = ("affects_placement", "has_revocation", "has_trust", "has_member", "has_viewer")
+    every = (
+        "affects_placement",
+        "has_revocation",
+        "has_trust_document",
+        "has_device_enrolment",
+        "has_dashboard_client_grant",
+    )
     assert {name for name in every if getattr(bundle, name)} == traits
 
 

@@ -133,7 +133,7 @@ def test_missing_iptables_names_the_package():
 
 def test_podman_for_another_architecture_is_a_problem():
     result = facts.find_podman_problem(info(arch="arm"), "arm64", {"iptables"}.__contains__)
-    assert "Podman is built for arm, edge-node for arm64" in result
+    assert "Podman is built for arm, but edge-node for arm64" in result
     assert not facts.find_podman_problem(info(arch="arm"), "arm/v7", {"iptables"}.__contains__)
 
 

@@ -89,7 +89,7 @@ def test_removed_or_shared_image_is_forgotten(folder: Path, is_shared: bool) -> 
     asyncio.run(collector.remove(removal, 10.0))
     assert collector.pulled.images == {}
     assert ("discard", FIRST, ("r.example/web",)) in runtime(collector).asked
-    assert event_texts(collector, "image")[0].startswith("kept" if is_shared else "removed")
+    assert event_texts(collector, "image")[0].startswith("not removed" if is_shared else "removed")
 
 
 def test_failed_removal_restarts_the_timer(folder: Path) -> None:

@@ -64,7 +64,7 @@ def test_describes_every_explicit_rollout_setting():
     }
     plan = plan_in_place(impact_input(OLD, next_version(web(), **rollout), *THREE), 3)
     assert plan.course[0] == (
-        "canary, at most 25% unavailable, never two of one site; each must stay"
+        "canary, at most 25% unavailable, never two of one site at once; each must stay"
         " healthy for 10s; starts only while its window is open (0 2 * * *,"
         " Europe/Berlin, for 2h); pauses when one fails"
     )

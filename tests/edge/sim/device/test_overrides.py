@@ -13,7 +13,7 @@ from edge.sim.device.jobs import SimJobRunStore
 
 SIMULATOR_ONLY = {
     SimDisk: {
-        *("snapshot", "restore", "write_unsynced", "write_synced", "fsync", "power_cut"),
+        *("snapshot", "restore", "write_unsynced", "write_synced", "fsync", "simulate_power_loss"),
         *("read_file", "_require_space"),
     },
     SimJournal: set(),

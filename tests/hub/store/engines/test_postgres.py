@@ -52,7 +52,7 @@ def test_forces_synchronous_commit(postgresql) -> None:
 
 
 def test_rejects_a_database_that_is_not_utf8(postgresql) -> None:
-    with pytest.raises(StoreError, match="LATIN1; recreate it"):
+    with pytest.raises(StoreError, match="LATIN1; recreate the database"):
         PostgresEngine(postgresql.fresh("ENCODING LATIN1 TEMPLATE template0"), NONE)
 
 

@@ -64,4 +64,4 @@ services:
     healthcheck: {test: "ping $$DB_PASSWORD"}
 """
     (notices,) = converted(text, environment={"PW": "hunter2"}).notices
-    assert "compose.yaml:6: web: its command shows db-password" in notices
+    assert "compose.yaml:6: web: the service's command shows db-password" in notices
