@@ -416,7 +416,7 @@ def test_detects_a_hub_that_lost_documents(scenario):
 
 def test_revocation_is_permanent_and_lists_secrets_to_rotate(scenario):
     done = scenario.ec("node", "revoke", "n3", "--yes")
-    assert "it held sensor/token: rotate these secrets" in done.stderr
+    assert "device held sensor/token: rotate these secrets" in done.stderr
     states = {row["name"]: row["state"] for row in scenario.rows("get", "nodes")}
     assert states["n3"] == "revoked"
     assert "it was revoked" in scenario.ec("node", "approve", "n3", code=3).stderr

@@ -224,7 +224,7 @@ async def test_a_revoked_viewer_is_evicted_and_refused_once_the_list_is_loaded(a
     request = CertificateRequest(
         fleet=builders.FLEET, subject="view.wall", key=viewer.tls.public, serial=1
     )
-    (result,) = hub.submit_signed_documents(builders.signed(request, builders.OPERATOR))[1]
+    (result,) = hub.post(builders.signed(request, builders.OPERATOR))[1]
     alone.mosquitto(FIRST)
     hub.until("the hub is connected", lambda: is_connected(hub))
     async with device_at(hub, FIRST, viewer, result["certificate"].encode()) as wall:

@@ -330,7 +330,6 @@ def test_telemetry_is_plain_json_for_dashboards(fleet):
     assert shown.count("online") == 3
 
 
-@pytest.mark.long
 def test_home_assistant_finds_every_device(fleet):
     """It uses the issued certificate and the advertised topics."""
     files = fleet.folder / "home"

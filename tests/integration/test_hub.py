@@ -134,10 +134,7 @@ async def test_a_revoked_device_is_cut_off(hub):
         back = await thief.until(Disconnected)
         assert back.is_refusal
         assert "REVOKED" in back.reason
-        assert (
-            reason(hub.submit_signed_documents(signed(builders.certificate_request(N1))))
-            == "revoked"
-        )
+        assert reason(hub.post(signed(builders.certificate_request(N1)))) == "revoked"
         await neighbour.report()
     hub.until("n1 is revoked", lambda: nodes(hub)["n1"] == "revoked")
 
@@ -198,14 +195,14 @@ def test_rejects_invalid_join_tokens_with_distinct_reasons(hub):
     hub.enrol(N1, voucher="one")
 
     def refusal(*made, **changes) -> str:
-        return reason(hub.submit_signed_documents(signed(builders.member(N2, **changes), *made)))
+        return reason(hub.post(signed(builders.member(N2, **changes), *made)))
 
     assert refusal(voucher="old") == "voucher-closed"
     assert refusal(voucher="one") == "voucher-used-up"
     assert refusal(voucher="never") == "unknown-voucher"
     assert refusal(fleet="other") == "wrong-fleet"
     forged = documents.sign(builders.member(N2), STRANGER, N2.sign)
-    assert reason(hub.submit_signed_documents(forged)) == "not-authorised"
+    assert reason(hub.post(forged)) == "not-authorised"
     assert hub.enrol(N1, voucher="one")  # a member may enrol again
 
 
@@ -214,7 +211,7 @@ def test_rejects_a_device_name_that_is_taken(hub):
     hub.enrol(N1)
     impostor = builders.member(N2, name="n1")
     join = builders.signing_key("join v1")
-    posted = hub.submit_signed_documents(documents.sign(impostor, join, N2.sign))
+    posted = hub.post(documents.sign(impostor, join, N2.sign))
     assert reason(posted) == "name-taken"
 
 
@@ -238,7 +235,7 @@ def alarm(hub: RealHub) -> str:
 async def test_a_dashboard_sees_telemetry_and_nothing_else(hub):
     wall, seed = Device("wall"), Device("wall").tls
     request = CertificateRequest(fleet=FLEET, subject="view.wall", key=seed.public, serial=1)
-    _, (result,) = hub.submit_signed_documents(documents.sign(request, OPERATOR))
+    _, (result,) = hub.post(documents.sign(request, OPERATOR))
     first = hub.enrol(N1)
     settings = MqttSettings(
         host="127.0.0.1",
