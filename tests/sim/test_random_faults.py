@@ -54,6 +54,7 @@ def test_invariants_hold_on_fixed_seeds(number: int) -> None:
     assert not violations(KINDS[number % 3], FIRST + number)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("kind", "seed"), REGRESSIONS)
 def test_invariants_hold_on_regression_seeds(kind: str, seed: int) -> None:
     assert not violations(kind, seed)

@@ -90,6 +90,7 @@ def start(package, wheel, home, *args) -> subprocess.Popen[str]:
     )
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "package", [NODE_PACKAGE, HUB_PACKAGE, EDGECTL_PACKAGE], ids=lambda each: each.name
