@@ -61,7 +61,7 @@ quick *ARGS:
 
 # Run the unit tests, the property tests and a short attack by the adversary
 unit *ARGS:
-    pytest -n 3 --dist loadfile --slowest-files 10 -m "not long" {{ not_unit }} {{ ARGS }}
+    pytest -n 2 --dist loadfile --slowest-files 10 -m "not long" {{ not_unit }} {{ ARGS }}
 
 # Run all unit tests, including those marked `long`
 unit-long *ARGS:
