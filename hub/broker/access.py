@@ -168,7 +168,7 @@ class AccessController(Struct, kw_only=True):
         endpoint = self.endpoint
         try:
             await mosquitto.disconnect_client(
-                endpoint.host, endpoint.port, name, tls=context, judge=endpoint.verify
+                endpoint.host, endpoint.port, name, tls=context, check_certificate=endpoint.verify
             )
         except (Unreachable, TrustError) as error:
             self.writer.backlog.counters["eviction: failed"] += 1

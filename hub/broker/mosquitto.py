@@ -281,7 +281,12 @@ class Mosquitto:
 
 
 async def disconnect_client(
-    host: str, port: int, name: str, *, tls: ssl.SSLContext, judge: CertificateCheck | None = None
+    host: str,
+    port: int,
+    name: str,
+    *,
+    tls: ssl.SSLContext,
+    check_certificate: CertificateCheck | None = None,
 ) -> None:
     """Make any MQTT broker disconnect the client ``name`` and drop its session.
 
@@ -294,7 +299,7 @@ async def disconnect_client(
         host,
         DialTarget(host, port),
         tls=tls,
-        check_certificate=judge,
+        check_certificate=check_certificate,
         within=CLIENT_DISCONNECT_TIMEOUT,
     )
     settings = connection.MqttSettings(

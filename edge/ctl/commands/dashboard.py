@@ -16,7 +16,7 @@ from edge.errors import ConfigError, RequestError
 from edge.units import DAY
 
 HTTP_NOT_FOUND = 404
-DISPLAY_VARIABLES = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
+DESKTOP_ENV_VARS = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
 """Without one of these, only a text browser could start, taking over the terminal."""
 VIEW_BY_KIND: dict[str, LinkScope] = {"wall": "wall", "phone": "all"}
 """The kind of a link → the pages that it shows."""
@@ -108,7 +108,7 @@ def _serve(fleet: Fleet, port: int | None, link_file: Path | None, *, opens: boo
             files.write(link_file, f"{link}\n".encode())
 
     _check_and_unlock(fleet)
-    opens = opens and any(os.environ.get(each) for each in DISPLAY_VARIABLES)
+    opens = opens and any(os.environ.get(each) for each in DESKTOP_ENV_VARS)
     allowed_uid = os.getuid() if opens else None
     proxy = server.listen(port, fleet.new_hub_client, write_link, allowed_uid)
     with proxy, suppress(KeyboardInterrupt):

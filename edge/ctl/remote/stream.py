@@ -116,9 +116,8 @@ class RemoteSessionStream:
         if chunk is None:
             self._raise_error()
             return None
-        self._encode_and_send(
-            lambda: self._channel.mark_chunk_read(chunk)
-        )  # flow control credit, if due
+        # Sends flow control credit to the device, if some is due.
+        self._encode_and_send(lambda: self._channel.mark_chunk_read(chunk))
         return chunk
 
     def read_all(self, limit: int, idle_timeout: float) -> bytes:

@@ -261,6 +261,7 @@ async def test_ignores_frames_after_the_end_of_a_call(target, dispatcher):
     caller = await start_call(target, dispatcher, signer=a.HUB)
     await caller.wait_for_end()
     caller.send(frames.ENCRYPTED_FRAME, caller.channel.encode_flow_credit())
+    # This fails if the next frame from the device is anything but the new handshake.
     await Caller(target, dispatcher, 2).shake_hands()
 
 
