@@ -181,11 +181,11 @@ def _nodes(fleet: DoctorInput) -> Iterator[Finding]:
             names = " ".join(matching) if len(matching) <= MAX_LISTED_ITEMS else "NAME"
             advice = next_step.replace("NAME", names)
             yield warning_finding("devices", f"{_list_names(matching)} {state}", advice)
-    for row in fleet.nodes:
+    members = [row for row in fleet.nodes if row.state != "revoked"]
+    for row in members:
         if row.alarm:
             advice = f"edgectl node revoke {row.name}, then enrol the genuine device again"
             yield problem_finding("devices", f"{row.name}: {row.alarm}", advice)
-    members = [row for row in fleet.nodes if row.state != "revoked"]
     ready = sum(row.state == "ready" for row in members)
     if members:
         yield passed_finding("devices", f"{ready} of {len(members)} are ready")

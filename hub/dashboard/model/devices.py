@@ -149,7 +149,7 @@ def _summarise(
 ) -> DeviceSummary:
     device = view.statuses[name]
     alarm = view.alarms.get(device.device, "")
-    badge = "warning" if alarm else DEVICE_BADGES.get(state, "offline")
+    badge = "warning" if alarm and state != "revoked" else DEVICE_BADGES.get(state, "offline")
     is_down = any(each.badge == "down" for each in assigned)
     return DeviceSummary(
         name=name,

@@ -264,3 +264,8 @@ def test_reports_a_broker_without_mqtt_5_until_the_hub_connects():
     for events, level in (((old,), "problem"), ((old, new), "ok")):
         result = diagnostics.run_checks(replace(HEALTHY, events=events))
         assert [each.level for each in result if each.subject == "broker"] == [level]
+
+
+def test_revoking_a_cloned_device_clears_its_problem():
+    clone = node(name="twin", state="revoked", alarm="two machines, one key")
+    assert not issues(nodes=(node(), clone))
