@@ -2,7 +2,9 @@
 
 import gc
 import os
+import shutil
 import signal
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,9 +16,14 @@ import pytest
 signal.signal(signal.SIGINT, signal.default_int_handler)
 signal.signal(signal.SIGQUIT, signal.SIG_DFL)
 
+# With the default of 700 allocations, the garbage collector slows down the simulations.
+gc.set_threshold(20_000)
+
 pytest_plugins = ["tests.timing"]
 
 INTEGRATION = Path(__file__).parent / "integration"
+TMPFS = "/dev/shm"
+TMPFS_MIN_BYTES = 4 * 2**30  # the unit tests write about 1 GiB
 
 # A lab of three devices boots in 15 s; a machine twice as slow must still pass.
 INTEGRATION_TIMEOUT = 300
@@ -35,8 +42,22 @@ hypothesis.settings.load_profile("repeatable" if "CI" in os.environ else "here")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the option that `tests.support.lab_pool` describes."""
+    parser.addoption("--tmp-in-memory", action="store_true", help="Avoid waiting for the disk.")
     parser.addoption("--share-labs", action="store_true", help="Let test files share their labs.")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """With `--tmp-in-memory`, use a tmpfs for temporary files if there is a suitable one."""
+    if config.getoption("tmp_in_memory") and not config.option.basetemp and _has_large_tmpfs():
+        config.option.basetemp = folder = tempfile.mkdtemp(prefix="tutti-", dir=TMPFS)
+        config.add_cleanup(lambda: shutil.rmtree(folder, ignore_errors=True))
+
+
+def _has_large_tmpfs() -> bool:
+    if not os.access(TMPFS, os.W_OK):
+        return False
+    stats = os.statvfs(TMPFS)
+    return stats.f_bavail * stats.f_frsize > TMPFS_MIN_BYTES and not stats.f_flag & os.ST_NOEXEC
 
 
 @pytest.hookimpl(wrapper=True)

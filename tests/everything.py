@@ -19,7 +19,7 @@ from tempfile import NamedTemporaryFile
 
 from tests import night
 
-UNIT = "unit --hypothesis-profile=repeatable --timeout=180"
+UNIT = "unit --hypothesis-profile=repeatable --timeout=180 --tmp-in-memory"
 """The timeout is raised because the labs can keep this step waiting for the CPU."""
 FOREGROUND = ("integration", "types", "_sim")
 BACKGROUND = ("_format", "lint", "arch", UNIT)

@@ -1,12 +1,10 @@
 """Rules for the layout of the repository."""
 
 import ast
-import gc
 import re
 import subprocess
 import tomllib
 from collections.abc import Iterator
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -70,19 +68,9 @@ FILES = committed()
 SOURCES = [path for path in FILES if path.suffix == ".py"]
 
 
-@cache
 def syntax_tree(path: Path) -> ast.Module:
-    """Parse a file once for all tests."""
+    """Parse a file. Keeping all trees in memory would be slower than parsing again."""
     return ast.parse(path.read_text())
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _free_syntax_trees() -> Iterator[None]:
-    """Keep the garbage collector from scanning millions of cached nodes."""
-    gc.disable()
-    yield
-    syntax_tree.cache_clear()
-    gc.enable()
 
 
 def dotted(path: Path) -> str:

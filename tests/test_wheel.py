@@ -45,6 +45,7 @@ def test_the_wheel_contains_all_files_with_their_executable_bits(tmp_path: Path)
     assert {name: found.get(name) for name in wanted} == wanted
 
 
+@pytest.mark.long
 def test_the_source_archive_makes_the_same_wheel(tmp_path: Path) -> None:
     """Some users install from the sdist, which has no git metadata."""
     (made,) = SdistBuilder(str(ROOT)).build(directory=str(tmp_path))
